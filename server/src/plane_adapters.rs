@@ -8,7 +8,7 @@ use callboard_control_plane::Handle;
 use callboard_data_plane::ports::{Directory, Hosting, Schedules};
 use callboard_types::{
     CallError, ClusterView, DueCursor, Epoch, Lease, Millis, Occurrence, OccurrenceResult, ShardId,
-    TypeDefinition, evolution::TypeGroup,
+    TypeDefinition, evolution::TypeGroup, queries::TypeQueries,
 };
 use tokio::sync::watch;
 
@@ -56,6 +56,10 @@ impl Directory for ControlDirectory {
     async fn evolve_types(&self, system: &str, groups: Vec<TypeGroup>) -> Result<u64, CallError> {
         self.ensure_system(system).await?;
         self.0.evolve_types(system, groups).await
+    }
+
+    async fn set_queries(&self, type_id: u32, queries: TypeQueries) -> Result<u64, CallError> {
+        self.0.set_queries(type_id, queries).await
     }
 
     fn schedules(&self) -> Arc<dyn Schedules> {

@@ -3,9 +3,11 @@
 //! [`machine::Activation`] is a pure state machine: it takes inputs and the current time, and produces effects. The
 //! shard worker that owns the activation executes the effects.
 
+pub mod changes;
 pub mod chosen_ids;
 pub mod delivery_markers;
 pub mod inbox_record;
+pub mod log;
 pub mod machine;
 pub mod named_timers;
 pub mod operate;

@@ -55,6 +55,12 @@ impl Payload {
     }
 }
 
+impl From<callboard_query::Encoded> for Payload {
+    fn from(from: callboard_query::Encoded) -> Self {
+        Self { content_type: from.content_type, type_url: from.type_url, data: from.data }
+    }
+}
+
 /// The key-value pairs that the caller attached: the trace context and its own entries.
 pub type Metadata = HashMap<String, String>;
 

@@ -2,6 +2,7 @@
 
 mod key_fields;
 mod pool_permits;
+mod queries;
 
 use std::{
     collections::HashMap,
@@ -13,8 +14,10 @@ use std::{
 
 use arc_swap::ArcSwap;
 use callboard_types::{
-    CallError, ClusterView, ErrorKind, Kind, TypeDefinition, TypeView, actor_id::check_name,
+    CallError, ClusterView, Durability, ErrorKind, Kind, TypeDefinition, TypeView,
+    actor_id::check_name,
     evolution::Evolution,
+    queries::{LOG_ACTION, QUERY_ACTION, TypeQueries},
 };
 use prost_reflect::DescriptorPool;
 use tokio::sync::watch;
@@ -25,6 +28,7 @@ use crate::{
 };
 
 pub use key_fields::KeyFields;
+pub use queries::CompiledQueries;
 
 /// A shard, as (type id, number).
 pub type TypeShard = (u32, u32);
@@ -41,6 +45,10 @@ pub struct TypeRuntime {
     pub definition: Arc<TypeDefinition>,
     /// The type's schema history and rollout.
     pub evolution: Arc<Evolution>,
+    /// The type's indexes, declared queries, projection and log settings.
+    pub queries: Arc<TypeQueries>,
+    /// The compiled form of `queries`.
+    pub compiled: CompiledQueries,
     descriptors: LazyPool,
     key_fields: OnceLock<KeyFields>,
     /// The number of activations on this node, shared by all versions of the type.
@@ -60,8 +68,15 @@ impl TypeRuntime {
         if self.definition.kind != Kind::Unnamed {
             return Ok(Arc::clone(&self.view.name));
         }
-        let text =
+        let mut text =
             format!("type {} has an actor per key, but the call specifies no key", self.view.name);
+        if !self.queries.queries.is_empty() {
+            let names: Vec<&str> = self.queries.queries.keys().map(String::as_str).collect();
+            text = format!(
+                "{text}. Only these queries are called without a key: {}",
+                names.join(", ")
+            );
+        }
         Err(CallError::new(ErrorKind::InvalidActorKey, text))
     }
 
@@ -71,6 +86,7 @@ impl TypeRuntime {
         usage: Arc<Usage>,
         evolution: Arc<Evolution>,
         descriptors: LazyPool,
+        compiled: CompiledQueries,
     ) -> Arc<Self> {
         let definition = Arc::new(view.definition.clone());
         let active = known.map_or_else(Arc::default, |known| Arc::clone(&known.active));
@@ -78,7 +94,19 @@ impl TypeRuntime {
         let pooled = definition.kind == Kind::Pooled;
         let pool = pool.or_else(|| pooled.then(|| Pool::new(view.shards.len())));
         let key_fields = OnceLock::new();
-        Arc::new(Self { view, definition, evolution, descriptors, key_fields, active, pool, usage })
+        let queries = Arc::clone(&compiled.metadata);
+        Arc::new(Self {
+            view,
+            definition,
+            evolution,
+            queries,
+            compiled,
+            descriptors,
+            key_fields,
+            active,
+            pool,
+            usage,
+        })
     }
 
     /// Returns the name of an action's request message, including for actions that only other versions of the type
@@ -87,6 +115,7 @@ impl TypeRuntime {
     pub fn input_type(&self, action: &str) -> Option<&str> {
         let input = match self.definition.actions.get(action) {
             Some(action) => &action.input_type,
+            None if let Some(query) = self.queries.queries.get(action) => &query.input_type,
             None => &self.evolution.history.interface.actions.get(action)?.input_type,
         };
         (!input.is_empty()).then_some(input.as_str())
@@ -131,17 +160,17 @@ impl TypeRuntime {
     /// # Errors
     /// Returns `InvalidArgument` if the registered descriptor set cannot be decoded.
     pub fn descriptors(&self) -> Result<&DescriptorPool, CallError> {
-        let decode =
-            || DescriptorPool::decode(self.view.descriptor_set.as_ref()).map_err(|e| e.to_string());
-        self.descriptors.get_or_init(decode).as_ref().map_err(|error| {
-            CallError::new(
-                ErrorKind::InvalidArgument,
-                format!(
-                    "the descriptors that hosts registered for the type cannot be read: {error}"
-                ),
-            )
-        })
+        decoded(&self.descriptors, &self.view)
     }
+}
+
+fn decoded<'a>(pool: &'a LazyPool, of: &TypeView) -> Result<&'a DescriptorPool, CallError> {
+    let decode = || DescriptorPool::decode(of.descriptor_set.as_ref()).map_err(|e| e.to_string());
+    pool.get_or_init(decode).as_ref().map_err(|error| {
+        let text =
+            format!("the descriptors that hosts registered for the type cannot be read: {error}");
+        CallError::new(ErrorKind::InvalidArgument, text)
+    })
 }
 
 /// One version of the catalog.
@@ -152,19 +181,35 @@ pub struct Catalog {
     /// The types in the view's order.
     types: Vec<Arc<TypeRuntime>>,
     systems: Systems,
+    /// True if the node encrypts its store.
+    pub is_encrypted: bool,
 }
 
 impl Catalog {
+    /// Creates a catalog without types.
+    #[must_use]
+    pub fn empty(is_encrypted: bool) -> Self {
+        Self { is_encrypted, ..Self::default() }
+    }
+
     /// Builds the next version of the catalog. Unchanged types are shared with `previous`.
     #[must_use]
     pub fn next(previous: &Self, view: &Arc<ClusterView>) -> Self {
         let systems = Systems::next(&previous.systems, view);
         let (unset, mut pools) = (Arc::<Evolution>::default(), None);
+        let (subscribers, is_encrypted) = (queries::subscribers(view), previous.is_encrypted);
         let types = view.types.iter().enumerate().map(|(at, next)| {
             let evolution = view.evolutions.get(&next.id).unwrap_or(&unset);
+            let subscribers = subscribers.get(&next.id).map_or(&[][..], Vec::as_slice);
+            let revision = view.queries.get(&next.id).map_or(0, |queries| queries.revision);
+            let is_current = |known: &TypeRuntime| {
+                known.evolution == *evolution
+                    && known.queries.revision == revision
+                    && known.compiled.subscribers == subscribers
+            };
             // Fast path: most types keep their position, and there may be very many.
             if let Some(same) = previous.types.get(at).filter(|of| Arc::ptr_eq(&of.view, next))
-                && same.evolution == *evolution
+                && is_current(same)
             {
                 return Arc::clone(same);
             }
@@ -174,20 +219,25 @@ impl Catalog {
             match known {
                 Some(known)
                     if (Arc::ptr_eq(&known.view, next) || known.view == *next)
-                        && known.evolution == *evolution =>
+                        && is_current(known) =>
                 {
                     Arc::clone(known)
                 }
                 known => {
                     let usage = systems.require(&next.system);
                     let pools = pools.get_or_insert_with(|| previous.pools());
-                    let pool = Arc::clone(pools.entry(next.descriptor_set.as_ptr()).or_default());
+                    let mut pool_of = |of: &TypeView| {
+                        Arc::clone(pools.entry(of.descriptor_set.as_ptr()).or_default())
+                    };
+                    let pool = pool_of(next);
+                    let compiled =
+                        CompiledQueries::new(view, next, subscribers, is_encrypted, pool_of);
                     let (known, evolution) = (known.map(AsRef::as_ref), Arc::clone(evolution));
-                    TypeRuntime::new(Arc::clone(next), known, usage, evolution, pool)
+                    TypeRuntime::new(Arc::clone(next), known, usage, evolution, pool, compiled)
                 }
             }
         });
-        Self { types: types.collect(), view: Arc::clone(view), systems }
+        Self { types: types.collect(), view: Arc::clone(view), systems, is_encrypted }
     }
 
     /// Returns the decoded descriptors, keyed by the memory address of their encoded bytes. The address works as a key
@@ -201,6 +251,40 @@ impl Catalog {
     #[must_use]
     pub fn type_of(&self, system: &str, actor_type: &str) -> Option<&Arc<TypeRuntime>> {
         self.view.position_of(system, actor_type).map(|at| &self.types[at])
+    }
+
+    /// Returns true if a call is a query or a log read, which the node serves from the store without an activation.
+    #[must_use]
+    pub fn is_read(&self, [system, actor_type, key]: [&str; 3], action: &str) -> bool {
+        let is_declared = || {
+            let found = self.type_of(system, actor_type);
+            found.is_some_and(|found| found.queries.queries.contains_key(action))
+        };
+        matches!(action, QUERY_ACTION | LOG_ACTION)
+            || (key.is_empty() || key == actor_type) && is_declared()
+    }
+
+    /// Checks that a type with this definition can have indexes, queries, sources and logs.
+    pub(crate) fn check_queryable(&self, definition: &TypeDefinition) -> Result<(), CallError> {
+        if definition.durability != Durability::Durable {
+            let text = format!(
+                "type {} is not durable; only durable types have indexes, queries, projections and logs",
+                definition.name
+            );
+            return Err(CallError::new(ErrorKind::InvalidArgument, text));
+        }
+        if self.view.before_version_13 {
+            let text = "the cluster has a node of an earlier release, which lacks indexes, queries, projections and logs; \
+                upgrade all nodes first";
+            return Err(CallError::new(ErrorKind::ProtocolVersion, text));
+        }
+        Ok(())
+    }
+
+    /// Checks that an actor of this type may append to its log.
+    pub(crate) fn check_append(&self, actor_type: &TypeRuntime) -> Result<(), CallError> {
+        self.check_queryable(&actor_type.definition)?;
+        actor_type.usage.check_log_growth()
     }
 
     /// Finds a type, or reports which part of its name is unknown.

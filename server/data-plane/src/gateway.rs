@@ -7,6 +7,7 @@
 mod channels;
 pub(crate) mod delayed;
 mod identity;
+pub(crate) mod reads;
 mod state;
 mod streaming;
 
@@ -39,6 +40,7 @@ use crate::{
     convert,
     inspect::Inspector,
     ports::Schedules,
+    queries::Reads,
     router::{Requester, Router},
     transcode,
     workers::RoutedCall,
@@ -62,6 +64,7 @@ pub struct Gateway {
     inspector: Inspector,
     schedules: Arc<dyn Schedules>,
     channels: Channels,
+    pub(crate) reads: Reads,
     /// The counter that generates the ids of this process's streams.
     pub(crate) sinks: Arc<AtomicU64>,
     /// True once streams reject new calls.
@@ -80,12 +83,13 @@ impl Gateway {
     /// Creates a gateway. Stored state is read from `store` regardless of its owner, and in-memory state through the
     /// inspector. Delayed calls become `schedules`. `sinks` generates stream ids that are unique within the process.
     #[must_use]
-    pub fn new(
+    pub(crate) fn new(
         router: Router,
         store: Arc<dyn StateStore>,
         inspector: Inspector,
         schedules: Arc<dyn Schedules>,
         channels: Channels,
+        reads: Reads,
         sinks: Arc<AtomicU64>,
     ) -> Self {
         Self {
@@ -94,6 +98,7 @@ impl Gateway {
             inspector,
             schedules,
             channels,
+            reads,
             sinks,
             refuses: Arc::default(),
             closing: CancellationToken::new(),
@@ -105,6 +110,7 @@ impl Gateway {
     pub fn close(&self) {
         self.refuses.store(true, Ordering::Release);
         self.closing.cancel();
+        self.reads.close();
     }
 
     /// Returns the router.
@@ -238,6 +244,10 @@ impl Gateway {
         let (to, outcome) = oneshot::channel();
         let now = self.now();
         let catalog = self.router.catalog();
+        if reads::is_read(&catalog, &request) {
+            drop(catalog);
+            return reads::call(self, auth, request).await;
+        }
         let checked = self.check(auth, &catalog, request, now)?;
         drop(catalog);
         if let Some(due) = checked.due {

@@ -10,5 +10,6 @@ pub mod forward;
 pub mod gateway;
 pub mod host;
 pub mod insight;
+pub mod queries;
 pub mod stats_query;
 mod type_removal;

@@ -76,3 +76,23 @@ pub fn fill(actor_type: &TypeRuntime, action: &str, argument: &Payload, key: &st
     });
     filled.unwrap_or_else(|| argument.clone())
 }
+
+/// Checks that the new state of a projection in Spawn's style belongs to its actor. Spawn stores such a state as the row
+/// that its key field names, so accepting another key would silently give different rows.
+pub(crate) fn check_row(
+    actor_type: &TypeRuntime,
+    state: &[u8],
+    key: &str,
+) -> Result<(), CallError> {
+    let Some(field) = &actor_type.key_fields().of_row else { return Ok(()) };
+    let Some(other) = field.value(state).filter(|other| !other.is_empty() && *other != key) else {
+        return Ok(());
+    };
+    let other: String = other.chars().take(64).collect();
+    let text = format!(
+        "the field {} of the projection's new state is {other:?}, but the actor's key is {key:?}; the turn was discarded. \
+         To choose the actor, set `key` in the projection's source",
+        field.name
+    );
+    Err(CallError::new(ErrorKind::InvalidHostAnswer, text).with("field", &field.name))
+}

@@ -14,8 +14,10 @@ pub mod activity;
 pub mod budget;
 pub mod call;
 pub mod catalog;
+pub mod commit_hints;
 pub mod convert;
 pub mod demand;
+pub mod derived;
 pub mod insight;
 pub mod key_field;
 pub mod metrics;
@@ -29,6 +31,7 @@ pub mod transcode;
 // Pure state machines.
 pub mod activation;
 pub mod channels;
+pub mod declarations;
 pub mod deliveries;
 
 // Async shells that run the state machines.
@@ -42,10 +45,12 @@ pub mod workers;
 // Authorisation and routing.
 pub mod gateway;
 pub mod inspect;
+pub mod queries;
 pub mod router;
 
-// Sources of calls: gRPC services, the scheduler and the test clock.
+// Sources of calls: gRPC services, background builds, the scheduler and the test clock.
 pub mod grpc;
+pub mod maintenance;
 pub mod scheduler;
 pub mod test_clock;
 

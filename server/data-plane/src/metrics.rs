@@ -54,6 +54,19 @@ pub const LARGE_STATES_TOTAL: &str = "callboard_large_states_total";
 /// Host sessions.
 pub const HOST_SESSIONS: &str = "callboard_host_sessions";
 
+/// Completed reads, by `kind` (`query` or `log`) and `outcome`. Each refresh of a live result counts once.
+pub const READS_TOTAL: &str = "callboard_reads_total";
+/// The duration of a read, by `kind`, including its wait for other reads.
+pub const READ_SECONDS: &str = "callboard_read_seconds";
+/// Actors that successful queries have read.
+pub const QUERY_SCANNED_TOTAL: &str = "callboard_query_scanned_total";
+/// Subscribers of live queries, and followers of logs.
+pub const LIVE_SUBSCRIBERS: &str = "callboard_live_subscribers";
+/// Unfinished builds of indexes and projections that this node runs.
+pub const BUILDS: &str = "callboard_builds";
+/// The age of the oldest change that a projection has not processed, by `system` and `type`. One node reports it.
+pub const PROJECTION_LAG_SECONDS: &str = "callboard_projection_lag_seconds";
+
 /// Accepted calls that wait in the store until memory is available.
 pub const CALLS_STORED: &str = "callboard_calls_stored";
 /// Actors that were evicted before their idle timeout to free memory.

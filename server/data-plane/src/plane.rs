@@ -10,10 +10,14 @@ use callboard_proto::peer::v1::forward_service_server::ForwardServiceServer;
 use callboard_statestore::StateStore;
 use callboard_transport::peer::PeerDialer;
 use callboard_types::{Amounts, NodeId, limits};
-use futures::{FutureExt as _, future::join4};
+use futures::{
+    FutureExt as _,
+    future::{BoxFuture, join, join_all},
+};
 use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::{
+    activation::machine::TurnCall,
     budget::Budget,
     fanout::{FanOut, LocalDelivery, Subscribers},
     forward::{ForwardQueue, Peers},
@@ -23,11 +27,14 @@ use crate::{
         dead_letters::DeadLetters,
         forward::Forwarding,
         host::{Hosts, Sessions},
+        queries::QueryAdmin,
         stats_query::StatsCollector,
     },
     insight::{SampledTurn, Sampler},
     inspect::Inspector,
+    maintenance::Maintenance,
     ports::Directory,
+    queries::Reads,
     router::Router,
     scheduler::Scheduler,
     store::{ReadFailure, ReadQueue, Reader, WriteQueue, Writer},
@@ -35,6 +42,8 @@ use crate::{
     worker::{Worker, WorkerParts},
     workers::{self, Message, Workers},
 };
+
+type Task = BoxFuture<'static, ()>;
 
 /// Settings of the data plane.
 #[derive(Clone, Debug)]
@@ -56,11 +65,11 @@ pub struct DataPlane {
     /// The shard workers. Run each on its own thread, together with that thread's connections.
     pub workers: Vec<Worker>,
     /// The commit writer and the store readers.
-    pub store_tasks: Vec<futures::future::BoxFuture<'static, ()>>,
-    /// The forwarder with its peer streams, the fan-out and the scheduler.
-    pub routing_tasks: Vec<futures::future::BoxFuture<'static, ()>>,
-    /// The task that follows the cluster view and sends topology changes to hosts. Run it on any runtime.
-    pub catalog: futures::future::BoxFuture<'static, ()>,
+    pub store_tasks: Vec<Task>,
+    /// The forwarder with its peer streams, the fan-out, the scheduler, and the reads of turns.
+    pub routing_tasks: Vec<Task>,
+    /// The task that follows the cluster view and does the background work. Run it on any runtime.
+    pub catalog: Task,
     /// The handle for the services and for shutdown.
     pub handle: Handle,
 }
@@ -84,16 +93,13 @@ pub struct Handle {
     pub dead_letters: DeadLetters,
     /// `InsightService` and `DemandService` of `callboard.control.v1`.
     pub insight: StatsCollector,
+    /// `QueriesService` of `callboard.control.v1`.
+    pub queries: QueryAdmin,
     /// The test clock. Only a node for tests may expose it.
     pub test_clock: TestClock,
     forwarding: Forwarding,
-    channels: Channels,
-    forwards: ForwardQueue,
     sessions: Sessions,
-    router: Router,
-    writes: WriteQueue,
-    fatal: watch::Receiver<Option<String>>,
-    read_failure: ReadFailure,
+    core: Core,
 }
 
 impl DataPlane {
@@ -111,7 +117,9 @@ impl DataPlane {
             Writer::new(Arc::clone(&store), node, limits::COMMIT_QUEUE_MAX, fatal.clone());
         let ((reads, read_jobs), arrivals) = (ReadQueue::new(), Arc::default());
         let (workers, inboxes) = inboxes(options.workers);
-        let (catalog, follow) = workers::follow(directory.view(), workers.clone());
+        let (catalog, follow) =
+            workers::follow(directory.view(), workers.clone(), store.is_encrypted());
+        let (turn_read_queue, turn_reads) = mpsc::channel(limits::QUERIES_WAITING_MAX);
         let peers = Peers::new(options.peers.clone(), budget.clone());
         let (forwards, forwarder) =
             ForwardQueue::new(node, catalog.clone(), workers.clone(), peers.clone());
@@ -133,58 +141,111 @@ impl DataPlane {
             broadcasts: Arc::new(broadcasts.clone()),
             budget: budget.clone(),
             arrivals: Arc::clone(&arrivals),
+            turn_reads: turn_read_queue.clone(),
         });
         let built = parts.map(Worker::new).collect();
-        let router = Router::new(node, catalog, workers.clone(), forwards.clone(), lease.clone());
+        let router = Router::new(node, catalog, workers.clone(), forwards.clone(), lease);
         let router = router.with_budget(budget.clone());
         let channels = Channels::new(router.clone(), broadcasts.clone(), local);
-        let schedules = directory.schedules();
-        let inspector = Inspector::new(router.clone(), Arc::clone(&store), peers.clone());
-        let watch = inspector.clone().monitor_usage();
-        let sinks = Arc::new(AtomicU64::new(1));
-        let sessions = Sessions::default();
-        let insight = StatsCollector::new(router.clone(), peers, sessions.clone());
-        let announce = sessions.clone().announce_nodes(router.catalog_reader());
+        let dead_letters = DeadLetters::new(router.clone(), Arc::clone(&store), broadcasts);
         let reader = |jobs| {
             let (store, failure) = (Arc::clone(&store), Arc::clone(&read_failure));
             Reader::new(store, workers.clone(), jobs, budget.clone(), fatal.clone(), failure)
         };
-        let scheduler =
-            Scheduler::new(router.clone(), lease, Arc::clone(&schedules), Arc::clone(&store));
-        let test_clock = TestClock::new(router.clock(), &workers, scheduler.activity_queries());
-        let host_options = (options.host_ping, options.version);
-        let hosts = Hosts::new(router.clone(), directory, sessions.clone(), host_options);
-        let review = hosts.clone().review_schemas();
-        let (here, local) = (insight.clone(), channels.clone());
-        let forwarding =
-            Forwarding::new(router.clone(), inspector.clone(), here, local, Arc::clone(&sinks));
-        let (states, local) = (Arc::clone(&store), channels.clone());
-        let gateway =
-            Gateway::new(router.clone(), states, inspector.clone(), schedules, local, sinks);
         let readers = read_jobs.into_iter().map(|jobs| reader(jobs).run().boxed());
-        let routing = [forwarder.run().boxed(), fan_out.run().boxed(), scheduler.run().boxed()];
-        Self {
-            workers: built,
-            store_tasks: readers.chain([writer(workers.clone()).run().boxed()]).collect(),
-            routing_tasks: routing.into(),
-            catalog: Box::pin(join4(follow, announce, watch, review).map(drop)),
-            handle: Handle {
-                gateway,
-                hosts,
-                dead_letters: DeadLetters::new(router.clone(), Arc::clone(&store), broadcasts),
-                actors: Actors::new(router.clone(), store, inspector, insight.clone()),
-                forwarding,
-                insight,
-                test_clock,
-                channels,
-                forwards,
-                sessions,
-                router,
-                writes,
-                fatal: fatal_seen,
-                read_failure,
+        let store_tasks = readers.chain([writer(workers.clone()).run().boxed()]).collect();
+        let core = Core { router, channels, forwards, writes, fatal: fatal_seen, read_failure };
+        let parts = ServiceParts { core, store, directory, peers, dead_letters, turn_reads };
+        let (handle, mut routing_tasks, background) = parts.start(options);
+        routing_tasks.extend([forwarder.run().boxed(), fan_out.run().boxed()]);
+        let catalog = join(follow, background).map(drop).boxed();
+        Self { workers: built, store_tasks, routing_tasks, catalog, handle }
+    }
+}
+
+/// The parts of the call path that a [`Handle`] controls and monitors.
+#[derive(Clone, Debug)]
+struct Core {
+    router: Router,
+    channels: Channels,
+    forwards: ForwardQueue,
+    writes: WriteQueue,
+    fatal: watch::Receiver<Option<String>>,
+    read_failure: ReadFailure,
+}
+
+/// The dependencies of the services.
+struct ServiceParts {
+    core: Core,
+    store: Arc<dyn StateStore>,
+    directory: Arc<dyn Directory>,
+    peers: Peers,
+    dead_letters: DeadLetters,
+    turn_reads: mpsc::Receiver<TurnCall>,
+}
+
+impl ServiceParts {
+    /// Builds the services. Also returns their routing tasks, and their background work.
+    fn start(self, options: &Options) -> (Handle, Vec<Task>, Task) {
+        let Self { core, store, directory, peers, dead_letters, turn_reads } = self;
+        let (router, store, hints) =
+            (|| core.router.clone(), || Arc::clone(&store), || Arc::clone(core.writes.hints()));
+        let (schedules, sessions) = (directory.schedules(), Sessions::default());
+        let (channels, sinks) = (|| core.channels.clone(), Arc::new(AtomicU64::new(1)));
+        let inspector = Inspector::new(router(), store(), peers.clone());
+        let insight = StatsCollector::new(router(), peers.clone(), sessions.clone());
+        let scheduler =
+            Scheduler::new(router(), directory.lease(), Arc::clone(&schedules), store());
+        let hosts =
+            Hosts::new(router(), directory, sessions.clone(), (options.host_ping, options.version));
+        let metadata = hosts.reconciler().metadata;
+        let (reads, serve_reads) =
+            Reads::new(&core.router, store(), metadata.clone(), (hints(), peers), turn_reads);
+        let background = [
+            sessions.clone().announce_nodes(core.router.catalog_reader()).boxed(),
+            inspector.clone().monitor_usage().boxed(),
+            hosts.clone().review_schemas().boxed(),
+            hosts.reconciler().run().boxed(),
+            Maintenance { router: router(), store: store(), metadata, hints: hints() }
+                .run()
+                .boxed(),
+        ];
+        let handle = Handle {
+            gateway: Gateway::new(
+                router(),
+                store(),
+                inspector.clone(),
+                schedules,
+                channels(),
+                reads,
+                Arc::clone(&sinks),
+            ),
+            queries: QueryAdmin {
+                router: router(),
+                store: store(),
+                reconciler: hosts.reconciler(),
             },
-        }
+            actors: Actors::new(router(), store(), inspector.clone(), insight.clone()),
+            forwarding: Forwarding::new(
+                router(),
+                inspector,
+                insight.clone(),
+                channels(),
+                hints(),
+                sinks,
+            ),
+            test_clock: TestClock::new(
+                core.router.clock(),
+                core.router.workers(),
+                scheduler.activity_queries(),
+            ),
+            hosts,
+            dead_letters,
+            insight,
+            sessions,
+            core,
+        };
+        (handle, vec![scheduler.run().boxed(), serve_reads], join_all(background).map(drop).boxed())
     }
 }
 
@@ -209,28 +270,37 @@ impl Handle {
     /// that a call without a trace starts a new trace.
     pub async fn sample(&self, share: f64) -> mpsc::Receiver<SampledTurn> {
         let (to, turns) = mpsc::channel(limits::SPANS_WAITING_MAX);
-        self.router.workers().send_all(|| Message::Sample(Sampler::new(share, to.clone()))).await;
+        self.core
+            .router
+            .workers()
+            .send_all(|| Message::Sample(Sampler::new(share, to.clone())))
+            .await;
         turns
     }
 
     /// Waits until the state store has failed permanently, and returns the reason.
     pub async fn fatal(&mut self) -> String {
-        match self.fatal.wait_for(Option::is_some).await {
+        match self.core.fatal.wait_for(Option::is_some).await {
             Ok(why) => why.clone().unwrap_or_default(),
             // The writer has ended because the node is stopping.
             Err(_) => futures::future::pending().await,
         }
     }
 
-    /// Starts the shutdown by ending channel subscriptions. See [`drain`](Self::drain).
+    /// Starts the shutdown by ending channel subscriptions and live reads. See [`drain`](Self::drain).
     pub fn start_draining(&self) {
-        self.channels.end();
+        self.core.channels.end();
+        self.gateway.reads.close();
     }
 
     /// Returns the reason why commits or reads are currently failing, if they are.
     #[must_use]
     pub fn store_failure(&self) -> Option<Arc<String>> {
-        self.writes.is_down().then(|| self.writes.cause()).or_else(|| self.read_failure.load_full())
+        self.core
+            .writes
+            .is_down()
+            .then(|| self.core.writes.cause())
+            .or_else(|| self.core.read_failure.load_full())
     }
 
     /// Returns the number of sessions that host a type on this node.
@@ -242,7 +312,7 @@ impl Handle {
     /// Returns the number of activations of a type on this node.
     #[must_use]
     pub fn active_of(&self, system: &str, actor_type: &str) -> u64 {
-        self.router.catalog().type_of(system, actor_type).map_or(0, |found| found.active())
+        self.core.router.catalog().type_of(system, actor_type).map_or(0, |found| found.active())
     }
 
     /// Returns the cluster-wide usage of the systems that have a quota, as far as it is known. Schedules are not
@@ -256,7 +326,7 @@ impl Handle {
     pub async fn drain(&self, timeout: Duration) -> bool {
         self.gateway.close();
         self.sessions.announce_draining(timeout);
-        let workers = self.router.workers();
+        let workers = self.core.router.workers();
         let mut done = Vec::new();
         for worker in 0..workers.count() {
             let (to, drained) = oneshot::channel();
@@ -268,7 +338,7 @@ impl Handle {
                 let _ = drained.await;
             }
             // Also wait for the calls that this node has forwarded to other nodes.
-            self.forwards.idle().await;
+            self.core.forwards.idle().await;
         };
         let all = async {
             // Streaming calls may run until their deadline at their reader's pace, so they are cut off after a grace
@@ -276,12 +346,14 @@ impl Handle {
             let grace = Duration::from_millis(limits::STREAMING_DRAIN_MS).min(timeout / 2);
             let mut all = std::pin::pin!(all);
             if tokio::time::timeout(grace, &mut all).await.is_err() {
-                self.router.cut_off_readers().await;
+                self.core.router.cut_off_readers().await;
                 all.await;
             }
         };
         let in_time = tokio::time::timeout(timeout, all).await.is_ok();
         self.sessions.close_all();
+        // This ends the streams of commit hints, which other nodes would otherwise keep open.
+        self.core.router.readers_cut_off().cancel();
         in_time
     }
 }

@@ -6,7 +6,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use callboard_types::{
     CallError, ClusterView, DueCursor, Epoch, Lease, Millis, Occurrence, OccurrenceResult, ShardId,
-    TypeDefinition, evolution::TypeGroup,
+    TypeDefinition, evolution::TypeGroup, queries::TypeQueries,
 };
 use tokio::sync::watch;
 
@@ -50,6 +50,19 @@ pub trait Directory: std::fmt::Debug + Send + Sync + 'static {
         Err(CallError::new(
             callboard_types::ErrorKind::Internal,
             "this node does not support schema histories",
+        ))
+    }
+
+    /// Replaces the indexes, declared queries, projection and log settings of a type. Returns the version of a cluster
+    /// view that contains them.
+    ///
+    /// # Errors
+    /// Returns `DescriptorChanged` unless the revision follows the stored one, `InvalidQuery` if projections would form a
+    /// cycle, or a retryable error if the control plane has no leader.
+    async fn set_queries(&self, _type_id: u32, _queries: TypeQueries) -> Result<u64, CallError> {
+        Err(CallError::new(
+            callboard_types::ErrorKind::Internal,
+            "this node does not support queries",
         ))
     }
 

@@ -240,6 +240,21 @@ impl Usage {
         Ok(())
     }
 
+    /// Checks that the system is below its quota of stored bytes. Unlike a state, a log can grow without limit.
+    pub(crate) fn check_log_growth(&self) -> Result<(), CallError> {
+        let limit = self.part.load().as_deref().and_then(|part| part.limits.stored_bytes);
+        match limit
+            .filter(|limit| self.counted.load(Relaxed) && self.stored_bytes.load(Relaxed) >= *limit)
+        {
+            // The error is final, because the action has already run and each retry would run it again.
+            Some(limit) => Err(CallError {
+                kind: ErrorKind::QuotaExceeded,
+                ..self.refusal("stored_bytes", limit, 0)
+            }),
+            None => Ok(()),
+        }
+    }
+
     /// Returns the number of stored actors, including those that the last count may have missed.
     fn actors(&self) -> u64 {
         let since = self.created.load(Relaxed).saturating_sub(self.known.load(Relaxed));

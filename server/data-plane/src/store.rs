@@ -30,3 +30,13 @@ pub fn read_error(error: &Error) -> CallError {
         _ => CallError::new(ErrorKind::StoreUnavailable, format!("{error}. Retry the read")),
     }
 }
+
+/// Processes rows on a blocking thread, so that the work does not delay calls.
+pub(crate) async fn off_thread<T: Send + 'static>(
+    work: impl FnOnce() -> Result<T, CallError> + Send + 'static,
+) -> Result<T, CallError> {
+    tokio::task::spawn_blocking(work).await.unwrap_or_else(|error| {
+        let kind = if error.is_panic() { ErrorKind::Internal } else { ErrorKind::ShuttingDown };
+        Err(CallError::new(kind, format!("failed to process stored rows: {error}")))
+    })
+}

@@ -69,7 +69,7 @@ pub fn checked_text(text: String) -> Result<Payload, CallError> {
     Ok(text_payload(text))
 }
 
-fn text_payload(text: String) -> Payload {
+pub(crate) fn text_payload(text: String) -> Payload {
     Payload { content_type: JSON.into(), type_url: String::new(), data: text.into() }
 }
 

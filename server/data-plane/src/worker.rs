@@ -35,6 +35,7 @@ mod drain;
 mod errors;
 mod executor;
 mod host_events;
+mod index_changes;
 mod memory;
 mod ownership;
 mod round;
@@ -56,9 +57,10 @@ use callboard_statestore::CommitResult;
 use callboard_types::{Lease, NodeId, Tick, limits, shard::key_hash};
 use tokio::sync::{mpsc, oneshot};
 
-pub(crate) use errors::{lease_lost, shutting_down};
+pub(crate) use errors::{lease_lost, shutting_down, too_many_reads};
 
 use crate::{
+    activation::machine::TurnCall,
     activity::Activity,
     budget::Budget,
     call::DeliveryOutcome,
@@ -69,7 +71,7 @@ use crate::{
     ports::Directory,
     priority::{Arrivals, NodeArrivals},
     session::SessionLink,
-    store::{ReadQueue, WriteQueue},
+    store::{ReadQueue, WriteJob, WriteQueue},
     workers::{Message, Offered, Workers, WriteKind, WriteResult},
 };
 use admission::Admission;
@@ -119,6 +121,8 @@ pub struct WorkerParts {
     pub budget: Budget,
     /// The new work on all workers, which sets the pace of backlogs.
     pub arrivals: Arc<NodeArrivals>,
+    /// The queue for the queries and log reads of turns.
+    pub turn_reads: mpsc::Sender<TurnCall>,
 }
 
 /// One shard worker. It routes messages to its components and decides the order in which they run.
@@ -137,6 +141,8 @@ pub struct Worker {
     drained: Option<oneshot::Sender<()>>,
     /// The test clock's request for a report at the end of this round.
     activity_query: Option<oneshot::Sender<Activity>>,
+    /// The barriers to submit after the commits of this round.
+    flushes: Vec<WriteJob>,
 }
 
 impl Worker {
@@ -152,6 +158,7 @@ impl Worker {
             budget: parts.budget,
             metrics: WorkerMetrics::new(parts.number),
             arrivals: Arrivals::default(),
+            turn_reads: parts.turn_reads,
         };
         let now = cx.round.now;
         Self {
@@ -166,6 +173,7 @@ impl Worker {
             ticks: Ticks::new(now),
             drained: None,
             activity_query: None,
+            flushes: Vec::new(),
         }
     }
 
@@ -294,6 +302,10 @@ impl Worker {
 
             Message::Catalog(catalog) => self.on_catalog(catalog),
             Message::Barrier(to) => drop(to.send(())),
+            Message::Flush { type_id, claimed, flushed } => {
+                self.flushes.push(WriteJob::barrier(flushed));
+                drop(claimed.send(claims::claim_and_list(&mut executor.cx, type_id)));
+            }
             Message::Activity(to) => self.activity_query = Some(to),
             Message::Inspect { type_id, key, to } => {
                 let stats = self.query().inspect(type_id, &key);
@@ -308,12 +320,14 @@ impl Worker {
             Message::Demand(to) => drop(to.send(demand::count(executor, admission))),
             Message::LiveTrace(trace) => executor.stats.add_live_trace(trace),
             Message::Sample(sampler) => executor.stats.set_sampler(sampler),
-            Message::Drain(to) => {
-                executor.cx.round.draining = true;
-                executor.deliveries.drain();
-                self.drained = Some(to);
-            }
+            Message::Drain(to) => self.start_drain(to),
         }
+    }
+
+    fn start_drain(&mut self, drained: oneshot::Sender<()>) {
+        self.executor.cx.round.draining = true;
+        self.executor.deliveries.drain();
+        self.drained = Some(drained);
     }
 
     fn on_offered(&mut self, session: &Arc<SessionLink>, types: &[Offered]) {
@@ -434,6 +448,7 @@ impl Worker {
             self.ticks.on_activity();
         }
         self.ownership.advance(executor);
+        self.flushes.drain(..).for_each(|barrier| executor.cx.out.write(barrier));
         executor.cx.withhold_unleased_replies();
         executor.cx.out.flush();
         if let Some(to) = self.activity_query.take() {

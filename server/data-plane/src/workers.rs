@@ -375,6 +375,15 @@ pub enum Message {
     WriterReady,
     /// A barrier: reply once all earlier messages have been processed.
     Barrier(oneshot::Sender<()>),
+    /// Wait for the commits that were built with earlier catalogs.
+    Flush {
+        /// The type whose shards to claim, which makes the commits of their earlier owners fail.
+        type_id: u32,
+        /// Receives the shards that are already claimed.
+        claimed: oneshot::Sender<Vec<u32>>,
+        /// Notified when this worker's earlier commits have ended.
+        flushed: oneshot::Sender<()>,
+    },
     /// Report the background work to the test clock, at the end of the round.
     Activity(oneshot::Sender<Activity>),
     /// Report on one actor. The worker does not reply if it has no lease.
@@ -470,8 +479,9 @@ impl Workers {
 pub fn follow(
     mut views: watch::Receiver<Arc<ClusterView>>,
     workers: Workers,
+    is_encrypted: bool,
 ) -> (CatalogReader, impl Future<Output = ()> + Send) {
-    let current = Arc::new(ArcSwap::from_pointee(Catalog::default()));
+    let current = Arc::new(ArcSwap::from_pointee(Catalog::empty(is_encrypted)));
     let (publish, versions) = watch::channel(0);
     let reader = CatalogReader::new(Arc::clone(&current), versions);
     let task = async move {

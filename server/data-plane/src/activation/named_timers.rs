@@ -61,23 +61,26 @@ struct Timers {
 }
 
 impl NamedTimers {
-    /// Decodes the timers from the end of an actor's row.
+    /// Decodes the timers that follow the delivery markers in a row, and returns them with the rest of the row.
     ///
     /// # Errors
     /// Returns the decoder's error message if the timers are malformed.
-    pub fn load(row: &[u8]) -> Result<Self, String> {
+    pub fn load(row: &[u8]) -> Result<(Self, &[u8]), String> {
         if row.is_empty() {
-            return Ok(Self::default());
+            return Ok((Self::default(), row));
         }
-        let by_name = postcard::from_bytes(row).map_err(|error| error.to_string())?;
-        Ok(Self(Some(Box::new(Timers { by_name, dropped: Vec::new() }))))
+        let (by_name, rest): (BTreeMap<_, _>, _) =
+            postcard::take_from_bytes(row).map_err(|error| error.to_string())?;
+        let timers =
+            (!by_name.is_empty()).then(|| Box::new(Timers { by_name, dropped: Vec::new() }));
+        Ok((Self(timers), rest))
     }
 
-    /// Appends the timers to a row, if there are any.
+    /// Appends the timers to a row.
     pub fn append_to(&self, row: &mut Vec<u8>) {
-        if let Some(timers) = self.0.as_ref().filter(|_| !self.is_empty()) {
-            row.extend(postcard::to_stdvec(&timers.by_name).expect("plain data always encodes"));
-        }
+        let none = BTreeMap::new();
+        let by_name = self.0.as_ref().map_or(&none, |timers| &timers.by_name);
+        row.extend(postcard::to_stdvec(by_name).expect("plain data always encodes"));
     }
 
     /// Returns true if no timer is set.

@@ -28,6 +28,12 @@ pub enum AdminOperation {
     },
     /// Delete and deactivate the actor, and remove all stored replies from its row.
     Purge,
+    /// Replace or extend the log with imported entries.
+    ImportLog,
+    /// Send the state to the projections that do not have it.
+    Project,
+    /// Delete a projection's actor for a rebuild. The argument is the new generation.
+    Clear,
 }
 
 /// The result of an import. The discriminant is the single byte of the reply.
@@ -70,6 +76,9 @@ impl AdminOperation {
             "$import" => Some(Self::Import { replace: false }),
             "$replace" => Some(Self::Import { replace: true }),
             "$purge" => Some(Self::Purge),
+            "$import_log" => Some(Self::ImportLog),
+            "$project" => Some(Self::Project),
+            "$clear" => Some(Self::Clear),
             _ => None,
         }
     }
@@ -85,13 +94,16 @@ impl AdminOperation {
             Self::Import { replace: false } => "$import",
             Self::Import { replace: true } => "$replace",
             Self::Purge => "$purge",
+            Self::ImportLog => "$import_log",
+            Self::Project => "$project",
+            Self::Clear => "$clear",
         }
     }
 
-    /// Returns true if the operation changes stored data, and so must be applied at most once per request id.
+    /// Returns true if repeating the operation could change stored data again, so it must be applied at most once per request id.
     #[must_use]
     pub fn mutates(self) -> bool {
-        matches!(self, Self::Delete | Self::Restore | Self::Import { .. } | Self::Purge)
+        !matches!(self, Self::Checkpoint | Self::Deactivate | Self::Project)
     }
 
     /// Builds the call that executes the operation.

@@ -93,17 +93,24 @@ impl Outcomes {
     /// # Errors
     /// Returns the decoder's error message if the row is malformed.
     pub fn load(row: &[u8], spilled_until: Millis) -> Result<Self, String> {
+        Self::load_front(row, spilled_until).map(|(outcomes, _)| outcomes)
+    }
+
+    /// Like [`load`](Self::load), but also returns the bytes that follow the timers.
+    pub(crate) fn load_front(row: &[u8], spilled_until: Millis) -> Result<(Self, &[u8]), String> {
         let (inline, marks) = InlineOutcomes::load(row)?;
         let (marks, timers) = DeliveryMarkers::load(marks)?;
-        Ok(Self {
+        let (timers, rest) = NamedTimers::load(timers)?;
+        let outcomes = Self {
             inline,
             spilled_until,
             forgotten_until: spilled_until,
             chosen: ChosenIds::new(spilled_until.0 > 0),
             marks,
-            timers: NamedTimers::load(timers)?,
+            timers,
             ..Self::default()
-        })
+        };
+        Ok((outcomes, rest))
     }
 
     /// Looks up a request id that is known not to have been used before `created_at`.
@@ -311,7 +318,13 @@ impl Outcomes {
     /// Encodes the outcomes, markers and timers for the row.
     #[must_use]
     pub fn encode_row(&self) -> Bytes {
-        if self.marks.is_empty() && self.timers.is_empty() {
+        self.encode_row_with(&[])
+    }
+
+    /// Like [`encode_row`](Self::encode_row), followed by `rest`. Empty parts at the end are left out.
+    pub(super) fn encode_row_with(&self, rest: &[u8]) -> Bytes {
+        let ends_with_markers = self.timers.is_empty() && rest.is_empty();
+        if self.marks.is_empty() && ends_with_markers {
             return Bytes::copy_from_slice(self.inline.as_bytes());
         }
         let mut row = match self.inline.as_bytes() {
@@ -319,7 +332,10 @@ impl Outcomes {
             encoded => encoded.to_vec(),
         };
         self.marks.append_to(&mut row);
-        self.timers.append_to(&mut row);
+        if !ends_with_markers {
+            self.timers.append_to(&mut row);
+            row.extend(rest);
+        }
         row.into()
     }
 

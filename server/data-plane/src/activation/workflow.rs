@@ -3,6 +3,7 @@
 //! The task that reads a host's session builds a workflow from each turn result. It assigns random request ids. If a
 //! turn is discarded and runs again, its new side effects therefore cannot be mistaken for the discarded ones.
 
+use bytes::Bytes;
 use callboard_types::{ActorId, CallError, ErrorKind, Millis};
 
 use crate::call::{Metadata, Payload};
@@ -16,6 +17,8 @@ pub struct Workflow {
     pub broadcasts: Vec<BroadcastOutput>,
     /// Changes to named timers, in order.
     pub timers: Vec<TimerChange>,
+    /// The encoded entries to append to the actor's log.
+    pub log: Vec<Bytes>,
     /// The call to the actor that replies instead of this one.
     pub next: Option<NextCall>,
     /// True to save a snapshot actor with this turn.

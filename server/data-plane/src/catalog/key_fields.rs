@@ -9,7 +9,11 @@ use super::TypeRuntime;
 
 /// The request message and key field of each action that has such a field.
 #[derive(Debug, Default)]
-pub struct KeyFields(HashMap<String, (String, KeyField)>);
+pub struct KeyFields {
+    by_action: HashMap<String, (String, KeyField)>,
+    /// The key field of the state, if the type is a projection in Spawn's style.
+    pub(crate) of_row: Option<KeyField>,
+}
 
 impl KeyFields {
     pub(super) fn of(actor_type: &TypeRuntime) -> Self {
@@ -26,12 +30,18 @@ impl KeyFields {
             let field = KeyField::of(&request, method.as_ref())?;
             Some((action.clone(), (request.full_name().to_owned(), field)))
         });
-        Self(fields.collect())
+        let has_rows =
+            actor_type.queries.projection.feeds.iter().any(|feed| feed.source.state_only);
+        let state = pool.get_message_by_name(&definition.state_type).filter(|_| has_rows);
+        Self {
+            by_action: fields.collect(),
+            of_row: state.and_then(|state| KeyField::of(&state, None)),
+        }
     }
 
     /// Returns the name of an action's request message and its key field.
     #[must_use]
     pub fn get(&self, action: &str) -> Option<&(String, KeyField)> {
-        self.0.get(action)
+        self.by_action.get(action)
     }
 }

@@ -48,7 +48,7 @@ impl Node {
         let (inbox, worker) = mpsc::channel(16);
         let workers = Workers::new(vec![inbox]);
         let (views, seen) = watch::channel(view(1, owner));
-        let (mut catalog, follow) = crate::workers::follow(seen, workers.clone());
+        let (mut catalog, follow) = crate::workers::follow(seen, workers.clone(), false);
         tokio::spawn(follow);
         catalog.wait_for(1).await;
         let (queue, forwarder) = ForwardQueue::new(

@@ -10,7 +10,7 @@ use callboard_transport::auth::AuthContext;
 use callboard_types::{CallError, ErrorKind, Retry, limits};
 use tokio::sync::mpsc;
 
-use super::{CheckedCall, Gateway, Items, respond, stopped};
+use super::{CheckedCall, Gateway, Items, reads, respond, stopped};
 use crate::{
     call::{
         ErrorRedaction, JsonConversion, Messages, Payload, Reply, ReplyTo, StreamOutcome,
@@ -36,6 +36,9 @@ impl Gateway {
         auth: &AuthContext,
         request: InvokeRequest,
     ) -> Result<Items<Item>, CallError> {
+        if reads::is_read(&self.router.catalog(), &request) {
+            return reads::watch(self, auth, request).await;
+        }
         if let Some(actor) = &request.actor {
             auth.check_and_watch(&target_of(actor).action(&request.action))?;
         }

@@ -18,6 +18,7 @@ use callboard_types::{
     error::MARK_REPLY,
     host_settings::{ActionSettings, HostSettings, RetryPolicy},
     limits,
+    queries::{LOG_ACTION, QUERY_ACTION},
     settings::{Deliver, History, Pool, RECEIVE_ACTION, Subscription, Timer},
 };
 
@@ -121,7 +122,9 @@ pub fn session_call(call: TurnCall) -> Result<SessionCall, CallError> {
     if !call.request_id.is_empty() {
         check_request_id(&call.request_id)?;
     }
-    check_not_internal(&call.action)?;
+    if !matches!(call.action.as_str(), QUERY_ACTION | LOG_ACTION) {
+        check_not_internal(&call.action)?;
+    }
     Ok(SessionCall {
         turn_id: call.turn_id,
         call_index: call.call_index,

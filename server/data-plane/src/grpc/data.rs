@@ -2,12 +2,13 @@
 //! to the actors' owners.
 
 mod export;
+mod log;
 
 use callboard_proto::{
     control::v1::{
-        ActorData, ExportActorsRequest, ExportActorsResponse, ImportActorsRequest,
-        ImportActorsResponse, ImportResult, PurgeActorsRequest, PurgeActorsResponse,
-        data_service_server::DataService,
+        ActorData, ExportActorsRequest, ExportActorsResponse, ExportLogRequest, ExportLogResponse,
+        ImportActorsRequest, ImportActorsResponse, ImportLogRequest, ImportLogResponse,
+        ImportResult, PurgeActorsRequest, PurgeActorsResponse, data_service_server::DataService,
     },
     types::v1 as pb,
 };
@@ -155,6 +156,22 @@ impl DataService for Actors {
     ) -> Result<Response<ImportActorsResponse>, Status> {
         let results = self.import(&AuthContext::of(&request), request.into_inner()).await;
         results.map(Response::new).map_err(|error| to_status(&error))
+    }
+
+    async fn export_log(
+        &self,
+        request: Request<ExportLogRequest>,
+    ) -> Result<Response<ExportLogResponse>, Status> {
+        let response = log::export(self, &AuthContext::of(&request), request.into_inner()).await;
+        response.map(Response::new).map_err(|error| to_status(&error))
+    }
+
+    async fn import_log(
+        &self,
+        request: Request<ImportLogRequest>,
+    ) -> Result<Response<ImportLogResponse>, Status> {
+        let response = log::import(self, &AuthContext::of(&request), request.into_inner()).await;
+        response.map(Response::new).map_err(|error| to_status(&error))
     }
 
     async fn purge_actors(

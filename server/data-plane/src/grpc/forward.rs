@@ -17,8 +17,8 @@ use std::{
 use callboard_proto::peer::v1::{
     BroadcastRequest, BroadcastResponse, ForwardRequest, ForwardedCall, ReadStateRequest,
     ReadStateResponse, ReadUsageRequest, ReadUsageResponse, SurveyRequest, SurveyResponse,
-    TraceRequest, TraceResponse, forward_service_server::ForwardService,
-    read_state_response::Outcome as Read,
+    TraceRequest, TraceResponse, WatchCommitsRequest, WatchCommitsResponse,
+    forward_service_server::ForwardService, read_state_response::Outcome as Read,
 };
 use callboard_transport::{peer::PeerNode, status::to_status};
 use callboard_types::{CallError, ErrorKind, NodeId, Tick, limits};
@@ -33,6 +33,7 @@ use crate::{
         MessageSink, Messages, ReplyTo, StreamExtras, StreamOutcome, StreamSink, StreamedMessage,
     },
     catalog::{Catalog, CatalogReader},
+    commit_hints::CommitHints,
     forward::wire,
     gateway::Channels,
     insight::check_trace,
@@ -51,6 +52,7 @@ pub struct Forwarding {
     inspector: Inspector,
     stats: StatsCollector,
     channels: Channels,
+    hints: Arc<CommitHints>,
     /// The counter that generates the ids of this process's streams.
     sinks: Arc<AtomicU64>,
     streams: Streams,
@@ -93,14 +95,15 @@ impl Drop for OpenStream {
 impl Forwarding {
     /// Creates the service. `sinks` generates stream ids that are unique within the process.
     #[must_use]
-    pub fn new(
+    pub(crate) fn new(
         router: Router,
         inspector: Inspector,
         stats: StatsCollector,
         channels: Channels,
+        hints: Arc<CommitHints>,
         sinks: Arc<AtomicU64>,
     ) -> Self {
-        Self { router, inspector, stats, channels, sinks, streams: Streams::default() }
+        Self { router, inspector, stats, channels, hints, sinks, streams: Streams::default() }
     }
 
     /// Returns the inspector, which queries other nodes.
@@ -160,6 +163,16 @@ fn behind() -> CallError {
 impl ForwardService for Forwarding {
     type ForwardStream = ForwardResponses;
     type TraceStream = BoxStream<'static, Result<TraceResponse, Status>>;
+    type WatchCommitsStream = BoxStream<'static, Result<WatchCommitsResponse, Status>>;
+
+    async fn watch_commits(
+        &self,
+        request: Request<WatchCommitsRequest>,
+    ) -> Result<Response<Self::WatchCommitsStream>, Status> {
+        sender(&request)?;
+        let stops = self.router.readers_cut_off().cancelled_owned();
+        Ok(Response::new(self.hints.listen().take_until(stops).map(Ok).boxed()))
+    }
 
     async fn survey(
         &self,

@@ -4,6 +4,7 @@
 //! the host closes its half, violates the protocol or fails to respond to pings, or when a worker closes its link.
 
 mod access;
+mod declarations;
 mod reader;
 mod register;
 mod schemas;
@@ -37,17 +38,19 @@ use prost::Message as _;
 use tokio::sync::{Semaphore, mpsc};
 use tonic::{Request, Response, Status, Streaming};
 
+pub(crate) use self::declarations::Reconciler;
 use self::type_filter::TypeFilter;
 use crate::{
     catalog::CatalogReader,
     metrics,
     ports::Directory,
+    queries::metadata::MetadataWriter,
     router::Router,
     session::{HostInfo, SessionLink},
 };
 
 /// The host protocol version of this node, as (major, minor).
-const PROTOCOL: (u32, u32) = (1, 1);
+const PROTOCOL: (u32, u32) = (1, 2);
 /// The timeout for a host to send its Hello frame.
 const HELLO_TIMEOUT: Duration = Duration::from_secs(5);
 /// The size in bytes after which no more frames are added to a stream message.
@@ -167,6 +170,15 @@ impl Hosts {
         let ids = Arc::new(AtomicU64::new(1));
         let registering = Arc::new(Semaphore::new(limits::REGISTERING_MAX));
         Self { router, directory, sessions, ids, registering, ping, version }
+    }
+
+    /// Returns the component that applies the hosts' indexes, queries and sources.
+    pub(crate) fn reconciler(&self) -> Reconciler {
+        let (directory, catalog) = (Arc::clone(&self.directory), self.router.catalog_reader());
+        Reconciler {
+            sessions: self.sessions.clone(),
+            metadata: MetadataWriter { directory, catalog },
+        }
     }
 
     async fn hello(

@@ -72,6 +72,12 @@ async fn count(
     let known = usage.begin_count();
     let (mut actors, mut bytes) = (0, 0);
     for of_system in catalog.types().iter().filter(|one| *one.view.system == *system) {
+        let began = Instant::now();
+        let log_bytes = store.log_bytes(system, &of_system.view.name).await?;
+        if log_bytes > 0 {
+            bytes += log_bytes;
+            tokio::time::sleep(began.elapsed() * (COUNT_SHARE - 1)).await;
+        }
         let mut after = String::new();
         loop {
             let began = Instant::now();

@@ -153,7 +153,7 @@ impl Schedules for JustMissed {
 #[tokio::test]
 async fn occurrence_due_between_a_check_and_the_sleep_is_not_missed() {
     let workers = Workers::new(vec![mpsc::channel(1).0]);
-    let (catalog, _) = workers::follow(watch::channel(Arc::default()).1, workers.clone());
+    let (catalog, _) = workers::follow(watch::channel(Arc::default()).1, workers.clone(), false);
     let peers = Peers::new(None, Budget::new(u64::MAX));
     let (forwards, _) = ForwardQueue::new(ME, catalog.clone(), workers.clone(), peers);
     let router = Router::new(ME, catalog, workers, forwards, Lease::unlimited());

@@ -8,6 +8,7 @@
 //! - If an actor's commit is discarded, its later commits are discarded too, because they build on the lost state. This
 //!   continues until the worker reports that the actor has restarted.
 
+mod barriers;
 mod causes;
 mod committer;
 mod failures;
@@ -37,13 +38,17 @@ use tokio::sync::{mpsc, watch};
 
 pub use self::job::WriteJob;
 use self::{
+    barriers::Barriers,
     causes::Causes,
     committer::{Committer, FinishedTransaction},
     group::Group,
     job::WritePayload,
     machine_batching::{Batching, GROUP_JOBS_MIN, PARTITIONS_MAX, PartitionSet},
 };
-use crate::workers::{Message, Slot, Workers};
+use crate::{
+    commit_hints::CommitHints,
+    workers::{Message, Slot, Workers},
+};
 
 /// The maximum number of job batches that are received from the queue at a time.
 const RECEIVE_BATCHES_MAX: usize = 64;
@@ -59,6 +64,7 @@ struct Shared {
     causes: ArcSwap<Causes>,
     starved: AtomicBool,
     commit_micros: AtomicU64,
+    hints: Arc<CommitHints>,
 }
 
 impl Shared {
@@ -120,6 +126,11 @@ impl WriteQueue {
         self.shared.commit_micros.load(Ordering::Relaxed)
     }
 
+    /// Returns the hints about the writer's transactions.
+    pub(crate) fn hints(&self) -> &Arc<CommitHints> {
+        &self.shared.hints
+    }
+
     /// Returns true while commits fail in any write partition.
     #[must_use]
     pub fn is_down(&self) -> bool {
@@ -141,6 +152,7 @@ pub struct Writer {
     /// The waiting jobs with their workers, by write partition. The store commits each partition sequentially.
     waiting: Vec<VecDeque<(usize, WriteJob)>>,
     batching: Batching,
+    barriers: Barriers,
     transactions: FuturesUnordered<BoxFuture<'static, FinishedTransaction>>,
     /// The actors in the transactions in progress. Their later jobs wait, so that they stay in order.
     in_progress: HashSet<ActorId>,
@@ -168,6 +180,7 @@ impl Writer {
             jobs,
             waiting: (0..partitions).map(|_| VecDeque::new()).collect(),
             batching: Batching::new(partitions),
+            barriers: Barriers::default(),
             transactions: FuturesUnordered::new(),
             in_progress: HashSet::new(),
             discarded: HashSet::new(),
@@ -181,6 +194,8 @@ impl Writer {
         let mut open = true;
         loop {
             let wake = self.start_transactions();
+            self.barriers
+                .release(self.waiting.iter().filter_map(|jobs| Some(jobs.front()?.1.number)));
             if !open && self.transactions.is_empty() {
                 return;
             }
@@ -221,17 +236,23 @@ impl Writer {
             }
             self.committer.shared.waiting.fetch_sub(group.jobs, Ordering::AcqRel);
             self.in_progress.extend(group.ids().cloned());
+            self.barriers.on_started(group.first_job);
             self.batching.started(now, group.partitions, group.jobs);
             self.transactions.push(Box::pin(Arc::clone(&self.committer).commit(group)));
         }
     }
 
-    fn take(&mut self, worker: usize, job: WriteJob) {
+    fn take(&mut self, worker: usize, mut job: WriteJob) {
+        job.number = self.barriers.next_number();
         let place = (worker, job.slot);
         let dropped = match job.payload {
             WritePayload::Restarted => {
                 self.discarded.remove(&place);
                 true
+            }
+            WritePayload::Barrier(to) => {
+                self.committer.shared.waiting.fetch_sub(1, Ordering::AcqRel);
+                return self.barriers.add(to);
             }
             WritePayload::Actor(_) => self.discarded.contains(&place),
             WritePayload::Inbox(_) | WritePayload::Done(_) | WritePayload::Broadcast(_) => false,
@@ -277,6 +298,8 @@ impl Writer {
     }
 
     async fn end(&mut self, group: Group, results: &[Option<CommitResult>]) {
+        self.barriers.on_ended(group.first_job);
+        self.committer.shared.hints.on_transaction(group.ids(), &group.topics);
         self.batching.finished(group.partitions, group.jobs);
         for id in group.ids() {
             self.in_progress.remove(id);

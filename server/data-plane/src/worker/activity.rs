@@ -20,6 +20,7 @@ pub(super) fn report(
         || !cx.out.is_idle()
         || backlog.len() > 0;
     let unfinished = missing_host(executor)
+        .or_else(|| unfinished_projection(cx))
         .or_else(|| waits.then(|| "calls are waiting for the store".to_owned()));
     (table.slots().filter_map(|slot| of_actor(cx, table.get(slot)?)))
         .fold(Activity::IDLE, Activity::merge)
@@ -33,6 +34,11 @@ fn missing_host(Executor { cx, unhosted, .. }: &Executor) -> Option<String> {
     let (shard, _) = unhosted.actors().find(|(shard, _)| !cx.shards.has_host(shard.0))?;
     let name = &cx.shards.actor_type(shard.0)?.runtime.view.name;
     Some(format!("calls are due, but no host of type {name} is connected"))
+}
+
+fn unfinished_projection(cx: &Context) -> Option<String> {
+    let building = cx.shards.types().find(|it| it.runtime.queries.projection.build().is_some())?;
+    Some(format!("the projection {} is being built", building.runtime.view.name))
 }
 
 fn of_actor(cx: &Context, entry: &Entry) -> Option<Activity> {

@@ -114,6 +114,7 @@ impl TypeState {
             latest: round.latest,
             offset_ms: round.offset_ms,
             definition: self.definition(),
+            derivations: &self.runtime.compiled.derivations,
             settings: &self.settings,
             epoch: state.epoch,
             low_water: state.low_water,
@@ -132,7 +133,7 @@ impl TypeState {
     }
 
     /// Returns the effective definition: an action exists as long as any connected host has it.
-    fn definition(&self) -> &TypeDefinition {
+    pub(super) fn definition(&self) -> &TypeDefinition {
         self.extended.as_deref().unwrap_or(&self.runtime.definition)
     }
 

@@ -123,6 +123,9 @@ impl Admission {
             // Do not load an actor just to remove a delivery marker. The marker expires by itself.
             return executor.cx.out.reply(routed.call.reply_to, Ok(Reply::default()));
         }
+        if let Some(outcome) = checks::outcome_of_change(&executor.cx.shards, &routed) {
+            return executor.cx.out.reply(routed.call.reply_to, outcome);
+        }
         if routed.call.delivery && !executor.cx.shards.has_host(shard.0) && routed.needs_host() {
             // The actor is about to reject this attempt, so it must not use up the system's quota.
             executor.unhosted.add(shard, routed.key_hash, executor.cx.round.now);

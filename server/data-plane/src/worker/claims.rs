@@ -26,6 +26,13 @@ pub(super) fn claim_type(cx: &mut Context, type_id: u32) {
     claim(cx, type_id, numbers);
 }
 
+/// Like [`claim_type`], and returns the shards whose claims have already succeeded.
+pub(super) fn claim_and_list(cx: &mut Context, type_id: u32) -> Vec<u32> {
+    claim_type(cx, type_id);
+    let count = cx.shards.actor_type(type_id).map_or(0, |it| it.shards.len());
+    (0..).take(count).filter(|shard| cx.shards.serves((type_id, *shard))).collect()
+}
+
 fn claim(cx: &mut Context, type_id: u32, shards: impl IntoIterator<Item = u32>) {
     let (number, node) = (cx.shards.next_claim(), cx.shards.node);
     let Some(actor_type) = cx.shards.actor_type_mut(type_id) else { return };

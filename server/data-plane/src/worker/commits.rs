@@ -3,7 +3,7 @@
 use callboard_statestore::{ActorRecord, CommitResult};
 use callboard_types::{CallError, ErrorKind};
 
-use super::{deliveries::dead_letter, executor::Executor};
+use super::{deliveries::dead_letter, executor::Executor, index_changes};
 use crate::{
     budget::MemoryCategory,
     priority::Priority,
@@ -64,7 +64,19 @@ pub(super) fn commit(executor: &mut Executor, slot: Slot) {
         for row in &mut unit.commit.outbox {
             row.item = cx.budget.hold(MemoryCategory::Commits, std::mem::take(&mut row.item));
         }
-        cx.out.write(WriteJob::turns(slot, unit.up_to, unit.commit));
+        for entry in &mut unit.commit.log {
+            entry.data = cx.budget.hold(MemoryCategory::Commits, std::mem::take(&mut entry.data));
+        }
+        let (replaced, wants_topics) = (unit.replaced.as_deref(), cx.out.wants_topics());
+        match index_changes::add(&actor_type.runtime, &mut unit.commit, replaced, wants_topics) {
+            Ok(topics) => {
+                cx.out.write(WriteJob::turns(slot, unit.up_to, unit.commit).with_topics(topics));
+            }
+            Err(error) => {
+                let text = format!("the type's indexes cannot be updated: {}", error.message);
+                return executor.fail(slot, &CallError::new(ErrorKind::Internal, text));
+            }
+        }
     }
     if next_row != before
         && let Some(state) = cx.shards.get_mut(entry.shard_key())

@@ -3,8 +3,14 @@
 use std::sync::Arc;
 
 use callboard_types::{CallError, ErrorKind};
+use tokio::sync::mpsc;
 
-use super::{errors::not_served, round::Round, send_buffer::SendBuffer, shards::Shards};
+use super::{
+    errors::{not_served, too_many_reads},
+    round::Round,
+    send_buffer::SendBuffer,
+    shards::Shards,
+};
 use crate::{
     activation::machine::TurnCall,
     budget::Budget,
@@ -23,6 +29,7 @@ pub(super) struct Context {
     pub(super) budget: Budget,
     pub(super) metrics: WorkerMetrics,
     pub(super) arrivals: Arrivals,
+    pub(super) turn_reads: mpsc::Sender<TurnCall>,
 }
 
 impl Context {
@@ -51,6 +58,13 @@ impl Context {
 
     /// Resolves the target of a call that a turn or a delivery makes, and sends the call there.
     pub(super) fn route(&mut self, TurnCall { target, call }: TurnCall) {
+        // Among the calls of turns, only queries and log reads have no request id.
+        if call.request_id.is_empty() && matches!(call.reply_to, ReplyTo::Turn { .. }) {
+            if let Err(refused) = self.turn_reads.try_send(TurnCall { target, call }) {
+                self.reject(refused.into_inner().call.reply_to, too_many_reads());
+            }
+            return;
+        }
         let actor_type = match self.shards.catalog().require(&target.system, &target.actor_type) {
             Ok(found) => Arc::clone(found),
             Err(error) => return self.out.reply(call.reply_to, Err(error)),

@@ -1,6 +1,6 @@
 //! The errors for calls that this node cannot serve at the moment.
 
-use callboard_types::{CallError, ErrorKind};
+use callboard_types::{CallError, ErrorKind, limits};
 
 use crate::call::Call;
 
@@ -28,4 +28,12 @@ pub(super) fn not_served(call: &Call) -> CallError {
         return lease_lost();
     }
     CallError::new(ErrorKind::NotOwner, "this node does not own the actor's shard. Retry the call")
+}
+
+/// Returns the error for a query or log read that finds the node's queue full.
+pub(crate) fn too_many_reads() -> CallError {
+    let text = "the node has reached its limit of pending queries and log reads. Retry later";
+    CallError::new(ErrorKind::MailboxFull, text)
+        .with("limit", limits::QUERIES_WAITING_MAX)
+        .retry_after(100)
 }

@@ -3,12 +3,16 @@
 use std::sync::Arc;
 
 use callboard_statestore::StateBlob;
-use callboard_types::{SessionId, limits};
+use callboard_types::{CallError, SessionId, limits};
 
-use super::{actor_type::HostOffer, errors::lease_lost, executor::Executor, turn_calls};
+use super::{
+    actor_type::HostOffer, errors::lease_lost, executor::Executor, shards::Shards, table::Entry,
+    turn_calls,
+};
 use crate::{
     activation::machine::{MessageRoute, ResultStatus, TurnCompletion},
     call::StreamedMessage,
+    key_field,
     session::SessionLink,
     workers::{Offered, Slot},
 };
@@ -61,6 +65,9 @@ pub(super) fn on_result(
     };
     let calls = entry.activation.depth() - usize::from(entry.activation.is_running_init());
     turn_calls::resolve_outputs(&executor.cx.shards, entry, &mut end);
+    if let Err(error) = check_result(&executor.cx.shards, entry, &end) {
+        end.workflow = Some(Err(error));
+    }
     executor.stats.on_result(&executor.cx, entry, session, turn_id, &mut end);
     warn_of_large_state(executor, slot, &end);
     let handled = executor.step(slot, |activation, env, fx| {
@@ -84,6 +91,17 @@ pub(super) fn on_result(
             session.close();
         }
     }
+}
+
+/// Makes the checks of a turn's result that need the catalog.
+fn check_result(shards: &Shards, entry: &Entry, end: &TurnCompletion) -> Result<(), CallError> {
+    let Some(actor_type) = shards.actor_type(entry.type_id) else { return Ok(()) };
+    if matches!(&end.workflow, Some(Ok(flow)) if !flow.log.is_empty()) {
+        shards.catalog().check_append(&actor_type.runtime)?;
+    }
+    end.state
+        .as_ref()
+        .map_or(Ok(()), |state| key_field::check_row(&actor_type.runtime, &state.data, &entry.key))
 }
 
 /// Returns a run that its host has declined to the mailbox.

@@ -123,6 +123,11 @@ impl SendBuffer {
         self.writes.commit_micros()
     }
 
+    /// Returns true if any node has a live query, so that commits must list their topics.
+    pub(super) fn wants_topics(&self) -> bool {
+        self.writes.hints().has_listeners()
+    }
+
     /// Returns true while commits are failing.
     pub(super) fn store_is_down(&self) -> bool {
         self.writes.is_down()

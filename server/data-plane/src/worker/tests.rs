@@ -204,6 +204,7 @@ impl Harness {
         let lease = Lease::unlimited();
         let (forwards, given_away) = ForwardQueue::observed();
         let worker = Worker::new(WorkerParts {
+            turn_reads: mpsc::channel(1).0,
             number: 0,
             node: ME,
             inbox,

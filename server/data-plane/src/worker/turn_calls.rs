@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use callboard_types::{ActorId, CallError, ErrorKind, Millis, limits};
+use callboard_types::{ActorId, CallError, ErrorKind, Millis, Tick, limits};
 
 use super::{executor::Executor, round::Round, shards::Shards, table::Entry};
 use crate::{
@@ -29,8 +29,14 @@ pub(super) fn on_call(executor: &mut Executor, session: &Arc<SessionLink>, reque
         if let Some(ids) = executor.stats.span_ids(parent.call, parent.attempts, actor) {
             request.metadata.entry(TRACEPARENT.to_owned()).or_insert_with(|| ids.for_host());
         }
-        let built = resolve(executor.cx.shards.catalog(), &own, &mut request.target)
-            .and_then(|()| build(&executor.cx.round, own, parent.call, request));
+        let (catalog, round, target) =
+            (executor.cx.shards.catalog(), &executor.cx.round, &mut request.target);
+        let system = if target.system.is_empty() { &own.system } else { &target.system };
+        let built = if catalog.is_read([system, &target.actor_type, &target.key], &request.action) {
+            build_read(round, &own, parent.call, request)
+        } else {
+            resolve(catalog, &own, target).and_then(|()| build(round, own, parent.call, request))
+        };
         Some(built.map(|call| (slot, call)))
     });
     let (slot, TurnCall { target, call }) = match built.unwrap_or_else(|| Err(not_running())) {
@@ -110,10 +116,7 @@ fn build(
         }
     }
     inherit_principal(&mut request.metadata, &parent.metadata);
-    let timeout_ms = match request.timeout_ms {
-        0 => limits::CALL_TIMEOUT_DEFAULT_MS,
-        millis => u64::from(millis),
-    };
+
     // The call normally inherits its parent's creation time. It gets no creation time in two cases:
     //
     // - The parent is old, such as an accepted call that waited long. The target could reject that time as expired.
@@ -129,12 +132,39 @@ fn build(
             given => given,
         },
         created_at: if inherits_time { parent.created_at } else { Millis(0) },
-        deadline: parent.deadline.min(round.now.plus_millis(timeout_ms)),
+        deadline: deadline(round, parent, request.timeout_ms),
         metadata: request.metadata,
         lineage: Some(Box::new(Lineage { caller: Some(own), chain })),
         ..Call::of(request.action)
     };
     Ok(TurnCall { target: request.target, call })
+}
+
+/// Builds a query or a log read. It enters no mailbox, so an actor can read its own log.
+fn build_read(
+    round: &Round,
+    own: &ActorId,
+    parent: &Call,
+    mut request: SessionCall,
+) -> Result<TurnCall, CallError> {
+    if !request.target.system.is_empty() && request.target.system != own.system {
+        let text = "a turn can run queries and read logs only in its own system; use a client for other systems";
+        return Err(CallError::new(ErrorKind::PermissionDenied, text));
+    }
+    inherit_principal(&mut request.metadata, &parent.metadata);
+    let call = Call {
+        argument: request.argument,
+        deadline: deadline(round, parent, request.timeout_ms),
+        metadata: request.metadata,
+        ..Call::of(request.action)
+    };
+    Ok(TurnCall { target: ActorId { system: Arc::clone(&own.system), ..request.target }, call })
+}
+
+fn deadline(round: &Round, parent: &Call, timeout_ms: u32) -> Tick {
+    let timeout_ms =
+        if timeout_ms == 0 { limits::CALL_TIMEOUT_DEFAULT_MS } else { timeout_ms.into() };
+    parent.deadline.min(round.now.plus_millis(timeout_ms))
 }
 
 fn not_running() -> CallError {

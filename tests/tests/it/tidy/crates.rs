@@ -27,7 +27,7 @@ const QUARANTINED: [(&str, &[&str]); 15] = [
 
 /// The workspace crates that each crate may depend on, apart from dev-dependencies. Top-level and test crates are not
 /// restricted.
-const MAY_USE: [(&str, &[&str]); 17] = [
+const MAY_USE: [(&str, &[&str]); 18] = [
     ("callboard-operator", &["callboard-connect-api", "callboard-http", "callboard-sdk"]),
     ("callboard-proto", &[]),
     ("callboard-types", &[]),
@@ -47,12 +47,14 @@ const MAY_USE: [(&str, &[&str]); 17] = [
     ),
     ("callboard-proxy", &["callboard-http", "callboard-proto", "callboard-sdk"]),
     ("callboard-transport", &["callboard-proto", "callboard-types"]),
+    ("callboard-query", &["callboard-proto", "callboard-schema", "callboard-types"]),
     ("callboard-schema", &["callboard-proto", "callboard-types"]),
     (
         "callboard-api",
         &[
             "callboard-data-plane",
             "callboard-proto",
+            "callboard-query",
             "callboard-schema",
             "callboard-transport",
             "callboard-types",
@@ -69,6 +71,7 @@ const MAY_USE: [(&str, &[&str]); 17] = [
         "callboard-data-plane",
         &[
             "callboard-proto",
+            "callboard-query",
             "callboard-schema",
             "callboard-statestore",
             "callboard-transport",

@@ -1,11 +1,16 @@
-//! An actor's newest state, tags and revision, and the history entries that its next commit writes.
+//! An actor's newest state, tags and revision, and the data that its next commit derives from them.
 
 use bytes::Bytes;
-use callboard_statestore::{ActorRecord, HistoryCutoff, HistoryInsert, StateBlob};
+use callboard_statestore::{ActorCommit, ActorRecord, HistoryCutoff, HistoryInsert, StateBlob};
 use callboard_types::{Durability, Millis, Revision};
 use thin_vec::ThinVec;
 
-use super::Env;
+use super::{Env, Extension};
+use crate::{
+    activation::{changes::Change, log::ActorLog},
+    deliveries::Output,
+    derived::{Version, document},
+};
 
 /// The actor's data after its most recent turn, whether or not that turn has been committed.
 #[derive(Debug, Default)]
@@ -21,11 +26,13 @@ pub(super) struct ActorState {
     new_history: ThinVec<HistoryInsert>,
     /// The next commit deletes the history entries below this revision. Zero if there are none to delete.
     prune_below: Revision,
+    extension: Option<Box<Extension>>,
 }
 
 impl ActorState {
     /// Sets the data from the actor's stored row.
-    pub(super) fn load(&mut self, record: ActorRecord) {
+    pub(super) fn load(&mut self, record: ActorRecord, extension: Option<Box<Extension>>) {
+        self.extension = extension;
         self.revision = record.revision;
         self.submitted = record.revision;
         self.deleted_at = if record.deleted { record.revision } else { Revision::ZERO };
@@ -56,7 +63,8 @@ impl ActorState {
     }
 
     /// Applies a turn's changes. `None` leaves a value unchanged.
-    pub(super) fn update(&mut self, blob: Option<StateBlob>, tags: Option<Bytes>) {
+    pub(super) fn update(&mut self, env: Env<'_>, blob: Option<StateBlob>, tags: Option<Bytes>) {
+        self.remember(env);
         if blob.is_some() {
             self.blob = blob;
         }
@@ -67,6 +75,7 @@ impl ActorState {
 
     /// Replaces the state and the tags in a new revision.
     pub(super) fn replace(&mut self, env: Env<'_>, blob: Option<StateBlob>, tags: Bytes) {
+        self.remember(env);
         (self.blob, self.tags) = (blob, tags);
         self.advance(env, true);
     }
@@ -74,6 +83,9 @@ impl ActorState {
     /// Starts a new revision after a turn. A failed turn does not create its actor, so in that case the new revision is
     /// a tombstone that only holds the turn's outcome.
     pub(super) fn advance(&mut self, env: Env<'_>, succeeded: bool) {
+        if succeeded {
+            self.remember(env);
+        }
         let exists = succeeded || self.exists();
         self.revision = self.revision.next();
         if env.definition.durability != Durability::Durable {
@@ -91,12 +103,13 @@ impl ActorState {
         }
     }
 
-    /// Turns the newest revision into a deletion, which also deletes the state history.
+    /// Turns the newest revision into a deletion, which also deletes the state history and the log.
     pub(super) fn delete(&mut self) {
         self.blob = None;
         self.tags = Bytes::new();
         self.deleted_at = self.revision;
         self.new_history.clear();
+        self.extension.iter_mut().for_each(|extension| extension.log.clear());
         self.prune_below = self.revision;
     }
 
@@ -108,6 +121,79 @@ impl ActorState {
     /// Records that the newest revision is being committed, and returns the revision that the commit replaces.
     pub(super) fn submit(&mut self) -> Revision {
         std::mem::replace(&mut self.submitted, self.revision)
+    }
+
+    pub(super) fn append_log(&mut self, env: Env<'_>, entries: Vec<Bytes>) {
+        for entry in entries {
+            self.log_mut().append(env.advanced_wall(), entry, env.derivations.log.max_entries);
+        }
+    }
+
+    pub(super) fn log_mut(&mut self) -> &mut ActorLog {
+        &mut self.extension.get_or_insert_default().log
+    }
+
+    /// Keeps the data that is about to change, if indexes or projections need the difference.
+    fn remember(&mut self, env: Env<'_>) {
+        let (has_indexes, has_feeds) =
+            (env.derivations.has_indexes, !env.derivations.feeds.is_empty());
+        if !has_indexes && !has_feeds {
+            return;
+        }
+        let exists = self.exists();
+        let version =
+            || Box::new(Version { exists, state: self.blob.clone(), tags: self.tags.clone() });
+        let extension = self.extension.get_or_insert_default();
+        if has_indexes {
+            extension.committed.get_or_insert_with(version);
+        }
+        if has_feeds {
+            extension.before_turn.get_or_insert_with(version);
+        }
+    }
+
+    /// Returns true if a feed that needs the actor's state has not received it.
+    pub(super) fn has_new_feed(&self, env: Env<'_>) -> bool {
+        let known = self.extension.as_ref().map_or(&[][..], |extension| &extension.feeds);
+        let mut feeds =
+            env.derivations.feeds.iter().filter(|feed| feed.source.source_actions.is_empty());
+        self.blob.is_some() && feeds.any(|feed| !known.contains(&feed.id))
+    }
+
+    /// Adds the calls that tell projections about the step that has just run.
+    pub(super) fn send_changes(&mut self, env: Env<'_>, action: &str, outputs: &mut Vec<Output>) {
+        let Some(extension) = &mut self.extension else { return };
+        let Some(before) = extension.before_turn.take() else { return };
+        let change = Change {
+            system: env.system,
+            key: env.key,
+            revision: self.revision,
+            action,
+            now: env.wall,
+            before: before.state.as_ref().and(before.document(env.key)),
+            after: self.blob.as_ref().map(|state| document(env.key, Some(state), &self.tags)),
+        };
+        for feed in &env.derivations.feeds {
+            change.send(feed, extension.feeds.contains(&feed.id), outputs);
+        }
+        extension.feeds.clear();
+        extension.feeds.extend(env.derivations.feeds.iter().map(|feed| feed.id));
+    }
+
+    /// Encodes the end of the actor's row, which is empty for most actors.
+    pub(super) fn encode_extension(&self) -> Vec<u8> {
+        let stored = self.extension.as_ref().filter(|extension| extension.is_stored());
+        stored
+            .map_or_else(Vec::new, |it| postcard::to_stdvec(it).expect("plain data always encodes"))
+    }
+
+    /// Moves the changes of the log into a commit. Returns the data that the commit replaces, if it was remembered.
+    pub(super) fn finish_commit(&mut self, commit: &mut ActorCommit) -> Option<Box<Version>> {
+        let extension = self.extension.as_mut()?;
+        (commit.log, commit.log_trim) = extension.log.take_changes();
+        let replaced = extension.committed.take();
+        self.extension.take_if(|extension| !extension.is_stored());
+        replaced
     }
 
     /// Returns the history entries that the next commit must add, and the range that it must delete.

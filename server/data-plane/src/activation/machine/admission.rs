@@ -8,7 +8,7 @@ use callboard_types::{
 };
 
 use super::{
-    Activation, Effect, Env, Phase, QueuedCall, Work, accepted,
+    Activation, Effect, Env, Extension, Phase, QueuedCall, Work, accepted,
     fingerprints::{fingerprint_of, is_outcome_of},
     operate, reply_to_all, send_outcome, streams,
 };
@@ -289,8 +289,10 @@ impl Activation {
         fx: &mut Vec<Effect>,
     ) -> Result<(), String> {
         let record = record.unwrap_or_default();
-        self.outcomes = Outcomes::load(&record.outcomes, record.spilled_until)?;
-        self.state.load(record);
+        let (outcomes, rest) = Outcomes::load_front(&record.outcomes, record.spilled_until)?;
+        let extension = Extension::load(rest)?;
+        self.outcomes = outcomes;
+        self.state.load(record, extension);
         self.phase = Phase::Active;
         self.last_used = env.now;
         let waiting = self.busy.as_mut().map(|busy| std::mem::take(&mut busy.mailbox));
@@ -324,7 +326,7 @@ impl Activation {
             self.busy_mut().mailbox.push_back(item);
         }
         self.retry_outcome_requests(env, fx);
-        self.deactivate_after_import(env);
+        self.deactivate_after_bulk(env);
         self.settle_in_memory(env, fx);
         self.arm(env.now.plus_millis(env.definition.idle_timeout_ms), fx);
         Ok(())

@@ -1,10 +1,10 @@
-//! Applies an import or a purge to one actor.
+//! Applies an import, a purge or a step of a projection's build to one actor.
 
 use callboard_types::{CallError, Durability, ErrorKind};
 
 use super::{Activation, Effect, Env, QueuedCall, Work, completion::payload_of};
 use crate::{
-    activation::operate::{AdminOperation, ImportOutcome, PastState},
+    activation::operate::{AdminOperation, ImportOutcome, PastState, octets},
     call::Reply,
 };
 
@@ -50,13 +50,50 @@ impl Activation {
         self.settle(env, item, Ok(reply), (saves, Vec::new()), fx);
     }
 
-    /// Deactivates an actor that was loaded only for an import. Otherwise a large import would fill the memory and
-    /// start the timers of actors that were never called.
-    pub(super) fn deactivate_after_import(&mut self, env: Env<'_>) {
+    /// Replaces or extends the log, and replies with its last position.
+    pub(super) fn import_log(&mut self, env: Env<'_>, item: QueuedCall, fx: &mut Vec<Effect>) {
+        let log = self.state.log_mut();
+        let imported = postcard::from_bytes(&item.call.argument.data)
+            .map_err(|error| CallError::new(ErrorKind::InvalidArgument, error.to_string()))
+            .and_then(|import| log.import(import, env.derivations.log.max_entries));
+        if let Err(error) = imported {
+            return self.settle(env, item, Err(error), (false, Vec::new()), fx);
+        }
+        let payload = octets(log.last_position().to_be_bytes().into());
+        self.state.advance(env, true);
+        self.record_outcome(env, &item, &Ok(payload.clone()), None, None);
+        let reply =
+            Reply { payload, revision: self.state.revision(), durable: true, ..Reply::default() };
+        self.settle(env, item, Ok(reply), (true, Vec::new()), fx);
+    }
+
+    /// Commits the unchanged state as a new revision if a projection lacks it. Every revision is sent to such projections.
+    pub(super) fn project(&mut self, env: Env<'_>, item: QueuedCall, fx: &mut Vec<Effect>) {
+        let sends = self.state.has_new_feed(env);
+        if sends {
+            self.state.advance(env, true);
+        }
+        self.settle(env, item, Ok(Reply::default()), (sends, Vec::new()), fx);
+    }
+
+    /// Deletes a projection's actor. A call that arrives late does nothing, because the actor may have new data by then.
+    pub(super) fn clear(&mut self, env: Env<'_>, item: QueuedCall, fx: &mut Vec<Effect>) {
+        let generation = env.derivations.generation.to_be_bytes();
+        if env.derivations.is_clearing && *item.call.argument.data == generation {
+            return self.delete(env, item, fx);
+        }
+        self.settle(env, item, Ok(Reply::default()), (false, Vec::new()), fx);
+    }
+
+    /// Deactivates an actor that was loaded only for an import or a build. Otherwise these would fill the memory and start
+    /// the timers of actors that were never called.
+    pub(super) fn deactivate_after_bulk(&mut self, env: Env<'_>) {
+        use AdminOperation::{Clear, Import, ImportLog, Project};
         let Some(busy) = self.busy.as_ref().filter(|busy| !busy.mailbox.is_empty()) else { return };
-        let imports =
-            |item: &QueuedCall| matches!(item.work, Work::Admin(AdminOperation::Import { .. }));
-        if !env.keep_in_memory && busy.mailbox.iter().all(imports) {
+        let is_bulk = |item: &QueuedCall| {
+            matches!(item.work, Work::Admin(Import { .. } | ImportLog | Project | Clear))
+        };
+        if !env.keep_in_memory && busy.mailbox.iter().all(is_bulk) {
             self.queue_deactivation(env);
         }
     }

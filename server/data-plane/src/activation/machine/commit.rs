@@ -7,11 +7,14 @@ use super::{
     Activation, ActorState, Effect, Env, Phase, QueuedCall, SettledTurn, SnapshotSchedule,
     TurnOutputs, Work, accepted, hand_back::hand_back,
 };
-use crate::deliveries::{
-    CallItem, Item,
-    dead_letter::Origin,
-    machine::FailedDelivery,
-    result::{self, DeliveryResult},
+use crate::{
+    deliveries::{
+        CallItem, Item,
+        dead_letter::Origin,
+        machine::FailedDelivery,
+        result::{self, DeliveryResult},
+    },
+    derived::Version,
 };
 
 /// Turns of one actor that are committed together.
@@ -23,6 +26,8 @@ pub struct CommitUnit {
     pub up_to: u64,
     /// Accepted calls that failed permanently. Their dead letters must be added to the commit.
     pub dead_letters: Vec<FailedDelivery>,
+    /// The data that the commit replaces, if it may differ and the type has indexes.
+    pub replaced: Option<Box<Version>>,
 }
 
 impl SettledTurn {
@@ -91,7 +96,7 @@ impl Activation {
             self.snapshot.cancel();
         }
         let (history, history_cutoff) = self.state.take_history(env);
-        let commit = ActorCommit {
+        let mut commit = ActorCommit {
             id,
             shard,
             epoch: env.epoch,
@@ -104,9 +109,13 @@ impl Activation {
             dead_letters: Vec::new(),
             history,
             history_cutoff,
+            index: Vec::new(),
+            log: Vec::new(),
+            log_trim: 0..0,
         };
+        let replaced = self.state.finish_commit(&mut commit);
         self.outcomes.on_row_submitted();
-        Some(CommitUnit { commit, up_to, dead_letters: dead_letter })
+        Some(CommitUnit { commit, up_to, dead_letters: dead_letter, replaced })
     }
 
     /// Returns true if a turn that needs a commit has settled since the last commit, or if delivery markers must be
@@ -145,7 +154,7 @@ impl Activation {
             revision: self.state.revision(),
             state: self.state.blob().cloned(),
             tags: self.state.tags().clone(),
-            outcomes: self.outcomes.encode_row(),
+            outcomes: self.outcomes.encode_row_with(&self.state.encode_extension()),
             spilled_until: self.outcomes.spilled_until(),
             updated_at: env.wall,
             deleted: self.is_deleted(),
@@ -178,6 +187,9 @@ impl Activation {
             dead_letters: Vec::new(),
             history: Vec::new(),
             history_cutoff: None,
+            index: Vec::new(),
+            log: Vec::new(),
+            log_trim: 0..0,
         })
     }
 

@@ -19,6 +19,7 @@ use super::{
 };
 use crate::{
     activation::{
+        changes,
         named_timers::is_timer_call,
         outcome::{StoredOutcome, StoredResult},
     },
@@ -43,6 +44,14 @@ impl Activation {
         let Some(outcome) = end.outcome else {
             return self.end_cancelled(env, item, fx);
         };
+        if item
+            .change_generation()
+            .is_some_and(|generation| generation != env.derivations.generation)
+        {
+            // A rebuild began after the change was admitted, and will send the source's state again.
+            self.settle(env, item, Ok(Reply::default()), (false, Vec::new()), fx);
+            return self.abandon_run(fx);
+        }
         let passes_on = matches!(&end.workflow, Some(Ok(flow)) if flow.next.is_some());
         let (outcome, extras) = match attach(env, &item.call, outcome, end.metadata, passes_on) {
             Ok(attached) => attached,
@@ -72,7 +81,8 @@ impl Activation {
             }
             self.state.advance(env, outcome.is_ok());
         }
-        let SideEffectPlan { outputs, timers, link, checkpoint, deactivate, delete } = planned;
+        let SideEffectPlan { outputs, timers, log, link, checkpoint, deactivate, delete } = planned;
+        self.state.append_log(env, log);
         self.outcomes.timers.apply(timers, env.advanced_wall());
         if delete {
             self.reset_to_deleted(env);
@@ -120,7 +130,8 @@ impl Activation {
         // A call that has an inbox or outbox row needs a stored outcome, or the row would be run forever.
         let durable = env.definition.durability == Durability::Durable;
         let read_only = matches!(item.work, Work::Turn { read_only: true, .. });
-        let delivered = item.call.delivery && durable && !read_only;
+        let delivered =
+            item.call.delivery && durable && !read_only && item.change_generation().is_none();
         let stored = is_permanent && (item.sequence.is_some() || delivered);
         if stored {
             self.state.advance(env, false);
@@ -195,6 +206,7 @@ impl Activation {
                 self.init.on_success();
                 self.apply_state_change(env, end.state, end.tags, fx);
                 self.state.advance(env, true);
+                self.state.append_log(env, planned.log);
                 self.outcomes.timers.apply(planned.timers, env.advanced_wall());
                 let durable = env.definition.durability == Durability::Durable;
                 let outputs = (durable, planned.outputs);
@@ -245,7 +257,7 @@ impl Activation {
             return;
         }
         let changed = state.is_some() || tags.is_some();
-        self.state.update(state, tags);
+        self.state.update(env, state, tags);
         let snapshot = env.definition.durability == Durability::Snapshot;
         if snapshot && changed && !self.snapshot.is_scheduled() {
             let save_at = env.now.plus_millis(env.definition.snapshot_interval_ms);
@@ -260,10 +272,15 @@ impl Activation {
         &mut self,
         env: Env<'_>,
         mut item: QueuedCall,
-        outcome: Outcome,
-        (undurable, outputs): (bool, Vec<Output>),
+        mut outcome: Outcome,
+        (undurable, mut outputs): (bool, Vec<Output>),
         fx: &mut Vec<Effect>,
     ) {
+        if undurable {
+            self.state.send_changes(env, &item.call.action, &mut outputs);
+        } else if item.change_generation().is_some() {
+            outcome = outcome.map_err(changes::failed);
+        }
         let busy = self.busy.get_or_insert_with(Box::default);
         if !undurable && (busy.settled.is_empty() || planted::is(Bug::ReadUncommitted)) {
             if !outputs.is_empty() {

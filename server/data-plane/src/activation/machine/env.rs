@@ -2,6 +2,8 @@
 
 use callboard_types::{Epoch, Millis, Tick, TypeDefinition, host_settings::HostSettings};
 
+use crate::derived::Derivations;
+
 /// The context that the worker passes to the state machine at each step.
 #[derive(Clone, Copy, Debug)]
 pub struct Env<'a> {
@@ -15,6 +17,8 @@ pub struct Env<'a> {
     pub offset_ms: u64,
     /// The actor's type.
     pub definition: &'a TypeDefinition,
+    /// The type's indexes, log settings and projections.
+    pub derivations: &'a Derivations,
     /// The epoch in which this node owns the shard.
     pub epoch: Epoch,
     /// The low-water mark: calls created before this time are rejected.

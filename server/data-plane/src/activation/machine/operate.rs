@@ -30,6 +30,9 @@ impl Activation {
             AdminOperation::Restore => Self::restore,
             AdminOperation::Import { .. } => Self::import,
             AdminOperation::Purge => Self::purge,
+            AdminOperation::ImportLog => Self::import_log,
+            AdminOperation::Project => Self::project,
+            AdminOperation::Clear => Self::clear,
         };
         let item = busy.mailbox.pop_front().expect("the mailbox is not empty");
         execute(self, env, item, fx);

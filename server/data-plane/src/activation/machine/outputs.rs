@@ -1,6 +1,7 @@
 //! Converts the side effects of a settled turn into outputs to deliver. For a pipe or forward, it also builds a link,
 //! which names the actor that will reply.
 
+use bytes::Bytes;
 use callboard_types::{ActorId, CallError, Durability, ErrorKind, Millis, limits};
 
 use super::Env;
@@ -20,6 +21,8 @@ pub(super) struct SideEffectPlan {
     pub(super) outputs: Vec<Output>,
     /// Changes to named timers. `None` cancels the timer.
     pub(super) timers: Vec<(String, Option<Timer>)>,
+    /// The encoded entries to append to the actor's log.
+    pub(super) log: Vec<Bytes>,
     /// The actor that replies instead of this one.
     pub(super) link: Option<Box<Link>>,
     /// True if a snapshot actor must be saved with this turn.
@@ -55,6 +58,7 @@ pub(super) fn plan(
     let mut planned = SideEffectPlan {
         outputs: Vec::with_capacity(outputs),
         timers: Vec::with_capacity(flow.timers.len()),
+        log: flow.log,
         link: None,
         checkpoint: flow.checkpoint,
         deactivate: flow.deactivate,

@@ -75,6 +75,11 @@ pub(super) struct QueuedCall {
 }
 
 impl QueuedCall {
+    /// Returns the projection's generation if this is a change from a source's outbox.
+    pub(super) fn change_generation(&self) -> Option<u64> {
+        crate::activation::changes::generation_of(&self.call).filter(|_| self.call.delivery)
+    }
+
     pub(super) fn new(call: Call, work: Work, now: Tick) -> Self {
         Self {
             call: Box::new(call),

@@ -39,6 +39,12 @@ impl Activation {
             self.on_host_mismatch(env, item, error, fx);
             return None;
         }
+        if item.change_generation().is_some() {
+            // No error is stored, so that the source's next attempt runs the action again.
+            self.blocking_error = Some(Box::new(error.clone()));
+            self.settle(env, item, Err(error), (false, Vec::new()), fx);
+            return None;
+        }
         let named = env.settings.actions.get(&item.call.action);
         let asked = error.retry() == Retry::Safe || error.metadata.contains_key(MARK_TRY_AGAIN);
         let listed = named.is_some_and(|action| action.reasons.iter().any(|r| r == error.reason()));

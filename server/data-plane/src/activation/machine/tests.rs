@@ -195,6 +195,7 @@ fn env(definition: &TypeDefinition, now: Tick) -> Env<'_> {
         use_backlog: false,
         full_fingerprints: false,
         before_version_12: false,
+        derivations: crate::derived::Derivations::NONE,
     }
 }
 

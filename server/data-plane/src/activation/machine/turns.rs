@@ -333,7 +333,10 @@ impl Activation {
         let busy = self.busy.as_mut().filter(|busy| busy.session == session).ok_or(None)?;
         let head = busy.run.front_mut().filter(|head| head.turn_id == turn_id).ok_or(None)?;
         head.calls_made += 1;
-        head.called.push((call.target.clone(), call.call.request_id.clone()));
+        // Queries and log reads have no request id, and no outcome to renew.
+        if !call.call.request_id.is_empty() {
+            head.called.push((call.target.clone(), call.call.request_id.clone()));
+        }
         if head.calls_made > limits::TURN_CALLS_MAX {
             let error = CallError::new(
                 ErrorKind::InvalidArgument,

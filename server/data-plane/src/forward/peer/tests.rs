@@ -45,7 +45,7 @@ impl Stream {
             shards: [ShardOwner::new(PEER, Epoch(1))].into(),
         })]);
         let (_, views) = watch::channel(Arc::new(view));
-        let (catalog, follow) = crate::workers::follow(views, Workers::new(vec![]));
+        let (catalog, follow) = crate::workers::follow(views, Workers::new(vec![]), false);
         follow.await;
         let identity = PeerIdentity::new("a secret of many letters");
         let channel = PeerDialer::new(identity).channel(PEER, "127.0.0.1:1");

@@ -9,6 +9,7 @@ use callboard_types::{ActorId, CallError, ErrorKind, Millis, limits, settings::c
 use super::{check_metadata, check_not_internal, check_size, payload_from_proto};
 use crate::{
     activation::{
+        log::encode_entries,
         machine::TIMER_ENTRY,
         workflow::{
             BroadcastOutput, NextCall, SideEffect, TimerChange, Workflow, invalid_side_effects,
@@ -22,14 +23,18 @@ use crate::{
 /// # Errors
 /// Returns `InvalidHostAnswer` if the workflow is invalid. The turn fails with that error.
 pub(super) fn workflow(
-    from: pb_host::Workflow,
+    mut from: pb_host::Workflow,
     now: Millis,
 ) -> Option<Result<Box<Workflow>, CallError>> {
     let empty = from.effects.is_empty() && from.broadcasts.is_empty() && from.next.is_none();
-    if empty && from.timers.is_empty() && !from.checkpoint && !from.deactivate && !from.delete {
+    let empty = empty && from.timers.is_empty() && from.log.is_empty();
+    if empty && !from.checkpoint && !from.deactivate && !from.delete {
         return None;
     }
-    Some(checked(from, now).map(Box::new).map_err(invalid_side_effects))
+    let log =
+        encode_entries(from.log.drain(..).map(|entry| payload_from_proto(Some(entry))).collect());
+    let flow = checked(from, now).map_err(invalid_side_effects);
+    Some(flow.and_then(|flow| Ok(Box::new(Workflow { log: log?, ..flow }))))
 }
 
 fn checked(from: pb_host::Workflow, now: Millis) -> Result<Workflow, CallError> {
@@ -56,6 +61,7 @@ fn checked(from: pb_host::Workflow, now: Millis) -> Result<Workflow, CallError> 
             .collect::<Result<_, _>>()?,
         timers: from.timers.into_iter().map(|from| timer(from, now)).collect::<Result<_, _>>()?,
         next,
+        log: Vec::new(),
         checkpoint: from.checkpoint,
         deactivate: from.deactivate,
         delete: from.delete,

@@ -34,6 +34,7 @@ impl Page<'_> {
                 ActorData { actor: Some(convert::actor_id_to_proto(id)), ..ActorData::default() };
             if !self.request.names_only {
                 data.state = record.state.as_ref().map(convert::state_to_proto);
+                data.log_position = super::log::last_position(&record);
                 data.tags = convert::tags_to_proto(&record.tags);
             }
             self.bytes += data.encoded_len();

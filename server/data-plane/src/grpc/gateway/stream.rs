@@ -28,7 +28,7 @@ use tonic::{Status, Streaming};
 use super::routes::RouteFeed;
 use crate::{
     call::{ErrorRedaction, ReplyTo, StreamExtras, StreamOutcome, StreamSink},
-    gateway::{CheckedCall, Gateway, delayed::Due, respond},
+    gateway::{CheckedCall, Gateway, delayed::Due, reads, respond},
     grpc::convert,
     quotas::StreamPermits,
     router::Router,
@@ -123,7 +123,7 @@ impl Reader {
         let router = &self.gateway.router;
         let mut queues: Vec<Vec<RoutedCall>> = Vec::new();
         queues.resize_with(router.queues(), Vec::new);
-        // Delayed calls that are being scheduled. They count as calls in flight, which limits their number.
+        // Reads, and delayed calls that are being scheduled. They count as calls in flight, which limits their number.
         let mut later = FuturesUnordered::new();
         let mut permits = StreamPermits::default();
         let mut routes = RouteFeed::default();
@@ -195,6 +195,10 @@ impl Reader {
                 continue;
             }
             let request = call.call.unwrap_or_default();
+            if reads::is_read(&catalog, &request) {
+                later.push(reads::on_stream(&self.gateway, &self.auth, request, stream_id));
+                continue;
+            }
             let nameless = request.request_id.is_empty();
             let checked = self.gateway.check(&self.auth, &catalog, request, now);
             let checked = checked.and_then(|checked| {

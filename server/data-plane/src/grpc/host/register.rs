@@ -22,7 +22,10 @@ use super::{
     Hosts, TypeFilter, protocol_error,
     schemas::{ConnectedHosts, HostSchema},
 };
-use crate::{grpc::convert, ports::Hosting, session::SessionLink, workers::Offered};
+use crate::{
+    catalog::Catalog, declarations::Declarations, grpc::convert, ports::Hosting,
+    session::SessionLink, workers::Offered,
+};
 
 /// The maximum number of attempts when concurrent registrations change the same types.
 const ATTEMPTS: usize = 16;
@@ -45,7 +48,7 @@ struct CheckedRegistration {
     descriptors: Descriptors,
     /// The serialised descriptors; empty if there are none.
     set: Bytes,
-    types: Vec<(Candidate, HostSettings)>,
+    types: Vec<(Candidate, HostSettings, Declarations)>,
 }
 
 impl Hosts {
@@ -62,10 +65,10 @@ impl Hosts {
         for definition in &register.types {
             auth.check_and_watch(&Target::of_type(&system, &definition.name))?;
         }
-        let view = self.view();
-        let checked = Arc::new(self.off_thread(move || check(&view, system, register)).await?);
+        let catalog = self.router.catalog_reader().load_full();
+        let checked = Arc::new(self.off_thread(move || check(&catalog, system, register)).await?);
         let system = &checked.system;
-        let definitions = || checked.types.iter().map(|(candidate, _)| &candidate.definition);
+        let definitions = || checked.types.iter().map(|(candidate, ..)| &candidate.definition);
         let view_version = if checked.set.is_empty() {
             let types = definitions().cloned().collect();
             self.directory.register_types(system, types, Bytes::new()).await?
@@ -86,13 +89,18 @@ impl Hosts {
 
         let (view, set) = (self.view(), self.sessions.shared(&checked.set));
         let (mut offered, mut schemas) = (Vec::new(), Vec::new());
-        for (candidate, settings) in checked.types.iter().cloned() {
+        for (candidate, settings, declarations) in checked.types.iter().cloned() {
             let Some(known) = view.type_of(system, &candidate.definition.name) else { continue };
             let (type_id, definition) = (known.id, Arc::new(candidate.definition.clone()));
             if filter.runs(&definition.name) {
                 offered.push(Offered { type_id, definition, settings: Arc::new(settings) });
             }
-            schemas.push((type_id, Arc::new(HostSchema { candidate, set: set.clone() })));
+            let schema = Arc::new(HostSchema { candidate, set: set.clone(), declarations });
+            if let Err(error) = self.reconciler().register(type_id, link.id, &schema).await {
+                self.report_unhosted(hosted, Hosting::NoneForGood).await;
+                return Err(error);
+            }
+            schemas.push((type_id, schema));
         }
         self.sessions.change(|sessions| {
             if let Some(entry) = sessions.get_mut(&link.id.0) {
@@ -199,7 +207,7 @@ impl Hosts {
 }
 
 fn check(
-    view: &ClusterView,
+    catalog: &Catalog,
     system: String,
     mut register: Register,
 ) -> Result<CheckedRegistration, CallError> {
@@ -214,7 +222,7 @@ fn check(
     descriptors.add_comments(register.types.iter_mut().flat_map(|it| it.comments.drain()));
     let fingerprint = descriptors.fingerprint();
     let (mut types, mut seen) = (Vec::new(), HashSet::new());
-    for given in register.types {
+    for mut given in register.types {
         check_name("type", &given.name)?;
         if !seen.insert(given.name.clone()) {
             return Err(protocol_error(format!(
@@ -222,6 +230,9 @@ fn check(
                 given.name
             )));
         }
+        options::add_declarations(descriptors.pool(), &mut given)?;
+        let declarations = Declarations::read(&given, descriptors.pool(), catalog.is_encrypted)
+            .map_err(|error| of_type(&given.name, error))?;
         let settings = convert::host_settings(&given)?;
         let streaming = given.actions.iter().filter(|action| action.streaming);
         let streaming: HashSet<String> = streaming.map(|action| action.name.clone()).collect();
@@ -229,20 +240,33 @@ fn check(
         let internal = options::internal_methods(descriptors.pool(), &definition.service);
         let internal = internal.into_iter().filter(|name| definition.actions.contains_key(name));
         definition.annotations.internal.extend(internal);
+        declarations
+            .check(catalog, &system, &definition, descriptors.pool())
+            .map_err(|error| of_type(&definition.name, error))?;
+        // A client that could call these actions could forge changes.
+        definition
+            .annotations
+            .internal
+            .extend(declarations.sources.iter().map(|source| source.action.clone()));
         let mut interface = Interface::of(&definition);
         interface.state_version = settings.state_version;
         for (name, action) in &mut interface.actions {
             action.streaming = streaming.contains(name);
         }
         if settings.state_version > 0 {
-            keep_state_type(view, &system, &mut definition);
+            keep_state_type(&catalog.view, &system, &mut definition);
         }
         types.push((
             Candidate::new(definition, interface, descriptors.pool(), fingerprint)?,
             settings,
+            declarations,
         ));
     }
     Ok(CheckedRegistration { system, set: descriptors.encode().into(), descriptors, types })
+}
+
+fn of_type(name: &str, error: CallError) -> CallError {
+    CallError { message: format!("type {name}: {}", error.message), ..error }
 }
 
 /// Keeps the registered state type of a type whose state is versioned.
@@ -258,7 +282,7 @@ fn keep_state_type(view: &ClusterView, system: &str, definition: &mut TypeDefini
 
 impl CheckedRegistration {
     fn plan(&self, view: &ClusterView, connected: &ConnectedHosts) -> Result<Plan, CallError> {
-        let candidates = self.types.iter().map(|(candidate, _)| {
+        let candidates = self.types.iter().map(|(candidate, ..)| {
             (candidate.clone(), connected.registration_reason(view, &self.system, candidate))
         });
         registration::plan(view, &self.system, &self.descriptors, &candidates.collect::<Vec<_>>())

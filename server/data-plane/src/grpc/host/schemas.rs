@@ -21,6 +21,7 @@ use callboard_types::{
 };
 
 use super::{Hosts, SessionEntry, Sessions};
+use crate::declarations::Declarations;
 
 /// The interval at which the current schemas are compared with those of the connected hosts.
 const REVIEW_INTERVAL: Duration = Duration::from_secs(1);
@@ -31,6 +32,7 @@ pub(super) struct HostSchema {
     pub(super) candidate: Candidate,
     /// The serialised descriptors; empty if there are none.
     pub(super) set: Bytes,
+    pub(super) declarations: Declarations,
 }
 
 /// A snapshot of the connected sessions.

@@ -8,7 +8,10 @@ use super::{
     job::{WriteJob, WritePayload},
     machine_batching::PartitionSet,
 };
-use crate::workers::{Slot, WriteKind, WriteResult};
+use crate::{
+    commit_hints::IndexTopics,
+    workers::{Slot, WriteKind, WriteResult},
+};
 
 /// The recipient of a commit result: (worker, activation, kind of write).
 type Recipient = (usize, Slot, WriteKind);
@@ -19,6 +22,9 @@ pub(super) struct Group {
     pub(super) batch: CommitBatch,
     pub(super) partitions: PartitionSet,
     pub(super) jobs: usize,
+    /// The lowest number among the jobs.
+    pub(super) first_job: u64,
+    pub(super) topics: IndexTopics,
     bytes: usize,
     /// For each actor in the batch, the jobs that were merged into its row.
     of_actor: Vec<Vec<Recipient>>,
@@ -54,11 +60,14 @@ impl Group {
         job: WriteJob,
         at_actor: &mut HashMap<ActorId, usize>,
     ) {
+        self.first_job = if self.jobs == 0 { job.number } else { self.first_job.min(job.number) };
+        self.topics.known.extend(&job.topics.known);
+        self.topics.is_incomplete |= job.topics.is_incomplete;
         self.jobs += 1;
         self.bytes += job.bytes();
         let recipients = (worker, job.slot, job.what);
         match job.payload {
-            WritePayload::Restarted => {}
+            WritePayload::Restarted | WritePayload::Barrier(_) => {}
             WritePayload::Inbox(row) => {
                 self.batch.inbox.push(*row);
                 self.of_inbox.push(recipients);
@@ -130,6 +139,13 @@ fn merge(earlier: &mut ActorCommit, later: ActorCommit) {
     earlier.spill.extend(later.spill);
     earlier.outbox.extend(later.outbox);
     earlier.dead_letters.extend(later.dead_letters);
+    earlier.index.extend(later.index);
+    earlier.log.extend(later.log);
+    if earlier.log_trim.is_empty() {
+        earlier.log_trim = later.log_trim;
+    } else if !later.log_trim.is_empty() {
+        earlier.log_trim.end = later.log_trim.end;
+    }
     earlier.history.extend(later.history);
     earlier.history_cutoff = match (earlier.history_cutoff, later.history_cutoff) {
         (Some(one), Some(other)) => Some(HistoryCutoff {

@@ -147,6 +147,9 @@ fn turns(slot: u32, (key, shard): (&str, u32), (from, to): (u64, u64)) -> WriteJ
         dead_letters: Vec::new(),
         history: Vec::new(),
         history_cutoff: None,
+        index: Vec::new(),
+        log: Vec::new(),
+        log_trim: 0..0,
     };
     WriteJob::turns(Slot { index: slot, generation: 1 }, to, commit)
 }

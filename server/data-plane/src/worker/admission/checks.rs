@@ -3,7 +3,8 @@
 use callboard_types::{CallError, Durability, ErrorKind, Tick, is_firing_id, limits};
 
 use crate::{
-    call::ReplyTo,
+    activation::changes,
+    call::{Outcome, Reply, ReplyTo},
     worker::{
         errors::{not_served, shutting_down},
         executor::Executor,
@@ -42,11 +43,14 @@ fn check_draining(routed: &RoutedCall) -> Result<(), CallError> {
     }
 }
 
-/// Checks that the argument's `actor_id` field matches the called actor. Pipes, forwards and channel messages are
-/// exempt, because their argument was not written for this particular actor.
+/// Checks that the argument's `actor_id` field matches the called actor. Pipes, forwards, changes and channel messages
+/// are exempt, because their argument was not written for this particular actor.
 fn check_key_field(routed: &RoutedCall) -> Result<(), CallError> {
     let call = &routed.call;
-    if call.hops.is_some() || matches!(call.reply_to, ReplyTo::Scan(_)) {
+    if call.hops.is_some()
+        || changes::generation_of(call).is_some()
+        || matches!(call.reply_to, ReplyTo::Scan(_))
+    {
         return Ok(());
     }
     crate::key_field::check(&routed.actor_type, &call.action, &call.argument, &routed.key)
@@ -103,4 +107,32 @@ pub(super) fn charge_quota(routed: &RoutedCall, now: Tick) -> Result<(), CallErr
         usage.charge(now);
     }
     Ok(())
+}
+
+/// Returns the outcome for a change that the projection must not run now, or `None` for any other call.
+pub(super) fn outcome_of_change(shards: &Shards, routed: &RoutedCall) -> Option<Outcome> {
+    let (call, generation) = (&routed.call, changes::generation_of(&routed.call)?);
+    let actor_type = shards.actor_type(routed.actor_type.view.id)?;
+    let projection = &actor_type.runtime.queries.projection;
+    if generation < projection.generation {
+        // A rebuild has made the change obsolete.
+        return Some(Ok(Reply::default()));
+    }
+    let is_expected = || projection.feeds.iter().any(|feed| feed.source.action == call.action);
+    let (kind, text) = if let Some(problem) = call.metadata.get(changes::PROBLEM_ENTRY) {
+        (
+            ErrorKind::InvalidArgument,
+            format!("the change cannot be sent to the projection: {problem}"),
+        )
+    } else if generation > projection.generation || projection.clearing.is_some() {
+        (ErrorKind::ProjectionFailed, "the projection is being cleared for a rebuild".to_owned())
+    } else if !actor_type.definition().actions.contains_key(&call.action) && is_expected() {
+        (
+            ErrorKind::ProjectionFailed,
+            format!("no host of the projection has the action {}", call.action),
+        )
+    } else {
+        return None;
+    };
+    Some(Err(CallError::new(kind, text)))
 }

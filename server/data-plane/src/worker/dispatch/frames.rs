@@ -8,6 +8,7 @@ use callboard_proto::{
 };
 
 use crate::{
+    activation::changes,
     activation::machine::{Env, TurnView},
     catalog::TypeRuntime,
     convert,
@@ -60,7 +61,11 @@ fn encode_turn(
     if let Some(ids) = stats.span_ids(call, turn.attempt, [&env.definition.name, env.key]) {
         metadata.insert(TRACEPARENT.to_owned(), ids.for_host());
     }
-    let argument = key_field::fill(actor_type, &call.action, &call.argument, env.key);
+    // The key field of a change refers to its source, not to this actor.
+    let argument = match changes::generation_of(call) {
+        Some(_) => call.argument.clone(),
+        None => key_field::fill(actor_type, &call.action, &call.argument, env.key),
+    };
     Turn {
         turn_id: turn.turn_id,
         action: call.action.clone(),

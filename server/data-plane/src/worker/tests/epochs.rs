@@ -134,6 +134,9 @@ async fn state_of_an_earlier_epoch_is_never_read_in_a_later_one() {
         dead_letters: Vec::new(),
         history: Vec::new(),
         history_cutoff: None,
+        index: Vec::new(),
+        log: Vec::new(),
+        log_trim: 0..0,
     };
     let batch = CommitBatch { actors: vec![commit], inbox: vec![], ..CommitBatch::default() };
     harness.gates.store.commit(batch).await.expect("the other node commits");

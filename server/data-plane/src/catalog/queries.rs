@@ -1,0 +1,148 @@
+//! The compiled form of a type's indexes, declared queries and outgoing feeds.
+
+use std::{
+    collections::HashMap,
+    sync::{Arc, OnceLock},
+};
+
+use callboard_query::{ChangeFormat, Query, StateSchema, Table};
+use callboard_types::{CallError, ClusterView, Durability, Kind, TypeView, queries::TypeQueries};
+
+use super::{LazyPool, decoded};
+use crate::derived::{Derivations, OutgoingFeed};
+
+/// A projection's type and its metadata.
+pub(super) type Subscriber = (Arc<TypeView>, Arc<TypeQueries>);
+
+type Lazy<T> = OnceLock<Result<T, CallError>>;
+
+/// Returns the projections of each durable source type, by type id. A projection that is being cleared receives nothing.
+pub(super) fn subscribers(view: &ClusterView) -> HashMap<u32, Vec<Subscriber>> {
+    let mut all: HashMap<u32, Vec<Subscriber>> = HashMap::new();
+    for target in &view.types {
+        let Some(queries) = view.queries.get(&target.id) else { continue };
+        let feeds =
+            queries.projection.feeds.iter().filter(|_| queries.projection.clearing.is_none());
+        let sources =
+            feeds.filter_map(|feed| view.type_of(&target.system, &feed.source.actor_type));
+        for source in sources.filter(|it| it.definition.durability == Durability::Durable) {
+            let known = all.entry(source.id).or_default();
+            if known.last().is_none_or(|(last, _)| last.id != target.id) {
+                known.push((Arc::clone(target), Arc::clone(queries)));
+            }
+        }
+    }
+    all
+}
+
+/// One version of a type's query metadata. Indexes and queries are compiled on first use.
+#[derive(Debug)]
+pub struct CompiledQueries {
+    /// The part that activations need.
+    pub derivations: Derivations,
+    pub(super) metadata: Arc<TypeQueries>,
+    pub(super) subscribers: Vec<Subscriber>,
+    view: Arc<TypeView>,
+    descriptors: LazyPool,
+    state_type: String,
+    is_encrypted: bool,
+    written: Lazy<Arc<Table>>,
+    readable: Lazy<Arc<Table>>,
+    declared: HashMap<String, Lazy<Query>>,
+}
+
+impl CompiledQueries {
+    pub(super) fn new(
+        cluster: &ClusterView,
+        view: &Arc<TypeView>,
+        subscribers: &[Subscriber],
+        is_encrypted: bool,
+        mut pool_of: impl FnMut(&TypeView) -> LazyPool,
+    ) -> Self {
+        let metadata = cluster.queries.get(&view.id).cloned().unwrap_or_default();
+        let interface = |of: &TypeView| {
+            let history = &cluster.evolutions.get(&of.id)?.history;
+            (!history.schemas.is_empty()).then_some(&history.interface)
+        };
+        let mut compiled = Self {
+            derivations: Derivations {
+                has_indexes: !metadata.indexes.is_empty(),
+                log: metadata.log,
+                generation: metadata.projection.generation,
+                is_clearing: metadata.projection.clearing.is_some(),
+                feeds: Vec::new(),
+            },
+            declared: metadata.queries.keys().map(|name| (name.clone(), Lazy::new())).collect(),
+            metadata,
+            subscribers: subscribers.to_vec(),
+            view: Arc::clone(view),
+            descriptors: pool_of(view),
+            // The definition of a type with state versions keeps the message of the first version.
+            state_type: interface(view)
+                .map_or(&view.definition.state_type, |it| &it.state_type)
+                .clone(),
+            is_encrypted,
+            written: Lazy::new(),
+            readable: Lazy::new(),
+        };
+        for (target, queries) in subscribers {
+            let feeds = queries.projection.feeds.iter();
+            for feed in feeds.filter(|feed| *feed.source.actor_type == *view.name) {
+                let action = &feed.source.action;
+                let input = (target.definition.actions.get(action).map(|it| &it.input_type))
+                    .or_else(|| Some(&interface(target)?.actions.get(action)?.input_type));
+                let format = decoded(&pool_of(target), target).and_then(|pool| {
+                    let input = input.and_then(|name| pool.get_message_by_name(name));
+                    ChangeFormat::new(&feed.source, &compiled.schema()?, input)
+                });
+                compiled.derivations.feeds.push(OutgoingFeed {
+                    id: feed.id,
+                    generation: queries.projection.generation,
+                    projection: Arc::clone(&target.name),
+                    is_named: target.definition.kind == Kind::Named,
+                    source: feed.source.clone(),
+                    format,
+                });
+            }
+        }
+        compiled
+    }
+
+    /// Returns the current schema of the type's state.
+    pub(crate) fn schema(&self) -> Result<StateSchema, CallError> {
+        let pool = decoded(&self.descriptors, &self.view)?.clone();
+        Ok(StateSchema { pool, message: self.state_type.clone() })
+    }
+
+    /// Returns the indexes that commits maintain, which include those that are being removed.
+    pub(crate) fn written(&self) -> Result<&Arc<Table>, CallError> {
+        self.written
+            .get_or_init(|| self.table(Arc::clone(&self.metadata)))
+            .as_ref()
+            .map_err(Clone::clone)
+    }
+
+    /// Returns the indexes that queries may use.
+    pub(crate) fn readable(&self) -> Result<&Arc<Table>, CallError> {
+        let compile = || {
+            let indexes = self.metadata.current_indexes().cloned().collect();
+            self.table(Arc::new(TypeQueries { indexes, ..TypeQueries::clone(&self.metadata) }))
+        };
+        self.readable.get_or_init(compile).as_ref().map_err(Clone::clone)
+    }
+
+    /// Returns the declared query with this name, if there is one.
+    pub(crate) fn declared(&self, name: &str) -> Option<Result<&Query, CallError>> {
+        let (compiled, declared) = self.declared.get(name).zip(self.metadata.queries.get(name))?;
+        Some(
+            compiled
+                .get_or_init(|| self.readable()?.declare(name, declared))
+                .as_ref()
+                .map_err(Clone::clone),
+        )
+    }
+
+    fn table(&self, metadata: Arc<TypeQueries>) -> Result<Arc<Table>, CallError> {
+        Table::new(&self.view.name, self.schema()?, metadata, self.is_encrypted).map(Arc::new)
+    }
+}

@@ -1,0 +1,181 @@
+//! The indexes, queries, sources and log settings that a host declares for a type, and their validation.
+
+pub(crate) mod machine;
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+use callboard_proto::types::v1 as pb;
+use callboard_query::{ChangeFormat, StateSchema, Table, index_layouts};
+use callboard_types::{
+    CallError, ErrorKind, Kind, TypeDefinition,
+    actor_id::check_name,
+    definition::DEFAULT_READS,
+    limits,
+    queries::{DeclaredQuery, Index, LogSettings, Source, TypeQueries},
+};
+use prost_reflect::DescriptorPool;
+
+use crate::catalog::Catalog;
+
+/// The declarations of one host for one type.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Declarations {
+    /// The indexes. Their ids are placeholders.
+    pub(crate) indexes: Vec<Index>,
+    pub(crate) queries: BTreeMap<String, DeclaredQuery>,
+    pub(crate) sources: Vec<Source>,
+    pub(crate) log: LogSettings,
+}
+
+impl Declarations {
+    /// Reads the declarations of a registration, and checks the indexes and queries against the host's state schema.
+    pub(crate) fn read(
+        from: &pb::ActorTypeDefinition,
+        pool: &DescriptorPool,
+        is_encrypted: bool,
+    ) -> Result<Self, CallError> {
+        check_names("index", from.indexes.iter().map(|it| &it.name), limits::INDEXES_MAX)?;
+        check_names("query", from.queries.iter().map(|it| &it.name), limits::QUERIES_MAX)?;
+        let pb::LogSettings { max_entries, max_age_ms, internal } = from.log.unwrap_or_default();
+        let mut read = Self {
+            indexes: Vec::new(),
+            queries: from.queries.iter().cloned().map(query_from_proto).collect(),
+            sources: from.sources.iter().cloned().map(source_from_proto).collect(),
+            log: LogSettings { max_entries, max_age_ms, internal },
+        };
+        if from.indexes.is_empty() && from.queries.is_empty() {
+            return Ok(read);
+        }
+        let schema = StateSchema { pool: pool.clone(), message: from.state_type.clone() };
+        let named: Vec<_> =
+            from.indexes.iter().map(|it| (it.name.clone(), it.fields.clone())).collect();
+        let layouts = index_layouts(&named, &schema, is_encrypted)?;
+        for ((id, (name, fields)), layout) in (1..).zip(named).zip(layouts) {
+            read.indexes.push(Index { id, name, fields, layout, build: None });
+        }
+        let metadata = TypeQueries { indexes: read.indexes.clone(), ..TypeQueries::default() };
+        let table = Table::new(&from.name, schema, Arc::new(metadata), is_encrypted)?;
+        for (name, query) in &read.queries {
+            let is_built_in =
+                from.kind() == pb::Kind::Named && DEFAULT_READS.contains(&name.as_str());
+            if is_built_in || from.actions.iter().any(|action| action.name == *name) {
+                return Err(invalid(format!(
+                    "{name} is the name of both a query and an action; rename the query"
+                )));
+            }
+            table.declare(name, query)?;
+        }
+        Ok(read)
+    }
+
+    /// Checks the declarations against the type's definition, and against the source types that are already registered.
+    pub(crate) fn check(
+        &self,
+        catalog: &Catalog,
+        system: &str,
+        of: &TypeDefinition,
+        pool: &DescriptorPool,
+    ) -> Result<(), CallError> {
+        if *self == Self::default() {
+            return Ok(());
+        }
+        catalog.check_queryable(of)?;
+        if self.sources.len() > limits::SOURCES_MAX {
+            return Err(invalid(format!(
+                "a projection may have at most {} sources",
+                limits::SOURCES_MAX
+            )));
+        }
+        for (at, source) in self.sources.iter().enumerate() {
+            let Source { actor_type: name, action, .. } = source;
+            check_name("source type", name)?;
+            let handler = of
+                .actions
+                .get(action)
+                .filter(|it| !it.read_only && of.init_action() != Some(action));
+            let Some(handler) = handler else {
+                return Err(invalid(format!(
+                    "the source {name} needs an action {action:?} that may change the state"
+                )));
+            };
+            if self.sources[..at].contains(source) {
+                return Err(invalid(format!("the source {name} is listed twice")));
+            }
+            if of.kind == Kind::Named && !source.key.is_empty() {
+                return Err(invalid(format!(
+                    "the projection has only one actor, so its source {name} cannot have a key"
+                )));
+            }
+            let input = pool.get_message_by_name(&handler.input_type);
+            // The source's schema may change in the same deployment, so only the syntax and the message are checked.
+            ChangeFormat::new(
+                source,
+                &StateSchema { pool: DescriptorPool::new(), message: String::new() },
+                input,
+            )?;
+            if let Some(known) = catalog.type_of(system, name) {
+                catalog.check_queryable(&known.definition)?;
+            }
+        }
+        Ok(())
+    }
+}
+
+fn check_names<'a>(
+    what: &str,
+    names: impl ExactSizeIterator<Item = &'a String>,
+    limit: usize,
+) -> Result<(), CallError> {
+    if names.len() > limit {
+        let text =
+            format!("there are {} {what} declarations, over the limit of {limit}", names.len());
+        return Err(invalid(text).with("limit", limit));
+    }
+    let mut seen = BTreeSet::new();
+    for name in names {
+        check_name(what, name)?;
+        if !seen.insert(name) {
+            return Err(invalid(format!("the {what} {name} is declared twice")));
+        }
+    }
+    Ok(())
+}
+
+fn invalid(text: String) -> CallError {
+    CallError::new(ErrorKind::InvalidQuery, text)
+}
+
+fn query_from_proto(from: pb::QueryDefinition) -> (String, DeclaredQuery) {
+    let pb::QueryDefinition { name, sql, input_type, output_type, rows_field, page_size } = from;
+    (name, DeclaredQuery { sql, input_type, output_type, rows_field, page_size })
+}
+
+pub(crate) fn query_to_proto(name: String, from: DeclaredQuery) -> pb::QueryDefinition {
+    let DeclaredQuery { sql, input_type, output_type, rows_field, page_size } = from;
+    pb::QueryDefinition { name, sql, input_type, output_type, rows_field, page_size }
+}
+
+fn source_from_proto(from: pb::SourceDefinition) -> Source {
+    Source {
+        actor_type: from.r#type,
+        action: from.action,
+        key: from.key.trim().to_owned(),
+        fields: from.fields.iter().map(|field| field.trim().to_owned()).collect(),
+        source_actions: from.source_actions.into_iter().collect(),
+        state_only: from.state_only,
+    }
+}
+
+pub(crate) fn source_to_proto(from: Source) -> pb::SourceDefinition {
+    pb::SourceDefinition {
+        r#type: from.actor_type,
+        action: from.action,
+        key: from.key,
+        fields: from.fields.into_iter().collect(),
+        source_actions: from.source_actions.into_iter().collect(),
+        state_only: from.state_only,
+    }
+}

@@ -1,0 +1,254 @@
+//! Merges the declarations of a type's hosts into its replicated metadata.
+//!
+//! During a deployment, old and new hosts register in any order. A registration therefore only adds. Indexes and queries
+//! are removed once no host has declared them for a while. Sources change only at an operator's request, because a
+//! projection cannot recover the changes that it has missed.
+
+use callboard_types::{
+    CallError, ErrorKind, limits,
+    queries::{Build, Feed, Index, LogSettings, Projection, TypeQueries},
+};
+
+use super::Declarations;
+
+/// The maximum number of indexes that a type has while several versions of its hosts are running.
+const COEXISTING_INDEXES_MAX: usize = 2 * limits::INDEXES_MAX;
+
+/// An index or a query that no connected host declares.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(crate) enum Undeclared {
+    Index(u64),
+    Query(String),
+}
+
+/// The declarations of a type's connected hosts, oldest session first.
+#[derive(Debug)]
+pub(crate) struct Declared<'a>(pub(crate) Vec<&'a Declarations>);
+
+impl Declared<'_> {
+    /// Adds the indexes, queries and sources that are missing.
+    pub(crate) fn add_missing(
+        &self,
+        to: &mut TypeQueries,
+        mut new_id: impl FnMut() -> u64,
+    ) -> Result<(), CallError> {
+        for host in self.0.iter().rev() {
+            for index in &host.indexes {
+                if to.current_indexes().all(|known| known.layout != index.layout) {
+                    to.indexes.push(Index {
+                        id: new_id(),
+                        build: Some(Build::default()),
+                        ..index.clone()
+                    });
+                }
+            }
+            for (name, query) in &host.queries {
+                to.queries.entry(name.clone()).or_insert_with(|| query.clone());
+            }
+            add_sources(&mut to.projection, host, &mut new_id);
+        }
+        while to.current_indexes().count() > COEXISTING_INDEXES_MAX {
+            let Some(oldest) = to.current_indexes().find(|index| !self.has_index(index)) else {
+                let text = format!(
+                    "the type's hosts declare more than {COEXISTING_INDEXES_MAX} different indexes; stop the older hosts"
+                );
+                return Err(CallError::new(ErrorKind::QuotaExceeded, text));
+            };
+            to.dropped.push(oldest.id);
+        }
+        Ok(())
+    }
+
+    /// Replaces each declaration that no host has any more with that of the newest host.
+    pub(crate) fn replace_outdated(&self, to: &mut TypeQueries) {
+        let newest_first = || self.0.iter().rev();
+        for index in &mut to.indexes {
+            let mut equal = newest_first().flat_map(|host| &host.indexes);
+            if let Some(declared) = equal.find(|declared| declared.layout == index.layout) {
+                (index.name, index.fields) = (declared.name.clone(), declared.fields.clone());
+            }
+        }
+        for (name, query) in &mut to.queries {
+            keep_or_replace(query, newest_first().filter_map(|host| host.queries.get(name)));
+        }
+        keep_or_replace(&mut to.projection.declared, newest_first().map(|host| &host.sources));
+        to.log = newest_first().map(|host| host.log).reduce(safest).unwrap_or(to.log);
+    }
+
+    /// Lists the indexes and queries that no host declares.
+    pub(crate) fn undeclared(&self, of: &TypeQueries) -> Vec<Undeclared> {
+        let indexes = of.current_indexes().filter(|index| !self.has_index(index));
+        let queries = of
+            .queries
+            .keys()
+            .filter(|name| self.0.iter().all(|host| !host.queries.contains_key(*name)));
+        indexes
+            .map(|index| Undeclared::Index(index.id))
+            .chain(queries.cloned().map(Undeclared::Query))
+            .collect()
+    }
+
+    /// Removes the sources that no host declares.
+    pub(crate) fn prune_sources(&self, of: &mut Projection) {
+        let is_undeclared =
+            |feed: &mut Feed| self.0.iter().all(|host| !host.sources.contains(&feed.source));
+        let counted = of
+            .feeds
+            .extract_if(.., is_undeclared)
+            .filter(|feed| feed.source.source_actions.is_empty());
+        of.removed.extend(counted.map(|feed| feed.source.actor_type));
+    }
+
+    fn has_index(&self, index: &Index) -> bool {
+        self.0.iter().flat_map(|host| &host.indexes).any(|declared| declared.layout == index.layout)
+    }
+}
+
+impl Undeclared {
+    pub(crate) fn remove_from(&self, of: &mut TypeQueries) {
+        match self {
+            Self::Index(id) => of.dropped.push(*id),
+            Self::Query(name) => drop(of.queries.remove(name)),
+        }
+    }
+
+    /// Returns true for a ready index that may still serve queries, because another index is being built.
+    pub(crate) fn awaits_replacement(&self, of: &TypeQueries) -> bool {
+        of.current_indexes().any(|index| index.build.is_some())
+            && of
+                .current_indexes()
+                .any(|index| *self == Self::Index(index.id) && index.build.is_none())
+    }
+}
+
+/// Adds a host's new sources, except those that replace a source of the same type. That type's actors would count twice.
+fn add_sources(to: &mut Projection, host: &Declarations, mut new_id: impl FnMut() -> u64) {
+    for source in &host.sources {
+        let mut of_type =
+            to.feeds.iter().filter(|feed| feed.source.actor_type == source.actor_type);
+        if of_type.all(|feed| feed.source != *source && host.sources.contains(&feed.source))
+            && !to.removed.contains(&source.actor_type)
+        {
+            to.feeds.push(Feed::new(new_id(), source.clone()));
+        }
+    }
+}
+
+/// Starts a new generation of a projection with the declared sources.
+pub(crate) fn rebuild(
+    of: &mut Projection,
+    force: bool,
+    mut new_id: impl FnMut() -> u64,
+) -> Result<(), CallError> {
+    let refuse = |text: String| Err(CallError::new(ErrorKind::InvalidArgument, text));
+    if of.declared.is_empty() {
+        return refuse(
+            "the type's hosts declare no sources, so it cannot be rebuilt; nothing was deleted"
+                .to_owned(),
+        );
+    }
+    let mut sources = of.declared.iter().chain(of.feeds.iter().map(|feed| &feed.source));
+    if let Some(source) = sources.find(|source| !force && !source.source_actions.is_empty()) {
+        return refuse(format!(
+            "the projection receives turns of {}, and past turns cannot be sent again; nothing was deleted. To start from \
+             an empty projection, use --force",
+            source.actor_type
+        ));
+    }
+    of.generation += 1;
+    of.clearing = Some(Build::default());
+    of.feeds = of.declared.iter().map(|source| Feed::new(new_id(), source.clone())).collect();
+    of.removed.clear();
+    Ok(())
+}
+
+fn keep_or_replace<'a, T: Clone + PartialEq + 'a>(
+    current: &mut T,
+    mut declared: impl Iterator<Item = &'a T> + Clone,
+) {
+    if declared.clone().all(|declared| declared != current)
+        && let Some(newest) = declared.next()
+    {
+        current.clone_from(newest);
+    }
+}
+
+/// Combines the settings of two hosts, so that no entry is deleted or exposed unless both agree.
+fn safest(one: LogSettings, other: LogSettings) -> LogSettings {
+    let longer = |one: u64, other: u64| if one == 0 || other == 0 { 0 } else { one.max(other) };
+    LogSettings {
+        max_entries: longer(one.max_entries, other.max_entries),
+        max_age_ms: longer(one.max_age_ms, other.max_age_ms),
+        internal: one.internal || other.internal,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use callboard_types::queries::{DeclaredQuery, Source};
+
+    use super::*;
+
+    fn host(version: u8) -> Declarations {
+        let text = version.to_string();
+        Declarations {
+            indexes: vec![Index {
+                id: 0,
+                name: "i".into(),
+                fields: text.clone(),
+                layout: vec![version],
+                build: None,
+            }],
+            queries: [(
+                "q".to_owned(),
+                DeclaredQuery { sql: text.clone(), ..DeclaredQuery::default() },
+            )]
+            .into(),
+            sources: vec![Source { actor_type: "Order".into(), key: text, ..Source::default() }],
+            log: LogSettings { max_entries: 100 / u64::from(version), ..LogSettings::default() },
+        }
+    }
+
+    fn apply(hosts: &[&Declarations], to: &mut TypeQueries) -> Vec<Undeclared> {
+        let (declared, id) = (Declared(hosts.to_vec()), to.indexes.len() as u64 + 1);
+        declared.add_missing(to, || id).expect("within the limit");
+        declared.replace_outdated(to);
+        declared.undeclared(to)
+    }
+
+    #[test]
+    fn a_deployment_removes_nothing_until_the_old_hosts_are_gone() {
+        let (old, new, mut all) = (host(1), host(2), TypeQueries::default());
+        apply(&[&old], &mut all);
+        all.indexes[0].build = None;
+        assert_eq!(apply(&[&old, &new], &mut all), []);
+        assert_eq!((all.indexes.len(), all.log.max_entries), (2, 100));
+        assert_eq!(apply(&[&new], &mut all), [Undeclared::Index(1)]);
+        assert_eq!((all.queries["q"].sql.as_str(), all.log.max_entries), ("2", 50));
+        assert!(Undeclared::Index(1).awaits_replacement(&all));
+    }
+
+    #[test]
+    fn a_changed_or_returning_source_waits_for_a_rebuild() {
+        let (old, new, mut all) = (host(1), host(2), TypeQueries::default());
+        let keys = |all: &TypeQueries| {
+            all.projection.feeds.iter().map(|it| &*it.source.key).collect::<String>()
+        };
+        apply(&[&old], &mut all);
+        apply(&[&new], &mut all);
+        assert_eq!((&*keys(&all), all.projection.needs_rebuild()), ("1", true));
+        Declared(vec![&new]).prune_sources(&mut all.projection);
+        apply(&[&new], &mut all);
+        assert_eq!(keys(&all), "");
+        assert_eq!(rebuild(&mut all.projection, false, || 9), Ok(()));
+        apply(&[&new, &old], &mut all);
+        assert_eq!((&*keys(&all), all.projection.needs_rebuild()), ("2", false));
+    }
+
+    #[test]
+    fn repeated_edits_of_an_index_evict_its_oldest_versions() {
+        let mut all = TypeQueries::default();
+        (1..=34).for_each(|version| drop(apply(&[&host(version)], &mut all)));
+        assert_eq!(all.dropped, [1, 2]);
+    }
+}

@@ -1,0 +1,84 @@
+//! The data that a type's commits derive from its states: index entries, and changes for projections.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use callboard_query::{ChangeFormat, Document};
+use callboard_statestore::StateBlob;
+use callboard_types::{
+    CallError,
+    queries::{LogSettings, Source},
+};
+
+/// The part of the query metadata that a type's activations need.
+#[derive(Debug)]
+pub struct Derivations {
+    /// True if the type has an index.
+    pub has_indexes: bool,
+    /// The settings of each actor's log.
+    pub log: LogSettings,
+    /// The type's generation as a projection.
+    pub generation: u64,
+    /// True while a rebuild deletes the type's actors.
+    pub is_clearing: bool,
+    /// The projections that receive the type's changes.
+    pub feeds: Vec<OutgoingFeed>,
+}
+
+impl Derivations {
+    /// The value for a type without indexes, log settings or projections.
+    pub const NONE: &Self = &Self {
+        has_indexes: false,
+        log: LogSettings { max_entries: 0, max_age_ms: 0, internal: false },
+        generation: 0,
+        is_clearing: false,
+        feeds: Vec::new(),
+    };
+}
+
+/// A projection's subscription, as seen from the source type.
+#[derive(Debug)]
+pub struct OutgoingFeed {
+    /// The feed's id.
+    pub id: u64,
+    /// The projection's generation.
+    pub generation: u64,
+    /// The projection's type.
+    pub projection: Arc<str>,
+    /// True if the projection has only one actor.
+    pub is_named: bool,
+    /// The declaration.
+    pub source: Source,
+    /// The encoder of changes, or the reason why the declaration does not fit the source's state.
+    pub format: Result<ChangeFormat, CallError>,
+}
+
+/// An actor's data at one revision.
+#[derive(Clone, Debug)]
+pub struct Version {
+    /// False if the actor was not created yet, or was deleted.
+    pub exists: bool,
+    /// The state.
+    pub state: Option<StateBlob>,
+    /// The encoded tags.
+    pub tags: Bytes,
+}
+
+impl Version {
+    /// Returns the data in the query engine's form, or `None` if the actor did not exist.
+    #[must_use]
+    pub fn document<'a>(&'a self, key: &'a str) -> Option<Document<'a>> {
+        self.exists.then(|| document(key, self.state.as_ref(), &self.tags))
+    }
+}
+
+/// Returns an actor's data in the query engine's form.
+#[must_use]
+pub fn document<'a>(key: &'a str, state: Option<&'a StateBlob>, tags: &'a [u8]) -> Document<'a> {
+    match state {
+        Some(StateBlob { content_type, type_url, data }) => {
+            Document { key, content_type, type_url, state: data, tags }
+        }
+        None => Document { key, content_type: "", type_url: "", state: &[], tags },
+    }
+}

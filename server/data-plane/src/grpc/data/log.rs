@@ -1,0 +1,84 @@
+//! Exports and imports the log of one actor, page by page.
+
+use callboard_proto::control::v1::{
+    ExportLogRequest, ExportLogResponse, ImportLogRequest, ImportLogResponse, LogEntry,
+};
+use callboard_statestore::ActorRecord;
+use callboard_transport::auth::AuthContext;
+use callboard_types::{CallError, ErrorKind, Millis, limits};
+
+use crate::{
+    activation::{
+        log::{LogImport, decode_entry, encode_entries},
+        machine::Extension,
+        operate::{AdminOperation, octets},
+        outcome::Outcomes,
+    },
+    convert,
+    grpc::control::Actors,
+    queries::log::LogRange,
+    store::read_error,
+};
+
+/// The highest position that an import may have. It keeps positions exact in JavaScript.
+const POSITION_MAX: u64 = 1 << 52;
+
+/// Returns the position of the last entry in a stored actor's log, or 0 if the log is empty.
+pub(super) fn last_position(record: &ActorRecord) -> u64 {
+    let extension = Outcomes::load_front(&record.outcomes, record.spilled_until)
+        .and_then(|(_, rest)| Extension::load(rest));
+    // If the row is damaged, the export takes all entries that the store has.
+    extension.map_or(POSITION_MAX, |found| found.map_or(0, |found| found.log.last_position()))
+}
+
+pub(super) async fn export(
+    actors: &Actors,
+    auth: &AuthContext,
+    request: ExportLogRequest,
+) -> Result<ExportLogResponse, CallError> {
+    let route = actors.admitted(auth, request.actor.unwrap_or_default())?;
+    actors.router.budget().admit()?;
+    let read = LogRange::after(request.after)
+        .to_read(route.actor_type.queries.log, actors.router.clock().advanced_now());
+    let (stored, _) =
+        actors.store.read_log(&route.actor_id(), read).await.map_err(|error| read_error(&error))?;
+    let entries = stored.iter().map(|entry| {
+        let value = convert::payload_to_proto(decode_entry(entry)?);
+        Ok(LogEntry { position: entry.position, time_ms: entry.at.0, value })
+    });
+    Ok(ExportLogResponse { entries: entries.collect::<Result<_, CallError>>()? })
+}
+
+pub(super) async fn import(
+    actors: &Actors,
+    auth: &AuthContext,
+    request: ImportLogRequest,
+) -> Result<ImportLogResponse, CallError> {
+    let route = actors.admitted(auth, request.actor.unwrap_or_default())?;
+    actors.router.catalog().check_append(&route.actor_type)?;
+    // Times never decrease within a log, so one entry from the future would give its time to all later entries.
+    let times = 0..=actors.router.clock().advanced_now().plus(limits::CREATED_AHEAD_MS).0;
+    if let Some(entry) =
+        request.entries.iter().find(|it| it.position > POSITION_MAX || !times.contains(&it.time_ms))
+    {
+        let text = format!(
+            "log entry {} cannot be imported: its position must be at most {POSITION_MAX}, and its time must be between \
+             1970 and now",
+            entry.position
+        );
+        return Err(CallError::new(ErrorKind::InvalidArgument, text));
+    }
+    let first = request.entries.first().map_or(0, |entry| entry.position);
+    let entries = request.entries.into_iter();
+    let (times, values): (Vec<_>, _) =
+        entries.map(|it| (Millis(it.time_ms), convert::payload_from_proto(it.value))).unzip();
+    let import = LogImport {
+        after: request.after,
+        first,
+        entries: times.into_iter().zip(encode_entries(values)?).collect(),
+    };
+    let argument = octets(postcard::to_stdvec(&import).expect("plain data always encodes"));
+    let replies = actors.run_on_all(AdminOperation::ImportLog, vec![(route, argument)]).await?;
+    let position = replies.first().and_then(|reply| reply.payload.data.first_chunk());
+    Ok(ImportLogResponse { position: position.copied().map_or(0, u64::from_be_bytes) })
+}

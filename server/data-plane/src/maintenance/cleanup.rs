@@ -1,0 +1,107 @@
+//! Deletes the entries of removed indexes, and expired log entries.
+
+use std::{sync::Arc, time::Duration};
+
+use callboard_types::{CallError, Tick};
+use tokio::time::{Instant, sleep};
+
+use super::{Maintenance, Pace};
+use crate::{
+    catalog::TypeRuntime,
+    queries::{log::oldest_kept, metadata::is_coordinator},
+    store::read_error,
+};
+
+/// The bounds of the time within which every node has either applied a change or lost its lease.
+const PROPAGATION: (Duration, Duration) = (Duration::from_secs(10), Duration::from_secs(300));
+/// Within those bounds, that time is this many times the rest of this node's lease.
+const PROPAGATION_LEASES: u32 = 4;
+/// The interval between two searches for expired log entries, and the time that one search may spend on a type.
+const EXPIRY_INTERVAL: Duration = Duration::from_secs(10);
+
+/// Waits until this node coordinates types that satisfy a condition, and returns them.
+pub(super) async fn coordinated(
+    node: &Maintenance,
+    wanted: impl Fn(&TypeRuntime) -> bool,
+) -> Vec<Arc<TypeRuntime>> {
+    let mut reader = node.router.catalog_reader();
+    loop {
+        let catalog = reader.load_full();
+        let types = catalog
+            .types()
+            .iter()
+            .filter(|of| wanted(of) && is_coordinator(&catalog.view, &of.view));
+        let types: Vec<_> = types.cloned().collect();
+        if !types.is_empty() {
+            return types;
+        }
+        reader.changed().await;
+    }
+}
+
+/// Removes indexes in two rounds. The first stops the writes, once no node queries the index. The second deletes the
+/// entries, once no node writes them.
+pub(super) async fn drop_indexes(node: &Maintenance) {
+    loop {
+        let types = coordinated(node, |of| !of.queries.dropped.is_empty()).await;
+        let is_alone = node.router.catalog().view.nodes.len() == 1;
+        let lease = if is_alone {
+            Duration::ZERO
+        } else {
+            node.router.lease().ends_at().duration_after(Tick::now())
+        };
+        sleep(lease.saturating_mul(PROPAGATION_LEASES).clamp(PROPAGATION.0, PROPAGATION.1)).await;
+        for of in types {
+            if let Err(error) = drop_round(node, &of).await {
+                tracing::warn!(system = %of.view.system, r#type = %of.view.name, %error, "failed to remove an index; retrying");
+            }
+        }
+    }
+}
+
+async fn drop_round(node: &Maintenance, of: &TypeRuntime) -> Result<(), CallError> {
+    let is_written = |id: &u64| of.queries.indexes.iter().any(|index| index.id == *id);
+    let (written, unwritten): (Vec<u64>, Vec<u64>) =
+        of.queries.dropped.iter().copied().partition(is_written);
+    let mut pace = Pace::new(&node.hints);
+    for id in &unwritten {
+        while node.store.drop_index(*id).await.map_err(|error| read_error(&error))? {
+            pace.pause().await;
+        }
+    }
+    let record = node.metadata.update(of.view.id, |queries| {
+        queries.indexes.retain(|index| !written.contains(&index.id));
+        queries.dropped.retain(|id| !unwritten.contains(id));
+        Ok(())
+    });
+    record.await
+}
+
+pub(super) async fn expire_logs(node: &Maintenance) {
+    loop {
+        for of in coordinated(node, |of| of.queries.log.max_age_ms > 0).await {
+            let (began, mut pace, view) = (Instant::now(), Pace::new(&node.hints), &of.view);
+            // An outdated catalog could have a shorter retention than the current one.
+            let is_current = || {
+                let catalog = node.router.catalog();
+                node.router.lease().is_valid_for(Tick::now(), catalog.view.version)
+                    && catalog
+                        .view
+                        .queries
+                        .get(&view.id)
+                        .is_some_and(|now| now.log == of.queries.log)
+            };
+            while began.elapsed() < EXPIRY_INTERVAL && is_current() {
+                let before = oldest_kept(of.queries.log, node.router.clock().advanced_now());
+                let more = node.store.expire_log(&view.system, &view.name, before).await.inspect_err(|error| {
+                    tracing::warn!(system = %view.system, r#type = %view.name, %error, "failed to delete expired log entries");
+                });
+                if !more.unwrap_or(false) {
+                    break;
+                }
+                pace.pause().await;
+            }
+        }
+        sleep(EXPIRY_INTERVAL).await;
+    }
+}

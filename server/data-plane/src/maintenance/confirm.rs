@@ -1,0 +1,57 @@
+//! Confirms builds for the shards that this node owns.
+
+use std::time::Duration;
+
+use callboard_types::{CallError, TypeView};
+use tokio::{sync::oneshot, time::sleep};
+
+use super::{Maintenance, RETRY_DELAY, task::Task};
+use crate::{worker::shutting_down, workers::Message};
+
+/// The first delay while shards are being claimed. It doubles up to [`RETRY_DELAY`].
+const CLAIM_DELAY: Duration = Duration::from_millis(10);
+
+pub(super) async fn run(node: &Maintenance) {
+    let (mut catalog, mut delay) = (node.router.catalog_reader(), CLAIM_DELAY);
+    loop {
+        let mut has_work = false;
+        for task in Task::all(&catalog.load_full()) {
+            let Some(scanned) = &task.scanned else { continue };
+            let mut own = (0..)
+                .zip(&*scanned.view.shards)
+                .filter(|(_, owner)| owner.node == node.router.node());
+            if own.any(|(shard, _)| !task.build.confirmed.contains(&shard)) {
+                has_work = true;
+                if let Err(error) = confirm(node, &task, &scanned.view).await {
+                    tracing::debug!(r#type = %scanned.view.name, %error, "failed to confirm a build; retrying");
+                }
+            }
+        }
+        if has_work {
+            sleep(delay).await;
+            delay = (delay * 2).min(RETRY_DELAY);
+        } else {
+            delay = CLAIM_DELAY;
+            catalog.changed().await;
+        }
+    }
+}
+
+async fn confirm(node: &Maintenance, task: &Task, of: &TypeView) -> Result<(), CallError> {
+    let (workers, mut shards) = (node.router.workers(), Vec::new());
+    // A catalog is in each worker's inbox before anyone else can read it, so the workers know the build by now.
+    for worker in 0..workers.count() {
+        let ((claimed, numbers), (flushed, ended)) = (oneshot::channel(), oneshot::channel());
+        workers.send(worker, Message::Flush { type_id: of.id, claimed, flushed }).await;
+        shards.extend(ended.await.and(numbers.await).map_err(|_| shutting_down())?);
+    }
+    let record = node.metadata.update(task.owner.view.id, |queries| {
+        task.goal
+            .builds(queries)
+            .into_iter()
+            .flatten()
+            .for_each(|build| build.confirmed.extend(&shards));
+        Ok(())
+    });
+    record.await
+}

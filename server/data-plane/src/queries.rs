@@ -1,0 +1,173 @@
+//! Serves *reads*: queries and log reads. They arrive as calls, but any node answers them from the store, without a host
+//! or an activation.
+
+mod access;
+mod live;
+pub(crate) mod log;
+pub(crate) mod metadata;
+mod read;
+mod runner;
+mod subscription;
+mod wakeups;
+
+use std::sync::Arc;
+
+use callboard_proto::gateway::v1::InvokeRequest;
+use callboard_statestore::StateStore;
+use callboard_transport::auth::AuthContext;
+use callboard_types::{CallError, ErrorKind, Tick, limits};
+use futures::{
+    FutureExt as _,
+    future::{BoxFuture, join3},
+    stream::BoxStream,
+};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
+use tokio_util::sync::CancellationToken;
+
+use self::{
+    access::Audience, live::LiveReads, metadata::MetadataWriter, read::Read, runner::Runner,
+    wakeups::Wakeups,
+};
+use crate::{
+    activation::machine::TurnCall,
+    call::{JsonConversion, Outcome, Payload, Reply},
+    commit_hints::CommitHints,
+    forward::Peers,
+    quotas::Permit,
+    replies::ReplyBuffer,
+    router::Router,
+    worker::too_many_reads,
+};
+
+/// The metadata entry which says that a query's parameters are strings from a URL, whatever their intended types.
+pub const TEXT_PARAMETERS_ENTRY: &str = "callboard-text-parameters";
+
+/// The reads of one node. Cheap to clone.
+#[derive(Clone)]
+pub(crate) struct Reads {
+    runner: Arc<Runner>,
+    live: Arc<LiveReads>,
+    pending: Arc<Semaphore>,
+    closing: CancellationToken,
+}
+
+/// A client's read that has passed the access rules and the limits.
+pub(crate) struct AdmittedRead {
+    read: Read,
+    audience: Audience,
+    /// Set if the result must be converted to JSON.
+    pub(crate) json_for: Option<JsonConversion>,
+    _permits: (OwnedSemaphorePermit, Option<Permit>),
+}
+
+impl Reads {
+    /// Creates the service, and its task, which passes on commit hints and serves the reads of turns.
+    pub(crate) fn new(
+        router: &Router,
+        store: Arc<dyn StateStore>,
+        metadata: MetadataWriter,
+        (hints, peers): (Arc<CommitHints>, Peers),
+        turn_reads: mpsc::Receiver<TurnCall>,
+    ) -> (Self, BoxFuture<'static, ()>) {
+        let (runner, wakeups) =
+            (Arc::new(Runner::new(router.clone(), store, metadata)), Arc::<Wakeups>::default());
+        let live = Arc::new(LiveReads::new(Arc::clone(&runner), Arc::clone(&wakeups)));
+        let reads = Self {
+            runner,
+            live,
+            pending: Arc::new(Semaphore::new(limits::QUERIES_WAITING_MAX)),
+            closing: CancellationToken::new(),
+        };
+        let follow = wakeups.follow(Arc::clone(&hints), peers, router.catalog_reader());
+        let task = join3(follow, hints.publish(), reads.clone().serve_turns(turn_reads));
+        (reads, task.map(drop).boxed())
+    }
+
+    /// Validates and authorises a client's read.
+    pub(crate) fn admit(
+        &self,
+        auth: &AuthContext,
+        mut request: InvokeRequest,
+    ) -> Result<AdmittedRead, CallError> {
+        let router = &self.runner.router;
+        router.budget().admit()?;
+        let pending = self.reserve()?;
+        let (mut read, as_json) = Read::of_request(&mut request, router.budget())?;
+        let audience = Audience::of_caller(router, auth, &read)?;
+        let actor_type = self.runner.type_of(&read)?;
+        let quota = actor_type.usage().admit(Tick::now())?;
+        read.convert_argument(&actor_type)?;
+        let json_for = as_json.map(|text| JsonConversion { actor_type, text });
+        Ok(AdmittedRead { read, audience, json_for, _permits: (pending, quota) })
+    }
+
+    /// Runs a read once.
+    pub(crate) async fn run(&self, admitted: &AdmittedRead, deadline: Tick) -> Outcome {
+        self.reply(&admitted.read, &admitted.audience, deadline).await
+    }
+
+    /// Returns the result of a read, followed by its changes. The deadline applies to the first result.
+    pub(crate) async fn watch(
+        &self,
+        auth: &AuthContext,
+        admitted: &AdmittedRead,
+        deadline: Tick,
+    ) -> Result<BoxStream<'static, Result<Payload, CallError>>, CallError> {
+        within(
+            deadline,
+            subscription::open(
+                Arc::clone(&self.live),
+                auth.clone(),
+                admitted.read.clone(),
+                self.closing.child_token(),
+            ),
+        )
+        .await
+    }
+
+    /// Ends all subscriptions and refuses new ones, so that their clients move to another node.
+    pub(crate) fn close(&self) {
+        self.closing.cancel();
+    }
+
+    async fn reply(&self, read: &Read, audience: &Audience, deadline: Tick) -> Outcome {
+        let result = within(deadline, self.runner.run(read, audience, None).boxed()).await?;
+        Ok(Reply { payload: result.payload, ..Reply::default() })
+    }
+
+    fn reserve(&self) -> Result<OwnedSemaphorePermit, CallError> {
+        Arc::clone(&self.pending).try_acquire_owned().map_err(|_| too_many_reads())
+    }
+
+    async fn serve_turns(self, mut calls: mpsc::Receiver<TurnCall>) {
+        while let Some(TurnCall { target, call }) = calls.recv().await {
+            let (reads, pending) = (self.clone(), self.reserve());
+            tokio::spawn(async move {
+                let outcome = async {
+                    let _pending = pending?;
+                    let mut read = Read::new(target, &call.action, call.argument, &call.metadata);
+                    let actor_type = reads.runner.type_of(&read)?;
+                    actor_type.usage().charge(Tick::now());
+                    read.convert_argument(&actor_type)?;
+                    reads.reply(&read, &Audience::of_turn(&call.metadata), call.deadline).await
+                };
+                let (outcome, mut replies) = (outcome.await, ReplyBuffer::default());
+                replies.answer(call.reply_to, outcome);
+                replies.flush();
+            });
+        }
+    }
+}
+
+async fn within<T>(
+    deadline: Tick,
+    read: impl Future<Output = Result<T, CallError>>,
+) -> Result<T, CallError> {
+    let now = Tick::now();
+    let limit = deadline.min(now.plus_millis(limits::QUERY_TIME_MAX_MS)).duration_after(now);
+    tokio::time::timeout(limit, read).await.unwrap_or_else(|_| {
+        let text = "the deadline passed before the read had finished. It may be waiting for the store, for other queries, \
+            or for an index that is being built";
+        Err(CallError::new(ErrorKind::DeadlineExceeded, text))
+    })
+}

@@ -1,0 +1,116 @@
+//! The JSON argument and reply of the built-in action `$log`.
+
+use std::fmt::Write as _;
+
+use base64::{Engine as _, prelude::BASE64_STANDARD};
+use bytes::Bytes;
+use callboard_statestore::{LogEntry, LogRead};
+use callboard_types::{CallError, ErrorKind, Millis, limits, queries::LogSettings};
+use serde::{Deserialize, Serialize};
+use serde_json::{json, value::RawValue};
+
+use crate::{activation::log::decode_entry, call::Payload, catalog::TypeRuntime, transcode};
+
+/// The part of a log that a caller requests. For each number, 0 means the same as no value.
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "camelCase")]
+pub(crate) struct LogRange {
+    after: Option<u64>,
+    before: Option<u64>,
+    limit: Option<usize>,
+    #[serde(alias = "newest_first")]
+    newest_first: Option<bool>,
+}
+
+impl LogRange {
+    /// Returns the largest page after a position.
+    pub(crate) fn after(position: u64) -> Self {
+        Self { after: Some(position), limit: Some(limits::QUERY_PAGE_ROWS_MAX), ..Self::default() }
+    }
+
+    pub(super) fn parse(argument: &[u8]) -> Result<Self, CallError> {
+        let parsed = if argument.is_empty() { Ok(None) } else { serde_json::from_slice(argument) };
+        parsed.map(Option::unwrap_or_default).map_err(|error| {
+            CallError::new(
+                ErrorKind::InvalidArgument,
+                format!("the argument of a log read is invalid: {error}"),
+            )
+        })
+    }
+
+    /// Returns the argument with which a follower continues after the entry `last`, or begins if that is `None`.
+    pub(super) fn follow(self, last: Option<u64>) -> Result<Bytes, CallError> {
+        if self.before > Some(0) || self.newest_first == Some(true) {
+            let text = "a log is followed forwards from the position `after`; remove `before` and `newestFirst`";
+            return Err(CallError::new(ErrorKind::InvalidArgument, text));
+        }
+        Ok(json!(Self { after: last.or(self.after), limit: self.limit, ..Self::default() })
+            .to_string()
+            .into())
+    }
+
+    /// Returns the read for the store. It leaves out the expired entries that have not been deleted yet.
+    pub(crate) fn to_read(self, settings: LogSettings, now: Millis) -> LogRead {
+        let limit =
+            self.limit.filter(|limit| *limit > 0).unwrap_or(limits::QUERY_PAGE_ROWS_DEFAULT);
+        LogRead {
+            after: self.after.unwrap_or(0),
+            before: self.before.filter(|before| *before > 0).unwrap_or(u64::MAX),
+            not_before: oldest_kept(settings, now),
+            newest_first: self.newest_first == Some(true),
+            limit: limit.min(limits::QUERY_PAGE_ROWS_MAX),
+        }
+    }
+}
+
+/// Returns the time before which entries have expired, or 0 if they never do.
+pub(crate) fn oldest_kept(settings: LogSettings, now: Millis) -> Millis {
+    match settings.max_age_ms {
+        0 => Millis(0),
+        age => Millis(now.0.saturating_sub_unsigned(age).max(0)),
+    }
+}
+
+/// Encodes as many entries as fit into a page. Also returns the position of the last one.
+pub(super) fn encode_page(
+    of: &TypeRuntime,
+    entries: &[LogEntry],
+    more: bool,
+) -> Result<(Payload, Option<u64>), CallError> {
+    let (mut text, mut last) = (String::from(r#"{"entries":["#), None);
+    for entry in entries {
+        let encoded = encode_entry(of, entry)?;
+        if last.is_some() {
+            if text.len() + encoded.len() > limits::PAGE_BYTES {
+                break;
+            }
+            text.push(',');
+        }
+        text.push_str(&encoded);
+        last = Some(entry.position);
+    }
+    let more = more || last != entries.last().map(|entry| entry.position);
+    let _ = write!(text, r#"],"more":{more}}}"#);
+    Ok((transcode::text_payload(text), last))
+}
+
+fn encode_entry(of: &TypeRuntime, entry: &LogEntry) -> Result<String, CallError> {
+    let stored = decode_entry(entry)?;
+    // A host's bytes become part of the reply's text, so they must be exactly one JSON value.
+    let is_usable = |text: &String| {
+        text.len() <= limits::PAGE_BYTES && serde_json::from_str::<&RawValue>(text).is_ok()
+    };
+    let value = transcode::text(of, &stored).ok().flatten().filter(is_usable);
+    let time = jiff::Timestamp::from_millisecond(entry.at.0).unwrap_or_default();
+    let (position, shown) = (entry.position, value.as_deref().unwrap_or("null"));
+    let mut text = format!(r#"{{"position":{position},"time":"{time:.3}","value":{shown}"#);
+    let is_json = stored.content_type.is_empty()
+        || transcode::has_content_type(&stored.content_type, transcode::JSON);
+    if !is_json || value.is_none() {
+        let (content_type, type_url) = (json!(stored.content_type), json!(stored.type_url));
+        let data = BASE64_STANDARD.encode(&stored.data);
+        let _ =
+            write!(text, r#","contentType":{content_type},"typeUrl":{type_url},"data":"{data}""#);
+    }
+    Ok(text + "}")
+}

@@ -1,0 +1,256 @@
+//! Runs one read against the store.
+//!
+//! A query reads from one snapshot, so it counts each actor once, even if that actor's entry moves meanwhile. Rows are
+//! evaluated on blocking threads, because the threads that receive queries also serve calls.
+
+use std::{sync::Arc, time::Duration};
+
+use callboard_query::{Execution, Interest, Page};
+use callboard_statestore::{Scan, StateStore};
+use callboard_types::{CallError, ErrorKind, Tick, actor_id::check_key, limits};
+use futures::future::OptionFuture;
+use metrics::{counter, histogram};
+use tokio::{
+    sync::Semaphore,
+    time::{Instant, timeout_at},
+};
+
+use super::{
+    access::Audience,
+    log::{self, LogRange},
+    metadata::{MetadataWriter, ensure_secret},
+    read::Read,
+};
+use crate::{
+    budget::MemoryCategory,
+    call::Payload,
+    catalog::TypeRuntime,
+    commit_hints::Topic,
+    derived::document,
+    metrics::{QUERY_SCANNED_TOTAL, READ_SECONDS, READS_TOTAL},
+    router::{Router, not_synced},
+    store::{off_thread, read_error},
+};
+
+/// How long a query waits for a build. The indexes of a small type are then usable right after its host has started.
+const BUILD_WAIT: Duration = Duration::from_secs(3);
+/// The retry delay that a query suggests during a build, in milliseconds.
+const BUILD_RETRY_MS: u32 = 1_000;
+
+/// Receives the topics on which a result depends, before the store is read.
+type OnTopics<'a> = &'a mut (dyn FnMut(Vec<Topic>) + Send);
+
+/// The result of a read.
+pub(super) struct ReadResult {
+    pub(super) payload: Payload,
+    /// The page of a query.
+    pub(super) page: Option<Page>,
+    /// The position of the last entry in a page of a log.
+    pub(super) last_position: Option<u64>,
+    /// True if the result can change without a commit.
+    pub(super) uses_time: bool,
+}
+
+pub(super) struct Runner {
+    pub(super) router: Router,
+    store: Arc<dyn StateStore>,
+    metadata: MetadataWriter,
+    running: Semaphore,
+    /// Refreshes of live queries wait here first, so that thousands of them cannot queue up in front of other reads.
+    refreshing: Semaphore,
+    /// The same for followed logs.
+    following: Semaphore,
+}
+
+impl Runner {
+    pub(super) fn new(
+        router: Router,
+        store: Arc<dyn StateStore>,
+        metadata: MetadataWriter,
+    ) -> Self {
+        let permits = |less| Semaphore::new(limits::QUERIES_RUNNING_MAX - less);
+        Self {
+            router,
+            store,
+            metadata,
+            running: permits(0),
+            refreshing: permits(1),
+            following: permits(1),
+        }
+    }
+
+    /// Returns the newest version of the type that a read concerns.
+    pub(super) fn type_of(&self, read: &Read) -> Result<Arc<TypeRuntime>, CallError> {
+        let catalog = self.router.catalog();
+        // Without a lease, the catalog may list an index that the other nodes no longer maintain.
+        if !self.router.lease().is_valid_for(Tick::now(), catalog.view.version) {
+            return Err(not_synced());
+        }
+        let found = catalog.require(&read.target.system, &read.target.actor_type)?;
+        catalog.check_queryable(&found.definition)?;
+        Ok(Arc::clone(found))
+    }
+
+    /// Runs a read. `live` is set for the refresh of a live read.
+    pub(super) async fn run(
+        &self,
+        read: &Read,
+        audience: &Audience,
+        live: Option<OnTopics<'_>>,
+    ) -> Result<ReadResult, CallError> {
+        let (began, mut catalog) = (Instant::now(), self.router.catalog_reader());
+        let refreshing =
+            live.as_ref().map(|_| if read.is_log() { &self.following } else { &self.refreshing });
+        let mut ignore = drop;
+        let on_topics: OnTopics<'_> = match live {
+            Some(on_topics) => on_topics,
+            None => &mut ignore,
+        };
+        let result = loop {
+            let permit = OptionFuture::from(refreshing.map(Semaphore::acquire)).await;
+            let result = match read.is_log() {
+                true => self.read_log(read, on_topics).await,
+                false => self.query(read, audience, on_topics).await,
+            };
+            drop(permit);
+            match result {
+                Err(error) if error.kind == ErrorKind::IndexNotReady => {
+                    if timeout_at(began + BUILD_WAIT, catalog.changed()).await.is_err() {
+                        break Err(error.retry_after(BUILD_RETRY_MS));
+                    }
+                }
+                result => break result,
+            }
+        };
+        let kind = if read.is_log() { "log" } else { "query" };
+        let outcome = result.as_ref().map_or_else(|error| error.kind.reason(), |_| "ok");
+        counter!(READS_TOTAL, "kind" => kind, "outcome" => outcome).increment(1);
+        histogram!(READ_SECONDS, "kind" => kind).record(began.elapsed());
+        let mut result = result?;
+        result.payload.data =
+            self.router.budget().hold(MemoryCategory::Replies, result.payload.data);
+        Ok(result)
+    }
+
+    async fn read_log(
+        &self,
+        read: &Read,
+        on_topics: OnTopics<'_>,
+    ) -> Result<ReadResult, CallError> {
+        let (of, mut id) = (self.type_of(read)?, read.target.clone());
+        if id.key.is_empty() {
+            id.key = of.only_key()?;
+        }
+        check_key(&id.key)?;
+        let range = LogRange::parse(&read.argument)?
+            .to_read(of.queries.log, self.router.clock().advanced_now());
+        on_topics(vec![Topic::of_type(&id.system, &id.actor_type).of_key(&id.key)]);
+        let (entries, more) =
+            self.store.read_log(&id, range).await.map_err(|error| read_error(&error))?;
+        self.router.budget().admit()?;
+        let (payload, last_position) =
+            off_thread(move || log::encode_page(&of, &entries, more)).await?;
+        Ok(ReadResult { payload, page: None, last_position, uses_time: false })
+    }
+
+    async fn query(
+        &self,
+        read: &Read,
+        audience: &Audience,
+        on_topics: OnTopics<'_>,
+    ) -> Result<ReadResult, CallError> {
+        let known = self.type_of(read)?;
+        if known.queries.revision == 0 {
+            // A type that declares nothing has no secret for its cursors yet.
+            let create = self.metadata.update(known.view.id, |queries| {
+                ensure_secret(queries);
+                Ok(())
+            });
+            create.await?;
+        }
+        let _running = self.running.acquire().await;
+        self.router.budget().admit()?;
+        let (of, now) = (self.type_of(read)?, self.router.clock().advanced_now());
+        let shared = Arc::new((read.clone(), audience.clone()));
+        let planning = Arc::clone(&shared);
+        let (execution, uses_time) = off_thread(move || {
+            let (request, caller) = (planning.0.request(&of)?, planning.1.principal.as_deref());
+            Ok((
+                Execution::new(of.compiled.readable()?, &request, caller, now)?,
+                request.query().uses_time(),
+            ))
+        })
+        .await?;
+        let of_type = Topic::of_type(&read.target.system, &read.target.actor_type);
+        on_topics(match execution.interest() {
+            Interest::Type => vec![of_type],
+            Interest::Keys(keys) => keys.iter().map(|key| of_type.of_key(key)).collect(),
+            Interest::Topics(hashes) => hashes.into_iter().map(Topic::of_hash).collect(),
+        });
+        let execution = self.scan(execution, &shared).await?;
+        off_thread(move || {
+            let page = execution.finish()?;
+            counter!(QUERY_SCANNED_TOTAL).increment(page.scanned());
+            Ok(ReadResult {
+                payload: page.encode().into(),
+                page: Some(page),
+                last_position: None,
+                uses_time,
+            })
+        })
+        .await
+    }
+
+    /// Passes rows to an execution until it has enough.
+    async fn scan(
+        &self,
+        mut execution: Execution,
+        shared: &Arc<(Read, Audience)>,
+    ) -> Result<Execution, CallError> {
+        let read = &shared.0;
+        self.check_usable(read, execution.index())?;
+        let mut snapshot = self.store.snapshot().await.map_err(|error| read_error(&error))?;
+        let mut is_first = true;
+        while let Some(callboard_query::Read { index, from, to, descending, limit }) =
+            execution.next_read()
+        {
+            let (system, actor_type) =
+                (Arc::clone(&read.target.system), Arc::clone(&read.target.actor_type));
+            let scan = Scan { system, actor_type, index, from, to, descending, limit };
+            let found = snapshot.scan(&scan).await.map_err(|error| read_error(&error))?;
+            if std::mem::take(&mut is_first) {
+                // The database may take its snapshot only with the first statement, after any delay.
+                self.check_usable(read, execution.index())?;
+            }
+            let shared = Arc::clone(shared);
+            execution = off_thread(move || {
+                let rows = found
+                    .rows
+                    .iter()
+                    .map(|row| (&*row.value, document(&row.key, row.state.as_ref(), &row.tags)));
+                execution.feed(&rows.collect::<Vec<_>>(), found.more, &|key| {
+                    shared.1.sees(&shared.0, key)
+                })?;
+                Ok(execution)
+            })
+            .await?;
+        }
+        Ok(execution)
+    }
+
+    /// Checks that commits still maintain the index, and that the type is not an incomplete projection.
+    fn check_usable(&self, read: &Read, index: Option<u64>) -> Result<(), CallError> {
+        let of = self.type_of(read)?;
+        let text = if let Some(build) = of.queries.projection.build() {
+            format!(
+                "the projection {} is being built ({build}); `callboard projections list` shows its progress",
+                of.view.name
+            )
+        } else if index.is_some_and(|id| of.queries.current_indexes().all(|index| index.id != id)) {
+            "the query's index has just been removed. Retry the query".to_owned()
+        } else {
+            return Ok(());
+        };
+        Err(CallError::new(ErrorKind::IndexNotReady, text))
+    }
+}

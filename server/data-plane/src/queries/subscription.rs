@@ -1,0 +1,119 @@
+//! One subscriber of a live query, or one follower of a log.
+//!
+//! A subscription has no queue. A slow subscriber of a query skips to the newest result, and a slow follower of a log
+//! reads on from its own position.
+
+use std::sync::Arc;
+
+use callboard_transport::auth::AuthContext;
+use callboard_types::{CallError, ErrorKind, Tick, limits};
+use futures::{
+    StreamExt as _,
+    stream::{self, BoxStream},
+};
+use metrics::gauge;
+use tokio::sync::{OwnedSemaphorePermit, watch};
+use tokio_util::sync::CancellationToken;
+
+use super::{
+    access::Audience,
+    live::{LiveReads, Refresh, SharedResult},
+    log::LogRange,
+    read::Read,
+};
+use crate::{
+    call::Payload, metrics::LIVE_SUBSCRIBERS, quotas::StreamPermits, worker::shutting_down,
+};
+
+struct Subscription {
+    live: Arc<LiveReads>,
+    auth: AuthContext,
+    read: Read,
+    joined: Option<Membership>,
+    has_begun: bool,
+    _permits: (OwnedSemaphorePermit, StreamPermits),
+}
+
+/// A subscriber's use of a shared result.
+struct Membership {
+    shared: Arc<SharedResult>,
+    latest: watch::Receiver<Option<Refresh>>,
+    since: Tick,
+    /// The number of the version that the subscriber has.
+    sent: Option<u64>,
+}
+
+/// Waits for the first message, and returns the stream of all messages. The stream only ends with an error.
+pub(super) async fn open(
+    live: Arc<LiveReads>,
+    auth: AuthContext,
+    mut read: Read,
+    closing: CancellationToken,
+) -> Result<BoxStream<'static, Result<Payload, CallError>>, CallError> {
+    if read.is_log() {
+        read.argument = LogRange::parse(&read.argument)?.follow(None)?;
+    }
+    let place = Arc::clone(&live.subscribers).try_acquire_owned().map_err(|_| {
+        let text = "the node has reached its limit of live queries and followed logs. Retry at another node";
+        CallError::new(ErrorKind::MailboxFull, text).with("limit", limits::LIVE_SUBSCRIBERS_MAX).retry_after(1_000)
+    })?;
+    let mut quota = StreamPermits::default();
+    quota.enter(live.runner.type_of(&read)?.usage())?;
+    gauge!(LIVE_SUBSCRIBERS).increment(1);
+    let mut subscription =
+        Subscription { live, auth, read, joined: None, has_begun: false, _permits: (place, quota) };
+    let first = subscription.next_until(&closing).await?;
+    subscription.has_begun = true;
+    let later =
+        stream::try_unfold((subscription, closing), |(mut subscription, closing)| async move {
+            Ok(Some((subscription.next_until(&closing).await?, (subscription, closing))))
+        });
+    Ok(stream::iter([Ok(first)]).chain(later).boxed())
+}
+
+impl Subscription {
+    async fn next_until(&mut self, closing: &CancellationToken) -> Result<Payload, CallError> {
+        closing.run_until_cancelled(self.next()).await.unwrap_or_else(|| Err(shutting_down()))
+    }
+
+    async fn next(&mut self) -> Result<Payload, CallError> {
+        loop {
+            // The rules are checked before every message. If they have changed, the caller may need another result.
+            let audience = Audience::of_caller(&self.live.runner.router, &self.auth, &self.read)?;
+            self.joined.take_if(|joined| joined.shared.key.1 != audience);
+            let joined = self.joined.get_or_insert_with(|| {
+                let (since, shared) = (Tick::now(), self.live.join((self.read.clone(), audience)));
+                Membership { latest: shared.latest.clone(), shared, since, sent: None }
+            });
+            // An older result could lack the subscriber's own last write. A follower gets such an entry with its next page.
+            let is_following = self.read.is_log() && self.has_begun;
+            let refresh = joined.latest.borrow_and_update().clone();
+            if let Some(refresh) =
+                refresh.filter(|it| it.began >= joined.since || is_following && it.outcome.is_ok())
+            {
+                let version = refresh.outcome?;
+                let sent = joined.sent.replace(version.number);
+                if let Some(last) = version.result.last_position {
+                    self.read.argument =
+                        LogRange::parse(&self.read.argument)?.follow(Some(last))?;
+                    self.joined = None;
+                    return Ok(version.result.payload.clone());
+                }
+                if sent != Some(version.number) && !is_following {
+                    let changes = version
+                        .changes
+                        .as_ref()
+                        .filter(|_| sent.is_some_and(|sent| sent + 1 == version.number));
+                    return Ok(changes.unwrap_or(&version.result.payload).clone());
+                }
+            }
+            joined.latest.changed().await.map_err(|_| shutting_down())?;
+        }
+    }
+}
+
+impl Drop for Subscription {
+    fn drop(&mut self) {
+        gauge!(LIVE_SUBSCRIBERS).decrement(1);
+    }
+}
