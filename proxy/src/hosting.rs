@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use callboard::raw::{self, BoxFuture, Handler, Host, HostOptions, Mode, TurnInput, TurnOutput};
 use callboard_proto::types::v1::{ActorTypeDefinition, CallError};
 use parking_lot::Mutex;
@@ -50,8 +51,8 @@ pub(crate) struct Hosting {
 struct State {
     /// The current host, or why there is none.
     host: Result<Host, String>,
-    /// The registration that the nodes accepted last.
-    registration: Option<Registration>,
+    /// The registration that the nodes accepted last, with its descriptor set.
+    registration: Option<(Registration, Bytes)>,
     draining: JoinSet<()>,
     is_stopping: bool,
 }
@@ -88,10 +89,19 @@ impl Hosting {
 
     /// Replaces the registered types, and waits until a node has accepted them.
     pub(crate) async fn register(&self, registration: Registration) -> Result<(), Error> {
+        self.register_with_descriptors(registration, Bytes::new()).await
+    }
+
+    /// Like [`register`](Self::register), for types that name protobuf messages.
+    pub(crate) async fn register_with_descriptors(
+        &self,
+        registration: Registration,
+        set: Bytes,
+    ) -> Result<(), Error> {
         let Registration { system, version, types, handler } = registration.clone();
         let version = self.options.version.clone().or(version);
         let options = HostOptions { version, ..self.options.clone() };
-        let types = vec![raw::Registration { system, types, ..Default::default() }];
+        let types = vec![raw::Registration { system, types, descriptor_set: set.clone() }];
         let host = {
             let mut state = self.state.lock();
             if state.is_stopping {
@@ -104,7 +114,7 @@ impl Hosting {
         };
         let registered = host.registered().await;
         let mut state = self.state.lock();
-        state.registration = registered.is_ok().then_some(registration);
+        state.registration = registered.is_ok().then_some((registration, set));
         Ok(registered.inspect_err(|error| state.replace(Err(error.to_string())))?)
     }
 
@@ -113,8 +123,10 @@ impl Hosting {
         if self.is_serving() {
             return Ok(());
         }
-        let Some(registration) = self.state.lock().registration.clone() else { return Ok(()) };
-        self.register(registration).await
+        let Some((registration, set)) = self.state.lock().registration.clone() else {
+            return Ok(());
+        };
+        self.register_with_descriptors(registration, set).await
     }
 
     /// Stops accepting turns. The running turns finish in the background.

@@ -1,13 +1,15 @@
 //! Spawn's dialect. The application registers its actors with the proxy, and makes all its calls through the proxy.
 //!
 //! A named or pooled Spawn actor is an actor type of the same name. An actor that was spawned from an unnamed parent is
-//! the actor `PARENT/NAME`.
+//! the actor `PARENT/NAME`. A projection is a named actor, and each of its rows is an actor of a second type.
 
 mod application;
 mod calls;
 mod directory;
+mod protos;
 mod registrar;
 mod relay;
+mod rows;
 mod value;
 mod wire;
 

@@ -13,6 +13,7 @@
 //! files.
 
 pub mod cli;
+pub mod declarations;
 pub mod error;
 pub mod frontend;
 pub mod imports;

@@ -24,6 +24,7 @@ pub fn check(model: &Model, language: &dyn Language) -> Result<(), Error> {
         for (service, settings) in file.actors() {
             check_actor(model, service, settings, &mut diagnostics);
             check_actions(service, language, &mut diagnostics);
+            check_query_names(service, language, &mut diagnostics);
         }
     }
     check_type_names(model, &mut diagnostics);
@@ -75,7 +76,13 @@ fn check_names(file: &File, language: &dyn Language, diagnostics: &mut Vec<Diagn
         scope.claim(name, format!("enum {}", item.name), &item.position, diagnostics);
     }
     for (service, _) in file.actors() {
-        for name in language.service_names(&service.name) {
+        let mut names = language.service_names(&service.name);
+        let queries = format!("{}Queries", service.name);
+        // A language without service names keeps them in another scope than the messages.
+        if !service.queries.is_empty() && !names.is_empty() && !names.contains(&queries) {
+            names.push(queries);
+        }
+        for name in names {
             let what = format!("{name} of service {}", service.name);
             scope.claim(name, what, &service.position, diagnostics);
         }
@@ -140,7 +147,13 @@ fn check_actor(
             "set durability to DURABILITY_SNAPSHOT, or remove snapshot_interval_ms",
         ));
     }
-    if service.methods.is_empty() {
+    if service.methods.is_empty() && !service.queries.is_empty() {
+        diagnostics.push(Diagnostic::new(
+            position,
+            format!("actor service {} has queries, but no action", service.name),
+            "add an rpc that changes the state, or one that receives the changes of a source",
+        ));
+    } else if service.methods.is_empty() {
         diagnostics.push(Diagnostic::new(
             position,
             format!("actor service {} has no methods", service.name),
@@ -182,6 +195,18 @@ fn check_actions(service: &Service, language: &dyn Language, diagnostics: &mut V
             ));
         }
         scope.claim(name, format!("action {}", method.name), &method.position, diagnostics);
+    }
+}
+
+fn check_query_names(
+    service: &Service,
+    language: &dyn Language,
+    diagnostics: &mut Vec<Diagnostic>,
+) {
+    let mut scope = Scope::new(language);
+    for query in &service.queries {
+        let name = language.action_name(&query.name);
+        scope.claim(name, format!("query {}", query.name), &query.position, diagnostics);
     }
 }
 

@@ -143,18 +143,18 @@ service A {
 fn parts_of_spawn_that_have_no_counterpart_are_named() {
     let text = "import \"spawn/actors/extensions.proto\";
 service A {
-  option (spawn.actors.actor) = { kind: PROJECTION, sourceable: true, subjects: [{ actor: \"x\" }] };
+  option (spawn.actors.actor) = { kind: PROXY, sourceable: true, events_retention_strategy: { infinite: true } };
   rpc All(M) returns (M) { option (spawn.actors.view) = { query: \"SELECT 1\" }; }
 }";
     insta::assert_snapshot!(faults(text), @r#"
-    t.proto:4:1: 'sourceable' is for Spawn projections, which Callboard does not support
-      help: remove 'sourceable' from (spawn.actors.actor)
-    t.proto:4:1: 'subjects' is for Spawn projections, which Callboard does not support
-      help: remove 'subjects' from (spawn.actors.actor)
-    t.proto:4:1: kind PROJECTION is not supported
-      help: use NAMED, UNNAMED, POOLED or TASK
-    t.proto:6:3: method 'All' queries a Spawn projection, which Callboard does not support
-      help: remove the option (spawn.actors.view)
+    t.proto:4:1: 'events_retention_strategy' is not supported, because there is no stream of events
+      help: remove 'events_retention_strategy' from (spawn.actors.actor)
+    t.proto:4:1: a 'sourceable' actor must be 'stateful'
+      help: set 'stateful: true', or remove 'sourceable'
+    t.proto:4:1: kind PROXY is not supported
+      help: use NAMED, UNNAMED, POOLED, TASK or PROJECTION
+    t.proto:6:3: only a PROJECTION can have the view All
+      help: set 'kind: PROJECTION' in (spawn.actors.actor), or remove the option
     "#);
 }
 

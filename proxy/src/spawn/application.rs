@@ -2,15 +2,19 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use bytes::Bytes;
 use callboard_proto::types::v1::{
     ActionDefinition, ActorTypeDefinition, ChannelSubscription, Deliver, Durability, Kind,
     TimerDefinition,
 };
+use callboard_schema::options::spawn::Projection;
 use prost::Message as _;
 use prost_types::Any;
 
 use super::{
     DIRECTORY_TYPE, Options,
+    protos::Protos,
+    rows::Rows,
     value::JSON_TYPES,
     wire::{self, ActorState, Channel, RegistrationRequest},
 };
@@ -29,6 +33,8 @@ pub(super) struct Application {
     pub(super) system: String,
     pub(super) types: BTreeMap<String, ActorType>,
     pub(super) sdk: Sdk,
+    /// The descriptors of the projections' rows and views.
+    pub(super) descriptor_set: Bytes,
 }
 
 #[derive(Clone)]
@@ -38,6 +44,8 @@ pub(super) struct ActorType {
     pub(super) initial: ActorState,
     /// A task actor is called by its own name like a named actor, and can also be the parent of spawned actors.
     pub(super) is_task: bool,
+    /// The rows, if the actor is a projection.
+    pub(super) rows: Option<Rows>,
 }
 
 /// The SDKs whose behaviour the proxy must allow for.
@@ -60,11 +68,25 @@ impl Application {
     ) -> Result<Self, String> {
         let registered = request.actor_system.ok_or("the registration has no actor system")?;
         let mut types = BTreeMap::new();
-        for actor in registered.registry.unwrap_or_default().actors.into_values() {
-            let definition = definition(&actor, options.history_revisions)?;
-            let is_task = actor.settings.as_ref().is_some_and(|it| it.kind == wire::KIND_TASK);
-            let initial = actor.state.unwrap_or_default();
-            types.insert(definition.name.clone(), ActorType { definition, initial, is_task });
+        let actors: Vec<_> = registered.registry.unwrap_or_default().actors.into_values().collect();
+        let protos = Protos::load(&actors)?;
+        for actor in &actors {
+            let own = match protos.projection(actor)? {
+                Some(projection) => ActorType::projection(actor.clone(), projection, options)?,
+                None => ActorType::new(actor, options)?,
+            };
+            for other in &actors {
+                if own.definition.sources.iter().any(|source| source.r#type == other.name()) {
+                    protos.check_source(actor.name(), other)?;
+                }
+                if own.rows.as_ref().is_some_and(|rows| rows.definition.name == other.name()) {
+                    return Err(format!(
+                        "the actor name {} is reserved for the rows of a projection; rename the actor",
+                        other.name()
+                    ));
+                }
+            }
+            types.insert(actor.name().to_owned(), own);
         }
         let info = request.service_info.unwrap_or_default();
         let text = [info.service_name, info.service_runtime, info.support_library_name].join(" ");
@@ -75,7 +97,7 @@ impl Application {
         };
         let system =
             if registered.name.is_empty() { default_system.into() } else { registered.name };
-        Ok(Self { system, types, sdk })
+        Ok(Self { system, types, sdk, descriptor_set: protos.descriptor_set() })
     }
 
     pub(super) fn find(&self, system: &str, name: &str) -> Option<&ActorType> {
@@ -89,7 +111,54 @@ impl Application {
     }
 }
 
+impl wire::Actor {
+    pub(super) fn name(&self) -> &str {
+        self.id.as_ref().map_or("", |id| &id.name)
+    }
+}
+
 impl ActorType {
+    fn new(actor: &wire::Actor, options: &Options) -> Result<Self, String> {
+        Ok(Self {
+            definition: definition(actor, options.history_revisions)?,
+            initial: actor.state.clone().unwrap_or_default(),
+            is_task: actor.settings.as_ref().is_some_and(|it| it.kind == wire::KIND_TASK),
+            rows: None,
+        })
+    }
+
+    /// Creates a named, durable type. Its views are actions, so that applications without the protos can call them too.
+    fn projection(
+        mut actor: wire::Actor,
+        projection: Projection,
+        options: &Options,
+    ) -> Result<Self, String> {
+        let settings = actor.settings.get_or_insert_default();
+        (settings.kind, settings.stateful) = (wire::KIND_NAMED, true);
+        let (mut own, name) = (Self::new(&actor, options)?, actor.name());
+        let declared = &projection.declarations;
+        if let Some(source) = declared.sources.iter().find(|it| !own.has_action(&it.action)) {
+            return Err(format!(
+                "the projection {name:?} has the action {:?} in 'subjects', but the application does not register it",
+                source.action
+            ));
+        }
+        if let Some(view) = declared.queries.iter().find(|it| own.has_action(&it.name)) {
+            return Err(format!(
+                "the projection {name:?} has both a view and an action {:?}; remove one of them",
+                view.name
+            ));
+        }
+        own.definition.sources.clone_from(&declared.sources);
+        own.definition.actions.extend(declared.queries.iter().map(|view| ActionDefinition {
+            name: view.name.clone(),
+            read_only: true,
+            ..ActionDefinition::default()
+        }));
+        own.rows = Some(Rows::new(name, projection));
+        Ok(own)
+    }
+
     pub(super) fn is_keyed(&self) -> bool {
         self.definition.kind() == Kind::Unnamed
     }
@@ -115,7 +184,7 @@ pub(super) fn timeout_ms(is_task: bool) -> u32 {
 }
 
 fn definition(actor: &wire::Actor, history_revisions: u32) -> Result<ActorTypeDefinition, String> {
-    let name = actor.id.clone().unwrap_or_default().name;
+    let name = actor.name().to_owned();
     if name == DIRECTORY_TYPE {
         return Err(format!("the actor name {name} is reserved; rename the actor"));
     }
@@ -126,7 +195,7 @@ fn definition(actor: &wire::Actor, history_revisions: u32) -> Result<ActorTypeDe
         wire::KIND_POOLED => Kind::Pooled,
         other => {
             return Err(format!(
-                "the actor {name:?} has the kind {other}; only NAMED, UNNAMED, POOLED and TASK are supported"
+                "the actor {name:?} has the kind {other}; only NAMED, UNNAMED, POOLED, TASK and PROJECTION are supported"
             ));
         }
     };

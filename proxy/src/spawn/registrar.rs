@@ -21,6 +21,7 @@ use super::{
     application::Application,
     directory::{self, Directory},
     relay::Relay,
+    rows::Store,
     wire::{self, RegistrationRequest},
 };
 use crate::{
@@ -45,6 +46,8 @@ pub(super) struct Registrar {
     hosting: Arc<Hosting>,
     /// The directory has its own sessions. The application's turns wait for it, and could otherwise use all credits.
     directory_hosting: Arc<Hosting>,
+    /// The rows of projections are stored without the application, and are the only types with descriptors.
+    rows_hosting: Arc<Hosting>,
     /// A saved or deferred registration, which the next check registers.
     pending: parking_lot::Mutex<Option<RegistrationRequest>>,
     /// Serializes registrations.
@@ -70,6 +73,7 @@ impl Registrar {
             application: watch::Sender::new(application.into()),
             hosting: Hosting::new(settings).into(),
             directory_hosting: Hosting::internal(settings).into(),
+            rows_hosting: Hosting::internal(settings).into(),
             pending: saved.into(),
             registering: Mutex::default(),
         })
@@ -80,7 +84,7 @@ impl Registrar {
     }
 
     pub(super) fn hostings(&self) -> Vec<Arc<Hosting>> {
-        vec![Arc::clone(&self.hosting), Arc::clone(&self.directory_hosting)]
+        [&self.hosting, &self.directory_hosting, &self.rows_hosting].map(Arc::clone).into()
     }
 
     /// As in Spawn, the proxy is ready before the registration. The application may wait for that, or have no actors.
@@ -145,6 +149,7 @@ impl Registrar {
         if system != previous.system || !self.directory_hosting.is_serving() {
             self.directory_hosting.register(directory::registration(&system)).await?;
         }
+        self.register_rows(&application).await?;
         let types: Vec<_> = application.types.values().map(|it| it.definition.clone()).collect();
         // Turns start as soon as a node accepts the types, and their calls need the application.
         self.application.send_replace(Arc::clone(&application));
@@ -163,6 +168,19 @@ impl Registrar {
             self.hosting.register(Registration { system, version: None, types, handler }).await?;
         }
         Ok(())
+    }
+
+    async fn register_rows(&self, application: &Application) -> Result<(), Error> {
+        let rows = application.types.values().filter_map(|it| it.rows.as_ref());
+        let types: Vec<_> = rows.map(|rows| rows.definition.clone()).collect();
+        if types.is_empty() {
+            self.rows_hosting.withdraw("the application has no projections".to_owned());
+            return Ok(());
+        }
+        let (system, handler) = (application.system.clone(), Store.into_handler());
+        let registration = Registration { system, version: None, types, handler };
+        let set = application.descriptor_set.clone();
+        self.rows_hosting.register_with_descriptors(registration, set).await
     }
 }
 

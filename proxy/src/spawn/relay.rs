@@ -50,6 +50,9 @@ impl RunTurn for Relay {
         let own =
             self.application.find(&actor.system, &actor.r#type).filter(|it| it.has_action(action));
         let own = own.ok_or_else(|| unknown_action(&actor.r#type, action))?;
+        if let Some(query) = own.rows.as_ref().and_then(|rows| rows.view(input)) {
+            return input.handle.call(query).await.map(raw::TurnOutput::reply);
+        }
         // A native caller can create the actor, and Spawn's SDKs must then find it by name.
         self.directory.record(&self.application, actor).await.map_err(directory_failed)?;
         let body = self.invocation(own, input)?;
@@ -58,13 +61,18 @@ impl RunTurn for Relay {
 
         let is_new = input.state.is_none();
         let state = context.state.and_then(value::to_payload);
+        let is_init = INIT_ACTIONS.contains(&action.as_str());
+        let row = own.rows.as_ref().zip(state.as_ref()).filter(|_| !is_init);
+        let row = row.map(|(rows, state)| rows.store(&actor.system, state)).transpose();
+        let row = row.map_err(|cause| Fault::BadResponse(cause).into_error(&self.endpoint.url))?;
         let state = state.or_else(|| value::to_payload(own.initial_state().filter(|_| is_new)?));
         let bytes = state.as_ref().map_or(0, |state| state.data.len());
         self.check_size("the new state", bytes, NODE_STATE_BYTES_MAX)?;
         // Several SDKs never return the tags, so no tags means no change.
         let tags = if context.tags.is_empty() { tags(own, input) } else { context.tags };
-        let workflow = response.workflow.filter(|_| !INIT_ACTIONS.contains(&action.as_str()));
-        let workflow = self.workflow(input, workflow.unwrap_or_default()).await?;
+        let workflow = response.workflow.filter(|_| !is_init);
+        let mut workflow = self.workflow(input, workflow.unwrap_or_default()).await?;
+        workflow.effects.extend(row);
         let reply =
             match (response.value.and_then(value::to_payload), response.noop, &workflow.next) {
                 (_, _, Some(Next::Forward(_))) => None,

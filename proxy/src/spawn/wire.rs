@@ -20,6 +20,7 @@ pub(super) const KIND_NAMED: i32 = 1;
 pub(super) const KIND_UNNAMED: i32 = 2;
 pub(super) const KIND_POOLED: i32 = 3;
 pub(super) const KIND_TASK: i32 = 5;
+pub(super) const KIND_PROJECTION: i32 = 6;
 
 #[derive(Clone, PartialEq, Message)]
 pub(super) struct ActorId {
@@ -81,6 +82,14 @@ pub(super) struct ActorSettings {
     pub(super) min_pool_size: i32,
     #[prost(int32, tag = "6")]
     pub(super) max_pool_size: i32,
+    #[prost(message, optional, tag = "7")]
+    pub(super) projection: Option<ProjectionSettings>,
+}
+
+#[derive(Clone, PartialEq, Message)]
+pub(super) struct ProjectionSettings {
+    #[prost(bool, tag = "2")]
+    pub(super) sourceable: bool,
 }
 
 #[derive(Clone, PartialEq, Message)]

@@ -6,9 +6,12 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use prost_reflect::DescriptorPool;
+
 use super::{
     embedded,
     loader::{Loader, import_path, list},
+    pool::Pool,
 };
 use crate::{
     error::{Diagnostic, Error, Position},
@@ -22,6 +25,20 @@ use crate::{
 /// [`Error::Protos`] with file and line for errors in the files, [`Error::Usage`] if no file was given or a file does
 /// not exist, [`Error::Io`] if a directory cannot be read.
 pub fn compile(protos: &[PathBuf], includes: &[PathBuf]) -> Result<Model, Error> {
+    let (pool, targets) = load(protos, includes)?;
+    model::build(pool, &targets)
+}
+
+/// Compiles files like [`compile`], but returns their descriptors without checking or translating any options.
+///
+/// # Errors
+/// The same as for [`compile`].
+pub fn descriptors(protos: &[PathBuf], includes: &[PathBuf]) -> Result<DescriptorPool, Error> {
+    Ok(load(protos, includes)?.0.descriptors().clone())
+}
+
+/// Returns the compiled files, and the import paths of `protos`.
+fn load(protos: &[PathBuf], includes: &[PathBuf]) -> Result<(Pool, BTreeSet<String>), Error> {
     let here = [PathBuf::from(".")];
     let includes = if includes.is_empty() { &here } else { includes };
     for include in includes {
@@ -43,7 +60,7 @@ pub fn compile(protos: &[PathBuf], includes: &[PathBuf]) -> Result<Model, Error>
         }
     }
     Error::from_diagnostics(loader.diagnostics)?;
-    model::build(loader.pool, &targets)
+    Ok((loader.pool, targets))
 }
 
 /// Returns the import path of a file that the user named.
@@ -111,7 +128,11 @@ fn expand(protos: &[PathBuf], includes: &[PathBuf]) -> Result<Vec<PathBuf>, Erro
     Ok(files)
 }
 
-fn add_protos(folder: &Path, files: &mut Vec<PathBuf>) -> Result<(), Error> {
+/// Adds the proto files in a directory and its subdirectories to `files`.
+///
+/// # Errors
+/// [`Error::Io`] if a directory cannot be read.
+pub fn add_protos(folder: &Path, files: &mut Vec<PathBuf>) -> Result<(), Error> {
     let io = |error| Error::io(folder, error);
     let mut entries =
         fs::read_dir(folder).and_then(Iterator::collect::<io::Result<Vec<_>>>).map_err(io)?;

@@ -2,7 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use callboard_schema::editions::Presence;
+use callboard_schema::{
+    editions::Presence,
+    options::{Declarations, InvalidOption, is_query},
+};
 use prost_reflect::{
     Cardinality, DescriptorPool, EnumDescriptor, ExtensionDescriptor, FieldDescriptor,
     FileDescriptor, Kind, MessageDescriptor, MethodDescriptor, ServiceDescriptor,
@@ -10,10 +13,11 @@ use prost_reflect::{
 
 use super::{
     Enum, EnumValue, Extension, Field, File, Idempotency, JavaOptions, Message, Method, Model,
-    Oneof, Scalar, Service, Shape, Syntax, TypeLocation, ValueType, descriptor::Canonicalizer,
-    features, options, source::Source,
+    Oneof, Scalar, Service, ServiceKind, Shape, Syntax, TypeLocation, ValueType,
+    descriptor::Canonicalizer, features, options, source::Source,
 };
 use crate::{
+    declarations,
     error::{Diagnostic, Error},
     frontend::{
         embedded,
@@ -311,13 +315,14 @@ impl Builder<'_> {
     fn service(&mut self, service: &ServiceDescriptor) -> Service {
         let raw = service.service_descriptor_proto();
         let position = self.source.position(service.path());
-        let (queries, methods): (Vec<_>, Vec<_>) = service.methods().partition(|method| {
-            options::extension(&method.options(), "callboard.options.v1.query").is_some()
-        });
+        let kind = options::service_kind(service, &position, &mut self.diagnostics);
+        let (queries, methods): (Vec<_>, Vec<_>) =
+            service.methods().partition(|method| kind != ServiceKind::Plain && is_query(method));
         Service {
             name: service.name().to_owned(),
             full_name: service.full_name().to_owned(),
-            kind: options::service_kind(service, &position, &mut self.diagnostics),
+            declarations: self.declarations(service, &kind),
+            kind,
             methods: methods.iter().map(|method| self.method(method)).collect(),
             queries: queries.iter().map(|method| self.method(method)).collect(),
             deprecated: raw.options.as_ref().is_some_and(|options| options.deprecated()),
@@ -326,20 +331,26 @@ impl Builder<'_> {
         }
     }
 
-    fn method(&mut self, method: &MethodDescriptor) -> Method {
+    fn declarations(&mut self, service: &ServiceDescriptor, kind: &ServiceKind) -> Declarations {
+        let (declared, errors) = match (Declarations::read(service), kind) {
+            (Ok(declared), ServiceKind::Actor(settings)) => {
+                let errors = declarations::check(service, settings, &declared);
+                (declared, errors)
+            }
+            (read, _) => (Declarations::default(), read.err().into_iter().collect()),
+        };
+        for InvalidOption { method, message, help } in errors {
+            let method = service.methods().find(|it| Some(it.name()) == method.as_deref());
+            let path = method.as_ref().map_or(service.path(), MethodDescriptor::path);
+            self.diagnostics.push(Diagnostic::new(self.source.position(path), message, help));
+        }
+        declared
+    }
+
+    fn method(&self, method: &MethodDescriptor) -> Method {
         let raw = method.method_descriptor_proto();
         let options = method.options();
         let position = self.source.position(method.path());
-        if options::extension(&options, "spawn.actors.view").is_some() {
-            self.diagnostics.push(Diagnostic::new(
-                &position,
-                format!(
-                    "method '{}' queries a Spawn projection, which Callboard does not support",
-                    raw.name()
-                ),
-                "remove the option (spawn.actors.view)",
-            ));
-        }
         let action = options::extension(&options, "callboard.options.v1.action");
         let flag = |name| {
             action

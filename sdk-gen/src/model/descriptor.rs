@@ -4,8 +4,12 @@
 //! in one record or several. Generated code embeds descriptors, so without a canonical form the generated code would
 //! depend on the compiler.
 
-use callboard_schema::editions;
-use prost::Message as _;
+use callboard_proto::options::v1::{ActorOptions, QueryOptions};
+use callboard_schema::{
+    editions,
+    options::{Declarations, QUERY_NUMBER},
+};
+use prost::{DecodeError, Message as _};
 use prost_reflect::{
     DescriptorPool, DynamicMessage, ExtensionDescriptor, FileDescriptor, MessageDescriptor,
     ReflectMessage, Value,
@@ -83,7 +87,8 @@ impl Canonicalizer {
             })?;
         }
         if self.spawn_file.as_deref() != Some(file.name()) {
-            self.translate_services(&mut message, built);
+            self.translate_services(&mut message, built)
+                .map_err(|error| Error::Descriptors(format!("{}: {error}", file.name())))?;
             self.replace_import(&mut message);
         }
         self.normalize(&mut message);
@@ -141,13 +146,14 @@ impl Canonicalizer {
         }
     }
 
-    /// Replaces `(spawn.actors.actor)` with the equivalent `(callboard.options.v1.actor)`.
-    fn translate_services(&self, message: &mut DynamicMessage, built: &File) {
-        let Some(services) = message.get_field_by_name_mut("service") else {
-            return;
-        };
-        let Value::List(services) = services else {
-            return;
+    /// Replaces `(spawn.actors.actor)` and `(spawn.actors.view)` with Callboard's equivalent options.
+    fn translate_services(
+        &self,
+        message: &mut DynamicMessage,
+        built: &File,
+    ) -> Result<(), DecodeError> {
+        let Some(Value::List(services)) = message.get_field_by_name_mut("service") else {
+            return Ok(());
         };
         for (service, model) in services.iter_mut().zip(&built.services) {
             let Value::Message(service) = service else {
@@ -162,10 +168,14 @@ impl Canonicalizer {
             if let (ServiceKind::Actor(settings), prost_reflect::Kind::Message(kind)) =
                 (&model.kind, self.actor.kind())
             {
-                let value = actor_options(kind, settings, &model.name);
+                let mut value = actor_options(kind, settings, &model.name);
+                let Declarations { indexes, sources, .. } = model.declarations.clone();
+                value.transcode_from(&ActorOptions { indexes, sources, ..Default::default() })?;
                 options.set_extension(&self.actor, Value::Message(value));
+                translate_views(service, &model.declarations)?;
             }
         }
+        Ok(())
     }
 
     fn replace_import(&self, message: &mut DynamicMessage) {
@@ -188,6 +198,28 @@ impl Canonicalizer {
         let values = imports.into_iter().map(Value::String).collect();
         message.set_field_by_name("dependency", Value::List(values));
     }
+}
+
+fn translate_views(
+    service: &mut DynamicMessage,
+    declared: &Declarations,
+) -> Result<(), DecodeError> {
+    let Some(Value::List(methods)) = service.get_field_by_name_mut("method") else { return Ok(()) };
+    for method in methods.iter_mut().filter_map(Value::as_message_mut) {
+        let name = method.get_field_by_name("name").and_then(|it| it.as_str().map(str::to_owned));
+        if let Some(query) = declared.queries.iter().find(|it| Some(&it.name) == name.as_ref())
+            && let Some(Value::Message(options)) = method.get_field_by_name_mut("options")
+            && take_extension(options, "spawn.actors.view").is_some()
+        {
+            let (sql, rows_field) = (query.sql.clone(), query.rows_field.clone());
+            let option = QueryOptions { sql, rows_field, page_size: query.page_size };
+            // Set the option by number, because the user's copy of options.proto may be too old to declare it.
+            let mut bytes = Vec::new();
+            prost::encoding::message::encode(QUERY_NUMBER, &option, &mut bytes);
+            options.merge(bytes.as_slice())?;
+        }
+    }
+    Ok(())
 }
 
 /// Renumbers `utf8_validation = NONE` from 1 to 3. The built-in descriptor.proto predates the release of editions and

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use callboard_schema::options::spawn::is_projection;
 use prost_reflect::{DynamicMessage, FileDescriptor, ServiceDescriptor, Value};
 
 use super::{ActorKind, ActorSettings, Durability, ServiceKind};
@@ -19,6 +20,9 @@ const SPAWN_KINDS: [&str; 7] =
 /// The number of Spawn's kind for long-running actors, and the turn timeout that such a type gets.
 const SPAWN_TASK: u64 = 5;
 const TASK_TURN_TIMEOUT_MS: u64 = 3_600_000;
+
+/// The number of Spawn's kind for projections.
+const SPAWN_PROJECTION: u64 = 6;
 
 /// Returns the value of an extension in an options message, if it is set.
 pub(super) fn extension(options: &DynamicMessage, full_name: &str) -> Option<Value> {
@@ -41,7 +45,11 @@ pub(super) fn service_kind(
     diagnostics: &mut Vec<Diagnostic>,
 ) -> ServiceKind {
     let options = service.options();
-    let own = extension(&options, ACTOR);
+    // `searchable` cannot declare an index on several fields, so a Spawn projection may also use Callboard's `indexes`.
+    let adds_indexes = |own: &DynamicMessage| {
+        is_projection(service) && own.fields().all(|(field, _)| field.name() == "indexes")
+    };
+    let own = extension(&options, ACTOR).filter(|own| !own.as_message().is_some_and(adds_indexes));
     let spawn = extension(&options, SPAWN_ACTOR);
     if own.is_some() && spawn.is_some() {
         diagnostics.push(Diagnostic::new(
@@ -184,7 +192,7 @@ fn stateful_pool(position: &Position, option: &str) -> Diagnostic {
 /// Translates Spawn's options to Callboard's settings. The kind defaults to NAMED. The durability is:
 ///
 /// - volatile, if neither `stateful` nor `state_type` is set;
-/// - otherwise snapshot, if `snapshot_interval` is set;
+/// - otherwise snapshot, if `snapshot_interval` is set and the type is neither a projection nor `sourceable`;
 /// - otherwise durable.
 fn spawn_settings(
     message: &DynamicMessage,
@@ -195,30 +203,26 @@ fn spawn_settings(
     let fields = Fields(message);
     let kind = match fields.number("kind") {
         0 | 1 => ActorKind::Named,
-        2 | SPAWN_TASK => ActorKind::Unnamed,
+        2 | SPAWN_TASK | SPAWN_PROJECTION => ActorKind::Unnamed,
         3 => ActorKind::Pooled,
         other => {
             let name = usize::try_from(other).ok().and_then(|index| SPAWN_KINDS.get(index));
             diagnostics.push(Diagnostic::new(
                 position,
                 format!("kind {} is not supported", name.copied().unwrap_or("(unknown)")),
-                "use NAMED, UNNAMED, POOLED or TASK",
+                "use NAMED, UNNAMED, POOLED, TASK or PROJECTION",
             ));
             ActorKind::Unnamed
         }
     };
-    for name in ["sourceable", "strict_events_ordering", "events_retention_strategy", "subjects"] {
-        if fields.is_set(name) {
-            diagnostics.push(Diagnostic::new(
-                position,
-                format!("'{name}' is for Spawn projections, which Callboard does not support"),
-                format!("remove '{name}' from ({SPAWN_ACTOR})"),
-            ));
-        }
+    if !is_projection(service) {
+        check_source(&fields, position, diagnostics);
     }
     let state_type =
         resolve_state_type(&fields.string("state_type"), service, position, diagnostics);
-    let interval = fields.number("snapshot_interval");
+    // Changes and index entries are written with each commit, which snapshot types do not have.
+    let commits = is_projection(service) || fields.is_true("sourceable");
+    let interval = if commits { 0 } else { fields.number("snapshot_interval") };
     let stateful = fields.is_true("stateful");
     if kind == ActorKind::Pooled && stateful {
         diagnostics.push(stateful_pool(position, "stateful"));
@@ -244,6 +248,26 @@ fn spawn_settings(
     };
     check_pool(&settings, position, diagnostics);
     settings
+}
+
+/// Checks the projection settings of a Spawn actor that is not a projection itself.
+fn check_source(fields: &Fields<'_>, position: &Position, diagnostics: &mut Vec<Diagnostic>) {
+    for name in ["strict_events_ordering", "events_retention_strategy"] {
+        if fields.is_set(name) {
+            diagnostics.push(Diagnostic::new(
+                position,
+                format!("'{name}' is not supported, because there is no stream of events"),
+                format!("remove '{name}' from ({SPAWN_ACTOR})"),
+            ));
+        }
+    }
+    if fields.is_true("sourceable") && !fields.is_true("stateful") && !fields.is_set("state_type") {
+        diagnostics.push(Diagnostic::new(
+            position,
+            "a 'sourceable' actor must be 'stateful'",
+            "set 'stateful: true', or remove 'sourceable'",
+        ));
+    }
 }
 
 fn unknown_number(position: &Position, option: &str, number: u64, known: &str) -> Diagnostic {

@@ -1,5 +1,7 @@
 //! The services of the model, with their actor settings and methods.
 
+use callboard_schema::options::Declarations;
+
 use super::Comments;
 use crate::error::Position;
 
@@ -17,6 +19,8 @@ pub struct Service {
     /// The query methods of an actor service, in declaration order. The node serves them, so hosts do not implement
     /// them. A query that streams its replies is live.
     pub queries: Vec<Method>,
+    /// The indexes, queries, sources and log settings of an actor service. The node reads them from the descriptor.
+    pub declarations: Declarations,
     /// `deprecated = true`.
     pub deprecated: bool,
     /// The comments on the declaration.

@@ -6,7 +6,8 @@
 use std::ops::Range;
 
 use callboard_proto::{options::v1::QueryOptions, types::v1 as pb};
-use prost_reflect::{MessageDescriptor, MethodDescriptor};
+use callboard_types::limits::QUERY_PAGE_ROWS_MAX;
+use prost_reflect::{Kind, MessageDescriptor, MethodDescriptor};
 
 use super::{InvalidOption, message_option, query, text};
 
@@ -36,17 +37,14 @@ pub(super) fn read(
     let Some(view) = message_option(&method.options(), VIEW) else { return Ok(None) };
     let mut sql = text(&view, "query");
     let words = words(&sql);
-    let translated = check_parameters(&words)
+    let declared = view.get_field_by_name("page_size").and_then(|it| it.as_i32());
+    let page_size = check_parameters(&words, &method.input())
         .and_then(|()| check_order(&words, row))
-        .and_then(|()| remove_table(&mut sql, &words, method.parent_service().name()));
-    translated.map_err(|InvalidOption { message, help, .. }| {
-        InvalidOption::new(format!("view {} {message}", method.name()), help).at(method.name())
-    })?;
-    let page_size = match view.get_field_by_name("page_size").and_then(|it| it.as_i32()) {
-        _ if words.iter().any(|word| word.lowercase == "limit") => 0,
-        Some(size @ 1..) => size.unsigned_abs(),
-        _ => PAGE_SIZE_DEFAULT,
-    };
+        .and_then(|()| remove_table(&mut sql, &words, method.parent_service().name()))
+        .and_then(|()| page_size(&words, declared.unwrap_or(0)))
+        .map_err(|InvalidOption { message, help, .. }| {
+            InvalidOption::new(format!("view {} {message}", method.name()), help).at(method.name())
+        })?;
     sql.truncate(sql.trim_end().len());
     query(method, QueryOptions { sql, rows_field: text(&view, "map_to"), page_size }).map(Some)
 }
@@ -81,19 +79,35 @@ impl Word {
     }
 }
 
-fn check_parameters(words: &[Word]) -> Result<(), InvalidOption> {
+fn check_parameters(words: &[Word], request: &MessageDescriptor) -> Result<(), InvalidOption> {
     for (at, Word { lowercase: name, .. }) in words.iter().enumerate() {
         if RESERVED_PARAMETERS.contains(&name.as_str()) {
             let message = format!("uses the parameter {name}, whose name is reserved");
             return Err(InvalidOption::new(message, "rename the field of the request"));
         }
-        // Spawn passes an empty string as NULL, and views use that for optional filters.
-        if name.starts_with(':') && words.get(at + 1).is_some_and(|next| next.lowercase == "is") {
-            let message = format!("tests whether {name} IS NULL, which is not supported");
-            return Err(InvalidOption::new(message, "declare one view for each set of filters"));
+        // The node takes every default value for NULL, but Spawn only the empty string.
+        let is_tested = words.get(at + 1).is_some_and(|next| next.lowercase == "is");
+        let field = name.strip_prefix(':').and_then(|name| request.get_field_by_name(name));
+        if is_tested && field.is_some_and(|it| it.kind() != Kind::String && !it.supports_presence())
+        {
+            let message = format!("tests whether {name} IS NULL, which is never true in Spawn");
+            return Err(InvalidOption::new(
+                message,
+                "make the field `optional`, or remove the test",
+            ));
         }
     }
     Ok(())
+}
+
+fn page_size(words: &[Word], declared: i32) -> Result<u32, InvalidOption> {
+    let limit = words.iter().skip_while(|word| word.lowercase != "limit").nth(1);
+    let size = if declared > 0 { declared.unsigned_abs() } else { PAGE_SIZE_DEFAULT };
+    if limit.map_or(size as usize, |it| it.lowercase.parse().unwrap_or(0)) > QUERY_PAGE_ROWS_MAX {
+        let message = format!("has a LIMIT or 'page_size' above {QUERY_PAGE_ROWS_MAX}");
+        return Err(InvalidOption::new(message, "read the rows in smaller pages"));
+    }
+    Ok(if limit.is_some() { 0 } else { size })
 }
 
 fn check_order(words: &[Word], row: &MessageDescriptor) -> Result<(), InvalidOption> {
