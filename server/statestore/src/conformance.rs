@@ -18,7 +18,9 @@ use crate::{
 mod broadcasts;
 mod fences;
 mod history;
+mod indexes;
 mod listing;
+mod logs;
 mod outbox;
 mod rows;
 mod shared;
@@ -27,7 +29,9 @@ mod spill;
 pub use broadcasts::*;
 pub use fences::*;
 pub use history::*;
+pub use indexes::*;
 pub use listing::*;
+pub use logs::*;
 pub use outbox::*;
 pub use rows::*;
 pub use shared::*;
@@ -62,6 +66,7 @@ macro_rules! shared_store_conformance {
             of_nodes_that_claim_at_once_the_highest_epoch_stays
             nodes_commit_side_by_side
             outcomes_that_one_node_spilled_another_finds_and_expires
+            index_backfills_are_atomic_against_other_nodes
         );
     };
     (@rules $make:path: $($rule:ident)*) => {
@@ -126,6 +131,18 @@ macro_rules! state_store_conformance {
             past_states_are_found_by_revision_and_time
             past_states_are_forgotten_with_a_commit
             an_excluded_actor_keeps_its_past
+            index_entries_are_written_with_their_actor
+            index_scans_return_live_actors_only
+            index_scans_accept_any_bytes_as_bounds
+            index_pages_end_at_their_byte_limit
+            index_snapshots_are_isolated
+            index_entries_are_written_and_dropped_in_bulk
+            index_backfills_apply_to_unchanged_actors
+            actor_logs_are_read_from_either_end
+            actor_log_pages_end_at_their_byte_limit
+            actor_log_entries_are_never_overwritten
+            actor_logs_are_trimmed
+            actor_logs_expire_by_age
         );
     };
     (@rules $make:path: $($rule:ident)*) => {

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use bytes::Bytes;
 use callboard_statestore::{
-    ActorCommit, ActorRecord, CommitBatch, CommitResult, Error, InboxInsert, OutboxInsert,
-    ShardClaim, StateBlob, StateStore,
+    ActorCommit, ActorRecord, CommitBatch, CommitResult, Error, InboxInsert, LogEntry, LogRead,
+    OutboxInsert, Scan, ShardClaim, StateBlob, StateStore,
     conformance::Fixture,
     encrypted::{Encrypted, Keys},
     is_full_page,
@@ -181,4 +181,37 @@ async fn paging_until_a_page_is_not_full_returns_every_row() {
         found = page.last().map_or(found, |row| row.sequence);
     }
     assert_eq!(found, 1_030);
+}
+
+#[tokio::test]
+async fn actor_logs_and_scans_reject_moved_values() {
+    let behind = MemoryStore::new();
+    assert!(!encrypted(&behind, "").await.is_encrypted());
+    let store = encrypted(&behind, FIRST).await;
+    assert!(store.is_encrypted());
+    let log = vec![LogEntry { position: 1, at: Millis(1), data: "secret".into() }];
+    commit(&store, vec![ActorCommit { log, ..turn("a", record("mine")) }], Vec::new()).await;
+    let all = LogRead { after: 0, before: 9, not_before: Millis(0), newest_first: false, limit: 9 };
+    let sealed = behind.read_log(&id("a"), all).await.expect("raw").0.remove(0);
+    assert!(!sealed.data.windows(6).any(|part| part == b"secret"));
+
+    let row = load(&behind, "a").await.expect("raw");
+    let other_actor = ActorCommit { log: vec![sealed.clone()], ..turn("b", row.clone()) };
+    let log = vec![LogEntry { position: 2, ..sealed }];
+    let other_position = ActorCommit { log, previous: Revision(1), ..turn("a", row) };
+    commit(&behind, vec![other_actor, other_position], Vec::new()).await;
+    for key in ["a", "b"] {
+        assert!(matches!(store.read_log(&id(key), all).await, Err(Error::Rejected(_))), "{key}");
+    }
+    let scan = Scan {
+        system: "default".into(),
+        actor_type: "Note".into(),
+        index: None,
+        from: Default::default(),
+        to: ("".into(), "z".into()),
+        descending: false,
+        limit: 9,
+    };
+    let error = store.snapshot().await.expect("snapshot").scan(&scan).await.expect_err("damaged");
+    assert!(error.to_string().contains("default/Note/b"), "{error}");
 }

@@ -4,6 +4,7 @@ use std::{
     fs,
     path::{Path, PathBuf},
     sync::Arc,
+    time::Duration,
 };
 
 use bytes::Bytes;
@@ -185,4 +186,22 @@ async fn packs_are_found_after_the_outcome_window_was_changed() {
         }
         store.close().await;
     }
+}
+
+#[tokio::test]
+async fn the_log_stays_bounded_while_queries_overlap() {
+    const LIMIT: u64 = 1_024 * 1_024;
+    let dir = TempDir::new().expect("a directory");
+    let store = open_with_log_limit(dir.path(), LIMIT).await;
+    let (mut held, mut largest) = (None, 0);
+    for revision in 0..400 {
+        // Each snapshot lasts until the next one has begun, unless the store delays that one.
+        let mut next = store.snapshot();
+        let early = tokio::time::timeout(Duration::from_millis(200), &mut next).await;
+        drop(held);
+        held = Some(if let Ok(begun) = early { begun } else { next.await }.expect("snapshot"));
+        commit(&store, vec![turn("a", revision, &vec![revision.to_le_bytes()[0]; 100_000])]).await;
+        largest = fs::metadata(dir.path().join("store.db-wal")).expect("a log").len().max(largest);
+    }
+    assert!(largest < 20 * LIMIT, "the log grew to {largest} bytes");
 }

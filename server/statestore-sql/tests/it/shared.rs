@@ -34,6 +34,7 @@ mod opening;
 mod outage;
 mod postgres;
 mod proxy;
+mod queries;
 mod single_statement;
 mod time_limits;
 mod tls;

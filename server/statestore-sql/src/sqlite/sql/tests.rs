@@ -67,3 +67,19 @@ async fn keys_of_a_shard_are_read_from_its_own_index() {
         "{plan:?}"
     );
 }
+
+#[tokio::test]
+async fn queries_read_index_ranges_in_order() {
+    for descending in [false, true] {
+        for (shape, range) in [
+            (Shape::Scan { by: ScanBy::Actors, descending }, "type=? AND key>? AND key<?"),
+            (Shape::Scan { by: ScanBy::Values, descending }, "index_id=? AND value>? AND value<?"),
+            (Shape::Scan { by: ScanBy::Keys, descending }, "value=? AND key>? AND key<?"),
+            (Shape::ReadLog { descending }, "key=? AND position>? AND position<?"),
+        ] {
+            let plan = plan(shape).await;
+            let is_lookup = |step: &String| step.ends_with("key=?)") || step.contains("SUBQUERY");
+            assert!(plan[0].contains(range) && plan[1..].iter().all(is_lookup), "{plan:#?}");
+        }
+    }
+}

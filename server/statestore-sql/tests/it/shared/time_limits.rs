@@ -29,7 +29,7 @@ async fn fill(store: &SqlStore, states: usize) {
 }
 
 /// Takes a backup whose reader stalls after the first large chunk.
-async fn back_up(store: &SqlStore, stall: Duration) -> Vec<Vec<u8>> {
+pub(super) async fn back_up(store: &SqlStore, stall: Duration) -> Vec<Vec<u8>> {
     let mut snapshot = Snapshot::prepare(store).await.expect("connect");
     snapshot.take().await.expect("a snapshot");
     let (to, mut from) = mpsc::channel::<Vec<u8>>(1);
