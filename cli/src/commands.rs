@@ -16,13 +16,16 @@ mod failures;
 mod generate;
 mod health;
 mod hosts;
+mod indexes;
 mod invoke;
 mod keys;
 mod manpages;
 mod new;
 mod node;
+mod projections;
 mod proxy;
 mod publish;
+mod query;
 mod quotas;
 mod restore;
 mod rollout;
@@ -61,6 +64,14 @@ pub(crate) enum Command {
     New(new::NewArgs),
     /// Call an action on an actor
     Invoke(invoke::InvokeArgs),
+    /// Query the stored states of a type's actors
+    Query(query::QueryArgs),
+    /// Inspect indexes and declared queries
+    #[command(subcommand, alias = "index")]
+    Indexes(indexes::IndexesCommand),
+    /// Inspect and rebuild projections (actors that receive the changes of other actors)
+    #[command(subcommand, alias = "projection")]
+    Projections(projections::ProjectionsCommand),
     /// Publish a message to a channel
     Publish(publish::PublishArgs),
     /// Subscribe to channels and print their messages
@@ -110,11 +121,11 @@ pub(crate) enum Command {
     /// Inspect the cluster and manage its nodes
     #[command(subcommand)]
     Cluster(cluster::ClusterCommand),
-    /// Export the state and tags of actors as JSON Lines
+    /// Export the state, tags and logs of actors as JSON Lines
     Export(data::ExportArgs),
-    /// Import the state and tags of actors from an `export` file, or from Spawn's database
+    /// Import the state, tags and logs of actors from an `export` file, or from Spawn's database
     Import(data::ImportArgs),
-    /// Delete actors by key or tag, with their history, schedules and dead letters
+    /// Delete actors by key or tag, with their history, logs, schedules and dead letters
     Purge(data::PurgeArgs),
     /// Back up cluster metadata, or all data with --full
     Backup(backup::BackupArgs),
@@ -173,6 +184,9 @@ impl Command {
             Self::Serve(args) => return args.run(global),
             Self::Proxy(args) => return args.run(global),
             Self::Invoke(args) => client(args.run(global)),
+            Self::Query(args) => client(args.run(global)),
+            Self::Indexes(command) => client(command.run(global)),
+            Self::Projections(command) => client(command.run(global)),
             Self::Publish(args) => client(args.run(global)),
             Self::Subscribe(args) => client(args.run(global)),
             Self::Actors(command) => client(command.run(global)),

@@ -13,7 +13,7 @@ use callboard_proto::{
         dead_letters_service_client::DeadLettersServiceClient,
         evolution_service_client::EvolutionServiceClient, hosts_service_client::HostsServiceClient,
         insight_service_client::InsightServiceClient, node_service_client::NodeServiceClient,
-        quotas_service_client::QuotasServiceClient,
+        queries_service_client::QueriesServiceClient, quotas_service_client::QuotasServiceClient,
         schedules_service_client::SchedulesServiceClient,
         systems_service_client::SystemsServiceClient,
     },
@@ -42,7 +42,10 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 const REPLY_GRACE: Duration = Duration::from_millis(500);
 
 /// The delay before a call is retried.
-const RETRY_PAUSE: Duration = Duration::from_millis(250);
+pub(crate) const RETRY_PAUSE: Duration = Duration::from_millis(250);
+
+/// The interval of TCP keepalive probes. Without them, an idle stream would never notice that the node's machine is gone.
+const KEEPALIVE: Duration = Duration::from_secs(10);
 
 /// The maximum reply size. Replies may contain a descriptor set, which can exceed gRPC's default of 4 MiB.
 pub(crate) const MAX_MESSAGE_BYTES: usize = 64 * 1024 * 1024;
@@ -84,6 +87,8 @@ impl Connection {
             })?
             .connect_timeout(timeout.min(CONNECT_TIMEOUT))
             .tcp_nodelay(true)
+            .tcp_keepalive(Some(KEEPALIVE))
+            .tcp_keepalive_interval(Some(KEEPALIVE))
             .user_agent(concat!("callboard-cli/", env!("CARGO_PKG_VERSION")))
             .map_err(|error| Failure::usage(format!("--server {address:?}: {error}")))?;
         let endpoint = tls::secure(endpoint, &route)?;
@@ -160,6 +165,11 @@ impl Connection {
     /// Returns a client for API keys and access rules.
     pub(crate) fn access(&self) -> AccessServiceClient<AuthChannel> {
         AccessServiceClient::new(self.channel.clone()).max_decoding_message_size(MAX_MESSAGE_BYTES)
+    }
+
+    /// Returns a client for the status of indexes and projections.
+    pub(crate) fn queries(&self) -> QueriesServiceClient<AuthChannel> {
+        QueriesServiceClient::new(self.channel.clone()).max_decoding_message_size(MAX_MESSAGE_BYTES)
     }
 
     /// Returns a client for quotas.

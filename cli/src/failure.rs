@@ -62,6 +62,8 @@ pub(crate) struct Failure {
     /// True if the reader closed stdout, as in `callboard … | head`. The command then exits successfully.
     closed_pipe: bool,
     has_own_lines: bool,
+    /// Lines that show the place of the error in the input. JSON output leaves them out.
+    excerpt: Vec<String>,
 }
 
 // === impl Failure ===
@@ -90,6 +92,7 @@ impl Failure {
             metadata: BTreeMap::new(),
             closed_pipe: false,
             has_own_lines: false,
+            excerpt: Vec::new(),
         }
     }
 
@@ -113,6 +116,12 @@ impl Failure {
     /// Prefixes the message with the position in the input at which the command failed.
     pub(crate) fn at(mut self, place: &str) -> Self {
         self.message = format!("{place}: {}", self.message);
+        self
+    }
+
+    /// Sets the lines that show the place of the error.
+    pub(crate) fn with_excerpt(mut self, excerpt: Vec<String>) -> Self {
+        self.excerpt = excerpt;
         self
     }
 
@@ -180,6 +189,9 @@ impl Failure {
                 " [{}]",
                 output::visible(format!("{code} {}", self.reason).trim())
             ));
+        }
+        for line in &self.excerpt {
+            text.push_str(&format!("\n  | {}", output::visible(line)));
         }
         match self.retry {
             Retry::Never => {}
@@ -283,6 +295,7 @@ impl From<Status> for Failure {
             metadata,
             closed_pipe: false,
             has_own_lines: false,
+            excerpt: Vec::new(),
         }
     }
 }
@@ -362,6 +375,10 @@ fn advice_for(reason: &str) -> Option<&'static str> {
             "read the actor's state to check whether the call ran, then use a new request id (--key)"
         }
         "DEADLINE_EXCEEDED" => "increase --timeout",
+        "INDEX_NOT_READY" => {
+            "wait with `callboard indexes list --wait` or `callboard projections list --wait`"
+        }
+        "INVALID_CURSOR" => "run the query again without --cursor",
         "INIT_FAILED" => "the actor's init action failed; check the host's log",
         "TURN_CRASHED_HOST" => "the action crashes or blocks its host; check the host's log",
         _ => return None,

@@ -6,6 +6,7 @@
 mod actor_ref;
 mod args;
 mod commands;
+mod confirm;
 mod connection;
 mod contexts;
 mod duration;
@@ -14,6 +15,8 @@ mod name;
 mod new_file;
 mod output;
 mod payload;
+mod progress;
+mod read_call;
 mod security;
 mod shell;
 

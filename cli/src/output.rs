@@ -119,6 +119,14 @@ pub(crate) fn columns<'a>(
     write_table(out, &table)
 }
 
+/// Returns the number of terminal columns that a line occupies.
+pub(crate) fn width(line: &str) -> usize {
+    let mut table = Table::new();
+    // A column is never narrower than one character, so measure the line with one more.
+    table.add_row([format!("{line}.")]);
+    usize::from(table.column_max_content_widths()[0]) - 1
+}
+
 /// Writes a table without the padding that comfy-table adds at the start and end of each line.
 fn write_table(out: &mut dyn Write, table: &Table) -> io::Result<()> {
     for line in table.lines() {

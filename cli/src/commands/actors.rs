@@ -4,6 +4,7 @@ mod actor;
 mod get;
 mod history;
 mod list;
+mod log;
 mod manage;
 mod pending;
 
@@ -24,13 +25,15 @@ pub(crate) enum ActorsCommand {
     Deactivate(manage::ActorArgs),
     /// Cancel a running or queued call, a named timer or a delayed one-way call. A cancelled call is not retried
     Cancel(manage::CancelArgs),
-    /// Delete an actor's state, tags and history
+    /// Delete an actor's state, tags, history and log
     Delete(manage::ActorArgs),
+    /// Print or follow the entries that an actor has appended to its log
+    Log(log::LogArgs),
     /// List the stored revisions of an actor
     History(history::HistoryArgs),
     /// Print a past state of an actor
     StateAt(history::StateAtArgs),
-    /// Restore a past state of an actor as a new revision
+    /// Restore a past state of an actor as a new revision. The actor's log is not changed
     Restore(manage::RestoreArgs),
 }
 
@@ -46,6 +49,7 @@ impl ActorsCommand {
             Self::Deactivate(args) => args.deactivate(global).await,
             Self::Cancel(args) => args.run(global).await,
             Self::Delete(args) => args.delete(global).await,
+            Self::Log(args) => args.run(global).await,
             Self::History(args) => args.run(global).await,
             Self::StateAt(args) => args.run(global).await,
             Self::Restore(args) => args.run(global).await,

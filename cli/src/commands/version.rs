@@ -31,7 +31,7 @@ impl Printable for Version {
 pub(super) fn run(global: &Global) -> Result<(), Failure> {
     let version = Version {
         version: env!("CARGO_PKG_VERSION"),
-        protocol: "1.1",
+        protocol: "1.2",
         time_zones: callboard_server::time_zones(),
     };
     Ok(global.printer().one(&version)?)

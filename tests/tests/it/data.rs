@@ -4,6 +4,7 @@ mod backup;
 pub(crate) mod bank;
 mod export;
 mod import;
+mod logs;
 mod purge;
 mod space;
 
@@ -48,7 +49,7 @@ impl Operator {
         self.folder.path().join(name)
     }
 
-    fn write(&self, name: &str, content: impl AsRef<[u8]>) {
+    pub(crate) fn write(&self, name: &str, content: impl AsRef<[u8]>) {
         fs::write(self.path(name), content).expect("written");
     }
 
@@ -57,7 +58,7 @@ impl Operator {
     }
 
     /// Runs a command line, which is split at spaces. A trailing `< FILE` redirects stdin.
-    async fn run(&self, line: &str) -> Output {
+    pub(crate) async fn run(&self, line: &str) -> Output {
         let (line, input) = match line.split_once(" < ") {
             Some((line, name)) => (line, fs::File::open(self.path(name)).expect("a file").into()),
             None => (line, Stdio::null()),
@@ -76,11 +77,11 @@ impl Operator {
         String::from_utf8(output.stdout).expect("text")
     }
 
-    async fn json(&self, line: &str) -> Value {
+    pub(crate) async fn json(&self, line: &str) -> Value {
         serde_json::from_str(&self.ok(&format!("-o json {line}")).await).expect("a document")
     }
 
-    async fn fails(&self, line: &str, code: i32, expected: &[&str]) {
+    pub(crate) async fn fails(&self, line: &str, code: i32, expected: &[&str]) {
         let output = self.run(line).await;
         let stderr = String::from_utf8_lossy(&output.stderr);
         assert_eq!(output.status.code(), Some(code), "{line}: {stderr}");
@@ -135,7 +136,7 @@ async fn stores() -> Vec<String> {
     made.await.expect("databases")
 }
 
-async fn until(what: &str, condition: impl AsyncFn() -> bool) {
+pub(crate) async fn until(what: &str, condition: impl AsyncFn() -> bool) {
     let looking = async {
         while !condition().await {
             tokio::time::sleep(Duration::from_millis(50)).await;

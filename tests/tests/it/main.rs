@@ -8,6 +8,7 @@ mod cli_access;
 mod cli_actors;
 mod cli_context;
 mod cli_node;
+mod cli_queries;
 mod cli_types;
 mod cli_values;
 mod cluster;

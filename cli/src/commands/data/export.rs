@@ -1,8 +1,10 @@
 //! `callboard export [FILE]`.
 
+mod writer;
+
 use std::{
     fs::{self, File},
-    io::{self, BufRead as _, BufReader, IsTerminal as _, Write},
+    io::{self, BufRead as _, BufReader, IsTerminal as _},
     os::unix::fs::OpenOptionsExt as _,
     path::{Path, PathBuf},
 };
@@ -11,19 +13,19 @@ use callboard_proto::control::v1::ListSystemsRequest;
 use clap::Args;
 
 use super::{
-    Progress, line,
+    line::{self, Record},
     selection::{Scan, Selection},
 };
-use crate::{
-    args::Global, connection::Connection, failure::Failure, new_file, output::escape::Escaping,
-};
+use crate::{args::Global, failure::Failure, new_file, output::escape::Escaping};
+use writer::Writer;
 
 /// The arguments of `callboard export`.
 #[derive(Args)]
 #[command(
-    after_help = "Writes one line per stored actor, ordered by system, type and key. The export is not a point-in-time \
-         snapshot;\nuse `callboard backup --full` for that.\n\nExamples:\n  callboard export actors.jsonl \
-         --all-systems\n  callboard export --type Cart --tag customer=acme | jq .state"
+    after_help = "Writes one line per stored actor, ordered by system, type and key, and one line per log entry.\nThe \
+         export is not a point-in-time snapshot; \
+         use `callboard backup --full` for that.\n\nExamples:\n  callboard export actors.jsonl \
+         --all-systems\n  callboard export --type Cart --tag customer=acme --no-logs | jq .state"
 )]
 pub(crate) struct ExportArgs {
     /// File to write, or - for stdout. The file is named FILE.part until it is complete. Default: stdout
@@ -37,7 +39,11 @@ pub(crate) struct ExportArgs {
     #[arg(long)]
     all_systems: bool,
 
-    /// Resume an interrupted export. If FILE.part exists, the export continues after that file's last complete line
+    /// Leave out the actors' logs
+    #[arg(long)]
+    no_logs: bool,
+
+    /// Resume an interrupted export. If FILE.part exists, the export continues after that file's last complete actor
     #[arg(long, requires = "file")]
     resume: bool,
 }
@@ -50,19 +56,22 @@ impl ExportArgs {
         let connection = global.connect().await?;
         let system = if self.all_systems { "" } else { &global.system };
         let mut scan = self.selection.scan(&connection, system).await?;
+        let writer = |out: Box<dyn io::Write + Send>| {
+            Writer::new(&connection, global.reporter(), out, !self.no_logs)
+        };
         let count = match self.file.as_deref().filter(|path| *path != "-") {
             // Escape control characters only on a terminal. Elsewhere, states keep their exact bytes.
             None if io::stdout().is_terminal() => {
-                copy(&connection, scan, Box::new(Escaping(io::stdout())), global).await?
+                writer(Box::new(Escaping(io::stdout()))).copy(scan).await?
             }
-            None => copy(&connection, scan, Box::new(io::stdout()), global).await?,
+            None => writer(Box::new(io::stdout())).copy(scan).await?,
             Some(path) => {
                 new_file::check_free(path)?;
                 let (part, options) =
                     (path.with_added_extension("part"), path.with_added_extension("part.options"));
                 let file = self.open(&part, &options, system)?;
-                let kept = keep_whole_lines(&file, &mut scan)?;
-                let copied = copy(&connection, scan, Box::new(file.try_clone()?), global).await;
+                let kept = keep_whole_actors(&file, &mut scan)?;
+                let copied = writer(Box::new(file.try_clone()?)).copy(scan).await;
                 if copied.is_err() && file.metadata()?.len() == 0 {
                     fs::remove_file(&part).and_then(|()| fs::remove_file(&options))?;
                     return copied.map(drop);
@@ -103,8 +112,11 @@ impl ExportArgs {
         if let Err(fs::TryLockError::WouldBlock) = file.try_lock() {
             return Err(Failure::usage(format!("another export is writing {shown}")));
         }
-        let asked =
-            serde_json::json!({ "system": system, "selection": self.selection }).to_string();
+        let mut asked = serde_json::json!({ "system": system, "selection": self.selection });
+        if self.no_logs {
+            asked["noLogs"] = true.into();
+        }
+        let asked = asked.to_string();
         if file.metadata()?.len() == 0 {
             fs::write(options, asked).map_err(wrong)?;
         } else if !self.resume {
@@ -121,43 +133,31 @@ impl ExportArgs {
     }
 }
 
-/// Truncates the file after its last complete line and positions `scan` after that actor. Returns the number of lines
-/// kept.
-fn keep_whole_lines(file: &File, scan: &mut Scan) -> io::Result<usize> {
+/// Truncates the file after the last actor whose line and log are complete, and positions `scan` after that actor.
+/// Returns the number of actors kept.
+fn keep_whole_actors(file: &File, scan: &mut Scan) -> io::Result<usize> {
     let (mut reader, mut bytes) = (BufReader::new(file), Vec::new());
     let (mut count, mut length, mut last) = (0, 0, None);
+    let (mut read, mut log_position) = (0, 0);
     while reader.read_until(b'\n', &mut bytes)? > 0
         && bytes.ends_with(b"\n")
-        && let Ok(Ok(data)) = str::from_utf8(&bytes).map(line::read)
+        && let Ok(Ok(record)) = str::from_utf8(&bytes).map(line::read)
     {
-        (count, length, last) = (count + 1, length + bytes.len() as u64, data.actor);
+        read += bytes.len() as u64;
+        let (actor, position) = match record {
+            Record::Actor(data) => {
+                log_position = data.log_position;
+                (data.actor, 0)
+            }
+            Record::Entry(actor, entry) => (Some(actor), entry.position),
+        };
+        if position == log_position {
+            (count, length, last) = (count + 1, read, actor);
+        }
         bytes.clear();
     }
     if let Some(last) = last {
         scan.skip_through(&last);
     }
     file.set_len(length).map(|()| count)
-}
-
-/// Writes each page while the node reads the next one. Returns the number of actors.
-async fn copy(
-    connection: &Connection,
-    mut scan: Scan,
-    mut out: Box<dyn Write + Send>,
-    global: &Global,
-) -> Result<usize, Failure> {
-    let (mut count, mut progress) = (0, Progress::new(global.reporter()));
-    let mut next = scan.next_page(connection).await;
-    while let Some(page) = next? {
-        count += page.len();
-        let writing = tokio::task::spawn_blocking(move || {
-            let mut lines = Vec::new();
-            page.into_iter().for_each(|actor| line::write(actor, &mut lines));
-            out.write_all(&lines).and_then(|()| out.flush()).map(|()| out)
-        });
-        next = scan.next_page(connection).await;
-        out = writing.await.map_err(io::Error::other)??;
-        progress.report(&format!("{count} actors so far"));
-    }
-    Ok(count)
 }

@@ -1,23 +1,25 @@
 //! `callboard import FILE`.
 
-use callboard_proto::control::v1::{
-    ActorData, ImportActorsRequest, ImportActorsResponse, ImportResult,
-};
+use callboard_proto::control::v1::{ActorData, ImportActorsRequest, ImportResult};
 use callboard_proxy::spawn::DIRECTORY_TYPE;
 use clap::{Args, ValueEnum};
+use futures::{StreamExt as _, TryStreamExt as _, stream};
 use serde::Serialize;
 use tokio::sync::mpsc;
 
 use super::{
-    Progress, failed_item,
+    failed_item,
     input::{Batch, Input},
+    log::{CONCURRENT_LOGS, StoredLog},
     spawn::{self, SpawnArgs, SpawnReader},
+    spool::Spool,
 };
 use crate::{
     args::Global,
     connection::Connection,
     failure::{Exit, Failure, Retry},
     output::Printable,
+    progress::Progress,
 };
 
 /// The arguments of `callboard import`.
@@ -32,7 +34,7 @@ pub(crate) struct ImportArgs {
     #[command(flatten)]
     input: Input,
 
-    /// What to do when an actor already exists with a different state or different tags
+    /// What to do when an actor already exists with a different state, different tags or a different log
     #[arg(long, value_enum, default_value_t, value_name = "WHAT")]
     on_conflict: OnConflict,
 
@@ -57,21 +59,24 @@ enum OnConflict {
 
 /// The result of an import: how many actors had each outcome.
 #[derive(Default, Serialize)]
+#[serde(rename_all = "camelCase")]
 struct Import {
     actors: usize,
     created: usize,
     replaced: usize,
     unchanged: usize,
     skipped: usize,
+    /// The number of log entries that were written.
+    log_entries: usize,
 }
 
 impl Printable for Import {
     const KIND: &'static str = "Import";
     const COLUMNS: &'static [&'static str] =
-        &["ACTORS", "CREATED", "REPLACED", "UNCHANGED", "SKIPPED"];
+        &["ACTORS", "CREATED", "REPLACED", "UNCHANGED", "SKIPPED", "LOG ENTRIES"];
 
     fn cells(&self) -> Vec<String> {
-        [self.actors, self.created, self.replaced, self.unchanged, self.skipped]
+        [self.actors, self.created, self.replaced, self.unchanged, self.skipped, self.log_entries]
             .map(|count| count.to_string())
             .into()
     }
@@ -151,10 +156,16 @@ impl ImportArgs {
             Some(reader) => Source::Spawn(Box::new(reader)),
             None => Source::File(self.input.batches(&global.system)),
         };
-        while let Some(batch) = source.next(connection, &global.system).await? {
-            let Some(last) = batch.lines.last() else { continue };
-            let answer = self.send(connection, &batch, validate_only).await?;
-            for ((result, line), data) in answer.results().zip(&batch.lines).zip(&batch.actors) {
+        while let Some(mut batch) = source.next(connection, &global.system).await? {
+            if batch.actors.is_empty() {
+                continue;
+            }
+            let last = batch.last_line;
+            let results = match validate_only {
+                true => self.validate(connection, &batch).await.map(|()| Vec::new())?,
+                false => self.apply(connection, &mut batch, &mut counts).await?,
+            };
+            for ((result, line), data) in results.into_iter().zip(&batch.lines).zip(&batch.actors) {
                 match result {
                     _ if !self.is_counted(data) && result != ImportResult::Conflict => {}
                     ImportResult::Created => counts.created += 1,
@@ -167,7 +178,7 @@ impl ImportArgs {
                         *next = *line;
                         let id = data.actor.clone().unwrap_or_default();
                         let text = format!(
-                            "{}/{} already exists with a different state or different tags",
+                            "{}/{} already exists with a different state, different tags or a different log",
                             id.r#type,
                             id.key.escape_debug()
                         );
@@ -209,23 +220,98 @@ impl ImportArgs {
         }
     }
 
+    async fn validate(&self, connection: &Connection, batch: &Batch) -> Result<(), Failure> {
+        self.send(connection, batch, &Vec::from_iter(0..batch.actors.len()), true).await?;
+        // One read for each type shows whether the node and the type support logs.
+        let mut logs: Vec<_> = batch
+            .logs
+            .iter()
+            .filter_map(|(at, _)| Some((*at, batch.actors[*at].actor.clone()?)))
+            .collect();
+        logs.dedup_by(|(_, a), (_, b)| a.system == b.system && a.r#type == b.r#type);
+        for (at, actor) in logs {
+            let read = StoredLog { connection, actor }.page(0).await;
+            read.map_err(|failure| failure.at(&self.input.place(batch.lines[at])))?;
+        }
+        Ok(())
+    }
+
+    /// Imports the states of a batch and then its logs. Returns each actor's result.
+    async fn apply(
+        &self,
+        connection: &Connection,
+        batch: &mut Batch,
+        counts: &mut Import,
+    ) -> Result<Vec<ImportResult>, Failure> {
+        let replace = self.on_conflict == OnConflict::Replace;
+        let mut results = vec![ImportResult::Unspecified; batch.actors.len()];
+        if !replace {
+            // Compare the logs first, so that an actor with a different log does not receive the state either.
+            let compared =
+                self.each_log(connection, batch, async |log, spool| log.compare(spool).await);
+            for (at, _) in compared.await?.into_iter().filter(|(_, resume)| resume.is_none()) {
+                results[at] = ImportResult::Conflict;
+            }
+        }
+        let chosen =
+            Vec::from_iter((0..results.len()).filter(|at| results[*at] != ImportResult::Conflict));
+        for (at, result) in chosen.iter().zip(self.send(connection, batch, &chosen, false).await?) {
+            results[*at] = result;
+        }
+        batch.logs.retain(|(at, _)| results[*at] != ImportResult::Conflict);
+        let imported =
+            self.each_log(connection, batch, async |log, spool| log.import(spool, replace).await);
+        for (at, (result, written)) in imported.await? {
+            counts.log_entries += written;
+            if results[at] == ImportResult::Unchanged
+                || matches!(result, ImportResult::Replaced | ImportResult::Conflict)
+            {
+                results[at] = result;
+            }
+        }
+        Ok(results)
+    }
+
+    /// Runs `work` concurrently for the logs of a batch. Returns each result with the index of its actor.
+    async fn each_log<T>(
+        &self,
+        connection: &Connection,
+        batch: &mut Batch,
+        work: impl AsyncFn(StoredLog<'_>, &mut Spool) -> Result<T, Failure>,
+    ) -> Result<Vec<(usize, T)>, Failure> {
+        let (actors, lines, work) = (&batch.actors, &batch.lines, &work);
+        let tasks = batch.logs.iter_mut().map(|(at, spool)| async move {
+            let actor = actors[*at].actor.clone().unwrap_or_default();
+            match work(StoredLog { connection, actor }, spool).await {
+                Ok(result) => Ok((*at, result)),
+                Err(failure) => Err(failure.at(&self.input.place(lines[*at]))),
+            }
+        });
+        stream::iter(tasks).buffer_unordered(CONCURRENT_LOGS).try_collect().await
+    }
+
+    /// Sends the states of the actors with the `chosen` indexes.
     async fn send(
         &self,
         connection: &Connection,
         batch: &Batch,
+        chosen: &[usize],
         validate_only: bool,
-    ) -> Result<ImportActorsResponse, Failure> {
+    ) -> Result<Vec<ImportResult>, Failure> {
         let replace = self.on_conflict == OnConflict::Replace;
         let send = async || {
-            let request =
-                ImportActorsRequest { actors: batch.actors.clone(), replace, validate_only };
-            connection.data().import_actors(request).await
+            let actors = chosen.iter().map(|at| batch.actors[*at].clone()).collect();
+            connection
+                .data()
+                .import_actors(ImportActorsRequest { actors, replace, validate_only })
+                .await
         };
-        connection.call_with_retry(send).await.map_err(|failure| {
-            match failed_item(&failure, &batch.lines).zip(failed_item(&failure, &batch.actors)) {
-                Some((line, data)) => failure.at(&self.place(*line, data)),
+        match connection.call_with_retry(send).await {
+            Ok(answer) => Ok(answer.results().collect()),
+            Err(failure) => Err(match failed_item(&failure, chosen) {
+                Some(at) => failure.at(&self.place(batch.lines[*at], &batch.actors[*at])),
                 None => failure,
-            }
-        })
+            }),
+        }
     }
 }

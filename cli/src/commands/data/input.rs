@@ -17,8 +17,12 @@ use clap::{
 };
 use tokio::sync::mpsc;
 
-use super::{line, selection::Selection};
-use crate::{failure::Failure, payload::SENT_BYTES_MAX};
+use super::{
+    line::{self, Record},
+    selection::Selection,
+    spool::Spool,
+};
+use crate::{actor_ref::name_of, failure::Failure, payload::SENT_BYTES_MAX};
 
 /// The input file and the options that select its lines.
 #[derive(Args, Clone)]
@@ -46,6 +50,10 @@ pub(super) struct Batch {
     pub(super) actors: Vec<ActorData>,
     /// The line number of each actor.
     pub(super) lines: Vec<u64>,
+    /// The logs, each with the index of its actor.
+    pub(super) logs: Vec<(usize, Spool)>,
+    /// The number of the last line that belongs to the last actor.
+    pub(super) last_line: u64,
     names: HashSet<ActorId>,
     bytes: usize,
 }
@@ -61,6 +69,7 @@ impl Batch {
         self.names.extend(actor.actor.clone());
         self.actors.push(actor);
         self.lines.push(line);
+        self.last_line = line;
         self.bytes += bytes;
     }
 }
@@ -92,9 +101,7 @@ impl Input {
     /// Passes each full batch to `send`, and stops early if `send` returns false. Returns the final batch.
     fn read(&self, system: &str, send: impl Fn(Batch) -> bool) -> Result<Batch, Failure> {
         self.selection.check()?;
-        let unreadable = |error: io::Error| {
-            Failure::usage(format!("cannot read {}: {error}", self.file.display()))
-        };
+        let unreadable = |error: io::Error| self.unreadable(&error);
         let mut reader: Box<dyn BufRead> = match self.file == *"-" {
             true => Box::new(io::stdin().lock()),
             false => Box::new(BufReader::new(File::open(&self.file).map_err(unreadable)?)),
@@ -108,48 +115,40 @@ impl Input {
                 .at(&self.place(self.from_line)));
             }
         }
-        for number in self.from_line.max(1).. {
-            let mut bytes = Vec::new();
-            let mut bounded = reader.by_ref().take(SENT_BYTES_MAX as u64);
-            let length = bounded.read_until(b'\n', &mut bytes).map_err(unreadable)?;
-            if length == 0 {
-                break;
-            }
-            let actor = self
-                .actor(bytes, system)
-                .map_err(|why| Failure::usage(why).at(&self.place(number)))?;
-            let Some((id, actor)) = actor else { continue };
+        let mut lines = Lines { input: self, reader, number: self.from_line.saturating_sub(1) };
+        while let Some((record, length)) = lines.next()? {
+            let Record::Actor(data) = record else {
+                let text = "the log entry does not follow its actor's line, or is beyond its `logPosition`";
+                return Err(lines.error(text));
+            };
+            let (number, named, last) =
+                (lines.number, data.actor.clone().unwrap_or_default(), data.log_position);
+            let selected = self.select(data, system).map_err(|why| lines.error(why))?;
+            let mut log = (last > 0 && selected.is_some()).then(Spool::new);
+            lines.read_log(&named, last, log.as_mut())?;
+            let Some((id, actor)) = selected else { continue };
+            let length = length + log.as_ref().map_or(0, |log| log.bytes);
             let is_full = !batch.has_capacity(1, length);
             if (is_full || batch.names.contains(&id)) && !send(std::mem::take(&mut batch)) {
                 break;
             }
+            batch.logs.extend(log.map(|log| (batch.actors.len(), log)));
             batch.push(number, length, actor);
+            batch.last_line = lines.number;
         }
         Ok(batch)
     }
 
-    /// Parses a line. Returns `None` if the line is blank or its actor is not selected.
-    fn actor(&self, bytes: Vec<u8>, system: &str) -> Result<Option<(ActorId, ActorData)>, String> {
-        if bytes.starts_with(b"\x1f\x8b") {
-            return Err("the input is compressed; use `gzip -dc FILE | callboard import -`".into());
-        }
-        if backup::has_magic(&bytes) {
-            return Err("the input is a backup, not an export; use `callboard restore`".into());
-        }
-        if bytes.len() == SENT_BYTES_MAX {
-            let most = limits::STATE_BYTES_MAX;
-            return Err(format!(
-                "the line is too long; an actor's state is limited to {most} bytes"
-            ));
-        }
-        if str::from_utf8(&bytes).is_err_and(|error| error.error_len().is_none()) {
-            return Err("the line ends in the middle of a character: the file is truncated".into());
-        }
-        let text = text::decode(bytes).map_err(|why| why.replacen("line 1", "it", 1))?;
-        if text.trim().is_empty() {
-            return Ok(None);
-        }
-        let mut data = line::read(text.trim_end())?;
+    fn unreadable(&self, error: &io::Error) -> Failure {
+        Failure::usage(format!("cannot read {}: {error}", self.file.display()))
+    }
+
+    /// Sets the actor's system. Returns `None` if the actor is not selected.
+    fn select(
+        &self,
+        mut data: ActorData,
+        system: &str,
+    ) -> Result<Option<(ActorId, ActorData)>, String> {
         let id = data.actor.get_or_insert_default();
         if !self.selection.has(id, &data.tags) {
             return Ok(None);
@@ -168,4 +167,103 @@ impl Input {
         }
         Ok(Some((id.clone(), data)))
     }
+}
+
+/// The open input.
+struct Lines<'a> {
+    input: &'a Input,
+    reader: Box<dyn BufRead>,
+    /// The number of the line that was read last.
+    number: u64,
+}
+
+impl Lines<'_> {
+    /// Returns the next line that is not blank, and its length.
+    fn next(&mut self) -> Result<Option<(Record, usize)>, Failure> {
+        loop {
+            let mut bytes = Vec::new();
+            let read =
+                self.reader.by_ref().take(SENT_BYTES_MAX as u64).read_until(b'\n', &mut bytes);
+            let length = read.map_err(|error| self.input.unreadable(&error))?;
+            if length == 0 {
+                return Ok(None);
+            }
+            self.number += 1;
+            if let Some(record) = parse(bytes).map_err(|why| self.error(why))? {
+                return Ok(Some((record, length)));
+            }
+        }
+    }
+
+    /// Validates the entries that follow an actor's line, up to the position `last`, and adds them to `log`.
+    fn read_log(
+        &mut self,
+        actor: &ActorId,
+        last: u64,
+        mut log: Option<&mut Spool>,
+    ) -> Result<(), Failure> {
+        let (mut previous, mut earliest_ms) = (0, 0);
+        while previous < last {
+            let entry = match self.next()? {
+                Some((Record::Entry(id, entry), _)) if id == *actor => entry,
+                _ => {
+                    let name = name_of(actor);
+                    let text = format!(
+                        "the log of {name} ends before position {last}: the file is truncated or reordered"
+                    );
+                    return Err(self.error(text));
+                }
+            };
+            let (position, most) = (entry.position, limits::LOG_ENTRY_BYTES_MAX);
+            if !(1..=last).contains(&position) || (previous > 0 && position != previous + 1) {
+                let text = format!(
+                    "unexpected position {position}: positions must be consecutive, within 1 to {last}"
+                );
+                return Err(self.error(text));
+            }
+            if entry.time_ms < earliest_ms {
+                let text =
+                    format!("`timeMs` is below {earliest_ms}; times in a log cannot decrease");
+                return Err(self.error(text));
+            }
+            if entry.value.as_ref().is_some_and(|value| value.data.len() > most) {
+                return Err(self.error(format!("the log entry exceeds the limit of {most} bytes")));
+            }
+            if let Some(log) = &mut log {
+                log.push(&entry).map_err(|error| {
+                    Failure::from(error)
+                        .at("cannot write a long log to a temporary file")
+                        .advice("set TMPDIR to a directory with enough free space")
+                })?;
+            }
+            (previous, earliest_ms) = (position, entry.time_ms);
+        }
+        Ok(())
+    }
+
+    fn error(&self, reason: impl Into<String>) -> Failure {
+        Failure::usage(reason).at(&self.input.place(self.number))
+    }
+}
+
+/// Parses a line. Returns `None` if the line is blank.
+fn parse(bytes: Vec<u8>) -> Result<Option<Record>, String> {
+    if bytes.starts_with(b"\x1f\x8b") {
+        return Err("the input is compressed; use `gzip -dc FILE | callboard import -`".into());
+    }
+    if backup::has_magic(&bytes) {
+        return Err("the input is a backup, not an export; use `callboard restore`".into());
+    }
+    if bytes.len() == SENT_BYTES_MAX {
+        let most = limits::STATE_BYTES_MAX;
+        return Err(format!("the line is too long; an actor's state is limited to {most} bytes"));
+    }
+    if str::from_utf8(&bytes).is_err_and(|error| error.error_len().is_none()) {
+        return Err("the line ends in the middle of a character: the file is truncated".into());
+    }
+    let text = text::decode(bytes).map_err(|why| why.replacen("line 1", "it", 1))?;
+    if text.trim().is_empty() {
+        return Ok(None);
+    }
+    line::read(text.trim_end()).map(Some)
 }

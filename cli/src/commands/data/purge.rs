@@ -1,9 +1,6 @@
 //! `callboard purge`: finds the selected actors and their related data, asks for confirmation, and deletes them.
 
-use std::{
-    collections::{BTreeSet, HashMap},
-    io::{self, IsTerminal as _},
-};
+use std::collections::{BTreeSet, HashMap};
 
 use callboard_proto::{
     control::v1::{
@@ -17,12 +14,14 @@ use clap::{ArgGroup, Args};
 use futures::future::try_join_all;
 use serde::Serialize;
 
-use super::{Progress, failed_item, selection::Selection};
+use super::{failed_item, selection::Selection};
 use crate::{
     args::Global,
+    confirm::confirm,
     connection::Connection,
     failure::{Exit, Failure},
-    output::{self, Printable},
+    output::Printable,
+    progress::Progress,
 };
 
 /// The server's maximum page size.
@@ -37,8 +36,8 @@ const ACTORS_MAX: usize = 5_000_000;
 #[derive(Args)]
 #[command(
     group(ArgGroup::new("whose").args(["types", "keys", "prefix", "tags"]).required(true).multiple(true)),
-    after_help = "Deletes the state, tags and history of the selected actors. Also deletes the schedules that call \
-                  these actors, and dead letters from or to them.\nThe actors' keys remain stored, and recent replies \
+    after_help = "Deletes the state, tags, history and log of the selected actors. Also deletes the schedules that \
+                  call these actors, and dead letters from or to them.\nThe actors' keys remain stored, and recent replies \
                   remain until they expire. Stop traffic to the actors \
          first, because any\nlater call creates the actor again.\n\nExamples:\n  callboard purge --tag \
          customer=acme --dry-run\n  callboard purge --prefix acme/ --yes"
@@ -114,8 +113,11 @@ impl PurgeArgs {
             return Ok(());
         }
         if !self.yes && counts != [0; 3] {
-            confirm(&format!("this permanently deletes {what} at {}", connection.address()))
-                .await?;
+            confirm(
+                &format!("this permanently deletes {what} at {}", connection.address()),
+                "list the affected items with --dry-run, then add --yes to confirm",
+            )
+            .await?;
         }
         let deleted = found.delete(&connection, system, Progress::new(global.reporter())).await;
         deleted
@@ -272,19 +274,4 @@ async fn purge(connection: &Connection, actors: &[ActorId]) -> Result<(), Failur
         Some(id) => failure.at(&format!("{}/{}", id.r#type, id.key.escape_debug())),
         None => failure,
     })
-}
-
-async fn confirm(what: &str) -> Result<(), Failure> {
-    if !io::stdin().is_terminal() {
-        return Err(Failure::usage(format!("{what}, and there is no terminal to confirm it"))
-            .advice("list the affected items with --dry-run, then add --yes to confirm"));
-    }
-    output::print_stderr(&format!("{}. Type yes to continue:", output::visible(what)));
-    // Read on a detached thread, so that Ctrl-C can end the command.
-    let (to, typed) = tokio::sync::oneshot::channel();
-    std::thread::spawn(move || to.send(io::stdin().lines().next()));
-    match typed.await {
-        Ok(Some(Ok(answer))) if answer.trim().eq_ignore_ascii_case("yes") => Ok(()),
-        _ => Err(Failure::new(Exit::Interrupted, "INTERRUPTED", "nothing was deleted")),
-    }
 }

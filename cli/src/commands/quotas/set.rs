@@ -37,7 +37,7 @@ struct Limits {
     #[arg(long, value_name = "N")]
     actors: Option<u64>,
 
-    /// Maximum total size of stored state, for example 500MB or 2GiB
+    /// Maximum total size of stored states and logs, for example 500MB or 2GiB
     #[arg(long, value_parser = size, value_name = "SIZE")]
     stored_bytes: Option<u64>,
 

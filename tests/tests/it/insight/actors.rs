@@ -62,6 +62,7 @@ async fn actors_are_found_by_tag_and_size_over_many_pages() {
     let shell = Shell::start();
     shell.host(counters()).await.answer_all(counter);
     let data = |number: usize| ActorData {
+        log_position: 0,
         actor: Some(actor("Counter", &format!("k{number:04}"))),
         state: Some(json(&"7".repeat(if number % 700 == 5 { number } else { 1 }))),
         tags: [(

@@ -216,7 +216,7 @@ fn welcome(address: SocketAddr) -> Welcome {
         node_id: 1,
         protocol_major: 1,
         // Announce minor version 1, because a host with internal actions refuses earlier protocol versions.
-        protocol_minor: 1,
+        protocol_minor: 2,
         strict_limit: false,
         server_version: env!("CARGO_PKG_VERSION").to_owned(),
         nodes: vec![NodeAddress { node_id: 1, address: address.to_string() }],

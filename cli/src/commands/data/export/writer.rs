@@ -1,0 +1,156 @@
+//! Writes the lines of an export. Each page is encoded and written while the node reads the next one.
+
+use std::io::{self, Write};
+
+use callboard_proto::control::v1::{ActorData, LogEntry};
+use futures::{StreamExt as _, future::try_join_all, stream};
+use tokio::{sync::mpsc, task::JoinHandle};
+
+use crate::{
+    actor_ref::name_of,
+    commands::data::{
+        line::{self, Record},
+        log::{CONCURRENT_LOGS, StoredLog},
+        selection::Scan,
+    },
+    connection::Connection,
+    failure::{Exit, Failure},
+    output::Reporter,
+    progress::Progress,
+};
+
+/// The `log_position` that a node reports if it cannot read the real one from a damaged row.
+const UNKNOWN_POSITION: u64 = 1 << 52;
+
+/// A running export.
+pub(super) struct Writer<'a> {
+    connection: &'a Connection,
+    reporter: Reporter,
+    progress: Progress,
+    with_logs: bool,
+    pages: mpsc::Sender<Vec<Record>>,
+    thread: JoinHandle<io::Result<()>>,
+    actors: usize,
+}
+
+impl<'a> Writer<'a> {
+    pub(super) fn new(
+        connection: &'a Connection,
+        reporter: Reporter,
+        mut out: Box<dyn Write + Send>,
+        with_logs: bool,
+    ) -> Self {
+        let (pages, mut queued) = mpsc::channel::<Vec<Record>>(1);
+        let thread = tokio::task::spawn_blocking(move || {
+            while let Some(page) = queued.blocking_recv() {
+                let mut lines = Vec::new();
+                for record in page {
+                    match record {
+                        Record::Actor(actor) => line::write(actor, &mut lines),
+                        Record::Entry(actor, entry) => line::write_entry(actor, entry, &mut lines),
+                    }
+                }
+                out.write_all(&lines).and_then(|()| out.flush())?;
+            }
+            Ok(())
+        });
+        Self {
+            connection,
+            reporter,
+            progress: Progress::new(reporter),
+            with_logs,
+            pages,
+            thread,
+            actors: 0,
+        }
+    }
+
+    /// Writes the actors of a scan, and returns their number.
+    pub(super) async fn copy(mut self, scan: Scan) -> Result<usize, Failure> {
+        let copied = self.copy_pages(scan).await;
+        drop(self.pages);
+        self.thread.await.map_err(io::Error::other)??;
+        copied.map(|()| self.actors)
+    }
+
+    async fn copy_pages(&mut self, mut scan: Scan) -> Result<(), Failure> {
+        let connection = self.connection;
+        while let Some(page) = scan.next_page(connection).await? {
+            self.actors += page.len();
+            if !self.with_logs || page.iter().all(|data| data.log_position == 0) {
+                let records = page
+                    .into_iter()
+                    .map(|data| Record::Actor(ActorData { log_position: 0, ..data }));
+                self.write(records.collect()).await?;
+                continue;
+            }
+            let reads = page.into_iter().map(|data| async move {
+                let log = StoredLog { connection, actor: data.actor.clone().unwrap_or_default() };
+                let first = if data.log_position > 0 { log.page(0).await? } else { Vec::new() };
+                Ok::<_, Failure>((data, log, first))
+            });
+            // A group's reads finish before any is written. They would otherwise time out behind a long log.
+            let mut groups = stream::iter(reads).chunks(CONCURRENT_LOGS);
+            while let Some(group) = groups.next().await {
+                for (data, log, first) in try_join_all(group).await? {
+                    self.copy_actor(data, &log, first).await?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Writes an actor and the entries that were committed up to its state. `page` is the first page of its log.
+    async fn copy_actor(
+        &mut self,
+        mut data: ActorData,
+        log: &StoredLog<'_>,
+        mut page: Vec<LogEntry>,
+    ) -> Result<(), Failure> {
+        if data.log_position == UNKNOWN_POSITION {
+            data.log_position = 0;
+            while let Some(last) = log.page(data.log_position).await?.pop() {
+                data.log_position = last.position;
+            }
+        }
+        let name = name_of(&log.actor);
+        let mut after = page.first().map_or(data.log_position, |it| it.position.saturating_sub(1));
+        if after >= data.log_position {
+            if !page.is_empty() {
+                self.reporter.warn(&format!(
+                    "{name} is exported without a log: newer entries replaced all of it meanwhile"
+                ));
+            }
+            data.log_position = 0;
+        }
+        let (last, mut records) = (data.log_position, vec![Record::Actor(data)]);
+        loop {
+            let start = after;
+            for entry in page {
+                if after < last && entry.position == after + 1 {
+                    after += 1;
+                    records.push(Record::Entry(log.actor.clone(), entry));
+                }
+            }
+            self.write(std::mem::take(&mut records)).await?;
+            if after >= last {
+                return Ok(());
+            }
+            if after == start {
+                let text = format!(
+                    "entry {} of the log of {name} was removed during the export",
+                    after + 1
+                );
+                return Err(Failure::new(Exit::Conflict, "LOG_CHANGED", text)
+                    .advice("run the command again"));
+            }
+            page = log.page(after).await?;
+        }
+    }
+
+    async fn write(&mut self, records: Vec<Record>) -> io::Result<()> {
+        self.progress.report(&format!("{} actors so far", self.actors));
+        // Sending fails only after the thread has failed, and `copy` reports the thread's error.
+        self.pages.send(records).await.map_err(|_| io::Error::other("the output is closed"))
+    }
+}

@@ -1,0 +1,230 @@
+//! `callboard indexes list|prune`.
+
+use std::{
+    fmt,
+    io::{self, Write},
+    time::Duration,
+};
+
+use callboard_proto::control::v1::{
+    BuildProgress, ListIndexesRequest, ListIndexesResponse, PruneIndexesRequest,
+};
+use clap::{Subcommand, builder::NonEmptyStringValueParser};
+use serde::Serialize;
+
+use crate::{
+    args::Global,
+    connection::Connection,
+    failure::Failure,
+    output::{self, Format, Printable},
+    progress::Progress,
+};
+
+/// How often `--wait` asks for the status.
+pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(500);
+
+/// The subcommands of `callboard indexes`.
+#[derive(Subcommand)]
+pub(crate) enum IndexesCommand {
+    /// List indexes with their build progress, and declared queries
+    List {
+        /// Actor type. Default: all types of the system
+        #[arg(value_name = "TYPE")]
+        actor_type: Option<String>,
+        /// Wait until all listed indexes are ready. --timeout does not limit the wait
+        #[arg(long)]
+        wait: bool,
+    },
+    /// Remove the indexes and queries that no connected host declares, instead of waiting a minute for their removal
+    Prune {
+        /// Actor type. One of its hosts must be connected
+        #[arg(value_name = "TYPE", value_parser = NonEmptyStringValueParser::new())]
+        actor_type: String,
+    },
+}
+
+#[derive(Serialize)]
+struct IndexList {
+    items: Vec<Index>,
+    queries: Vec<DeclaredQuery>,
+    truncated: bool,
+}
+
+#[derive(Serialize)]
+struct Index {
+    r#type: String,
+    name: String,
+    fields: String,
+    ready: bool,
+    build: Option<Build>,
+}
+
+#[derive(Serialize)]
+struct DeclaredQuery {
+    r#type: String,
+    name: String,
+    sql: String,
+}
+
+/// The progress of a scan over a type's actors.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct Build {
+    actors_done: u64,
+    actors_total: u64,
+    shards_waiting: u32,
+    error: String,
+}
+
+// === impl IndexesCommand ===
+
+impl IndexesCommand {
+    /// Runs the subcommand.
+    pub(super) async fn run(self, global: &Global) -> Result<(), Failure> {
+        let (connection, system) = (global.connect().await?, global.system.clone());
+        match self {
+            Self::List { actor_type, wait } => {
+                if actor_type.is_none() {
+                    connection.check_system(&system).await?;
+                }
+                let request = ListIndexesRequest { system, r#type: actor_type.unwrap_or_default() };
+                list(global, &connection, &request, wait).await
+            }
+            Self::Prune { actor_type } => {
+                let request = PruneIndexesRequest { system, r#type: actor_type.clone() };
+                connection.call(connection.queries().prune_indexes(request)).await?;
+                global.reporter().note(&format!(
+                    "{actor_type} now has only the indexes and queries that its hosts declare"
+                ));
+                Ok(())
+            }
+        }
+    }
+}
+
+async fn list(
+    global: &Global,
+    connection: &Connection,
+    request: &ListIndexesRequest,
+    wait: bool,
+) -> Result<(), Failure> {
+    let mut progress = Progress::new(global.reporter());
+    let listed = loop {
+        let read = async || connection.queries().list_indexes(request.clone()).await;
+        let listed = IndexList::from(connection.call_with_retry(read).await?);
+        let Some(index) = listed.items.iter().find(|index| wait && !index.ready) else {
+            break listed;
+        };
+        progress.report(&format!("{} of {} is {}", index.name, index.r#type, index.status()));
+        tokio::time::sleep(POLL_INTERVAL).await;
+    };
+    let mut printer = global.printer();
+    match global.output {
+        Format::Table | Format::Json => printer.one(&listed)?,
+        Format::Name => printer.list(&listed.items, false)?,
+        Format::Jsonl => {
+            printer.list(&listed.items, false)?;
+            printer.list(&listed.queries, false)?;
+        }
+    }
+    Ok(())
+}
+
+impl From<ListIndexesResponse> for IndexList {
+    fn from(listed: ListIndexesResponse) -> Self {
+        let items = listed.indexes.into_iter().map(|index| {
+            let declared = index.definition.unwrap_or_default();
+            Index {
+                r#type: index.r#type,
+                name: declared.name,
+                fields: declared.fields,
+                ready: index.build.is_none(),
+                build: index.build.map(Build::from),
+            }
+        });
+        let queries = listed.queries.into_iter().map(|query| {
+            let declared = query.definition.unwrap_or_default();
+            DeclaredQuery { r#type: query.r#type, name: declared.name, sql: declared.sql }
+        });
+        Self { items: items.collect(), queries: queries.collect(), truncated: false }
+    }
+}
+
+impl Printable for IndexList {
+    const KIND: &'static str = "IndexList";
+    const COLUMNS: &'static [&'static str] = &[];
+
+    fn cells(&self) -> Vec<String> {
+        Vec::new()
+    }
+
+    fn name(&self) -> String {
+        String::new()
+    }
+
+    fn describe(&self, out: &mut dyn Write) -> io::Result<()> {
+        output::columns(out, Index::COLUMNS, self.items.iter().map(Printable::cells))?;
+        if self.queries.is_empty() {
+            return Ok(());
+        }
+        writeln!(out)?;
+        output::columns(out, DeclaredQuery::COLUMNS, self.queries.iter().map(Printable::cells))
+    }
+}
+
+impl Index {
+    fn status(&self) -> String {
+        self.build.as_ref().map_or_else(|| "ready".into(), |build| format!("building: {build}"))
+    }
+}
+
+impl Printable for Index {
+    const KIND: &'static str = "Index";
+    const COLUMNS: &'static [&'static str] = &["TYPE", "INDEX", "FIELDS", "STATUS"];
+
+    fn cells(&self) -> Vec<String> {
+        vec![self.r#type.clone(), self.name(), self.fields.clone(), self.status()]
+    }
+
+    fn name(&self) -> String {
+        self.name.clone()
+    }
+}
+
+impl Printable for DeclaredQuery {
+    const KIND: &'static str = "DeclaredQuery";
+    const COLUMNS: &'static [&'static str] = &["TYPE", "QUERY", "SQL"];
+
+    fn cells(&self) -> Vec<String> {
+        let lines: Vec<_> = self.sql.trim().lines().map(str::trim).collect();
+        vec![self.r#type.clone(), self.name(), lines.join(" ")]
+    }
+
+    fn name(&self) -> String {
+        self.name.clone()
+    }
+}
+
+// === impl Build ===
+
+impl From<BuildProgress> for Build {
+    fn from(progress: BuildProgress) -> Self {
+        let BuildProgress { actors_done, actors_total, shards_waiting, error } = progress;
+        Self { actors_done, actors_total, shards_waiting, error }
+    }
+}
+
+impl fmt::Display for Build {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let done = self.actors_done;
+        match (self.shards_waiting, self.actors_total) {
+            (0, 0) => write!(f, "{done} actors done")?,
+            (0, total) => write!(f, "{done} of {} actors done", total.max(done))?,
+            (shards, _) => write!(f, "waiting for {shards} shards")?,
+        }
+        if !self.error.is_empty() {
+            write!(f, "; retrying after an error: {}", self.error)?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,68 @@
+//! `callboard projections list|rebuild|prune`.
+
+mod list;
+
+use callboard_proto::control::v1::{PruneSourcesRequest, RebuildProjectionRequest};
+use clap::{Subcommand, builder::NonEmptyStringValueParser};
+
+use crate::{args::Global, confirm::confirm, failure::Failure};
+
+/// The subcommands of `callboard projections`.
+#[derive(Subcommand)]
+pub(crate) enum ProjectionsCommand {
+    /// List projections with the lag and the dead letters of each source
+    List(list::ListArgs),
+    /// Delete all actors of a projection, and send it the current state of every source actor
+    Rebuild {
+        /// Actor type of the projection
+        #[arg(value_name = "TYPE", value_parser = NonEmptyStringValueParser::new())]
+        actor_type: String,
+        /// Rebuild even if a source sends the turns of selected actions. Past turns cannot be sent again, so their
+        /// results are lost
+        #[arg(long)]
+        force: bool,
+        /// Skip the confirmation prompt
+        #[arg(short, long)]
+        yes: bool,
+    },
+    /// Remove the sources that no connected host declares, and keep the projection's actors
+    Prune {
+        /// Actor type of the projection. One of its hosts must be connected
+        #[arg(value_name = "TYPE", value_parser = NonEmptyStringValueParser::new())]
+        actor_type: String,
+    },
+}
+
+// === impl ProjectionsCommand ===
+
+impl ProjectionsCommand {
+    /// Runs the subcommand.
+    pub(super) async fn run(self, global: &Global) -> Result<(), Failure> {
+        let (connection, system) = (global.connect().await?, global.system.clone());
+        let done = match self {
+            Self::List(args) => return args.run(global, &connection).await,
+            Self::Rebuild { actor_type, force, yes } => {
+                if !yes {
+                    let what = format!(
+                        "this deletes all {actor_type} actors of system {system} at {} to rebuild them",
+                        connection.address()
+                    );
+                    confirm(&what, "add --yes to confirm").await?;
+                }
+                let request =
+                    RebuildProjectionRequest { system, r#type: actor_type.clone(), force };
+                connection.call(connection.queries().rebuild_projection(request)).await?;
+                format!(
+                    "started the rebuild; wait for it with `callboard projections list {actor_type} --wait`"
+                )
+            }
+            Self::Prune { actor_type } => {
+                let request = PruneSourcesRequest { system, r#type: actor_type.clone() };
+                connection.call(connection.queries().prune_sources(request)).await?;
+                format!("{actor_type} now has only the sources that its hosts declare")
+            }
+        };
+        global.reporter().note(&done);
+        Ok(())
+    }
+}

@@ -1,0 +1,204 @@
+//! `callboard projections list [TYPE]`.
+
+use std::time::Duration;
+
+use callboard_proto::control::v1::{ListProjectionsRequest, ProjectionStatus, SourceStatus};
+use clap::Args;
+use serde::Serialize;
+use tokio::time::Instant;
+
+use crate::{
+    args::Global,
+    commands::indexes::{Build, POLL_INTERVAL},
+    connection::Connection,
+    failure::{Exit, Failure},
+    output::{self, Format, Printable},
+    progress::Progress,
+};
+
+/// The arguments of `callboard projections list`.
+#[derive(Args)]
+pub(crate) struct ListArgs {
+    /// Actor type of the projection. Default: all projections of the system
+    #[arg(value_name = "TYPE")]
+    actor_type: Option<String>,
+
+    /// Wait until the projections have processed all earlier changes. Exits with code 6 if one has dead letters or a
+    /// source that sends no changes, or needs a rebuild. --timeout does not limit the wait
+    #[arg(long)]
+    wait: bool,
+}
+
+/// One source of a projection, with the status of the projection itself.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Source {
+    projection: String,
+    generation: u64,
+    needs_rebuild: bool,
+    clearing: Option<Build>,
+    source: String,
+    action: String,
+    build: Option<Build>,
+    pending: u64,
+    lag_ms: u64,
+    dead_letters: u64,
+    /// True if the three figures above are lower bounds.
+    truncated: bool,
+    problem: String,
+}
+
+// === impl ListArgs ===
+
+impl ListArgs {
+    /// Prints one row for each source.
+    pub(super) async fn run(self, global: &Global, connection: &Connection) -> Result<(), Failure> {
+        if self.actor_type.is_none() {
+            connection.check_system(&global.system).await?;
+        }
+        let (mut progress, mut since) = (Progress::new(global.reporter()), None::<Instant>);
+        let (mut sources, obstacle) = loop {
+            let waited = since.map(|since| since.elapsed()).unwrap_or_default();
+            let sources = self.read(global, connection).await?;
+            let obstacle = sources.iter().find_map(Source::obstacle).filter(|_| self.wait);
+            match sources.iter().find(|source| !source.has_caught_up(waited)) {
+                Some(source) if self.wait && obstacle.is_none() => {
+                    progress.report(&format!(
+                        "{} is {}; {} changes are pending",
+                        source.projection,
+                        source.status(),
+                        source.pending
+                    ));
+                }
+                _ => break (sources, obstacle),
+            }
+            // A build's own changes count as earlier changes.
+            let is_building = sources.iter().any(Source::is_building);
+            since = (!is_building).then(|| since.unwrap_or_else(Instant::now));
+            tokio::time::sleep(POLL_INTERVAL).await;
+        };
+        if global.output == Format::Name {
+            sources.dedup_by(|one, other| one.projection == other.projection);
+        }
+        global.printer().list(&sources, false)?;
+        obstacle.map_or(Ok(()), Err)
+    }
+
+    async fn read(&self, global: &Global, connection: &Connection) -> Result<Vec<Source>, Failure> {
+        let request = ListProjectionsRequest {
+            system: global.system.clone(),
+            r#type: self.actor_type.clone().unwrap_or_default(),
+        };
+        let read = async || connection.queries().list_projections(request.clone()).await;
+        let listed = connection.call_with_retry(read).await?.projections;
+        if listed.is_empty()
+            && let Some(name) = &self.actor_type
+        {
+            return Err(Failure::new(
+                Exit::NotFound,
+                "UNKNOWN_TYPE",
+                format!("{name} is not a projection"),
+            )
+            .advice("list the projections with `callboard projections list`"));
+        }
+        Ok(listed.into_iter().flat_map(Source::all_of).collect())
+    }
+}
+
+// === impl Source ===
+
+impl Source {
+    fn all_of(mut projection: ProjectionStatus) -> impl Iterator<Item = Self> {
+        // A projection is listed even while none of its sources is in effect.
+        if projection.sources.is_empty() {
+            projection.sources.push(SourceStatus::default());
+        }
+        projection.sources.into_iter().map(move |source| {
+            let declared = source.definition.unwrap_or_default();
+            Self {
+                projection: projection.r#type.clone(),
+                generation: projection.generation,
+                needs_rebuild: projection.needs_rebuild,
+                clearing: projection.clearing.clone().map(Build::from),
+                source: declared.r#type,
+                action: declared.action,
+                build: source.build.map(Build::from),
+                pending: source.pending,
+                lag_ms: source.lag_ms,
+                dead_letters: source.dead_letters,
+                truncated: source.truncated,
+                problem: source.problem,
+            }
+        })
+    }
+
+    fn is_building(&self) -> bool {
+        self.clearing.is_some() || self.build.is_some()
+    }
+
+    /// Returns true if no pending change is older than the wait. Under load, some changes are always pending.
+    fn has_caught_up(&self, waited: Duration) -> bool {
+        !self.is_building()
+            && !self.truncated
+            && (self.pending == 0 || Duration::from_millis(self.lag_ms) < waited)
+    }
+
+    /// Returns the reason why waiting cannot bring the projection up to date, if there is one.
+    fn obstacle(&self) -> Option<Failure> {
+        let name = &self.projection;
+        let advice = match self {
+            Self { clearing: Some(_), .. } => return None,
+            Self { needs_rebuild: true, .. } => {
+                format!("run `callboard projections rebuild {name}`")
+            }
+            Self { problem, .. } if !problem.is_empty() => {
+                format!("check the source {}", self.source)
+            }
+            Self { dead_letters: 1.., .. } => {
+                "inspect the changes with `callboard dead-letters list`".into()
+            }
+            _ => return None,
+        };
+        let text = format!("projection {name} is not up to date: {}", self.status());
+        Some(Failure::new(Exit::Conflict, "PROJECTION_INCOMPLETE", text).advice(advice))
+    }
+
+    fn status(&self) -> String {
+        match self {
+            Self { clearing: Some(build), .. } => format!("clearing: {build}"),
+            Self { needs_rebuild: true, .. } => "needs rebuild".into(),
+            Self { problem, .. } if !problem.is_empty() => problem.clone(),
+            Self { dead_letters: 1.., .. } => "missing changes".into(),
+            Self { build: Some(build), .. } => format!("building: {build}"),
+            Self { pending: 1.., .. } | Self { truncated: true, .. } => "catching up".into(),
+            _ => "up to date".into(),
+        }
+    }
+}
+
+impl Printable for Source {
+    const KIND: &'static str = "ProjectionSource";
+    const COLUMNS: &'static [&'static str] =
+        &["PROJECTION", "SOURCE", "ACTION", "PENDING", "LAG", "DEAD LETTERS", "STATUS"];
+
+    fn cells(&self) -> Vec<String> {
+        let more = if self.truncated { "+" } else { "" };
+        let lag = match self.pending {
+            0 => "-".into(),
+            _ => output::micros(self.lag_ms.saturating_mul(1_000)) + more,
+        };
+        vec![
+            self.name(),
+            self.source.clone(),
+            self.action.clone(),
+            format!("{}{more}", self.pending),
+            lag,
+            format!("{}{more}", self.dead_letters),
+            self.status(),
+        ]
+    }
+
+    fn name(&self) -> String {
+        self.projection.clone()
+    }
+}

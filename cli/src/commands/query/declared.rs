@@ -1,0 +1,64 @@
+//! Finds the fields that carry the cursor and the rows of a declared query. A protobuf query chooses their names.
+
+use callboard_proto::control::v1::ListIndexesRequest;
+use heck::ToLowerCamelCase as _;
+use prost_reflect::DescriptorPool;
+
+use crate::{
+    commands::types::descriptor_set,
+    failure::{Exit, Failure},
+    read_call::ReadCall,
+};
+
+/// The JSON names of the fields.
+pub(super) struct FieldNames {
+    pub(super) cursor: &'static str,
+    /// `None` means `rows`, or else the reply's only list.
+    pub(super) rows: Option<String>,
+}
+
+impl Default for FieldNames {
+    fn default() -> Self {
+        Self { cursor: "cursor", rows: None }
+    }
+}
+
+impl FieldNames {
+    /// Reads the query's declaration. Fails if there is none, because the call could otherwise run an action.
+    pub(super) async fn look_up(call: &ReadCall<'_>) -> Result<Self, Failure> {
+        let (connection, system, actor_type) =
+            (call.connection, &call.actor.system, &call.actor.r#type);
+        let request = ListIndexesRequest { system: system.clone(), r#type: actor_type.clone() };
+        let list = async || connection.queries().list_indexes(request.clone()).await;
+        let listed = match connection.call_with_retry(list).await {
+            // The caller role may run a query, but may not read its declaration.
+            Err(failure) if failure.exit() == Exit::Denied => return Ok(Self::default()),
+            listed => listed?,
+        };
+        let mut declared = listed.queries.into_iter().filter_map(|query| query.definition);
+        let Some(query) = declared.find(|query| query.name == call.action) else {
+            let text = format!("type {actor_type} declares no query {:?}", call.action);
+            return Err(Failure::new(Exit::NotFound, "UNKNOWN_ACTION", text)
+                .advice(format!("list its queries with `callboard indexes list {actor_type}`")));
+        };
+        let mut names = Self::default();
+        if !query.input_type.is_empty() {
+            let descriptors = descriptor_set(connection, system, actor_type).await?;
+            let pool = DescriptorPool::decode(descriptors.as_slice()).unwrap_or_default();
+            let field = |message: &str, name: &str| {
+                let message = pool.get_message_by_name(message)?;
+                message
+                    .get_field_by_name(name)
+                    .or_else(|| message.get_field_by_json_name(&name.to_lower_camel_case()))
+            };
+            if field(&query.input_type, "page_token").is_some() {
+                names.cursor = "pageToken";
+            }
+            let rows = field(&query.output_type, &query.rows_field).or_else(|| {
+                pool.get_message_by_name(&query.output_type)?.fields().find(|it| it.is_list())
+            });
+            names.rows = rows.map(|it| it.json_name().to_owned());
+        }
+        Ok(names)
+    }
+}
