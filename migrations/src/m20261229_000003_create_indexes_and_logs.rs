@@ -7,7 +7,7 @@ use crate::{
     tables::{IndexEntry, LogEntry, LogTrim},
 };
 
-/// The width of an index value in MySQL. The bound of a scan can be slightly longer than the longest value, and must fit too.
+/// The width of an index value in MySQL. A scan bound can be slightly longer than the longest value, and must fit too.
 const MYSQL_VALUE_BYTES: u32 = 1_280;
 
 #[derive(DeriveMigrationName)]

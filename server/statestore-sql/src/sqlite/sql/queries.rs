@@ -60,7 +60,7 @@ pub(crate) const LOG_BYTES: &str = "\
 SELECT coalesce(sum(data_bytes), 0) FROM log_entry INDEXED BY log_entry_age WHERE system = ? AND type = ? AND \
 data_bytes >= 0";
 
-/// Parameters: system, type, from, to, and as far as the range has them, index id and value. CROSS JOIN fixes the join order.
+/// Parameters: system, type, from, to, and as far as the range has them, index id and value. CROSS JOIN fixes the order.
 pub(super) fn scan(by: ScanBy, descending: bool) -> String {
     const JOIN: &str = "e.value FROM index_entry e CROSS JOIN actors a ON a.key = e.key";
     let order = if descending { "DESC" } else { "ASC" };
