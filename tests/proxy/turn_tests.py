@@ -99,6 +99,8 @@ def test_concurrent_nested_calls_run_in_the_order_of_their_index(
         def call(index):
             return callback(turn, "call", index=index, type="T", key="b", action="add", argument=1)
 
+        # A log read has a higher index, which must not release the waiting calls.
+        callback(turn, "call", index=10**6, type="T", key="a", action="$log")
         return {"reply": [result["reply"] for _, result in threads.map(call, [2, 1, 0])]}
 
     endpoint.actions["fan_out"] = fan_out
@@ -212,7 +214,7 @@ def test_the_proxy_exits_with_its_command(node):
 
 def test_a_turn_appends_to_its_log_and_reads_earlier_entries(node, endpoint, start_proxy):
     def note(turn):
-        page = callback(turn, "call", index=0, type="T", key="k", action="$log")[1]["reply"]
+        page = callback(turn, "call", index=10**6, type="T", key="k", action="$log")[1]["reply"]
         return {"log": turn["argument"], "reply": [entry["value"] for entry in page["entries"]]}
 
     endpoint.actions["note"] = note
@@ -234,7 +236,7 @@ def test_a_turn_runs_a_declared_query(node, endpoint, start_proxy):
     endpoint.settings["indexes"] = [{"name": "byPrice", "fields": "price"}]
     endpoint.settings["queries"] = [{"name": "above", "sql": sql, "page_size": 1}]
     endpoint.actions["find"] = lambda turn: callback(
-        turn, "call", index=0, type="T", action="above", argument=turn["argument"]
+        turn, "call", index=10**6, type="T", action="above", argument=turn["argument"]
     )[1]
     start_proxy().ready()
     for price, key in enumerate("cba", 2**60):

@@ -12,6 +12,7 @@ use std::{
     time::Duration,
 };
 
+use callboard::raw::FIRST_READ_INDEX;
 use callboard_proto::{host::v1::TurnCall, types::v1::CallError};
 use http::{Method, StatusCode};
 use parking_lot::Mutex;
@@ -35,7 +36,8 @@ const REORDER_TIMEOUT: Duration = Duration::from_secs(2);
 #[serde(deny_unknown_fields)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(super) struct Call {
-    /// The position of this call among the turn's calls, from 0. It must be the same in every attempt.
+    /// The position of this call among the turn's calls, from 0. It must be the same in every attempt. Queries and log
+    /// reads are numbered separately, from 1,000,000.
     index: u32,
     system: Option<String>,
     r#type: String,
@@ -69,7 +71,7 @@ pub(super) struct RunningTurn {
     pub(super) exchange: Exchange,
     /// The indexes of the calls that are waiting for their reply.
     pending: watch::Sender<HashSet<u32>>,
-    /// One more than the highest index that was sent to the node.
+    /// One more than the highest index that was sent to the node, apart from queries and log reads.
     next_index: watch::Sender<u32>,
     /// The number of calls, including those that a resent turn repeated.
     calls: AtomicU32,
@@ -123,7 +125,7 @@ impl Callbacks {
             Ok(call) => call,
             Err(cause) => return refuse(StatusCode::BAD_REQUEST, &cause),
         };
-        if call.index >= CALLS_MAX {
+        if call.index.checked_sub(FIRST_READ_INDEX).unwrap_or(call.index) >= CALLS_MAX {
             return refuse(
                 StatusCode::BAD_REQUEST,
                 &format!("a turn can make at most {CALLS_MAX} nested calls"),
@@ -157,12 +159,16 @@ impl RunningTurn {
             let _ = self.pending.subscribe().wait_for(|pending| !pending.contains(&index)).await;
         }
         self.exchange.suspend();
-        let _ =
-            timeout(REORDER_TIMEOUT, self.next_index.subscribe().wait_for(|next| *next >= index))
-                .await;
+        let is_ordered = index < FIRST_READ_INDEX;
+        if is_ordered {
+            let mut next = self.next_index.subscribe();
+            let _ = timeout(REORDER_TIMEOUT, next.wait_for(|next| *next >= index)).await;
+        }
         // The first poll sends the call.
         let (reply, ()) = tokio::join!(biased; self.exchange.handle.call_at(call.into()), async {
-            self.next_index.send_modify(|next| *next = index.saturating_add(1).max(*next));
+            if is_ordered {
+                self.next_index.send_modify(|next| *next = (index + 1).max(*next));
+            }
         });
         self.pending.send_if_modified(|pending| pending.remove(&index));
         if self.pending.borrow().is_empty() {

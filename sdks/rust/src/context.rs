@@ -105,14 +105,15 @@ impl<S> Context<S> {
         decoder.decode("reply", &self.handle.call(call.into_nested()?).await?)
     }
 
-    /// Runs a declared query, which does not see this turn's changes. It counts as a [`call`](Self::call).
+    /// Runs a declared query, which does not see this turn's changes.
     pub async fn query<R>(&self, query: Query<R>) -> Result<R> {
-        self.call(query.0).await
+        let decoder = query.0.reply;
+        decoder.decode("reply", &self.handle.query(query.0.into_nested()?).await?)
     }
 
-    /// Reads the entries that earlier turns appended to this actor's log. It counts as a [`call`](Self::call).
+    /// Reads the entries that earlier turns appended to this actor's log.
     pub async fn read_log(&self, read: LogRead) -> Result<LogPage> {
-        self.call(read.into_call(&self.handle.actor().r#type, self.key())).await
+        self.query(Query(read.into_call(&self.handle.actor().r#type, self.key()))).await
     }
 
     /// Appends a JSON entry to this actor's log when the turn commits.

@@ -40,6 +40,9 @@ pub use crate::connection::{Channel, routing_from_env, variable};
 pub const QUERY_ACTION: &str = "$query";
 /// The built-in action that reads an actor's log.
 pub const LOG_ACTION: &str = "$log";
+/// The `call_index` of a turn's first query or log read. A repeated turn may read another number of pages, which must not
+/// change the indexes, and so the request ids, of its other calls.
+pub const FIRST_READ_INDEX: u32 = 1_000_000;
 
 /// The largest gRPC message that the SDK accepts. Nodes enforce lower limits of their own.
 const MESSAGE_BYTES_MAX: usize = 256 << 20;

@@ -1,8 +1,11 @@
 //! Appending to an actor's log, reading it and following it.
 
-use std::time::{Duration, SystemTime};
+use std::{
+    sync::atomic::{AtomicU32, Ordering},
+    time::{Duration, SystemTime},
+};
 
-use callboard::{Codec, Durability, LogRead, PayloadExt, Result};
+use callboard::{Code, Codec, Durability, Error, LogRead, PayloadExt, Result};
 
 use super::{
     link::{Link, next},
@@ -98,4 +101,22 @@ async fn an_append_that_cannot_be_stored_fails_its_turn() {
         assert!(error.message().contains(cause), "{error}");
     }
     assert!(entries(&node, "k").await.is_empty());
+}
+
+#[tokio::test]
+async fn a_retry_that_reads_more_pages_applies_its_nested_call_once() -> Result<()> {
+    const PAY: Action<(), usize> = Action::json("Log", "pay");
+    static ATTEMPTS: AtomicU32 = AtomicU32::new(0);
+    async fn pay(ctx: &mut Ctx, (): ()) -> ActionResult<usize> {
+        if ATTEMPTS.fetch_add(1, Ordering::Relaxed) == 0 {
+            ctx.call(PUSH.to("bank", &5)).await?;
+            return Err(Error::new(Code::Aborted, "BUSY", "try again").retryable().into());
+        }
+        ctx.read_log(LogRead::default()).await?;
+        Ok(ctx.call(PUSH.to("bank", &5)).await?)
+    }
+    let node = start(host(log().action(PAY, pay))).await;
+    node.client().call(PAY.to("k", &())).await?;
+    assert_eq!(entries(&node, "bank").await, [5]);
+    Ok(())
 }

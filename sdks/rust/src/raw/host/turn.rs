@@ -23,7 +23,11 @@ use tokio::{
 };
 
 use super::{executor::Link, results::check_reply_metadata};
-use crate::{ActorId, Code, Error, Metadata, Payload, raw::system_name, time};
+use crate::{
+    ActorId, Code, Error, Metadata, Payload,
+    raw::{FIRST_READ_INDEX, system_name},
+    time,
+};
 
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(1);
 /// The bytes that each streamed message takes from the flow control window, in addition to its data.
@@ -74,6 +78,7 @@ struct Progress {
     renewed: Instant,
     last_heartbeat: Option<Instant>,
     next_call: u32,
+    next_read: u32,
     calls: BTreeMap<u32, oneshot::Sender<Option<Outcome>>>,
     window: i64,
     has_streamed: bool,
@@ -146,17 +151,23 @@ impl TurnHandle {
     ///
     /// Calls are deduplicated by their position, so every attempt of a turn must start its calls in the same order.
     pub async fn call(&self, call: TurnCall) -> Result<Payload, CallError> {
-        self.nested_call(None, call).await
+        self.nested_call(|progress| progress.next_call, call).await
     }
 
     /// Like [`call`](Self::call), but keeps the given `call_index`. Fails while another call with that index is pending.
     pub async fn call_at(&self, call: TurnCall) -> Result<Payload, CallError> {
-        self.nested_call(Some(call.call_index), call).await
+        let index = call.call_index;
+        self.nested_call(|_| index, call).await
+    }
+
+    /// Like [`call`](Self::call), for a query or a log read. These are numbered separately, from [`FIRST_READ_INDEX`].
+    pub async fn query(&self, call: TurnCall) -> Result<Payload, CallError> {
+        self.nested_call(|progress| progress.next_read, call).await
     }
 
     async fn nested_call(
         &self,
-        index: Option<u32>,
+        index: impl FnOnce(&Progress) -> u32,
         mut call: TurnCall,
     ) -> Result<Payload, CallError> {
         let link = &self.0.run.link;
@@ -171,7 +182,7 @@ impl TurnHandle {
             if progress.is_over() {
                 return Err(turn_is_over());
             }
-            let index = index.unwrap_or(progress.next_call);
+            let index = index(&progress);
             if progress.calls.contains_key(&index) {
                 return Err(
                     Error::invalid(format!("call {index} of this turn is still pending")).into()
@@ -181,7 +192,9 @@ impl TurnHandle {
             if call.request_id.is_empty() {
                 call.request_id = self.saga_request_id(call.call_index).unwrap_or_default();
             }
-            progress.next_call = progress.next_call.max(index.saturating_add(1));
+            let is_read = index >= FIRST_READ_INDEX;
+            let next = if is_read { &mut progress.next_read } else { &mut progress.next_call };
+            *next = index.saturating_add(1).max(*next);
             progress.calls.insert(call.call_index, sender);
             link.outgoing.send(Frame::Call(call));
         }
@@ -271,6 +284,7 @@ impl TurnHandle {
             renewed: run.received,
             last_heartbeat: None,
             next_call: 0,
+            next_read: FIRST_READ_INDEX,
             calls: BTreeMap::new(),
             window: turn.window_bytes.into(),
             has_streamed: false,
