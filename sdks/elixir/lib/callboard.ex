@@ -1,6 +1,6 @@
 defmodule Callboard do
   @moduledoc """
-  Calls durable actors, and publishes and subscribes to channels.
+  Calls and queries durable actors, reads their logs, and publishes and subscribes to channels.
 
       {:ok, total} = Callboard.call({Counter, "u1"}, {:add, 2})
       :ok = Callboard.cast({Counter, "u1"}, :reset)
@@ -8,13 +8,35 @@ defmodule Callboard do
   Define actors with `Callboard.Actor`, and serve them with `Callboard.Endpoint`.
   """
 
-  alias Callboard.{Client, Context, Error, Gateway, Request, Scope, Subscription}
+  alias Callboard.{Client, Context, Error, Gateway, Log, Query, Request, Scope, Subscription}
 
   @typedoc "A type, as its module or name, and a key. Named actors and pools have no key."
   @type actor :: {module() | String.t(), key :: String.t()} | module() | String.t()
   @typedoc "An action, with or without an argument."
   @type request :: {atom() | String.t(), argument :: term()} | atom() | String.t()
   @type result :: {:ok, term()} | {:error, Error.t()}
+  @typedoc "The parameters of a query. Unlike an argument, a parameter can be a `DateTime` or `Date`."
+  @type parameters :: map() | keyword()
+  @typedoc """
+  A page of a query. `:partial` means that the scan budget ended the page early. `:columns` and
+  `:index` are set for ad-hoc queries.
+  """
+  @type page :: %{
+          rows: list(),
+          next_cursor: String.t() | nil,
+          partial: boolean(),
+          columns: [String.t()] | nil,
+          index: String.t() | nil
+        }
+  @typedoc "An entry of a log. The last three fields are set only for an entry that is not JSON."
+  @type log_entry :: %{
+          position: pos_integer(),
+          time: DateTime.t(),
+          value: term(),
+          content_type: String.t() | nil,
+          type_url: String.t() | nil,
+          data: binary() | nil
+        }
 
   @doc """
   Calls an action and waits for its reply. Retries use one idempotency key, so a durable actor
@@ -83,7 +105,85 @@ defmodule Callboard do
   """
   @spec subscribe(String.t() | [String.t()], keyword()) :: {:ok, pid()} | {:error, Error.t()}
   def subscribe(channels, opts \\ []) do
-    Subscription.start(client!(opts, "declare :subscriptions"), List.wrap(channels), opts)
+    client = client!(opts, "declare :subscriptions")
+    {cursor, opts} = Keyword.pop(opts, :resume)
+    feed = %Subscription.Channels{names: List.wrap(channels), cursor: cursor}
+    Subscription.start(client, feed, opts)
+  end
+
+  @doc """
+  Runs a declared query, and returns one page. It also works inside an action.
+
+    * `:cursor`, `:page_size` - the `:next_cursor` of the previous page, and the number of rows.
+    * `:as` - the `t:Callboard.Struct.type/0` of each row, such as `{:row, Cart}` for `SELECT *`.
+    * `:timeout`, `:metadata`, `:system`, `:client` - see `call/3`.
+  """
+  @spec query(module() | String.t(), atom() | String.t(), parameters(), keyword()) ::
+          {:ok, page()} | {:error, Error.t()}
+  def query(type, name, parameters \\ [], opts \\ []) do
+    {query, opts} = Query.declared(type, name, parameters, opts)
+    Query.run(scope(opts), query, opts)
+  end
+
+  @doc "Like `query/4`, but returns a lazy stream of all pages' rows, which raises `Callboard.Error`."
+  @spec query_all!(module() | String.t(), atom() | String.t(), parameters(), keyword()) ::
+          Enumerable.t()
+  def query_all!(type, name, parameters \\ [], opts \\ []) do
+    {query, opts} = Query.declared(type, name, parameters, opts)
+    Query.stream(scope(opts), query, opts)
+  end
+
+  @doc """
+  Runs an ad-hoc query, which needs the viewer role. The text names its type with `FROM`.
+  It takes the options of `query/4`, and also `:allow_scan` and `:scan_budget`.
+  """
+  @spec sql(String.t(), parameters(), keyword()) :: {:ok, page()} | {:error, Error.t()}
+  def sql(text, parameters \\ [], opts \\ []) do
+    {query, opts} = Query.ad_hoc(text, parameters, opts)
+
+    case scope(opts) do
+      %Context{} -> raise ArgumentError, "an action can run only declared queries; use query/4"
+      client -> Query.run(client, query, opts)
+    end
+  end
+
+  @doc """
+  Subscribes the calling process to a live query, like `subscribe/2`. The event `{:page, page}`
+  arrives at once, and again after each change or reconnection. It takes the options of `query/4`
+  except `:metadata`. The subscription pauses while 100 messages wait in the process's mailbox.
+  """
+  @spec watch(module() | String.t(), atom() | String.t(), parameters(), keyword()) ::
+          {:ok, pid()} | {:error, Error.t()}
+  def watch(type, name, parameters \\ [], opts \\ []) do
+    {query, opts} = Query.declared(type, name, parameters, opts)
+    Subscription.start(client!(opts, "use query/4"), query, opts)
+  end
+
+  @doc """
+  Reads one page of an actor's log. An action can read its own log, as `{ctx.type, ctx.key}`,
+  and sees the entries of earlier turns.
+
+    * `:after`, `:before` - exclusive positions.
+    * `:limit`, `:newest_first` - by default 100 and `false`.
+    * `:as` - the `t:Callboard.Struct.type/0` of each entry's value.
+    * `:timeout`, `:metadata`, `:system`, `:client` - see `call/3`.
+  """
+  @spec read_log(actor(), keyword()) ::
+          {:ok, %{entries: [log_entry()], more: boolean()}} | {:error, Error.t()}
+  def read_log(actor, opts \\ []) do
+    {log, opts} = Log.new(actor, opts, [:after, :before, :limit, :newest_first])
+    Log.read(scope(opts), log, opts)
+  end
+
+  @doc """
+  Subscribes the calling process to an actor's log, like `subscribe/2`. The event `{:entry, entry}`
+  arrives once for each entry after the position `:after`, by default 0. The other options are
+  `:as`, `:timeout`, `:system` and `:client`.
+  """
+  @spec follow_log(actor(), keyword()) :: {:ok, pid()} | {:error, Error.t()}
+  def follow_log(actor, opts \\ []) do
+    {log, opts} = Log.new(actor, opts, [:after])
+    Subscription.start(client!(opts, "use read_log/2"), log, opts)
   end
 
   @doc "Ends a subscription. Messages that are already in the mailbox stay there."

@@ -26,6 +26,11 @@ defmodule Callboard.Actor do
     * `:state_version` - see `c:migrate/2`.
     * `:timers` - interval timers, such as `[tick: 5_000]`.
     * `:subscriptions` - such as `[{"prices", action: :reprice, deliver: :every}]`.
+    * `:indexes` - such as `[by_status: "status, ends_at timestamp"]`.
+    * `:queries` - such as `[open: "SELECT * WHERE status = 'open' ORDER BY ends_at"]`.
+    * `:sources` - the sources of a projection, such as `[{Order, action: :on_order, key: :customer}]`.
+      A source can also have `:fields`, `:source_actions` and `:state_only`.
+    * `:log` - the settings `:max_entries`, `:max_age` and `:internal` of each actor's log.
     * `:idle_timeout`, `:turn_timeout`, `:snapshot_interval`, `:outcomes`, `:history_age`,
       `:history_revisions`, `:mailbox_limit`, `:shards`, `:pool_min`, `:pool_max`,
       `:speculation_off` - the other settings of a type.
@@ -45,6 +50,7 @@ defmodule Callboard.Actor do
           | {:broadcast, channel :: String.t(), message :: term(), keyword()}
           | {:set_timer, name :: String.t() | atom(), Callboard.request(), keyword()}
           | {:cancel_timer, name :: String.t() | atom()}
+          | {:append_log, entry :: term()}
           | {:pipe, Callboard.actor(), Callboard.request()}
           | {:forward, Callboard.actor(), action :: String.t() | atom()}
           | {:tags | :reply_metadata, %{optional(String.t()) => String.t()}}

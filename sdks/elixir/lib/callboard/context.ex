@@ -15,6 +15,8 @@ defmodule Callboard.Context do
   @copied ~w(tags metadata request_id attempt idempotency_key epoch revision)a
   @heartbeat_timeout 5_000
   @concurrent_calls 32
+  # A repeated turn may read another number of pages, which must not renumber its other calls.
+  @first_read_index 1_000_000
 
   # The callback URL in :private is a credential.
   @derive {Inspect, except: [:private]}
@@ -59,6 +61,11 @@ defmodule Callboard.Context do
   def call(ctx, call, opts), do: ctx |> send_call(number(ctx, call, opts)) |> result(ctx, opts)
 
   @doc false
+  @spec read(t(), map(), keyword()) :: Callboard.result()
+  def read(ctx, call, opts),
+    do: ctx |> send_call(number(ctx, call, opts, @first_read_index)) |> result(ctx, opts)
+
+  @doc false
   @spec new(map(), {pid(), reference()}) :: t()
   def new(turn, owner) do
     %__MODULE__{
@@ -79,15 +86,15 @@ defmodule Callboard.Context do
   defp actor(json), do: %{system: json["system"], type: json["type"], key: json["key"]}
 
   # A repeated turn must give each call the same index. Tasks would race for the indexes.
-  defp number(ctx, call, opts) do
+  defp number(ctx, call, opts, first \\ 0) do
     if ctx.private.pid != self(),
       do:
         raise(ArgumentError, "a task cannot make nested calls; use Callboard.Context.call_many/3")
 
     opts = Keyword.validate!(opts, [:timeout, :idempotency_key, :metadata, :system, :as])
     metadata = Request.strings(opts[:metadata], "metadata")
-    index = Process.get({__MODULE__, :index}, 0)
-    Process.put({__MODULE__, :index}, index + 1)
+    index = Process.get({__MODULE__, :index, first}, first)
+    Process.put({__MODULE__, :index, first}, index + 1)
 
     Map.merge(call, %{
       index: index,

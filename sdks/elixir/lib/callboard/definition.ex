@@ -4,10 +4,12 @@ defmodule Callboard.Definition do
 
   alias Callboard.JSON
 
-  @times ~w(idle_timeout turn_timeout snapshot_interval outcomes history_age pause pause_max)a
+  @times ~w(idle_timeout turn_timeout snapshot_interval outcomes history_age pause pause_max
+            max_age)a
   @type_settings ~w(name kind durability state_version timers subscriptions idle_timeout
                     turn_timeout snapshot_interval outcomes history_age history_revisions
-                    mailbox_limit shards pool_min pool_max speculation_off)a
+                    mailbox_limit shards pool_min pool_max speculation_off indexes queries sources
+                    log)a
   @action_settings ~w(name read_only internal turn_timeout speculation_off retry)a
   @choices %{
     kind: [:keyed, :named, :pooled],
@@ -101,6 +103,15 @@ defmodule Callboard.Definition do
     {:subscriptions, Enum.map(entries, &manifest(&1, [:channel, :action, :deliver]))}
   end
 
+  defp setting({:indexes, indexes}),
+    do: {:indexes, Enum.map(indexes, fn {name, fields} -> %{name: name, fields: fields} end)}
+
+  defp setting({:queries, queries}),
+    do: {:queries, Enum.map(queries, fn {name, sql} -> %{name: name, sql: sql} end)}
+
+  defp setting({:sources, sources}), do: {:sources, Enum.map(with_options(sources), &source/1)}
+  defp setting({:log, opts}), do: {:log, manifest(opts, ~w(max_entries max_age internal)a)}
+
   defp setting({name, value}) when is_map_key(@choices, name) do
     value in @choices[name] or
       raise ArgumentError, ":#{name} must be in #{inspect(@choices[name])}"
@@ -109,6 +120,11 @@ defmodule Callboard.Definition do
   end
 
   defp setting(other), do: other
+
+  defp source({type, opts}) do
+    opts[:action] || raise ArgumentError, "the source #{name(type)} needs an :action"
+    manifest([type: name(type)] ++ opts, ~w(type action key fields source_actions state_only)a)
+  end
 
   defp milliseconds(_name, ms) when is_integer(ms) and ms >= 0, do: ms
   defp milliseconds(name, _other), do: raise(ArgumentError, ":#{name} must be in milliseconds")

@@ -25,6 +25,9 @@ defmodule Callboard.Effects do
     do:
       prepend(result, :timers, Map.put(Request.action(request), :name, name), opts, [:delay, :at])
 
+  defp add({:append_log, entry}, result),
+    do: Map.put(result, :log, [JSON.dump!(entry, "entry") | Map.get(result, :log, [])])
+
   defp add({:cancel_timer, name}, result),
     do: prepend(result, :timers, %{name: name, cancel: true}, [], [])
 

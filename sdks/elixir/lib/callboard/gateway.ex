@@ -14,19 +14,55 @@ defmodule Callboard.Gateway do
                referer te trailer transfer-encoding upgrade user-agent x-grpc-web x-user-agent)
   @reserved_prefixes ~w(access-control- callboard- connect- grpc- proxy- sec-)
 
+  @type request :: {method :: String.t(), path :: String.t(), body :: binary()}
+
   @spec invoke(Client.t(), map(), list(), keyword()) :: Callboard.result()
   def invoke(client, call, headers, opts) do
-    segments = [opts[:system] || client.system, call.type, call[:key], call.action]
-    path = for segment <- segments, segment, into: "/v1", do: "/" <> escape(segment)
+    path = path([opts[:system] || client.system, call.type, call[:key], call.action])
     body = if is_map_key(call, :argument), do: JSON.encode(call.argument), else: ""
-    post(client, path, headers, body, opts)
+    request(client, {"POST", path, body}, opts, headers)
   end
 
   @spec publish(Client.t(), String.t(), term(), keyword()) :: Callboard.result()
   def publish(client, channel, message, opts) do
     path = "/v1/channels/#{escape(channel)}?system=#{escape(opts[:system] || client.system)}"
-    post(client, path, [], JSON.encode(JSON.dump!(message, "message")), opts)
+    request(client, {"POST", path, JSON.encode(JSON.dump!(message, "message"))}, opts)
   end
+
+  @spec request(Client.t(), request(), keyword(), list()) :: Callboard.result()
+  def request(client, request, opts, headers \\ [])
+
+  def request(_client, {_method, _path, body}, _opts, _headers)
+      when byte_size(body) > @max_body_bytes do
+    message =
+      "the value has #{byte_size(body)} bytes, but a request is limited to #{@max_body_bytes}"
+
+    {:error, Error.platform(:invalid_argument, "PAYLOAD_TOO_LARGE", message)}
+  end
+
+  def request(client, {method, path, body}, opts, headers) do
+    opts = Keyword.validate!(opts, [:client, :system, :timeout, :idempotency_key, :metadata])
+    key = idempotency_key(opts[:idempotency_key] || uuid7())
+
+    headers =
+      [key | headers] ++ Enum.map(Request.strings(opts[:metadata], "metadata"), &metadata/1)
+
+    deadline = deadline(opts)
+
+    Retry.run(client, deadline, fn origin ->
+      timeout = {"callboard-timeout", "#{max(HTTP.remaining(deadline), 1)}ms"}
+      request = {method, path, [timeout | authorization(client)] ++ headers, body}
+      origin |> HTTP.request(request, deadline + @response_grace) |> result(origin)
+    end)
+  end
+
+  @spec path([String.t() | nil]) :: String.t()
+  def path(segments),
+    do: for(segment <- segments, segment, into: "/v1", do: "/" <> escape(segment))
+
+  # Dots are escaped so that a reverse proxy does not take the key ".." for a directory.
+  @spec escape(String.t()) :: String.t()
+  def escape(segment), do: URI.encode(segment, &(URI.char_unreserved?(&1) and &1 != ?.))
 
   @spec deadline(keyword()) :: HTTP.deadline()
   def deadline(opts) do
@@ -75,29 +111,6 @@ defmodule Callboard.Gateway do
     do:
       {:error, Error.platform(:unavailable, reason, "#{HTTP.authority(origin)}: #{cause}", opts)}
 
-  defp post(_client, _path, _headers, body, _opts) when byte_size(body) > @max_body_bytes do
-    message =
-      "the value has #{byte_size(body)} bytes, but a request is limited to #{@max_body_bytes}"
-
-    {:error, Error.platform(:invalid_argument, "PAYLOAD_TOO_LARGE", message)}
-  end
-
-  defp post(client, path, headers, body, opts) do
-    opts = Keyword.validate!(opts, [:client, :system, :timeout, :idempotency_key, :metadata])
-    key = idempotency_key(opts[:idempotency_key] || uuid7())
-
-    headers =
-      [key | headers] ++ Enum.map(Request.strings(opts[:metadata], "metadata"), &metadata/1)
-
-    deadline = deadline(opts)
-
-    Retry.run(client, deadline, fn origin ->
-      timeout = {"callboard-timeout", "#{max(HTTP.remaining(deadline), 1)}ms"}
-      request = {"POST", path, [timeout | authorization(client)] ++ headers, body}
-      origin |> HTTP.request(request, deadline + @response_grace) |> result(origin)
-    end)
-  end
-
   defp idempotency_key(""), do: raise(ArgumentError, ":idempotency_key is empty")
 
   # The node strips these quotation marks, which would make different keys equal.
@@ -125,9 +138,6 @@ defmodule Callboard.Gateway do
       do: {name, value},
       else: raise(ArgumentError, "#{name} must be printable ASCII without surrounding spaces")
   end
-
-  # Dots are escaped so that a reverse proxy does not take the key ".." for a directory.
-  defp escape(segment), do: URI.encode(segment, &(URI.char_unreserved?(&1) and &1 != ?.))
 
   defp uuid7 do
     <<high::12, low::62, _::6>> = :crypto.strong_rand_bytes(10)

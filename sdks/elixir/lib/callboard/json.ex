@@ -6,6 +6,15 @@ defmodule Callboard.JSON do
   alias Callboard.JSON.{Dump, Load}
   alias Callboard.Number
 
+  @typedoc "`:object` reads one of the node's documents, whose names are in camel case, as a map."
+  @type type :: Callboard.Struct.type() | {:object, keyword(type())} | {:list, type()}
+
+  @spec camel_case(atom()) :: String.t()
+  def camel_case(name) do
+    [first | rest] = String.split(Atom.to_string(name), "_")
+    first <> Enum.map_join(rest, &String.capitalize/1)
+  end
+
   @spec parse(binary()) :: {:ok, term()} | :error
   def parse(text) do
     # The last of two equal keys wins, as in the node.
@@ -31,7 +40,7 @@ defmodule Callboard.JSON do
   def dump!(value, name, type \\ :message), do: Dump.dump(type, value, [name])
 
   @doc "Converts a tree to a value. `unknown` says what to do with undeclared fields."
-  @spec load!(term(), String.t(), Callboard.Struct.type(), :keep | :reject) :: term()
+  @spec load!(term(), String.t(), type(), :keep | :reject) :: term()
   def load!(tree, name, type \\ :any, unknown \\ :keep),
     do: Load.load(type, tree, [name], unknown)
 end

@@ -17,7 +17,15 @@ defmodule Callboard.Request do
   @spec strings(Enumerable.t() | nil, String.t()) :: %{optional(String.t()) => String.t()}
   def strings(pairs, name), do: JSON.dump!(Map.new(pairs || []), name, {:map, :message, :string})
 
-  @spec reply(term(), Callboard.Struct.type() | nil) :: Callboard.result()
+  @doc "Converts the options in `names` to JSON fields, and also returns the remaining options."
+  @spec take_fields(keyword(), [atom()]) :: {map(), keyword()}
+  def take_fields(opts, names) do
+    {taken, opts} = Keyword.split(opts, names)
+    fields = for {name, value} <- taken, value != nil, do: {JSON.camel_case(name), value}
+    {JSON.dump!(Map.new(fields), "options"), opts}
+  end
+
+  @spec reply(term(), JSON.type() | nil) :: Callboard.result()
   def reply(json, type) do
     {:ok, JSON.load!(json, "reply", type || :any)}
   rescue

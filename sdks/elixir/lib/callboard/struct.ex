@@ -13,7 +13,13 @@ defmodule Callboard.Struct do
   struct does not declare are kept in `:__unknown__`, and are written back.
   """
 
-  @typedoc "The type of a field. A module must `use Callboard.Struct`."
+  @typedoc """
+  The type of a field. A module must `use Callboard.Struct`. Two types can only be read:
+
+    * `{:row, type}` - a row of `SELECT *`, as `%{key: _, state: _, state_version: _, tags: _}`.
+    * `{:change, type}` - the argument of a projection's action, as
+      `%{source: %{type: _, key: _}, revision: _, action: _, before: _, after: _}`.
+  """
   @type type ::
           :any
           | :boolean
@@ -27,7 +33,7 @@ defmodule Callboard.Struct do
           | :time
           | :duration
           | {:enum, [atom()]}
-          | {:optional | :list | :set, type()}
+          | {:optional | :list | :set | :row | :change, type()}
           | {:map, key :: type(), value :: type()}
           | module()
 

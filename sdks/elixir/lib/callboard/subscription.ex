@@ -1,28 +1,36 @@
 defmodule Callboard.Subscription do
   @moduledoc false
   # A process that reads server-sent events, sends them to its owner, and resumes after a failure.
+  # Its feed is a struct whose module implements this behaviour: channels, a live query or a log.
 
   alias Callboard.{Client, Error, Gateway, HTTP, HTTP.Socket, JSON, Retry, Scope}
 
   # A node sends a keep-alive every 15 s.
   @silence_timeout 45_000
-  @open_timeout 10_000
+  # A node holds back the headers for up to 10 s while it waits for a query's first page.
+  @open_timeout 12_000
   @max_event_bytes 8 * 1024 * 1024
-  @max_owner_queue 10_000
   @pause 100
 
-  defstruct [:client, :owner, :query, :cursor, :deadline]
+  @doc "Returns the request that opens or resumes the stream."
+  @callback request(feed :: struct(), system :: String.t()) :: Gateway.request()
+  @doc "Returns the events for the owner. The first `:subscribed` lets `start/3` return."
+  @callback event(feed :: struct(), name :: String.t(), id :: String.t() | nil, json :: term()) ::
+              {[term()], struct()}
+  @doc "Returns the length of the owner's mailbox at which the subscription stops reading."
+  @callback max_owner_queue() :: pos_integer()
 
-  @spec start(Client.t(), [String.t()], keyword()) :: {:ok, pid()} | {:error, Error.t()}
-  def start(client, channels, opts) do
-    opts = Keyword.validate!(opts, [:client, :system, :timeout, :resume])
-    query = [system: opts[:system] || client.system] ++ Enum.map(channels, &{:channel, &1})
+  defstruct [:client, :owner, :system, :feed, :deadline, :error, delivered?: false]
+
+  @spec start(Client.t(), struct(), keyword()) :: {:ok, pid()} | {:error, Error.t()}
+  def start(client, feed, opts) do
+    opts = Keyword.validate!(opts, [:client, :system, :timeout])
 
     state = %__MODULE__{
       client: client,
       owner: self(),
-      query: query,
-      cursor: opts[:resume],
+      system: opts[:system] || client.system,
+      feed: feed,
       deadline: Gateway.deadline(opts)
     }
 
@@ -57,21 +65,27 @@ defmodule Callboard.Subscription do
       notify(state, {:error, Error.platform(:internal, "SUBSCRIPTION_FAILED", message)})
   end
 
+  # After a stream has delivered events, the next connection shows whether its error is final.
   defp follow(state) do
-    with {:ok, socket} <- Retry.run(state.client, state.deadline, &open(state, &1)) do
-      state = read(state, socket, "")
-      Socket.close(socket)
+    with {:ok, state} <- Retry.run(state.client, state.deadline, &connect(state, &1)) do
       Process.sleep(@pause + :rand.uniform(@pause))
-      follow(state)
+      follow(%{state | error: nil, delivered?: false})
     end
   end
 
-  defp open(state, origin) do
-    query = state.query ++ if(state.cursor, do: [last_event_id: state.cursor], else: [])
-    path = "/v1/channels?" <> URI.encode_query(query, :rfc3986)
+  # A node can refuse a subscription with an event, which counts as a failed attempt.
+  defp connect(state, origin) do
+    with {:ok, socket} <- open(state, origin) do
+      state = read(state, socket, "")
+      Socket.close(socket)
+      if state.error && not state.delivered?, do: {:error, state.error}, else: {:ok, state}
+    end
+  end
 
-    request =
-      {"GET", path, [{"accept", "text/event-stream"} | Gateway.authorization(state.client)], ""}
+  defp open(%{feed: %module{} = feed} = state, origin) do
+    {method, path, body} = module.request(feed, state.system)
+    headers = [{"accept", "text/event-stream"} | Gateway.authorization(state.client)]
+    request = {method, path, headers, body}
 
     case HTTP.open(origin, request, min(state.deadline, HTTP.deadline(@open_timeout))) do
       {:ok, 200, %{"content-type" => "text/event-stream" <> _}, socket} ->
@@ -105,33 +119,35 @@ defmodule Callboard.Subscription do
   defp event(text, state) do
     lines = String.split(text, "\n")
     data = Enum.join(for("data: " <> data <- lines, do: data), "\n")
-    cursor = List.last(for("id: " <> id <- lines, do: id), state.cursor)
+    id = List.last(for "id: " <> id <- lines, do: id)
     name = List.last(for("event: " <> name <- lines, do: name), "message")
-    if data == "", do: state, else: deliver(%{state | cursor: cursor}, name, JSON.parse(data))
+    if data == "", do: state, else: handle(state, name, id, JSON.parse(data))
   end
+
+  # The stream ends after this event.
+  defp handle(state, "error", _id, {:ok, json}), do: %{state | error: Error.from_status(json)}
+
+  defp handle(%{feed: %module{} = feed} = state, name, id, {:ok, json}) do
+    {events, feed} = module.event(feed, name, id, json)
+    Enum.reduce(events, %{state | feed: feed, delivered?: true}, &deliver/2)
+  end
+
+  defp handle(_state, "message", _id, :error), do: raise("a message is not valid JSON")
+  defp handle(state, _other, _id, :error), do: state
 
   # Only the first connection has a deadline.
-  defp deliver(%{deadline: deadline} = state, "subscribed", _data) when deadline != :infinity,
-    do: notify(%{state | deadline: :infinity}, :subscribed)
+  defp deliver(:subscribed, %{deadline: :infinity} = state), do: state
+  defp deliver(:subscribed, state), do: notify(%{state | deadline: :infinity}, :subscribed)
 
-  defp deliver(state, "missed", {:ok, json}), do: notify(state, {:missed, json["messages"]})
-
-  defp deliver(state, "message", parsed) do
-    {:ok, %{"channel" => channel, "message" => json}} = parsed
-    await_capacity(state.owner)
-    id = state.cursor |> String.split("/", parts: 2) |> List.last()
-    message = %{channel: channel, data: JSON.load!(json, "message"), id: id, cursor: state.cursor}
-    notify(state, {:message, message})
+  defp deliver(event, %{feed: %module{}} = state) do
+    await_capacity(state.owner, module.max_owner_queue())
+    notify(state, event)
   end
 
-  # The stream ends after an "error" event. The next connection shows whether the error is final.
-  defp deliver(state, _other, _data), do: state
-
-  defp await_capacity(owner) do
-    with {_item, length} when length >= @max_owner_queue <-
-           Process.info(owner, :message_queue_len) do
+  defp await_capacity(owner, limit) do
+    with {_item, length} when length >= limit <- Process.info(owner, :message_queue_len) do
       Process.sleep(@pause)
-      await_capacity(owner)
+      await_capacity(owner, limit)
     end
   end
 

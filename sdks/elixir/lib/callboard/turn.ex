@@ -117,6 +117,7 @@ defmodule Callboard.Turn do
   defp read_only(result, turn, old, new) do
     {kept, effects} = Map.split(result, [:reply, :reply_metadata])
     if effects[:pipe] || effects[:forward], do: raise("a read-only action cannot pipe or forward")
+    if effects[:log], do: raise("a read-only action cannot append to the log")
     changes = if old === new, do: [], else: [State.changed_path(old, new)]
 
     for change <- changes ++ Map.keys(effects),

@@ -6,7 +6,7 @@ defmodule Callboard.JSON.Load do
   import Callboard.ValueError, only: [raise_at: 2]
   alias Callboard.{JSON.Scalar, Number, Struct}
 
-  @spec load(Struct.type(), term(), list(), :keep | :reject) :: term()
+  @spec load(Callboard.JSON.type(), term(), list(), :keep | :reject) :: term()
   def load(:any, json, _path, _unknown), do: untyped(json)
   def load({:optional, _type}, nil, _path, _unknown), do: nil
   def load({:optional, type}, json, path, unknown), do: load(type, json, path, unknown)
@@ -33,6 +33,32 @@ defmodule Callboard.JSON.Load do
       end)
 
     if map_size(map) == map_size(json), do: map, else: raise_at(path, "has a key twice")
+  end
+
+  def load({:row, type}, json, path, unknown) do
+    fields = [
+      key: :string,
+      state: {:optional, type},
+      state_version: :any,
+      tags: {:map, :string, :string}
+    ]
+
+    Map.update!(load({:object, fields}, json, path, unknown), :state_version, &(&1 || 0))
+  end
+
+  def load({:change, type}, json, path, unknown) do
+    origin = [source: {:object, type: :string, key: :string}, revision: :integer, action: :string]
+    states = [before: {:optional, type}, after: {:optional, type}]
+    load({:object, origin ++ states}, json, path, unknown)
+  end
+
+  def load({:object, fields}, json, path, unknown) do
+    is_non_struct_map(json) or raise_at(path, "must be an object")
+
+    Map.new(fields, fn {field, type} ->
+      name = Callboard.JSON.camel_case(field)
+      {field, load(type, json[name], [name | path], unknown)}
+    end)
   end
 
   def load(module, json, path, unknown) do
