@@ -46,6 +46,12 @@ public abstract class ActorRef<T>
         string action, object? argument = null, CallOptions? options = null, CancellationToken cancellationToken = default) =>
         ReadAsync<TReply>(InvokeAsync(Invocation.Of(action, argument), options, cancellationToken));
 
+    /// <summary>Reads one page of the actor's log without activating the actor.</summary>
+    public Task<LogPage<TEntry>> ReadLogAsync<TEntry>(LogReadOptions? options = null, CancellationToken cancellationToken = default) =>
+        ReadAsync<LogPage<TEntry>>(RequestLogAsync(options ?? new(), cancellationToken));
+
+    private protected abstract Task<JsonElement> RequestLogAsync(LogReadOptions options, CancellationToken cancellationToken);
+
     private protected abstract Task<JsonElement> InvokeAsync(Invocation call, CallOptions? options, CancellationToken cancellationToken);
 
     private static async Task<TReply> ReadAsync<TReply>(Task<JsonElement> reply)

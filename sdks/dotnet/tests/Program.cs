@@ -5,7 +5,7 @@ using Callboard.Tests;
 var tests = Assembly.GetExecutingAssembly().GetTypes().Where(type => type.Name.EndsWith("Tests", StringComparison.Ordinal))
     .SelectMany(type => type.GetMethods(BindingFlags.Public | BindingFlags.Static).Select(method => (Name: $"{type.Name}.{method.Name}", method)))
     .Where(test => args.All(test.Name.Contains)).ToList();
-await using var node = await TestNode.StartAsync(Account.Host().Add<Examples.Incrementor>());
+await using var node = await TestNode.StartAsync(Account.Host().Add<Examples.Incrementor>().Add<Lot>().Add<Seller>());
 var failed = 0;
 foreach (var (name, method) in tests)
 {

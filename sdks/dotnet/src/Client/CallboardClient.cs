@@ -1,8 +1,9 @@
 using System.Linq.Expressions;
+using System.Runtime.CompilerServices;
 
 namespace Callboard;
 
-/// <summary>Calls actors and uses channels. It is thread-safe, so one client per process is enough.</summary>
+/// <summary>Calls and queries actors, and uses channels. It is thread-safe, so one client per process is enough.</summary>
 public sealed class CallboardClient(ClientOptions options) : IDisposable
 {
     private const int RequestBytesMax = 4 << 20;
@@ -17,6 +18,7 @@ public sealed class CallboardClient(ClientOptions options) : IDisposable
 
     private readonly Gateway _gateway = new(options);
     private readonly string _system = options.System;
+    private readonly TimeSpan _timeout = options.Timeout;
     private readonly CancellationTokenSource _disposed = new();
 
     /// <summary>Creates a client with the settings from the environment.</summary>
@@ -27,6 +29,14 @@ public sealed class CallboardClient(ClientOptions options) : IDisposable
 
     /// <summary>Returns a reference for calls by name.</summary>
     public ClientRef<Actor> Actor(string type, string? key = null) => new(this, new(type, key, _system));
+
+    /// <summary>Returns a declared query. The parameters are an object, such as <c>new { maxPrice = 10 }</c>.</summary>
+    public ClientQuery<TRow> Query<TRow>(string type, string name, object? parameters = null) =>
+        new(this, $"{PathOf(_system, type)}:{Escape(name)}", QueryOptions.Encode(parameters));
+
+    /// <summary>Returns an ad-hoc query, which needs the viewer role. The text names its type with FROM.</summary>
+    public ClientQuery<TRow> Sql<TRow>(string sql, object? parameters = null) =>
+        new(this, $"{PathOf(_system)}:query", QueryOptions.Encode(new { sql, parameters = QueryOptions.Encode(parameters) }));
 
     /// <summary>Publishes a message to a channel.</summary>
     public Task PublishAsync<T>(string channel, T message, CallOptions? options = null, CancellationToken cancellationToken = default) =>
@@ -43,20 +53,30 @@ public sealed class CallboardClient(ClientOptions options) : IDisposable
         _gateway.Dispose();
     }
 
-    internal Task<JsonElement> InvokeAsync(ActorId id, Invocation call, CallOptions? options, bool oneWay, CancellationToken cancellationToken)
-    {
-        var segments = new[] { id.System, id.Type, id.Key, call.Action }.OfType<string>().Select(Escape);
-        return PostAsync("/v1/" + string.Join('/', segments), call.Argument, options, oneWay, cancellationToken);
-    }
+    internal Task<JsonElement> InvokeAsync(ActorId id, Invocation call, CallOptions? options, bool oneWay, CancellationToken cancellationToken) =>
+        PostAsync(PathOf(id.System, id.Type, id.Key, call.Action), call.Argument, options, oneWay, cancellationToken);
+
+    internal Task<JsonElement> ReadAsync(string path, byte[]? body, TimeSpan? timeout, CancellationToken cancellationToken) =>
+        SendAsync(path, body, [], timeout, cancellationToken);
+
+    internal LiveStream Live(Func<string> path, byte[]? body, TimeSpan? timeout) => new(_gateway, path, body, timeout ?? _timeout, _disposed.Token);
+
+    internal static string PathOf(params string?[] segments) => "/v1/" + string.Join('/', segments.OfType<string>().Select(Escape));
 
     private async Task<JsonElement> PostAsync(string path, JsonElement json, CallOptions? options, bool oneWay, CancellationToken cancellationToken)
     {
         var body = json.ValueKind == JsonValueKind.Undefined ? [] : Protocol.Encode(json);
-        if (body.Length > RequestBytesMax)
+        return await SendAsync(path, body, Headers(options, oneWay), options?.Timeout, cancellationToken).ConfigureAwait(false);
+    }
+
+    private async Task<JsonElement> SendAsync(
+        string path, byte[]? body, Dictionary<string, string> headers, TimeSpan? timeout, CancellationToken cancellationToken)
+    {
+        if (body?.Length > RequestBytesMax)
         {
             throw new CallboardException("PAYLOAD_TOO_LARGE", $"The request has {body.Length} bytes; the limit is {RequestBytesMax}.", ErrorCode.InvalidArgument);
         }
-        using var response = await _gateway.SendAsync(path, body, Headers(options, oneWay), options?.Timeout, cancellationToken).ConfigureAwait(false);
+        using var response = await _gateway.SendAsync(path, body, headers, timeout, streams: false, cancellationToken).ConfigureAwait(false);
         var reply = await response.Content.ReadAsByteArrayAsync(cancellationToken).ConfigureAwait(false);
         return reply.Length == 0 ? default : JsonElement.Parse(reply);
     }
@@ -100,6 +120,28 @@ public sealed class ClientRef<T> : ActorRef<T>
     /// <summary>Makes a one-way call by name. Completes when the node has accepted it.</summary>
     public Task SendAsync(string action, object? argument = null, CallOptions? options = null, CancellationToken cancellationToken = default) =>
         _client.InvokeAsync(Id, Invocation.Of(action, argument), options, oneWay: true, cancellationToken);
+
+    /// <summary>Returns the log's entries after a position, and waits for new ones. A reconnection repeats and skips nothing.</summary>
+    public async IAsyncEnumerable<ActorLogEntry<TEntry>> FollowLogAsync<TEntry>(
+        long after = 0, [EnumeratorCancellation] CancellationToken cancellationToken = default)
+    {
+        await foreach (var page in _client.Live(() => LogPath(after), null, null).ReadAsync(cancellationToken).ConfigureAwait(false))
+        {
+            foreach (var entry in JsonCodec.Read<LogPage<TEntry>>(page, "page").Entries)
+            {
+                after = entry.Position;
+                yield return entry;
+            }
+        }
+    }
+
+    private protected override Task<JsonElement> RequestLogAsync(LogReadOptions options, CancellationToken cancellationToken)
+    {
+        var path = $"{LogPath(options.After)}&before={options.Before}&limit={options.Limit}{(options.NewestFirst ? "&newestFirst=true" : "")}";
+        return _client.ReadAsync(path, null, null, cancellationToken);
+    }
+
+    private string LogPath(long after) => $"{CallboardClient.PathOf(Id.System, Id.Type, Id.Key)}/:log?after={after}";
 
     private protected override Task<JsonElement> InvokeAsync(Invocation call, CallOptions? options, CancellationToken cancellationToken) =>
         _client.InvokeAsync(Id, call, options, oneWay: false, cancellationToken);

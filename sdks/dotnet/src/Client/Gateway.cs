@@ -24,8 +24,9 @@ internal sealed class Gateway(ClientOptions options) : IDisposable
     };
     private int _current;
 
-    /// <summary>Sends a POST with the body, or opens a stream with a GET if there is none.</summary>
-    public async Task<HttpResponseMessage> SendAsync(string path, byte[]? body, Metadata headers, TimeSpan? timeout, CancellationToken cancellationToken)
+    /// <summary>Sends a POST with the body, or a GET if there is none. The timeout of a stream ends with its headers.</summary>
+    public async Task<HttpResponseMessage> SendAsync(
+        string path, byte[]? body, Metadata headers, TimeSpan? timeout, bool streams, CancellationToken cancellationToken)
     {
         var (limit, clock) = (timeout ?? options.Timeout, Stopwatch.StartNew());
         ArgumentOutOfRangeException.ThrowIfLessThanOrEqual(limit, TimeSpan.Zero, nameof(timeout));
@@ -38,7 +39,7 @@ internal sealed class Gateway(ClientOptions options) : IDisposable
             try
             {
                 using var request = Request(_origins[node] + path, body, headers, limit - clock.Elapsed);
-                return await AttemptAsync(request, deadline.Token).ConfigureAwait(false);
+                return await AttemptAsync(request, streams, deadline.Token).ConfigureAwait(false);
             }
             catch (CallboardException error)
             {
@@ -51,17 +52,29 @@ internal sealed class Gateway(ClientOptions options) : IDisposable
                     error.EarlierAttemptMayHaveRun = mayHaveRun && error is not ActorException;
                     throw;
                 }
-                mayHaveRun |= body is not null && HasUnknownOutcome(error);
+                mayHaveRun |= error.IdempotencyKey is not null && HasUnknownOutcome(error);
                 await Task.Delay(pause, cancellationToken).ConfigureAwait(false);
             }
         }
     }
 
+    /// <summary>Converts the error event that ends a stream, and fails over if necessary.</summary>
+    public CallboardException StreamFailed(HttpResponseMessage response, string status)
+    {
+        var node = response.RequestMessage!.RequestUri!;
+        var error = RpcStatus.Read(status, (int)response.StatusCode, node.Authority);
+        FailOver($"{node.Scheme}://{node.Authority}", error);
+        // The token may have expired. If no new token is available, the next request fails permanently.
+        error.Retryable |= error.Code == ErrorCode.Unauthenticated;
+        return error;
+    }
+
     /// <summary>Moves to the next node if the error is the current node's fault. Concurrent failures move only once.</summary>
-    public void FailOver(string origin, CallboardException error)
+    private void FailOver(string origin, CallboardException error)
     {
         var node = Volatile.Read(ref _current);
-        if (_origins[node] == origin && error is not ActorException && (error.Code == ErrorCode.Unavailable || error.InnerException is not null))
+        if (_origins[node] == origin && error is not (ActorException or { Reason: "INDEX_NOT_READY" })
+            && (error.Code == ErrorCode.Unavailable || error.InnerException is not null))
         {
             Interlocked.CompareExchange(ref _current, (node + 1) % _origins.Length, node);
         }
@@ -94,7 +107,7 @@ internal sealed class Gateway(ClientOptions options) : IDisposable
         return request;
     }
 
-    private async Task<HttpResponseMessage> AttemptAsync(HttpRequestMessage request, CancellationToken deadline)
+    private async Task<HttpResponseMessage> AttemptAsync(HttpRequestMessage request, bool streams, CancellationToken deadline)
     {
         var node = request.RequestUri!.Authority;
         try
@@ -106,7 +119,7 @@ internal sealed class Gateway(ClientOptions options) : IDisposable
                     ? throw new ArgumentException("The token contains a line break or another control character.")
                     : new("Bearer", bearer);
             }
-            var completion = request.Content is null ? HttpCompletionOption.ResponseHeadersRead : HttpCompletionOption.ResponseContentRead;
+            var completion = streams ? HttpCompletionOption.ResponseHeadersRead : HttpCompletionOption.ResponseContentRead;
             var response = await _http.SendAsync(request, completion, deadline).ConfigureAwait(false);
             if (response.IsSuccessStatusCode)
             {

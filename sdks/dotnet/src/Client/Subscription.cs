@@ -85,7 +85,8 @@ public sealed class Subscription<T> : IAsyncEnumerable<ChannelMessage<T>>, IAsyn
 
     private async Task ReceiveAsync(CancellationToken stop)
     {
-        using var response = await _gateway.SendAsync(_path, null, new Dictionary<string, string> { ["last-event-id"] = _position }, null, stop);
+        var headers = new Dictionary<string, string> { ["last-event-id"] = _position };
+        using var response = await _gateway.SendAsync(_path, null, headers, null, streams: true, stop);
         await foreach (var item in SseParser.Create(await response.Content.ReadAsStreamAsync(stop)).EnumerateAsync(stop))
         {
             _position = item.EventId is { Length: > 0 } position ? position : _position;
@@ -103,12 +104,7 @@ public sealed class Subscription<T> : IAsyncEnumerable<ChannelMessage<T>>, IAsyn
                     _missed = 0;
                     break;
                 case "error":
-                    var node = response.RequestMessage!.RequestUri!;
-                    var error = RpcStatus.Read(item.Data, (int)response.StatusCode, node.Authority);
-                    _gateway.FailOver($"{node.Scheme}://{node.Authority}", error);
-                    // The token may have expired. If no new token is available, the next request fails permanently.
-                    error.Retryable |= error.Code == ErrorCode.Unauthenticated;
-                    throw error;
+                    throw _gateway.StreamFailed(response, item.Data);
             }
         }
     }

@@ -9,12 +9,14 @@ internal sealed class ActorType
     private const string DefaultReceiver = "receive";
     private const BindingFlags AllMethods = BindingFlags.Instance | BindingFlags.Static | BindingFlags.Public | BindingFlags.NonPublic;
 
+    private readonly Type _type;
+
     public ActorType(Type type, Func<IServiceProvider?, Actor> create)
     {
-        (Name, Create) = (NameOf(type), create);
+        (_type, Name, Create) = (type, NameOf(type), create);
         Settings = type.GetCustomAttribute<ActorAttribute>() ?? new();
-        var methods = type.GetMethods(AllMethods).Where(method =>
-            method.GetCustomAttributes().Any(it => it is ActionAttribute or IntervalAttribute or SubscribeAttribute or RetryAttribute));
+        var methods = type.GetMethods(AllMethods).Where(method => method.GetCustomAttributes().Any(it =>
+            it is ActionAttribute or IntervalAttribute or SubscribeAttribute or RetryAttribute or ProjectionSourceAttribute));
         foreach (var action in methods.Select(ActionMethod.Of))
         {
             if (!Actions.TryAdd(action.Name, action))
@@ -61,7 +63,15 @@ internal sealed class ActorType
         Timers = Each<IntervalAttribute>((action, it) => new { action, IntervalMs = it.Milliseconds }),
         Subscriptions = Each<SubscribeAttribute>((action, it) =>
             new { Action = action == DefaultReceiver ? null : action, it.Channel, Deliver = it.EveryActor ? "every" : null }),
+        Indexes = UnlessEmpty(_type.GetCustomAttributes<ActorIndexAttribute>().Select(it => new { it.Name, it.Fields })),
+        Queries = UnlessEmpty(_type.GetCustomAttributes<ActorQueryAttribute>().Select(it => new { it.Name, it.Sql, it.PageSize })),
+        Sources = UnlessEmpty(Each<ProjectionSourceAttribute>((action, it) =>
+            new { it.Type, action, it.Key, it.Fields, it.SourceActions, it.StateOnly })),
+        Log = _type.GetCustomAttribute<ActorLogAttribute>() is { } log ? Merge(log, new { }) : null,
     });
+
+    /// <summary>An older proxy rejects the fields that it does not know, even if they are empty.</summary>
+    private static List<object>? UnlessEmpty(IEnumerable<object> items) => items.ToList() is [_, ..] list ? list : null;
 
     private IEnumerable<object> Each<T>(Func<string, T, object> describe) where T : Attribute =>
         Actions.Values.SelectMany(action => action.Method.GetCustomAttributes<T>().Select(it => describe(action.Name, it)));

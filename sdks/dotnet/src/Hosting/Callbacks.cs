@@ -6,6 +6,9 @@ internal sealed class Callbacks : IDisposable
     /// <summary>Lets the proxy's timeout expire first, so that the proxy reports it.</summary>
     private const long TimeoutGraceMs = 100;
 
+    /// <summary>A repeated turn may read another number of pages, which must not renumber its other calls.</summary>
+    private const int FirstReadIndex = 1_000_000;
+
     private const string CallPath = "call";
 
     private static readonly HttpClient Http = new(new SocketsHttpHandler
@@ -21,6 +24,7 @@ internal sealed class Callbacks : IDisposable
     private readonly Turn _turn;
     private readonly CancellationTokenSource _timeout;
     private int _calls;
+    private int _reads = FirstReadIndex;
 
     public Callbacks(Turn turn, CancellationToken disconnected)
     {
@@ -34,10 +38,10 @@ internal sealed class Callbacks : IDisposable
     /// <summary>Why a nested call got no result. The call may have been applied, so the turn must not commit.</summary>
     public string? LostCall { get; private set; }
 
-    public Task<JsonElement> CallAsync(ActorId target, Invocation call, CallOptions options) => PostAsync(CallPath, new
+    public Task<JsonElement> CallAsync(ActorId target, Invocation call, CallOptions options, bool isRead = false) => PostAsync(CallPath, new
     {
         // A nullable 0 is not omitted.
-        Index = (int?)Interlocked.Increment(ref _calls) - 1,
+        Index = (int?)Interlocked.Increment(ref isRead ? ref _reads : ref _calls) - 1,
         target.System,
         target.Type,
         target.Key,

@@ -40,6 +40,7 @@ internal sealed class TurnResult
     public List<object>? Tells { get; set; }
     public List<object>? Broadcasts { get; set; }
     public List<object>? Timers { get; set; }
+    public List<JsonElement>? Log { get; set; }
     public object? Pipe { get; set; }
     public object? Forward { get; set; }
     public bool Checkpoint { get; set; }

@@ -62,6 +62,20 @@ public sealed class TurnContext
     /// <summary>Returns a reference for calls by name, which is valid during this turn.</summary>
     public TurnRef<Actor> Actor(string type, string? key = null, string? system = null) => new(this, new(type, key, system));
 
+    /// <summary>Runs a declared query, which does not see this turn's changes.</summary>
+    public async Task<QueryPage<TRow>> QueryAsync<TRow>(string type, string name, object? parameters = null, QueryOptions? options = null)
+    {
+        var query = new Invocation(name, (options ?? new()).AddTo(QueryOptions.Encode(parameters)));
+        var page = await Callbacks.CallAsync(new(type), query, new() { Timeout = options?.Timeout }, isRead: true).ConfigureAwait(false);
+        return JsonCodec.Read<QueryPage<TRow>>(page, "page");
+    }
+
+    /// <summary>Reads the entries that earlier turns appended to this actor's log.</summary>
+    public Task<LogPage<T>> ReadLogAsync<T>(LogReadOptions? options = null) => Actor(Self.Type, Self.Key).ReadLogAsync<T>(options);
+
+    /// <summary>Appends an entry to this actor's log. A case of a [JsonDerivedType] union keeps its discriminator.</summary>
+    public void AppendLog(object? entry) => Record(result => (result.Log ??= []).Add(JsonCodec.Write(entry, typeof(object), "entry")));
+
     /// <summary>Publishes a message to a channel.</summary>
     public void Broadcast<T>(string channel, T message, Metadata? metadata = null) => Record(result =>
         (result.Broadcasts ??= []).Add(new { channel, Message = JsonCodec.Write(message, typeof(T), "message"), Metadata = metadata?.ToDictionary() }));

@@ -44,6 +44,9 @@ public sealed class TurnRef<T> : ActorRef<T>
     /// <summary>Like a pipe, but passes this turn's argument as it was received.</summary>
     public TReply Forward<TReply>(string action) => Continue<TReply>(Invocation.Of(action, null), forward: true);
 
+    private protected override Task<JsonElement> RequestLogAsync(LogReadOptions options, CancellationToken cancellationToken) =>
+        _context.Callbacks.CallAsync(Id, Invocation.Of("$log", options), new(), isRead: true).WaitAsync(cancellationToken);
+
     private protected override Task<JsonElement> InvokeAsync(Invocation call, CallOptions? options, CancellationToken cancellationToken) =>
         _context.Callbacks.CallAsync(Id, call, options ?? new()).WaitAsync(cancellationToken);
 
