@@ -70,6 +70,10 @@ const PAGES: [path: string, params: Record<string, string>, shows: (page: Page) 
     await sees(panel(page, "History").locator(".removed"), '"tea": 2');
     await sees(panel(page, "History").locator(".added"), '"tea": 5');
   }],
+  ["queries", { sql: "SELECT * FROM Cart WHERE _key = 'ann'" }, async (page) => {
+    await button(page, "Run").click();
+    await rows(panel(page, "Results"), '"scones":6').waitFor();
+  }],
   ["traces", { type: "Cart", values: "yes" }, async (page) => {
     await rows(panel(page, "Live trace")).nth(7).waitFor();
     await button(page, "Pause").click();

@@ -25,8 +25,9 @@ story("an actor's state and failures come first, and empty panels take one line"
   await sees(panel(page, "State"), '"open": true');
   await sees(panel(page, "Newest failures"), "boom");
   await sees(panel(page, "Calls"), "The mailbox is empty.");
+  await sees(panel(page, "Log"), "No entries.");
   await sees(panel(page, "History"), "No revisions are kept.");
-  assert.deepEqual(await page.locator("main h2").allTextContents(), ["State", "Now", "Newest failures", "Calls", "Pending", "History"]);
+  assert.deepEqual(await page.locator("main h2").allTextContents(), ["State", "Now", "Newest failures", "Calls", "Pending", "Log", "History"]);
   for (const name of ["Calls", "History"]) assert.ok((await panel(page, name).boundingBox())!.height < 60, name);
   await picture(page, "actor-pending");
 });

@@ -13,6 +13,7 @@ const METHODS = `
   GetActivity ListFailures TraceTurns
   ListDeadLetters RetryDeadLetter DropDeadLetter RetryDeadLetters DropDeadLetters
   ListSchedules PreviewSchedule PauseSchedule ResumeSchedule TriggerSchedule
+  ListIndexes ListProjections
   Invoke StreamAction GetState Publish Subscribe
 `.trim().split(/\s+/);
 

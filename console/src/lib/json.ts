@@ -22,6 +22,26 @@ export function indented(json: string): string {
 export const inline = (json: string, write: (token: string) => string = (token) => token): string =>
   (json.match(TOKEN) ?? []).map((token) => (token === "," || token === ":" ? `${token} ` : write(token))).join("");
 
+/** Splits a JSON array into the texts of its elements, or an object into alternating names and values. */
+export function elements(json = ""): string[] {
+  const found: string[] = [];
+  let [depth, start] = [0, 0];
+  for (const { 0: token, index } of json.matchAll(TOKEN)) {
+    const closes = token === "}" || token === "]";
+    if (depth === 1 && (closes || token === "," || token === ":")) {
+      found.push(json.slice(start, index).trim());
+      start = index + 1;
+    }
+    if (closes) depth -= 1;
+    else if ((token === "{" || token === "[") && (depth += 1) === 1) start = index + 1;
+  }
+  return found;
+}
+
+/** Returns the text of each field of a JSON object. */
+export const fields = (json: string): Map<string, string> =>
+  new Map(elements(json).flatMap((text, at, all): [string, string][] => (at % 2 ? [] : [[JSON.parse(text), all[at + 1] ?? ""]])));
+
 export interface Line {
   kind: "same" | "added" | "removed" | "gap";
   text: string;

@@ -23,7 +23,10 @@ const REFUSED_RETRY_MS = 15_000;
 const fingerprint = (request: unknown): string | undefined =>
   JSON.stringify(request, (_, value: unknown) => (typeof value === "bigint" ? String(value) : value));
 
-const retryMs = (problem: Problem): number => (problem.refused ? REFUSED_RETRY_MS : RETRY_MS);
+/** These errors are not retried: the query would fail again, possibly after an expensive scan. */
+const FINAL = ["INVALID_QUERY", "INVALID_CURSOR", "INDEX_REQUIRED", "SCAN_BUDGET_EXCEEDED"];
+
+const retryMs = (problem: Problem): number => (FINAL.includes(problem.reason) ? 0 : problem.refused ? REFUSED_RETRY_MS : RETRY_MS);
 
 /**
  * Runs `step` repeatedly, waiting for the delay that it returns; 0 stops the loop. Returns a function that cancels the

@@ -1,14 +1,16 @@
-<!-- One actor: its state and failures, then its calls, pending calls and history. -->
+<!-- One actor: its state and failures, then its calls, pending calls, log and history. -->
 <script lang="ts">
+  import { Durability } from "../gen/callboard/type/v1/type_pb";
   import { api } from "../lib/api";
   import { bytes, count, counted, hostName, moment, NOTHING, since } from "../lib/format";
-  import { Operation, poll } from "../lib/live.svelte";
+  import { getCatalog, Operation, poll } from "../lib/live.svelte";
   import { link, route } from "../lib/route.svelte";
   import Condition from "../parts/Condition.svelte";
   import Confirm from "../parts/Confirm.svelte";
   import Facts from "../parts/Facts.svelte";
   import Failures from "../parts/Failures.svelte";
   import History from "../parts/History.svelte";
+  import Log from "../parts/Log.svelte";
   import Outcome from "../parts/Outcome.svelte";
   import Panel from "../parts/Panel.svelte";
   import Pending from "../parts/Pending.svelte";
@@ -38,6 +40,9 @@
     return `Revision ${stored.data.revision}, ${bytes(stored.data.state.data.length)}${newer}`;
   });
   const calls = $derived(it && [...(it.running ? [it.running] : []), ...it.waiting]);
+  const catalog = getCatalog();
+  const durability = $derived(catalog.data?.types.find(({ definition }) => definition?.name === type)?.definition?.durability);
+  const hasLog = $derived(!catalog.loading && durability !== Durability.VOLATILE && durability !== Durability.SNAPSHOT);
   const operation = new Operation(described.refresh);
 
   const deactivate = (): Promise<void> =>
@@ -114,5 +119,6 @@
   </Table>
 </Panel>
 {#if it}<Pending actor={it} source={described} {cancel} />{/if}
+{#if hasLog}<Log {actor} newest={it?.revision} />{/if}
 <History {actor} newest={it?.revision} />
 <Outcome {operation} />

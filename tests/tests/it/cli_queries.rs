@@ -46,7 +46,7 @@ async fn serve_lots(node: &LocalNode) {
 async fn auction() -> (LocalNode, Operator) {
     // The port must stay free while a test restarts the node.
     let node = LocalNode::start_with(|config| {
-        config.listen.gateway.set_port(callboard_tests::ports::free())
+        config.listen.gateway.set_port(callboard_tests::ports::free());
     })
     .await;
     node.host(lots()).await.close().await;
