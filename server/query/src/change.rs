@@ -13,7 +13,7 @@ use crate::{
     field::{Field, Location, StateSchema, Step, field_named, kind_type},
     json,
     page::Encoded,
-    syntax::{Parser, Path},
+    syntax::{Parser, Path, STATE},
     value::{Type, Value},
     wire,
 };
@@ -282,8 +282,8 @@ fn key_field(text: &str, schema: &StateSchema) -> Result<Field> {
 }
 
 fn included_field(name: &str, schema: &StateSchema) -> Result<Step> {
-    let is_nested = name.contains(['.', '[']);
-    match (!is_nested)
+    let is_path = name.contains(['.', '[']) || name == STATE;
+    match (!is_path)
         .then(|| schema.resolve(&Path::of([name])))
         .transpose()
         .map_err(invalid_query)?

@@ -81,7 +81,12 @@ impl CursorKeys {
             hmac::verify(&self.authentication, &[scope.as_ref(), content].concat(), tag).ok()?;
             postcard::from_bytes(content).ok()
         };
-        open().ok_or_else(|| invalid_cursor("the cursor is damaged, or belongs to another query, other parameters or another caller"))
+        open().ok_or_else(|| {
+            invalid_cursor(
+                "the cursor is damaged, or belongs to another query, \
+                 other parameters or another caller",
+            )
+        })
     }
 
     fn apply_key_stream(&self, tag: &[u8], content: &mut [u8]) {

@@ -8,6 +8,7 @@ use prost_reflect::{DynamicMessage, MessageDescriptor};
 use crate::{
     field::{Field, Location, StateSchema, Step},
     json,
+    syntax::STATE,
     value::{Type, Value},
     wire::WirePath,
 };
@@ -188,7 +189,9 @@ impl<'a> Reader<'a> {
 
     fn json_at(&self, steps: &[Step]) -> Vec<&str> {
         let mut found = Vec::new();
-        if self.format == Format::Json {
+        if let Some((root, rest)) = steps.split_first().filter(|it| it.0.name == STATE) {
+            self.state_json().inspect(|state| collect_within(state, root.each, rest, &mut found));
+        } else if self.format == Format::Json {
             self.json_fields().inspect(|fields| collect(fields, steps, &mut found));
         } else if let Some(fields) = self.state_json().and_then(json::fields) {
             collect(&fields, steps, &mut found);
@@ -201,6 +204,10 @@ fn collect<'a>(fields: &json::Fields<'a>, steps: &[Step], found: &mut Vec<&'a st
     let Some((step, rest)) = steps.split_first() else { return };
     let named = |name: &str| fields.iter().rfind(|it| it.0 == name);
     let Some(&(_, value)) = named(&step.json_name).or_else(|| named(&step.name)) else { return };
+    collect_within(value, step.each, rest, found);
+}
+
+fn collect_within<'a>(value: &'a str, each: bool, rest: &[Step], found: &mut Vec<&'a str>) {
     let mut visit = |value: &'a str| {
         if rest.is_empty() {
             found.push(value);
@@ -208,7 +215,7 @@ fn collect<'a>(fields: &json::Fields<'a>, steps: &[Step], found: &mut Vec<&'a st
             collect(&inner, rest, found);
         }
     };
-    if step.each {
+    if each {
         json::elements(value).into_iter().flatten().for_each(visit);
     } else {
         visit(value);

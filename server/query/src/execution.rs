@@ -186,15 +186,20 @@ impl Execution {
         let (reply, is_full) = (prepared.query.output.as_ref(), top.is_full());
         let partial = !is_complete && !is_full;
         if partial && !(extent.may_be_short && reply.is_none_or(|it| it.has_partial())) {
-            return Err(prepared.over_budget("a partial page needs the fields page_token, next_page_token and partial, and no page number"));
+            return Err(prepared.over_budget(
+                "a partial page needs the fields page_token, \
+                 next_page_token and partial, and no page number",
+            ));
         }
         let next = position
             .filter(|_| !(is_full && extent.is_last))
             .map(|it| prepared.next(it, top.len()));
         let rows = top.into_rows(extent.skip)?;
-        let loses_rows = next.is_some() && !is_full && !extent.may_be_short;
+        let loses_rows =
+            next.is_some() && (extent.must_be_last || (!is_full && !extent.may_be_short));
         if loses_rows || rows.iter().map(Vec::len).sum::<usize>() > ROWS_BYTES_MAX {
-            let message = "the rows of the page are too large; use a smaller page size, or page with page_token and next_page_token";
+            let message = "the rows do not fit into one reply; set a smaller page size or a LIMIT, \
+                 or page with page_token and next_page_token";
             return Err(CallError::new(ErrorKind::PayloadTooLarge, message));
         }
         if rows.len() > 1 && reply.is_some_and(|it| it.is_single_row()) {
@@ -313,5 +318,10 @@ fn is_first_entry(plan: &Plan, entries: &[Entry], value: &[u8], key: &str) -> bo
 /// Returns the lowest sort key after the one with this hash.
 fn after_anchor(mut sort_keys: impl Iterator<Item = Vec<u8>>, hash: u128) -> Result<Vec<u8>> {
     let found = sort_keys.find(|it| xxh3_128(it) == hash).map(|it| successor(&it));
-    found.ok_or_else(|| invalid_cursor("the last row of the previous page has changed, and its values were too long for the cursor"))
+    found.ok_or_else(|| {
+        invalid_cursor(
+            "the last row of the previous page has changed, \
+                 and its values were too long for the cursor",
+        )
+    })
 }

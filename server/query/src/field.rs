@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     error::excerpt,
-    syntax::{KEY, Path, Segment, TAGS},
+    syntax::{KEY, Path, STATE, Segment, TAGS},
     value::{Type, Value},
     wire::{Hop, Leaf, WirePath},
 };
@@ -81,12 +81,24 @@ impl StateSchema {
             [(KEY, false)] => Ok(Field::KEY),
             [(TAGS, false)] => plain(Location::AllTags, Type::Composite),
             [(TAGS, false), (name, false)] => plain(Location::Tag(name.to_owned()), Type::Text),
-            [(KEY | TAGS, _), ..] => Err("_key and _tags.NAME are strings without fields or elements; if a tag's name has a dot, put \
-                 the name in `backticks`".to_owned()),
-            _ if self.message.is_empty() => Ok(Field::in_json(path.segments.iter().map(Step::verbatim).collect())),
+            [(KEY | TAGS, _), ..] => {
+                Err("_key and _tags.NAME are strings without fields or elements; \
+                 if a tag's name has a dot, put the name in `backticks`"
+                    .to_owned())
+            }
+            // `_state.price` must be the same field as `price`, so that it uses the same indexes.
+            [(STATE, false), (name, _), ..] if ![KEY, STATE, TAGS].contains(&name) => {
+                self.resolve(&Path { segments: path.segments[1..].to_vec(), at: path.at })
+            }
+            _ if self.message.is_empty() => {
+                Ok(Field::in_json(path.segments.iter().map(Step::verbatim).collect()))
+            }
             _ => match self.descriptor() {
                 Some(message) => Field::in_message(&message, path),
-                None => Err(format!("the state message {} is not among the registered descriptors", self.message)),
+                None => Err(format!(
+                    "the state message {} is not among the registered descriptors",
+                    self.message
+                )),
             },
         }
     }
@@ -139,7 +151,15 @@ impl Field {
             collection: None,
             has_default: false,
         };
-        let steps = path.segments.iter().map(|it| resolver.enter(it)).collect::<Result<_, _>>()?;
+        let steps = path.segments.iter().enumerate().map(|(position, segment)| {
+            let is_root = position == 0 && segment.name == STATE;
+            let step = if is_root { Step::verbatim(segment) } else { resolver.enter(segment)? };
+            if segment.each {
+                resolver.enter_elements(&segment.name)?;
+            }
+            Ok(step)
+        });
+        let steps = steps.collect::<Result<_, String>>()?;
         let (wire, stored_type) = resolver.finish(message);
         Ok(Self { location: Location::State { steps, wire: Some(wire) }, cast: None, stored_type })
     }
@@ -259,17 +279,19 @@ impl Resolver {
                 ));
             }
         };
-        if segment.each {
-            self.enter_well_known(WellKnown::Value, "list_value");
-            self.enter_well_known(WellKnown::ListValue, "values");
-            let list = self.collection.take().filter(FieldDescriptor::is_list);
-            let list = list.ok_or_else(|| {
-                format!("{} is not a list; to search within a string, use LIKE", excerpt(name))
-            })?;
-            self.hops.pop();
-            self.hops.push(Hop::Each(list.number()));
-        }
         Ok(step)
+    }
+
+    fn enter_elements(&mut self, name: &str) -> Result<(), String> {
+        self.enter_well_known(WellKnown::Value, "list_value");
+        self.enter_well_known(WellKnown::ListValue, "values");
+        let list = self.collection.take().filter(FieldDescriptor::is_list);
+        let list = list.ok_or_else(|| {
+            format!("{} is not a list; to search within a string, use LIKE", excerpt(name))
+        })?;
+        self.hops.pop();
+        self.hops.push(Hop::Each(list.number()));
+        Ok(())
     }
 
     fn enter_field(&mut self, field: &FieldDescriptor) {

@@ -115,7 +115,10 @@ impl Plan {
         let lacks_field = wanted.any(|slot| parts.iter().all(|it| it.field != bound.fields[slot]));
         let fields = needs.declaration(table.encrypted);
         if (self.gives_order && !lacks_field) || fields.is_empty() {
-            error.message.push_str("; narrow the WHERE clause, keep totals in a projection, or raise the scanBudget of an ad-hoc query");
+            error.message.push_str(
+                "; narrow the WHERE clause, keep totals in a projection, \
+                 or raise the scanBudget of an ad-hoc query",
+            );
             return error;
         }
         error.message.push_str(&format!(
@@ -164,7 +167,10 @@ fn index_required(table: &Table, needs: &Needs<'_>) -> CallError {
         table.name
     );
     if fields != needs.declaration(false) {
-        message.push_str(". The store is encrypted, so ranges and ORDER BY need `plaintext`, which stores the field unencrypted");
+        message.push_str(
+            ". The store is encrypted, so ranges and ORDER BY need `plaintext`, \
+                 which stores the field unencrypted",
+        );
     }
     CallError::new(ErrorKind::IndexRequired, message).with("index", fields)
 }

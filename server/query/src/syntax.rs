@@ -103,6 +103,8 @@ pub(crate) enum Operand {
 
 /// The name of the actor's key in paths.
 pub(crate) const KEY: &str = "_key";
+/// The name of the whole state in paths.
+pub(crate) const STATE: &str = "_state";
 /// The name of the actor's tags in paths.
 pub(crate) const TAGS: &str = "_tags";
 

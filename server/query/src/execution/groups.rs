@@ -13,8 +13,8 @@ use crate::{
     value::{Number, Type, Value, sortable},
 };
 
-/// The significant digits of an average, as in IEEE 754 decimal128.
-const AVERAGE_DIGITS: NonZeroU64 = NonZeroU64::new(34).expect("not zero");
+/// The significant digits of an average, unless its sum has more. Every SDK reads this many into a plain double.
+const AVERAGE_DIGITS_MIN: u64 = 15;
 
 #[derive(Debug)]
 pub(super) struct Groups {
@@ -138,9 +138,11 @@ impl Accumulator {
         match (function, &self.value) {
             (Some(Function::Count), _) => Value::integer(self.count),
             (Some(Function::Avg), Value::Number(Number::Finite(sum))) => {
+                let digits = NonZeroU64::new(sum.normalized().digits().max(AVERAGE_DIGITS_MIN))
+                    .unwrap_or(NonZeroU64::MIN);
                 let average = sum / BigDecimal::from(self.count);
                 Value::Number(Number::Finite(
-                    average.with_precision_round(AVERAGE_DIGITS, RoundingMode::HalfEven),
+                    average.with_precision_round(digits, RoundingMode::HalfEven),
                 ))
             }
             (_, value) => value.clone(),

@@ -13,7 +13,7 @@ use crate::{
     bind::Bound,
     cursor::{Cursor, Position, invalid_cursor},
     document::{Document, Reader, Row},
-    error::{Result, over_budget},
+    error::{Result, invalid_argument, over_budget},
     page::Next,
     parameters::{NOW, Parameter, Parameters, is_from_caller},
     plan::Plan,
@@ -50,6 +50,8 @@ pub(super) struct Extent {
     pub is_last: bool,
     /// True if the caller continues with a cursor, so that a short page loses no rows.
     pub may_be_short: bool,
+    /// True if neither the query nor the call mentions paging, so that the caller takes the page for the whole result.
+    pub must_be_last: bool,
 }
 
 impl Prepared {
@@ -82,7 +84,7 @@ impl Prepared {
                 return Err(invalid_cursor("the type of a field has changed since the first page"));
             }
         };
-        let extent = Extent::new(request, bound.limit, returned);
+        let extent = Extent::new(request, bound.limit, returned)?;
         let (budget, is_ad_hoc) = (request.scan_budget, request.is_ad_hoc);
         let prepared = Self {
             table: table.clone(),
@@ -139,24 +141,30 @@ impl Prepared {
 }
 
 impl Extent {
-    fn new(request: &Request, limit: Option<u64>, returned: u64) -> Self {
+    fn new(request: &Request, limit: Option<u64>, returned: u64) -> Result<Self> {
+        const SIZE_MAX: u64 = QUERY_PAGE_ROWS_MAX as u64;
         let sizes = [request.page_size, request.query.page_size.into(), limit.unwrap_or(0)];
-        let size = sizes
-            .into_iter()
-            .find(|it| *it > 0)
-            .unwrap_or(QUERY_PAGE_ROWS_DEFAULT as u64)
-            .min(QUERY_PAGE_ROWS_MAX as u64);
+        let size = sizes.into_iter().find(|it| *it > 0);
+        let may_be_short = request.page_number == 0 && request.query.has_cursor();
+        let must_be_last = size.is_none() && request.page_number == 0 && !may_be_short;
+        let size =
+            size.unwrap_or(if must_be_last { SIZE_MAX } else { QUERY_PAGE_ROWS_DEFAULT as u64 });
+        if size > SIZE_MAX && !may_be_short {
+            return Err(invalid_argument(format!(
+                "a page may have at most {SIZE_MAX} rows, not {size}; lower the page size or the LIMIT"
+            )));
+        }
         let skip = request.page_number.saturating_sub(1).saturating_mul(size);
         let remaining = limit.unwrap_or(u64::MAX).saturating_sub(returned);
-        let rows = skip.saturating_add(size).min(remaining);
-        let may_be_short = request.page_number == 0 && request.query.has_cursor();
-        Self {
+        let rows = skip.saturating_add(size.min(SIZE_MAX)).min(remaining);
+        Ok(Self {
             skip: skip.try_into().unwrap_or(usize::MAX),
             rows: rows.try_into().unwrap_or(usize::MAX),
             bytes_max: if may_be_short { PAGE_BYTES } else { QUERY_MEMORY_BYTES_MAX },
             is_last: rows == remaining,
             may_be_short,
-        }
+            must_be_last,
+        })
     }
 }
 

@@ -5,6 +5,7 @@ use crate::{
     document::{Document, Format},
     field::{Field, Location},
     json,
+    syntax::STATE,
     wire::{self, Hop, Leaf, Record},
 };
 
@@ -37,6 +38,7 @@ impl IndexedParts {
             return;
         };
         let mut names = &mut self.names;
+        names.is_leaf |= steps.first().is_some_and(|it| it.name == STATE);
         for step in steps {
             if step.json_name != step.name {
                 names.child(step.json_name.clone()).is_leaf = true;
@@ -88,7 +90,9 @@ impl IndexedParts {
             },
             Format::Protobuf => {
                 a.state == b.state
-                    || (self.is_stable(a) && self.numbers.same_message(a.state, b.state))
+                    || (self.is_stable(a)
+                        && !self.numbers.is_leaf
+                        && self.numbers.same_message(a.state, b.state))
             }
             Format::Opaque => true,
         }

@@ -38,7 +38,11 @@ impl RequestMessage {
             let field = Field::in_message(&descriptor, &path);
             if is_bound_by_node(name) {
                 if field.is_ok() {
-                    return Err(error("the node sets it, so the field of this name would be ignored; rename the field".to_owned()));
+                    return Err(error(
+                        "the node sets it, so the field of this name would be ignored; \
+                 rename the field"
+                            .to_owned(),
+                    ));
                 }
                 continue;
             }

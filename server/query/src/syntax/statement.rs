@@ -1,7 +1,7 @@
 //! The grammar of a query's clauses.
 
 use super::{
-    Column, Expression, Function, KEY, Parser, Path, Statement, TAGS, condition, lexer::Kind,
+    Column, Expression, Function, KEY, Parser, Path, STATE, Statement, TAGS, condition, lexer::Kind,
 };
 use crate::error::{Result, excerpt};
 
@@ -98,7 +98,9 @@ fn column(parser: &mut Parser<'_>) -> Result<Column> {
     let name = match (function, expression.path.last_name()) {
         _ if has_alias => parser.name("a column name")?,
         (Some((name, _)), _) => (*name).to_owned(),
-        (None, name @ (KEY | TAGS)) if expression.path.segments.len() == 1 => name[1..].to_owned(),
+        (None, name @ (KEY | STATE | TAGS)) if expression.path.segments.len() == 1 => {
+            name[1..].to_owned()
+        }
         (None, name) => name.to_owned(),
     };
     Ok(Column { name, has_alias, expression })

@@ -1,0 +1,109 @@
+//! The choice of an index, and how much a query reads.
+
+use callboard_query::StateSchema;
+use callboard_types::{
+    ErrorKind::{IndexNotReady, IndexRequired, ScanBudgetExceeded},
+    queries::Build,
+};
+use serde_json::json;
+
+use crate::store::{Actor, Store, decode, fails, keys};
+
+fn large(indexes: &[&str]) -> Store {
+    let mut store = Store::new(indexes);
+    store.fill(
+        (0..1_000).map(|n| {
+            (format!("k{n:03}"), Actor::json(json!({"s": n % 4, "p": n, "l": [n % 7, 9]})))
+        }),
+    );
+    store
+}
+
+#[test]
+fn each_page_reads_only_about_its_own_rows() {
+    let store = large(&["s, p desc", "p", "s", "l[], p"]);
+    for (sql, reads_max) in [
+        ("SELECT *", 11),
+        ("WHERE _key < 'k500' ORDER BY _key DESC", 11),
+        ("WHERE _key IN ('k001', 'k900') AND s = 1", 2),
+        ("WHERE s = 1 AND _key STARTS WITH 'k9'", 11),
+        ("WHERE s = 1 AND p > 500 ORDER BY p", 11),
+        ("WHERE s = 1 ORDER BY p DESC", 11),
+        ("ORDER BY s DESC", 11),
+        ("ORDER BY s DESC, p", 11),
+        ("WHERE s = 1 OR s = 2 OR s = 3 ORDER BY p", 24),
+        ("WHERE s IN (1, 2) ORDER BY s DESC, p DESC", 11),
+        ("WHERE l CONTAINS 3 ORDER BY p DESC", 11),
+        ("SELECT MIN(p), MAX(p) WHERE s = 2", 2),
+        ("SELECT MAX(p)", 1),
+    ] {
+        let mut argument = json!({"sql": sql, "pageSize": 10});
+        for _ in 0..4 {
+            let page = store.page(&argument).unwrap();
+            assert!((1..=reads_max).contains(&page.scanned()), "{sql} read {}", page.scanned());
+            argument["cursor"] = decode(&page)["nextCursor"].take();
+        }
+    }
+}
+
+#[test]
+fn a_missing_index_is_named() {
+    for (encrypted, sql, index) in [
+        (false, "WHERE p > 1 AND s = 1 ORDER BY t DESC", "s, t desc"),
+        (false, "WHERE l CONTAINS 1 AND `a b` > 1", "l[], `a b`"),
+        (false, "WHERE title LIKE '%x%'", "title"),
+        (true, "WHERE s = 1 ORDER BY p", "s, p plaintext"),
+        (true, "WHERE other > 1", "other plaintext"),
+    ] {
+        let mut store = Store::with(StateSchema::default(), encrypted, &["other"]);
+        assert_eq!(fails(store.sql(sql), IndexRequired, index).metadata["index"], index);
+        fails(store.declared(sql, &json!({}), false), IndexRequired, "query \"find\"");
+        store.add_indexes(&[index]).unwrap();
+        store.declared(sql, &json!({}), false).unwrap();
+    }
+}
+
+#[test]
+fn a_building_index_reports_its_progress() {
+    let mut store = Store::of_values("v", &["1"]);
+    store.metadata.indexes[0].build = Some(Build { done: 3, total: 9, ..Build::default() });
+    fails(store.declared("WHERE v = 1", &json!({}), false), IndexNotReady, "3 of 9");
+    let reply = store.reply(&json!({"sql": "WHERE v = 1", "allowScan": true})).unwrap();
+    assert!(reply["index"].is_null() && keys(&reply["rows"]) == "a");
+}
+
+#[test]
+fn the_newest_type_wins_and_encrypted_layouts_are_preferred() {
+    let mut store = Store::of_values("v", &["\"1\""]);
+    store.add_indexes(&["w, v number"]).unwrap();
+    fails(store.sql("WHERE v = 1"), IndexRequired, "v number");
+    store.add_indexes(&["w, v number", "v"]).unwrap();
+    assert_eq!(store.keys("WHERE v = 1"), "a");
+    store.encrypted = true;
+    store.add_indexes(&["v decimal, x"]).unwrap();
+    assert_eq!(store.sql("WHERE v = 1").unwrap()["index"], "v decimal, x");
+}
+
+#[test]
+fn the_budget_gives_a_partial_page_or_an_error() {
+    let store = large(&["s"]);
+    let argument = |sql: &str, budget: u32| json!({"sql": sql, "scanBudget": budget});
+    for sql in ["WHERE s = 1 AND p > 990", "WHERE s = 1 AND p > 990 ORDER BY _key"] {
+        assert_eq!(store.reply(&argument(sql, 50)).unwrap()["partial"], true);
+        assert_eq!(keys(&store.all(argument(sql, 50)).unwrap().into()), "k993k997");
+    }
+    fails(
+        store.reply(&argument("WHERE s = 1 ORDER BY p DESC", 50)),
+        ScanBudgetExceeded,
+        "\"s, p desc\"",
+    );
+    fails(store.reply(&argument("SELECT COUNT(*)", 999)), ScanBudgetExceeded, "aggregate");
+    assert_eq!(
+        store.reply(&argument("SELECT COUNT(*)", 1_000)).unwrap()["rows"][0]["count"],
+        1_000
+    );
+    assert_eq!(
+        store.text("SELECT s GROUP BY s ORDER BY SUM(p) DESC LIMIT 2"),
+        r#"[{"s":3},{"s":2}]"#
+    );
+}
