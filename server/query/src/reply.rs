@@ -117,7 +117,7 @@ impl ReplyMessage {
                 schema,
                 &Vec::from_iter(cursor.iter().chain(&partial)),
             ),
-            _ => RowMessage::for_columns(message, columns, bound),
+            _ => RowMessage::for_columns(message, schema, columns, bound),
         };
         let in_list = |list: FieldDescriptor| match (list.kind(), &bound.columns[..]) {
             (Kind::Message(message), _) if WellKnown::of(&message).is_none() => {

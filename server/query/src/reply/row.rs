@@ -13,6 +13,8 @@ use crate::{
     wire,
 };
 
+const KEY_OPTION: &str = "callboard.options.v1.actor_id";
+
 #[derive(Debug)]
 pub(super) struct RowMessage {
     /// The message, if the row is the state itself.
@@ -46,20 +48,26 @@ pub(super) fn column_field(
 }
 
 impl RowMessage {
-    fn empty(message: &MessageDescriptor) -> Self {
+    fn empty(message: &MessageDescriptor, schema: &StateSchema) -> Self {
+        // An empty field of the state is a stored value. Only Callboard's own option declares that it equals the key.
+        let is_stored = |field: &FieldDescriptor| {
+            schema.descriptor().is_some_and(|state| field_named(&state, field.name()).is_some())
+                && field.options().extensions().all(|it| it.0.full_name() != KEY_OPTION)
+        };
         Self {
             state: None,
             fields: Vec::new(),
-            key_fields: message.fields().filter(takes_key).collect(),
+            key_fields: message.fields().filter(|it| takes_key(it) && !is_stored(it)).collect(),
         }
     }
 
     pub(super) fn for_columns(
         message: &MessageDescriptor,
+        schema: &StateSchema,
         columns: &[Column],
         bound: &Bound,
     ) -> Result<Self, String> {
-        let mut row = Self::empty(message);
+        let mut row = Self::empty(message, schema);
         for (position, (column, term)) in columns.iter().zip(&bound.columns).enumerate() {
             let target = column_field(message, column).ok_or_else(|| {
                 format!("{}. Rename the column with AS", unknown_field(message, &column.name))
@@ -68,6 +76,7 @@ impl RowMessage {
                 return Err(format!("two columns fill {}; rename one with AS", target.full_name()));
             }
             check_column(bound, *term, &target, target.is_list())?;
+            row.key_fields.retain(|it| *it != target || is_key(it));
             row.fields.push((target, Content::Column(position)));
         }
         Ok(row)
@@ -79,7 +88,7 @@ impl RowMessage {
         schema: &StateSchema,
         paging: &[&FieldDescriptor],
     ) -> Result<Self, String> {
-        let mut row = Self::empty(message);
+        let mut row = Self::empty(message, schema);
         if message.full_name() == schema.message {
             return Ok(Self { state: Some(message.clone()), ..row });
         }

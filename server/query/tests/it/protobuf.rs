@@ -211,6 +211,16 @@ fn replies_are_filled_by_name() {
 }
 
 #[test]
+fn an_empty_value_is_not_replaced_by_the_key() {
+    let mut store =
+        Store::with(StateSchema { message: "test.Summary".into(), ..schema() }, false, &[]);
+    store.fill([("a", message("Summary", json!({})))]);
+    for (store, sql) in [(store, "SELECT *"), (lots(), "SELECT title AS key LIMIT 1")] {
+        assert_eq!(call(&store, sql, "Summaries", json!({}), &[]).unwrap(), json!({"rows": [{}]}));
+    }
+}
+
+#[test]
 fn requests_carry_parameters_and_paging() {
     let (store, sql) =
         (lots(), "SELECT _key WHERE (status = :status OR :status IS NULL) AND price IN :prices");
