@@ -1,0 +1,62 @@
+"""A host whose types are declared by its argument: a JSON object of class keywords by type."""
+
+import asyncio
+import json
+import sys
+from datetime import timedelta
+
+from callboard import Change, Context, History, JsonActor, LogSettings, Source, action, serve
+
+
+def actor_type(name, sources=(), log=None, broken=False, **keywords):
+    log = dict(log or {})
+    if "max_age" in log:
+        log["max_age"] = timedelta(seconds=log["max_age"])
+
+    class Declared(
+        JsonActor[dict],
+        sources=[Source(action="count", **source) for source in sources],
+        log=LogSettings(**log),
+        history=History(revisions=3),
+        **keywords,
+    ):
+        type_name = name
+
+        @action()
+        async def set(self, ctx: Context[dict], fields: dict) -> None:
+            ctx.tags.update(fields.pop("tags", {}))
+            for entry in fields.pop("log", []):
+                ctx.append_log(entry)
+            if fields.pop("fail", False):
+                raise ValueError("the test asked for a failure")
+            ctx.state.update(fields)
+
+        @action()
+        async def write(self, ctx: Context[dict], fields: dict) -> None:
+            """Also numbers its calls, in the state and in the log."""
+            ctx.state.update(fields, writes=ctx.state.get("writes", 0) + 1)
+            ctx.append_log(ctx.state["writes"])
+
+        @action()
+        async def remove(self, ctx: Context[dict]) -> None:
+            ctx.delete()
+
+        @action()
+        async def count(self, ctx: Context[dict], change: Change[dict]) -> None:
+            """Sums prices. Records each change that does not continue from the previous one."""
+            if broken:
+                raise ValueError("this version has a bug")
+            seen = ctx.state.setdefault("seen", {})
+            if seen.pop(change.source.key, None) != change.before:
+                ctx.state["gaps"] = ctx.state.get("gaps", 0) + 1
+            if change.after is not None:
+                seen[change.source.key] = change.after
+            before, after = ((it or {}).get("price", 0) for it in (change.before, change.after))
+            ctx.state["price"] = ctx.state.get("price", 0) + after - before
+            ctx.state["changes"] = ctx.state.get("changes", 0) + 1
+
+    return Declared
+
+
+types = json.loads(sys.argv[1])
+asyncio.run(serve(*(actor_type(name, **keywords) for name, keywords in types.items())))

@@ -1,0 +1,86 @@
+"""Projections on one node."""
+
+import pytest
+
+from deployment import CallError
+from processes import eventually
+
+BY_SELLER = {"sources": [{"type": "Lot", "key": "seller", "fields": ["price"]}]}
+
+
+def totals(client, actor_type="Seller"):
+    client.run("projections", "list", "--wait")
+    states = client.states(actor_type)
+    assert not any("gaps" in state for state in states.values())
+    return {key: state["price"] for key, state in states.items()}
+
+
+def status(client):
+    return client.run("projections", "list", "Seller")["items"][0]
+
+
+def test_a_projection_follows_existing_changed_moved_imported_and_purged_actors(app):
+    client = app.start()
+    app.host(Lot={})
+    client.call("Lot/a/set", seller="ada", price=1)
+    app.host(Seller=BY_SELLER, Copy={"sources": [{"type": "Seller", "fields": ["price"]}]})
+    client.call("Lot/b/set", seller="ada", price=2)
+    client.call("Lot/b/set", title="not a projected field")
+    client.call("Lot/c/set", price=4)
+    assert totals(client) == {"ada": 3}
+    assert client.states("Seller")["ada"]["changes"] == 2
+    client.call("Lot/b/set", seller="bob")
+    app.load("Lot", {"c": {"seller": "bob", "price": 8}})
+    client.run("purge", "--type", "Lot", "--key", "a", "--yes")
+    assert totals(client) == totals(client, "Copy") == {"ada": 0, "bob": 10}
+    with pytest.raises(CallError, match="internal"):
+        client.call("Seller/ada/count")
+    assert "cycle" in app.rejection(Lot={"sources": [{"type": "Copy"}]})
+
+
+def test_changes_wait_visibly_and_in_order_until_a_failing_projection_is_fixed(app):
+    client = app.start()
+    app.host(Lot={})
+    broken = app.host(Seller=BY_SELLER | {"broken": True})
+    for price in range(5):
+        client.call("Lot/a/set", seller="ada", price=price)
+    eventually(lambda: "this version has a bug" in str(client.run("failures")))
+    source = status(client)
+    assert (source["pending"], source["lagMs"] > 0) == (5, True)
+    app.host(broken, Seller=BY_SELLER)
+    assert totals(client) == {"ada": 4}
+
+
+def test_a_rebuild_applies_changed_sources_and_drops_the_changes_of_the_old_generation(app):
+    client = app.start()
+    app.host(Lot={})
+    old = app.host(Seller=BY_SELLER)
+    client.call("Lot/a/set", seller="ada", buyer="bob", price=1)
+    assert totals(client) == {"ada": 1}
+    by_buyer = {"sources": [{"type": "Lot", "key": "buyer"}]}
+    app.stop(app.host(old, Seller=by_buyer))
+    client.call("Lot/a/set", price=2)
+    assert status(client)["needsRebuild"]
+    client.run("projections", "rebuild", "Seller", "--yes")
+    app.host(Seller=by_buyer)
+    assert totals(client) == {"bob": 2}
+    assert not status(client)["needsRebuild"]
+
+
+def test_a_change_that_cannot_be_sent_is_a_dead_letter_and_does_not_stop_its_source(app):
+    client = app.start()
+    app.host(Lot={}, Seller={"sources": [{"type": "Lot", "key": "seller"}]})
+    client.call("Lot/a/set", seller="x" * 600)
+    app.load("Lot", {"b": {"seller": "ada", "text": "x" * 1_100_000}})
+    eventually(lambda: status(client)["deadLetters"] == 2)
+    assert "Limit the source to the fields" in str(client.run("dead-letters", "list"))
+
+
+def test_a_source_with_actions_sends_each_of_their_turns_and_is_not_rebuilt_by_accident(app):
+    client = app.start()
+    app.host(Lot={}, Seller={"sources": [{"type": "Lot", "source_actions": ["set"]}]})
+    for action in ["set", "write", "set", "remove"]:
+        client.call(f"Lot/a/{action}", price=1)
+    client.run("projections", "list", "--wait")
+    assert client.attempt("projections", "rebuild", "Seller", "--yes").returncode != 0
+    assert client.states("Seller")["a"]["changes"] == 2

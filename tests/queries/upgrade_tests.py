@@ -1,0 +1,56 @@
+"""The stores that earlier releases wrote can be indexed."""
+
+import subprocess
+
+import pytest
+
+from deployment import ENCRYPTED, SCRIPTS
+from processes import ROOT
+
+HOST = """
+import asyncio
+from callboard import Context, JsonActor, action, serve
+
+class Counter(JsonActor[int], indexes={"byTotal": "_state plaintext"}):
+    @action()
+    async def add(self, ctx: Context[int], amount: int) -> None:
+        ctx.state += amount
+        ctx.append_log(amount)
+
+asyncio.run(serve(Counter))
+"""
+ARCHIVES = [
+    "26fb2f1-sqlite",
+    "26fb2f1-postgres",
+    "d9b5258e-sqlite",
+    "d9b5258e-encrypted",
+    "d9b5258e-postgres",
+    "d9b5258e-mysql",
+]
+
+
+@pytest.mark.parametrize("archive", ARCHIVES)
+def test_a_store_of_a_release_can_be_indexed(app, archive):
+    data = app.folder / "node0"
+    data.mkdir()
+    subprocess.run(
+        ["tar", "-xzf", ROOT / f"tests/tests/it/upgrade/{archive}.tar.gz", "-C", data], check=True
+    )
+    if archive.endswith("postgres"):
+        url, _ = app.use_database("postgres")
+        subprocess.run(
+            ["psql", "-qv", "ON_ERROR_STOP=1", "-f", data / "store.sql", url], check=True
+        )
+    elif archive.endswith("mysql"):
+        _, folder = app.use_database("mariadb")
+        subprocess.run(
+            [*SCRIPTS["mariadb"], "sql", folder, f"USE callboard;\nsource {data}/store.sql"],
+            check=True,
+        )
+    client = app.start(**(ENCRYPTED if archive.endswith("encrypted") else {}))
+    app.run_host("-c", HOST)
+    ranked = "FROM Counter WHERE _state > 0 ORDER BY _state DESC"
+    assert client.keys(ranked) == ["a", "Zoë 🎭", "b"]
+    client.send("/Counter/b/add", 100)
+    assert client.keys(ranked) == ["b", "a", "Zoë 🎭"]
+    assert client.log("Counter/b") == [(1, 100)]
