@@ -235,6 +235,17 @@ tests:
         exp_samples:
           - { labels: '{alertname="CallboardEncryptionKeyNeedsRotation", job="callboard", key="first"}', value: 1 }
 
+  - name: one projection is stuck, and another one keeps up
+    interval: 1m
+    input_series:
+      - { series: 'callboard_projection_lag_seconds{job="callboard", instance="a", system="shop", type="Sales"}', values: 0+60x15 }
+      - { series: 'callboard_projection_lag_seconds{job="callboard", instance="a", system="shop", type="Stock"}', values: 2x15 }
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 15m
+        exp_samples:
+          - { labels: '{alertname="CallboardProjectionLagging", job="callboard", system="shop", type="Sales"}', value: 1 }
+
   - name: a state has just come near the limit, and another one did long ago
     interval: 1m
     input_series:
