@@ -32,6 +32,7 @@ def programs(tmp_path: Path) -> Path:
         "greeter.py",
         "caller.py",
         "test_greeter.py",
+        "invoices.py",
         "jobs.py",
         "lots.py",
         "orders.py",
@@ -53,7 +54,8 @@ def the_test_of_the_readme_passes(programs: Path) -> None:
 
 def all_programs_of_the_readme_pass_mypy(programs: Path) -> None:
     names = ["greeter.py", "caller.py", "jobs.py", "orders.py", "reports.py", "trips.py"]
-    command = [sys.executable, "-m", "mypy", "--strict", *names, "lots.py", "watch.py", "web.py"]
+    names += ["invoices.py", "lots.py", "watch.py", "web.py"]
+    command = [sys.executable, "-m", "mypy", "--strict", *names]
     done = subprocess.run(command, cwd=programs, capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stdout
 

@@ -15,6 +15,7 @@ import type { EndpointOptions } from "@callboard/sdk/http";
 import { Actor, defineActor, ExactNumber, fetchHandler, requestListener, silentLogger, to } from "@callboard/sdk/http";
 
 import { counter } from "../samples/counter.js";
+import { debt, invoice } from "../samples/invoices.js";
 import type { RealNode } from "./support/real-node.js";
 import { advance, devNode, until } from "./support/real-node.js";
 
@@ -184,4 +185,21 @@ test("the guide's serverless function does not load gRPC", () => {
   };
   assert.match(modulesOf("counter"), /grpc-js/);
   assert.doesNotMatch(modulesOf("serverless"), /grpc-js/);
+});
+
+test("an HTTP host has queries, projections and logs", async () => {
+  const auditor = defineActor({
+    type: "Auditor",
+    actions: {
+      async audit(ctx) {
+        const { rows } = await ctx.query(invoice, "unpaid", { least: 5 });
+        const { entries } = await ctx.readLog({ actor: ctx.ref(invoice, rows[0]?.key) });
+        return entries.map(({ value }) => value);
+      },
+    },
+  });
+  const { client } = await proxiedNode(await listen(requestListener({ ...options, actors: [invoice, debt, auditor, counter] })));
+  await client.ref(invoice, "i1").update({ customer: "ada", due: 7 });
+  assert.deepEqual(await client.ref(auditor, "a").audit(), [{ due: 7 }]);
+  assert.deepEqual((await until(() => client.getState(debt, "ada"), ({ exists }) => exists)).state, { total: 7 });
 });

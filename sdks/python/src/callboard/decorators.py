@@ -122,12 +122,11 @@ def with_options(cls: type[Any], base: ActorDef[Any]) -> ActorDef[Any]:
 
 def _internal_methods(definition: ActorDef[Any]) -> set[str]:
     """Returns the RPCs of a type's service that have the option `internal`."""
-    services = {} if definition.file is None else definition.file.services_by_name
-    name = definition.service.rpartition(".")[2]
+    service = definition.service_descriptor
     option = options_pb2.DESCRIPTOR.extensions_by_name["action"]
     return {
         method.name
-        for method in (services[name].methods if name in services else ())
+        for method in (() if service is None else service.methods)
         if method.GetOptions().Extensions[option].internal
     }
 

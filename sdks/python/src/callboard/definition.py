@@ -301,6 +301,12 @@ class ActorDef(Generic[S]):
         return StateCodec(self.state, self.settings.state_version, self.migrate, self.migrate_bytes)
 
     @property
+    def service_descriptor(self) -> Any:
+        """The descriptor of the proto service, or None."""
+        services = {} if self.file is None else self.file.services_by_name
+        return services.get(self.service.rpartition(".")[2])
+
+    @property
     def durable(self) -> bool:
         """True if the state is committed before each reply is sent."""
         return self.kind != Kind.POOLED and self.settings.durability == Durability.DURABLE

@@ -51,7 +51,7 @@ def _declares(definition: Any) -> bool:
 
 def _service_declares(definition: ActorTypeDefinition) -> bool:
     try:
-        service = descriptor_pool.Default().FindServiceByName(definition.service)
+        service: Any = descriptor_pool.Default().FindServiceByName(definition.service)
     except KeyError:
         return False
     option = options_pb2.DESCRIPTOR.extensions_by_name["actor"]

@@ -12,7 +12,7 @@ from datetime import timedelta
 from typing import Any, TypeVar
 
 from . import logs
-from .callids import KEY_ENTRY, CallIds, derived_id
+from .callids import FIRST_READ_INDEX, KEY_ENTRY, CallIds, derived_id
 from .codec import fill_payload
 from .definition import ActionDef, ActorDef
 from .errors import CallError, Code
@@ -43,6 +43,7 @@ class RunningTurn:
         "_executor",
         "_metadata",
         "_next_call",
+        "_next_read",
         "_thread_wait",
         "_timeout",
         "actor",
@@ -107,6 +108,7 @@ class RunningTurn:
         #: The turn's span, if tracing is enabled.
         self.span: TurnSpan | None = None
         self._next_call = 0
+        self._next_read = FIRST_READ_INDEX
         #: The request ids for calls in a saga step, or None outside a step.
         self.names: CallIds | None = None
         self._calls: dict[int, asyncio.Future[Payload]] | None = None
@@ -251,16 +253,20 @@ class RunningTurn:
         frame = self.link.link.frame(len(call.payload.data))
         if frame is None:
             raise link_broken()
-        names = self.names
+        names = None if action.query else self.names
         number = 0 if names is None else names.next()
-        if names is not None:
-            call.request_id = names.id(number)
-            call.metadata[KEY_ENTRY] = f"{names.key}/{number}"
-        elif KEY_ENTRY in self._metadata:
-            call.request_id = derived_id(self._metadata[KEY_ENTRY], self.me, self._next_call)
+        if action.query:
+            call.call_index = self._next_read
+            self._next_read += 1
+        else:
+            if names is not None:
+                call.request_id = names.id(number)
+                call.metadata[KEY_ENTRY] = f"{names.key}/{number}"
+            elif KEY_ENTRY in self._metadata:
+                call.request_id = derived_id(self._metadata[KEY_ENTRY], self.me, self._next_call)
+            self._next_call += 1
         frame.call.CopyFrom(call)
-        index = self._next_call
-        self._next_call += 1
+        index = call.call_index
         if self._calls is None:
             self._calls = {}
         answer: asyncio.Future[Payload] = self._executor.loop.create_future()

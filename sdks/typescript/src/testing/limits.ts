@@ -9,6 +9,7 @@ import type { Payload } from "../gen/callboard/type/v1/type_pb.js";
 import * as frames from "../host/frames.js";
 import type { ActorAddress } from "../invoker.js";
 import type { CallRequest } from "../turn/calls.js";
+import { FIRST_READ_INDEX } from "../turn/calls.js";
 import type { TurnCompletion } from "../turn/execution.js";
 import type { TurnWorkflow } from "../turn/outputs.js";
 import { TIMER_ENTRY } from "../turn/timers.js";
@@ -85,7 +86,7 @@ export function checkCall({ target, payload, metadata = {}, requestId = "" }: Ch
 
 /** @throws CallboardError if a node would reject this call from inside a turn. */
 export function checkTurnCall(call: CallRequest): void {
-  ensure(call.index < TURN_CALLS_MAX, `a turn can make at most ${TURN_CALLS_MAX} calls; split the work`);
+  ensure(call.index % FIRST_READ_INDEX < TURN_CALLS_MAX, `a turn can make at most ${TURN_CALLS_MAX} calls; split the work`);
   if (!call.action.query) {
     checkAction(call.action.name);
   }

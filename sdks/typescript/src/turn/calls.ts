@@ -52,6 +52,11 @@ export interface CallIdScheme {
 /** The metadata entry with a call's idempotency key, which stays the same when the call gets a new request id. */
 const KEY_ENTRY = "callboard-key";
 const HASH_DIGITS = 8;
+/**
+ * The index of a turn's first query or log read. Reads are numbered separately: a repeated turn may read another number
+ * of pages, which must not change the ids of its other calls.
+ */
+export const FIRST_READ_INDEX = 1_000_000;
 
 /** The result of a call. */
 export type CallOutcome =
@@ -74,6 +79,7 @@ export class TurnCalls {
   readonly #execution: Execution;
   #pending: Map<number, Pending> | undefined;
   #next = 0;
+  #nextRead = FIRST_READ_INDEX;
   /** The id scheme for further calls; undefined to derive ids from the turn. */
   naming: CallIdScheme | undefined;
 
@@ -102,20 +108,20 @@ export class TurnCalls {
     if (options.signal?.aborted === true) {
       return Promise.reject(cancelledByCaller(options.signal));
     }
-    const { naming } = this;
+    const naming = action.query ? undefined : this.naming;
     const named = naming && { naming, number: naming.next++ };
     const key = named && `${named.naming.prefix}/${named.number}`;
     const request: CallRequest = {
-      index: this.#next,
+      index: action.query ? this.#nextRead++ : this.#next,
       target: checkedAddress(target),
       action,
       argument,
       payload: action.input.encode(argument) as Payload | undefined,
       timeoutMs: options.timeout === undefined ? 0 : Math.max(1, toMillis(options.timeout)),
       metadata: { ...withTrace(options.metadata, execution.trace), ...(key && { [KEY_ENTRY]: key }) },
-      requestId: named === undefined || key === undefined ? this.#derivedId() : idOf(named.naming, named.number),
+      requestId: action.query ? "" : named === undefined ? this.#derivedId() : idOf(named.naming, named.number),
     };
-    this.#next += 1;
+    this.#next += action.query ? 0 : 1;
     const leaveSignal = onAbort(options.signal, () => this.#take(request.index)?.reject(cancelledByCaller(options.signal)));
     const reply = new Promise<unknown>((resolve, reject) => {
       (this.#pending ??= new Map()).set(request.index, { target, action, named, leaveSignal, resolve, reject });

@@ -32,7 +32,7 @@ from .model import (
     Request,
 )
 from .replay import Played, play
-from .rules import is_query, needs_node, refuse_internal, refuse_stream
+from .rules import needs_node, refuse_internal, refuse_stream
 from .simulatednode import SimulatedNode, type_name
 
 if TYPE_CHECKING:
@@ -328,7 +328,7 @@ class TestKit(Generic[S, R]):
     ) -> Request:
         if target.type not in self._node.actors:
             raise LookupError(f"the kit does not run actor type {target.type}: add it with kit.add")
-        if is_query(self._node.actors[target.type], action.name):
+        if action.query:
             raise needs_node(target.type, action.name)
         special, self._next = self._next, _Next()
         if special.caller is None:

@@ -10,9 +10,12 @@ from typing import Any
 from ..actorlog import LogEntry
 from ..codec import JSON, any_payload, any_value
 from ..declarations import LogSettings
+from ..definition import ActorDef
 from ..errors import CallError, Code
 from ..protocol.callboard.host.v1.host_pb2 import Workflow
+from ..protocol.callboard.options.v1 import options_pb2
 from ..protocol.callboard.type.v1.type_pb2 import Payload
+from ..times import from_span
 
 PAGE_ENTRIES_DEFAULT = 100
 PAGE_ENTRIES_MAX = 1000
@@ -21,8 +24,8 @@ PAGE_ENTRIES_MAX = 1000
 class MemoryLog:
     """Keeps committed entries, and serves `$log` as a node does."""
 
-    def __init__(self, settings: LogSettings | None) -> None:
-        self._settings = settings or LogSettings()
+    def __init__(self, definition: ActorDef[Any]) -> None:
+        self._settings = definition.settings.log or _proto_settings(definition.service_descriptor)
         self._entries: list[LogEntry[Payload]] = []
         self._position = 0
 
@@ -53,6 +56,13 @@ class MemoryLog:
             found.reverse()
         page = [_to_json(one) for one in found[:limit]]
         return any_payload({"entries": page, "more": len(found) > limit})
+
+
+def _proto_settings(service: Any) -> LogSettings:
+    if service is None:
+        return LogSettings()
+    log = service.GetOptions().Extensions[options_pb2.DESCRIPTOR.extensions_by_name["actor"]].log
+    return LogSettings(log.max_entries, from_span(log.max_age_ms))
 
 
 def _to_json(entry: LogEntry[Payload]) -> dict[str, Any]:

@@ -99,7 +99,7 @@ class ActorRecord:
     log: MemoryLog = field(init=False)
 
     def __post_init__(self) -> None:
-        self.log = MemoryLog(self.bound.definition.settings.log)
+        self.log = MemoryLog(self.bound.definition)
 
     def has_timer(self, timer: PendingTimer) -> bool:
         """Returns False if the timer was replaced or cancelled, or its call has completed."""

@@ -102,15 +102,6 @@ def refuse_stream(bound: BoundActor | None, name: str) -> None:
         raise CallError(Code.INVALID_ARGUMENT, "INVALID_ARGUMENT", text)
 
 
-def is_query(bound: BoundActor, name: str) -> bool:
-    """Returns whether the type declares this query, in its settings or in its proto."""
-    definition = bound.definition
-    services = {} if definition.file is None else definition.file.services_by_name
-    service = services.get(definition.service.rpartition(".")[2])
-    is_method = service is not None and name in service.methods_by_name
-    return name not in bound.actions and (is_method or name in definition.settings.queries)
-
-
 def needs_node(actor_type: str, query: str) -> CallError:
     """Returns the error for a query, which the kit cannot run."""
     return CallError(

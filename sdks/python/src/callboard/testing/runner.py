@@ -10,6 +10,7 @@ from typing import Any
 
 from ..actor import BoundActor
 from ..actorlog import READ_LOG
+from ..callids import FIRST_READ_INDEX
 from ..context import PRINCIPAL_ENTRY
 from ..errors import CallError, Code, Retry
 from ..executor import Executor
@@ -153,7 +154,7 @@ class TurnRunner:
         if attempt is None:
             return
         try:
-            if call.call_index >= limits.TURN_CALLS_MAX:
+            if call.call_index % FIRST_READ_INDEX >= limits.TURN_CALLS_MAX:
                 text = f"a turn can make at most {limits.TURN_CALLS_MAX} calls; split the work"
                 raise CallError(Code.INVALID_ARGUMENT, "INVALID_ARGUMENT", text)
             if call.action != READ_LOG.name:

@@ -11,6 +11,7 @@ from typing import Any
 
 from ..actor import BoundActor
 from ..actorlog import READ_LOG
+from ..callids import FIRST_READ_INDEX
 from ..codec import any_payload, any_value
 from ..definition import INIT_ACTIONS, ActorDef, Kind
 from ..errors import CallError, Code, Retry
@@ -23,7 +24,7 @@ from .clock import VirtualClock
 from .limits import CHAIN_MAX, check_type
 from .model import ActorRecord, CallFailedError, Effect, Fault, Request
 from .outgoing import Outgoing
-from .rules import OUTCOME_WINDOW, is_outcome, is_query, needs_node, refuse_stream, streams
+from .rules import OUTCOME_WINDOW, is_outcome, needs_node, refuse_stream, streams
 from .runner import TurnRunner
 
 
@@ -261,11 +262,11 @@ class SimulatedNode:
         )
         bound = self.actors.get(target.type)
         is_stubbed = call.action in self.stubs.get(target.type, {})
-        if bound is not None and not is_stubbed:
-            if call.action == READ_LOG.name:
-                return self.record(target).log.read(effect.argument or {}, self.clock.now())
-            if is_query(bound, call.action):
+        if call.call_index >= FIRST_READ_INDEX and not is_stubbed:
+            if call.action != READ_LOG.name:
                 raise needs_node(target.type, call.action)
+            if bound is not None:
+                return self.record(target).log.read(effect.argument or {}, self.clock.now())
         self.outgoing.calls.append(effect)
         chain = (*request.chain, request.target)
         if target in chain:
