@@ -90,8 +90,8 @@ test("every request that the document describes is accepted, and its reply fits 
     }
   };
   for (const [template, item] of Object.entries(shop.paths)) {
-    // Skip `Fail`, which always fails, and the state routes, whose state may not exist yet.
-    for (const [method, operation] of Object.entries(item).filter(([, { operationId }]) => !/_(Fail|state)$/.test(operationId))) {
+    // Skip `Fail`, which always fails, the state routes, whose state may not exist yet, and ad-hoc queries, which need SQL.
+    for (const [method, operation] of Object.entries(item).filter(([, { operationId }]) => !/_(Fail|state|run)$/.test(operationId))) {
       const derived = [...requests.of(template, operation, isNew)];
       while (derived.length > 0) {
         await Promise.all(derived.splice(0, 16).map((request) => check(method, operation, request)));
@@ -123,7 +123,7 @@ test("a JSON actor has its declared schemas, and no path for an internal action"
   const document = await ok("GET /openapi.json?system=carts");
   assert.deepEqual(await new Validator().validate(structuredClone(document)), { valid: true });
   const paths = Object.keys(document.paths).filter((path) => path.includes("Cart"));
-  assert.deepEqual(paths.sort(), ["/v1/carts/Cart/{key}", "/v1/carts/Cart/{key}/add"]);
+  assert.deepEqual(paths.sort(), ["/v1/carts/Cart/{key}", "/v1/carts/Cart/{key}/:log", "/v1/carts/Cart/{key}/add"]);
   const types = astToString(await generate(document));
   assert.match(types, /"Cart-add-Argument": components\["schemas"\]\["Cart-add-Argument.Part"\]\[\];/);
   assert.match(types, /"Cart-add-Result": number;/);

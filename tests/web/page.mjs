@@ -4,3 +4,4 @@ export { createConnectTransport, createGrpcWebTransport } from "@connectrpc/conn
 
 export { GatewayService } from "./build/es/callboard/gateway/v1/gateway_pb.js";
 export { BookSchema, Shelf } from "./build/es/library_pb.js";
+export { Lot } from "./build/es/lots_pb.js";

@@ -21,6 +21,9 @@ use crate::{
     services::{Service, rule::Rule},
 };
 
+/// The largest documented position in a log. It is the largest integer that every JSON parser reads exactly.
+const POSITION_MAX: u64 = (1 << 53) - 1;
+
 impl Document<'_> {
     /// Adds `GET` and `POST /v1/SYSTEM/TYPE:NAME`. `state` is the schema of the type's state.
     pub(super) fn add_query(
@@ -98,7 +101,8 @@ impl Document<'_> {
             "entries": { "type": "array", "items": entry },
             "more": { "type": "boolean" },
         } });
-        let position = json!({ "type": "integer", "format": "int64", "minimum": 0 });
+        let position =
+            json!({ "type": "integer", "format": "int64", "minimum": 0, "maximum": POSITION_MAX });
         let mut operation = Operation::of_query("GET", &content(JSON, &reply));
         operation.json["description"] = "Reads or follows the actor's log.".into();
         operation.parameters.extend([

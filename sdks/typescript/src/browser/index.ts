@@ -1,0 +1,6 @@
+/** The client for web pages: calls, channels, live queries and logs on one WebSocket. It has no dependencies. */
+export type { Duration } from "../duration.js";
+export { ExactNumber } from "../json/exact-number.js";
+export { Client, connect } from "./client.js";
+export { CallboardError } from "./errors.js";
+export type * from "./types.js";
