@@ -4,6 +4,7 @@ set -eu
 
 callboard -q access allow 'jwt:*' caller Lot --action bid
 callboard -q access allow 'jwt:*' caller Lot --action show
+callboard -q access allow 'jwt:*' caller Lot --action openLots
 callboard -q access allow 'jwt:*' subscriber '#lot-*'
 
 callboard -q access allow 'jwt:*' caller 'Wallet/{subject}' --action show

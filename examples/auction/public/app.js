@@ -1,8 +1,11 @@
-// The page calls the node directly, with the user's own token. It needs no library.
+// The page calls the node directly, with the user's own token. Calls, channels and the live query share one WebSocket.
+import { connect } from "@callboard/sdk/browser";
+
 const element = (id) => document.getElementById(id);
-const lotKey = new URLSearchParams(location.search).get("lot") ?? "vase";
 const config = fetch("config.json").then((response) => response.json());
-let token;
+let client;
+let lotKey;
+let leaveLot;
 let lotVersion = -1;
 let walletVersion = -1;
 
@@ -12,10 +15,8 @@ async function jsonOf(response) {
   return body;
 }
 
-async function call(type, key, action, argument) {
-  const url = `${(await config).node}/v1/default/${type}/${encodeURIComponent(key)}/${action}`;
-  const headers = { authorization: `Bearer ${token}` };
-  return jsonOf(await fetch(url, { method: "POST", headers, body: JSON.stringify(argument) }));
+async function fetchToken(name) {
+  return (await jsonOf(await fetch(`token?${new URLSearchParams({ name })}`, { method: "POST" }))).token;
 }
 
 function showError(error) {
@@ -47,26 +48,30 @@ function showWallet({ balance, held, version }) {
   element("wallet").textContent = `balance ${balance}, held ${held}`;
 }
 
-async function watch(user) {
-  // One connection carries both channels. EventSource cannot set a header, so the token goes in the query.
-  const query = new URLSearchParams([["channel", `lot-${lotKey}`], ["channel", `wallet-${user}`], ["access_token", token]]);
-  const events = new EventSource(`${(await config).node}/v1/channels?${query}`);
+function showOpenLots({ rows }) {
+  const items = rows.map(({ key, title, bids }) => {
+    const item = document.createElement("li");
+    const button = Object.assign(document.createElement("button"), { textContent: title, onclick: () => selectLot(key) });
+    item.append(button, bids[0] ? ` at ${bids[0].amount}` : " without bids");
+    return item;
+  });
+  element("lots").replaceChildren(...items);
+}
+
+/** Shows an actor's state, and then each state that it publishes. Returns a function that stops the updates. */
+function follow(actor, channel, show) {
   // Load the state only after the subscription has started. In the opposite order, the page would miss a bid that is
   // placed between the two steps.
-  const load = () => {
-    call("Lot", lotKey, "show").then(showLot, showError);
-    call("Wallet", user, "show").then(showWallet, showError);
-  };
-  events.addEventListener("subscribed", load);
-  events.addEventListener("missed", load);
-  events.onmessage = ({ data }) => {
-    const { channel, message } = JSON.parse(data);
-    (channel.startsWith("lot-") ? showLot : showWallet)(message);
-  };
-  // EventSource reconnects by itself, unless the node refused it, for example because the token expired.
-  events.onerror = () => {
-    if (events.readyState === EventSource.CLOSED) showError(new Error("Updates have stopped. Reload the page and sign in again."));
-  };
+  const load = () => client.call(actor, "show").then(show, showError);
+  return client.subscribe(channel, show, { onSubscribed: load, onMissed: load, onError: showError });
+}
+
+function selectLot(key) {
+  leaveLot?.();
+  [lotKey, lotVersion] = [key, -1];
+  // Hide the form until the new lot is shown, so that nobody bids on it under the old title.
+  element("bid").hidden = true;
+  leaveLot = follow({ type: "Lot", key }, `lot-${key}`, (lot) => key === lotKey && showLot(lot));
 }
 
 function onSubmit(id, handle) {
@@ -79,11 +84,16 @@ function onSubmit(id, handle) {
 
 onSubmit("sign-in", async (form) => {
   const name = form.get("user");
-  ({ token } = await jsonOf(await fetch(`token?${new URLSearchParams({ name })}`, { method: "POST" })));
+  const { node } = await config;
+  client?.close();
+  client = connect({ server: node, token: () => fetchToken(name) });
+  client.onStatus(({ state }) => (element("offline").hidden = state !== "reconnecting"));
   element("user").textContent = name;
   element("sign-in").hidden = true;
   element("auction").hidden = false;
-  await watch(name);
+  client.watch("Lot", "openLots", {}, showOpenLots, { onError: showError });
+  follow({ type: "Wallet", key: name }, `wallet-${name}`, showWallet);
+  selectLot(new URLSearchParams(location.search).get("lot") ?? "vase");
 });
 
-onSubmit("bid", async (form) => showLot(await call("Lot", lotKey, "bid", { amount: Number(form.get("amount")) })));
+onSubmit("bid", (form) => client.call({ type: "Lot", key: lotKey }, "bid", { amount: Number(form.get("amount")) }));

@@ -49,6 +49,9 @@ export const Lot = defineActor({
       bid: { argument: z.object({ amount: z.int().positive() }) },
     },
   },
+  indexes: { byStatus: "status, closesAtMs" },
+  // The node answers this query from the index, without calling any lot.
+  queries: { openLots: "SELECT _key, title, bids WHERE status = 'open' ORDER BY closesAtMs LIMIT 50" },
   perAction: { close: { internal: true } },
   actions: {
     open(ctx, { title, durationMs, extensionMs }) {

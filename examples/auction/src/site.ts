@@ -10,6 +10,9 @@ const FILES = new Map([
   ["/", { name: "index.html", type: "text/html; charset=utf-8" }],
   ["/app.js", { name: "app.js", type: "text/javascript" }],
 ]);
+/** The SDK's modules are served as they are, so that the example needs no bundler. */
+const SDK_FOLDER = new URL("..", import.meta.resolve("@callboard/sdk/browser"));
+const SDK_MODULE = /^\/sdk\/((?:[\w-]+\/)?[\w-]+\.js)$/;
 const NAME_LENGTH_MAX = 40;
 
 export interface Site {
@@ -39,6 +42,11 @@ export async function startSite(port: number): Promise<Site> {
     if (file) {
       const body = await readFile(new URL(`../../public/${file.name}`, import.meta.url));
       return void response.writeHead(200, { "content-type": file.type }).end(body);
+    }
+    const module = SDK_MODULE.exec(pathname)?.[1];
+    if (module) {
+      const body = await readFile(new URL(module, SDK_FOLDER));
+      return void response.writeHead(200, { "content-type": "text/javascript" }).end(body);
     }
     if (request.method === "POST" && pathname === "/token") {
       const name = searchParams.get("name") ?? "";

@@ -127,6 +127,18 @@ test("bidders bid, and see each other's bids and their own wallet change", async
   await bob.sees("balance 1000, held 150");
 });
 
+test("the list of open lots follows new lots and bids, and selects a lot", async (context) => {
+  const kim = await User.signIn(context, "kim", "none");
+  await openLot("globe", 3 * HOUR_MS);
+  await openLot("atlas", 2 * HOUR_MS);
+  await kim.page.getByRole("button", { name: "atlas" }).click();
+  await kim.bid(25);
+  await kim.sees("atlas at 25");
+  const listed = await kim.page.getByRole("list", { name: "Open lots" }).getByRole("listitem").allTextContents();
+  assert.deepEqual(listed.slice(-2), ["atlas at 25", "globe without bids"]);
+  await kim.isRefused("/v1/default:query", { sql: "SELECT * FROM Wallet" });
+});
+
 test("a bid is charged to the caller, whatever name the request carries", async (context) => {
   await openLot("clock");
   const [cy, dee] = [await User.signIn(context, "cy", "clock"), await User.signIn(context, "dee", "clock")];
@@ -229,11 +241,13 @@ test("the timer closes the lot, and a late bid extends it", async (context) => {
   const [opened] = await Promise.all([openLot("ring", 10_000, 13_000), openLot("unsold", 10_000)]);
   await joe.bid(40);
   await joe.sees("40 by joe");
+  await joe.sees("ring at 40");
   const { closesAtMs } = await lot("ring").show();
   assert.ok(closesAtMs >= opened.closesAtMs + 3_000);
 
   await joe.sees("Sold for 40.");
   assert.ok(Date.now() >= closesAtMs - 100, "the first timer closed the lot");
+  await joe.page.getByText("ring at 40").waitFor({ state: "detached" });
   await joe.sees("balance 960, held 0");
   assert.match((await joe.fetch("/v1/default/Lot/ring/bid", { amount: 50 })).text, /NOT_OPEN/);
   assert.equal((await lot("unsold").show()).status, "closed");
