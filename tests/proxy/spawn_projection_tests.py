@@ -1,13 +1,17 @@
 """Spawn's projections and views."""
 
+import os
+import sys
+
 import pytest
 
-from processes import ROOT, Proxy, eventually
+from processes import ROOT, Node, Proxy, eventually, run
 from spawn import NAMED, PROJECTION, UNNAMED, Application, SpawnError, encode, invocation
 
 # Spawn's applications declare no rpc for the action of a subject.
 RECORD = "rpc Record(ShelfState) returns (google.protobuf.Empty);"
-PROTO = (ROOT / "sdk-gen/tests/spawn/stock.proto").read_text().replace(RECORD, "")
+FOLDER = ROOT / "sdk-gen/tests/spawn"
+PROTO = (FOLDER / "stock.proto").read_text().replace(RECORD, "")
 
 
 def pack(name, message):
@@ -144,3 +148,20 @@ def test_unsupported_declarations_are_refused_by_name(stock):
 def test_an_application_without_projections_does_not_need_valid_protos(stock):
     stock.start(PROTO.replace("PROJECTION", "!"), kind=NAMED)
     stock.fill("s1", "tea", "north", 5)
+
+
+def test_a_ported_projection_has_one_actor_per_row_and_cannot_write_another(tmp_path):
+    generated = run(
+        "gen", "--lang", "python", "-I", FOLDER, "--out", tmp_path / "gen", "stock.proto"
+    )
+    assert generated.returncode == 0, generated.stderr
+    env = {"PYTHONPATH": f"{tmp_path}{os.pathsep}{ROOT / 'sdks/python/src'}"}
+    host = sys.executable, ROOT / "tests/proxy/stock_host.py"
+    with Node(tmp_path / "data", "--", *host, env=env) as node:
+        eventually(lambda: node.post("StockList:All", {})[0] == 200)
+        for shelf, sku in [("s1", "tea"), ("s2", "tea"), ("s3", "TEA")]:
+            node.call(f"Shelf/{shelf}/Fill", {"sku": sku, "units": 2})
+        eventually(lambda: "of the projection's new state" in node.run("failures", "-o", "json"))
+        eventually(lambda: (node.state("StockList/tea") or {}).get("units") == 4)
+        rows = node.call("StockList:All", {})["items"]
+        assert [(row["sku"], row["units"]) for row in rows] == [("tea", 4)]
