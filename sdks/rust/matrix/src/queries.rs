@@ -56,7 +56,7 @@ pub async fn run() -> callboard::Result<()> {
 
     let mut live = client.watch(LotQueries::watch_open(&request)).await?;
     assert_eq!(prices(&live.try_next().await?.unwrap()), [1, 2]);
-    let bid = BidRequest { price: 10, ..BidRequest::default() };
+    let bid = BidRequest { id: "a".into(), bidder: "bob".into(), price: 10 };
     client.call(LotRef::new("a").bid(&bid)).await?;
     assert_eq!(prices(&live.try_next().await?.unwrap()), [2, 3]);
 
