@@ -77,7 +77,7 @@ func (a Action[In, Out]) Ask(t Turn, key string, in In, opts ...Option) (Out, er
 
 // StartAsk is like Ask, but does not wait, so that nested calls can run concurrently.
 func (a Action[In, Out]) StartAsk(t Turn, key string, in In, opts ...Option) Pending[Out] {
-	result, err := t.current().startCall(a.target(key), a.name, in, opts)
+	result, err := t.current().startCall(a.target(key), a.name, in, opts, false)
 	if err != nil {
 		return failedCall[Out](err)
 	}

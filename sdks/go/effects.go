@@ -72,8 +72,12 @@ func (out *outgoing) effect() *hostv1.Effect {
 	}
 }
 
-// startCall sends a nested call.
-func (t *turn) startCall(to ActorID, action string, in any, opts []Option) (<-chan *hostv1.TurnCallResult, error) {
+// readIndexFirst is the call index of a turn's first query or log read. Reads are counted separately, because a repeated
+// turn may read a different number of pages. That must not change the request ids of its other calls.
+const readIndexFirst = 1_000_000
+
+// startCall sends a nested call, or a query or log read.
+func (t *turn) startCall(to ActorID, action string, in any, opts []Option, isRead bool) (<-chan *hostv1.TurnCallResult, error) {
 	if t.Err() != nil {
 		return nil, t.failWith(t.Err())
 	}
@@ -83,8 +87,12 @@ func (t *turn) startCall(to ActorID, action string, in any, opts []Option) (<-ch
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	index, count := t.callCount, &t.callCount
+	if isRead {
+		index, count = readIndexFirst+t.readCount, &t.readCount
+	}
 	call := &hostv1.TurnCall{
-		TurnId: t.frame.TurnId, CallIndex: t.callCount, Target: out.target, Action: action, Payload: out.payload,
+		TurnId: t.frame.TurnId, CallIndex: index, Target: out.target, Action: action, Payload: out.payload,
 		TimeoutMs: millis32(out.timeout), Metadata: out.metadata, RequestId: out.requestID,
 	}
 	// A saga retries a crashed step with a new request id but the same key. All SDKs derive the same ids from that key.
@@ -96,8 +104,8 @@ func (t *turn) startCall(to ActorID, action string, in any, opts []Option) (<-ch
 		return nil, err
 	}
 	result := make(chan *hostv1.TurnCallResult, 1)
-	put(&t.calls, t.callCount, result)
-	t.callCount++
+	put(&t.calls, index, result)
+	*count++
 	return result, nil
 }
 

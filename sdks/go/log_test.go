@@ -3,8 +3,11 @@ package callboard_test
 import (
 	"errors"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
+
+	"google.golang.org/grpc/codes"
 
 	"callboard.invalid/callboard"
 	"callboard.invalid/callboard/callboardtest"
@@ -55,4 +58,22 @@ func TestLogEntriesCanBeProtobufMessages(t *testing.T) {
 	equal(t, page.Entries[0].Value.Key, "a")
 	_, err = callboard.ReadLog[*typev1.LogSettings](t.Context(), node.Client, journalID, callboard.LogRange{})
 	failsWith(t, err, "callboard.type.v1.ActorId")
+}
+
+func TestARetryWithMoreLogReadsDoesNotRepeatACall(t *testing.T) {
+	var retried atomic.Bool
+	journals := journalType(func(ctx *journalContext, _ string) (string, error) {
+		if retried.Load() {
+			if _, err := callboard.AskLog[string](ctx, ctx.Self(), callboard.LogRange{}); err != nil {
+				return "", err
+			}
+		}
+		if _, err := record.Ask(ctx, "other", 1); err != nil || retried.Swap(true) {
+			return "", err
+		}
+		return "", callboard.Errorf(codes.Unavailable, "AGAIN", "try again").WithRetry(0)
+	})
+	node := callboardtest.Start(t, journals)
+	call(t, node.Client, probe, "")
+	equal(t, callboardtest.State(node, journals, "other").Entries, []int{1})
 }

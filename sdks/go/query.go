@@ -42,8 +42,7 @@ func (q Query[P, R]) Call(ctx context.Context, c *Client, parameters P, opts ...
 	return new(pageDecoder[R]).next(request.call(ctx, c))
 }
 
-// Ask is like Call, for actions. The page does not include the turn's own changes. The query takes a position among the
-// turn's calls; see [Action.Ask].
+// Ask is like Call, for actions. The page does not include the turn's own changes.
 func (q Query[P, R]) Ask(t Turn, parameters P, opts ...Option) (Page[R], error) {
 	request, err := q.request(parameters, opts)
 	if err != nil {

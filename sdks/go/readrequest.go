@@ -42,7 +42,7 @@ func (r *readRequest) call(ctx context.Context, c *Client) (*Payload, error) {
 }
 
 func (r *readRequest) ask(t Turn) (*Payload, error) {
-	result, err := t.current().startCall(r.target, r.name, r.argument, r.opts)
+	result, err := t.current().startCall(r.target, r.name, r.argument, r.opts, true)
 	if err != nil {
 		return nil, err
 	}

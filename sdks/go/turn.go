@@ -48,6 +48,7 @@ type turn struct {
 
 	calls     map[uint32]chan *hostv1.TurnCallResult
 	callCount uint32
+	readCount uint32
 
 	window   int64
 	granted  chan struct{} // not nil while a message waits for the window
