@@ -3,7 +3,8 @@ package io.callboard.sdk;
 import java.util.Iterator;
 
 /**
- * The messages of a streaming action. The stream can be iterated once, by one thread at a time.
+ * The messages of a streaming action, a live query or a followed log. The stream can be iterated once, by one thread at
+ * a time.
  *
  * <pre>{@code
  * try (ActionStream<Line> lines = journal.tail(range)) {

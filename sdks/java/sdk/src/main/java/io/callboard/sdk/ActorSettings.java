@@ -9,8 +9,8 @@ import java.util.Objects;
 
 /**
  * The optional settings of an actor type: timers, channel subscriptions, pool size, history, retry policies and
- * timeouts of actions, outcome retention, and the state version. Immutable; each {@code with} method returns a modified
- * copy.
+ * timeouts of actions, outcome retention, the state version, indexes, queries, sources and log settings. Immutable; each
+ * {@code with} method returns a modified copy.
  *
  * @param timers the actions that run at a fixed interval
  * @param subscriptions the channels that the actors subscribe to
@@ -19,6 +19,8 @@ import java.util.Objects;
  * @param actions the settings of individual actions, keyed by action name
  * @param outcomes how long the outcomes of calls are retained; zero for the server's default
  * @param version the version of the state
+ * @param queries the indexes, queries and projection sources
+ * @param log the settings of the log; null for those of the proto, or the defaults
  */
 public record ActorSettings(
     List<Timer> timers,
@@ -27,7 +29,9 @@ public record ActorSettings(
     History history,
     Map<String, ActionSettings> actions,
     Duration outcomes,
-    StateVersion version) {
+    StateVersion version,
+    QuerySettings queries,
+    LogSettings log) {
   /** The default settings. */
   public static final ActorSettings NONE = new ActorSettings(List.of(), List.of(), null, null);
 
@@ -43,6 +47,29 @@ public record ActorSettings(
     actions = Map.copyOf(actions);
     Objects.requireNonNull(outcomes, "outcomes");
     Objects.requireNonNull(version, "version");
+    Objects.requireNonNull(queries, "queries");
+  }
+
+  /**
+   * Creates settings without indexes, queries, sources or log settings.
+   *
+   * @param timers the actions that run at a fixed interval
+   * @param subscriptions the channels that the actors subscribe to
+   * @param pool the size limits of a pooled type; null for other types
+   * @param history the retention of committed revisions; null to keep no history
+   * @param actions the settings of individual actions, keyed by action name
+   * @param outcomes how long the outcomes of calls are retained; zero for the server's default
+   * @param version the version of the state
+   */
+  public ActorSettings(
+      List<Timer> timers,
+      List<Subscribed> subscriptions,
+      Pool pool,
+      History history,
+      Map<String, ActionSettings> actions,
+      Duration outcomes,
+      StateVersion version) {
+    this(timers, subscriptions, pool, history, actions, outcomes, version, QuerySettings.NONE, null);
   }
 
   /**
@@ -133,7 +160,7 @@ public record ActorSettings(
       throw new IllegalArgumentException("a timer interval must be at least 10 ms, got " + interval);
     }
     return new ActorSettings(
-        added(timers, new Timer(action.name(), interval)), subscriptions, pool, history, actions, outcomes, version);
+        added(timers, new Timer(action.name(), interval)), subscriptions, pool, history, actions, outcomes, version, queries, log);
   }
 
   /**
@@ -174,7 +201,7 @@ public record ActorSettings(
   private ActorSettings subscribed(String channel, String action, Deliver deliver) {
     Objects.requireNonNull(deliver, "deliver");
     return new ActorSettings(
-        timers, added(subscriptions, new Subscribed(channel, action, deliver)), pool, history, actions, outcomes, version);
+        timers, added(subscriptions, new Subscribed(channel, action, deliver)), pool, history, actions, outcomes, version, queries, log);
   }
 
   /**
@@ -189,7 +216,7 @@ public record ActorSettings(
     if (min < 0 || max < 0 || max > 0 && min > max) {
       throw new IllegalArgumentException("pool limits must satisfy 0 <= min <= max, got " + min + " to " + max);
     }
-    return new ActorSettings(timers, subscriptions, new Pool(min, max), history, actions, outcomes, version);
+    return new ActorSettings(timers, subscriptions, new Pool(min, max), history, actions, outcomes, version, queries, log);
   }
 
   /**
@@ -204,7 +231,7 @@ public record ActorSettings(
       throw new IllegalArgumentException("a history needs a retention limit:"
           + " pass a positive number of revisions, an age, or both");
     }
-    return new ActorSettings(timers, subscriptions, pool, new History(revisions, age), actions, outcomes, version);
+    return new ActorSettings(timers, subscriptions, pool, new History(revisions, age), actions, outcomes, version, queries, log);
   }
 
   /**
@@ -249,7 +276,7 @@ public record ActorSettings(
   private ActorSettings with(Action<?, ?> action, ActionSettings own) {
     Map<String, ActionSettings> more = new HashMap<>(actions);
     more.put(action.name(), own);
-    return new ActorSettings(timers, subscriptions, pool, history, more, outcomes, version);
+    return new ActorSettings(timers, subscriptions, pool, history, more, outcomes, version, queries, log);
   }
 
   /**
@@ -263,7 +290,7 @@ public record ActorSettings(
     if (outcomes.compareTo(OUTCOMES_MIN) < 0 || outcomes.compareTo(OUTCOMES_MAX) > 0) {
       throw new IllegalArgumentException("outcome retention must be between 10 minutes and 7 days, got " + outcomes);
     }
-    return new ActorSettings(timers, subscriptions, pool, history, actions, outcomes, version);
+    return new ActorSettings(timers, subscriptions, pool, history, actions, outcomes, version, queries, log);
   }
 
   /**
@@ -278,14 +305,62 @@ public record ActorSettings(
       throw new IllegalArgumentException("a state version must be at least 1, got " + number);
     }
     StateVersion next = new StateVersion(number, Objects.requireNonNull(migration, "migration"));
-    return new ActorSettings(timers, subscriptions, pool, history, actions, outcomes, next);
+    return new ActorSettings(timers, subscriptions, pool, history, actions, outcomes, next, queries, log);
+  }
+
+  /**
+   * Adds an index, which the node builds in the background.
+   *
+   * @param name the index's name
+   * @param fields the fields as they are named in the stored state, such as {@code "status, endsAt timestamp desc"}
+   * @return the modified settings
+   */
+  public ActorSettings withIndex(String name, String fields) {
+    return with(
+        new QuerySettings(added(queries.indexes(), new QuerySettings.Index(name, fields)), queries.queries(), queries.sources()), log);
+  }
+
+  /**
+   * Declares a query. The registration fails if the query is invalid, or if no index supports it.
+   *
+   * @param query the query
+   * @param sql its text, such as {@code "SELECT * WHERE status = :status"}
+   * @return the modified settings
+   */
+  public ActorSettings withQuery(Query<?, ?> query, String sql) {
+    return with(
+        new QuerySettings(queries.indexes(), added(queries.queries(), new QuerySettings.Declared(query, sql)), queries.sources()), log);
+  }
+
+  /**
+   * Adds a source, which makes the type a projection.
+   *
+   * @param source the type whose changes this type receives
+   * @return the modified settings
+   */
+  public ActorSettings withSource(Source source) {
+    return with(new QuerySettings(queries.indexes(), queries.queries(), added(queries.sources(), source)), log);
+  }
+
+  /**
+   * Sets the retention and visibility of the log. A durable type can append entries without this setting.
+   *
+   * @param log the settings
+   * @return the modified settings
+   */
+  public ActorSettings withLog(LogSettings log) {
+    return with(queries, Objects.requireNonNull(log, "log"));
+  }
+
+  private ActorSettings with(QuerySettings queries, LogSettings log) {
+    return new ActorSettings(timers, subscriptions, pool, history, actions, outcomes, version, queries, log);
   }
 
   /**
    * Checks that every action that these settings refer to exists.
    *
    * @param definition the actor type that uses these settings
-   * @throws IllegalStateException if a setting names an action that the type does not have
+   * @throws IllegalStateException if a setting names an action that the type does not have, or another type's query
    */
   public void check(ActorDefinition<?, ?> definition) {
     for (Timer timer : timers) {
@@ -293,6 +368,15 @@ public record ActorSettings(
     }
     for (Subscribed subscribed : subscriptions) {
       check(definition, "channel " + subscribed.channel(), subscribed.action());
+    }
+    for (Source source : queries.sources()) {
+      check(definition, "source " + source.type(), source.action());
+    }
+    for (QuerySettings.Declared declared : queries.queries()) {
+      Query<?, ?> query = declared.query();
+      if (!query.type().equals(definition.name())) {
+        throw new IllegalStateException("actor type " + definition.name() + " cannot declare query " + query.name() + " of " + query.type());
+      }
     }
     for (String action : actions.keySet()) {
       check(definition, "a retry policy, turn timeout or internal setting", action);

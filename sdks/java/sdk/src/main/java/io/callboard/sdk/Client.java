@@ -35,6 +35,7 @@ import java.util.Objects;
 import java.util.Optional;
 import java.util.concurrent.Callable;
 import java.util.concurrent.CompletableFuture;
+import java.util.function.Supplier;
 
 /**
  * Calls actors from application code. A client is thread-safe, and one is enough for a whole program. It connects on
@@ -51,6 +52,7 @@ public final class Client implements Caller, AutoCloseable {
   private final ActorTools actors;
   private final DeadLetters deadLetters;
   private final InsightClient insights;
+  private final QueryClient queries;
 
   private Client(Builder from) {
     boolean routing = Environment.routing(from.routing, System::getenv);
@@ -60,6 +62,7 @@ public final class Client implements Caller, AutoCloseable {
     this.schedules = new Schedules(this::ask, system);
     this.actors = new ActorTools(this::ask, system);
     this.deadLetters = new DeadLetters(this::ask, system);
+    this.queries = new QueryClient(core, system, timeout);
     this.insights = new InsightClient(this::ask, system);
   }
 
@@ -117,6 +120,21 @@ public final class Client implements Caller, AutoCloseable {
     return new TypedStream<>(items, target, action, options);
   }
 
+  @Override
+  public <I, O> O callQuery(ActorId target, Action<I, O> query, I argument, CallOptions options) {
+    return queries.call(target, query, argument, options);
+  }
+
+  @Override
+  public <I, O> CompletableFuture<O> callQueryAsync(ActorId target, Action<I, O> query, I argument, CallOptions options) {
+    return queries.callAsync(target, query, argument, options);
+  }
+
+  @Override
+  public <I, O> ActionStream<O> streamQuery(ActorId target, Action<I, O> query, Supplier<I> argument, CallOptions options) {
+    return queries.stream(target, query, argument, options);
+  }
+
   /**
    * Sends a one-way call asynchronously.
    *
@@ -129,10 +147,10 @@ public final class Client implements Caller, AutoCloseable {
    */
   public <I> CompletableFuture<Accepted> tellAsync(
       ActorId target, Action<I, ?> action, I argument, CallOptions options) {
-    CallOptions withId = withRequestId(options);
+    CallOptions withId = Requests.withRequestId(options);
     CompletableFuture<InvokeResponse> reply =
         invoke(target, action, argument, withId, InvokeMode.INVOKE_MODE_ASYNC);
-    return new CallFuture<>(reply, response -> accepted(withId, response));
+    return new CallFuture<>(reply, response -> Requests.accepted(withId, response));
   }
 
   /**
@@ -147,8 +165,8 @@ public final class Client implements Caller, AutoCloseable {
    * @throws CallException if the call was not accepted
    */
   public <I> Accepted tell(ActorId target, Action<I, ?> action, I argument, CallOptions options) {
-    CallOptions withId = withRequestId(options);
-    return accepted(
+    CallOptions withId = Requests.withRequestId(options);
+    return Requests.accepted(
         withId,
         ClientCore.await(
             invoke(target, action, argument, withId, InvokeMode.INVOKE_MODE_ASYNC),
@@ -167,24 +185,6 @@ public final class Client implements Caller, AutoCloseable {
    */
   public <I> Accepted tell(ActorId target, Action<I, ?> action, I argument) {
     return tell(target, action, argument, CallOptions.DEFAULT);
-  }
-
-  /**
-   * Returns the options with a request id, generating one if needed. The id is chosen here because {@link Accepted}
-   * must report the id, and the node's reply on the invoke stream does not include it.
-   */
-  private static CallOptions withRequestId(CallOptions options) {
-    return options.idempotencyKey().isPresent()
-        ? options
-        : options.withIdempotencyKey(RequestIds.next(System.currentTimeMillis()));
-  }
-
-  private static Accepted accepted(CallOptions withId, InvokeResponse response) {
-    String schedule = response.getSchedule();
-    return new Accepted(
-        withId.idempotencyKey().orElseThrow(),
-        response.getDurable(),
-        schedule.isEmpty() ? Optional.empty() : Optional.of(schedule));
   }
 
   /**

@@ -72,4 +72,32 @@ public final class Codecs {
   public static <T> Codec<T> json(ObjectMapper mapper, Type type) {
     return new JsonCodec<>(mapper, mapper.constructType(type));
   }
+
+  /** Returns a protobuf codec for a message class, and otherwise a JSON codec. */
+  @SuppressWarnings("unchecked") // getDefaultInstance() returns an instance of the same class.
+  static <T> Codec<T> of(Class<T> type) {
+    if (!Message.class.isAssignableFrom(type)) {
+      return json(type);
+    }
+    try {
+      return (Codec<T>) protobuf((Message) type.getMethod("getDefaultInstance").invoke(null));
+    } catch (ReflectiveOperationException e) {
+      throw new IllegalArgumentException(type + " is not a generated protobuf message class; pass Codecs.protobuf(...) instead", e);
+    }
+  }
+
+  /** Returns a JSON codec for a class with one type parameter. */
+  static <T> Codec<T> generic(Class<?> container, Class<?> element) {
+    requireJson(of(element));
+    return json(ExactJson.MAPPER.getTypeFactory().constructParametricType(container, element));
+  }
+
+  static <T> Codec<T> requireJson(Codec<T> codec) {
+    if (!codec.typeName().isEmpty()) {
+      throw new IllegalArgumentException(
+          codec.typeName() + " is a protobuf message, but this value is sent as JSON;"
+              + " declare the query or source in the proto, or use a record with the same fields");
+    }
+    return codec;
+  }
 }

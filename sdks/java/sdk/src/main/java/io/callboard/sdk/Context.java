@@ -149,6 +149,27 @@ public interface Context<S> extends ReadContext<S> {
     return Reply.forward(action);
   }
 
+  /**
+   * Appends an entry to a durable actor's log when the turn commits. A subtype of a sealed type is written with its
+   * name, so that it can be read as the sealed type. For a generic type, such as a list of records, pass a codec.
+   *
+   * @param entry a JSON value or a protobuf message
+   */
+  default void appendLog(Object entry) {
+    appendLog(LogCodecs.of(entry), entry);
+  }
+
+  /**
+   * Appends an entry with a custom codec.
+   *
+   * @param codec the codec
+   * @param entry the entry
+   * @param <T> the type of the entry
+   */
+  default <T> void appendLog(Codec<T> codec, T entry) {
+    throw new UnsupportedOperationException("this context does not support logs");
+  }
+
   /** Saves the state of a snapshot actor with this turn, without waiting for the snapshot interval. */
   void checkpoint();
 
@@ -156,7 +177,7 @@ public interface Context<S> extends ReadContext<S> {
   void deactivate();
 
   /**
-   * Deletes the actor's state, tags and history when this turn commits. The reply and the turn's side effects are still
+   * Deletes the actor's state, tags, log and history when this turn commits. The reply and the turn's side effects are still
    * delivered. The next call starts from the initial state.
    */
   default void delete() {

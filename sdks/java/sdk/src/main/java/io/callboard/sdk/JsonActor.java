@@ -1,6 +1,5 @@
 package io.callboard.sdk;
 
-import com.google.protobuf.Message;
 import java.time.Duration;
 import java.util.function.Supplier;
 
@@ -28,19 +27,7 @@ public final class JsonActor<S> implements Actor<S> {
    * @return a builder
    */
   public static <S> Builder<S> define(String name, Class<S> state) {
-    return new Builder<>(ActorDefinition.builder(name, codec(state)));
-  }
-
-  @SuppressWarnings("unchecked") // getDefaultInstance() returns an instance of the same class.
-  private static <S> Codec<S> codec(Class<S> state) {
-    if (!Message.class.isAssignableFrom(state)) {
-      return Codecs.json(state);
-    }
-    try {
-      return (Codec<S>) Codecs.protobuf((Message) state.getMethod("getDefaultInstance").invoke(null));
-    } catch (ReflectiveOperationException e) {
-      throw new IllegalArgumentException(state + " is not a generated protobuf message class; pass Codecs.protobuf(...) instead", e);
-    }
+    return new Builder<>(ActorDefinition.builder(name, Codecs.of(state)));
   }
 
   /**
@@ -418,6 +405,52 @@ public final class JsonActor<S> implements Actor<S> {
      */
     public Builder<S> bytesVersion(int number, Migration.FromBytes migration) {
       settings = settings.withVersion(number, Migration.fromBytes(migration));
+      return this;
+    }
+
+    /**
+     * Adds an index, which the node builds in the background.
+     *
+     * @param name the index's name
+     * @param fields the fields as they are named in the stored state, such as {@code "status, endsAt timestamp desc"}
+     * @return this builder
+     */
+    public Builder<S> index(String name, String fields) {
+      settings = settings.withIndex(name, fields);
+      return this;
+    }
+
+    /**
+     * Declares a query. The registration fails if the query is invalid, or if no index supports it.
+     *
+     * @param query the query
+     * @param sql its text, such as {@code "SELECT * WHERE status = :status"}
+     * @return this builder
+     */
+    public Builder<S> query(Query<?, ?> query, String sql) {
+      settings = settings.withQuery(query, sql);
+      return this;
+    }
+
+    /**
+     * Adds a source, which makes the type a projection.
+     *
+     * @param source the type whose changes this type receives
+     * @return this builder
+     */
+    public Builder<S> source(Source source) {
+      settings = settings.withSource(source);
+      return this;
+    }
+
+    /**
+     * Sets the retention and visibility of the log. A durable type can append entries without this setting.
+     *
+     * @param log the settings
+     * @return this builder
+     */
+    public Builder<S> log(LogSettings log) {
+      settings = settings.withLog(log);
       return this;
     }
 

@@ -1,5 +1,7 @@
 package io.callboard.sdk;
 
+import com.fasterxml.jackson.databind.JsonNode;
+import io.callboard.sdk.internal.JsonMessages;
 import io.callboard.sdk.internal.TimerRules;
 import java.time.Instant;
 import java.util.Map;
@@ -176,5 +178,23 @@ public interface ReadContext<S> extends Caller {
   default <T> Reply<T> reply(CompletionStage<? extends T> stage) {
     // Overload resolution picks this method for a literal null, which means "no value".
     return stage == null ? Reply.of(null) : Reply.later(stage);
+  }
+
+  /**
+   * Reads one page of this actor's log. The log has the entries of all earlier turns, but not those of this turn.
+   *
+   * @param type the class of the entries, which may be a protobuf message
+   * @param range the entries to read
+   * @param <T> the type of the entries
+   * @return the page
+   */
+  default <T> LogPage<T> readLog(Class<T> type, LogRange range) {
+    return readLog(self(), type, range);
+  }
+
+  /** Runs an ad-hoc query on this actor's own type. For another type, use {@link Query#sql}. */
+  @Override
+  default Page<JsonNode> sql(String text, Map<String, ?> parameters, QueryOptions options) {
+    return query(Query.sql(self().type(), text, JsonMessages.TREE), parameters, options);
   }
 }

@@ -2,6 +2,7 @@ package io.callboard.sdk;
 
 import io.callboard.gateway.v1.InvokeMode;
 import io.callboard.gateway.v1.InvokeRequest;
+import io.callboard.gateway.v1.InvokeResponse;
 import io.callboard.sdk.internal.RequestIds;
 import io.callboard.sdk.internal.ResultLimits;
 import io.callboard.sdk.internal.Telemetry;
@@ -9,6 +10,7 @@ import io.callboard.sdk.internal.Wire;
 import io.callboard.sdk.internal.json.InvalidValueException;
 import io.callboard.type.v1.Payload;
 import java.time.Instant;
+import java.util.Optional;
 
 /** Encodes the calls of a {@link Client}. */
 final class Requests {
@@ -41,5 +43,23 @@ final class Requests {
 
   static long createdAtMs(CallOptions options) {
     return options.createdAt().map(Instant::toEpochMilli).orElseGet(System::currentTimeMillis);
+  }
+
+  /**
+   * Returns the options with a request id, generating one if needed. The id is chosen here because {@link Accepted}
+   * must report the id, and the node's reply on the invoke stream does not include it.
+   */
+  static CallOptions withRequestId(CallOptions options) {
+    return options.idempotencyKey().isPresent()
+        ? options
+        : options.withIdempotencyKey(RequestIds.next(System.currentTimeMillis()));
+  }
+
+  static Accepted accepted(CallOptions withId, InvokeResponse response) {
+    String schedule = response.getSchedule();
+    return new Accepted(
+        withId.idempotencyKey().orElseThrow(),
+        response.getDurable(),
+        schedule.isEmpty() ? Optional.empty() : Optional.of(schedule));
   }
 }

@@ -26,6 +26,7 @@ import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.TimeUnit;
 import java.util.function.BiConsumer;
 import java.util.function.Consumer;
+import java.util.function.LongFunction;
 
 /**
  * The untyped implementation of a client. It starts calls in order and sends them over the stream that the router
@@ -89,6 +90,35 @@ public final class ClientCore {
   }
 
   /**
+   * Sends a query or a log read to the current node. The request is unary, so that a large page does not delay the
+   * replies on the shared stream.
+   *
+   * @param request the call
+   * @param name a description of the call, for error messages
+   * @param timeoutMs the timeout, including retries
+   * @param retry whether to retry where that is safe
+   * @return a future that completes on the event loop
+   */
+  public CompletableFuture<InvokeResponse> read(InvokeRequest request, String name, long timeoutMs, boolean retry) {
+    RetryingCall.Sender<InvokeResponse> sender =
+        (remainingMs, done) -> unary(GatewayServiceMethods.INVOKE, attempt(request, remainingMs).build(), remainingMs, done);
+    return start(new RetryingCall<>(loop, name, timeoutMs, 0, retry, sender));
+  }
+
+  /**
+   * Subscribes once to a live query or a log.
+   *
+   * @param request the call
+   * @param name a description of the call, for error messages
+   * @param timeoutMs how long the first item may take, retries included
+   * @param retry whether to retry where that is safe
+   * @return the items of the stream
+   */
+  public TypedStream.Source watch(InvokeRequest request, String name, long timeoutMs, boolean retry) {
+    return stream(request, name, timeoutMs, retry, remainingMs -> CallOptions.DEFAULT);
+  }
+
+  /**
    * Calls a streaming action.
    *
    * @param request the call
@@ -98,11 +128,15 @@ public final class ClientCore {
    * @return the items of the stream
    */
   public TypedStream.Source stream(InvokeRequest request, String name, long timeoutMs, boolean retry) {
+    return stream(request, name, timeoutMs, retry, ClientCore::deadlineOptions);
+  }
+
+  private TypedStream.Source stream(InvokeRequest request, String name, long timeoutMs, boolean retry, LongFunction<CallOptions> options) {
     StreamingCall<StreamActionResponse> stream = new StreamingCall<>(loop, streams::remove);
     RetryingCall.Sender<Void> sender =
         (remainingMs, done) -> {
           StreamActionRequest one = StreamActionRequest.newBuilder().setCall(attempt(request, remainingMs)).build();
-          return open(stream, GatewayServiceMethods.STREAM_ACTION, one, deadlineOptions(remainingMs), done);
+          return open(stream, GatewayServiceMethods.STREAM_ACTION, one, options.apply(remainingMs), done);
         };
     begin(stream, new RetryingCall<>(loop, name, timeoutMs, ageMs(request.getCreatedAtMs()), retry, sender));
     return new TypedStream.Source() {

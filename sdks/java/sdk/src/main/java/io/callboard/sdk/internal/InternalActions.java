@@ -1,9 +1,11 @@
 package io.callboard.sdk.internal;
 
 import com.google.protobuf.Descriptors.MethodDescriptor;
+import com.google.protobuf.Descriptors.ServiceDescriptor;
 import io.callboard.options.v1.Options;
 import io.callboard.sdk.ActorDefinition;
 import io.callboard.sdk.ActorSettings;
+import java.util.Optional;
 
 /** Determines which actions are internal. */
 public final class InternalActions {
@@ -22,14 +24,23 @@ public final class InternalActions {
     if (own != null && own.internal()) {
       return true;
     }
+    return service(type).map(service -> service.findMethodByName(action)).filter(InternalActions::hasOption).isPresent();
+  }
+
+  /**
+   * Returns the proto service that a type implements.
+   *
+   * @param type the definition
+   * @return the service, or empty if the type has none
+   */
+  public static Optional<ServiceDescriptor> service(ActorDefinition<?, ?> type) {
     return type.file().stream()
         .flatMap(file -> file.getServices().stream())
         .filter(service -> service.getFullName().equals(type.service()))
-        .map(service -> service.findMethodByName(action))
-        .anyMatch(InternalActions::hasOption);
+        .findFirst();
   }
 
   private static boolean hasOption(MethodDescriptor method) {
-    return method != null && method.getOptions().getExtension(Options.action).getInternal();
+    return method.getOptions().getExtension(Options.action).getInternal();
   }
 }

@@ -15,10 +15,18 @@ import java.util.Optional;
  */
 record NodeFeatures(int protocolMinor) {
   /** The version that added internal actions and named timers. */
-  private static final int MINOR_NEEDED = 1;
+  private static final int MINOR_WITH_TIMERS = 1;
+  /** The version that added indexes, queries, projections and logs. */
+  private static final int MINOR_WITH_QUERIES = 2;
 
   /** Returns why these types cannot be registered with the node, or empty if they can. */
   Optional<String> unsupported(Register register) {
+    List<String> declaring = protocolMinor < MINOR_WITH_QUERIES ? QueryDeclarations.declaringTypes(register) : List.of();
+    if (!declaring.isEmpty()) {
+      return Optional.of(
+          "the node does not support the indexes, queries, sources or log settings of " + String.join(", ", declaring)
+              + ". Nothing was registered; upgrade the node");
+    }
     List<String> internal = new ArrayList<>();
     for (ActorTypeDefinition type : register.getTypesList()) {
       for (ActionDefinition action : type.getActionsList()) {
@@ -27,7 +35,7 @@ record NodeFeatures(int protocolMinor) {
         }
       }
     }
-    if (protocolMinor >= MINOR_NEEDED || internal.isEmpty()) {
+    if (protocolMinor >= MINOR_WITH_TIMERS || internal.isEmpty()) {
       return Optional.empty();
     }
     return Optional.of(
@@ -35,15 +43,21 @@ record NodeFeatures(int protocolMinor) {
             + ". Nothing was registered; upgrade the node");
   }
 
-  /** Returns the outcome, or a failure if it sets timers that the node would ignore. */
+  /** Returns the outcome, or a failure if it has timers or log entries that the node would ignore. */
   TurnOutcome supported(TurnOutcome outcome) {
-    if (protocolMinor < MINOR_NEEDED
-        && outcome instanceof TurnOutcome.Replied replied
-        && replied.workflow() != null
-        && replied.workflow().getTimersCount() > 0) {
-      String message = "the node does not support named timers. The turn was discarded; upgrade the node";
-      return new TurnOutcome.Failed(Wire.refusal(ErrorCode.FAILED_PRECONDITION, "PROTOCOL_VERSION", message), null);
+    if (outcome instanceof TurnOutcome.Replied replied && replied.workflow() != null) {
+      if (protocolMinor < MINOR_WITH_TIMERS && replied.workflow().getTimersCount() > 0) {
+        return discarded("named timers");
+      }
+      if (protocolMinor < MINOR_WITH_QUERIES && replied.workflow().getLogCount() > 0) {
+        return discarded("logs");
+      }
     }
     return outcome;
+  }
+
+  private static TurnOutcome discarded(String feature) {
+    String message = "the node does not support " + feature + ". The turn was discarded; upgrade the node";
+    return new TurnOutcome.Failed(Wire.refusal(ErrorCode.FAILED_PRECONDITION, "PROTOCOL_VERSION", message), null);
   }
 }

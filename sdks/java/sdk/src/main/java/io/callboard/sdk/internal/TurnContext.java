@@ -30,10 +30,17 @@ import java.util.concurrent.atomic.AtomicInteger;
 
 /** The context of one turn. Using it after the turn has ended throws, because the changes would be lost. */
 public final class TurnContext<S> implements Context<S> {
+  /**
+   * The call index of a turn's first query or log read. Reads are counted separately, because a retried turn may read
+   * a different number of pages. That must not change the request ids of its other calls.
+   */
+  public static final int READ_INDEX_FIRST = 1_000_000;
+
   private final TurnInput input;
   /** Detects state changes in a read-only action; null for other actions. */
   private final ReadOnlyChangeDetector reads;
   private final AtomicInteger callIndex = new AtomicInteger();
+  private final AtomicInteger readIndex = new AtomicInteger(READ_INDEX_FIRST);
   private final Codec<S> codec;
   private final boolean mutable;
   private S state;
@@ -307,6 +314,12 @@ public final class TurnContext<S> implements Context<S> {
   }
 
   @Override
+  public <T> void appendLog(Codec<T> entries, T entry) {
+    checkWritable();
+    outputs.appendLog(InvalidValueException.encode(entries, entry, "entry"));
+  }
+
+  @Override
   public void checkpoint() {
     checkWritable();
     outputs.checkpoint();
@@ -354,7 +367,15 @@ public final class TurnContext<S> implements Context<S> {
   @Override
   public <I, O> CompletableFuture<O> callAsync(
       ActorId target, Action<I, O> action, I argument, CallOptions options) {
-    Sent sent = send(target, action, argument, options);
+    return replyAsync(target, action, send(target, action, argument, options, false));
+  }
+
+  @Override
+  public <I, O> CompletableFuture<O> callQueryAsync(ActorId target, Action<I, O> query, I argument, CallOptions options) {
+    return replyAsync(target, query, send(target, query, argument, options, true));
+  }
+
+  private <O> CompletableFuture<O> replyAsync(ActorId target, Action<?, O> action, Sent sent) {
     return sent.reply()
         .handleAsync(
             (reply, error) -> {
@@ -369,7 +390,15 @@ public final class TurnContext<S> implements Context<S> {
 
   @Override
   public <I, O> O call(ActorId target, Action<I, O> action, I argument, CallOptions options) {
-    Sent sent = send(target, action, argument, options);
+    return awaitReply(target, action, send(target, action, argument, options, false));
+  }
+
+  @Override
+  public <I, O> O callQuery(ActorId target, Action<I, O> query, I argument, CallOptions options) {
+    return awaitReply(target, query, send(target, query, argument, options, true));
+  }
+
+  private static <O> O awaitReply(ActorId target, Action<?, O> action, Sent sent) {
     try {
       return Replies.decode(target, action, sent.reply().get());
     } catch (InterruptedException e) {
@@ -381,7 +410,7 @@ public final class TurnContext<S> implements Context<S> {
     }
   }
 
-  private <I, O> Sent send(ActorId target, Action<I, O> action, I argument, CallOptions options) {
+  private <I, O> Sent send(ActorId target, Action<I, O> action, I argument, CallOptions options, boolean isRead) {
     checkOpen();
     if (options.idempotencyKey().isPresent() || options.createdAt().isPresent()) {
       throw new IllegalArgumentException(
@@ -402,6 +431,11 @@ public final class TurnContext<S> implements Context<S> {
       return new Sent(CompletableFuture.failedFuture(tooLarge), null, 0);
     }
     Map<String, String> metadata = outputs.traced(options.metadata());
+    Duration timeout = options.timeout().orElse(Duration.ZERO);
+    if (isRead) {
+      var read = new TurnCallSender.TurnCallOut(readIndex.getAndIncrement(), full, action.name(), payload, timeout, metadata, "");
+      return new Sent(input.calls().call(read), null, 0);
+    }
     int index = callIndex.getAndIncrement();
     int number = names == null ? index : names.next();
     if (names != null) {
@@ -410,8 +444,7 @@ public final class TurnContext<S> implements Context<S> {
     }
     String id = names == null ? SagaCallIds.nestedCallId(input, number) : names.id(number);
     TurnCallSender.TurnCallOut call =
-        new TurnCallSender.TurnCallOut(
-            index, full, action.name(), payload, options.timeout().orElse(Duration.ZERO), metadata, id);
+        new TurnCallSender.TurnCallOut(index, full, action.name(), payload, timeout, metadata, id);
     return new Sent(input.calls().call(call), names, number);
   }
 

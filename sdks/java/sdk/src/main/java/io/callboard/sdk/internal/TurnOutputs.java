@@ -81,6 +81,10 @@ final class TurnOutputs {
             .putAllMetadata(traced(metadata)));
   }
 
+  void appendLog(Payload entry) {
+    workflowBuilder().addLog(entry.getContentType().isEmpty() ? JsonValues.payload("null") : entry);
+  }
+
   void checkpoint() {
     workflowBuilder().setCheckpoint(true);
   }

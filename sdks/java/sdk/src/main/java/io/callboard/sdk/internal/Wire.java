@@ -201,6 +201,7 @@ public final class Wire {
       addPool(out, type.pool());
     }
     addSettings(out, settings);
+    QueryDeclarations.add(out, settings);
     return out.build();
   }
 

@@ -40,6 +40,9 @@ final class NodeLimits {
   private static final int METADATA_BYTES_MAX = 8 * 1024;
   private static final int METADATA_ENTRIES_MAX = 64;
   private static final int TAGS_BYTES_MAX = 4 * 1024;
+  private static final int LOG_ENTRIES_MAX = 1_024;
+  private static final int LOG_ENTRY_BYTES_MAX = 256 * 1024;
+  private static final int LOG_BYTES_MAX = 1024 * 1024;
   private static final long DAY_MS = 86_400_000;
   private static final long DELAY_MAX_MS = 100 * 366 * DAY_MS;
   /** The latest allowed due time, in Unix milliseconds: the end of the year 9999. */
@@ -116,6 +119,7 @@ final class NodeLimits {
       checkMetadata(replyMetadata);
       if (checked instanceof TurnOutcome.Replied replied) {
         checkTags(replied.tags() == null ? Map.of() : replied.tags());
+        checkLog(replied.workflow() == null ? List.of() : replied.workflow().getLogList());
         checkSideEffects(replied.workflow() == null ? Workflow.getDefaultInstance() : replied.workflow());
       }
       return checked instanceof TurnOutcome.Failed failed ? withoutRetry(failed) : checked;
@@ -170,6 +174,15 @@ final class NodeLimits {
       String message = "a side effect of the turn is invalid (" + e.getMessage() + "); the turn was discarded";
       throw new CallException(ErrorCode.INTERNAL, "INVALID_HOST_ANSWER", message, RetryAdvice.NEVER);
     }
+  }
+
+  private static void checkLog(List<Payload> entries) {
+    var sizes = entries.stream().mapToInt(entry -> entry.getData().size()).summaryStatistics();
+    ensure(
+        sizes.getCount() <= LOG_ENTRIES_MAX && sizes.getMax() <= LOG_ENTRY_BYTES_MAX && sizes.getSum() <= LOG_BYTES_MAX,
+        "PAYLOAD_TOO_LARGE",
+        "a turn may append at most " + LOG_ENTRIES_MAX + " log entries of " + LOG_ENTRY_BYTES_MAX + " bytes each, and "
+            + LOG_BYTES_MAX + " bytes in total; the turn was discarded");
   }
 
   private static void checkTime(io.callboard.host.v1.Effect effect) {

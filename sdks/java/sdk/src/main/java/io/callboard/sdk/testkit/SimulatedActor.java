@@ -37,6 +37,7 @@ final class SimulatedActor<S> {
   private record Stored(String action, Payload argument, TurnOutcome outcome, NextCall next, Map<String, String> metadata, Instant at) {}
 
   final NamedTimers namedTimers = new NamedTimers();
+  final SimulatedLog log;
 
   private final TestEnvironment environment;
   private final TurnEngine<?, S> engine;
@@ -66,6 +67,7 @@ final class SimulatedActor<S> {
     this.engine = engine;
     this.self = self;
     this.clock = environment.clock;
+    this.log = new SimulatedLog(engine, clock);
     this.runner = new TurnRunner<>(environment, engine, self);
     this.lastCall = clock.instant();
   }
@@ -208,6 +210,7 @@ final class SimulatedActor<S> {
       var forward = workflow.getForward();
       next = new NextCall(Wire.actorId(forward.getTarget()), forward.getAction(), argument, true);
     }
+    log.commit(workflow);
     checkpoints += workflow.getCheckpoint() ? 1 : 0;
     if (workflow.getDeactivate() || workflow.getDelete()) {
       deactivate();
@@ -242,7 +245,7 @@ final class SimulatedActor<S> {
   private TurnOutcome run(Turn turn, boolean cancelled, Recipient recipient, Duration timeout) {
     TurnRunner.Ended ended = runner.run(turn, new TurnRunner.Before(state, tags, activations), cancelled, recipient, timeout);
     replyMetadata = ended.replyMetadata();
-    return namedTimers.withinLimit(ended.outcome());
+    return namedTimers.withinLimit(log.checked(ended.outcome()));
   }
 
   private static Payload reply(TurnOutcome outcome, Map<String, String> metadata) {

@@ -24,6 +24,17 @@ final class Stubs {
     return answers.containsKey(call.target().type() + " " + call.action());
   }
 
+  Payload answerQuery(Effect call) throws Exception {
+    if (!has(call)) {
+      missing =
+          new AssertionError(
+              "the actor ran query " + call.action() + " of " + call.target().type()
+                  + ", but queries need a real node; in the test kit, set the result with stub(...)");
+      throw missing;
+    }
+    return answer(call);
+  }
+
   Payload answer(Effect call) throws Exception {
     Answer answer = answers.get(call.target().type() + " " + call.action());
     if (answer == null) {

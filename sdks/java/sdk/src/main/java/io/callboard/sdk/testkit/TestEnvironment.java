@@ -10,10 +10,12 @@ import io.callboard.sdk.ErrorCode;
 import io.callboard.sdk.Kind;
 import io.callboard.sdk.RetryAdvice;
 import io.callboard.sdk.RetryPolicy;
+import io.callboard.sdk.internal.JsonMessages;
 import io.callboard.sdk.internal.Principals;
 import io.callboard.sdk.internal.RequestIds;
 import io.callboard.sdk.internal.TimerRules;
 import io.callboard.sdk.internal.TurnCallSender;
+import io.callboard.sdk.internal.TurnContext;
 import io.callboard.sdk.internal.TurnEngine;
 import io.callboard.sdk.internal.TurnOutcome;
 import io.callboard.sdk.internal.Wire;
@@ -96,7 +98,7 @@ final class TestEnvironment {
   // === calls ===
 
   /** Handles a call that a turn makes and awaits. */
-  CompletableFuture<Payload> called(ActorId source, Turn turn, TurnCallSender.TurnCallOut call) {
+  CompletableFuture<Payload> called(ActorId source, Turn turn, TurnCallSender.TurnCallOut call, int earlierCalls) {
     String own = call.requestId().isEmpty() ? turn.getRequestId() + "/" + call.index() : call.requestId();
     Map<String, String> metadata = Principals.with(call.metadata(), Principals.of(turn.getMetadataMap()));
     Effect effect =
@@ -105,7 +107,14 @@ final class TestEnvironment {
     hops = List.of();
     waitingTurns++;
     try {
-      NodeLimits.ensure(call.index() < NodeLimits.TURN_CALLS_MAX, "a turn may make at most " + NodeLimits.TURN_CALLS_MAX + " calls; split the work");
+      NodeLimits.ensure(earlierCalls < NodeLimits.TURN_CALLS_MAX, "a turn may make at most " + NodeLimits.TURN_CALLS_MAX + " calls; split the work");
+      if (call.action().equals(JsonMessages.LOG)) {
+        return CompletableFuture.completedFuture(readLog(call.target(), call.argument()));
+      }
+      if (call.index() >= TurnContext.READ_INDEX_FIRST) {
+        calls.add(effect);
+        return CompletableFuture.completedFuture(stubs.answerQuery(effect));
+      }
       NodeLimits.checkAction(call.action());
       NodeLimits.checkCall(call.target(), call.argument(), call.metadata(), call.requestId());
       calls.add(effect);
@@ -123,6 +132,14 @@ final class TestEnvironment {
       waitingTurns--;
       hops = outer;
     }
+  }
+
+  Payload readLog(ActorId target, Payload range) {
+    SimulatedActor<?> actor = actor(target);
+    if (actor == null) {
+      throw new IllegalArgumentException("the log of " + target + " cannot be read, because its type was not added to the test kit");
+    }
+    return actor.log.read(range);
   }
 
   private Payload answer(Effect effect, int attempt, Duration timeout) throws Exception {

@@ -1,5 +1,6 @@
 package io.callboard.sdk.testkit;
 
+import com.fasterxml.jackson.databind.JsonNode;
 import com.google.protobuf.ByteString;
 import io.callboard.sdk.Action;
 import io.callboard.sdk.ActionStream;
@@ -11,11 +12,16 @@ import io.callboard.sdk.CallOptions;
 import io.callboard.sdk.Caller;
 import io.callboard.sdk.Channel;
 import io.callboard.sdk.JsonActor;
+import io.callboard.sdk.LogPage;
+import io.callboard.sdk.LogRange;
+import io.callboard.sdk.Query;
+import io.callboard.sdk.internal.JsonMessages;
 import io.callboard.sdk.internal.Replies;
 import io.callboard.sdk.internal.RequestIds;
 import io.callboard.sdk.internal.TurnEngine;
 import io.callboard.sdk.internal.TypedStream;
 import io.callboard.sdk.internal.Wire;
+import io.callboard.sdk.internal.json.ExactJson;
 import io.callboard.sdk.internal.json.InvalidValueException;
 import io.callboard.sdk.internal.json.MediaType;
 import io.callboard.type.v1.Payload;
@@ -202,6 +208,20 @@ public final class TestKit<S> implements Caller {
     }
   }
 
+  @Override
+  public <I, O> O callQuery(ActorId target, Action<I, O> query, I argument, CallOptions options) {
+    if (!query.name().equals(JsonMessages.LOG)) {
+      throw new UnsupportedOperationException(
+          "the test kit cannot run " + query.name() + ": queries need a real node, such as `callboard dev --ephemeral`");
+    }
+    return Replies.decode(target, query, environment.readLog(target, query.input().encode(argument)));
+  }
+
+  @Override
+  public <I, O> CompletableFuture<O> callQueryAsync(ActorId target, Action<I, O> query, I argument, CallOptions options) {
+    return CompletableFuture.completedFuture(callQuery(target, query, argument, options));
+  }
+
   /**
    * Replays the turns that {@code callboard trace --record} recorded. Each turn runs in isolation,
    * starting from its recorded state. If a turn calls another actor, a stub or an added actor
@@ -333,6 +353,18 @@ public final class TestKit<S> implements Caller {
   }
 
   /**
+   * Reads one page of the actor's committed log.
+   *
+   * @param type the class of the entries, which may be a protobuf message
+   * @param range the entries to read
+   * @param <T> the type of the entries
+   * @return the page
+   */
+  public <T> LogPage<T> readLog(Class<T> type, LogRange range) {
+    return readLog(actor.self(), type, range);
+  }
+
+  /**
    * Returns the committed tags.
    *
    * @return an unmodifiable map
@@ -453,6 +485,19 @@ public final class TestKit<S> implements Caller {
   public <I, O> TestKit<S> stub(String type, Action<I, O> action, Stub<I, O> stub) {
     environment.stubs.put(type, action, stub);
     return this;
+  }
+
+  /**
+   * Sets the rows that actions receive from a query, regardless of its parameters. The kit cannot run queries.
+   *
+   * @param query the query
+   * @param rows the rows of the only page, which are encoded with the default JSON codec
+   * @param <R> the type of the rows
+   * @return this kit
+   */
+  public <R> TestKit<S> stub(Query<?, R> query, List<R> rows) {
+    JsonNode page = ExactJson.MAPPER.valueToTree(Map.of("rows", rows));
+    return stub(query.type(), new Action<>(query.name(), JsonMessages.TREE, JsonMessages.TREE), (key, argument) -> page);
   }
 
   /**

@@ -18,6 +18,7 @@ import java.util.List;
 import java.util.Map;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ExecutionException;
+import java.util.concurrent.atomic.AtomicInteger;
 
 /** Runs the turns of one actor with a node's timeouts, attempts and limits. */
 final class TurnRunner<S> {
@@ -101,6 +102,7 @@ final class TurnRunner<S> {
   private TurnOutcome attempt(Turn turn, Before before, TurnToken token, TurnReplies replies, Duration cutoff) {
     Duration limit = shorter(engine.turnTimeout(turn.getAction()), cutoff);
     TurnDeadline watch = new TurnDeadline(token, replies, limit, cutoff);
+    AtomicInteger calls = new AtomicInteger();
     TurnInput input =
         new TurnInput(
             self,
@@ -110,7 +112,7 @@ final class TurnRunner<S> {
             () -> environment.clock.instant().plus(limit),
             environment.clock,
             token,
-            call -> environment.called(self, turn, call),
+            call -> environment.called(self, turn, call, calls.getAndIncrement()),
             Runnable::run,
             watch::heartbeat,
             NodeLimits.PAYLOAD_BYTES_MAX,

@@ -24,12 +24,23 @@ public final class RealNode implements AutoCloseable {
   public final String server;
   public final String admin;
   public final Client client;
-  private final Process node;
   private final Host host;
+  private final String storage;
+  private Process node;
 
   /** Starts a node, and a host for these actors. */
   public RealNode(Host.Builder actors) throws Exception {
-    node = callboard("dev", "--ephemeral", "--port", "0", "--admin-port", "0").start();
+    this(actors, "--ephemeral");
+  }
+
+  /** Starts a node that keeps its data across {@link #restart}. */
+  public RealNode(Host.Builder actors, Path data) throws Exception {
+    this(actors, "--data=" + data);
+  }
+
+  private RealNode(Host.Builder actors, String storage) throws Exception {
+    this.storage = storage;
+    node = callboard("dev", storage, "--port", "0", "--admin-port", "0").start();
     try {
       var started = new ObjectMapper().readTree(node.inputReader().readLine());
       server = started.get("address").asText();
@@ -40,6 +51,20 @@ public final class RealNode implements AutoCloseable {
       throw e;
     }
     client = Client.builder().server(server).timeout(Duration.ofSeconds(TIMEOUT_S)).build();
+  }
+
+  /** Stops the node gracefully or kills it, and starts it at the same address. The admin address changes. */
+  public void restart(boolean kill) throws Exception {
+    if (kill) {
+      node.destroyForcibly();
+    } else {
+      node.destroy();
+    }
+    node.waitFor();
+    node = callboard("dev", storage, "--port", server.substring(server.lastIndexOf(':') + 1), "--admin-port", "0").start();
+    if (node.inputReader().readLine() == null) {
+      throw new IOException("the node did not start again");
+    }
   }
 
   /** Returns a process builder for the CLI. Builds the binary first if CALLBOARD is not set. */
