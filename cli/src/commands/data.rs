@@ -5,6 +5,7 @@ mod import;
 mod input;
 mod line;
 mod log;
+mod projections;
 mod purge;
 mod selection;
 mod spawn;

@@ -16,7 +16,7 @@ use clap::{Args, builder::NonEmptyStringValueParser, value_parser};
 
 use crate::{args::Global, failure::Failure, output::Format, payload, read_call::ReadCall, shell};
 use declared::FieldNames;
-use page::Page;
+use page::{Fields, Page};
 
 /// The most bytes of rows that `--all` collects for one table or one JSON document.
 const COLLECTED_BYTES_MAX: usize = 256 * 1024 * 1024;
@@ -156,7 +156,12 @@ impl QueryArgs {
         let mut page = Page::new(query.actor_type);
         let (mut collected, mut bytes) = (Vec::new(), 0);
         loop {
-            page.update(&query.call.get(&query.argument).await?, &query.names)?;
+            let reply: Fields = query.call.get(&query.argument).await?;
+            page.update(&reply, &query.names)?;
+            // Without access to the declaration, only the reply shows that a protobuf query uses page tokens.
+            if query.names.rows.is_none() && reply.text("nextPageToken").is_some() {
+                query.names.cursor = "pageToken";
+            }
             bytes += page.rows.iter().map(|row| row.get().len()).sum::<usize>();
             if is_streamed {
                 page.print_rows(global)?;

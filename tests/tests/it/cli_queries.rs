@@ -251,5 +251,15 @@ async fn a_projection_is_awaited_and_rebuilt_only_after_confirmation() {
     assert!(operator.ok("projections list Seller --wait").await.contains("up to date"));
     operator.ok("projections prune Seller").await;
     assert_eq!(operator.ok("export --type Seller").await, line("Seller", "7", r#""state":5"#));
+
+    // An import must not add the exported total to the total that the imported lot causes.
+    let seller = line("Seller", "8", r#""state":1"#);
+    let lot = line("Lot", "x", r#""state":{"seller":"8"},"logPosition":1"#)
+        + &line("Lot", "x", r#""logEntry":{"position":1,"timeMs":1,"value":1}"#);
+    operator.write("in", format!("{seller}{lot}"));
+    assert_eq!(operator.json("import in").await["skipped"], 1);
+    operator.ok("projections list --wait").await;
+    assert_eq!(operator.ok("export --key 8 --key x").await, lot + &seller);
+    assert_eq!(operator.json("import in --type Seller").await["unchanged"], 1);
     operator.fails("projections list Lot", 3, &["Lot"]).await;
 }

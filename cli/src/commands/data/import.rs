@@ -11,6 +11,7 @@ use super::{
     failed_item,
     input::{Batch, Input},
     log::{CONCURRENT_LOGS, StoredLog},
+    projections::Projections,
     spawn::{self, SpawnArgs, SpawnReader},
     spool::Spool,
 };
@@ -156,7 +157,17 @@ impl ImportArgs {
             Some(reader) => Source::Spawn(Box::new(reader)),
             None => Source::File(self.input.batches(&global.system)),
         };
+        let mut projections = Projections::default();
         while let Some(mut batch) = source.next(connection, &global.system).await? {
+            if !self.is_from_spawn()
+                && self.input.selection.types.is_empty()
+                && (self.dry_run || !validate_only)
+            {
+                let skipped =
+                    projections.remove_from(&mut batch, connection, global.reporter()).await?;
+                counts.actors += skipped;
+                counts.skipped += skipped;
+            }
             if batch.actors.is_empty() {
                 continue;
             }

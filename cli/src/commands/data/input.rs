@@ -65,6 +65,15 @@ impl Batch {
             && self.bytes + bytes <= limits::PAGE_BYTES
     }
 
+    /// Keeps the actors whose flag in `keep` is true, and their logs.
+    pub(super) fn retain(&mut self, keep: &[bool]) {
+        let kept: Vec<usize> = (0..keep.len()).filter(|at| keep[*at]).collect();
+        let mut flags = keep.iter();
+        self.actors.retain(|_| flags.next() == Some(&true));
+        self.lines = kept.iter().map(|at| self.lines[*at]).collect();
+        self.logs.retain_mut(|(at, _)| kept.binary_search(at).map(|moved| *at = moved).is_ok());
+    }
+
     pub(super) fn push(&mut self, line: u64, bytes: usize, actor: ActorData) {
         self.names.extend(actor.actor.clone());
         self.actors.push(actor);

@@ -4,6 +4,7 @@ use std::io;
 
 use callboard_proto::{
     control::v1::{ExportLogRequest, ImportLogRequest, ImportResult, LogEntry},
+    json::Json,
     types::v1::ActorId,
 };
 use callboard_types::limits;
@@ -13,6 +14,7 @@ use super::spool::Spool;
 use crate::{
     connection::{Connection, RETRY_PAUSE},
     failure::{Exit, Failure},
+    payload::is_json,
 };
 
 /// The number of logs that a command reads or writes concurrently.
@@ -124,7 +126,16 @@ impl StoredLog<'_> {
 
 /// Ignores positions, because an import shifts them if the actor has used them before.
 fn is_same(one: &LogEntry, other: &LogEntry) -> bool {
-    one.time_ms == other.time_ms && one.value == other.value
+    one.time_ms == other.time_ms
+        && (one.value == other.value
+            || normalized(one).is_some_and(|it| Some(it) == normalized(other)))
+}
+
+/// Returns a JSON entry's types and its text with sorted fields. As for states, spacing and field order do not count.
+fn normalized(entry: &LogEntry) -> Option<(&str, &str, String)> {
+    let value = entry.value.as_ref().filter(|value| is_json(value))?;
+    let json = Json::parse(str::from_utf8(&value.data).ok()?).ok()?;
+    Some((&value.content_type, &value.type_url, json.to_string()))
 }
 
 /// Reads up to the end of the first occurrence of `part`, and returns the number of entries read. If equal entries make

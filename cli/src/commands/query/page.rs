@@ -161,7 +161,7 @@ impl Fields {
             .unwrap_or_else(|_| Self(vec![("value".into(), row.to_owned())]))
     }
 
-    fn text(&self, name: &str) -> Option<&str> {
+    pub(super) fn text(&self, name: &str) -> Option<&str> {
         self.0.iter().find(|field| field.0 == name).map(|field| field.1.get())
     }
 

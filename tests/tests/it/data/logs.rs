@@ -41,6 +41,7 @@ async fn logs_of_many_pages_round_trip_byte_for_byte() {
     assert_eq!(operator.json("import in --key b").await["logEntries"], 0);
     let counts = operator.json("import - < in").await;
     assert!(counts["created"] == 2 && counts["logEntries"] == 2_509, "{counts}");
+    operator.write("in", actors.concat().replace(": ", ":"));
     for flags in ["", " --on-conflict replace"] {
         let counts = operator.json(&format!("import in{flags}")).await;
         assert!(counts["unchanged"] == 3 && counts["logEntries"] == 0, "{counts}");
