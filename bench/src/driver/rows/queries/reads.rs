@@ -10,6 +10,7 @@ use callboard_proto::{
     },
     types::v1::ActorId,
 };
+use futures::future::try_join_all;
 use serde_json::{Value, json};
 use tokio::time::{sleep, timeout};
 use tonic::Streaming;
@@ -115,9 +116,9 @@ pub(crate) async fn live(bench: &Bench) -> Result<Vec<Row>, Error> {
 
 /// Returns the median of a round, in milliseconds. The subscribers use `queries` different parameter values.
 async fn deliver(auction: &Auction, subscribers: usize, queries: usize) -> Result<f64, Error> {
-    let (mut streams, mut times) = (Vec::new(), Vec::new());
-    for first in (0..subscribers).step_by(STREAMS_PER_CONNECTION) {
+    let subscribe = async |first: usize| {
         let mut gateway = GatewayServiceClient::new(wire::connect(auction.node.address()).await?);
+        let mut streams = Vec::new();
         for number in (first..subscribers).take(STREAMS_PER_CONNECTION) {
             let call = Some(query(&(number % queries).into()));
             let mut stream =
@@ -125,14 +126,18 @@ async fn deliver(auction: &Auction, subscribers: usize, queries: usize) -> Resul
             receive(&mut stream, "rows").await?;
             streams.push(stream);
         }
-    }
+        Ok::<_, Error>(streams)
+    };
+    let mut connections =
+        try_join_all((0..subscribers).step_by(STREAMS_PER_CONNECTION).map(&subscribe)).await?;
+    let mut times = Vec::new();
     for _ in 0..WRITES {
         sleep(WRITE_PAUSE).await;
         let begun = measure::now();
         let reply = auction.gateway().invoke(actors::call(DURABLE, TOP_LOT, ADD)).await?;
         let bids = serde_json::from_str::<Value>(&text(reply.into_inner()))?["bid"].as_u64();
         let price = Lot { number: TOP_LOT, bids: bids.unwrap_or(0) }.price();
-        for stream in &mut streams {
+        for stream in connections.iter_mut().flatten() {
             receive(stream, &price).await?;
         }
         times.push(begun.elapsed());
