@@ -26,7 +26,7 @@ use callboard_proto::{
         demand_service_server::DemandServiceServer,
         evolution_service_server::EvolutionServiceServer, hosts_service_server::HostsServiceServer,
         insight_service_server::InsightServiceServer, node_service_server::NodeServiceServer,
-        quotas_service_server::QuotasServiceServer,
+        queries_service_server::QueriesServiceServer, quotas_service_server::QuotasServiceServer,
         schedules_service_server::SchedulesServiceServer,
         systems_service_server::SystemsServiceServer,
     },
@@ -144,12 +144,13 @@ async fn serve(
     ShutdownSignals { closing, stop }: ShutdownSignals,
     alarm: ExitGuard,
 ) {
+    let sockets = router.close_sockets_on(closing.clone());
     let router = tower::service_fn(move |request: http::Request<Body>| {
         Arc::clone(&requests).track(request.version(), router.call(request))
     });
     let server = configure(Server::builder()).accept_http1(true);
     let serving = server.serve_with_incoming_shutdown(router, incoming, closing.cancelled_owned());
-    let serving = tokio::task::spawn_local(serving);
+    let serving = tokio::task::spawn_local(futures::future::join(serving, sockets));
     spawn_essential(extra_tasks, &alarm.0);
     tokio::select! {
         () = worker.run() => {}
@@ -224,6 +225,7 @@ pub(super) async fn routes(
         .add_service(DemandServiceServer::new(data.insight.clone()))
         .add_service(InsightServiceServer::new(data.insight.clone()))
         .add_service(DeadLettersServiceServer::new(data.dead_letters.clone()))
+        .add_service(QueriesServiceServer::new(data.queries.clone()))
         .add_service(SystemsServiceServer::new(Systems::new(view.clone())))
         .add_service(ActorTypesServiceServer::new(ActorTypes::new(
             view,

@@ -45,7 +45,16 @@ const MAY_USE: [(&str, &[&str]); 18] = [
             "callboard-sdk",
         ],
     ),
-    ("callboard-proxy", &["callboard-http", "callboard-proto", "callboard-sdk"]),
+    (
+        "callboard-proxy",
+        &[
+            "callboard-http",
+            "callboard-proto",
+            "callboard-schema",
+            "callboard-sdk",
+            "callboard-sdk-gen",
+        ],
+    ),
     ("callboard-transport", &["callboard-proto", "callboard-types"]),
     ("callboard-query", &["callboard-proto", "callboard-schema", "callboard-types"]),
     ("callboard-schema", &["callboard-proto", "callboard-types"]),
