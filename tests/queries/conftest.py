@@ -1,3 +1,5 @@
+"""The fixture that gives each test its own processes."""
+
 import pytest
 
 from deployment import Deployment

@@ -194,8 +194,8 @@ class Deployment(contextlib.ExitStack):
         return self.spawn(sys.executable, *program, env=env, **options), version
 
     def sessions(self):
-        listed = self.client.attempt("hosts", "list")
-        return json.loads(listed.stdout)["items"] if listed.returncode == 0 else []
+        nodes = (Client([address], self.client.token) for address in self.client.addresses)
+        return [it for node in nodes for it in node.run("hosts", "list")["items"]]
 
     def run_host(self, *program):
         process, version = self.start_host(*program)

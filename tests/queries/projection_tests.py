@@ -62,7 +62,10 @@ def test_a_rebuild_applies_changed_sources_and_drops_the_changes_of_the_old_gene
     client.call("Lot/a/set", price=2)
     assert status(client)["needsRebuild"]
     client.run("projections", "rebuild", "Seller", "--yes")
+    early = client.attempt("query", "SELECT SUM(price) FROM Seller", "--timeout", "5s")
+    assert early.returncode != 0, early.stdout
     app.host(Seller=by_buyer)
+    assert client.rows("SELECT SUM(price) FROM Seller") == [{"sum": 2}]
     assert totals(client) == {"bob": 2}
     assert not status(client)["needsRebuild"]
 
@@ -73,7 +76,10 @@ def test_a_change_that_cannot_be_sent_is_a_dead_letter_and_does_not_stop_its_sou
     client.call("Lot/a/set", seller="x" * 600)
     app.load("Lot", {"b": {"seller": "ada", "text": "x" * 1_100_000}})
     eventually(lambda: status(client)["deadLetters"] == 2)
-    assert "Limit the source to the fields" in str(client.run("dead-letters", "list"))
+    letters = client.run("dead-letters", "list")["items"]
+    assert "Limit the source to the fields" in str(letters)
+    retried = client.attempt("dead-letters", "retry", letters[0]["id"])
+    assert "projections rebuild Seller" in retried.stdout + retried.stderr
 
 
 def test_a_source_with_actions_sends_each_of_their_turns_and_is_not_rebuilt_by_accident(app):

@@ -27,7 +27,7 @@ pub(crate) struct Declarations {
     pub(crate) indexes: Vec<Index>,
     pub(crate) queries: BTreeMap<String, DeclaredQuery>,
     pub(crate) sources: Vec<Source>,
-    pub(crate) log: LogSettings,
+    pub(crate) log: Option<LogSettings>,
 }
 
 impl Declarations {
@@ -39,12 +39,14 @@ impl Declarations {
     ) -> Result<Self, CallError> {
         check_names("index", from.indexes.iter().map(|it| &it.name), limits::INDEXES_MAX)?;
         check_names("query", from.queries.iter().map(|it| &it.name), limits::QUERIES_MAX)?;
-        let pb::LogSettings { max_entries, max_age_ms, internal } = from.log.unwrap_or_default();
+
         let mut read = Self {
             indexes: Vec::new(),
             queries: from.queries.iter().cloned().map(query_from_proto).collect(),
             sources: from.sources.iter().cloned().map(source_from_proto).collect(),
-            log: LogSettings { max_entries, max_age_ms, internal },
+            log: from.log.map(|pb::LogSettings { max_entries, max_age_ms, internal }| {
+                LogSettings { max_entries, max_age_ms, internal }
+            }),
         };
         if from.indexes.is_empty() && from.queries.is_empty() {
             return Ok(read);
@@ -79,7 +81,7 @@ impl Declarations {
         of: &TypeDefinition,
         pool: &DescriptorPool,
     ) -> Result<(), CallError> {
-        if *self == Self::default() {
+        if *self == (Self { log: self.log.map(|_| LogSettings::default()), ..Self::default() }) {
             return Ok(());
         }
         catalog.check_queryable(of)?;
@@ -122,6 +124,22 @@ impl Declarations {
         }
         Ok(())
     }
+}
+
+/// Rejects a cycle among the types of one registration. The control plane would do so too, but only after it has stored
+/// the other sources of the cycle.
+pub(crate) fn check_no_cycle(mut types: BTreeMap<&str, &Declarations>) -> Result<(), CallError> {
+    while !types.is_empty() {
+        let before: BTreeSet<&str> = types.keys().copied().collect();
+        types.retain(|_, of| of.sources.iter().any(|source| before.contains(&*source.actor_type)));
+        if types.len() == before.len() {
+            return Err(invalid(format!(
+                "the sources of these types lead to a cycle: {}",
+                Vec::from_iter(before).join(", ")
+            )));
+        }
+    }
+    Ok(())
 }
 
 fn check_names<'a>(

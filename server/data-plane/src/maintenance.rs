@@ -7,6 +7,7 @@
 //! 2. The type's coordinator scans the stored actors in key order, and replicates its position, so that another node can
 //!    continue.
 
+mod builds;
 mod cleanup;
 mod confirm;
 pub(crate) mod lag;
@@ -42,9 +43,10 @@ impl Maintenance {
     pub(crate) async fn run(self) {
         tokio::join!(
             confirm::run(&self),
-            scan::run(&self),
+            builds::run(&self),
             cleanup::drop_indexes(&self),
             cleanup::expire_logs(&self),
+            cleanup::delete_trimmed_logs(&self),
             lag::report(&self)
         );
     }

@@ -91,7 +91,7 @@ impl Reads {
     ) -> Result<AdmittedRead, CallError> {
         let router = &self.runner.router;
         router.budget().admit()?;
-        let pending = self.reserve()?;
+        let pending = reserve(&self.pending)?;
         let (mut read, as_json) = Read::of_request(&mut request, router.budget())?;
         let audience = Audience::of_caller(router, auth, &read)?;
         let actor_type = self.runner.type_of(&read)?;
@@ -135,13 +135,11 @@ impl Reads {
         Ok(Reply { payload: result.payload, ..Reply::default() })
     }
 
-    fn reserve(&self) -> Result<OwnedSemaphorePermit, CallError> {
-        Arc::clone(&self.pending).try_acquire_owned().map_err(|_| too_many_reads())
-    }
-
     async fn serve_turns(self, mut calls: mpsc::Receiver<TurnCall>) {
+        // Turns have a limit of their own, because a refused read would fail their calls for good.
+        let of_turns = Arc::new(Semaphore::new(limits::QUERIES_WAITING_MAX));
         while let Some(TurnCall { target, call }) = calls.recv().await {
-            let (reads, pending) = (self.clone(), self.reserve());
+            let (reads, pending) = (self.clone(), reserve(&of_turns));
             tokio::spawn(async move {
                 let outcome = async {
                     let _pending = pending?;
@@ -157,6 +155,10 @@ impl Reads {
             });
         }
     }
+}
+
+fn reserve(pending: &Arc<Semaphore>) -> Result<OwnedSemaphorePermit, CallError> {
+    Arc::clone(pending).try_acquire_owned().map_err(|_| too_many_reads())
 }
 
 async fn within<T>(

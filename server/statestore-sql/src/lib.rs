@@ -253,9 +253,7 @@ impl StateStore for SqlStore {
     }
 
     async fn expire(&self) -> Result<bool, Error> {
-        // Trims come first and have their own transaction, because a backup makes the expiry of outcomes fail.
-        let more_trims = self.write(WriteRequest::ContinueTrims).await;
-        Ok(self.write(WriteRequest::Expire).await? | more_trims?)
+        self.write(WriteRequest::Expire).await
     }
 
     async fn list(
@@ -392,6 +390,10 @@ impl StateStore for SqlStore {
     ) -> Result<bool, Error> {
         let (system, actor_type) = (system.to_owned(), actor_type.to_owned());
         self.write(|reply| WriteRequest::ExpireLog(system, actor_type, before, reply)).await
+    }
+
+    async fn delete_trimmed_logs(&self) -> Result<bool, Error> {
+        self.write(WriteRequest::ContinueTrims).await
     }
 
     async fn log_bytes(&self, system: &str, actor_type: &str) -> Result<u64, Error> {

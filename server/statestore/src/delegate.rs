@@ -197,6 +197,10 @@ macro_rules! delegate_state_store {
                 self.$inner.expire_log(system, actor_type, before).await
             }
 
+            async fn delete_trimmed_logs(&self) -> Result<bool, $crate::Error> {
+                self.$inner.delete_trimmed_logs().await
+            }
+
             async fn log_bytes(
                 &self,
                 system: &str,

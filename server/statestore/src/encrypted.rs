@@ -301,6 +301,10 @@ impl StateStore for Encrypted {
         self.store.expire_log(system, actor_type, before).await
     }
 
+    async fn delete_trimmed_logs(&self) -> Result<bool, Error> {
+        self.store.delete_trimmed_logs().await
+    }
+
     async fn log_bytes(&self, system: &str, actor_type: &str) -> Result<u64, Error> {
         self.store.log_bytes(system, actor_type).await
     }

@@ -174,8 +174,6 @@ pub trait StateStore: Send + Sync + 'static {
     /// The ids of completed broadcasts expire when they are older than that mark by `DELIVERED_WINDOW_MS`. A single
     /// shard whose mark stops rising therefore blocks all expiry.
     ///
-    /// It also deletes log entries that a commit only hid, because it trimmed too many for one transaction.
-    ///
     /// Commits wait while this runs, so the caller should pause between calls.
     async fn expire(&self) -> Result<bool, Error>;
 
@@ -285,6 +283,10 @@ pub trait StateStore: Send + Sync + 'static {
         actor_type: &str,
         before: Millis,
     ) -> Result<bool, Error>;
+
+    /// Deletes a bounded number of the log entries that commits only hid, because they trimmed too many for one
+    /// transaction. Returns true if more may remain.
+    async fn delete_trimmed_logs(&self) -> Result<bool, Error>;
 
     /// Returns the stored size of a type's log entries, including expired and trimmed entries that are not deleted yet.
     async fn log_bytes(&self, system: &str, actor_type: &str) -> Result<u64, Error>;

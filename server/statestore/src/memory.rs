@@ -331,6 +331,11 @@ impl StateStore for MemoryStore {
         Ok(false)
     }
 
+    async fn delete_trimmed_logs(&self) -> Result<bool, Error> {
+        // Commits delete all entries that they trim.
+        Ok(false)
+    }
+
     async fn log_bytes(&self, system: &str, actor_type: &str) -> Result<u64, Error> {
         let tables = self.tables.lock();
         let logs = tables.logs.iter().filter(|(id, _)| is_of_type(id, system, actor_type));

@@ -80,6 +80,8 @@ impl Change<'_> {
         }
         let format = match &feed.format {
             Ok(format) => format,
+            // The build waits for a schema that fits, and sends the state then.
+            Err(_) if feed.is_building && !is_known => return,
             Err(error) => return outputs.push(self.output(feed, self.key, Err(error.clone()))),
         };
         // An invalid key in the earlier state was reported when that state was new.

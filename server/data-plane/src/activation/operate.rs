@@ -30,7 +30,7 @@ pub enum AdminOperation {
     Purge,
     /// Replace or extend the log with imported entries.
     ImportLog,
-    /// Send the state to the projections that do not have it.
+    /// Send the state to a projection, unless it has the state. The argument is the feed's id.
     Project,
     /// Delete a projection's actor for a rebuild. The argument is the new generation.
     Clear,
@@ -100,7 +100,8 @@ impl AdminOperation {
         }
     }
 
-    /// Returns true if repeating the operation could change stored data again, so it must be applied at most once per request id.
+    /// Returns true if repeating the operation could change stored data again, so it must be applied at most once per
+    /// request id.
     #[must_use]
     pub fn mutates(self) -> bool {
         !matches!(self, Self::Checkpoint | Self::Deactivate | Self::Project)

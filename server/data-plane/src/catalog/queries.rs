@@ -9,7 +9,7 @@ use callboard_query::{ChangeFormat, Query, StateSchema, Table};
 use callboard_types::{CallError, ClusterView, Durability, Kind, TypeView, queries::TypeQueries};
 
 use super::{LazyPool, decoded};
-use crate::derived::{Derivations, OutgoingFeed};
+use crate::derived::{Derivations, OutgoingFeed, generation};
 
 /// A projection's type and its metadata.
 pub(super) type Subscriber = (Arc<TypeView>, Arc<TypeQueries>);
@@ -68,7 +68,7 @@ impl CompiledQueries {
             derivations: Derivations {
                 has_indexes: !metadata.indexes.is_empty(),
                 log: metadata.log,
-                generation: metadata.projection.generation,
+                generation: generation(view.id, &metadata.projection),
                 is_clearing: metadata.projection.clearing.is_some(),
                 feeds: Vec::new(),
             },
@@ -97,9 +97,10 @@ impl CompiledQueries {
                 });
                 compiled.derivations.feeds.push(OutgoingFeed {
                     id: feed.id,
-                    generation: queries.projection.generation,
+                    generation: generation(target.id, &queries.projection),
                     projection: Arc::clone(&target.name),
                     is_named: target.definition.kind == Kind::Named,
+                    is_building: feed.build.is_some(),
                     source: feed.source.clone(),
                     format,
                 });

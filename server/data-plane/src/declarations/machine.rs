@@ -14,11 +14,17 @@ use super::Declarations;
 /// The maximum number of indexes that a type has while several versions of its hosts are running.
 const COEXISTING_INDEXES_MAX: usize = 2 * limits::INDEXES_MAX;
 
-/// An index or a query that no connected host declares.
+/// A part of the metadata that no connected host declares.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Undeclared {
     Index(u64),
     Query(String),
+    /// A longer retention or a stricter access than the hosts want. The value has their settings.
+    Log {
+        max_entries: u64,
+        max_age_ms: u64,
+        internal: bool,
+    },
 }
 
 /// The declarations of a type's connected hosts, oldest session first.
@@ -26,7 +32,7 @@ pub(crate) enum Undeclared {
 pub(crate) struct Declared<'a>(pub(crate) Vec<&'a Declarations>);
 
 impl Declared<'_> {
-    /// Adds the indexes, queries and sources that are missing.
+    /// Adds the indexes, queries and sources that are missing, and protects the logs as much as any host wants.
     pub(crate) fn add_missing(
         &self,
         to: &mut TypeQueries,
@@ -47,6 +53,8 @@ impl Declared<'_> {
             }
             add_sources(&mut to.projection, host, &mut new_id);
         }
+        let wanted = self.log(to);
+        to.log = if to.revision == 0 { wanted } else { safest(to.log, wanted) };
         while to.current_indexes().count() > COEXISTING_INDEXES_MAX {
             let Some(oldest) = to.current_indexes().find(|index| !self.has_index(index)) else {
                 let text = format!(
@@ -72,18 +80,23 @@ impl Declared<'_> {
             keep_or_replace(query, newest_first().filter_map(|host| host.queries.get(name)));
         }
         keep_or_replace(&mut to.projection.declared, newest_first().map(|host| &host.sources));
-        to.log = newest_first().map(|host| host.log).reduce(safest).unwrap_or(to.log);
     }
 
-    /// Lists the indexes and queries that no host declares.
+    /// Lists the indexes, queries and log settings that no host declares.
     pub(crate) fn undeclared(&self, of: &TypeQueries) -> Vec<Undeclared> {
         let indexes = of.current_indexes().filter(|index| !self.has_index(index));
         let queries = of
             .queries
             .keys()
             .filter(|name| self.0.iter().all(|host| !host.queries.contains_key(*name)));
+        let wanted @ LogSettings { max_entries, max_age_ms, internal } = self.log(of);
         indexes
             .map(|index| Undeclared::Index(index.id))
+            .chain((wanted != of.log).then_some(Undeclared::Log {
+                max_entries,
+                max_age_ms,
+                internal,
+            }))
             .chain(queries.cloned().map(Undeclared::Query))
             .collect()
     }
@@ -99,6 +112,13 @@ impl Declared<'_> {
         of.removed.extend(counted.map(|feed| feed.source.actor_type));
     }
 
+    /// Returns the settings on which the hosts agree. A host without settings leaves the access as it is, so that a
+    /// rollback does not expose an internal log.
+    fn log(&self, of: &TypeQueries) -> LogSettings {
+        let unset = LogSettings { internal: of.log.internal, ..LogSettings::default() };
+        self.0.iter().map(|host| host.log.unwrap_or(unset)).reduce(safest).unwrap_or(of.log)
+    }
+
     fn has_index(&self, index: &Index) -> bool {
         self.0.iter().flat_map(|host| &host.indexes).any(|declared| declared.layout == index.layout)
     }
@@ -109,6 +129,9 @@ impl Undeclared {
         match self {
             Self::Index(id) => of.dropped.push(*id),
             Self::Query(name) => drop(of.queries.remove(name)),
+            &Self::Log { max_entries, max_age_ms, internal } => {
+                of.log = LogSettings { max_entries, max_age_ms, internal };
+            }
         }
     }
 
@@ -205,7 +228,7 @@ mod tests {
             )]
             .into(),
             sources: vec![Source { actor_type: "Order".into(), key: text, ..Source::default() }],
-            log: LogSettings { max_entries: 100 / u64::from(version), ..LogSettings::default() },
+            log: None,
         }
     }
 
@@ -222,10 +245,22 @@ mod tests {
         apply(&[&old], &mut all);
         all.indexes[0].build = None;
         assert_eq!(apply(&[&old, &new], &mut all), []);
-        assert_eq!((all.indexes.len(), all.log.max_entries), (2, 100));
+        assert_eq!(all.indexes.len(), 2);
         assert_eq!(apply(&[&new], &mut all), [Undeclared::Index(1)]);
-        assert_eq!((all.queries["q"].sql.as_str(), all.log.max_entries), ("2", 50));
+        assert_eq!(all.queries["q"].sql, "2");
         assert!(Undeclared::Index(1).awaits_replacement(&all));
+    }
+
+    #[test]
+    fn a_registration_neither_shortens_nor_exposes_a_log() {
+        let log = |max_entries, internal| LogSettings { max_entries, max_age_ms: 0, internal };
+        let mut all = TypeQueries { revision: 1, log: log(100, true), ..TypeQueries::default() };
+        let pending = apply(&[&Declarations { log: Some(log(5, false)), ..host(1) }], &mut all);
+        assert_eq!(all.log, log(100, true));
+        assert_eq!(apply(&[&host(1)], &mut all), []);
+        assert_eq!(all.log, log(0, true));
+        pending[0].remove_from(&mut all);
+        assert_eq!(all.log, log(5, false));
     }
 
     #[test]

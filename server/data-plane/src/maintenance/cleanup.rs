@@ -1,4 +1,4 @@
-//! Deletes the entries of removed indexes, and expired log entries.
+//! Deletes the entries of removed indexes, and expired or trimmed log entries.
 
 use std::{sync::Arc, time::Duration};
 
@@ -103,5 +103,23 @@ pub(super) async fn expire_logs(node: &Maintenance) {
             }
         }
         sleep(EXPIRY_INTERVAL).await;
+    }
+}
+
+/// Deletes the entries of long logs that were deleted or shortened. Their types may be gone, so the leader does this.
+pub(super) async fn delete_trimmed_logs(node: &Maintenance) {
+    loop {
+        sleep(EXPIRY_INTERVAL).await;
+        let mut pace = Pace::new(&node.hints);
+        while node.router.catalog().view.leader == Some(node.router.node()) {
+            let more = node.store.delete_trimmed_logs().await;
+            let more = more.inspect_err(
+                |error| tracing::debug!(%error, "failed to delete trimmed log entries; will retry"),
+            );
+            if !more.unwrap_or(false) {
+                break;
+            }
+            pace.pause().await;
+        }
     }
 }

@@ -19,15 +19,15 @@ use crate::{
 
 /// The number of outbox rows per shard, and of dead letters, that a status request reads.
 pub(crate) const STATUS_ROWS: usize = 1_000;
-/// The number of outbox rows per shard that are read for the metric, which needs only the oldest change.
-const METRIC_ROWS: usize = 100;
+/// The number of outbox rows per shard that are read to find the oldest change.
+pub(super) const OLDEST_ROWS: usize = 100;
 const METRIC_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The unprocessed changes of one source.
 #[derive(Debug, Default)]
 pub(crate) struct Lag {
     pub(crate) changes: u64,
-    oldest: Option<Millis>,
+    pub(super) oldest: Option<Millis>,
     /// True if some rows were not read.
     pub(crate) truncated: bool,
 }
@@ -75,7 +75,7 @@ impl Probe<'_> {
             && call.target.actor_type == self.projection.view.name
             && call.action == self.source.action
             && generation_of_id(&call.request_id)
-                == Some(self.projection.queries.projection.generation)
+                == Some(self.projection.compiled.derivations.generation)
         {
             lag.changes += 1;
             lag.oldest =
@@ -116,7 +116,7 @@ async fn oldest_age_ms(node: &Maintenance, projection: &TypeRuntime) -> Result<u
             continue;
         };
         let probe = Probe { store: &*node.store, projection, source: &feed.source, source_type };
-        age_ms = age_ms.max(probe.pending(METRIC_ROWS).await?.age_ms(now));
+        age_ms = age_ms.max(probe.pending(OLDEST_ROWS).await?.age_ms(now));
     }
     Ok(age_ms)
 }

@@ -1,28 +1,19 @@
-//! Advances the builds that this node coordinates. They take turns, one step each, and every step can be repeated.
+//! Runs one step of a build over the next stored actors. Every step can be repeated.
 
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use callboard_statestore::{IndexBackfill, Scan, ScanPage, ScanRow};
-use callboard_types::{CallError, Tick, TypeView, limits, queries::Build};
+use callboard_types::{CallError, Tick, limits, queries::Build};
 use futures::future::join_all;
-use metrics::gauge;
-use tokio::{
-    sync::oneshot,
-    time::{Instant, sleep},
-};
+use tokio::{sync::oneshot, time::Instant};
 
-use super::{
-    Maintenance, Pace, RETRY_DELAY,
-    task::{Goal, Task},
-};
+use super::{Maintenance, Pace, task::Goal};
 use crate::{
     activation::operate::{AdminOperation, octets},
-    call::{Payload, ReplyTo, generate_id},
+    call::{ReplyTo, generate_id},
     catalog::TypeRuntime,
     derived::document,
-    metrics::BUILDS,
-    queries::metadata::is_coordinator,
     store::{off_thread, read_error},
     worker::shutting_down,
     workers::RoutedCall,
@@ -39,55 +30,7 @@ const BUSY_ROWS: usize = 128;
 /// The number of rows per read or write while the node is idle.
 const IDLE_ROWS: usize = 2_048;
 
-pub(super) async fn run(node: &Maintenance) {
-    let mut reader = node.router.catalog_reader();
-    loop {
-        let catalog = reader.load_full();
-        let mut tasks = Task::all(&catalog);
-        tasks.retain(|task| is_coordinator(&catalog.view, &task.owner.view));
-        gauge!(BUILDS).set(tasks.len() as f64);
-        tasks.retain(Task::is_confirmed);
-        if tasks.is_empty() {
-            reader.changed().await;
-        }
-        for task in tasks {
-            if let Err(error) = advance(node, &task).await {
-                let TypeView { system, name, .. } = &*task.owner.view;
-                if task.build.error.is_empty() {
-                    tracing::warn!(%system, r#type = %name, %error, "a step of a build failed; retrying");
-                }
-                sleep(RETRY_DELAY).await;
-            }
-        }
-    }
-}
-
-/// Runs one step of a build, and records its progress or its error.
-async fn advance(node: &Maintenance, task: &Task) -> Result<(), CallError> {
-    let stepped = match &task.scanned {
-        Some(of) => {
-            let build = Build { error: String::new(), ..task.build.clone() };
-            Step { node, of, build, pace: Pace::new(&node.hints), rows: BUSY_ROWS }
-                .run(&task.goal)
-                .await
-        }
-        None => Ok(None),
-    };
-    let next = stepped
-        .clone()
-        .unwrap_or_else(|error| Some(Build { error: error.to_string(), ..task.build.clone() }));
-    let record = node.metadata.update(task.owner.view.id, |queries| {
-        // A build has changed if another node has coordinated it in the meantime.
-        let builds = task.goal.builds(queries).into_iter();
-        builds
-            .filter(|build| build.as_ref() == Some(&task.build))
-            .for_each(|build| build.clone_from(&next));
-        Ok(())
-    });
-    record.await.and(stepped.map(drop))
-}
-
-struct Step<'a> {
+pub(super) struct Step<'a> {
     node: &'a Maintenance,
     of: &'a Arc<TypeRuntime>,
     build: Build,
@@ -96,17 +39,27 @@ struct Step<'a> {
     rows: usize,
 }
 
-impl Step<'_> {
-    /// Returns the progress after the step, or `None` if the build is complete.
-    async fn run(mut self, goal: &Goal) -> Result<Option<Build>, CallError> {
-        let is_first = self.build.done == 0;
+impl<'a> Step<'a> {
+    pub(super) fn new(node: &'a Maintenance, of: &'a Arc<TypeRuntime>, from: &Build) -> Self {
+        let build = Build { error: String::new(), ..from.clone() };
+        Self { node, of, build, pace: Pace::new(&node.hints), rows: BUSY_ROWS }
+    }
+
+    /// Returns the progress after the step, and whether more actors follow.
+    pub(super) async fn run(mut self, goal: &Goal) -> Result<(Build, bool), CallError> {
+        let (is_first, generation) =
+            (self.build.done == 0, self.of.compiled.derivations.generation);
         let more = match goal {
             Goal::Indexes(ids) => self.fill_indexes(ids).await?,
-            Goal::Clear(generation) => {
-                self.call_actors(AdminOperation::Clear, octets(generation.to_be_bytes().into()))
-                    .await?
+            Goal::Clear(_) => self.call_actors(AdminOperation::Clear, generation).await?,
+            Goal::Feed(id) => {
+                // The projection may have been deployed before the version of the source that it needs.
+                let feed = self.of.compiled.derivations.feeds.iter().find(|feed| feed.id == *id);
+                if let Some(Err(error)) = feed.map(|feed| &feed.format) {
+                    return Err(error.clone());
+                }
+                self.call_actors(AdminOperation::Project, *id).await?
             }
-            Goal::Feed(_) => self.call_actors(AdminOperation::Project, Payload::default()).await?,
         };
         if more && is_first {
             // The total is only shown to operators, so a failed count does not stop the build.
@@ -115,7 +68,7 @@ impl Step<'_> {
             let deleted = if matches!(goal, Goal::Clear(_)) { self.build.done } else { 0 };
             self.build.total = count.map_or(0, |count| count + deleted);
         }
-        Ok(more.then_some(self.build))
+        Ok((self.build, more))
     }
 
     async fn pause(&mut self) {
@@ -177,8 +130,9 @@ impl Step<'_> {
     async fn call_actors(
         &mut self,
         operation: AdminOperation,
-        argument: Payload,
+        argument: u64,
     ) -> Result<bool, CallError> {
+        let argument = octets(argument.to_be_bytes().into());
         let (router, began, mut more) = (&self.node.router, Instant::now(), true);
         while more && began.elapsed() < STEP_TIME {
             router.budget().admit()?;

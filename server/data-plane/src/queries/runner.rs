@@ -7,7 +7,12 @@ use std::{sync::Arc, time::Duration};
 
 use callboard_query::{Execution, Interest, Page};
 use callboard_statestore::{Scan, StateStore};
-use callboard_types::{CallError, ErrorKind, Tick, actor_id::check_key, limits};
+use callboard_types::{
+    CallError, ErrorKind, Tick,
+    actor_id::check_key,
+    limits,
+    queries::{LOG_ACTION, QUERY_ACTION},
+};
 use futures::future::OptionFuture;
 use metrics::{counter, histogram};
 use tokio::{
@@ -60,6 +65,8 @@ pub(super) struct Runner {
     refreshing: Semaphore,
     /// The same for followed logs.
     following: Semaphore,
+    /// The same for ad-hoc queries, which may run for minutes.
+    ad_hoc: Semaphore,
 }
 
 impl Runner {
@@ -76,6 +83,7 @@ impl Runner {
             running: permits(0),
             refreshing: permits(1),
             following: permits(1),
+            ad_hoc: permits(2),
         }
     }
 
@@ -99,15 +107,19 @@ impl Runner {
         live: Option<OnTopics<'_>>,
     ) -> Result<ReadResult, CallError> {
         let (began, mut catalog) = (Instant::now(), self.router.catalog_reader());
-        let refreshing =
-            live.as_ref().map(|_| if read.is_log() { &self.following } else { &self.refreshing });
+        let queue = match read.action.as_str() {
+            QUERY_ACTION => Some(&self.ad_hoc),
+            _ if live.is_none() => None,
+            LOG_ACTION => Some(&self.following),
+            _ => Some(&self.refreshing),
+        };
         let mut ignore = drop;
         let on_topics: OnTopics<'_> = match live {
             Some(on_topics) => on_topics,
             None => &mut ignore,
         };
         let result = loop {
-            let permit = OptionFuture::from(refreshing.map(Semaphore::acquire)).await;
+            let permit = OptionFuture::from(queue.map(Semaphore::acquire)).await;
             let result = match read.is_log() {
                 true => self.read_log(read, on_topics).await,
                 false => self.query(read, audience, on_topics).await,

@@ -18,7 +18,7 @@ pub(crate) struct LogChanges<'a> {
     pub(crate) append: Vec<(&'a ActorId, &'a LogEntry)>,
     /// The ranges to delete now.
     pub(crate) trim: Vec<LogRange<'a>>,
-    /// The ranges to record in `log_trim`, which hides them until expiry has deleted them.
+    /// The ranges to record in `log_trim`, which hides them until they have been deleted.
     pub(crate) deferred: Vec<LogRange<'a>>,
     net_trimmed: u64,
 }

@@ -107,7 +107,7 @@ pub async fn actor_logs_are_trimmed(fixture: &mut impl Fixture) {
             positions(&store, "9", LogRead { newest_first: true, ..ALL }).await,
             (vec![], false)
         );
-        more = store.expire().await.expect("expire");
+        more = store.delete_trimmed_logs().await.expect("delete");
     }
     assert_eq!(bytes(&store).await, 4 * one);
 }

@@ -152,12 +152,9 @@ impl ActorState {
         }
     }
 
-    /// Returns true if a feed that needs the actor's state has not received it.
-    pub(super) fn has_new_feed(&self, env: Env<'_>) -> bool {
-        let known = self.extension.as_ref().map_or(&[][..], |extension| &extension.feeds);
-        let mut feeds =
-            env.derivations.feeds.iter().filter(|feed| feed.source.source_actions.is_empty());
-        self.blob.is_some() && feeds.any(|feed| !known.contains(&feed.id))
+    /// Returns true if the actor has a state that this feed has not received.
+    pub(super) fn is_new_to(&self, feed: u64) -> bool {
+        self.blob.is_some() && self.extension.as_ref().is_none_or(|it| !it.feeds.contains(&feed))
     }
 
     /// Adds the calls that tell projections about the step that has just run.
@@ -176,8 +173,12 @@ impl ActorState {
         for feed in &env.derivations.feeds {
             change.send(feed, extension.feeds.contains(&feed.id), outputs);
         }
-        extension.feeds.clear();
-        extension.feeds.extend(env.derivations.feeds.iter().map(|feed| feed.id));
+        let informed = env
+            .derivations
+            .feeds
+            .iter()
+            .filter(|feed| feed.format.is_ok() || extension.feeds.contains(&feed.id));
+        extension.feeds = informed.map(|feed| feed.id).collect();
     }
 
     /// Encodes the end of the actor's row, which is empty for most actors.

@@ -69,7 +69,12 @@ impl Activation {
 
     /// Commits the unchanged state as a new revision if a projection lacks it. Every revision is sent to such projections.
     pub(super) fn project(&mut self, env: Env<'_>, item: QueuedCall, fx: &mut Vec<Effect>) {
-        let sends = self.state.has_new_feed(env);
+        let feed =
+            env.derivations.feeds.iter().find(|it| *item.call.argument.data == it.id.to_be_bytes());
+        if let Some(Err(error)) = feed.map(|feed| &feed.format) {
+            return self.settle(env, item, Err(error.clone()), (false, Vec::new()), fx);
+        }
+        let sends = feed.is_some_and(|feed| self.state.is_new_to(feed.id));
         if sends {
             self.state.advance(env, true);
         }

@@ -30,6 +30,8 @@ impl Activation {
     ) -> Option<(QueuedCall, TurnOutcome)> {
         let error = match outcome {
             Err(error) if item.timer.is_none() && !item.stopped => error,
+            // Cancelling a change only ends this attempt.
+            Err(error) if item.change_generation().is_some() => error,
             ended => {
                 self.blocking_error = None;
                 return Some((item, ended));

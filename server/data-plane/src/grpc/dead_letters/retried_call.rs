@@ -6,6 +6,7 @@ use callboard_types::{ActorId, CallError, Durability, ErrorKind, Tick, limits};
 use tokio::sync::oneshot;
 
 use crate::{
+    activation::changes::generation_of_id,
     call::{Call, Outcome, ReplyTo, generate_id},
     catalog::TypeRuntime,
     deliveries::{CallItem, dead_letter::Origin},
@@ -28,6 +29,7 @@ impl RetriedCall {
 
     /// Returns once the target has stored the call or has run it successfully.
     pub(super) async fn send(&self, router: &Router) -> Result<(), CallError> {
+        self.check_not_state_change()?;
         // Send an ordinary call, which waits for a host. A delivery would also leave a marker at a durable target until
         // its outbox row is deleted, and this call has no outbox row any more.
         let mut outcome = self.attempt(router, false).await;
@@ -37,6 +39,23 @@ impl RetriedCall {
         }
         // No retry policy applies to this call, so any error must keep the dead letter.
         outcome.map(drop)
+    }
+
+    /// Refuses a change of a source's state, which would be applied after newer ones. A change that reports a turn can be
+    /// retried, because no rebuild could recover it.
+    fn check_not_state_change(&self) -> Result<(), CallError> {
+        let mut sources = self.actor_type.queries.projection.feeds.iter().map(|feed| &feed.source);
+        if generation_of_id(&self.item.request_id).is_none()
+            || sources.any(|it| it.action == self.item.action && !it.source_actions.is_empty())
+        {
+            return Ok(());
+        }
+        let text = format!(
+            "a change cannot be retried, because it would arrive out of order. Run `callboard projections rebuild {}`, and \
+             drop the dead letter",
+            self.actor_type.view.name
+        );
+        Err(CallError::new(ErrorKind::InvalidArgument, text))
     }
 
     async fn attempt(&self, router: &Router, delivery: bool) -> Outcome {

@@ -7,7 +7,7 @@ use std::{
 };
 
 use callboard_types::{
-    CallError, ErrorKind, SessionId, Tick, TypeView, limits, queries::TypeQueries,
+    CallError, ErrorKind, SessionId, Tick, TypeDefinition, TypeView, limits, queries::TypeQueries,
 };
 
 use super::{Sessions, schemas::HostSchema};
@@ -39,6 +39,17 @@ fn declared<'a>(hosts: impl IntoIterator<Item = &'a Arc<HostSchema>>) -> Declare
     Declared(hosts.into_iter().map(|host| &host.declarations).collect())
 }
 
+/// Adds the hosts' declarations, except queries of older hosts that would hide an action of the latest registration.
+fn add_missing(
+    all: &Declared<'_>,
+    to: &mut TypeQueries,
+    latest: &TypeDefinition,
+) -> Result<(), CallError> {
+    all.add_missing(to, new_id)?;
+    to.queries.retain(|name, _| !latest.actions.contains_key(name));
+    Ok(())
+}
+
 impl Reconciler {
     /// Returns the registrations of a type by session id.
     fn hosts(&self, type_id: u32) -> BTreeMap<u64, Arc<HostSchema>> {
@@ -61,13 +72,9 @@ impl Reconciler {
         let all = declared(others.values().chain([host]));
         let update = self.metadata.update(type_id, |queries| {
             queries.queries.extend(host.declarations.queries.clone());
-            queries.queries.retain(|name, _| !host.candidate.definition.actions.contains_key(name));
             queries.projection.declared.clone_from(&host.declarations.sources);
-            // After a node's restart, an old host may be the first to reconnect. Only a review relaxes the access.
-            let was_internal = queries.log.internal;
             all.replace_outdated(queries);
-            queries.log.internal |= was_internal;
-            all.add_missing(queries, new_id)
+            add_missing(&all, queries, &host.candidate.definition)
         });
         update.await
     }
@@ -118,7 +125,7 @@ impl Reconciler {
                 }
                 let update = self.metadata.update(of.id, |queries| {
                     differences.resolve(&all, queries, now);
-                    all.add_missing(queries, new_id)
+                    add_missing(&all, queries, &of.definition)
                 });
                 if let Err(error) = update.await {
                     tracing::debug!(system = %of.system, r#type = %of.name, %error, "failed to apply the hosts' declarations");

@@ -23,8 +23,12 @@ use super::{
     schemas::{ConnectedHosts, HostSchema},
 };
 use crate::{
-    catalog::Catalog, declarations::Declarations, grpc::convert, ports::Hosting,
-    session::SessionLink, workers::Offered,
+    catalog::Catalog,
+    declarations::{Declarations, check_no_cycle},
+    grpc::convert,
+    ports::Hosting,
+    session::SessionLink,
+    workers::Offered,
 };
 
 /// The maximum number of attempts when concurrent registrations change the same types.
@@ -262,6 +266,9 @@ fn check(
             declarations,
         ));
     }
+    check_no_cycle(
+        types.iter().map(|(of, _, declared)| (&*of.definition.name, declared)).collect(),
+    )?;
     Ok(CheckedRegistration { system, set: descriptors.encode().into(), descriptors, types })
 }
 

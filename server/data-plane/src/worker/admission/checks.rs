@@ -114,7 +114,8 @@ pub(super) fn outcome_of_change(shards: &Shards, routed: &RoutedCall) -> Option<
     let (call, generation) = (&routed.call, changes::generation_of(&routed.call)?);
     let actor_type = shards.actor_type(routed.actor_type.view.id)?;
     let projection = &actor_type.runtime.queries.projection;
-    if generation < projection.generation {
+    let current = actor_type.runtime.compiled.derivations.generation;
+    if generation < current {
         // A rebuild has made the change obsolete.
         return Some(Ok(Reply::default()));
     }
@@ -124,7 +125,7 @@ pub(super) fn outcome_of_change(shards: &Shards, routed: &RoutedCall) -> Option<
             ErrorKind::InvalidArgument,
             format!("the change cannot be sent to the projection: {problem}"),
         )
-    } else if generation > projection.generation || projection.clearing.is_some() {
+    } else if generation > current || projection.clearing.is_some() {
         (ErrorKind::ProjectionFailed, "the projection is being cleared for a rebuild".to_owned())
     } else if !actor_type.definition().actions.contains_key(&call.action) && is_expected() {
         (

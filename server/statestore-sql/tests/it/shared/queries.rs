@@ -137,7 +137,7 @@ async fn a_backup_has_logs_and_trims_but_no_index_entries(kind: Kind) {
         );
         assert!(values(&store).await.is_empty());
         assert_eq!(store.log_bytes("default", "Counter").await.expect("size"), 10_000);
-        while store.expire().await.expect("expire") {}
+        while store.delete_trimmed_logs().await.expect("delete") {}
         assert_eq!(store.log_bytes("default", "Counter").await.expect("size"), 5);
     }
 }
@@ -203,7 +203,7 @@ async fn use_short_ranges(store: &SqlStore, round: u64, mut check: impl FnMut(&s
     check("backfill");
     store.expire_log("default", "Counter", Millis(45_000)).await.expect("expire");
     check("expiry");
-    store.expire().await.expect("expire");
+    store.delete_trimmed_logs().await.expect("delete");
     check("deferred trim");
     store.drop_index(1).await.expect("drop");
     check("drop");

@@ -1,0 +1,138 @@
+//! Advances the builds that this node coordinates, and replicates their progress.
+
+use std::time::Duration;
+
+use callboard_types::{CallError, Millis, TypeView, queries::Build};
+use futures::{StreamExt as _, stream::FuturesUnordered};
+use metrics::gauge;
+use tokio::{sync::Semaphore, time::sleep};
+
+use super::{
+    Maintenance, RETRY_DELAY,
+    lag::{OLDEST_ROWS, Probe},
+    scan::Step,
+    task::{Goal, Task},
+};
+use crate::{metrics::BUILDS, queries::metadata::is_coordinator, store::read_error};
+
+/// The number of concurrent steps for projections. Such a step can wait for a busy actor. Steps for indexes run one at a
+/// time, because each holds many entries in memory.
+const PROJECTION_STEPS_MAX: usize = 4;
+/// The first delay while a projection processes the states that were sent. It doubles up to [`RETRY_DELAY`].
+const CATCH_UP_DELAY: Duration = Duration::from_millis(20);
+
+pub(super) async fn run(node: &Maintenance) {
+    let (of_indexes, of_projections) = (Semaphore::new(1), Semaphore::new(PROJECTION_STEPS_MAX));
+    let (mut reader, mut running, mut steps) =
+        (node.router.catalog_reader(), Vec::new(), FuturesUnordered::new());
+    loop {
+        let catalog = reader.load_full();
+        let mut tasks = Task::all(&catalog);
+        tasks.retain(|task| is_coordinator(&catalog.view, &task.owner.view));
+        gauge!(BUILDS).set(tasks.len() as f64);
+        for task in tasks.into_iter().filter(Task::is_confirmed) {
+            let name = (task.owner.view.id, task.goal.clone());
+            if running.contains(&name) {
+                continue;
+            }
+            running.push(name.clone());
+            let permits =
+                if matches!(task.goal, Goal::Indexes(_)) { &of_indexes } else { &of_projections };
+            steps.push(async move {
+                let mut progress = Progress { node, task };
+                if let Err(error) = progress.advance(permits).await {
+                    progress.fail(&error).await;
+                }
+                name
+            });
+        }
+        tokio::select! {
+            Some(ended) = steps.next() => running.retain(|name| *name != ended),
+            () = reader.changed() => {}
+        }
+    }
+}
+
+/// A build whose `task.build` follows the recorded progress.
+struct Progress<'a> {
+    node: &'a Maintenance,
+    task: Task,
+}
+
+impl Progress<'_> {
+    async fn advance(&mut self, permits: &Semaphore) -> Result<(), CallError> {
+        let Some(of) = self.task.scanned.clone() else { return self.record(None).await };
+        let (permit, clock) = (permits.acquire().await, self.node.router.clock());
+        let began = clock.now();
+        let (build, more) =
+            Step::new(self.node, &of, &self.task.build).run(&self.task.goal).await?;
+        drop(permit);
+        if let Goal::Feed(feed) = self.task.goal {
+            self.record(Some(build.clone())).await?;
+            // The scan stays at most two steps ahead of the projection, or the outbox would take all states at once.
+            // After the last step, queries must not see a projection that lacks any of them.
+            self.wait_for_projection(feed, &of.view, if more { began } else { clock.now() })
+                .await?;
+        }
+        self.record(more.then_some(build)).await
+    }
+
+    /// Waits until the feed has no pending change from before this time, or until its build has ended otherwise.
+    async fn wait_for_projection(
+        &self,
+        feed: u64,
+        source_type: &TypeView,
+        until: Millis,
+    ) -> Result<(), CallError> {
+        let (projection, mut delay) = (&*self.task.owner, CATCH_UP_DELAY);
+        loop {
+            let current = self
+                .node
+                .router
+                .catalog()
+                .view
+                .queries
+                .get(&projection.view.id)
+                .cloned()
+                .unwrap_or_default();
+            let found =
+                current.projection.feeds.iter().find(|it| it.id == feed && it.build.is_some());
+            let Some(found) = found else { return Ok(()) };
+            let probe =
+                Probe { store: &*self.node.store, projection, source: &found.source, source_type };
+            let lag = probe.pending(OLDEST_ROWS).await.map_err(|error| read_error(&error))?;
+            if lag.oldest.is_none_or(|oldest| oldest > until) {
+                return Ok(());
+            }
+            sleep(delay).await;
+            delay = (delay * 2).min(RETRY_DELAY);
+        }
+    }
+
+    /// Records the progress, unless another node has advanced the build in the meantime. `None` completes the build.
+    async fn record(&mut self, next: Option<Build>) -> Result<(), CallError> {
+        let task = &self.task;
+        let update = self.node.metadata.update(task.owner.view.id, |queries| {
+            let builds = task.goal.builds(queries).into_iter();
+            builds
+                .filter(|build| build.as_ref() == Some(&task.build))
+                .for_each(|build| build.clone_from(&next));
+            Ok(())
+        });
+        update.await?;
+        self.task.build = next.unwrap_or_default();
+        Ok(())
+    }
+
+    /// Shows the error to operators, and delays the next attempt.
+    async fn fail(mut self, error: &CallError) {
+        let TypeView { system, name, .. } = &*self.task.owner.view;
+        if self.task.build.error.is_empty() {
+            tracing::warn!(%system, r#type = %name, %error, "a step of a build failed; retrying");
+        }
+        // If this fails too, the log has the error.
+        let _ =
+            self.record(Some(Build { error: error.to_string(), ..self.task.build.clone() })).await;
+        sleep(RETRY_DELAY).await;
+    }
+}
