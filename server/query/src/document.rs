@@ -6,7 +6,7 @@ use callboard_schema::json::write_message;
 use prost_reflect::{DynamicMessage, MessageDescriptor};
 
 use crate::{
-    field::{Field, Location, StateSchema, Step},
+    field::{Cast, Field, Location, StateSchema, Step},
     json,
     syntax::STATE,
     value::{Type, Value},
@@ -121,6 +121,17 @@ impl<'a> Reader<'a> {
         }
         values.retain(|it| *it != Value::Null);
         values
+    }
+
+    /// Like [`values`](Self::values), but may stop after `count` values.
+    pub(crate) fn first_values(&self, field: &Field, count: usize) -> Vec<Value> {
+        let (Location::State { steps, .. }, Format::Json) = (&field.location, self.format) else {
+            return self.values(field);
+        };
+        let target = field.cast.map_or(Type::Any, Cast::target);
+        let values = self.json_at(steps).into_iter().map(Value::from_json);
+        let values = values.filter_map(|it| target.convert(field.stored_type.convert(it)?));
+        values.filter(|it| *it != Value::Null).take(count).collect()
     }
 
     fn stored_values(&self, field: &Field) -> Vec<Value> {

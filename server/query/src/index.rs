@@ -119,7 +119,7 @@ impl Index {
         let (mut head, mut elements, mut tail) = (Vec::new(), None, Vec::new());
         let mut topic = None;
         for part in &self.parts {
-            let values = reader.values(&part.field);
+            let values = reader.first_values(&part.field, INDEX_LIST_ELEMENTS_MAX + 1);
             if values.len() > INDEX_LIST_ELEMENTS_MAX {
                 return vec![Entry {
                     index: self.id,

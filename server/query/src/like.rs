@@ -52,6 +52,9 @@ impl Pattern {
         let Some(rest) = middle.iter().try_fold(rest, |rest, part| part.find(rest)) else {
             return false;
         };
+        if last.literal.len() > rest.len() {
+            return false;
+        }
         let start =
             rest.char_indices().rev().take(last.length()).last().map_or(rest.len(), |it| it.0);
         last.strip(&rest[start..]).is_some()
@@ -83,6 +86,10 @@ impl Part {
 
     /// Returns the text after the first match.
     fn find<'a>(&self, text: &'a str) -> Option<&'a str> {
+        // Preparing a search reads the whole literal, which a caller can make much longer than the text.
+        if self.literal.len() > text.len() {
+            return None;
+        }
         if self.rest.is_empty() {
             return text.split_once(&self.literal).map(|it| it.1);
         }

@@ -83,7 +83,7 @@ impl Parameter {
         };
         found.ok_or_else(|| {
             let message = format!(
-                "the query uses :{name}, but the caller {:?} has no string or integer for it",
+                "the query uses :{name}, but the caller {:?} has no such value; call it with the token of a user who has one",
                 caller.name
             );
             CallError::new(ErrorKind::PermissionDenied, message)

@@ -166,8 +166,7 @@ impl Request {
             if is_bound_by_node(name) || self.parameters.contains_key(name) {
                 continue;
             }
-            // A URL has no other way to pass null.
-            if !(is_text && usage.is_optional) {
+            if !usage.is_optional {
                 return Err(error(name, "is missing"));
             }
             self.parameters.insert(name.clone(), Parameter::single(Value::Null));

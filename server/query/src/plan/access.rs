@@ -208,7 +208,12 @@ impl<'a> Access<'a> {
         let range = |(prefix, chosen): (Vec<u8>, Vec<&Value>)| {
             let mut range = Range { prefix, descending: self.descending, ..Range::default() };
             for &(position, descending) in &self.constant_terms {
-                sortable::append(&mut range.sort_prefix, chosen[position], descending);
+                // Only the start of a long value is kept, and each value can be in a thousand ranges.
+                let start = match chosen[position] {
+                    Value::Text(it) => Value::Text(it.chars().take(SORT_KEY_BYTES_MAX).collect()),
+                    other => other.clone(),
+                };
+                sortable::append(&mut range.sort_prefix, &start, descending);
             }
             if range.sort_prefix.len() > SORT_KEY_BYTES_MAX {
                 return Range {

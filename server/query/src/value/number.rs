@@ -56,6 +56,11 @@ impl Number {
     /// Multiplies by 10 to the power of `scale`, and drops the remaining fraction.
     pub(crate) fn to_units(&self, scale: i64) -> Option<i128> {
         let Self::Finite(number) = self else { return None };
+        // The result would not fit, and a large power of ten is slow to compute.
+        let zeros = scale - number.as_bigint_and_scale().1;
+        if zeros > i64::from(i128::MAX.ilog10()) && !number.is_zero() {
+            return None;
+        }
         number.with_scale(scale).into_bigint_and_exponent().0.to_i128()
     }
 
