@@ -41,6 +41,11 @@ test("calls start in order, and numbers keep their digits", async (context) => {
   assert.equal(await socket.text(), `{"op":"result","id":1,"value":${numbers}}`);
 });
 
+test("a frame that asks for a query never runs an action", async (context) => {
+  const socket = await open(context, ADMIN);
+  assert.match((await socket.ask({ ...call(1, "a", "echo", 1), query: true })).message, /declares no query "echo"/);
+});
+
 test("the handshake checks the origin, and the first frame the token", async (context) => {
   await open(context, ADMIN, { origin: "https://shop.example" });
   await assert.rejects(open(context, ADMIN, { origin: "https://other.example" }), /403/);

@@ -45,7 +45,7 @@ pub(crate) async fn serve(api: &Arc<Api>, request: Request<Body>) -> Response<Bo
     let (head, body) = request.into_parts();
     let is_event_source = head.method == HttpMethod::GET
         && request::wants_events(&head.headers)
-        && is_subscription(head.uri.path());
+        && is_subscription(api, head.uri.path());
     let answer = async {
         match RestRequest::new(api, head) {
             Ok(req) => route(&req, body).await,
@@ -65,10 +65,13 @@ pub(crate) async fn serve(api: &Arc<Api>, request: Request<Body>) -> Response<Bo
 }
 
 /// Returns true for the built-in paths of channels, declared queries and logs.
-fn is_subscription(path: &str) -> bool {
+fn is_subscription(api: &Api, path: &str) -> bool {
     match path.split('/').collect::<Vec<_>>()[..] {
         ["", "v1", "channels", ..] | ["", "v1", _, _, .., queries::LOG] => true,
-        ["", "v1", _, last] => last.contains(':'),
+        // A user's HTTP rule with a custom verb has the same form.
+        ["", "v1", system, last] => last.split_once(':').is_some_and(|(name, query)| {
+            api.gateway.router().catalog().is_read([system, name, ""], query)
+        }),
         _ => false,
     }
 }

@@ -90,7 +90,7 @@ export class Client {
     parameters: object = {},
     options: T.PageOptions & T.RequestOptions = {},
   ): Promise<Reply> {
-    return this.#once({ fields: { op: "call", type, action: name } }, withPage(parameters, options), options);
+    return this.#once({ fields: { op: "call", type, action: name, query: true } }, withPage(parameters, options), options);
   }
 
   /** Returns one page of an ad-hoc query, which needs a FROM clause and the viewer role. */
@@ -114,7 +114,7 @@ export class Client {
     options: T.PageOptions & T.SubscriptionOptions = {},
   ): T.Unsubscribe {
     let rows: unknown[] | undefined;
-    const fields = { op: "stream", type, action: name };
+    const fields = { op: "stream", type, action: name, query: true };
     return this.#subscription(fields, withPage(parameters, options), options, ({ value }) => {
       let page = value as Update;
       if (rows !== undefined && page.rows === undefined && page.changes !== undefined) {

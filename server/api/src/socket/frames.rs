@@ -42,6 +42,8 @@ pub(super) struct ClientFrame {
     pub(super) r#type: String,
     pub(super) key: String,
     pub(super) action: String,
+    /// True if `action` must be a query. Clients repeat queries freely, which would be unsafe for an action.
+    pub(super) query: bool,
     pub(super) channel: String,
     pub(super) resume: String,
     value: Option<Box<RawValue>>,

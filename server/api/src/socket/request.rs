@@ -49,6 +49,9 @@ impl Request {
         let Context { api, system, output, closing } = &*self.context;
         let (actor_type, is_endless) = (frame.r#type.clone(), self.is_endless(&frame));
         let running = match frame.op {
+            _ if let Some(error) = self.unknown_query(&frame) => {
+                std::future::ready(Err(error)).boxed()
+            }
             Some(Op::Call) => self.call(frame, InvokeMode::Sync).boxed(),
             Some(Op::Tell) => self.call(frame, InvokeMode::Async).boxed(),
             Some(Op::Stream) => self.stream(frame).boxed(),
@@ -75,6 +78,24 @@ impl Request {
         };
         output.send(last).await;
         Ok(self.id)
+    }
+
+    /// Returns an error if the frame asks for a query that its type does not declare. The gateway refuses a caller that may
+    /// not know this.
+    fn unknown_query(&self, frame: &ClientFrame) -> Option<CallError> {
+        let (Context { api, system, .. }, ClientFrame { r#type: name, key, action, .. }) =
+            (&*self.context, frame);
+        let router = api.gateway.router();
+        let is_unknown = frame.query
+            && api.may_describe(&self.auth, system)
+            && !router.catalog().is_read([system, name, key], action);
+        is_unknown.then(|| {
+            let text = format!("type {name:.128} declares no query \"{action:.128}\"");
+            let unknown_type = router.catalog().require(system, name).err();
+            router.unless_stale(
+                unknown_type.unwrap_or_else(|| CallError::new(ErrorKind::UnknownAction, text)),
+            )
+        })
     }
 
     /// Returns true for subscriptions, live queries and followed logs. A stopping node does not wait for them.

@@ -68,9 +68,9 @@ pub(super) async fn run(
         () = sleep(HELLO_TIMEOUT) => Err(CallError::new(ErrorKind::DeadlineExceeded, late)),
         () = closing.cancelled() => Err(shutting_down()),
     };
-    socket.get_mut().reader_mut().set_limit(u64::MAX);
     let end = match authenticated {
         Ok((auth, system)) => {
+            socket.get_mut().reader_mut().set_limit(u64::MAX);
             let (output, writer) = writer::queue(api.gateway.router().budget().clone());
             let context = Arc::new(Context { api, system, output, closing });
             let session =
@@ -132,6 +132,7 @@ async fn close(socket: &mut Socket, error: Option<CallError>) -> tungstenite::Re
     while let Some(Ok(_)) = socket.next().await {}
     socket.get_mut().shutdown().await?;
     // Closing a TCP connection with unread data resets it, which could discard the error before the client reads it.
+    socket.get_mut().reader_mut().set_limit(u64::MAX);
     io::copy(socket.get_mut(), &mut io::sink()).await?;
     Ok(())
 }
