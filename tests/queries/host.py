@@ -46,6 +46,8 @@ def actor_type(name, sources=(), log=None, broken=False, **keywords):
             """Sums prices. Records each change that does not continue from the previous one."""
             if broken:
                 raise ValueError("this version has a bug")
+            for query in keywords.get("queries", {}):
+                await ctx.query(name, query)
             seen = ctx.state.setdefault("seen", {})
             if seen.pop(change.source.key, None) != change.before:
                 ctx.state["gaps"] = ctx.state.get("gaps", 0) + 1

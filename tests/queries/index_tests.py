@@ -142,6 +142,7 @@ def test_rules_apply_to_rows_counts_live_results_and_logs(app):
     ]:
         with pytest.raises(CallError, match="PERMISSION_DENIED"):
             forbidden()
+    assert "PERMISSION_DENIED" in str(viewer.attempt("invoke", "Lot/s1", "set", "-d", "{}"))
     with pytest.raises(CallError, match="subject"):
         ada.call("Lot:mine", subject="bob")
 

@@ -90,3 +90,11 @@ def test_a_source_with_actions_sends_each_of_their_turns_and_is_not_rebuilt_by_a
     client.run("projections", "list", "--wait")
     assert client.attempt("projections", "rebuild", "Seller", "--yes").returncode != 0
     assert client.states("Seller")["a"]["changes"] == 2
+
+
+def test_a_projection_can_query_its_own_type_during_its_build(app):
+    client = app.start()
+    app.host(Lot={})
+    client.call("Lot/a/set", seller="ada", price=1)
+    app.host(Seller=BY_SELLER | {"queries": {"all": "SELECT _key WHERE :k IS NULL OR _key = :k"}})
+    assert client.call("Seller:all")["rows"] == [{"key": "ada"}]

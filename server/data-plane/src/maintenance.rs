@@ -24,7 +24,7 @@ use crate::{commit_hints::CommitHints, queries::metadata::MetadataWriter, router
 /// The delay after a step has failed.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// While the node commits calls, background work pauses this many times as long as it has just run.
-const PAUSE_FACTOR: u32 = 3;
+const PAUSE_FACTOR: u32 = 2;
 /// The upper limit of that pause.
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 /// How long the node counts as busy after a commit.

@@ -144,6 +144,9 @@ impl Reads {
                 let outcome = async {
                     let _pending = pending?;
                     let mut read = Read::new(target, &call.action, call.argument, &call.metadata);
+                    let caller = call.lineage.and_then(|lineage| lineage.caller);
+                    read.is_from_own_type =
+                        caller.is_some_and(|it| it.actor_type == read.target.actor_type);
                     let actor_type = reads.runner.type_of(&read)?;
                     actor_type.usage().charge(Tick::now());
                     read.convert_argument(&actor_type)?;

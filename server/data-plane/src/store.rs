@@ -40,3 +40,12 @@ pub(crate) async fn off_thread<T: Send + 'static>(
         Err(CallError::new(kind, format!("failed to process stored rows: {error}")))
     })
 }
+
+/// Like [`off_thread`], but processes few bytes in place, which takes less time than changing threads.
+pub(crate) async fn off_thread_if_large<T: Send + 'static>(
+    bytes: usize,
+    work: impl FnOnce() -> Result<T, CallError> + Send + 'static,
+) -> Result<T, CallError> {
+    const IN_PLACE_BYTES_MAX: usize = 8 * 1_024;
+    if bytes <= IN_PLACE_BYTES_MAX { work() } else { off_thread(work).await }
+}

@@ -16,6 +16,9 @@ use crate::{
     progress::Progress,
 };
 
+/// The lag in milliseconds from which the status suggests that the projection is failing.
+const BEHIND_MS: u64 = 10_000;
+
 /// The arguments of `callboard projections list`.
 #[derive(Args)]
 pub(crate) struct ListArgs {
@@ -149,7 +152,10 @@ impl Source {
         let advice = match self {
             Self { clearing: Some(_), .. } => return None,
             Self { needs_rebuild: true, .. } => {
-                format!("run `callboard projections rebuild {name}`")
+                format!(
+                    "run `callboard projections rebuild {name}`; if you only removed a source, `callboard projections \
+                     prune {name}` keeps the data"
+                )
             }
             Self { problem, .. } if !problem.is_empty() => {
                 format!("check the source {}", self.source)
@@ -170,6 +176,9 @@ impl Source {
             Self { problem, .. } if !problem.is_empty() => problem.clone(),
             Self { dead_letters: 1.., .. } => "missing changes".into(),
             Self { build: Some(build), .. } => format!("building: {build}"),
+            Self { lag_ms: BEHIND_MS.., .. } => {
+                "behind; check its hosts and `callboard failures`".into()
+            }
             Self { pending: 1.., .. } | Self { truncated: true, .. } => "catching up".into(),
             _ => "up to date".into(),
         }

@@ -166,7 +166,8 @@ pub(crate) fn rebuild(
     let refuse = |text: String| Err(CallError::new(ErrorKind::InvalidArgument, text));
     if of.declared.is_empty() {
         return refuse(
-            "the type's hosts declare no sources, so it cannot be rebuilt; nothing was deleted"
+            "the type's hosts declare no sources, so it cannot be rebuilt; nothing was deleted. To stop the \
+             changes of former sources, run `callboard projections prune`"
                 .to_owned(),
         );
     }

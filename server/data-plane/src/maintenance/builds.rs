@@ -1,6 +1,6 @@
 //! Advances the builds that this node coordinates, and replicates their progress.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use callboard_types::{CallError, Millis, TypeView, queries::Build};
 use futures::{StreamExt as _, stream::FuturesUnordered};
@@ -20,6 +20,8 @@ use crate::{metrics::BUILDS, queries::metadata::is_coordinator, store::read_erro
 const PROJECTION_STEPS_MAX: usize = 4;
 /// The first delay while a projection processes the states that were sent. It doubles up to [`RETRY_DELAY`].
 const CATCH_UP_DELAY: Duration = Duration::from_millis(20);
+/// How long a build waits for its projection before it reports a problem.
+const STALLED_AFTER: Duration = Duration::from_secs(10);
 
 pub(super) async fn run(node: &Maintenance) {
     let (of_indexes, of_projections) = (Semaphore::new(1), Semaphore::new(PROJECTION_STEPS_MAX));
@@ -79,12 +81,13 @@ impl Progress<'_> {
 
     /// Waits until the feed has no pending change from before this time, or until its build has ended otherwise.
     async fn wait_for_projection(
-        &self,
+        &mut self,
         feed: u64,
         source_type: &TypeView,
         until: Millis,
     ) -> Result<(), CallError> {
-        let (projection, mut delay) = (&*self.task.owner, CATCH_UP_DELAY);
+        let (projection, mut delay, mut waited) =
+            (&*Arc::clone(&self.task.owner), CATCH_UP_DELAY, Duration::ZERO);
         loop {
             let current = self
                 .node
@@ -104,7 +107,14 @@ impl Progress<'_> {
             if lag.oldest.is_none_or(|oldest| oldest > until) {
                 return Ok(());
             }
+            if waited >= STALLED_AFTER {
+                let error = "the projection has not applied the states that were sent; check that it has a host, and see \
+                    `callboard failures`";
+                self.record(Some(Build { error: error.to_owned(), ..self.task.build.clone() }))
+                    .await?;
+            }
             sleep(delay).await;
+            waited += delay;
             delay = (delay * 2).min(RETRY_DELAY);
         }
     }

@@ -25,8 +25,10 @@ const STEP_TIME: Duration = Duration::from_secs(2);
 const STEP_BYTES: usize = 16 * 1_024 * 1_024;
 /// The approximate memory of an entry, without its value.
 const ENTRY_BYTES: usize = 200;
-/// The number of rows per read or write while the node commits calls, which may have to wait for one such write.
-const BUSY_ROWS: usize = 128;
+/// The lowest and the highest number of rows per write while the node commits calls. Reads use the highest.
+const BUSY_ROWS: (usize, usize) = (16, 256);
+/// The intended duration of such a write, for which a commit may have to wait.
+const BUSY_WRITE: Duration = Duration::from_millis(1);
 /// The number of rows per read or write while the node is idle.
 const IDLE_ROWS: usize = 2_048;
 
@@ -35,14 +37,13 @@ pub(super) struct Step<'a> {
     of: &'a Arc<TypeRuntime>,
     build: Build,
     pace: Pace<'a>,
-    /// The size of the next read or write.
-    rows: usize,
+    is_busy: bool,
 }
 
 impl<'a> Step<'a> {
     pub(super) fn new(node: &'a Maintenance, of: &'a Arc<TypeRuntime>, from: &Build) -> Self {
         let build = Build { error: String::new(), ..from.clone() };
-        Self { node, of, build, pace: Pace::new(&node.hints), rows: BUSY_ROWS }
+        Self { node, of, build, pace: Pace::new(&node.hints), is_busy: true }
     }
 
     /// Returns the progress after the step, and whether more actors follow.
@@ -72,7 +73,11 @@ impl<'a> Step<'a> {
     }
 
     async fn pause(&mut self) {
-        self.rows = if self.pace.pause().await { BUSY_ROWS } else { IDLE_ROWS };
+        self.is_busy = self.pace.pause().await;
+    }
+
+    fn rows(&self, if_busy: usize) -> usize {
+        if self.is_busy { if_busy } else { IDLE_ROWS }
     }
 
     async fn next_actors(&mut self, limit: usize) -> Result<ScanPage, CallError> {
@@ -101,8 +106,11 @@ impl<'a> Step<'a> {
     async fn fill_indexes(&mut self, ids: &[u64]) -> Result<bool, CallError> {
         let (began, mut entries, mut bytes, mut more) = (Instant::now(), Vec::new(), 0, true);
         while more && bytes < STEP_BYTES && began.elapsed() < STEP_TIME {
-            let (page, of, ids) =
-                (self.next_actors(self.rows).await?, Arc::clone(self.of), ids.to_vec());
+            let (page, of, ids) = (
+                self.next_actors(self.rows(BUSY_ROWS.1)).await?,
+                Arc::clone(self.of),
+                ids.to_vec(),
+            );
             more = page.more;
             let found = off_thread(move || entries_of(&of, &ids, &page.rows)).await?;
             bytes += found
@@ -118,9 +126,15 @@ impl<'a> Step<'a> {
             Ok(entries.into_iter())
         })
         .await?;
+        let (mut rows, mut fastest) = (BUSY_ROWS.0, STEP_TIME);
         while sorted.len() > 0 {
-            let batch = sorted.by_ref().take(self.rows).collect();
+            let (batch, began) = (sorted.by_ref().take(self.rows(rows)).collect(), Instant::now());
             self.node.store.backfill_index(batch).await.map_err(|error| read_error(&error))?;
+            // With a slow disk or a distant database, even the smallest write takes longer than intended.
+            let took = began.elapsed();
+            fastest = fastest.min(took);
+            let next = if took > BUSY_WRITE.max(fastest * 3 / 2) { rows * 3 / 4 } else { rows + 2 };
+            rows = next.clamp(BUSY_ROWS.0, BUSY_ROWS.1);
             self.pause().await;
         }
         Ok(more)

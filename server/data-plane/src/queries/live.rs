@@ -23,7 +23,7 @@ use super::{
 use crate::{
     budget::{MemoryCategory, MemoryReservation},
     call::Payload,
-    store::off_thread,
+    store::off_thread_if_large,
 };
 
 /// The shortest and the longest pause between two refreshes.
@@ -149,7 +149,8 @@ impl LiveReads {
         }
         let bytes = OVERHEAD_BYTES + 2 * result.payload.data.len();
         let _memory = self.runner.router.budget().reserve(MemoryCategory::Replies, bytes);
-        off_thread(move || {
+        let earlier = previous.as_ref().map_or(0, |it| it.result.payload.data.len());
+        off_thread_if_large(earlier + result.payload.data.len(), move || {
             let pages =
                 result.page.as_ref().zip(previous.as_ref().and_then(|it| it.result.page.as_ref()));
             let changes = pages.map(|(page, earlier)| page.changes_since(earlier).into());

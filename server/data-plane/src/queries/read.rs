@@ -9,6 +9,7 @@ use callboard_types::{
     ActorId, CallError, ErrorKind,
     queries::{LOG_ACTION, QUERY_ACTION},
 };
+use serde_json::value::RawValue;
 
 use super::TEXT_PARAMETERS_ENTRY;
 use crate::{
@@ -30,6 +31,8 @@ pub(super) struct Read {
     content_type: String,
     pub(super) argument: Bytes,
     options: BTreeMap<String, String>,
+    /// True if an actor of the queried type makes the read.
+    pub(super) is_from_own_type: bool,
 }
 
 impl Read {
@@ -49,6 +52,7 @@ impl Read {
             content_type,
             argument,
             options: options.collect(),
+            is_from_own_type: false,
         }
     }
 
@@ -90,12 +94,28 @@ impl Read {
     pub(super) fn convert_argument(&mut self, actor_type: &TypeRuntime) -> Result<(), CallError> {
         let given = Payload {
             content_type: self.content_type.clone(),
-            data: self.argument.clone(),
+            data: self.with_page_token(actor_type).unwrap_or_else(|| self.argument.clone()),
             ..Payload::default()
         };
         Payload { content_type: self.content_type, data: self.argument, .. } =
             transcode::to_argument(actor_type, &self.action, &given)?;
         Ok(())
+    }
+
+    /// Renames `cursor` in a JSON argument if the request message calls it `page_token`. Clients without the proto cannot
+    /// know that.
+    fn with_page_token(&self, actor_type: &TypeRuntime) -> Option<Bytes> {
+        let name = actor_type
+            .input_type(&self.action)
+            .filter(|_| transcode::has_content_type(&self.content_type, transcode::JSON))?;
+        let input = actor_type.descriptors().ok()?.get_message_by_name(name)?;
+        let token = input
+            .get_field_by_json_name("pageToken")
+            .filter(|_| input.get_field_by_name("cursor").is_none())?;
+        let mut fields: BTreeMap<&str, &RawValue> = serde_json::from_slice(&self.argument).ok()?;
+        let cursor = fields.remove("cursor")?;
+        fields.entry(token.json_name()).or_insert(cursor);
+        serde_json::to_vec(&fields).ok().map(Bytes::from)
     }
 
     /// Parses the argument of a query.

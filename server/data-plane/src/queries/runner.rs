@@ -1,12 +1,12 @@
 //! Runs one read against the store.
 //!
-//! A query reads from one snapshot, so it counts each actor once, even if that actor's entry moves meanwhile. Rows are
-//! evaluated on blocking threads, because the threads that receive queries also serve calls.
+//! A query reads from one snapshot, so it counts each actor once, even if that actor's entry moves meanwhile. Large pages
+//! are evaluated on blocking threads, because the threads that receive queries also serve calls.
 
 use std::{sync::Arc, time::Duration};
 
 use callboard_query::{Execution, Interest, Page};
-use callboard_statestore::{Scan, StateStore};
+use callboard_statestore::{Error, Scan, StateStore};
 use callboard_types::{
     CallError, ErrorKind, Tick,
     actor_id::check_key,
@@ -16,7 +16,7 @@ use callboard_types::{
 use futures::future::OptionFuture;
 use metrics::{counter, histogram};
 use tokio::{
-    sync::Semaphore,
+    sync::{OwnedSemaphorePermit, Semaphore},
     time::{Instant, timeout_at},
 };
 
@@ -34,16 +34,27 @@ use crate::{
     derived::document,
     metrics::{QUERY_SCANNED_TOTAL, READ_SECONDS, READS_TOTAL},
     router::{Router, not_synced},
-    store::{off_thread, read_error},
+    store::{off_thread, off_thread_if_large, read_error},
 };
 
 /// How long a query waits for a build. The indexes of a small type are then usable right after its host has started.
 const BUILD_WAIT: Duration = Duration::from_secs(3);
 /// The retry delay that a query suggests during a build, in milliseconds.
 const BUILD_RETRY_MS: u32 = 1_000;
+/// The fixed cost of evaluating a row, expressed in bytes of state.
+const ROW_BYTES: usize = 128;
 
 /// Receives the topics on which a result depends, before the store is read.
 type OnTopics<'a> = &'a mut (dyn FnMut(Vec<Topic>) + Send);
+
+/// Converts the error of a scan. A rejection is only logged, because it can name an actor that the caller may not see.
+fn scan_error(error: &Error) -> CallError {
+    if !matches!(error, Error::Rejected(_)) {
+        return read_error(error);
+    }
+    tracing::warn!(%error, "a query failed to read the store");
+    CallError::new(ErrorKind::Internal, "the query cannot read a stored actor; see the node's log")
+}
 
 /// The result of a read.
 pub(super) struct ReadResult {
@@ -56,11 +67,18 @@ pub(super) struct ReadResult {
     pub(super) uses_time: bool,
 }
 
+/// A running query. The blocking threads share it, and so keep its permit even after the query is cancelled.
+struct Running {
+    read: Read,
+    audience: Audience,
+    _permit: Option<OwnedSemaphorePermit>,
+}
+
 pub(super) struct Runner {
     pub(super) router: Router,
     store: Arc<dyn StateStore>,
     metadata: MetadataWriter,
-    running: Semaphore,
+    running: Arc<Semaphore>,
     /// Refreshes of live queries wait here first, so that thousands of them cannot queue up in front of other reads.
     refreshing: Semaphore,
     /// The same for followed logs.
@@ -80,7 +98,7 @@ impl Runner {
             router,
             store,
             metadata,
-            running: permits(0),
+            running: Arc::new(permits(0)),
             refreshing: permits(1),
             following: permits(1),
             ad_hoc: permits(2),
@@ -180,13 +198,15 @@ impl Runner {
             });
             create.await?;
         }
-        let _running = self.running.acquire().await;
+        let permit = Arc::clone(&self.running).acquire_owned().await.ok();
         self.router.budget().admit()?;
         let (of, now) = (self.type_of(read)?, self.router.clock().advanced_now());
-        let shared = Arc::new((read.clone(), audience.clone()));
+        let shared =
+            Arc::new(Running { read: read.clone(), audience: audience.clone(), _permit: permit });
         let planning = Arc::clone(&shared);
         let (execution, uses_time) = off_thread(move || {
-            let (request, caller) = (planning.0.request(&of)?, planning.1.principal.as_deref());
+            let (request, caller) =
+                (planning.read.request(&of)?, planning.audience.principal.as_deref());
             Ok((
                 Execution::new(of.compiled.readable()?, &request, caller, now)?,
                 request.query().uses_time(),
@@ -199,8 +219,9 @@ impl Runner {
             Interest::Keys(keys) => keys.iter().map(|key| of_type.of_key(key)).collect(),
             Interest::Topics(hashes) => hashes.into_iter().map(Topic::of_hash).collect(),
         });
-        let execution = self.scan(execution, &shared).await?;
-        off_thread(move || {
+        let (execution, bytes) = self.scan(execution, &shared).await?;
+        off_thread_if_large(bytes, move || {
+            let _running = shared;
             let page = execution.finish()?;
             counter!(QUERY_SCANNED_TOTAL).increment(page.scanned());
             Ok(ReadResult {
@@ -213,51 +234,64 @@ impl Runner {
         .await
     }
 
-    /// Passes rows to an execution until it has enough.
+    /// Passes rows to an execution until it has enough. Also returns the approximate size of its input.
     async fn scan(
         &self,
         mut execution: Execution,
-        shared: &Arc<(Read, Audience)>,
-    ) -> Result<Execution, CallError> {
-        let read = &shared.0;
+        shared: &Arc<Running>,
+    ) -> Result<(Execution, usize), CallError> {
+        let read = &shared.read;
         self.check_usable(read, execution.index())?;
         let mut snapshot = self.store.snapshot().await.map_err(|error| read_error(&error))?;
-        let mut is_first = true;
+        let (mut is_first, mut bytes) = (true, 0);
         while let Some(callboard_query::Read { index, from, to, descending, limit }) =
             execution.next_read()
         {
             let (system, actor_type) =
                 (Arc::clone(&read.target.system), Arc::clone(&read.target.actor_type));
             let scan = Scan { system, actor_type, index, from, to, descending, limit };
-            let found = snapshot.scan(&scan).await.map_err(|error| read_error(&error))?;
+            let found = snapshot.scan(&scan).await.map_err(|error| scan_error(&error))?;
             if std::mem::take(&mut is_first) {
                 // The database may take its snapshot only with the first statement, after any delay.
                 self.check_usable(read, execution.index())?;
             }
             let shared = Arc::clone(shared);
-            execution = off_thread(move || {
+            // The parameters count for each row, because each row may be compared with all of them.
+            let states = found
+                .rows
+                .iter()
+                .map(|row| row.state.as_ref().map_or(0, |it| it.data.len()) + row.tags.len());
+            bytes += states.map(|state| ROW_BYTES + state + read.argument.len()).sum::<usize>();
+            execution = off_thread_if_large(bytes, move || {
                 let rows = found
                     .rows
                     .iter()
                     .map(|row| (&*row.value, document(&row.key, row.state.as_ref(), &row.tags)));
                 execution.feed(&rows.collect::<Vec<_>>(), found.more, &|key| {
-                    shared.1.sees(&shared.0, key)
+                    shared.audience.sees(&shared.read, key)
                 })?;
                 Ok(execution)
             })
             .await?;
         }
-        Ok(execution)
+        Ok((execution, bytes))
     }
 
     /// Checks that commits still maintain the index, and that the type is not an incomplete projection.
     fn check_usable(&self, read: &Read, index: Option<u64>) -> Result<(), CallError> {
         let of = self.type_of(read)?;
-        let text = if let Some(build) = of.queries.projection.build() {
-            format!(
-                "the projection {} is being built ({build}); `callboard projections list` shows its progress",
-                of.view.name
-            )
+        // The build waits for the projection's own turns, so these must not wait for the build.
+        let text = if let Some(build) =
+            of.queries.projection.build().filter(|_| !read.is_from_own_type)
+        {
+            let name = &of.view.name;
+            // The build's error is left out, because it can name an actor that the caller may not see.
+            match build.error.as_str() {
+                "" => format!("the projection {name} is being built ({build})"),
+                _ => format!(
+                    "the build of the projection {name} is blocked; `callboard projections list` shows why"
+                ),
+            }
         } else if index.is_some_and(|id| of.queries.current_indexes().all(|index| index.id != id)) {
             "the query's index has just been removed. Retry the query".to_owned()
         } else {

@@ -156,6 +156,7 @@ fn build_read(
         argument: request.argument,
         deadline: deadline(round, parent, request.timeout_ms),
         metadata: request.metadata,
+        lineage: Some(Box::new(Lineage { caller: Some(own.clone()), chain: Vec::new() })),
         ..Call::of(request.action)
     };
     Ok(TurnCall { target: ActorId { system: Arc::clone(&own.system), ..request.target }, call })

@@ -89,7 +89,7 @@ impl Reconciler {
         if hosts.is_empty() {
             let text = format!(
                 "no host of type {} is connected to this node, so it is unknown which declarations are still needed; \
-                 nothing was removed. Start a host and retry",
+                 nothing was removed. Start a host and retry, or remove the whole type with `callboard types remove`",
                 of.name
             );
             return Err(CallError::new(ErrorKind::NoHost, text));
