@@ -185,6 +185,12 @@ class Settings:
     #: The settings of each actor's log. By default, entries are kept until the actor is deleted.
     log: LogSettings | None = None
 
+    def __post_init__(self) -> None:
+        declared: list[tuple[str, object]] = [*self.indexes.items(), *self.queries.items()]
+        for name, text in declared:
+            if not isinstance(text, str):
+                raise TypeError(f'the index or query {name!r} must be one string, such as "a, b"')
+
 
 @dataclass(frozen=True, slots=True)
 class ActionDef(Generic[Req, Rep]):
