@@ -56,6 +56,12 @@ const TABLE: &[(ErrorKind, Code, &str, Retry)] = &[
     (ErrorKind::ScheduleConflict, Code::AlreadyExists, "SCHEDULE_CONFLICT", Retry::Never),
     (ErrorKind::UnknownRevision, Code::NotFound, "UNKNOWN_REVISION", Retry::Never),
     (ErrorKind::OutOfOrder, Code::Aborted, "OUT_OF_ORDER", Retry::Safe),
+    (ErrorKind::InvalidQuery, Code::InvalidArgument, "INVALID_QUERY", Retry::Never),
+    (ErrorKind::InvalidCursor, Code::InvalidArgument, "INVALID_CURSOR", Retry::Never),
+    (ErrorKind::IndexRequired, Code::FailedPrecondition, "INDEX_REQUIRED", Retry::Never),
+    (ErrorKind::IndexNotReady, Code::Unavailable, "INDEX_NOT_READY", Retry::Safe),
+    (ErrorKind::ScanBudgetExceeded, Code::FailedPrecondition, "SCAN_BUDGET_EXCEEDED", Retry::Never),
+    (ErrorKind::ProjectionFailed, Code::Aborted, "PROJECTION_FAILED", Retry::Safe),
     (ErrorKind::UnknownDeadLetter, Code::NotFound, "UNKNOWN_DEAD_LETTER", Retry::Never),
     (
         ErrorKind::InvalidArgumentPayload,
