@@ -7,7 +7,6 @@ from dataclasses import dataclass
 from datetime import datetime
 
 from callboard import ActorError, Change, Code, Context, JsonActor, Source, action, run, serve
-
 from model import Message, Refund, complete, count_tokens, run_tool
 
 #: The number of earlier messages that the model sees.

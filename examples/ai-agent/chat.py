@@ -6,9 +6,8 @@ from __future__ import annotations
 import sys
 from contextlib import suppress
 
-from callboard import BlockingClient, CallError
-
 from agent import Conversation, Decision, Prompt, Usage
+from callboard import BlockingClient, CallError
 from model import Message
 
 

@@ -9,9 +9,8 @@ import threading
 from collections.abc import Callable, Iterator
 
 import pytest
-from callboard import ActorError, BlockingClient, Host
-
 from agent import CONTEXT_MESSAGES, Conversation, Usage
+from callboard import ActorError, BlockingClient, Host
 from chat import main
 from model import Message
 
