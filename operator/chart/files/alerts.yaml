@@ -107,6 +107,17 @@ groups:
             `callboard dead-letters list` shows the reasons; select the system with `--system`. Fix the cause, then retry the
             dead letters.
 
+      - alert: CallboardProjectionLagging
+        expr: max by (job, system, type) (callboard_projection_lag_seconds) > 300
+        for: 5m
+        labels: { severity: warning, look_at: hosts }
+        annotations:
+          summary: The projection {{ $labels.system }}/{{ $labels.type }} is behind its sources
+          description: A change has been waiting for more than 5 minutes. After three days, it becomes a dead letter.
+          action: >-
+            `callboard projections list` shows the pending changes. `callboard failures` shows whether the projection's
+            action fails. Check that the projection has a host.
+
       - alert: CallboardStateNearLimit
         expr: |
           count by (job, system, type) (
