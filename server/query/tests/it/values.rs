@@ -146,11 +146,12 @@ fn parameters() {
         (optional, json!({"p": 100}), false, "c"),
         (optional, json!({"p": null, "cursor": null}), false, "abcd"),
         (optional, json!({}), true, "abcd"),
+        (optional, json!({}), false, "abcd"),
     ] {
         assert_eq!(store.declared(sql, &argument, is_text).unwrap(), keys, "{sql} {argument}");
     }
+    fails(store.declared("WHERE v = :p", &json!({}), false), InvalidArgument, "\"p\" is missing");
     for (argument, cause) in [
-        (json!({}), "\"p\" is missing"),
         (json!({"p": 1, "q": 1}), "\"q\" is unknown"),
         (json!({"p": 1, "subject": "bob"}), "set by the node"),
         (json!({"p": [1]}), "is a list"),
