@@ -27,7 +27,7 @@ async fn nodes_that_open_an_empty_database_at_once_all_find_it_ready(kind: Kind)
         commit(&store, vec![one]).await;
     }
     assert_eq!(url.sql("SELECT count(*) FROM actors"), "5");
-    assert_eq!(url.sql("SELECT count(*) FROM seaql_migrations"), "2");
+    assert_eq!(url.sql("SELECT count(*) FROM seaql_migrations"), "3");
 }
 
 async fn a_table_of_another_application_is_named_and_not_taken_over(kind: Kind) {
