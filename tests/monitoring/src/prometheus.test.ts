@@ -12,13 +12,14 @@ import { startPrometheus } from "./prometheus.js";
 import { commandsOf, dashboard, found, queries, rules, seriesOf } from "./shipped.js";
 import { Counter, type Environment, eventually, host, run, startNode } from "./fixture.js";
 
-/** Metrics that may be absent on a healthy standalone node without TLS, encryption or a collector. */
+/** Metrics that may be absent on a healthy standalone node without TLS, encryption, projections or a collector. */
 const ELSEWHERE = new Set([
   "callboard_calls_given_up_total",
   "callboard_commit_failures_total",
   "callboard_large_states_total",
   "callboard_otlp_dropped_total",
   "callboard_peer_certificate_expires_timestamp_seconds",
+  "callboard_projection_lag_seconds",
   "callboard_store_key_encryptions",
   "callboard_tls_certificate_expires_timestamp_seconds",
 ]);
