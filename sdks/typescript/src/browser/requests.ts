@@ -35,7 +35,7 @@ interface Entry {
   id: number;
   failures: number;
   mayHaveRun: boolean;
-  /** True after OUT_OF_ORDER: the request is sent again when the earlier ones have ended. */
+  /** True if the node refused the request while earlier ones were open. It is sent again when they have ended. */
   waitsForEarlier?: boolean;
   retryTimer?: ReturnType<typeof setTimeout> | undefined;
   deadlineTimer?: ReturnType<typeof setTimeout>;
@@ -149,12 +149,14 @@ export class Requests {
 
   #retryOrFail(entry: Entry, error: ErrorFields): void {
     const { timeoutMs = Infinity, hasOutput } = entry.request;
-    const delay = (error.retryAfterMs ?? 0) + backoff(entry.failures++);
+    const delay = (error.retryAfterMs ?? 0) + backoff(entry.failures);
+    const isFinal = error.retry === "never" || hasOutput;
     this.#endAttempt(entry, error.retry === "same-id");
-    if (error.reason === "OUT_OF_ORDER" && !error.fromActor) {
+    // Only the first call of an actor backs off. Otherwise each call's delay would grow while the earlier ones make progress.
+    if (!error.fromActor && (error.reason === "OUT_OF_ORDER" || (!isFinal && this.#hasEarlier(entry)))) {
       entry.waitsForEarlier = true;
       this.#sendSoon();
-    } else if (error.retry === "never" || hasOutput || Date.now() + delay >= entry.startedAt + timeoutMs) {
+    } else if (isFinal || Date.now() + delay >= entry.startedAt + timeoutMs) {
       this.#end(entry, error);
     } else {
       if (error.fromActor) {
@@ -162,11 +164,17 @@ export class Requests {
         delete entry.request.orderKey;
         this.#sendSoon();
       }
+      entry.failures++;
       entry.retryTimer = setTimeout(() => {
         entry.retryTimer = undefined;
         this.#sendSoon();
       }, delay);
     }
+  }
+
+  #hasEarlier(entry: Entry): boolean {
+    const { orderKey } = entry.request;
+    return orderKey !== undefined && [...this.#entries].find(({ request }) => request.orderKey === orderKey) !== entry;
   }
 
   #disconnected(state: ConnectionStatus["state"], error: ErrorFields): void {
