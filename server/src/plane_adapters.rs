@@ -95,6 +95,10 @@ impl Schedules for ControlSchedules {
         self.0.firings().next_due(after)
     }
 
+    async fn catch_up(&self) -> Result<(), CallError> {
+        self.0.catch_up().await
+    }
+
     async fn ended(&self, ends: Vec<OccurrenceResult>) -> Result<(), CallError> {
         self.0.firings().record_results(ends).await
     }

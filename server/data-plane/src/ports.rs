@@ -89,6 +89,14 @@ pub trait Schedules: std::fmt::Debug + Send + Sync + 'static {
     /// Returns the earliest due time that is later than `after`.
     fn next_due(&self, after: Millis) -> Option<Millis>;
 
+    /// Waits until this replica has every change that the leader has now. The default suits a replica that cannot lag.
+    ///
+    /// # Errors
+    /// Returns a retryable error while the control plane has no leader.
+    async fn catch_up(&self) -> Result<(), CallError> {
+        Ok(())
+    }
+
     /// Reports the results of firings, and returns once they are committed. A duplicate result, or one for another
     /// generation, is ignored.
     ///

@@ -6,6 +6,7 @@
 //! occurrences are fired, retried and forgotten.
 
 mod dead_letters;
+mod freshness;
 mod machine;
 
 use std::{collections::HashMap, sync::Arc, time::Duration};
@@ -18,7 +19,10 @@ use callboard_types::{
 use futures::future::BoxFuture;
 use tokio::sync::{mpsc, oneshot};
 
-use self::machine::{Assignment, AttemptResult, CompletedFiring, FIRINGS_MAX, Fire, Firings, Now};
+use self::{
+    freshness::Freshness,
+    machine::{Assignment, AttemptResult, CompletedFiring, FIRINGS_MAX, Fire, Firings, Now},
+};
 use crate::{
     activity::Activity,
     call::{Call, DeliveryOutcome, DeliveryWaiter, Metadata, Payload, ReplyTo},
@@ -69,6 +73,7 @@ pub struct Scheduler {
     schedules: Arc<dyn Schedules>,
     store: Arc<dyn StateStore>,
     firings: Firings,
+    freshness: Freshness,
     waiters: mpsc::Sender<DeliveryOutcome>,
     ends: mpsc::Receiver<DeliveryOutcome>,
     report_after: Tick,
@@ -103,6 +108,7 @@ impl Scheduler {
             schedules,
             store,
             firings: Firings::default(),
+            freshness: Freshness::new(),
             waiters,
             ends,
             report_after: Tick::default(),
@@ -232,12 +238,14 @@ impl Scheduler {
 
     /// Fires the due occurrences, up to the in-flight limit.
     async fn fire(&mut self) {
+        self.checked_at = self.now().wall;
+        let is_current = self.freshness.refresh(&*self.schedules, self.checked_at).await;
         let began = self.now();
-        self.checked_at = began.wall;
         let catalog = self.router.catalog_reader().load_full();
-        if !self.lease.is_valid_for(began.tick.minus_millis(self.offset_ms), catalog.view.version) {
-            // Fire nothing without a lease, because other nodes may own the targets by now. Once the lease is back, a
-            // new scan finds the occurrences that were missed.
+        let real_tick = began.tick.minus_millis(self.offset_ms);
+        if !is_current || !self.lease.is_valid_for(real_tick, catalog.view.version) {
+            // Fire nothing, because the schedules may have changed or other nodes may own the targets by now. A later
+            // scan finds the occurrences that were missed.
             self.firings.request_pass();
             self.pass_after = began.tick.plus_millis(PASS_MS);
             return;
@@ -253,7 +261,8 @@ impl Scheduler {
             if most == 0 {
                 break;
             }
-            let page = self.schedules.due(after, now.wall, most);
+            let mut page = self.schedules.due(after, now.wall, most);
+            page.retain(|one| self.freshness.covers(one));
             let last = page.len() < most;
             let (node, speaks) =
                 (self.router.node(), reports_failures(&catalog, self.router.node()));

@@ -31,6 +31,8 @@ struct State {
     once: BTreeSet<String>,
     /// True to reject results, as if the cluster had no leader.
     leaderless: bool,
+    /// The schedules that the leader has deleted. They stay in `due` until a node catches up.
+    deleted: Vec<u64>,
 }
 
 impl Default for ScriptedSchedules {
@@ -84,6 +86,11 @@ impl ScriptedSchedules {
         self.changed();
     }
 
+    /// Deletes a schedule at the leader, as if the nodes had not received the deletion yet.
+    pub fn delete_at_leader(&self, schedule: u64) {
+        self.state().deleted.push(schedule);
+    }
+
     /// Simulates the loss or return of the leader. Without a leader, results are rejected.
     pub fn set_leaderless(&self, leaderless: bool) {
         self.state().leaderless = leaderless;
@@ -121,6 +128,14 @@ impl Schedules for ScriptedSchedules {
         let state = self.state();
         let next = state.due.range((Bound::Excluded(above), Bound::Unbounded)).next();
         next.map(|(at, _)| at.due)
+    }
+
+    async fn catch_up(&self) -> Result<(), CallError> {
+        let State { due, at, deleted, .. } = &mut *self.state();
+        for cursor in deleted.iter().filter_map(|schedule| at.remove(schedule)) {
+            due.remove(&cursor);
+        }
+        Ok(())
     }
 
     async fn ended(&self, ends: Vec<OccurrenceResult>) -> Result<(), CallError> {

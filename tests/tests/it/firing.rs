@@ -55,6 +55,17 @@ async fn an_occurrence_is_fired_by_the_owner_of_its_target_and_never_early() {
 }
 
 #[tokio::test]
+async fn a_lagging_replica_does_not_fire_a_deleted_schedule() {
+    let mesh = Mesh::start(1).await;
+    counters(&mesh, 1, Durability::Durable).await;
+    let due = now_ms();
+    mesh.schedules().delete_at_leader(1);
+    mesh.schedules().add([1, 2].map(|number| occurrence(number, due, ("Counter", "a", "add"))));
+    assert_eq!(wait_for_results(&mesh, 1).await[0].schedule, 2);
+    assert_eq!(total(&mesh, "a").await, "1");
+}
+
+#[tokio::test]
 async fn an_uncommitted_result_is_reported_later_and_the_call_is_applied_once() {
     let mesh = Mesh::start(2).await;
     counters(&mesh, 2, Durability::Durable).await;
