@@ -7,7 +7,10 @@ mod membership;
 mod network;
 mod processes;
 
-use std::{sync::atomic::Ordering, time::Duration};
+use std::{
+    sync::atomic::{AtomicBool, Ordering},
+    time::Duration,
+};
 
 use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 use tokio::sync::{Mutex, RwLock};
@@ -49,6 +52,8 @@ pub struct Nemesis<'a> {
     findings: Mutex<Vec<String>>,
     /// The time that the cluster needed to serve again after each round.
     recoveries: Mutex<Vec<Duration>>,
+    /// True once a node has been paused inside a transaction.
+    stopped_in_commit: AtomicBool,
 }
 
 impl<'a> Nemesis<'a> {
@@ -68,6 +73,7 @@ impl<'a> Nemesis<'a> {
             may_exit: Mutex::new(Vec::new()),
             findings: Mutex::new(Vec::new()),
             recoveries: Mutex::new(Vec::new()),
+            stopped_in_commit: AtomicBool::new(false),
         }
     }
 
@@ -130,6 +136,12 @@ impl<'a> Nemesis<'a> {
         node.start()?;
         drop(node);
         self.wait_for_recovery("the last kill").await
+    }
+
+    /// Returns true once a node has been paused inside a transaction. An attempt can find no open transaction.
+    #[must_use]
+    pub fn has_stopped_in_commit(&self) -> bool {
+        self.stopped_in_commit.load(Ordering::Relaxed)
     }
 
     /// Takes the findings and the recovery times.

@@ -160,6 +160,17 @@ impl Plan {
         }
     }
 
+    /// Generates a round with a single fault, or returns `None` if the plan does not include that kind.
+    pub fn round_of(&mut self, kind: Kind) -> Option<Round> {
+        self.kinds.contains(&kind).then(|| {
+            self.numbers += 1;
+            let (number, seed) = (self.numbers, self.random.random());
+            let lasts_ms = self.random.random_range(kind.lasts());
+            let fault = PlannedFault { number, kind, after_ms: GAP_MS.end, lasts_ms, seed };
+            Round { tracks: [vec![fault], Vec::new()] }
+        })
+    }
+
     /// Returns true once every kind has been planned.
     #[must_use]
     pub fn is_covered(&self) -> bool {

@@ -38,6 +38,9 @@ pub const HISTORY: &str = "history.jsonl";
 /// The delay before the first fault, so that every actor has been called once.
 const WARM_UP: Duration = Duration::from_secs(2);
 
+/// The maximum number of rounds that are added to pause a node inside a transaction.
+const EXTRA_ROUNDS_MAX: u32 = 5;
+
 /// The maximum number of lines to print per finding.
 const FINDING_LINES: usize = 40;
 
@@ -223,13 +226,21 @@ async fn make_rounds(
     loop {
         let left = options.duration.saturating_sub(begun.elapsed());
         let longest = match u64::try_from(left.as_millis()).unwrap_or(u64::MAX) {
-            0 if plan.is_covered() => return Ok(()),
+            0 if plan.is_covered() => break,
             // On a slow machine, extend the run until every kind of fault has occurred.
             0 => u64::MAX,
             longest => longest,
         };
         nemesis.round(&plan.round(longest)).await?;
     }
+    // No transaction is open while an overlapping fault blocks all commits, so this fault may need a round of its own.
+    for _ in 0..EXTRA_ROUNDS_MAX {
+        match plan.round_of(plan::Kind::StopInCommit) {
+            Some(round) if !nemesis.has_stopped_in_commit() => nemesis.round(&round).await?,
+            _ => break,
+        }
+    }
+    Ok(())
 }
 
 /// The clients of a run.

@@ -1,6 +1,6 @@
 //! Process faults: kills, pauses, restarts, clock jumps and disk failures.
 
-use std::time::Duration;
+use std::{sync::atomic::Ordering, time::Duration};
 
 use callboard_types::Millis;
 use rand::{Rng, rngs::StdRng, seq::IndexedRandom};
@@ -111,6 +111,7 @@ impl Nemesis<'_> {
             if open > 0 {
                 let what = format!("node {port} is paused with {open} open transactions");
                 self.record_start(fault, what);
+                self.stopped_in_commit.store(true, Ordering::Relaxed);
                 tokio::time::sleep(lasts).await;
                 node.lock().await.process().resume()?;
                 self.record_end(fault, "resumed");
