@@ -202,6 +202,10 @@ impl Deliveries {
         now: Now,
     ) {
         let Some(shard) = self.shards.get_mut(&place) else { return };
+        // A scan can read a row before its commit is reported.
+        if row.sequence.is_some_and(|sequence| shard.known.contains(&sequence)) {
+            return;
+        }
         if let Some(scan) = &mut shard.scan {
             if scan.buffered.len() < BUFFERED_MAX && !scan.again {
                 scan.buffered.push_back((key, row));
@@ -386,10 +390,7 @@ impl Deliveries {
         };
         let deleted = std::mem::take(&mut shard.deleted);
         for (key, row) in scan.buffered {
-            let Some(shard) = self.shards.get(&place) else { return };
-            let seen =
-                row.sequence.is_some_and(|at| shard.known.contains(&at) || deleted.contains(&at));
-            if !seen {
+            if row.sequence.is_none_or(|sequence| !deleted.contains(&sequence)) {
                 self.add_committed_row(place, key, row, now);
             }
         }
