@@ -25,10 +25,12 @@ const STEP_TIME: Duration = Duration::from_secs(2);
 const STEP_BYTES: usize = 16 * 1_024 * 1_024;
 /// The approximate memory of an entry, without its value.
 const ENTRY_BYTES: usize = 200;
-/// The lowest and the highest number of rows per write while the node commits calls. Reads use the highest.
+/// The lowest and the highest number of rows per write while the node commits calls.
 const BUSY_ROWS: (usize, usize) = (16, 256);
 /// The intended duration of such a write, for which a commit may have to wait.
 const BUSY_WRITE: Duration = Duration::from_millis(1);
+/// The number of rows per read while the node commits calls. Larger reads take a core for long enough to delay calls.
+const BUSY_READ_ROWS: usize = 64;
 /// The number of rows per read or write while the node is idle.
 const IDLE_ROWS: usize = 2_048;
 
@@ -107,7 +109,7 @@ impl<'a> Step<'a> {
         let (began, mut entries, mut bytes, mut more) = (Instant::now(), Vec::new(), 0, true);
         while more && bytes < STEP_BYTES && began.elapsed() < STEP_TIME {
             let (page, of, ids) = (
-                self.next_actors(self.rows(BUSY_ROWS.1)).await?,
+                self.next_actors(self.rows(BUSY_READ_ROWS)).await?,
                 Arc::clone(self.of),
                 ids.to_vec(),
             );
