@@ -160,7 +160,7 @@ impl ImportArgs {
         let mut projections = Projections::default();
         while let Some(mut batch) = source.next(connection, &global.system).await? {
             if !self.is_from_spawn()
-                && self.input.selection.types.is_empty()
+                && self.input.selection.types.len() != 1
                 && (self.dry_run || !validate_only)
             {
                 let skipped =

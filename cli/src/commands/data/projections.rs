@@ -69,7 +69,7 @@ impl Projections {
         let found = sources.any(|source| source.source_actions.is_empty());
         if found {
             let name = &actor.r#type;
-            reporter.warn(&format!("skipping the projection {name}, which its sources fill; --type {name} imports it anyway"));
+            reporter.warn(&format!("skipping the projection {name}, which its sources fill; to import it, select only --type {name}"));
         }
         self.0.insert(key, found);
         Ok(found)
