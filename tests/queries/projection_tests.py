@@ -1,9 +1,11 @@
 """Projections on one node."""
 
+import shutil
+
 import pytest
 
 from deployment import CallError
-from processes import eventually
+from processes import eventually, kill_tree, run
 
 BY_SELLER = {"sources": [{"type": "Lot", "key": "seller", "fields": ["price"]}]}
 
@@ -68,6 +70,39 @@ def test_a_rebuild_applies_changed_sources_and_drops_the_changes_of_the_old_gene
     assert client.rows("SELECT SUM(price) FROM Seller") == [{"sum": 2}]
     assert totals(client) == {"bob": 2}
     assert not status(client)["needsRebuild"]
+
+
+def test_a_rebuild_after_a_recovery_drops_the_changes_from_before_it(app):
+    client = app.start(STORE__URL=f"sqlite://{app.folder}/store.db")
+    lots, sellers = app.host(Lot={}), app.host(Seller=BY_SELLER)
+    client.call("Lot/a/set", seller="ada", price=1)
+    for _ in range(2):
+        client.run("projections", "rebuild", "Seller", "--yes")
+        assert totals(client) == {"ada": 1}
+    app.stop(sellers)
+    client.call("Lot/a/set", price=2)
+    app.stop(lots)
+    (node,) = app.nodes
+    kill_tree(node.process)
+    shutil.rmtree(node.data)
+    recovered = run("cluster", "recover", "--data", node.data, env=app.environment())
+    assert "projections rebuild" in " ".join(recovered.stderr.split())
+    app.launch(node)
+    app.host(Lot={}, Seller=BY_SELLER)
+    client.run("projections", "rebuild", "Seller", "--yes")
+    client.call("Lot/a/set", price=3)
+    assert totals(client) == {"ada": 3}
+
+
+def test_an_import_of_a_projection_together_with_its_source_counts_once(app):
+    client = app.start()
+    app.host(Lot={}, Seller=BY_SELLER)
+    (app.folder / "both.jsonl").write_text(
+        '{"type": "Seller", "key": "ada", "state": {"price": 5}}\n'
+        '{"type": "Lot", "key": "a", "state": {"seller": "ada", "price": 5}}\n'
+    )
+    client.run("import", "--type", "Lot", "--type", "Seller", app.folder / "both.jsonl")
+    assert totals(client) == {"ada": 5}
 
 
 def test_a_change_that_cannot_be_sent_is_a_dead_letter_and_does_not_stop_its_source(app):

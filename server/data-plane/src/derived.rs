@@ -7,7 +7,7 @@ use callboard_query::{ChangeFormat, Document};
 use callboard_statestore::StateBlob;
 use callboard_types::{
     CallError,
-    queries::{LogSettings, Projection, Source},
+    queries::{LogSettings, Source},
 };
 
 /// The part of the query metadata that a type's activations need.
@@ -53,13 +53,6 @@ pub struct OutgoingFeed {
     pub source: Source,
     /// The encoder of changes, or the reason why the declaration does not fit the source's state.
     pub format: Result<ChangeFormat, CallError>,
-}
-
-/// Returns the generation that a projection's changes carry. It includes the type's id, so that it also increases when the
-/// type is removed and registered again.
-#[must_use]
-pub fn generation(type_id: u32, projection: &Projection) -> u64 {
-    (u64::from(type_id) << 32) + projection.generation
 }
 
 /// An actor's data at one revision.

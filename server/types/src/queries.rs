@@ -90,7 +90,7 @@ pub struct DeclaredQuery {
 /// The sources of a type. A type that is not a projection has none.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Projection {
-    /// The number of rebuilds. Changes that were sent in an earlier generation are dropped.
+    /// The start of the latest build, in Unix milliseconds. Changes that were sent in an earlier generation are dropped.
     pub generation: u64,
     /// The progress of deleting the projection's actors, which is the first step of a rebuild.
     pub clearing: Option<Build>,

@@ -62,6 +62,10 @@ pub(in crate::commands) fn rebuild(
         )
     })?;
     report(&recovered, &loaded.config, global);
+    global.reporter().paragraph(
+        "A projection may count its sources twice after a recovery. When the hosts have connected, run \
+         `callboard projections rebuild` for each projection",
+    );
     Ok(())
 }
 

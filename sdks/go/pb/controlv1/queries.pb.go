@@ -436,7 +436,7 @@ type ProjectionStatus struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The projection's type.
 	Type string `protobuf:"bytes,1,opt,name=type,proto3" json:"type,omitempty"`
-	// The number of rebuilds so far.
+	// A number that increases with each rebuild.
 	Generation uint64 `protobuf:"varint,2,opt,name=generation,proto3" json:"generation,omitempty"`
 	// The progress of a rebuild's first step, which deletes the projection's actors.
 	Clearing *BuildProgress `protobuf:"bytes,3,opt,name=clearing,proto3" json:"clearing,omitempty"`

@@ -9,7 +9,7 @@ use callboard_query::{ChangeFormat, Query, StateSchema, Table};
 use callboard_types::{CallError, ClusterView, Durability, Kind, TypeView, queries::TypeQueries};
 
 use super::{LazyPool, decoded};
-use crate::derived::{Derivations, OutgoingFeed, generation};
+use crate::derived::{Derivations, OutgoingFeed};
 
 /// A projection's type and its metadata.
 pub(super) type Subscriber = (Arc<TypeView>, Arc<TypeQueries>);
@@ -68,7 +68,7 @@ impl CompiledQueries {
             derivations: Derivations {
                 has_indexes: !metadata.indexes.is_empty(),
                 log: metadata.log,
-                generation: generation(view.id, &metadata.projection),
+                generation: metadata.projection.generation,
                 is_clearing: metadata.projection.clearing.is_some(),
                 feeds: Vec::new(),
             },
@@ -97,7 +97,7 @@ impl CompiledQueries {
                 });
                 compiled.derivations.feeds.push(OutgoingFeed {
                     id: feed.id,
-                    generation: generation(target.id, &queries.projection),
+                    generation: queries.projection.generation,
                     projection: Arc::clone(&target.name),
                     is_named: target.definition.kind == Kind::Named,
                     is_building: feed.build.is_some(),

@@ -5,7 +5,7 @@
 //! projection cannot recover the changes that it has missed.
 
 use callboard_types::{
-    CallError, ErrorKind, limits,
+    CallError, ErrorKind, Millis, limits,
     queries::{Build, Feed, Index, LogSettings, Projection, TypeQueries},
 };
 
@@ -36,6 +36,7 @@ impl Declared<'_> {
     pub(crate) fn add_missing(
         &self,
         to: &mut TypeQueries,
+        now: Millis,
         mut new_id: impl FnMut() -> u64,
     ) -> Result<(), CallError> {
         for host in self.0.iter().rev() {
@@ -52,6 +53,9 @@ impl Declared<'_> {
                 to.queries.entry(name.clone()).or_insert_with(|| query.clone());
             }
             add_sources(&mut to.projection, host, &mut new_id);
+        }
+        if to.projection.generation == 0 && !to.projection.feeds.is_empty() {
+            start_generation(&mut to.projection, now);
         }
         let wanted = self.log(to);
         to.log = if to.revision == 0 { wanted } else { safest(to.log, wanted) };
@@ -157,10 +161,17 @@ fn add_sources(to: &mut Projection, host: &Declarations, mut new_id: impl FnMut(
     }
 }
 
+/// Uses the time instead of a counter. A counter would start again if the metadata is lost or the type is removed, and
+/// changes that are still in outboxes would then seem to be current, or to come from the future.
+fn start_generation(of: &mut Projection, now: Millis) {
+    of.generation = u64::try_from(now.0).unwrap_or(0).max(of.generation + 1);
+}
+
 /// Starts a new generation of a projection with the declared sources.
 pub(crate) fn rebuild(
     of: &mut Projection,
     force: bool,
+    now: Millis,
     mut new_id: impl FnMut() -> u64,
 ) -> Result<(), CallError> {
     let refuse = |text: String| Err(CallError::new(ErrorKind::InvalidArgument, text));
@@ -179,7 +190,7 @@ pub(crate) fn rebuild(
             source.actor_type
         ));
     }
-    of.generation += 1;
+    start_generation(of, now);
     of.clearing = Some(Build::default());
     of.feeds = of.declared.iter().map(|source| Feed::new(new_id(), source.clone())).collect();
     of.removed.clear();
@@ -235,7 +246,7 @@ mod tests {
 
     fn apply(hosts: &[&Declarations], to: &mut TypeQueries) -> Vec<Undeclared> {
         let (declared, id) = (Declared(hosts.to_vec()), to.indexes.len() as u64 + 1);
-        declared.add_missing(to, || id).expect("within the limit");
+        declared.add_missing(to, Millis(100), || id).expect("within the limit");
         declared.replace_outdated(to);
         declared.undeclared(to)
     }
@@ -276,7 +287,8 @@ mod tests {
         Declared(vec![&new]).prune_sources(&mut all.projection);
         apply(&[&new], &mut all);
         assert_eq!(keys(&all), "");
-        assert_eq!(rebuild(&mut all.projection, false, || 9), Ok(()));
+        assert_eq!(rebuild(&mut all.projection, false, Millis(50), || 9), Ok(()));
+        assert_eq!(all.projection.generation, 101, "it rises although the clock was set back");
         apply(&[&new, &old], &mut all);
         assert_eq!((&*keys(&all), all.projection.needs_rebuild()), ("2", false));
     }

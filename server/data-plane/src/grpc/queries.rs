@@ -15,7 +15,7 @@ use callboard_proto::{
 use callboard_statestore::StateStore;
 use callboard_transport::{auth::AuthContext, status::to_status};
 use callboard_types::{
-    Target, TypeView,
+    Millis, Target, TypeView,
     queries::{Build, Feed},
 };
 use tonic::{Request, Response, Status};
@@ -190,8 +190,9 @@ impl QueriesService for QueryAdmin {
         let (auth, request) = (AuthContext::of(&request), request.into_inner());
         let type_id = self.one_type(&auth, &request.system, &request.r#type)?.view.id;
         let metadata = &self.reconciler.metadata;
-        let start = metadata
-            .update(type_id, |of| machine::rebuild(&mut of.projection, request.force, new_id));
+        let start = metadata.update(type_id, |of| {
+            machine::rebuild(&mut of.projection, request.force, Millis::now(), new_id)
+        });
         start.await.map_err(|error| to_status(&error))?;
         let generation =
             self.one_type(&auth, &request.system, &request.r#type)?.queries.projection.generation;

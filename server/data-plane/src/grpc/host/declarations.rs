@@ -7,7 +7,8 @@ use std::{
 };
 
 use callboard_types::{
-    CallError, ErrorKind, SessionId, Tick, TypeDefinition, TypeView, limits, queries::TypeQueries,
+    CallError, ErrorKind, Millis, SessionId, Tick, TypeDefinition, TypeView, limits,
+    queries::TypeQueries,
 };
 
 use super::{Sessions, schemas::HostSchema};
@@ -45,7 +46,7 @@ fn add_missing(
     to: &mut TypeQueries,
     latest: &TypeDefinition,
 ) -> Result<(), CallError> {
-    all.add_missing(to, new_id)?;
+    all.add_missing(to, Millis::now(), new_id)?;
     to.queries.retain(|name, _| !latest.actions.contains_key(name));
     Ok(())
 }

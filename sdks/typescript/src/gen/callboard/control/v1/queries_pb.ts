@@ -116,7 +116,7 @@ export type ProjectionStatus = Message<"callboard.control.v1.ProjectionStatus"> 
   /** The projection's type. */
   type: string;
 
-  /** The number of rebuilds so far. */
+  /** A number that increases with each rebuild. */
   generation: bigint;
 
   /** The progress of a rebuild's first step, which deletes the projection's actors. */
