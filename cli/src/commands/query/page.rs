@@ -35,6 +35,9 @@ pub(super) struct Page {
     index: Option<String>,
     #[serde(skip)]
     actor_type: String,
+    /// True after a page with the field `rows`. In any other reply, a field `changes` belongs to the user's message.
+    #[serde(skip)]
+    accepts_splices: bool,
 }
 
 /// One change of a live query's rows.
@@ -65,7 +68,7 @@ impl Page {
         let cursor = reply.get::<String>("nextCursor").or_else(|| reply.get("nextPageToken"));
         self.next_cursor = cursor.filter(|cursor| !cursor.is_empty());
         self.partial = reply.get("partial").unwrap_or(false);
-        if names.rows.is_none()
+        if self.accepts_splices
             && let Some(splices) = reply.get::<Vec<Splice>>("changes")
         {
             for Splice { index, remove, insert } in splices {
@@ -76,6 +79,8 @@ impl Page {
             }
             return Ok(());
         }
+        self.accepts_splices =
+            names.rows.is_none() && reply.0.iter().any(|(name, _)| name == "rows");
         self.columns = reply.get("columns").unwrap_or_default();
         self.index = reply.get("index");
         self.rows = match &names.rows {
@@ -209,5 +214,20 @@ impl<'de> Visitor<'de> for Fields {
             self.0.push(field);
         }
         Ok(self)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_protobuf_reply_can_have_its_rows_in_a_field_named_changes() {
+        let mut page = Page::default();
+        for (reply, rows) in [(r#"{"changes":[{"id":"a"}]}"#, 1), (r#"{"changes":[]}"#, 0)] {
+            let reply = serde_json::from_str(reply).expect("valid JSON");
+            assert!(page.update(&reply, &FieldNames::default()).is_ok());
+            assert_eq!(page.rows.len(), rows);
+        }
     }
 }
