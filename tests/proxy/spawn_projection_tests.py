@@ -143,10 +143,12 @@ def test_unsupported_declarations_are_refused_by_name(stock):
             stock.start(PROTO.replace(old, new))
     with pytest.raises(SpawnError, match="stateful"):
         stock.start(stateful=False)
+    with pytest.raises(SpawnError, match="only a PROJECTION can have"):
+        stock.start(PROTO.replace("PROJECTION", "NAMED"), kind=NAMED)
 
 
 def test_an_application_without_projections_does_not_need_valid_protos(stock):
-    stock.start(PROTO.replace("PROJECTION", "!"), kind=NAMED)
+    stock.start(PROTO.split("PROJECTION")[0], kind=NAMED)
     stock.fill("s1", "tea", "north", 5)
 
 

@@ -13,6 +13,8 @@ use super::wire::{self, Actor};
 /// Spawn's setting for the directory of the protos, and its default.
 const PATH_VARIABLE: &str = "PROXY_GRPC_INCLUDE_PROTOS_PATH";
 const PATH_DEFAULT: &str = "priv/protos";
+/// A file without any of these words has no options of a projection.
+const PROJECTION_WORDS: [&str; 3] = ["PROJECTION", "subjects:", "actors.view)"];
 
 /// The files that declare the application's projections and sourceable actors, with their imports.
 pub(super) struct Protos {
@@ -35,7 +37,7 @@ impl Protos {
             let text = String::from_utf8_lossy(&fs::read(path).unwrap_or_default()).into_owned();
             let has_actor = text.contains("actors.actor)");
             let is_needed = has_actor
-                && text.contains("PROJECTION")
+                && PROJECTION_WORDS.iter().any(|word| text.contains(word))
                 && actors.iter().any(|actor| text.contains(actor.name()));
             has_projection |= is_needed;
             is_needed || (has_actor && text.contains("sourceable"))
@@ -54,6 +56,11 @@ impl Protos {
         let name = actor.name();
         let Some(service) = self.pool.services().find(|it| it.name() == name && is_projection(it))
         else {
+            // Reading an ordinary service rejects the options that only a projection can have.
+            for service in self.pool.services().filter(|it| it.name() == name) {
+                Projection::read(&service)
+                    .map_err(|error| format!("the actor {name:?}: {error}"))?;
+            }
             if actor.settings.as_ref().is_none_or(|it| it.kind != wire::KIND_PROJECTION) {
                 return Ok(None);
             }
