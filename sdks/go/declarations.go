@@ -43,7 +43,7 @@ func (t *Type[S]) addDeclarations(d *typev1.ActorTypeDefinition) {
 			Fields: slices.Clone(s.Fields), SourceActions: slices.Clone(s.SourceActions),
 		})
 	}
-	if t.Log != (LogSettings{}) {
+	if t.Log != nil {
 		d.Log = &typev1.LogSettings{MaxEntries: t.Log.MaxEntries, MaxAgeMs: millis(t.Log.MaxAge), Internal: t.Log.Internal}
 	}
 }

@@ -13,7 +13,7 @@ func TestAnOlderNodeGetsNoQueriesOrLogEntries(t *testing.T) {
 		{Name: "Indexed", Indexes: map[string]string{"a": "a"}},
 		{Name: "Queried", Queries: map[string]string{"all": "SELECT *"}},
 		{Name: "Projected", Sources: []Source{{}}},
-		{Name: "Logged", Log: LogSettings{Internal: true}},
+		{Name: "Logged", Log: &LogSettings{}},
 	} {
 		host, err := NewHost(Config{IgnoreEnv: true}, declaring)
 		if err == nil {

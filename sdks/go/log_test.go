@@ -27,7 +27,7 @@ func TestTurnsAppendToTheLogAndReadIt(t *testing.T) {
 		}
 		return earlier, err
 	})
-	chat.Log.MaxEntries = 3
+	chat.Log = &callboard.LogSettings{MaxEntries: 3}
 	node := callboardtest.Start(t, chat)
 	failsWith(t, callError(t, node.Client, probe, "fail"), "rejected")
 	failsWith(t, callError(t, node.Client, probe, strings.Repeat("x", 300_000)), "log")

@@ -100,7 +100,7 @@ func (t *Type[S]) validate(r *registry) error {
 		return errors.New("a pool has no state; use callboard.None as its state type")
 	case t.Migrate != nil && t.StateVersion == 0:
 		return errors.New("its Migrate would never run; set StateVersion")
-	case min(t.IdleTimeout, t.SnapshotInterval, t.TurnTimeout, t.Outcomes, t.HistoryAge, t.Log.MaxAge) < 0:
+	case min(t.IdleTimeout, t.SnapshotInterval, t.TurnTimeout, t.Outcomes, t.HistoryAge) < 0, t.Log != nil && t.Log.MaxAge < 0:
 		return errors.New("a duration is negative")
 	}
 	for _, handler := range t.Actions {

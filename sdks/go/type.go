@@ -56,7 +56,8 @@ type Type[S any] struct {
 	Queries map[string]string
 	// Sources make the type a projection.
 	Sources []Source
-	Log     LogSettings
+	// Log configures the log of each actor. If it is nil, a log that an earlier version made internal stays internal.
+	Log *LogSettings
 
 	IdleTimeout      time.Duration // how long an actor stays in memory without a call
 	SnapshotInterval time.Duration // how often a Snapshot actor is saved
