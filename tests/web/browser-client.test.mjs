@@ -115,6 +115,16 @@ test("all kinds of request share one socket, and a user sees only permitted rows
   assert.equal(sockets, 1);
 });
 
+test("the cursor option continues a protobuf query", async (context) => {
+  const prices = await (await visit(context, "pat")).evaluate(async () => {
+    await Promise.all([1, 2].map((price) => client.call({ type: "Lot", key: `p${price}` }, "Offer", { price })));
+    const page = (cursor) => client.query("Lot", "ListOpen", { maxPrice: 2 }, { pageSize: 1, cursor });
+    const first = await page();
+    return [first, await page(first.nextPageToken)].map(({ lots }) => lots.map(({ price }) => price));
+  });
+  assert.deepEqual(prices, [["1"], ["2"]]);
+});
+
 test("numbers keep their digits, and values that JSON would change are refused", async (context) => {
   const results = await (await visit(context, "bea")).evaluate(async () => {
     const values = [-(2n ** 53n) - 1n, 2 ** 53 - 1, 0.1 + 0.2, 1e300, new sdk.ExactNumber("0.1000000000000000000001"), '\\":12345678901234567890'];
@@ -123,6 +133,14 @@ test("numbers keep their digits, and values that JSON would change are refused",
     return [...[values, echoed].map((list) => list.map((value) => `${typeof value} ${value}`)), refused];
   });
   assert.deepEqual(results.slice(1), [results[0], ["TypeError", "TypeError"]]);
+});
+
+test("a key that is not a string fails its own call and no other", async (context) => {
+  const results = await (await visit(context, "kim")).evaluate(() => {
+    const calls = [7, 7n, item.key].map((key) => client.call({ type: "Item", key }, "echo", "ok"));
+    return Promise.all(calls.map((call) => call.catch(({ message }) => message)));
+  });
+  assert.deepEqual(results, [...["number", "bigint"].map((type) => `"key" must be a string, but its type is ${type}.`), "ok"]);
 });
 
 test("calls stay in order when the node refuses some of them", async (context) => {

@@ -41,6 +41,16 @@ interface Entry {
   deadlineTimer?: ReturnType<typeof setTimeout>;
 }
 
+/** Rejects names that are not strings here, because an error while sending would hold up all later requests. */
+function checkNames({ fields: { type, key, action, channel, metadata }, requestId }: Request): void {
+  const names = { type, key, action, channel, idempotencyKey: requestId };
+  for (const [name, value] of [...Object.entries(names), ...Object.entries(metadata ?? {})]) {
+    if (value !== undefined && typeof value !== "string") {
+      throw new TypeError(`"${name}" must be a string, but its type is ${value === null ? "null" : typeof value}.`);
+    }
+  }
+}
+
 /** The requests of one client, and the status of their connection. */
 export class Requests {
   status: ConnectionStatus = { state: "idle" };
@@ -65,6 +75,7 @@ export class Requests {
 
   /** Starts a request. Returns a function that cancels it, and fails it if an error is given. */
   start(request: Request): (error?: ErrorFields) => void {
+    checkNames(request);
     const entry: Entry = { request, startedAt: Date.now(), id: 0, failures: 0, mayHaveRun: false };
     const { state } = this.status;
     this.#entries.add(entry);
