@@ -22,6 +22,13 @@ def actor_type(name, sources=(), log=None, broken=False, **keywords):
     ):
         type_name = name
 
+        if "state_version" in keywords:
+
+            @staticmethod
+            def migrate(state: dict, from_version: int) -> dict:
+                state["price"] = state.pop("cost")
+                return state
+
         @action()
         async def set(self, ctx: Context[dict], fields: dict) -> None:
             ctx.tags.update(fields.pop("tags", {}))
