@@ -59,12 +59,14 @@ export interface Polled<T> {
 
 /**
  * Polls the node by passing the value of `request()` to `ask`. Sends the request whenever that value changes, and again
- * `pauseMs` after each response, unless the pause is 0. Sends nothing while the value is undefined.
+ * `pauseMs` after each response, unless the pause is 0. Sends nothing while the value is undefined. A failed request
+ * is sent again unless `retries` is false.
  */
 export function poll<R, T>(
   request: () => R | undefined,
   ask: (request: NoInfer<R>, options: CallOptions) => Promise<T>,
   pauseMs: number | ((answer: T) => number) = 0,
+  { retries = true }: { retries?: boolean } = {},
 ): Polled<T> {
   const asked = $derived(fingerprint(request()));
   let last = $state.raw<{ asked?: string; data?: T; at?: number; problem?: Problem }>({});
@@ -97,7 +99,7 @@ export function poll<R, T>(
         // While the node is unreachable, keep the old data and mark it as stale.
         if (problem.unreachable && last.asked === now && last.data) markStale(last.at);
         else last = { asked: now, problem };
-        return retryMs(problem);
+        return retries ? retryMs(problem) : 0;
       } finally {
         clearTimeout(late);
       }

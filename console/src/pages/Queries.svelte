@@ -38,6 +38,9 @@
   const once = poll(
     () => (live ? undefined : request),
     async ({ call }, options) => pageOf(await api.gateway.invoke(call, options)),
+    0,
+    // A query that times out would otherwise scan again and again while the page is open.
+    { retries: false },
   );
   let watched = $state.raw<{ request: unknown; page: ResultPage }>();
   const stream = follow(
