@@ -5,7 +5,6 @@ import io.callboard.sdk.Action;
 import io.callboard.sdk.ActorAction;
 import io.callboard.sdk.ActorCall;
 import io.callboard.sdk.ActorId;
-import io.callboard.sdk.CallException;
 import io.callboard.sdk.CallOptions;
 import io.callboard.sdk.CancellationToken;
 import io.callboard.sdk.Channel;
@@ -22,25 +21,13 @@ import java.util.HashMap;
 import java.util.Map;
 import java.util.Objects;
 import java.util.Optional;
-import java.util.concurrent.CancellationException;
 import java.util.concurrent.CompletableFuture;
-import java.util.concurrent.CompletionException;
-import java.util.concurrent.ExecutionException;
-import java.util.concurrent.atomic.AtomicInteger;
 
 /** The context of one turn. Using it after the turn has ended throws, because the changes would be lost. */
 public final class TurnContext<S> implements Context<S> {
-  /**
-   * The call index of a turn's first query or log read. Reads are counted separately, because a retried turn may read
-   * a different number of pages. That must not change the request ids of its other calls.
-   */
-  public static final int READ_INDEX_FIRST = 1_000_000;
-
   private final TurnInput input;
   /** Detects state changes in a read-only action; null for other actions. */
   private final ReadOnlyChangeDetector reads;
-  private final AtomicInteger callIndex = new AtomicInteger();
-  private final AtomicInteger readIndex = new AtomicInteger(READ_INDEX_FIRST);
   private final Codec<S> codec;
   private final boolean mutable;
   private S state;
@@ -48,6 +35,7 @@ public final class TurnContext<S> implements Context<S> {
   private boolean replaced;
   private Map<String, String> changedTags;
   private final TurnOutputs outputs;
+  private final TurnCalls calls;
   /** Generates request ids during a saga step; null otherwise. */
   private SagaCallIds names;
   private Snapshot<S> before;
@@ -62,6 +50,7 @@ public final class TurnContext<S> implements Context<S> {
     this.codec = codec;
     this.mutable = codec.mutable();
     this.outputs = new TurnOutputs(input, span, timers);
+    this.calls = new TurnCalls(input, outputs);
   }
 
   /** Returns whether the action has set the state. */
@@ -354,106 +343,29 @@ public final class TurnContext<S> implements Context<S> {
     return input;
   }
 
-  /** A call in flight, with the generator and index that produced its request id. */
-  private record Sent(CompletableFuture<Payload> reply, SagaCallIds names, int number) {
-    /** Records the failure, so that a retry of the saga step uses a new request id if necessary. */
-    void failed(Throwable cause) {
-      if (names != null) {
-        names.failed(number, cause instanceof CompletionException && cause.getCause() != null ? cause.getCause() : cause);
-      }
-    }
-  }
-
   @Override
   public <I, O> CompletableFuture<O> callAsync(
       ActorId target, Action<I, O> action, I argument, CallOptions options) {
-    return replyAsync(target, action, send(target, action, argument, options, false));
+    return calls.replyAsync(target, action, send(target, action, argument, options, false));
   }
 
   @Override
   public <I, O> CompletableFuture<O> callQueryAsync(ActorId target, Action<I, O> query, I argument, CallOptions options) {
-    return replyAsync(target, query, send(target, query, argument, options, true));
-  }
-
-  private <O> CompletableFuture<O> replyAsync(ActorId target, Action<?, O> action, Sent sent) {
-    return sent.reply()
-        .handleAsync(
-            (reply, error) -> {
-              if (error != null) {
-                sent.failed(error);
-                throw error instanceof CompletionException c ? c : new CompletionException(error);
-              }
-              return Replies.decode(target, action, reply);
-            },
-            Telemetry.withTraceContext(input.executor()));
+    return calls.replyAsync(target, query, send(target, query, argument, options, true));
   }
 
   @Override
   public <I, O> O call(ActorId target, Action<I, O> action, I argument, CallOptions options) {
-    return awaitReply(target, action, send(target, action, argument, options, false));
+    return TurnCalls.awaitReply(target, action, send(target, action, argument, options, false));
   }
 
   @Override
   public <I, O> O callQuery(ActorId target, Action<I, O> query, I argument, CallOptions options) {
-    return awaitReply(target, query, send(target, query, argument, options, true));
+    return TurnCalls.awaitReply(target, query, send(target, query, argument, options, true));
   }
 
-  private static <O> O awaitReply(ActorId target, Action<?, O> action, Sent sent) {
-    try {
-      return Replies.decode(target, action, sent.reply().get());
-    } catch (InterruptedException e) {
-      Thread.currentThread().interrupt();
-      throw new CancellationException("interrupted while waiting for " + target + " " + action.name());
-    } catch (ExecutionException e) {
-      sent.failed(e.getCause());
-      throw unwrapped(e.getCause());
-    }
-  }
-
-  private <I, O> Sent send(ActorId target, Action<I, O> action, I argument, CallOptions options, boolean isRead) {
+  private <I, O> TurnCalls.Sent send(ActorId target, Action<I, O> action, I argument, CallOptions options, boolean isRead) {
     checkOpen();
-    if (options.idempotencyKey().isPresent() || options.createdAt().isPresent()) {
-      throw new IllegalArgumentException(
-          "a call inside a turn gets its id from the turn; do not pass an idempotency key");
-    }
-    if (options.at().isPresent() || !options.delay().isZero()) {
-      throw new IllegalArgumentException("a call that waits for its reply cannot have a delay or a due time; use tell instead");
-    }
-    if (options.replyMetadataListener().isPresent()) {
-      throw new IllegalArgumentException("a call inside a turn cannot receive reply metadata; do not pass a listener");
-    }
-    input.token().throwIfCancelled();
-    ActorId full =
-        target.system().isEmpty() ? new ActorId(self().system(), target.type(), target.key()) : target;
-    Payload payload = InvalidValueException.encode(action.input(), argument, "argument");
-    CallException tooLarge = ResultLimits.ofArgument(payload, input.payloadBytesMax(), full + " " + action.name());
-    if (tooLarge != null) {
-      return new Sent(CompletableFuture.failedFuture(tooLarge), null, 0);
-    }
-    Map<String, String> metadata = outputs.traced(options.metadata());
-    Duration timeout = options.timeout().orElse(Duration.ZERO);
-    if (isRead) {
-      var read = new TurnCallSender.TurnCallOut(readIndex.getAndIncrement(), full, action.name(), payload, timeout, metadata, "");
-      return new Sent(input.calls().call(read), null, 0);
-    }
-    int index = callIndex.getAndIncrement();
-    int number = names == null ? index : names.next();
-    if (names != null) {
-      metadata = new HashMap<>(metadata);
-      metadata.put(SagaCallIds.KEY_ENTRY, names.key() + "/" + number);
-    }
-    String id = names == null ? SagaCallIds.nestedCallId(input, number) : names.id(number);
-    TurnCallSender.TurnCallOut call =
-        new TurnCallSender.TurnCallOut(index, full, action.name(), payload, timeout, metadata, id);
-    return new Sent(input.calls().call(call), names, number);
-  }
-
-  private static RuntimeException unwrapped(Throwable cause) {
-    // Wrapping would lose the exception's type, so attach the waiting thread's stack trace as a suppressed exception.
-    cause.addSuppressed(new IllegalStateException("while waiting for the reply inside a turn"));
-    if (cause instanceof RuntimeException unchecked) {
-      return unchecked;
-    }
-    return new CompletionException(cause);
+    return calls.send(target, action, argument, options, names, isRead);
   }
 }

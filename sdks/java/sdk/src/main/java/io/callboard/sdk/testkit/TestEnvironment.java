@@ -15,7 +15,7 @@ import io.callboard.sdk.internal.Principals;
 import io.callboard.sdk.internal.RequestIds;
 import io.callboard.sdk.internal.TimerRules;
 import io.callboard.sdk.internal.TurnCallSender;
-import io.callboard.sdk.internal.TurnContext;
+import io.callboard.sdk.internal.TurnCalls;
 import io.callboard.sdk.internal.TurnEngine;
 import io.callboard.sdk.internal.TurnOutcome;
 import io.callboard.sdk.internal.Wire;
@@ -111,7 +111,7 @@ final class TestEnvironment {
       if (call.action().equals(JsonMessages.LOG)) {
         return CompletableFuture.completedFuture(readLog(call.target(), call.argument()));
       }
-      if (call.index() >= TurnContext.READ_INDEX_FIRST) {
+      if (call.index() >= TurnCalls.READ_INDEX_FIRST) {
         calls.add(effect);
         return CompletableFuture.completedFuture(stubs.answerQuery(effect));
       }
