@@ -61,15 +61,18 @@ def test_a_restored_backup_has_its_indexes_and_logs_without_a_host(app, settings
     assert client.log("Lot/a") == [(1, "one"), (2, "two")]
 
 
-def test_a_migrated_state_is_indexed_by_its_new_fields(app):
+def test_a_migrated_state_is_indexed_by_its_new_fields_once_it_is_stored(app):
     client = app.start()
     old = app.host(Lot=LOT)
     client.call("Lot/a/set", status="open", cost=7)
     app.host(old, Lot=LOT | {"state_version": 2})
     priced = "FROM Lot WHERE status = 'open' AND price = 7"
-    assert client.keys(priced) == []
+    remaining = "FROM Lot WHERE status = 'open' AND price IS NULL"
+    # A turn that changes nothing does not store the migrated state.
     client.call("Lot/a/set")
-    assert client.keys(priced) == ["a"]
+    assert (client.keys(priced), client.keys(remaining)) == ([], ["a"])
+    client.call("Lot/a/set", migrated=True)
+    assert (client.keys(priced), client.keys(remaining)) == (["a"], [])
 
 
 def test_a_missing_index_a_spent_budget_and_a_bad_cursor_are_never_silent(app):
