@@ -186,9 +186,12 @@ impl Node {
         }
         let data_options = data_options(config, identity.clone());
         let directory = Arc::new(ControlDirectory(control_handle.clone()));
+        let view_version = control_handle.view().borrow().version;
         let plane = DataPlane::new(&data_options, node, state, directory);
         let data = plane.handle;
         background.spawn(plane.catalog);
+        // The catalog starts empty, so earlier requests would be told that their types do not exist.
+        data.gateway.router().catalog_reader().wait_for(view_version).await;
         observers.open(&data, &control_handle, cluster, store, background).await;
         forwarding.open(data.forward_service());
 

@@ -260,11 +260,12 @@ impl Router {
         catalog.require(system, "").map(|_| ()).map_err(|unknown| self.unless_stale(unknown))
     }
 
-    /// Returns the not-found error `unknown` if this node holds a lease. Otherwise returns a retryable error, because
-    /// its cluster view may be outdated.
+    /// Returns the not-found error `unknown` if this node holds a lease, and its catalog has caught up with that lease.
+    /// Otherwise returns a retryable error, because the catalog may be outdated.
     #[must_use]
     pub fn unless_stale(&self, unknown: CallError) -> CallError {
-        if self.lease.is_valid_at(Tick::now()) { unknown } else { not_synced() }
+        let is_current = self.lease.is_valid_for(Tick::now(), self.catalog().view.version);
+        if is_current { unknown } else { not_synced() }
     }
 
     /// Returns the number of call queues: one per worker, plus the forwarding queue.
