@@ -40,6 +40,30 @@ def test_a_projection_follows_existing_changed_moved_imported_and_purged_actors(
     assert "cycle" in app.rejection(Lot={"sources": [{"type": "Copy"}]})
 
 
+def test_a_purge_deletes_a_projection_only_after_the_changes_of_its_sources(app):
+    client = app.start()
+    app.host(Lot={})
+    # The chain's names sort against its order, and its middle is not selected.
+    by_team = {"sources": [{"type": "Seller", "key": "_tags.team", "fields": ["price"]}]}
+    host = app.host(Seller=BY_SELLER, Account=by_team)
+    client.call("Seller/ada/set", tags={"team": "acme"})
+    client.call("Lot/acme-1/set", seller="ada", price=100)
+    client.run("projections", "list", "Seller", "--wait")
+    assert totals(client, "Account") == {"acme": 100}
+    client.run("purge", "--prefix", "acme", "--yes")
+    assert (totals(client), totals(client, "Account")) == ({"ada": 0}, {})
+
+    client.call("Lot/ada-1/set", seller="ada", price=1)
+    assert totals(client) == {"ada": 1}
+    app.stop(host)
+    stalled = run(
+        "--server", client.addresses[0], "--timeout", "3s", "purge", "--prefix", "ada", "--yes"
+    )
+    assert stalled.returncode != 0
+    assert "projections list Seller --wait" in stalled.stderr
+    assert list(client.states("Seller")) == ["ada"]
+
+
 def test_changes_wait_visibly_and_in_order_until_a_failing_projection_is_fixed(app):
     client = app.start()
     app.host(Lot={})

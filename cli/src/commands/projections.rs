@@ -2,6 +2,8 @@
 
 mod list;
 
+pub(super) use list::catch_up;
+
 use callboard_proto::control::v1::{PruneSourcesRequest, RebuildProjectionRequest};
 use clap::{Subcommand, builder::NonEmptyStringValueParser};
 

@@ -1,10 +1,10 @@
-//! Finds the projections in an import. Importing a source actor sends its state to the projection, so importing the
-//! projection's actors as well would count that state twice.
+//! Finds the projections in an import or a purge. Both commands send changes from the source actors, so they cannot treat
+//! a projection's actors like any others.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 
 use callboard_proto::{
-    control::v1::{ListProjectionsRequest, ListProjectionsResponse},
+    control::v1::{ListProjectionsRequest, ListProjectionsResponse, ProjectionStatus},
     types::v1::ActorId,
 };
 use tonic::{Code, Response};
@@ -12,7 +12,8 @@ use tonic::{Code, Response};
 use super::input::Batch;
 use crate::{connection::Connection, failure::Failure, output::Reporter};
 
-/// Remembers which types the import skips, by system and type.
+/// Remembers which types an import skips, by system and type. Importing a projection's actors together with their sources
+/// would count each state twice.
 #[derive(Default)]
 pub(super) struct Projections(HashMap<(String, String), bool>);
 
@@ -46,24 +47,7 @@ impl Projections {
         if let Some(known) = self.0.get(&key) {
             return Ok(*known);
         }
-        let request = ListProjectionsRequest { system: key.0.clone(), r#type: key.1.clone() };
-        let list = async || match connection.queries().list_projections(request.clone()).await {
-            // An older node has no projections, and a user may have rights to single keys only. The import itself
-            // reports an unknown or invalid type, with its line.
-            Err(status)
-                if matches!(
-                    status.code(),
-                    Code::Unimplemented
-                        | Code::PermissionDenied
-                        | Code::NotFound
-                        | Code::InvalidArgument
-                ) =>
-            {
-                Ok(Response::new(ListProjectionsResponse::default()))
-            }
-            listed => listed,
-        };
-        let listed = connection.call_with_retry(list).await?.projections;
+        let listed = list(connection, &key.0, &key.1).await?;
         let mut sources =
             listed.into_iter().flat_map(|it| it.sources).filter_map(|it| it.definition);
         let found = sources.any(|source| source.source_actions.is_empty());
@@ -74,4 +58,62 @@ impl Projections {
         self.0.insert(key, found);
         Ok(found)
     }
+}
+
+/// The source types of each projection in a system.
+pub(super) struct Sources(HashMap<String, Vec<String>>);
+
+impl Sources {
+    pub(super) async fn read(connection: &Connection, system: &str) -> Result<Self, Failure> {
+        let listed = list(connection, system, "").await?.into_iter().map(|projection| {
+            let sources = projection.sources.into_iter().filter_map(|it| it.definition);
+            (projection.r#type, sources.map(|source| source.r#type).collect())
+        });
+        Ok(Self(listed.collect()))
+    }
+
+    /// Returns the sources of a type. A type that is not a projection has none.
+    pub(super) fn of(&self, actor_type: &str) -> &[String] {
+        self.0.get(actor_type).map_or(&[], Vec::as_slice)
+    }
+
+    /// Returns the types and their direct and indirect sources, with each projection after its sources.
+    pub(super) fn in_order<'a>(&'a self, types: impl Iterator<Item = &'a str>) -> Vec<&'a str> {
+        let (mut seen, mut order) = (BTreeSet::new(), Vec::new());
+        types.for_each(|name| self.visit(name, &mut seen, &mut order));
+        order
+    }
+
+    fn visit<'a>(&'a self, name: &'a str, seen: &mut BTreeSet<&'a str>, order: &mut Vec<&'a str>) {
+        if seen.insert(name) {
+            self.of(name).iter().for_each(|source| self.visit(source, seen, order));
+            order.push(name);
+        }
+    }
+}
+
+/// Lists one projection, or all of the system if `actor_type` is empty.
+async fn list(
+    connection: &Connection,
+    system: &str,
+    actor_type: &str,
+) -> Result<Vec<ProjectionStatus>, Failure> {
+    let request = ListProjectionsRequest { system: system.into(), r#type: actor_type.into() };
+    let list = async || match connection.queries().list_projections(request.clone()).await {
+        // An older node has no projections, and a user may have rights to single keys only. The command itself reports
+        // an unknown or invalid type.
+        Err(status)
+            if matches!(
+                status.code(),
+                Code::Unimplemented
+                    | Code::PermissionDenied
+                    | Code::NotFound
+                    | Code::InvalidArgument
+            ) =>
+        {
+            Ok(Response::new(ListProjectionsResponse::default()))
+        }
+        listed => listed,
+    };
+    Ok(connection.call_with_retry(list).await?.projections)
 }

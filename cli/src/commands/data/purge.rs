@@ -14,9 +14,10 @@ use clap::{ArgGroup, Args};
 use futures::future::try_join_all;
 use serde::Serialize;
 
-use super::{failed_item, selection::Selection};
+use super::{failed_item, projections::Sources, selection::Selection};
 use crate::{
     args::Global,
+    commands::projections::catch_up,
     confirm::confirm,
     connection::Connection,
     failure::{Exit, Failure},
@@ -119,7 +120,7 @@ impl PurgeArgs {
             )
             .await?;
         }
-        let deleted = found.delete(&connection, system, Progress::new(global.reporter())).await;
+        let deleted = found.delete(global, &connection).await;
         deleted
             .map_err(|failure| failure.advice_also("run the command again to delete the rest"))?;
         global.reporter().note(&format!("deleted {what}"));
@@ -223,15 +224,11 @@ impl PurgePlan {
     /// Deletes the schedules and dead letters first, and then the actors. In the opposite order, a schedule could fire
     /// and recreate a deleted actor. Also, if the command is interrupted and run again, it needs the actors' tags to
     /// find the remaining items.
-    async fn delete(
-        self,
-        connection: &Connection,
-        system: &str,
-        mut progress: Progress,
-    ) -> Result<(), Failure> {
+    async fn delete(self, global: &Global, connection: &Connection) -> Result<(), Failure> {
+        let system = &global.system;
         let delete_schedule = async |name: &String| {
             let request = DeleteScheduleRequest {
-                system: system.to_owned(),
+                system: system.clone(),
                 name: name.clone(),
                 ..Default::default()
             };
@@ -250,19 +247,63 @@ impl PurgePlan {
         for ids in self.dead_letters.chunks(CONCURRENT_DELETES) {
             try_join_all(ids.iter().map(&drop_letter)).await?;
         }
-        let mut left = self.actors.into_iter().map(|(r#type, key)| ActorId {
-            system: system.to_owned(),
-            r#type,
-            key,
-        });
-        while left.len() > 0 {
-            progress.report(&format!("{} actors remaining", left.len()));
-            // Keep batches small: the node loads each actor with its state, which may be large.
-            purge(connection, &left.by_ref().take(limits::LOAD_ACTORS_MAX).collect::<Vec<_>>())
-                .await?;
-        }
-        Ok(())
+        purge_in_order(global, connection, &self.actors).await
     }
+}
+
+/// Purges the actors of a projection only after it has applied the deletions of its sources. Those changes would otherwise
+/// create the actors again, with negative totals.
+async fn purge_in_order(
+    global: &Global,
+    connection: &Connection,
+    actors: &BTreeSet<(String, String)>,
+) -> Result<(), Failure> {
+    let (system, mut progress) = (&global.system, Progress::new(global.reporter()));
+    let sources = Sources::read(connection, system).await?;
+    let (mut remaining, mut changed) = (actors.len(), BTreeSet::new());
+    for name in sources.in_order(actors.iter().map(|(of, _)| of.as_str())) {
+        if sources.of(name).iter().any(|source| changed.contains(source.as_str())) {
+            wait_for_projection(global, connection, name).await?;
+            changed.insert(name);
+        }
+        let own = actors.range((name.to_owned(), String::new())..).take_while(|it| it.0 == name);
+        let mut ids = own
+            .cloned()
+            .map(|(r#type, key)| ActorId { system: system.clone(), r#type, key })
+            .peekable();
+        if ids.peek().is_some() && !sources.of(name).is_empty() {
+            global.reporter().warn(&format!(
+                "{name} is a projection. If sources of its purged actors remain, run `callboard projections rebuild {name}`"
+            ));
+        }
+        while ids.peek().is_some() {
+            progress.report(&format!("{remaining} actors remaining"));
+            // Keep batches small: the node loads each actor with its state, which may be large.
+            let batch: Vec<_> = ids.by_ref().take(limits::LOAD_ACTORS_MAX).collect();
+            purge(connection, &batch).await?;
+            remaining -= batch.len();
+            changed.insert(name);
+        }
+    }
+    Ok(())
+}
+
+async fn wait_for_projection(
+    global: &Global,
+    connection: &Connection,
+    name: &str,
+) -> Result<(), Failure> {
+    let caught_up = tokio::time::timeout(global.timeout, catch_up(global, connection, name)).await;
+    let obstacle = caught_up.map_err(|_| {
+        let text =
+            format!("the projection {name} has not yet applied the deletions of its sources");
+        Failure::new(Exit::Deadline, "DEADLINE_EXCEEDED", text)
+            .advice(format!("first wait for it with `callboard projections list {name} --wait`"))
+    })??;
+    if let Some(obstacle) = obstacle {
+        global.reporter().warn(&obstacle.to_string());
+    }
+    Ok(())
 }
 
 async fn purge(connection: &Connection, actors: &[ActorId]) -> Result<(), Failure> {

@@ -51,6 +51,16 @@ struct Source {
     problem: String,
 }
 
+/// Waits until a projection has applied all earlier changes. Returns early with the reason if it cannot be up to date.
+pub(crate) async fn catch_up(
+    global: &Global,
+    connection: &Connection,
+    projection: &str,
+) -> Result<Option<Failure>, Failure> {
+    let args = ListArgs { actor_type: Some(projection.to_owned()), wait: true };
+    Ok(args.poll(global, connection).await?.1)
+}
+
 // === impl ListArgs ===
 
 impl ListArgs {
@@ -59,8 +69,22 @@ impl ListArgs {
         if self.actor_type.is_none() {
             connection.check_system(&global.system).await?;
         }
+        let (mut sources, obstacle) = self.poll(global, connection).await?;
+        if global.output == Format::Name {
+            sources.dedup_by(|one, other| one.projection == other.projection);
+        }
+        global.printer().list(&sources, false)?;
+        obstacle.map_or(Ok(()), Err)
+    }
+
+    /// Returns the sources after any wait, and the obstacle that ended the wait early.
+    async fn poll(
+        &self,
+        global: &Global,
+        connection: &Connection,
+    ) -> Result<(Vec<Source>, Option<Failure>), Failure> {
         let (mut progress, mut since) = (Progress::new(global.reporter()), None::<Instant>);
-        let (mut sources, obstacle) = loop {
+        loop {
             let waited = since.map(|since| since.elapsed()).unwrap_or_default();
             let sources = self.read(global, connection).await?;
             let obstacle = sources.iter().find_map(Source::obstacle).filter(|_| self.wait);
@@ -73,18 +97,13 @@ impl ListArgs {
                         source.pending
                     ));
                 }
-                _ => break (sources, obstacle),
+                _ => return Ok((sources, obstacle)),
             }
             // A build's own changes count as earlier changes.
             let is_building = sources.iter().any(Source::is_building);
             since = (!is_building).then(|| since.unwrap_or_else(Instant::now));
             tokio::time::sleep(POLL_INTERVAL).await;
-        };
-        if global.output == Format::Name {
-            sources.dedup_by(|one, other| one.projection == other.projection);
         }
-        global.printer().list(&sources, false)?;
-        obstacle.map_or(Ok(()), Err)
     }
 
     async fn read(&self, global: &Global, connection: &Connection) -> Result<Vec<Source>, Failure> {
