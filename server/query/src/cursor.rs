@@ -83,7 +83,7 @@ impl CursorKeys {
         };
         open().ok_or_else(|| {
             invalid_cursor(
-                "the cursor is damaged, or belongs to another query, \
+                "the cursor is damaged, or belongs to another query, an earlier version of the query, \
                  other parameters or another caller",
             )
         })

@@ -113,6 +113,7 @@ impl<'a> Operands<'a> {
                 let mut bounds = [None, None];
                 for (bound, given) in bounds.iter_mut().zip([low, high]) {
                     let Some((operand, inclusive)) = given else { continue };
+                    self.check_order(operand, target)?;
                     let Some(value) = self.values(operand, target, false)?.pop() else {
                         return Ok(never);
                     };
@@ -134,6 +135,23 @@ impl<'a> Operands<'a> {
                 })
             }
         })
+    }
+
+    /// Refuses a number as the bound of a string field. It would be compared as text, where "9" follows "10".
+    fn check_order(&self, operand: &Operand, target: &Target<'_>) -> Result<()> {
+        let value = match operand {
+            Operand::Literal(value, _) => Some(value),
+            Operand::Parameter(name) => self.parameters.get(name).and_then(|it| it.values.first()),
+        };
+        if target.value_type != Type::Text || !matches!(value, Some(Value::Number(_))) {
+            return Ok(());
+        }
+        let name = target.name;
+        let problem = format!(
+            "is a number, but {name} is a string; use a string to compare them as text, or index the field as \
+             \"{name} decimal\""
+        );
+        Err(self.error(operand, &problem))
     }
 
     /// Returns the converted values of an operand. Untyped text is followed by the number or boolean that it spells.

@@ -24,6 +24,15 @@ fn missing_null_and_wrongly_typed_fields() {
 }
 
 #[test]
+fn a_number_is_not_the_bound_of_a_string_field() {
+    let store = Store::of_values("v string", &["\"9.50\"", "\"10.50\""]);
+    assert_eq!(store.keys("WHERE v > '10.6'"), "a");
+    fails(store.sql("WHERE v > 10"), InvalidQuery, "\"v decimal\"");
+    let argument = json!({"sql": "WHERE v BETWEEN '1' AND :most", "parameters": {"most": 10}});
+    fails(store.reply(&argument), InvalidArgument, ":most is a number");
+}
+
+#[test]
 fn numbers_are_exact() {
     let values = [
         "9007199254740993",
