@@ -15,7 +15,7 @@ use callboard_types::{limits, queries::QUERY_ACTION};
 use clap::{Args, builder::NonEmptyStringValueParser, value_parser};
 
 use crate::{args::Global, failure::Failure, output::Format, payload, read_call::ReadCall, shell};
-use declared::FieldNames;
+use declared::{FieldNames, RowsField};
 use page::{Fields, Page};
 
 /// The most bytes of rows that `--all` collects for one table or one JSON document.
@@ -110,6 +110,11 @@ impl QueryArgs {
                 (FieldNames::look_up(&call).await?, self.query.clone())
             }
         };
+        for (name, value) in self.parameters.iter().filter(|it| names.strings.contains(&it.0)) {
+            if matches!(value, Json::Number(_) | Json::Bool(_)) {
+                argument.insert(name.clone(), Json::String(value.to_string()));
+            }
+        }
         argument.extend(self.page_size.map(|size| ("pageSize".into(), number(size))));
         argument.extend(self.cursor.clone().map(|at| (names.cursor.into(), Json::String(at))));
         let query = Prepared { call, argument, names, actor_type };
@@ -159,7 +164,7 @@ impl QueryArgs {
             let reply: Fields = query.call.get(&query.argument).await?;
             page.update(&reply, &query.names)?;
             // Without access to the declaration, only the reply shows that a protobuf query uses page tokens.
-            if query.names.rows.is_none() && reply.text("nextPageToken").is_some() {
+            if query.names.rows == RowsField::Unknown && reply.text("nextPageToken").is_some() {
                 query.names.cursor = "pageToken";
             }
             bytes += page.rows.iter().map(|row| row.get().len()).sum::<usize>();
@@ -178,7 +183,7 @@ impl QueryArgs {
             page.rows = collected;
             global.printer().one(&page)?;
         }
-        self.print_notes(global, &page, bytes == 0);
+        self.print_notes(global, &page, bytes == 0, &query.argument);
         Ok(())
     }
 
@@ -201,13 +206,19 @@ impl QueryArgs {
                 Format::Name => page.print_rows(global)?,
                 _ => global.printer().one(&page)?,
             }
-            self.print_notes(global, &page, page.rows.is_empty());
+            self.print_notes(global, &page, page.rows.is_empty(), &query.argument);
             (left, shown) = (left - 1, Some(page.clone()));
         }
         Ok(())
     }
 
-    fn print_notes(&self, global: &Global, page: &Page, is_empty: bool) {
+    fn print_notes(
+        &self,
+        global: &Global,
+        page: &Page,
+        is_empty: bool,
+        sent: &BTreeMap<String, Json>,
+    ) {
         let reporter = global.reporter();
         if page.partial {
             reporter.warn("this page is partial: the scan budget ran out before the page was full");
@@ -222,7 +233,8 @@ impl QueryArgs {
             )),
             None if is_empty && !page.partial => {
                 reporter.note("no rows");
-                let mut parameters = self.parameters.iter();
+                let is_converted = |name| matches!(sent.get(name), Some(Json::String(_)));
+                let mut parameters = self.parameters.iter().filter(|it| !is_converted(&it.0));
                 if let Some((name, value)) = parameters.find(|it| matches!(it.1, Json::Number(_))) {
                     reporter.note(&format!(
                         r#"{name} was sent as a number; for text, write -p '{name}="{value}"'"#

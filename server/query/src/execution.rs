@@ -202,7 +202,7 @@ impl Execution {
                  or page with page_token and next_page_token";
             return Err(CallError::new(ErrorKind::PayloadTooLarge, message));
         }
-        if rows.len() > 1 && reply.is_some_and(|it| it.is_single_row()) {
+        if rows.len() > 1 && reply.is_some_and(|it| it.rows_field().is_none()) {
             return Err(invalid_query(
                 "the query found several rows, but its reply has no repeated field for them",
             ));

@@ -95,6 +95,12 @@ impl Query {
         }
     }
 
+    /// Returns the repeated field of a protobuf reply that has the rows. `None` for JSON, and if the reply is the only row.
+    #[must_use]
+    pub fn rows_field(&self) -> Option<&str> {
+        self.output.as_ref()?.rows_field()
+    }
+
     /// Returns true if the query uses `:principal`, `:subject` or a claim.
     #[must_use]
     pub fn uses_caller(&self) -> bool {

@@ -156,8 +156,12 @@ impl ReplyMessage {
         self.partial.is_some()
     }
 
-    pub(crate) fn is_single_row(&self) -> bool {
-        matches!(self.rows, Rows::Single(_))
+    /// Returns `None` if the reply is the only row.
+    pub(crate) fn rows_field(&self) -> Option<&str> {
+        match &self.rows {
+            Rows::Single(_) => None,
+            Rows::Messages(list, _) | Rows::Values(list) => Some(list.name()),
+        }
     }
 
     fn encode_row(

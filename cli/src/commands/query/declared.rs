@@ -1,8 +1,9 @@
-//! Finds the fields that carry the cursor and the rows of a declared query. A protobuf query chooses their names.
+//! Finds the fields that carry the parameters, the cursor and the rows of a declared query. A protobuf query chooses their
+//! names and types.
 
 use callboard_proto::control::v1::ListIndexesRequest;
 use heck::ToLowerCamelCase as _;
-use prost_reflect::DescriptorPool;
+use prost_reflect::{DescriptorPool, Kind};
 
 use crate::{
     commands::types::descriptor_set,
@@ -13,13 +14,24 @@ use crate::{
 /// The JSON names of the fields.
 pub(super) struct FieldNames {
     pub(super) cursor: &'static str,
-    /// `None` means `rows`, or else the reply's only list.
-    pub(super) rows: Option<String>,
+    pub(super) rows: RowsField,
+    /// The request's string fields, by both their proto and their JSON names.
+    pub(super) strings: Vec<String>,
+}
+
+/// Where a reply has its rows.
+#[derive(PartialEq, Eq)]
+pub(super) enum RowsField {
+    /// The query uses JSON, or the caller may not read its declaration.
+    Unknown,
+    Named(String),
+    /// The reply is the only row.
+    WholeReply,
 }
 
 impl Default for FieldNames {
     fn default() -> Self {
-        Self { cursor: "cursor", rows: None }
+        Self { cursor: "cursor", rows: RowsField::Unknown, strings: Vec::new() }
     }
 }
 
@@ -54,10 +66,13 @@ impl FieldNames {
             if field(&query.input_type, "page_token").is_some() {
                 names.cursor = "pageToken";
             }
-            let rows = field(&query.output_type, &query.rows_field).or_else(|| {
-                pool.get_message_by_name(&query.output_type)?.fields().find(|it| it.is_list())
-            });
-            names.rows = rows.map(|it| it.json_name().to_owned());
+            names.rows = field(&query.output_type, &query.rows_field)
+                .map_or(RowsField::WholeReply, |it| RowsField::Named(it.json_name().to_owned()));
+            if let Some(request) = pool.get_message_by_name(&query.input_type) {
+                for field in request.fields().filter(|it| it.kind() == Kind::String) {
+                    names.strings.extend([field.name(), field.json_name()].map(str::to_owned));
+                }
+            }
         }
         Ok(names)
     }

@@ -11,7 +11,7 @@ use serde::{
 };
 use serde_json::value::RawValue;
 
-use super::declared::FieldNames;
+use super::declared::{FieldNames, RowsField};
 use crate::{
     args::Global,
     failure::Failure,
@@ -80,13 +80,14 @@ impl Page {
             return Ok(());
         }
         self.accepts_splices =
-            names.rows.is_none() && reply.0.iter().any(|(name, _)| name == "rows");
+            names.rows == RowsField::Unknown && reply.0.iter().any(|(name, _)| name == "rows");
         self.columns = reply.get("columns").unwrap_or_default();
         self.index = reply.get("index");
         self.rows = match &names.rows {
             // ProtoJSON may leave out an empty list.
-            Some(name) => reply.get(name).unwrap_or_default(),
-            None => reply.rows(),
+            RowsField::Named(name) => reply.get(name).unwrap_or_default(),
+            RowsField::WholeReply => reply.as_only_row(),
+            RowsField::Unknown => reply.rows(),
         };
         Ok(())
     }
@@ -179,14 +180,25 @@ impl Fields {
         self.get(name).unwrap_or_else(|| self.text(name).unwrap_or("-").to_owned())
     }
 
-    /// Returns the rows of a reply. A protobuf reply without a list is itself the only row.
+    /// Returns the rows of a reply of unknown form. A list beside other fields may be part of a single row, so such a
+    /// reply is shown whole.
     fn rows(&self) -> Vec<Box<RawValue>> {
-        let list = self.get("rows").or_else(|| self.0.iter().find_map(|(name, _)| self.get(name)));
-        list.unwrap_or_else(|| {
-            let is_paging = |name: &str| matches!(name, "nextCursor" | "nextPageToken" | "partial");
-            let has_columns = self.0.iter().any(|(name, _)| !is_paging(name));
-            serde_json::value::to_raw_value(self).into_iter().filter(|_| has_columns).collect()
-        })
+        let only = || match self.data_fields().collect::<Vec<_>>()[..] {
+            [name] => self.get(name),
+            _ => None,
+        };
+        self.get("rows").or_else(only).unwrap_or_else(|| self.as_only_row())
+    }
+
+    fn as_only_row(&self) -> Vec<Box<RawValue>> {
+        let has_columns = self.data_fields().next().is_some();
+        serde_json::value::to_raw_value(self).into_iter().filter(|_| has_columns).collect()
+    }
+
+    /// Returns the names of a reply's fields, except those for paging.
+    fn data_fields(&self) -> impl Iterator<Item = &str> {
+        let names = self.0.iter().map(|(name, _)| name.as_str());
+        names.filter(|name| !matches!(*name, "nextCursor" | "nextPageToken" | "partial"))
     }
 }
 

@@ -12,17 +12,18 @@ use callboard_proto::{
     },
     types::v1::IndexDefinition,
 };
+use callboard_query::ChangeFormat;
 use callboard_statestore::StateStore;
 use callboard_transport::{auth::AuthContext, status::to_status};
 use callboard_types::{
-    Millis, Target, TypeView,
-    queries::{Build, Feed},
+    CallError, Millis, Target, TypeView,
+    queries::{Build, DeclaredQuery, Feed},
 };
 use tonic::{Request, Response, Status};
 
 use super::host::Reconciler;
 use crate::{
-    catalog::TypeRuntime,
+    catalog::{Catalog, TypeRuntime},
     convert::system_or_default,
     declarations::{machine, query_to_proto, source_to_proto},
     maintenance::lag::{Probe, STATUS_ROWS},
@@ -124,6 +125,30 @@ impl QueryAdmin {
     }
 }
 
+/// Checks that the declared sources fit the current states. Otherwise a rebuild would delete the projection, and then wait.
+fn check_sources(catalog: &Catalog, projection: &TypeRuntime) -> Result<(), CallError> {
+    for source in &projection.queries.projection.declared {
+        let Some(of) = catalog.type_of(&projection.view.system, &source.actor_type) else {
+            continue;
+        };
+        ChangeFormat::new(source, &of.compiled.schema()?, None).map_err(|error| {
+            let advice =
+                "nothing was deleted. Deploy a host whose source fits the state, and rebuild again";
+            CallError { message: format!("{}; {advice}", error.message), ..error }
+        })?;
+    }
+    Ok(())
+}
+
+/// Describes a declared query. For a protobuf reply, `rows_field` is empty only if the reply itself is the row.
+fn query_status(of: &TypeRuntime, name: &str, query: &DeclaredQuery) -> QueryStatus {
+    let mut definition = query_to_proto(name.to_owned(), query.clone());
+    if let Some(Ok(compiled)) = of.compiled.declared(name) {
+        compiled.rows_field().unwrap_or_default().clone_into(&mut definition.rows_field);
+    }
+    QueryStatus { r#type: of.view.name.to_string(), definition: Some(definition) }
+}
+
 fn progress(build: Option<&Build>, scanned: &TypeView) -> Option<BuildProgress> {
     build.map(|build| BuildProgress {
         actors_done: build.done,
@@ -151,10 +176,8 @@ impl QueriesService for QueryAdmin {
                 }),
                 build: progress(index.build.as_ref(), &of.view),
             }));
-            response.queries.extend(of.queries.queries.iter().map(|(name, query)| QueryStatus {
-                r#type: of.view.name.to_string(),
-                definition: Some(query_to_proto(name.clone(), query.clone())),
-            }));
+            let queries = of.queries.queries.iter();
+            response.queries.extend(queries.map(|(name, query)| query_status(&of, name, query)));
         }
         Ok(Response::new(response))
     }
@@ -188,9 +211,10 @@ impl QueriesService for QueryAdmin {
         request: Request<RebuildProjectionRequest>,
     ) -> Result<Response<RebuildProjectionResponse>, Status> {
         let (auth, request) = (AuthContext::of(&request), request.into_inner());
-        let type_id = self.one_type(&auth, &request.system, &request.r#type)?.view.id;
+        let projection = self.one_type(&auth, &request.system, &request.r#type)?;
+        check_sources(&self.router.catalog(), &projection).map_err(|error| to_status(&error))?;
         let metadata = &self.reconciler.metadata;
-        let start = metadata.update(type_id, |of| {
+        let start = metadata.update(projection.view.id, |of| {
             machine::rebuild(&mut of.projection, request.force, Millis::now(), new_id)
         });
         start.await.map_err(|error| to_status(&error))?;
