@@ -12,6 +12,7 @@ use callboard_proto::{
 use serde::{Serialize, de::DeserializeOwned};
 use tokio::time::Instant;
 use tonic::Streaming;
+use uuid::Uuid;
 
 use crate::{
     args::Global,
@@ -43,7 +44,10 @@ impl ReadCall<'_> {
         &self,
         argument: &impl Serialize,
     ) -> Result<T, Failure> {
-        let invoke = async || self.connection.gateway().invoke(self.request(argument)).await;
+        // A caller that may not list a type's queries can name an action by mistake. A retry must not run it again.
+        let request =
+            InvokeRequest { request_id: Uuid::now_v7().to_string(), ..self.request(argument) };
+        let invoke = async || self.connection.gateway().invoke(request.clone()).await;
         parse_reply(self.connection.call_with_retry(invoke).await?)
     }
 
