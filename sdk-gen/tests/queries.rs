@@ -116,9 +116,11 @@ fn a_spawn_projection_can_add_indexes_with_callboards_option() {
 }
 
 #[test]
-fn keywords_in_the_strings_of_a_view_have_no_effect() {
-    let model = compile(&STOCK.replace("= :depot", "= 'é'' LIMIT :now'")).unwrap();
-    assert_eq!(embedded(&model, "stock.StockList").queries[2].page_size, 2);
+fn keywords_in_the_strings_and_comments_of_a_view_have_no_effect() {
+    for text in ["= 'é'' LIMIT :now'", "= :depot /* no LIMIT 5, and it's not :now */"] {
+        let model = compile(&STOCK.replace("= :depot", text)).unwrap();
+        assert_eq!(embedded(&model, "stock.StockList").queries[2].page_size, 2, "{text}");
+    }
 }
 
 #[test]

@@ -59,6 +59,9 @@ fn words(sql: &str) -> Vec<Word> {
         let (more, is_word) = match first {
             '\'' | '"' | '`' => (through(first), first != '\''),
             '-' if rest.starts_with('-') => (through('\n'), false),
+            '/' if rest.starts_with('*') => {
+                (rest[1..].find("*/").map_or(rest.len(), |index| index + "**/".len()), false)
+            }
             _ if first == ':' || is_name(first) => {
                 (rest.find(|it| !is_name(it)).unwrap_or(rest.len()), true)
             }
