@@ -127,6 +127,22 @@ test("Zod schemas work as codecs and preserve unknown fields", async () => {
   assert.deepEqual(stateFormat({}).read(written).value, { ...stored.state, at: "1970-01-01T00:00:00.005Z" });
 });
 
+test("an object can be replaced if it has a key that all objects inherit", async () => {
+  type Ticket = { due: Date; extra: object };
+  const ticket = defineActor({
+    type: "Ticket",
+    codec: codecs.object<Ticket>({ due: codecs.date }),
+    initial: (): Ticket => ({ due: new Date(0), extra: {} }),
+    actions: { set: (ctx, text: string) => void (ctx.state.extra = JSON.parse(text) as object) },
+  });
+  for (const name of ["constructor", "toString"]) {
+    const kit = TestKit.of(ticket, "t");
+    await kit.set(`{"${name}": 1}`);
+    await kit.set("{}");
+    assert.deepEqual(kit.state.extra, {});
+  }
+});
+
 test("an error has the full path and the expected type", async () => {
   const diary = defineActor({
     type: "Diary",

@@ -78,7 +78,12 @@ function nameOf(element: unknown, name: Name): unknown {
     // Accept only a string as the key. A number may be a rank, which can pass from one element to another.
     return Array.isArray(element) && typeof element[0] === "string" ? element[0] : undefined;
   }
-  return isJsonObject(element) ? element[name] : undefined;
+  return isJsonObject(element) ? ownField(element, name) : undefined;
+}
+
+/** Returns a field, but not an inherited member. Users' data may have keys such as "constructor". */
+export function ownField(object: object, name: string | number): unknown {
+  return Object.hasOwn(object, name) ? (object as Record<string | number, unknown>)[name] : undefined;
 }
 
 function areNamedBy(list: List, name: Name): boolean {

@@ -2,7 +2,7 @@
  * Preserves state fields that this version of the code does not know. A codec may drop such fields when it decodes.
  * During a rolling deploy they belong to the newer version, and must survive a turn on an older host.
  */
-import { dropsAny, isJsonObject, originsOf, textOf } from "./match-elements.js";
+import { dropsAny, isJsonObject, originsOf, ownField, textOf } from "./match-elements.js";
 import type { IdentityTree } from "./identity-tree.js";
 
 /** One value of the state before and after a turn, both as JSON and in decoded form. */
@@ -39,7 +39,7 @@ export function carryUnknown(value: StateVersions, place: string): string[] {
   }
   return Object.entries(read).flatMap(([name, member]) => {
     if (Object.hasOwn(known, name)) {
-      const inner = { read: member, known: known[name], written: written[name], was: was?.inner[name], is: fieldOf(is, name) };
+      const inner = { read: member, known: known[name], written: fieldOf(written, name), was: was?.inner[name], is: fieldOf(is, name) };
       const at = `${place}.${name}`;
       return isReplaced(inner) ? (dropsAny(member, inner.known) ? [at] : []) : carryUnknown(inner, at);
     }
@@ -75,7 +75,7 @@ function carryElements(
 }
 
 function fieldOf(value: unknown, name: string | number): unknown {
-  return typeof value === "object" && value !== null ? (value as Record<string | number, unknown>)[name] : undefined;
+  return typeof value === "object" && value !== null ? ownField(value, name) : undefined;
 }
 
 /** Returns true if the two objects have different ids, which means that one replaced the other. */
@@ -91,7 +91,7 @@ function isReplaced({ known, written, was, is }: StateVersions): boolean {
   if (was === undefined || was.value === is || !isJsonObject(known) || !isJsonObject(written)) {
     return false;
   }
-  const hasKept = ([name, before]: [string, unknown]): boolean => isDistinctive(before) && textOf(before) === textOf(written[name]);
+  const hasKept = ([name, before]: [string, unknown]): boolean => isDistinctive(before) && textOf(before) === textOf(ownField(written, name));
   return textOf(known) !== textOf(written) && !Object.entries(known).some(hasKept);
 }
 
