@@ -152,6 +152,16 @@ async def a_query_pages_through_typed_rows(server: str) -> None:
         assert count == Page([{"count": 3}], columns=("count",), index="by_price")
 
 
+async def every_spelling_of_select_all_returns_decoded_states(server: str) -> None:
+    async with served(server, Ware) as client:
+        await put(client, "w", w1=1)
+        for start in ["", "/* all */ -- fields\n select /* of */ * FROM Ware"]:
+            page = await client.sql(f"{start} WHERE shop = 'w'", actor_type=Ware)
+            assert page.rows == [Row("w1", Listing("w", Decimal(1)), {})]
+        columns = "/* one */ SELECT shop /* column */ FROM Ware WHERE shop = 'w'"
+        assert (await client.sql(columns, actor_type=Ware)).rows == [{"shop": "w"}]
+
+
 async def all_digits_of_parameters_reach_the_node(server: str) -> None:
     low = Listing("d", Decimal("0.10000000000000000001"), NOON, 2**63 - 2)
     high = Listing("d", Decimal("0.10000000000000000002"), NOON + timedelta(seconds=1), 2**63 - 1)

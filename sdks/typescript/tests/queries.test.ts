@@ -2,12 +2,14 @@
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { mkdtempSync, rmSync } from "node:fs";
+import http2 from "node:http2";
+import type { AddressInfo } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { createInterface } from "node:readline";
 import { test } from "node:test";
 
-import type { AnyActor, Client, Ctx, Page, Row } from "@callboard/sdk";
+import type { AnyActor, Change, Client, Ctx, Page, Row } from "@callboard/sdk";
 import { ActorError, Code, codecs, connect, defineActor, ExactNumber, serve, silentLogger } from "@callboard/sdk";
 import { TestKit } from "@callboard/sdk/testing";
 
@@ -110,6 +112,18 @@ test("a query pages through typed rows, also in a turn", async () => {
   assert.deepEqual([count.rows, count.columns, count.index], [[{ count: 3 }], ["count"], "byPrice"]);
 });
 
+test("every spelling of SELECT * returns decoded states", async () => {
+  await put(client, "w", { w1: 1 });
+  const options = { type: ware };
+  const pages = [
+    await client.sql("WHERE shop = 'w'", {}, options),
+    await client.sql("/* all */ -- fields\n select /* of */ * FROM Ware WHERE shop = 'w'", {}, options),
+  ];
+  assert.deepEqual(pages.map(({ rows }) => rows[0]?.state?.at), [NOON, NOON]);
+  const columns = await client.sql("/* one */ SELECT shop /* column */ FROM Ware WHERE shop = 'w'", {}, options);
+  assert.deepEqual(columns.rows, [{ shop: "w" }]);
+});
+
 test("dates, decimals and bigints are exact parameters", async () => {
   const low = { ...listing("d", "0.10000000000000000001"), serial: 2n ** 63n - 2n };
   const high = { ...listing("d", "0.10000000000000000002"), serial: 2n ** 63n - 1n, at: new Date(NOON.getTime() + 1) };
@@ -168,6 +182,24 @@ test("a live query and a followed log survive a restart and a crash of the node"
   await Promise.all(ends);
 });
 
+test("a followed log resumes after a proxy has reset its stream", LIMIT, async (t) => {
+  const [upstream, streams] = [http2.connect(`http://${server}`), new Set<http2.ServerHttp2Stream>()];
+  const proxy = http2.createServer().on("stream", (stream, headers) => {
+    const forwarded = stream.pipe(upstream.request(headers)).on("error", () => undefined);
+    forwarded.on("response", (response) => (stream.respond(response), forwarded.pipe(stream)));
+    streams.add(stream.on("error", () => undefined).on("close", () => forwarded.close()));
+  });
+  await once(proxy.listen(0, "127.0.0.1"), "listening");
+  const own = connect({ server: `127.0.0.1:${(proxy.address() as AddressInfo).port}`, ...LIMIT });
+  t.after(() => (own.close(), upstream.destroy(), proxy.close()));
+  const entries = own.followLog({ type: "Ware", key: "reset" });
+  for (const price of [1, 2, 3]) {
+    await put(client, "r", { reset: price });
+    assert.equal((await next(entries)).position, price);
+    streams.forEach((stream) => stream.destroy(new Error("idle"))); // sends RST_STREAM with INTERNAL_ERROR
+  }
+});
+
 test("a turn reads only committed entries, on a node and in the kit", async () => {
   const [real, kit] = [client.ref(ware, "log"), TestKit.of(ware, "log")];
   for (const actor of [real, kit]) {
@@ -191,6 +223,19 @@ test("a projection follows changes and moves", LIMIT, async () => {
   const pages = client.watchSql("SELECT * ORDER BY _key", {}, { type: debt });
   await next(pages, ({ rows }) => rows.map(({ state }) => state?.total).join() === "2,40");
   await pages.return();
+});
+
+test("a codec decodes the states of a change", async () => {
+  const latest = defineActor({
+    type: "Latest",
+    initial: () => ({ at: 0 }),
+    sources: [{ type: "Ware", action: "onWare" }],
+    perAction: { onWare: { argument: codecs.object<Change<Listing>>({ before: codec, after: codec }) } },
+    actions: { onWare: (ctx, { after }: Change<Listing>) => void (ctx.state.at = after?.at.getTime() ?? 0) },
+  });
+  const kit = TestKit.of(latest, "a");
+  await kit.onWare({ source: { type: "Ware", key: "a" }, revision: 1, action: "put", before: null, after: listing("s", 1) });
+  assert.equal(kit.state.at, NOON.getTime());
 });
 
 test("an index follows a migrated state", async (t) => {

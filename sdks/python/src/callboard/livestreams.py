@@ -21,6 +21,8 @@ from .transport import (
 
 #: The longest delay before a broken stream is opened again, in seconds.
 RESUBSCRIBE_SECONDS_MAX = 2.0
+#: The reasons that gRPC reports when a proxy resets a stream, as many do with an idle one.
+_RESET_REASONS = ("INTERNAL", "CANCELLED")
 
 
 class LiveStreams:
@@ -51,6 +53,8 @@ class LiveStreams:
                     message = await self._next(stream)
                 except CallError as error:
                     self._end(stream)
+                    if error.reason in _RESET_REASONS and not self._closed:
+                        error = connection_lost(f"the stream was reset: {error}")
                     stream, message = await self._resume(request, timeout, error)
         finally:
             self._end(stream)

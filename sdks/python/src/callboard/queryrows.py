@@ -23,7 +23,9 @@ T = TypeVar("T")
 
 Reader = Callable[[Any], Any]
 
-_SELECTS_STATES = re.compile(r"(?:\s|--[^\n]*\n)*select\s*\*", re.IGNORECASE)
+_COMMENT = re.compile(r"--[^\r\n]*|/\*.*?\*/|\ufeff", re.DOTALL)
+#: A query without SELECT returns the same rows as `SELECT *`.
+_SELECTS_STATES = re.compile(r"\s*(?:select\s*\*|(?:from|where|group|order|limit)\b)", re.I)
 
 
 @dataclass(frozen=True)
@@ -74,12 +76,16 @@ def value_reader(kind: Any) -> Reader:
 def row_reader(kind: Any, definition: ActorDef[Any] | None, sql: str) -> Reader:
     """Returns the decoder for a query's rows. `kind` is the type that the caller asked for."""
     is_row = (typing.get_origin(kind) or kind) is Row
-    if definition is not None and (is_row or (kind is None and _SELECTS_STATES.match(sql))):
+    if definition is not None and (is_row or (kind is None and _selects_states(sql))):
         return functools.partial(_row, functools.partial(_current_state, definition))
     if is_row:
         read = value_reader(next(iter(typing.get_args(kind)), None))
         return functools.partial(_row, lambda state, _version: read(state))
     return value_reader(kind)
+
+
+def _selects_states(sql: str) -> bool:
+    return _SELECTS_STATES.match(_COMMENT.sub(" ", sql)) is not None
 
 
 def _row(read: Callable[[Any, int], Any], row: dict[str, Any]) -> Row[Any]:

@@ -4,10 +4,16 @@ import type { InvokeRequest, InvokeResponse } from "../gen/callboard/gateway/v1/
 import { Backoff, pause } from "../wire/backoff.js";
 import { readAction } from "./action-stream.js";
 import type { CallLimits } from "./call.js";
+import { GRPC_ERROR } from "./status.js";
 import type { UnaryTransport } from "./unary.js";
 
 const RESUBSCRIBE_BASE_MS = 50;
 const RESUBSCRIBE_MAX_MS = 2_000;
+/**
+ * The reasons with which a working stream can end although a new one would succeed. The node ends a stream when its token
+ * expires, and a proxy may reset an idle stream.
+ */
+const INTERRUPTIONS: ReadonlySet<string> = new Set(["UNAUTHENTICATED", "CANCELLED", GRPC_ERROR]);
 
 /**
  * Yields messages until an error that is not retryable. `request` is called for each subscription. Only the first message
@@ -33,9 +39,8 @@ export async function* readLive(
       if (!isCallboardError(error) || !limits.retry || limits.signal?.aborted === true || (isFirst && !accepted)) {
         throw error;
       }
-      // The node ends a stream when its token expires. The next attempt may have a new token.
-      const isExpired = accepted && error.reason === "UNAUTHENTICATED";
-      if (error.retry === "never" && !isExpired && error.reason !== "DEADLINE_EXCEEDED") {
+      const isInterrupted = accepted && INTERRUPTIONS.has(error.reason);
+      if (error.retry === "never" && !isInterrupted && error.reason !== "DEADLINE_EXCEEDED") {
         throw error;
       }
       await pause(error.retryAfterMs + backoff.next(), limits.signal);

@@ -39,22 +39,37 @@ export type Queried = Pick<ActorDef, "type" | "state" | "settings"> | string;
 /** The names of the queries that `defineActor` declared, or any name for other definitions. */
 export type QueryName<Def> = Def extends { readonly queries: infer Queries } ? keyof Queries & string : string;
 
-type Trimmed<Text> = Text extends `${" " | "\n" | "\r" | "\t"}${infer Rest}` ? Trimmed<Rest> : Text;
-type Selected<Text> = Trimmed<Lowercase<Text & string>> extends `select${infer Rest}` ? Trimmed<Rest> : "";
+/** The text without its leading white space and comments. */
+type Trimmed<Text> = Text extends `${" " | "\n" | "\r" | "\t"}${infer Rest}`
+  ? Trimmed<Rest>
+  : Text extends `--${string}\n${infer Rest}`
+    ? Trimmed<Rest>
+    : Text extends `/*${string}*/${infer Rest}`
+      ? Trimmed<Rest>
+      : Text;
+
+/** The text from the first column on. A query without SELECT returns the same rows as `SELECT *`. */
+type Selected<Text> = Text extends `select${infer Rest}`
+  ? Trimmed<Rest>
+  : Text extends `${"from" | "where" | "group" | "order" | "limit"}${string}`
+    ? "*"
+    : "";
 
 /** The row type of a query's text. */
-export type RowFor<Def, Text> = Selected<Text> extends `*${string}` ? Row<StateOf<Def>> : Record<string, unknown>;
+export type RowFor<Def, Text> =
+  Selected<Trimmed<Lowercase<Text & string>>> extends `*${string}` ? Row<StateOf<Def>> : Record<string, unknown>;
 
 /** The row type of a declared query. */
 export type RowOf<Def, Name> = Def extends { readonly queries: infer Queries }
   ? RowFor<Def, Queries[Name & keyof Queries]>
   : Record<string, unknown>;
 
-const SELECTS_STATES = /^(?:\s|--[^\n]*\n)*select\s*\*/i;
+const COMMENTS = /--[^\r\n]*|\/\*.*?\*\//gs;
+const SELECTS_STATES = /^\s*(?:select\s*\*|(?:from|where|group|order|limit)\b)/i;
 
 /** Returns the default decoder for the rows of a query. */
 export function rowReader(def: Queried, sql: string): (row: unknown) => unknown {
-  if (typeof def === "string" || !SELECTS_STATES.test(sql)) {
+  if (typeof def === "string" || !SELECTS_STATES.test(sql.replace(COMMENTS, " "))) {
     return (row) => row;
   }
   const format = stateFormat(def, Infinity);
