@@ -121,7 +121,7 @@ class SideEffects:
         if total > LOG_TURN_BYTES_MAX:
             raise too_large("PAYLOAD_TOO_LARGE", "turn's log data", total, LOG_TURN_BYTES_MAX)
         if len(self.workflow.log) == LOG_TURN_ENTRIES_MAX:
-            raise _too_many(LOG_TURN_ENTRIES_MAX, "log entries")
+            raise _too_many(LOG_TURN_ENTRIES_MAX, "log entries", "PAYLOAD_TOO_LARGE")
         self._log_bytes = total
         self.workflow.log.append(entry)
 
@@ -146,10 +146,10 @@ class SideEffects:
             raise _too_many(TURN_OUTPUTS_MAX, "tells, broadcasts and timer changes in total")
 
 
-def _too_many(limit: int, what: str) -> CallError:
+def _too_many(limit: int, what: str, reason: str = "INVALID_ARGUMENT") -> CallError:
     return CallError(
         Code.INVALID_ARGUMENT,
-        "INVALID_ARGUMENT",
+        reason,
         f"a turn can have at most {limit} {what}; a retry cannot help, so split the work over "
         "several turns",
         metadata={"limit": str(limit)},

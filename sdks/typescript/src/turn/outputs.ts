@@ -147,9 +147,9 @@ export class TurnOutputs {
   /** Adds an entry to the actor's log. */
   appendLog(entry: EntryOut): void {
     const bytes = entry.payload.data.length;
-    checkLogLimit("PAYLOAD_TOO_LARGE", "bytes in one log entry", bytes, LOG_ENTRY_BYTES_MAX);
-    checkLogLimit("PAYLOAD_TOO_LARGE", "bytes of log entries", this.#logBytes + bytes, LOG_TURN_BYTES_MAX);
-    checkLogLimit("INVALID_ARGUMENT", "log entries", this.#log.length + 1, LOG_TURN_ENTRIES_MAX);
+    checkLogLimit("bytes in one log entry", bytes, LOG_ENTRY_BYTES_MAX);
+    checkLogLimit("bytes of log entries", this.#logBytes + bytes, LOG_TURN_BYTES_MAX);
+    checkLogLimit("log entries", this.#log.length + 1, LOG_TURN_ENTRIES_MAX);
     this.#logBytes += bytes;
     this.#log.push(entry);
   }
@@ -178,10 +178,11 @@ export class TurnOutputs {
   }
 }
 
-function checkLogLimit(reason: string, what: string, size: number, limit: number): void {
+function checkLogLimit(what: string, size: number, limit: number): void {
   if (size > limit) {
     const message = `The turn appends ${size} ${what}, but the limit is ${limit}. Split the data over several entries or turns.`;
-    throw new CallboardError(Code.INVALID_ARGUMENT, reason, message, { metadata: { limit: String(limit), size: String(size) } });
+    const metadata = { limit: String(limit), size: String(size) };
+    throw new CallboardError(Code.INVALID_ARGUMENT, "PAYLOAD_TOO_LARGE", message, { metadata });
   }
 }
 
