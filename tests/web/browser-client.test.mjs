@@ -129,10 +129,11 @@ test("numbers keep their digits, and values that JSON would change are refused",
   const results = await (await visit(context, "bea")).evaluate(async () => {
     const values = [-(2n ** 53n) - 1n, 2 ** 53 - 1, 0.1 + 0.2, 1e300, new sdk.ExactNumber("0.1000000000000000000001"), '\\":12345678901234567890'];
     const echoed = await Promise.all(values.map((value) => client.call(item, "echo", value)));
-    const refused = await Promise.all([NaN, new Set([1])].map((price) => client.call(item, "echo", { price }).catch(({ name }) => name)));
+    const changed = [NaN, new Set([1]), new Uint8Array([1]), new ArrayBuffer(1), new File(["1"], "one.txt")];
+    const refused = await Promise.all(changed.map((price) => client.call(item, "echo", { price }).catch(({ name }) => name)));
     return [...[values, echoed].map((list) => list.map((value) => `${typeof value} ${value}`)), refused];
   });
-  assert.deepEqual(results.slice(1), [results[0], ["TypeError", "TypeError"]]);
+  assert.deepEqual(results.slice(1), [results[0], Array(5).fill("TypeError")]);
 });
 
 test("a key that is not a string fails its own call and no other", async (context) => {
@@ -229,6 +230,8 @@ test("hooks hydrate, follow their inputs, and leave no subscription behind", asy
   await page.click("button");
   await shows("open | none | PERMISSION_DENIED | hi | PERMISSION_DENIED");
   assert.equal(open.size, 1);
+  await page.evaluate(() => render({ aisle: NaN }));
+  await shows("open | INVALID_ARGUMENT | PERMISSION_DENIED | hi | PERMISSION_DENIED");
 });
 
 test("subscriptions and waiting calls continue after the node has crashed, and a begun stream fails", async (context) => {

@@ -39,7 +39,7 @@ export function parse(text: string): unknown {
 /**
  * Like `JSON.stringify`, but writes `bigint`s and `ExactNumber`s as numbers.
  *
- * @throws TypeError for a value that `JSON.stringify` would replace with `null` or `{}`.
+ * @throws TypeError for a value that `JSON.stringify` would replace with `null`, `{}` or an object of indexes.
  */
 export function stringify(root: unknown): string {
   const prefix = (marker ??= randomId());
@@ -49,8 +49,10 @@ export function stringify(root: unknown): string {
       return prefix + original.toString();
     }
     const isNumeric = typeof original === "number" || original instanceof Date;
-    if ((isNumeric && !Number.isFinite(Number(original))) || value instanceof Map || value instanceof Set) {
-      throw new TypeError(`JSON cannot represent ${String(original)}${key && ` in the field "${key}"`}.`);
+    const isOpaque = ArrayBuffer.isView(value) || [Map, Set, ArrayBuffer, Blob].some((type) => value instanceof type);
+    if (isOpaque || (isNumeric && !Number.isFinite(Number(original)))) {
+      const what = isOpaque ? Object.prototype.toString.call(value) : String(original);
+      throw new TypeError(`JSON cannot represent ${what}${key && ` in the field "${key}"`}.`);
     }
     return value;
   });

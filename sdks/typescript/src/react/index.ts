@@ -4,6 +4,7 @@
 import type { ReactElement, ReactNode } from "react";
 import { createContext, createElement, useCallback, useContext, useEffect, useMemo, useRef, useState, useSyncExternalStore } from "react";
 
+import { CallboardError, localError } from "../browser/errors.js";
 import type * as T from "../browser/index.js";
 import { stringify } from "../browser/json.js";
 
@@ -135,12 +136,25 @@ type Start<Data> = (client: T.Client, show: (data?: Data) => void, onError: (err
 /** Runs `start` whenever the client or the value of `inputs` changes. */
 function useSubscription<Data>(inputs: unknown[], enabled = true, start: Start<Data>): Live<Data> {
   const client = useClient();
+  const { key, problem } = enabled ? keyOf(inputs) : {};
   // `initial` also identifies the subscription, so that no render shows the data of earlier inputs or another user.
-  const initial = useMemo(() => ({ data: undefined, error: undefined, loading: enabled }), [client, enabled && stringify(inputs)]);
+  const initial = useMemo(() => {
+    const error = problem === undefined ? undefined : new CallboardError(localError("INVALID_ARGUMENT", problem));
+    return { data: undefined, error, loading: key !== undefined };
+  }, [client, key, problem]);
   const [state, setState] = useState<{ initial: object; live: Live<Data> }>();
   useEffect(() => {
     const set = (data?: Data, error?: T.CallboardError): void => setState({ initial, live: { data, error, loading: false } });
-    return enabled ? start(client, set, (error) => set(undefined, error)) : undefined;
+    return initial.loading ? start(client, set, (error) => set(undefined, error)) : undefined;
   }, [initial]);
   return state?.initial === initial ? state.live : initial;
+}
+
+/** Encodes the inputs. An empty form field can give `NaN`, which must not throw while the component renders. */
+function keyOf(inputs: unknown[]): { key?: string; problem?: string } {
+  try {
+    return { key: stringify(inputs) };
+  } catch (error) {
+    return { problem: (error as Error).message };
+  }
 }
