@@ -10,6 +10,7 @@ use std::{
 };
 
 use callboard_tests::local::caller::call;
+use callboard_types::{CallError, ErrorKind};
 use tokio::{
     io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader},
     net::{TcpListener, TcpStream},
@@ -60,11 +61,22 @@ async fn http_client(address: String, pause: Duration, calls: Arc<AtomicUsize>) 
     }
 }
 
+/// Returns true for hyper's error for a request that was still in the client's own queue when GOAWAY arrived. No server
+/// can prevent that. gRPC specifies a transparent retry for such a request, which tonic does not implement.
+fn is_unsent(error: &CallError) -> bool {
+    error.kind == ErrorKind::Cancelled && error.message == "operation was canceled"
+}
+
 async fn grpc_client(address: String, pause: Duration, calls: Arc<AtomicUsize>) -> io::Result<()> {
     let client = Client::new(&[address]);
     loop {
         let key = format!("k{}", calls.fetch_add(1, Relaxed) % 24);
-        client.invoke_once(call("Counter", &key, "add", "1")).await.map_err(io::Error::other)?;
+        let send = || client.invoke_once(call("Counter", &key, "add", "1"));
+        let result = match send().await {
+            Err(error) if is_unsent(&error) => send().await,
+            result => result,
+        };
+        result.map_err(io::Error::other)?;
         tokio::time::sleep(pause).await;
     }
 }
