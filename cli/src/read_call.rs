@@ -44,11 +44,21 @@ impl ReadCall<'_> {
         &self,
         argument: &impl Serialize,
     ) -> Result<T, Failure> {
+        Ok(self.get_with_mark(argument).await?.0)
+    }
+
+    /// Also returns the reason why a queried projection may differ from its sources.
+    pub(crate) async fn get_with_mark<T: DeserializeOwned>(
+        &self,
+        argument: &impl Serialize,
+    ) -> Result<(T, Option<String>), Failure> {
         // A caller that may not list a type's queries can name an action by mistake. A retry must not run it again.
         let request =
             InvokeRequest { request_id: Uuid::now_v7().to_string(), ..self.request(argument) };
         let invoke = async || self.connection.gateway().invoke(request.clone()).await;
-        parse_reply(self.connection.call_with_retry(invoke).await?)
+        let mut response = self.connection.call_with_retry(invoke).await?;
+        let mark = response.metadata.remove(callboard_types::queries::INCOMPLETE_ENTRY);
+        Ok((parse_reply(response)?, mark))
     }
 
     pub(crate) fn subscribe(&self) -> Subscription<'_> {

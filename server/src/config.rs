@@ -69,6 +69,12 @@ pub struct NodeConfig {
     pub host_ping_ms: u64,
     /// How long the node may take to finish its calls after SIGTERM, in milliseconds.
     pub drain_ms: u64,
+    /// How long only older hosts of a type must run before their indexes, queries and sources take effect again, in
+    /// milliseconds. A rollout needs no such delay. Use the same value on every node. `callboard dev` does not wait.
+    pub rollback_delay_ms: u64,
+    /// How long a type's hosts must agree before an index or a query is removed, or a shorter log retention applies, in
+    /// milliseconds. Use the same value on every node.
+    pub removal_delay_ms: u64,
 }
 
 /// Listen addresses, TLS and connection limits.
@@ -157,6 +163,8 @@ impl Default for NodeConfig {
             data: PathBuf::from("callboard-data"),
             workers: 0,
             host_ping_ms: 10_000,
+            rollback_delay_ms: callboard_types::limits::UNDECLARED_KEPT_MS,
+            removal_delay_ms: callboard_types::limits::UNDECLARED_KEPT_MS,
             drain_ms: 20_000,
         }
     }

@@ -351,6 +351,10 @@ fn data_options(config: &Config, identity: Option<PeerIdentity>) -> DataOptions 
     DataOptions {
         workers: config.worker_count(),
         host_ping: Duration::from_millis(config.node.host_ping_ms),
+        declaration_delays: callboard_data_plane::grpc::host::Delays {
+            rollback: Duration::from_millis(config.node.rollback_delay_ms),
+            removal: Duration::from_millis(config.node.removal_delay_ms),
+        },
         version: VERSION,
         memory: config.limits.memory.bytes(),
         peers: identity.map(PeerDialer::new),

@@ -235,6 +235,7 @@ fn start_node(
         memory: u64::MAX,
         workers: 2,
         host_ping: Duration::from_secs(5),
+        declaration_delays: Default::default(),
         version: "test",
         peers: Some(PeerDialer::new(identity.clone())),
     };

@@ -70,7 +70,8 @@ impl DevArgs {
         let proxy = has_proxy.then_some((&self.proxy_options, self.proxy.as_deref()));
         let folder = self.ephemeral.then(tempfile::tempdir).transpose()?;
         let data = folder.as_ref().map(|folder| folder.path().to_owned()).or(self.data);
-        let mut flags = Vec::new();
+        // A developer who undoes an edit expects the earlier query at once.
+        let mut flags = vec![("node.rollback_delay_ms", "0".to_owned())];
         if let Some(data) = &data {
             flags.push(("node.data", data.display().to_string()));
         }

@@ -23,6 +23,9 @@ use crate::{
 /// How often `--wait` asks for the status.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
+/// How often a change of a rollout asks whether the queries have followed it.
+const CHANGE_POLL_INTERVAL: Duration = Duration::from_millis(20);
+
 /// The subcommands of `callboard indexes`.
 #[derive(Subcommand)]
 pub(crate) enum IndexesCommand {
@@ -35,7 +38,8 @@ pub(crate) enum IndexesCommand {
         #[arg(long)]
         wait: bool,
     },
-    /// Remove the indexes and queries that no connected host declares, instead of waiting a minute for their removal
+    /// Apply the changes that otherwise wait for a minute: a rollback, the removal of indexes and queries that no
+    /// connected host declares, and a shorter log retention
     Prune {
         /// Actor type. One of its hosts must be connected
         #[arg(value_name = "TYPE", value_parser = NonEmptyStringValueParser::new())]
@@ -47,6 +51,7 @@ pub(crate) enum IndexesCommand {
 struct IndexList {
     items: Vec<Index>,
     queries: Vec<DeclaredQuery>,
+    declarations: Vec<Declarations>,
     truncated: bool,
 }
 
@@ -64,6 +69,15 @@ struct DeclaredQuery {
     r#type: String,
     name: String,
     sql: String,
+}
+
+/// The host version whose declarations are in effect.
+#[derive(Serialize)]
+struct Declarations {
+    r#type: String,
+    version: String,
+    #[serde(skip)]
+    changing: bool,
 }
 
 /// The progress of a scan over a type's actors.
@@ -102,6 +116,25 @@ impl IndexesCommand {
     }
 }
 
+/// Waits until a change of the rollout has reached a type's queries, so that the next command sees them. The rollout has
+/// changed in any case, so an error only ends the wait.
+pub(super) async fn await_declarations(global: &Global, connection: &Connection, name: &str) {
+    let request = ListIndexesRequest { system: global.system.clone(), r#type: name.to_owned() };
+    let wait = async {
+        while let Ok(listed) =
+            connection.call(connection.queries().list_indexes(request.clone())).await
+            && listed.declarations.iter().any(|status| status.changing)
+        {
+            tokio::time::sleep(CHANGE_POLL_INTERVAL).await;
+        }
+    };
+    if tokio::time::timeout(global.timeout, wait).await.is_err() {
+        global.reporter().warn(&format!(
+            "the queries of {name} have not followed the rollout yet; see `callboard indexes list {name}`"
+        ));
+    }
+}
+
 async fn list(
     global: &Global,
     connection: &Connection,
@@ -112,10 +145,13 @@ async fn list(
     let listed = loop {
         let read = async || connection.queries().list_indexes(request.clone()).await;
         let listed = IndexList::from(connection.call_with_retry(read).await?);
-        let Some(index) = listed.items.iter().find(|index| wait && !index.ready) else {
+        if let Some(index) = listed.items.iter().find(|index| wait && !index.ready) {
+            progress.report(&format!("{} of {} is {}", index.name, index.r#type, index.status()));
+        } else if let Some(status) = listed.declarations.iter().find(|it| wait && it.changing) {
+            progress.report(&format!("the declarations of {} are changing", status.r#type));
+        } else {
             break listed;
-        };
-        progress.report(&format!("{} of {} is {}", index.name, index.r#type, index.status()));
+        }
         tokio::time::sleep(POLL_INTERVAL).await;
     };
     let mut printer = global.printer();
@@ -146,7 +182,17 @@ impl From<ListIndexesResponse> for IndexList {
             let declared = query.definition.unwrap_or_default();
             DeclaredQuery { r#type: query.r#type, name: declared.name, sql: declared.sql }
         });
-        Self { items: items.collect(), queries: queries.collect(), truncated: false }
+        let declarations = listed.declarations.into_iter().map(|status| Declarations {
+            r#type: status.r#type,
+            version: status.version,
+            changing: status.changing,
+        });
+        Self {
+            items: items.collect(),
+            queries: queries.collect(),
+            declarations: declarations.collect(),
+            truncated: false,
+        }
     }
 }
 
@@ -164,11 +210,20 @@ impl Printable for IndexList {
 
     fn describe(&self, out: &mut dyn Write) -> io::Result<()> {
         output::columns(out, Index::COLUMNS, self.items.iter().map(Printable::cells))?;
-        if self.queries.is_empty() {
+        if !self.queries.is_empty() {
+            writeln!(out)?;
+            output::columns(
+                out,
+                DeclaredQuery::COLUMNS,
+                self.queries.iter().map(Printable::cells),
+            )?;
+        }
+        if self.declarations.iter().all(|status| status.version.is_empty()) {
             return Ok(());
         }
         writeln!(out)?;
-        output::columns(out, DeclaredQuery::COLUMNS, self.queries.iter().map(Printable::cells))
+        let rows = self.declarations.iter().map(|it| vec![it.r#type.clone(), it.version.clone()]);
+        output::columns(out, &["TYPE", "VERSION IN EFFECT"], rows)
     }
 }
 

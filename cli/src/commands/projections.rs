@@ -1,10 +1,12 @@
-//! `callboard projections list|rebuild|prune`.
+//! `callboard projections list|rebuild|accept|prune`.
 
 mod list;
 
 pub(super) use list::catch_up;
 
-use callboard_proto::control::v1::{PruneSourcesRequest, RebuildProjectionRequest};
+use callboard_proto::control::v1::{
+    AcceptProjectionRequest, PruneSourcesRequest, RebuildProjectionRequest,
+};
 use clap::{Subcommand, builder::NonEmptyStringValueParser};
 
 use crate::{args::Global, confirm::confirm, failure::Failure};
@@ -14,7 +16,8 @@ use crate::{args::Global, confirm::confirm, failure::Failure};
 pub(crate) enum ProjectionsCommand {
     /// List projections with the lag and the dead letters of each source
     List(list::ListArgs),
-    /// Delete all actors of a projection, and send it the current state of every source actor
+    /// Fill a new generation of a projection from the current state of every source actor, and then replace all of the
+    /// projection's actors with it
     Rebuild {
         /// Actor type of the projection
         #[arg(value_name = "TYPE", value_parser = NonEmptyStringValueParser::new())]
@@ -26,6 +29,12 @@ pub(crate) enum ProjectionsCommand {
         /// Skip the confirmation prompt
         #[arg(short, long)]
         yes: bool,
+    },
+    /// Remove the mark "needs rebuild" that a skipped change, a purge or a recovery has left, and keep the data as it is
+    Accept {
+        /// Actor type of the projection
+        #[arg(value_name = "TYPE", value_parser = NonEmptyStringValueParser::new())]
+        actor_type: String,
     },
     /// Remove the sources that no connected host declares, and keep the projection's actors
     Prune {
@@ -57,6 +66,11 @@ impl ProjectionsCommand {
                 format!(
                     "started the rebuild; wait for it with `callboard projections list {actor_type} --wait`"
                 )
+            }
+            Self::Accept { actor_type } => {
+                let request = AcceptProjectionRequest { system, r#type: actor_type.clone() };
+                connection.call(connection.queries().accept_projection(request)).await?;
+                format!("{actor_type} now counts as complete")
             }
             Self::Prune { actor_type } => {
                 let request = PruneSourcesRequest { system, r#type: actor_type.clone() };

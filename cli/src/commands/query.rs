@@ -161,8 +161,11 @@ impl QueryArgs {
         let mut page = Page::new(query.actor_type);
         let (mut collected, mut bytes) = (Vec::new(), 0);
         loop {
-            let reply: Fields = query.call.get(&query.argument).await?;
+            let (reply, mark): (Fields, _) = query.call.get_with_mark(&query.argument).await?;
+            let earlier_mark = page.incomplete.take();
             page.update(&reply, &query.names)?;
+            page.incomplete = mark.or(earlier_mark);
+            page.partial |= page.incomplete.is_some();
             // Without access to the declaration, only the reply shows that a protobuf query uses page tokens.
             if query.names.rows == RowsField::Unknown && reply.text("nextPageToken").is_some() {
                 query.names.cursor = "pageToken";
@@ -220,7 +223,12 @@ impl QueryArgs {
         sent: &BTreeMap<String, Json>,
     ) {
         let reporter = global.reporter();
-        if page.partial {
+        if let Some(status) = &page.incomplete {
+            reporter.warn(&format!(
+                "these rows may differ from the projection's sources; its status is \"{status}\". See `callboard \
+                 projections list`"
+            ));
+        } else if page.partial {
             reporter.warn("this page is partial: the scan budget ran out before the page was full");
         }
         match &page.next_cursor {

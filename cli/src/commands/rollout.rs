@@ -7,7 +7,7 @@ use std::collections::HashMap;
 use callboard_proto::control::v1::{RolloutPin, RolloutWeights, update_evolution_request::Change};
 use clap::{Args, Subcommand};
 
-use super::types::evolution;
+use super::{indexes::await_declarations, types::evolution};
 use crate::{
     args::Global,
     failure::{Exit, Failure},
@@ -118,7 +118,8 @@ impl RolloutCommand {
             }
             Self::Clear { actor_type } => (Change::ClearRollout(true), actor_type),
         };
-        let updated = evolution::update(&connection, &global.system, name, change).await?;
+        let updated = evolution::update(&connection, &global.system, name.clone(), change).await?;
+        await_declarations(global, &connection, &name).await;
         status::show(global, &connection, updated).await
     }
 }

@@ -148,7 +148,7 @@ impl Handle {
     /// Fails with `DescriptorChanged` if `queries` was built from an outdated view, and with `InvalidQuery` if projections
     /// would form a cycle. Can also fail with `StoreUnavailable`; see [`Handle::register_types`].
     pub async fn set_queries(&self, type_id: u32, queries: TypeQueries) -> Result<u64, CallError> {
-        let command = Command::SetQueries(SetQueries { type_id, queries: Arc::new(queries) });
+        let command = SetQueries::command(type_id, queries);
         self.proposer.check_admitted(&command)?;
         self.proposer.propose(&command).await
     }

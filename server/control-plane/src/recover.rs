@@ -183,7 +183,7 @@ fn rebuild(
         Some(EpochRaise { type_id: found.id, shard: shard.number, above: above.next() })
     });
     commands.push(Command::RaiseEpochs(RaiseEpochs { shards: raised.collect() }));
-    commands.extend(SetQueries::after_restore(&machine).map(Command::SetQueries));
+    commands.extend(SetQueries::after_restore(&machine, None));
     for command in commands {
         machine.apply(command).outcome.map_err(|error| Error::Backup(error.message))?;
     }

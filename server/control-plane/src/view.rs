@@ -13,7 +13,7 @@ use callboard_types::{ClusterView, NodeId, NodeView};
 use tokio::sync::watch;
 
 use crate::{
-    machine::command::{ANNOTATIONS_VERSION, EVOLUTION_VERSION, QUERIES_VERSION},
+    machine::command::{ANNOTATIONS_VERSION, EVOLUTION_VERSION, QUERIES_VERSION, TRACKING_VERSION},
     metrics,
     raft::state_machine::State,
 };
@@ -133,6 +133,7 @@ fn build(state: &State, before: &ClusterView) -> ClusterView {
         before_version_12: !state.machine.admits_version(ANNOTATIONS_VERSION),
         queries: Arc::clone(state.machine.queries()),
         before_version_13: !state.machine.admits_version(QUERIES_VERSION),
+        before_version_14: !state.machine.admits_version(TRACKING_VERSION),
         ..ClusterView::default()
     };
     let types: Vec<_> = state.machine.types().cloned().collect();

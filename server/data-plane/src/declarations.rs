@@ -1,6 +1,7 @@
 //! The indexes, queries, sources and log settings that a host declares for a type, and their validation.
 
-pub(crate) mod machine;
+pub mod machine;
+pub(crate) mod preview;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -22,15 +23,30 @@ use crate::catalog::Catalog;
 
 /// The declarations of one host for one type.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Declarations {
+pub struct Declarations {
     /// The indexes. Their ids are placeholders.
-    pub(crate) indexes: Vec<Index>,
-    pub(crate) queries: BTreeMap<String, DeclaredQuery>,
-    pub(crate) sources: Vec<Source>,
-    pub(crate) log: Option<LogSettings>,
+    pub indexes: Vec<Index>,
+    /// The queries by name.
+    pub queries: BTreeMap<String, DeclaredQuery>,
+    /// The sources, if the type is a projection.
+    pub sources: Vec<Source>,
+    /// The log settings, if the host has any.
+    pub log: Option<LogSettings>,
 }
 
 impl Declarations {
+    /// Returns true if the host declares nothing.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.indexes.is_empty()
+            && self.queries.is_empty()
+            && self.sources.is_empty()
+            && self.log.unwrap_or_default() == LogSettings::default()
+    }
+
+    pub(crate) fn has_index(&self, index: &Index) -> bool {
+        self.indexes.iter().any(|declared| declared.layout == index.layout)
+    }
+
     /// Reads the declarations of a registration, and checks the indexes and queries against the host's state schema.
     pub(crate) fn read(
         from: &pb::ActorTypeDefinition,
@@ -81,7 +97,7 @@ impl Declarations {
         of: &TypeDefinition,
         pool: &DescriptorPool,
     ) -> Result<(), CallError> {
-        if *self == (Self { log: self.log.map(|_| LogSettings::default()), ..Self::default() }) {
+        if self.is_empty() {
             return Ok(());
         }
         catalog.check_queryable(of)?;

@@ -7,8 +7,12 @@ use callboard_query::{ChangeFormat, Document};
 use callboard_statestore::StateBlob;
 use callboard_types::{
     CallError,
-    queries::{LogSettings, Source},
+    queries::{LogSettings, Projection, Source},
 };
+
+/// The cause that marks a projection after one of its changes has become a dead letter.
+pub const SKIPPED_CHANGE: &str =
+    "a change could not be applied; `callboard dead-letters list` shows why";
 
 /// The part of the query metadata that a type's activations need.
 #[derive(Debug)]
@@ -19,10 +23,33 @@ pub struct Derivations {
     pub log: LogSettings,
     /// The type's generation as a projection.
     pub generation: u64,
-    /// True while a rebuild deletes the type's actors.
-    pub is_clearing: bool,
+    /// The step that a rebuild of the type has reached.
+    pub rebuild: Option<RebuildStep>,
     /// The projections that receive the type's changes.
     pub feeds: Vec<OutgoingFeed>,
+}
+
+/// A step of a projection's rebuild.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RebuildStep {
+    /// The actors are deleted. This replaces the other steps while a node runs an earlier release.
+    Clearing,
+    /// Each actor keeps its state, and applies changes to a second state.
+    Filling,
+    /// Each actor replaces its state with the second one.
+    Switching,
+}
+
+impl RebuildStep {
+    pub(crate) fn of(projection: &Projection) -> Option<Self> {
+        if projection.clearing.is_some() {
+            Some(Self::Clearing)
+        } else if projection.is_filling() {
+            Some(Self::Filling)
+        } else {
+            projection.status.switch.as_ref().map(|_| Self::Switching)
+        }
+    }
 }
 
 impl Derivations {
@@ -31,7 +58,7 @@ impl Derivations {
         has_indexes: false,
         log: LogSettings { max_entries: 0, max_age_ms: 0, internal: false },
         generation: 0,
-        is_clearing: false,
+        rebuild: None,
         feeds: Vec::new(),
     };
 }
@@ -49,6 +76,8 @@ pub struct OutgoingFeed {
     pub is_named: bool,
     /// True until the states of all existing actors have been sent.
     pub is_building: bool,
+    /// The size limit of a change.
+    pub bytes_max: usize,
     /// The declaration.
     pub source: Source,
     /// The encoder of changes, or the reason why the declaration does not fit the source's state.

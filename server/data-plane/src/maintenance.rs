@@ -1,6 +1,7 @@
 //! Background work for indexes, projections and logs.
 //!
-//! A *build* fills an index, clears a projection, or sends a source's states to a projection. It has two steps:
+//! A *build* fills an index, sends a source's states to a projection, or switches a projection to a new generation. It has
+//! two steps:
 //!
 //! 1. The owner of each shard *confirms* the build: it has applied the new metadata, claimed the shard, and finished the
 //!    commits that it built earlier. From then on, every commit takes the change into account.

@@ -66,6 +66,8 @@ pub const LIVE_SUBSCRIBERS: &str = "callboard_live_subscribers";
 pub const BUILDS: &str = "callboard_builds";
 /// The age of the oldest change that a projection has not processed, by `system` and `type`. One node reports it.
 pub const PROJECTION_LAG_SECONDS: &str = "callboard_projection_lag_seconds";
+/// 1 if a projection needs a rebuild, and otherwise 0, by `system` and `type`. One node reports it.
+pub const PROJECTION_NEEDS_REBUILD: &str = "callboard_projection_needs_rebuild";
 
 /// Accepted calls that wait in the store until memory is available.
 pub const CALLS_STORED: &str = "callboard_calls_stored";

@@ -26,7 +26,7 @@ use crate::{
         control::Actors,
         dead_letters::DeadLetters,
         forward::Forwarding,
-        host::{Hosts, Sessions},
+        host::{Delays, Hosts, Sessions},
         queries::QueryAdmin,
         stats_query::StatsCollector,
     },
@@ -52,6 +52,8 @@ pub struct Options {
     pub workers: usize,
     /// The interval between pings to a host. A host that misses two pings is disconnected.
     pub host_ping: Duration,
+    /// How long hosts must agree on a rollback or a removal of declarations.
+    pub declaration_delays: Delays,
     /// The server version that is reported to hosts.
     pub version: &'static str,
     /// The memory limit for the node's work, in bytes.
@@ -196,16 +198,17 @@ impl ServiceParts {
         let insight = StatsCollector::new(router(), peers.clone(), sessions.clone());
         let scheduler =
             Scheduler::new(router(), directory.lease(), Arc::clone(&schedules), store());
-        let hosts =
-            Hosts::new(router(), directory, sessions.clone(), (options.host_ping, options.version));
-        let metadata = hosts.reconciler().metadata;
+        let greeting = (options.host_ping, options.version);
+        let delays = options.declaration_delays;
+        let hosts = Hosts::new(router(), directory, store(), sessions.clone(), greeting, delays);
+        let metadata = hosts.reconciler.metadata.clone();
         let (reads, serve_reads) =
             Reads::new(&core.router, store(), metadata.clone(), (hints(), peers), turn_reads);
         let background = [
             sessions.clone().announce_nodes(core.router.catalog_reader()).boxed(),
             inspector.clone().monitor_usage().boxed(),
             hosts.clone().review_schemas().boxed(),
-            hosts.reconciler().run().boxed(),
+            hosts.reconciler.clone().run().boxed(),
             Maintenance { router: router(), store: store(), metadata, hints: hints() }
                 .run()
                 .boxed(),
@@ -223,9 +226,16 @@ impl ServiceParts {
             queries: QueryAdmin {
                 router: router(),
                 store: store(),
-                reconciler: hosts.reconciler(),
+                reconciler: hosts.reconciler.clone(),
+                insight: insight.clone(),
             },
-            actors: Actors::new(router(), store(), inspector.clone(), insight.clone()),
+            actors: Actors::new(
+                router(),
+                store(),
+                hosts.reconciler.metadata.clone(),
+                inspector.clone(),
+                insight.clone(),
+            ),
             forwarding: Forwarding::new(
                 router(),
                 inspector,
@@ -263,7 +273,7 @@ impl Handle {
     #[must_use]
     pub fn forward_service(&self) -> ForwardServiceServer<Forwarding> {
         ForwardServiceServer::new(self.forwarding.clone())
-            .max_decoding_message_size(limits::MESSAGE_BYTES_MAX)
+            .max_decoding_message_size(limits::FORWARD_MESSAGE_BYTES_MAX)
     }
 
     /// Starts trace sampling, and returns a receiver for the sampled turns. `share` is the probability, from 0 to 1,

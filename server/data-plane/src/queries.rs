@@ -15,7 +15,7 @@ use std::sync::Arc;
 use callboard_proto::gateway::v1::InvokeRequest;
 use callboard_statestore::StateStore;
 use callboard_transport::auth::AuthContext;
-use callboard_types::{CallError, ErrorKind, Tick, limits};
+use callboard_types::{CallError, ErrorKind, Tick, limits, queries::INCOMPLETE_ENTRY};
 use futures::{
     FutureExt as _,
     future::{BoxFuture, join3},
@@ -30,7 +30,7 @@ use self::{
 };
 use crate::{
     activation::machine::TurnCall,
-    call::{JsonConversion, Outcome, Payload, Reply},
+    call::{JsonConversion, Outcome, Payload, Reply, ReplyExtras},
     commit_hints::CommitHints,
     forward::Peers,
     quotas::Permit,
@@ -132,7 +132,11 @@ impl Reads {
 
     async fn reply(&self, read: &Read, audience: &Audience, deadline: Tick) -> Outcome {
         let result = within(deadline, self.runner.run(read, audience, None).boxed()).await?;
-        Ok(Reply { payload: result.payload, ..Reply::default() })
+        // A protobuf reply may have no field for the mark.
+        let mark = result.page.and_then(|page| page.incomplete());
+        let entry = mark.map(|mark| (INCOMPLETE_ENTRY.to_owned(), mark.name().to_owned()));
+        let extras = ReplyExtras::of(entry.into_iter().collect(), false);
+        Ok(Reply { payload: result.payload, extras, ..Reply::default() })
     }
 
     async fn serve_turns(self, mut calls: mpsc::Receiver<TurnCall>) {

@@ -41,6 +41,7 @@ mod ownership;
 mod round;
 mod send_buffer;
 mod shards;
+mod skipped_changes;
 mod statistics;
 mod table;
 mod ticks;
@@ -150,7 +151,8 @@ impl Worker {
     #[must_use]
     pub fn new(parts: WorkerParts) -> Self {
         let memory = parts.budget.limit() / parts.workers.count() as u64;
-        let (deliveries, delivery_results) = DeliveryRunner::new(parts.broadcasts, memory);
+        let (deliveries, delivery_results) =
+            DeliveryRunner::new(parts.broadcasts, Arc::clone(&parts.directory), memory);
         let cx = Context {
             round: Round::new(parts.lease),
             shards: Shards::new(parts.number, parts.node, parts.workers),
@@ -384,7 +386,7 @@ impl Worker {
             results.push(result);
         }
         let Executor { cx, deliveries, .. } = &mut self.executor;
-        results.drain(..).for_each(|result| deliveries.on_attempt_result(cx, &result));
+        results.drain(..).for_each(|result| deliveries.on_attempt_result(cx, result));
     }
 
     fn on_tick(&mut self) {

@@ -213,6 +213,7 @@ impl Execution {
             rows,
             next,
             partial,
+            incomplete: None,
             is_ad_hoc: prepared.is_ad_hoc,
             index_name,
             scanned,

@@ -1,6 +1,7 @@
 //! A page of a result, and the changes between two pages.
 
 use bytes::Bytes;
+use callboard_types::queries::Incomplete;
 use similar::{Algorithm, DiffTag, capture_diff_slices};
 use xxhash_rust::xxh3::xxh3_128;
 
@@ -39,6 +40,7 @@ pub struct Page {
     pub(crate) rows: Vec<Vec<u8>>,
     pub(crate) next: Option<Next>,
     pub(crate) partial: bool,
+    pub(crate) incomplete: Option<Incomplete>,
     pub(crate) is_ad_hoc: bool,
     pub(crate) index_name: Option<String>,
     pub(crate) scanned: u64,
@@ -55,11 +57,27 @@ impl PartialEq for Page {
     fn eq(&self, other: &Self) -> bool {
         let [next, other_next] =
             [self, other].map(|page| page.next.as_ref().map(|it| &it.identity));
-        self.rows == other.rows && self.partial == other.partial && next == other_next
+        self.rows == other.rows
+            && self.partial == other.partial
+            && self.incomplete == other.incomplete
+            && next == other_next
     }
 }
 
 impl Page {
+    /// Marks the page of a projection that may differ from its sources. This also sets `partial`, which is the one mark
+    /// that every client and protobuf reply can show.
+    #[must_use]
+    pub fn marked(self, incomplete: Option<Incomplete>) -> Self {
+        Self { partial: self.partial || incomplete.is_some(), incomplete, ..self }
+    }
+
+    /// Returns the page's mark.
+    #[must_use]
+    pub fn incomplete(&self) -> Option<Incomplete> {
+        self.incomplete
+    }
+
     /// Encodes the page as the query's reply.
     #[must_use]
     pub fn encode(&self) -> Encoded {
@@ -128,6 +146,7 @@ impl Page {
 
     fn paging_json(&self) -> String {
         let cursor = self.cursor().map_or_else(|| "null".to_owned(), json::quote);
-        format!("\"nextCursor\":{cursor},\"partial\":{}", self.partial)
+        let mark = self.incomplete.map(|it| format!(",\"incomplete\":{}", json::quote(it.name())));
+        format!("\"nextCursor\":{cursor},\"partial\":{}{}", self.partial, mark.unwrap_or_default())
     }
 }

@@ -50,6 +50,11 @@ impl Request {
         }
     }
 
+    /// Lets the query read all actors, within its scan budget, if no ready index supports it.
+    pub fn allow_scan(&mut self) {
+        self.scan = Scan::Allowed;
+    }
+
     /// Reads a call of a declared query. A protobuf query also accepts ProtoJSON. With `text_parameters`, the JSON values
     /// are strings from a URL.
     ///

@@ -22,7 +22,7 @@ const SPAWN_TABLE: &str = "projection_actor";
 pub struct Table {
     pub(crate) name: String,
     pub(crate) schema: StateSchema,
-    /// The indexes, oldest first.
+    /// The indexes. If several give a field a type, the last one decides.
     pub(crate) indexes: Vec<Arc<Index>>,
     pub(crate) encrypted: bool,
     pub(crate) cursor_keys: CursorKeys,
@@ -55,6 +55,15 @@ impl Table {
         Ok(Self { name: name.to_owned(), schema, indexes, encrypted, cursor_keys, indexed_parts })
     }
 
+    /// Removes the indexes that give a field a type, except those in `kept`. The others then cannot change the meaning of
+    /// a query.
+    #[must_use]
+    pub fn typed_only_by(mut self, kept: &[u64]) -> Self {
+        let has_types = |index: &Index| index.parts.iter().any(|part| part.field.cast.is_some());
+        self.indexes.retain(|index| kept.contains(&index.id) || !has_types(index));
+        self
+    }
+
     /// Returns the document's entries in all indexes, sorted and distinct.
     #[must_use]
     pub fn entries(&self, document: Document<'_>) -> Vec<Entry> {
@@ -85,7 +94,7 @@ impl Table {
         Query::declare(self, query).map_err(|error| within(format!("query {name:?}"), error))
     }
 
-    /// Resolves a field, with the type that it has in the newest index that contains it.
+    /// Resolves a field, with the type that it has in the last index that contains it.
     pub(crate) fn resolve(&self, path: &Path) -> Result<Field, String> {
         let field = self.schema.resolve(path)?;
         let mut parts = self.indexes.iter().flat_map(|it| &it.parts);

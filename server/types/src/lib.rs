@@ -9,6 +9,7 @@ pub mod annotations;
 pub mod cipher;
 pub mod clock;
 pub mod definition;
+pub mod deployment;
 pub mod error;
 pub mod evolution;
 pub mod host_settings;

@@ -299,8 +299,15 @@ pub const INDEX_VALUE_BYTES_MAX: usize = 1_024;
 /// Maximum number of list elements for which one actor has separate index entries. An actor with a longer list is read
 /// by every query that uses the index.
 pub const INDEX_LIST_ELEMENTS_MAX: usize = 1_024;
-/// How long an index or a query is kept after its last host has been replaced by hosts without it, in milliseconds.
+/// Default time for which an index, a query or a log retention is kept after its last host has been replaced by hosts
+/// without it, in milliseconds. A rollback without a rollout takes effect after the same time.
 pub const UNDECLARED_KEPT_MS: u64 = 60_000;
+/// Number of a type's host versions whose order is remembered. A host of a forgotten version counts as a new deploy.
+pub const RELEASES_MAX: usize = 256;
+/// Largest change that a source sends to a projection, in bytes. A change contains two states.
+pub const CHANGE_BYTES_MAX: usize = 7 * 1024 * 1024;
+/// Largest message that carries forwarded calls between nodes, in bytes.
+pub const FORWARD_MESSAGE_BYTES_MAX: usize = CHANGE_BYTES_MAX + 1024 * 1024;
 /// Maximum number of queries that a type declares.
 pub const QUERIES_MAX: usize = 128;
 /// Longest query, in bytes.
@@ -420,6 +427,7 @@ pub const TEST_CLOCK_ADVANCE_MAX_MS: u64 = 240_000;
 pub const TEST_CLOCK_BODY_BYTES_MAX: usize = 1_024;
 
 const _: () = assert!(STATE_BYTES_MAX + PAYLOAD_BYTES_MAX < MESSAGE_BYTES_MAX);
+const _: () = assert!(3 * STATE_BYTES_MAX < CHANGE_BYTES_MAX);
 const _: () = assert!(RUN_TURNS_MAX < SPECULATION_DEPTH_MAX);
 const _: () = assert!(INLINE_OUTCOMES_MAX < KNOWN_IDS_MAX);
 const _: () = assert!(CREATED_AHEAD_MS < OUTCOME_WINDOW_MS);

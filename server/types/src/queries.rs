@@ -1,6 +1,7 @@
 //! The replicated metadata of a type's indexes, declared queries, projection and log.
 //!
-//! These types are part of a Raft command, so changing a field requires a new command.
+//! These types are part of a Raft command, so changing a field requires a new command. The fields that command version 14
+//! added are encoded separately, as [`Tracking`].
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -10,10 +11,15 @@ use std::{
 
 use serde::{Deserialize, Serialize};
 
+use crate::deployment::Deployment;
+
 /// The built-in action that runs an ad-hoc query.
 pub const QUERY_ACTION: &str = "$query";
 /// The built-in action that reads an actor's log.
 pub const LOG_ACTION: &str = "$log";
+
+/// The entry of a reply's metadata which says why a projection may differ from its sources.
+pub const INCOMPLETE_ENTRY: &str = "callboard-incomplete";
 
 /// The metadata of each type that has any, by type id.
 pub type Queries = BTreeMap<u32, Arc<TypeQueries>>;
@@ -36,6 +42,16 @@ pub struct TypeQueries {
     pub projection: Projection,
     /// The settings of each actor's log.
     pub log: LogSettings,
+    /// The releases that the declarations come from.
+    #[serde(skip)]
+    pub deployment: Deployment,
+}
+
+/// The parts of [`TypeQueries`] that its own encoding leaves out.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Tracking {
+    deployment: Deployment,
+    status: ProjectionStatus,
 }
 
 /// Random bytes that are never printed.
@@ -92,7 +108,7 @@ pub struct DeclaredQuery {
 pub struct Projection {
     /// The start of the latest build, in Unix milliseconds. Changes that were sent in an earlier generation are dropped.
     pub generation: u64,
-    /// The progress of deleting the projection's actors, which is the first step of a rebuild.
+    /// The progress of deleting the projection's actors. Only a rebuild before command version 14 begins with this step.
     pub clearing: Option<Build>,
     /// The sources in effect.
     pub feeds: Vec<Feed>,
@@ -100,6 +116,31 @@ pub struct Projection {
     pub declared: Vec<Source>,
     /// The source types that were removed in this generation. Adding one again would count its actors twice.
     pub removed: BTreeSet<String>,
+    /// Whether the projection's data is complete.
+    #[serde(skip)]
+    pub status: ProjectionStatus,
+}
+
+/// Whether a projection's data is complete.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ProjectionStatus {
+    /// True if the projection has been complete before, so that its queries need not wait for a build.
+    pub is_serving: bool,
+    /// Set during a rebuild. It is the progress of the last step, which switches each actor to the new generation.
+    pub switch: Option<Build>,
+    /// The reason why the generation may differ from its sources.
+    pub damage: Option<String>,
+}
+
+/// The reason why the results of a projection's queries may differ from its sources.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Incomplete {
+    /// A new source has not sent all its states yet.
+    Building,
+    /// The results come from the previous generation, which receives no more changes.
+    Rebuilding,
+    /// Only a rebuild makes the results right again.
+    NeedsRebuild,
 }
 
 /// A source that is in effect.
@@ -146,6 +187,41 @@ impl TypeQueries {
     pub fn current_indexes(&self) -> impl Iterator<Item = &Index> {
         self.indexes.iter().filter(|index| !self.dropped.contains(&index.id))
     }
+
+    /// Returns true if all these indexes exist and are built.
+    #[must_use]
+    pub fn are_ready(&self, ids: &[u64]) -> bool {
+        let is_ready = |id| self.current_indexes().any(|it| it.id == id && it.build.is_none());
+        ids.iter().copied().all(is_ready)
+    }
+
+    /// Exchanges the parts that the encoding leaves out, and returns the earlier ones.
+    pub fn replace_tracking(&mut self, tracking: Tracking) -> Tracking {
+        Tracking {
+            deployment: std::mem::replace(&mut self.deployment, tracking.deployment),
+            status: std::mem::replace(&mut self.projection.status, tracking.status),
+        }
+    }
+
+    /// Returns the parts that the encoding leaves out, or `None` if they are empty.
+    #[must_use]
+    pub fn tracking(&self) -> Option<Tracking> {
+        let deployment = self.deployment.clone();
+        let status = self.projection.status.clone();
+        Some(Tracking { deployment, status }).filter(|it| *it != Tracking::default())
+    }
+}
+
+impl Incomplete {
+    /// Returns the word that marks a query's result.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Building => "building",
+            Self::Rebuilding => "rebuilding",
+            Self::NeedsRebuild => "needs rebuild",
+        }
+    }
 }
 
 impl Projection {
@@ -155,11 +231,50 @@ impl Projection {
         self.clearing.as_ref().or_else(|| self.feeds.iter().find_map(|feed| feed.build.as_ref()))
     }
 
+    /// Returns the build that queries must wait for, because the projection has no earlier data to answer from.
+    #[must_use]
+    pub fn blocking_build(&self) -> Option<&Build> {
+        self.build().filter(|_| self.clearing.is_some() || !self.status.is_serving)
+    }
+
+    /// Returns true during a rebuild, until the new generation has received the states of all sources.
+    #[must_use]
+    pub fn is_filling(&self) -> bool {
+        self.status.switch.is_some() && self.build().is_some()
+    }
+
     /// Returns true if the hosts declare other sources than those in effect.
     #[must_use]
-    pub fn needs_rebuild(&self) -> bool {
+    pub fn sources_differ(&self) -> bool {
         self.feeds.len() != self.declared.len()
             || !self.feeds.iter().all(|feed| self.declared.contains(&feed.source))
+    }
+
+    /// Returns the reason why the projection needs a rebuild, if it does.
+    #[must_use]
+    pub fn rebuild_cause(&self) -> Option<&str> {
+        let differ = "its hosts declare other sources than those in effect";
+        self.status.damage.as_deref().or(self.sources_differ().then_some(differ))
+    }
+
+    /// Returns the mark for the results of queries, if they need one.
+    #[must_use]
+    pub fn incomplete(&self) -> Option<Incomplete> {
+        if self.rebuild_cause().is_some() {
+            Some(Incomplete::NeedsRebuild)
+        } else if self.status.switch.is_some() {
+            Some(Incomplete::Rebuilding)
+        } else {
+            self.build().map(|_| Incomplete::Building)
+        }
+    }
+
+    /// Records that the projection may differ from its sources. The first cause is kept. A type without sources has
+    /// nothing to differ from.
+    pub fn mark_damaged(&mut self, cause: &str) {
+        if !self.feeds.is_empty() {
+            self.status.damage.get_or_insert_with(|| cause.to_owned());
+        }
     }
 }
 

@@ -53,6 +53,9 @@ pub struct ClusterView {
     /// True while a member does not support Raft command version 13. Such a node would not maintain indexes, and would
     /// drop the position of the log from an actor's row.
     pub before_version_13: bool,
+    /// True while a member does not support Raft command version 14. Such a node cannot store releases or the status of a
+    /// projection, would drop the next generation from an actor's row, and rejects changes over the payload limit.
+    pub before_version_14: bool,
 }
 
 /// An index that finds a type by system and name without allocating a key.

@@ -41,12 +41,11 @@ async fn states_that_a_next_version_cannot_read_are_listed_before_it_is_deployed
             })
         };
         // Keep the host connected until the check has finished.
-        let mut next = None;
+        let address = tokio::fs::read_to_string(folder.path().join("address")).await;
+        let address = address.expect("written").trim().parse().expect("an address");
+        let mut next = ScriptedHost::connect(connect(address).await, 3).await;
+        next.register("default", vec![counters()]).await.expect("taken");
         if !expected.is_empty() {
-            let address = tokio::fs::read_to_string(folder.path().join("address")).await;
-            let address = address.expect("written").trim().parse().expect("an address");
-            let next = next.insert(ScriptedHost::connect(connect(address).await, 3).await);
-            next.register("default", vec![counters()]).await.expect("taken");
             for _ in 0..4 {
                 let run = next.run().await;
                 let turn = &run.turns[0];

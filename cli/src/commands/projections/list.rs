@@ -39,7 +39,10 @@ struct Source {
     projection: String,
     generation: u64,
     needs_rebuild: bool,
+    rebuild_cause: String,
+    rebuilding: bool,
     clearing: Option<Build>,
+    switching: Option<Build>,
     source: String,
     action: String,
     build: Option<Build>,
@@ -49,16 +52,19 @@ struct Source {
     /// True if the three figures above are lower bounds.
     truncated: bool,
     problem: String,
+    failure: String,
+    /// The status in one or two words.
+    status: &'static str,
 }
 
-/// Waits until a projection has applied all earlier changes. Returns early with the reason if it cannot be up to date.
+/// Waits until a projection has applied all earlier changes. Returns the reason if it is not up to date even then.
 pub(crate) async fn catch_up(
     global: &Global,
     connection: &Connection,
     projection: &str,
 ) -> Result<Option<Failure>, Failure> {
     let args = ListArgs { actor_type: Some(projection.to_owned()), wait: true };
-    Ok(args.poll(global, connection).await?.1)
+    Ok(args.poll(global, connection, false).await?.1)
 }
 
 // === impl ListArgs ===
@@ -69,7 +75,7 @@ impl ListArgs {
         if self.actor_type.is_none() {
             connection.check_system(&global.system).await?;
         }
-        let (mut sources, obstacle) = self.poll(global, connection).await?;
+        let (mut sources, obstacle) = self.poll(global, connection, true).await?;
         if global.output == Format::Name {
             sources.dedup_by(|one, other| one.projection == other.projection);
         }
@@ -77,23 +83,25 @@ impl ListArgs {
         obstacle.map_or(Ok(()), Err)
     }
 
-    /// Returns the sources after any wait, and the obstacle that ended the wait early.
+    /// Returns the sources after any wait, and any obstacle that keeps them from being up to date.
     async fn poll(
         &self,
         global: &Global,
         connection: &Connection,
+        ends_at_obstacle: bool,
     ) -> Result<(Vec<Source>, Option<Failure>), Failure> {
         let (mut progress, mut since) = (Progress::new(global.reporter()), None::<Instant>);
         loop {
             let waited = since.map(|since| since.elapsed()).unwrap_or_default();
             let sources = self.read(global, connection).await?;
             let obstacle = sources.iter().find_map(Source::obstacle).filter(|_| self.wait);
-            match sources.iter().find(|source| !source.has_caught_up(waited)) {
-                Some(source) if self.wait && obstacle.is_none() => {
+            let can_catch_up = |source: &&Source| source.problem.is_empty();
+            match sources.iter().filter(can_catch_up).find(|it| !it.has_caught_up(waited)) {
+                Some(source) if self.wait && !(ends_at_obstacle && obstacle.is_some()) => {
                     progress.report(&format!(
                         "{} is {}; {} changes are pending",
                         source.projection,
-                        source.status(),
+                        source.describe_status(),
                         source.pending
                     ));
                 }
@@ -137,11 +145,14 @@ impl Source {
         }
         projection.sources.into_iter().map(move |source| {
             let declared = source.definition.unwrap_or_default();
-            Self {
+            let mut row = Self {
                 projection: projection.r#type.clone(),
                 generation: projection.generation,
                 needs_rebuild: projection.needs_rebuild,
+                rebuild_cause: projection.rebuild_cause.clone(),
+                rebuilding: projection.rebuilding,
                 clearing: projection.clearing.clone().map(Build::from),
+                switching: projection.switching.clone().map(Build::from),
                 source: declared.r#type,
                 action: declared.action,
                 build: source.build.map(Build::from),
@@ -150,19 +161,22 @@ impl Source {
                 dead_letters: source.dead_letters,
                 truncated: source.truncated,
                 problem: source.problem,
-            }
+                failure: source.failure,
+                status: "",
+            };
+            row.status = row.status_with_detail().0;
+            row
         })
     }
 
     fn is_building(&self) -> bool {
-        self.clearing.is_some() || self.build.is_some()
+        self.rebuilding || self.clearing.is_some() || self.build.is_some()
     }
 
     /// Returns true if no pending change is older than the wait. Under load, some changes are always pending.
     fn has_caught_up(&self, waited: Duration) -> bool {
-        !self.is_building()
-            && !self.truncated
-            && (self.pending == 0 || Duration::from_millis(self.lag_ms) < waited)
+        let has_only_new_changes = self.pending > 0 && Duration::from_millis(self.lag_ms) < waited;
+        !self.is_building() && (has_only_new_changes || self.pending == 0)
     }
 
     /// Returns the reason why waiting cannot bring the projection up to date, if there is one.
@@ -172,8 +186,8 @@ impl Source {
             Self { clearing: Some(_), .. } => return None,
             Self { needs_rebuild: true, .. } => {
                 format!(
-                    "run `callboard projections rebuild {name}`; if you only removed a source, `callboard projections \
-                     prune {name}` keeps the data"
+                    "run `callboard projections rebuild {name}`. To keep the data as it is, run `callboard projections \
+                     prune {name}` if you only removed a source, and otherwise `callboard projections accept {name}`"
                 )
             }
             Self { problem, .. } if !problem.is_empty() => {
@@ -184,22 +198,36 @@ impl Source {
             }
             _ => return None,
         };
-        let text = format!("projection {name} is not up to date: {}", self.status());
+        let text = format!("projection {name} is not up to date: {}", self.describe_status());
         Some(Failure::new(Exit::Conflict, "PROJECTION_INCOMPLETE", text).advice(advice))
     }
 
-    fn status(&self) -> String {
+    fn status_with_detail(&self) -> (&'static str, String) {
+        let step = if self.rebuilding { "rebuilding" } else { "building" };
         match self {
-            Self { clearing: Some(build), .. } => format!("clearing: {build}"),
-            Self { needs_rebuild: true, .. } => "needs rebuild".into(),
-            Self { problem, .. } if !problem.is_empty() => problem.clone(),
-            Self { dead_letters: 1.., .. } => "missing changes".into(),
-            Self { build: Some(build), .. } => format!("building: {build}"),
-            Self { lag_ms: BEHIND_MS.., .. } => {
-                "behind; check its hosts and `callboard failures`".into()
+            Self { clearing: Some(build), .. } => ("clearing", build.to_string()),
+            Self { needs_rebuild: true, .. } => ("needs rebuild", self.rebuild_cause.clone()),
+            Self { problem, .. } if !problem.is_empty() => ("stopped", problem.clone()),
+            Self { failure, projection, .. } if !failure.is_empty() => {
+                let error = failure.lines().next().unwrap_or_default();
+                ("failing", format!("{error}; see `callboard failures {projection}`"))
             }
-            Self { pending: 1.., .. } | Self { truncated: true, .. } => "catching up".into(),
-            _ => "up to date".into(),
+            Self { dead_letters: 1.., .. } => ("missing changes", String::new()),
+            Self { build: Some(build), .. } => (step, build.to_string()),
+            Self { switching: Some(build), .. } => (step, format!("switching, {build}")),
+            Self { rebuilding: true, .. } => (step, String::new()),
+            Self { lag_ms: BEHIND_MS.., .. } => {
+                ("behind", "check its hosts and `callboard failures`".into())
+            }
+            Self { pending: 1.., .. } => ("catching up", String::new()),
+            _ => ("up to date", String::new()),
+        }
+    }
+
+    fn describe_status(&self) -> String {
+        match self.status_with_detail() {
+            (status, detail) if detail.is_empty() => status.to_owned(),
+            (status, detail) => format!("{status}: {detail}"),
         }
     }
 }
@@ -222,7 +250,7 @@ impl Printable for Source {
             format!("{}{more}", self.pending),
             lag,
             format!("{}{more}", self.dead_letters),
-            self.status(),
+            self.describe_status(),
         ]
     }
 

@@ -29,6 +29,9 @@ pub(super) struct Page {
     pub(super) rows: Vec<Box<RawValue>>,
     pub(super) next_cursor: Option<String>,
     pub(super) partial: bool,
+    /// The reason why a projection may differ from its sources.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) incomplete: Option<String>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     columns: Vec<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -68,6 +71,7 @@ impl Page {
         let cursor = reply.get::<String>("nextCursor").or_else(|| reply.get("nextPageToken"));
         self.next_cursor = cursor.filter(|cursor| !cursor.is_empty());
         self.partial = reply.get("partial").unwrap_or(false);
+        self.incomplete = reply.get("incomplete").filter(|_| self.partial);
         if self.accepts_splices
             && let Some(splices) = reply.get::<Vec<Splice>>("changes")
         {
@@ -94,6 +98,7 @@ impl Page {
 
     pub(super) fn has_same_rows(&self, other: &Self) -> bool {
         (self.partial, self.next_cursor.is_some()) == (other.partial, other.next_cursor.is_some())
+            && self.incomplete == other.incomplete
             && self.rows.iter().map(|row| row.get()).eq(other.rows.iter().map(|row| row.get()))
     }
 

@@ -1,25 +1,33 @@
-//! `callboard types check TYPE -- COMMAND…`: checks that new code can read the stored state.
+//! `callboard types check TYPE -- COMMAND…`: checks that new code can read the stored state, and shows what its deploy
+//! would do.
 //!
 //! COMMAND is a host program. It never connects to the cluster, but to a small server inside the CLI. The CLI reads
 //! states from the cluster, and has the program decode each one by calling the read-only action `$check`.
 
 mod host;
+mod preview;
 mod sample;
 
-use std::ffi::OsString;
+use std::{
+    ffi::OsString,
+    io::{self, Write},
+};
 
 use callboard_proto::types::v1::{ActorId, CallError};
 use clap::Args;
 use serde::Serialize;
 
-use self::host::{HostPort, Session};
+use self::{
+    host::{HostPort, Session},
+    preview::Preview,
+};
 use crate::{
     actor_ref::name_of,
     args::Global,
     commands::node::child::Child,
     connection::Connection,
     failure::{Exit, Failure},
-    output::Printable,
+    output::{self, Format, Printable},
 };
 
 /// The arguments of `callboard types check`.
@@ -75,6 +83,37 @@ impl Printable for Unreadable {
     }
 }
 
+/// The result of the check.
+#[derive(Serialize)]
+struct Report {
+    items: Vec<Unreadable>,
+    truncated: bool,
+    /// `None` if the node cannot tell.
+    deploy: Option<Preview>,
+}
+
+impl Printable for Report {
+    const KIND: &'static str = "UnreadableStateList";
+    const COLUMNS: &'static [&'static str] = &[];
+
+    fn cells(&self) -> Vec<String> {
+        Vec::new()
+    }
+
+    fn name(&self) -> String {
+        String::new()
+    }
+
+    fn describe(&self, out: &mut dyn Write) -> io::Result<()> {
+        if !self.items.is_empty() {
+            output::columns(out, Unreadable::COLUMNS, self.items.iter().map(Printable::cells))?;
+            writeln!(out)?;
+        }
+        let mut lines = self.deploy.iter().flat_map(Preview::lines);
+        lines.try_for_each(|line| writeln!(out, "{}", output::visible(&line)))
+    }
+}
+
 // === impl CheckArgs ===
 
 impl CheckArgs {
@@ -84,10 +123,6 @@ impl CheckArgs {
         let most = if self.all { usize::MAX } else { self.sample };
         let (keys, stored) =
             sample::keys(&connection, &global.system, &self.actor_type, most).await?;
-        if keys.is_empty() {
-            global.reporter().note(&format!("no actor of type {} is stored", self.actor_type));
-            return Ok(global.printer().list::<Unreadable>(&[], false)?);
-        }
         let port = HostPort::open().await?;
         let mut program = Child::start_quietly(&self.command, port.address())?;
         let checked = tokio::select! {
@@ -99,8 +134,23 @@ impl CheckArgs {
             }
         };
         program.stop().await;
-        let unreadable = checked?;
-        global.printer().list(&unreadable, false)?;
+        let report = checked?;
+        match global.output {
+            Format::Table | Format::Json => global.printer().one(&report)?,
+            Format::Jsonl | Format::Name => {
+                global.printer().list(&report.items, false)?;
+                report
+                    .deploy
+                    .iter()
+                    .flat_map(Preview::lines)
+                    .for_each(|it| global.reporter().note(&it));
+            }
+        }
+        if stored == 0 {
+            global.reporter().note(&format!("no actor of type {} is stored", self.actor_type));
+            return Ok(());
+        }
+        let unreadable = report.items;
         let tried = match keys.len() {
             tried if tried == stored => format!("the {stored} stored states"),
             tried => format!("the {tried} sampled states ({stored} are stored)"),
@@ -120,7 +170,7 @@ impl CheckArgs {
         connection: &Connection,
         port: HostPort,
         keys: &[String],
-    ) -> Result<Vec<Unreadable>, Failure> {
+    ) -> Result<Report, Failure> {
         let mut session = connection
             .within_timeout(
                 port.session(&global.system, &self.actor_type),
@@ -134,7 +184,9 @@ impl CheckArgs {
             let read = try_states(&mut session, states);
             unreadable.extend(connection.within_timeout(read, "the program did not answer").await?);
         }
-        Ok(unreadable)
+        let registration = std::mem::take(&mut session.registration);
+        let deploy = Preview::read(global, connection, registration).await?;
+        Ok(Report { items: unreadable, truncated: false, deploy })
     }
 }
 

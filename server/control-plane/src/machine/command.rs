@@ -56,7 +56,7 @@ pub use remove_node::RemoveNode;
 pub use remove_type::RemoveType;
 pub use set_cluster_version::SetClusterVersion;
 pub use set_node_state::SetNodeState;
-pub use set_queries::SetQueries;
+pub use set_queries::{SetQueries, SetTrackedQueries};
 pub use types_annotated::TypesAnnotated;
 pub use types_evolved::TypesEvolved;
 pub use types_offered::TypesOffered;
@@ -78,6 +78,8 @@ pub(crate) const EVOLUTION_VERSION: u32 = 11;
 pub(crate) const ANNOTATIONS_VERSION: u32 = 12;
 /// The command version that adds indexes, declared queries, projections and logs.
 pub(crate) const QUERIES_VERSION: u32 = 13;
+/// The command version that adds the releases of a type and the status of a projection.
+pub(crate) const TRACKING_VERSION: u32 = 14;
 
 /// A change to the cluster metadata, replicated through the Raft log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -154,6 +156,10 @@ pub enum Command {
     // The following variants need command version 13.
     /// Replaces the indexes, declared queries, projection and log settings of a type.
     SetQueries(SetQueries),
+
+    // The following variants need command version 14.
+    /// Does the same as `SetQueries`, and also replaces the type's releases and the status of its projection.
+    SetTrackedQueries(SetTrackedQueries),
 }
 
 impl Command {
@@ -184,6 +190,7 @@ impl Command {
             Self::ChangeEvolution(command) => command.run(machine),
             Self::TypesAnnotated(command) => command.run(machine),
             Self::SetQueries(command) => command.run(machine),
+            Self::SetTrackedQueries(command) => command.run(machine),
         }
     }
 
@@ -219,6 +226,7 @@ impl Command {
             Self::TypesEvolved(_) | Self::ChangeEvolution(_) => EVOLUTION_VERSION,
             Self::TypesAnnotated(_) => ANNOTATIONS_VERSION,
             Self::SetQueries(_) => QUERIES_VERSION,
+            Self::SetTrackedQueries(_) => TRACKING_VERSION,
         }
     }
 
@@ -253,7 +261,7 @@ impl Command {
             Self::TypesEvolved(_) => "types_evolved",
             Self::ChangeEvolution(_) => "change_evolution",
             Self::TypesAnnotated(_) => "types_annotated",
-            Self::SetQueries(_) => "set_queries",
+            Self::SetQueries(_) | Self::SetTrackedQueries(_) => "set_queries",
         }
     }
 }

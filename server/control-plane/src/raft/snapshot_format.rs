@@ -9,12 +9,14 @@
 
 mod legacy;
 
+use std::sync::Arc;
+
 use callboard_types::{
     Amounts, Millis, TypeSettings,
     access::{ApiKey, Rule},
     annotations::Annotations,
     evolution::Evolutions,
-    queries::Queries,
+    queries::{Queries, Tracking},
 };
 use serde::{Deserialize, Serialize};
 
@@ -48,6 +50,8 @@ enum Section {
     Evolutions(Evolutions),
     Annotations(Vec<(u32, Annotations)>),
     Queries(Queries),
+    /// The parts that the encoding of the previous section leaves out, by type id.
+    Tracking(Vec<(u32, Tracking)>),
 }
 
 /// Encodes a snapshot, with a checksum. If the cluster may still have a node of an earlier release, the snapshot uses
@@ -87,6 +91,7 @@ fn into_sections(machine: Stored) -> Vec<Section> {
         annotations,
         queries,
     } = machine;
+    let tracking = queries.iter().filter_map(|(id, it)| Some((*id, it.tracking()?))).collect();
     let sections = [
         Some(Section::Core(core)),
         unless_empty(settings, Section::TypeSettings),
@@ -98,6 +103,7 @@ fn into_sections(machine: Stored) -> Vec<Section> {
         unless_empty(evolutions, Section::Evolutions),
         unless_empty(annotations, Section::Annotations),
         unless_empty(queries, Section::Queries),
+        unless_empty(tracking, Section::Tracking),
     ];
     sections.into_iter().flatten().collect()
 }
@@ -116,6 +122,12 @@ fn from_sections(sections: Vec<Section>) -> Stored {
             Section::Evolutions(part) => machine.evolutions = part,
             Section::Annotations(part) => machine.annotations = part,
             Section::Queries(part) => machine.queries = part,
+            Section::Tracking(part) => {
+                for (type_id, tracking) in part {
+                    Arc::make_mut(machine.queries.entry(type_id).or_default())
+                        .replace_tracking(tracking);
+                }
+            }
         }
     }
     machine

@@ -5,9 +5,7 @@
 //! counted once, whether a turn or the projection's build reaches it first.
 
 use callboard_query::{ChangeFormat, Document};
-use callboard_types::{
-    ActorId, CallError, ErrorKind, Millis, Revision, actor_id::check_key, limits,
-};
+use callboard_types::{ActorId, CallError, ErrorKind, Millis, Revision, actor_id::check_key};
 use xxhash_rust::xxh3::xxh3_128;
 
 use crate::{
@@ -92,7 +90,7 @@ impl Change<'_> {
         });
         let mut send = |to: Option<String>, change: Self| {
             if let Some(to) = to.filter(|_| change.after.is_some() || !feed.source.state_only) {
-                outputs.push(self.output(feed, &to, change.encode(format)));
+                outputs.push(self.output(feed, &to, change.encode(format, feed.bytes_max)));
             }
         };
         if is_event {
@@ -108,14 +106,13 @@ impl Change<'_> {
         }
     }
 
-    fn encode(self, format: &ChangeFormat) -> Result<Payload, CallError> {
+    fn encode(self, format: &ChangeFormat, bytes_max: usize) -> Result<Payload, CallError> {
         let change =
             format.encode(self.key, self.revision.0, self.action, self.before, self.after)?;
-        if change.data.len() > limits::PAYLOAD_BYTES_MAX {
+        if change.data.len() > bytes_max {
             let text = format!(
-                "it has {} bytes, over the limit of {}. Limit the source to the fields that the projection needs",
-                change.data.len(),
-                limits::PAYLOAD_BYTES_MAX
+                "it has {} bytes, over the limit of {bytes_max}. Limit the source to the fields that the projection needs",
+                change.data.len()
             );
             return Err(CallError::new(ErrorKind::PayloadTooLarge, text));
         }

@@ -58,6 +58,16 @@ impl ActorLog {
         if self.trimmed < self.last { self.last } else { 0 }
     }
 
+    /// Returns the last position that was ever used.
+    pub(crate) fn end(&self) -> u64 {
+        self.last
+    }
+
+    /// Returns the positions of the entries that have not been trimmed.
+    pub(crate) fn positions(&self) -> Range<u64> {
+        self.trimmed + 1..self.last + 1
+    }
+
     /// Appends an encoded entry. Keeps only the newest `max_entries`, unless that is 0.
     pub fn append(&mut self, at: Millis, data: Bytes, max_entries: u64) {
         self.last += 1;
@@ -94,7 +104,8 @@ impl ActorLog {
         Ok(())
     }
 
-    fn trim(&mut self, up_to: u64) {
+    /// Deletes the entries up to and including this position.
+    pub(crate) fn trim(&mut self, up_to: u64) {
         self.newly_trimmed += up_to.saturating_sub(self.trimmed);
         self.trimmed = self.trimmed.max(up_to);
     }

@@ -16,6 +16,7 @@ mod effect;
 mod env;
 mod extension;
 mod fingerprints;
+mod generation;
 mod hand_back;
 mod init;
 mod internal;

@@ -34,6 +34,8 @@ pub enum AdminOperation {
     Project,
     /// Delete a projection's actor for a rebuild. The argument is the new generation.
     Clear,
+    /// Switch a projection's actor to the generation that a rebuild has filled. The argument is that generation.
+    Switch,
 }
 
 /// The result of an import. The discriminant is the single byte of the reply.
@@ -79,6 +81,7 @@ impl AdminOperation {
             "$import_log" => Some(Self::ImportLog),
             "$project" => Some(Self::Project),
             "$clear" => Some(Self::Clear),
+            "$switch" => Some(Self::Switch),
             _ => None,
         }
     }
@@ -97,6 +100,7 @@ impl AdminOperation {
             Self::ImportLog => "$import_log",
             Self::Project => "$project",
             Self::Clear => "$clear",
+            Self::Switch => "$switch",
         }
     }
 
@@ -104,7 +108,7 @@ impl AdminOperation {
     /// request id.
     #[must_use]
     pub fn mutates(self) -> bool {
-        !matches!(self, Self::Checkpoint | Self::Deactivate | Self::Project)
+        !matches!(self, Self::Checkpoint | Self::Deactivate | Self::Project | Self::Switch)
     }
 
     /// Builds the call that executes the operation.

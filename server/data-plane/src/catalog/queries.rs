@@ -6,10 +6,13 @@ use std::{
 };
 
 use callboard_query::{ChangeFormat, Query, StateSchema, Table};
-use callboard_types::{CallError, ClusterView, Durability, Kind, TypeView, queries::TypeQueries};
+use callboard_types::{
+    CallError, ClusterView, Durability, Kind, TypeView, limits,
+    queries::{Index, QUERY_ACTION, TypeQueries},
+};
 
 use super::{LazyPool, decoded};
-use crate::derived::{Derivations, OutgoingFeed};
+use crate::derived::{Derivations, OutgoingFeed, RebuildStep};
 
 /// A projection's type and its metadata.
 pub(super) type Subscriber = (Arc<TypeView>, Arc<TypeQueries>);
@@ -47,8 +50,8 @@ pub struct CompiledQueries {
     state_type: String,
     is_encrypted: bool,
     written: Lazy<Arc<Table>>,
-    readable: Lazy<Arc<Table>>,
-    declared: HashMap<String, Lazy<Query>>,
+    ad_hoc: Lazy<Arc<Table>>,
+    declared: HashMap<String, Lazy<(Query, Arc<Table>)>>,
 }
 
 impl CompiledQueries {
@@ -69,7 +72,7 @@ impl CompiledQueries {
                 has_indexes: !metadata.indexes.is_empty(),
                 log: metadata.log,
                 generation: metadata.projection.generation,
-                is_clearing: metadata.projection.clearing.is_some(),
+                rebuild: RebuildStep::of(&metadata.projection),
                 feeds: Vec::new(),
             },
             declared: metadata.queries.keys().map(|name| (name.clone(), Lazy::new())).collect(),
@@ -83,7 +86,7 @@ impl CompiledQueries {
                 .clone(),
             is_encrypted,
             written: Lazy::new(),
-            readable: Lazy::new(),
+            ad_hoc: Lazy::new(),
         };
         for (target, queries) in subscribers {
             let feeds = queries.projection.feeds.iter();
@@ -101,6 +104,10 @@ impl CompiledQueries {
                     projection: Arc::clone(&target.name),
                     is_named: target.definition.kind == Kind::Named,
                     is_building: feed.build.is_some(),
+                    bytes_max: match cluster.before_version_14 {
+                        true => limits::PAYLOAD_BYTES_MAX,
+                        false => limits::CHANGE_BYTES_MAX,
+                    },
                     source: feed.source.clone(),
                     format,
                 });
@@ -118,32 +125,62 @@ impl CompiledQueries {
     /// Returns the indexes that commits maintain, which include those that are being removed.
     pub(crate) fn written(&self) -> Result<&Arc<Table>, CallError> {
         self.written
-            .get_or_init(|| self.table(Arc::clone(&self.metadata)))
+            .get_or_init(|| self.table(self.metadata.indexes.clone()).map(Arc::new))
             .as_ref()
             .map_err(Clone::clone)
     }
 
-    /// Returns the indexes that queries may use.
-    pub(crate) fn readable(&self) -> Result<&Arc<Table>, CallError> {
-        let compile = || {
-            let indexes = self.metadata.current_indexes().cloned().collect();
-            self.table(Arc::new(TypeQueries { indexes, ..TypeQueries::clone(&self.metadata) }))
-        };
-        self.readable.get_or_init(compile).as_ref().map_err(Clone::clone)
+    /// Returns the indexes that a declared query may use. For any other name, returns those of ad-hoc queries.
+    ///
+    /// # Errors
+    /// Fails if the declared query no longer fits the type, or if this node cannot read an index.
+    pub fn readable(&self, name: &str) -> Result<&Arc<Table>, CallError> {
+        if let Some(declared) = self.compile(name) {
+            return declared.map(|(_, table)| table);
+        }
+        let compile = || self.table_for(self.own_indexes(QUERY_ACTION)).map(Arc::new);
+        self.ad_hoc.get_or_init(compile).as_ref().map_err(Clone::clone)
     }
 
     /// Returns the declared query with this name, if there is one.
-    pub(crate) fn declared(&self, name: &str) -> Option<Result<&Query, CallError>> {
-        let (compiled, declared) = self.declared.get(name).zip(self.metadata.queries.get(name))?;
-        Some(
-            compiled
-                .get_or_init(|| self.readable()?.declare(name, declared))
-                .as_ref()
-                .map_err(Clone::clone),
-        )
+    pub fn declared(&self, name: &str) -> Option<Result<&Query, CallError>> {
+        Some(self.compile(name)?.map(|(query, _)| query))
     }
 
-    fn table(&self, metadata: Arc<TypeQueries>) -> Result<Arc<Table>, CallError> {
-        Table::new(&self.view.name, self.schema()?, metadata, self.is_encrypted).map(Arc::new)
+    fn compile(&self, name: &str) -> Option<Result<&(Query, Arc<Table>), CallError>> {
+        let (compiled, declared) = self.declared.get(name).zip(self.metadata.queries.get(name))?;
+        let compile = || {
+            let own = self.own_indexes(name);
+            let table = self.table_for(own)?;
+            // The indexes of a canary must not change what another release's query means.
+            let table = match own {
+                Some(own) => table.typed_only_by(own),
+                None => table,
+            };
+            Ok((table.declare(name, declared)?, Arc::new(table)))
+        };
+        Some(compiled.get_or_init(compile).as_ref().map_err(Clone::clone))
+    }
+
+    /// Returns the indexes that give a query's fields their types, or `None` if the query's release is not recorded.
+    fn own_indexes(&self, name: &str) -> Option<&[u64]> {
+        let origin = self.metadata.deployment.origins.get(name)?;
+        let previous = &origin.previous_indexes;
+        let waits = !self.metadata.are_ready(&origin.indexes)
+            && !previous.is_empty()
+            && self.metadata.are_ready(previous);
+        Some(if waits { previous } else { &origin.indexes })
+    }
+
+    /// Orders the indexes so that a field takes its type from `own`, and otherwise from a ready index.
+    fn table_for(&self, own: Option<&[u64]>) -> Result<Table, CallError> {
+        let mut indexes: Vec<Index> = self.metadata.current_indexes().cloned().collect();
+        indexes.sort_by_key(|it| (own.is_some_and(|own| own.contains(&it.id)), it.build.is_none()));
+        self.table(indexes)
+    }
+
+    fn table(&self, indexes: Vec<Index>) -> Result<Table, CallError> {
+        let metadata = TypeQueries { indexes, secret: self.metadata.secret, ..Default::default() };
+        Table::new(&self.view.name, self.schema()?, Arc::new(metadata), self.is_encrypted)
     }
 }

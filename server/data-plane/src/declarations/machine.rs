@@ -1,211 +1,268 @@
-//! Merges the declarations of a type's hosts into its replicated metadata.
+//! Decides which indexes, queries, sources and log settings of a type are in effect.
 //!
-//! During a deployment, old and new hosts register in any order. A registration therefore only adds. Indexes and queries
-//! are removed once no host has declared them for a while. Sources change only at an operator's request, because a
-//! projection cannot recover the changes that it has missed.
+//! Declarations belong to a *release*: a host version with one set of declarations. The *active* release is the one with
+//! most of the traffic, and its declarations are in effect. A *canary* may only add indexes and queries. Nothing is
+//! deleted at once; see [`Delayed`].
+//!
+//! Each node runs this machine with the hosts that are connected to it, and commits the result with a compare-and-set. A
+//! node applies only declarations that it knows from its own hosts, so nodes with different hosts never undo each
+//! other's changes.
+
+pub mod builds;
+mod delayed;
+mod host;
+pub mod projection;
+mod releases;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeSet;
 
 use callboard_types::{
-    CallError, ErrorKind, Millis, limits,
-    queries::{Build, Feed, Index, LogSettings, Projection, TypeQueries},
+    CallError, ErrorKind, Millis, NodeId,
+    deployment::Origin,
+    limits,
+    queries::{Build, Index, LogSettings, QUERY_ACTION, TypeQueries},
+    rollout::Rollout,
 };
 
-use super::Declarations;
+use self::releases::Traffic;
+pub use self::{
+    delayed::{Delayed, Timers},
+    host::HostRelease,
+};
 
 /// The maximum number of indexes that a type has while several versions of its hosts are running.
 const COEXISTING_INDEXES_MAX: usize = 2 * limits::INDEXES_MAX;
 
-/// A part of the metadata that no connected host declares.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(crate) enum Undeclared {
-    Index(u64),
-    Query(String),
-    /// A longer retention or a stricter access than the hosts want. The value has their settings.
-    Log {
-        max_entries: u64,
-        max_age_ms: u64,
-        internal: bool,
-    },
+/// What one node knows about the hosts of a type.
+#[derive(Clone, Debug)]
+pub struct Situation<'a> {
+    /// The node.
+    pub node: NodeId,
+    /// The nodes that are not down.
+    pub live_nodes: &'a BTreeSet<NodeId>,
+    /// The hosts that are connected to the node, oldest session first.
+    pub hosts: Vec<&'a HostRelease>,
+    /// The type's rollout.
+    pub rollout: &'a Rollout,
+    /// The current time.
+    pub now: Millis,
+    /// True if the type is new and has no stored actor, so that a retention has nothing to delete.
+    pub is_empty: bool,
+    /// False to leave new sources out, because they would form a cycle.
+    pub adds_sources: bool,
 }
 
-/// The declarations of a type's connected hosts, oldest session first.
-#[derive(Debug)]
-pub(crate) struct Declared<'a>(pub(crate) Vec<&'a Declarations>);
+/// The parts that a node's hosts play.
+struct Roles<'a> {
+    /// The active release, if one of its hosts is connected to this node.
+    active: Option<&'a HostRelease>,
+    /// The releases that may add indexes and queries, oldest first.
+    canaries: Vec<&'a HostRelease>,
+    /// The active release, and all others that have traffic. Their declarations are not removed.
+    serving: Vec<&'a HostRelease>,
+}
 
-impl Declared<'_> {
-    /// Adds the indexes, queries and sources that are missing, and protects the logs as much as any host wants.
-    pub(crate) fn add_missing(
+impl<'a> Situation<'a> {
+    /// Applies the changes that need no delay.
+    ///
+    /// # Errors
+    /// Returns `QuotaExceeded` if the serving hosts together declare too many indexes.
+    pub fn apply(
         &self,
         to: &mut TypeQueries,
-        now: Millis,
-        mut new_id: impl FnMut() -> u64,
+        new_id: &mut dyn FnMut() -> u64,
     ) -> Result<(), CallError> {
-        for host in self.0.iter().rev() {
-            for index in &host.indexes {
-                if to.current_indexes().all(|known| known.layout != index.layout) {
-                    to.indexes.push(Index {
-                        id: new_id(),
-                        build: Some(Build::default()),
-                        ..index.clone()
-                    });
-                }
-            }
-            for (name, query) in &host.queries {
-                to.queries.entry(name.clone()).or_insert_with(|| query.clone());
-            }
-            add_sources(&mut to.projection, host, &mut new_id);
+        if !has_declarations(to) && self.hosts.iter().all(|host| host.declarations.is_empty()) {
+            return Ok(());
         }
-        if to.projection.generation == 0 && !to.projection.feeds.is_empty() {
-            start_generation(&mut to.projection, now);
+        let traffic = Traffic(self.rollout);
+        releases::record_hosts(to, self.node, self.live_nodes, &self.hosts);
+        releases::choose_active(&mut to.deployment, traffic, self.node);
+        let roles = self.roles(to);
+        for host in roles.active.iter().chain(&roles.canaries) {
+            add_indexes(to, host, new_id);
         }
-        let wanted = self.log(to);
-        to.log = if to.revision == 0 { wanted } else { safest(to.log, wanted) };
-        while to.current_indexes().count() > COEXISTING_INDEXES_MAX {
-            let Some(oldest) = to.current_indexes().find(|index| !self.has_index(index)) else {
-                let text = format!(
-                    "the type's hosts declare more than {COEXISTING_INDEXES_MAX} different indexes; stop the older hosts"
-                );
-                return Err(CallError::new(ErrorKind::QuotaExceeded, text));
+        for canary in &roles.canaries {
+            add_canary_queries(to, canary);
+        }
+        if let Some(active) = roles.active {
+            activate_queries(to, active, traffic);
+            to.projection.declared.clone_from(&active.declarations.sources);
+            if self.adds_sources {
+                projection::add_sources(&mut to.projection, self.now, new_id);
+            }
+        }
+        self.protect_logs(to, &roles);
+        evict_indexes(to, &roles)
+    }
+
+    /// Returns true if this node knows the declarations in effect from one of its own hosts.
+    #[must_use]
+    pub fn has_active_host(&self, of: &TypeQueries) -> bool {
+        let declares_nothing = !self.hosts.is_empty() && !has_declarations(of);
+        declares_nothing || self.roles(of).active.is_some()
+    }
+
+    /// Returns true if a release with traffic has hosts only on other nodes, so that its declarations are unknown here.
+    #[must_use]
+    pub fn has_unknown_hosts(&self, of: &TypeQueries) -> bool {
+        of.deployment.releases.iter().any(|release| {
+            let is_elsewhere = !release.nodes.is_empty() && !release.nodes.contains(&self.node);
+            is_elsewhere && Traffic(self.rollout).reaches(&release.version)
+        })
+    }
+
+    /// Removes the sources that no serving host declares, and keeps the projection's data.
+    pub fn prune_sources(&self, of: &mut TypeQueries) {
+        let serving = self.roles(of).serving;
+        projection::remove_feeds(&mut of.projection, |feed| {
+            serving.iter().all(|host| !host.declarations.sources.contains(&feed.source))
+        });
+    }
+
+    fn roles(&self, of: &TypeQueries) -> Roles<'a> {
+        let deployment = &of.deployment;
+        let traffic = Traffic(self.rollout);
+        let mut roles = Roles { active: None, canaries: Vec::new(), serving: Vec::new() };
+        let mut follows_active = deployment.active.is_none();
+        for release in &deployment.releases {
+            let is_active = Some(release.id) == deployment.active;
+            follows_active |= is_active;
+            let Some(host) = self.hosts.iter().copied().find(|host| host.id == release.id) else {
+                continue;
             };
-            to.dropped.push(oldest.id);
-        }
-        Ok(())
-    }
-
-    /// Replaces each declaration that no host has any more with that of the newest host.
-    pub(crate) fn replace_outdated(&self, to: &mut TypeQueries) {
-        let newest_first = || self.0.iter().rev();
-        for index in &mut to.indexes {
-            let mut equal = newest_first().flat_map(|host| &host.indexes);
-            if let Some(declared) = equal.find(|declared| declared.layout == index.layout) {
-                (index.name, index.fields) = (declared.name.clone(), declared.fields.clone());
+            if is_active {
+                roles.active = Some(host);
+            } else if !traffic.reaches(&release.version) {
+                continue;
+            } else if follows_active || traffic.names(&release.version) {
+                roles.canaries.push(host);
             }
+            roles.serving.push(host);
         }
-        for (name, query) in &mut to.queries {
-            keep_or_replace(query, newest_first().filter_map(|host| host.queries.get(name)));
+        roles
+    }
+
+    /// Keeps entries as long as any serving host wants, so that a rollback stops their deletion at once.
+    fn protect_logs(&self, to: &mut TypeQueries, roles: &Roles<'_>) {
+        let wanted = roles.log(to.log);
+        if self.is_empty && roles.active.is_some() {
+            to.log = wanted;
+            return;
         }
-        keep_or_replace(&mut to.projection.declared, newest_first().map(|host| &host.sources));
-    }
-
-    /// Lists the indexes, queries and log settings that no host declares.
-    pub(crate) fn undeclared(&self, of: &TypeQueries) -> Vec<Undeclared> {
-        let indexes = of.current_indexes().filter(|index| !self.has_index(index));
-        let queries = of
-            .queries
-            .keys()
-            .filter(|name| self.0.iter().all(|host| !host.queries.contains_key(*name)));
-        let wanted @ LogSettings { max_entries, max_age_ms, internal } = self.log(of);
-        indexes
-            .map(|index| Undeclared::Index(index.id))
-            .chain((wanted != of.log).then_some(Undeclared::Log {
-                max_entries,
-                max_age_ms,
-                internal,
-            }))
-            .chain(queries.cloned().map(Undeclared::Query))
-            .collect()
-    }
-
-    /// Removes the sources that no host declares.
-    pub(crate) fn prune_sources(&self, of: &mut Projection) {
-        let is_undeclared =
-            |feed: &mut Feed| self.0.iter().all(|host| !host.sources.contains(&feed.source));
-        let counted = of
-            .feeds
-            .extract_if(.., is_undeclared)
-            .filter(|feed| feed.source.source_actions.is_empty());
-        of.removed.extend(counted.map(|feed| feed.source.actor_type));
-    }
-
-    /// Returns the settings on which the hosts agree. A host without settings leaves the access as it is, so that a
-    /// rollback does not expose an internal log.
-    fn log(&self, of: &TypeQueries) -> LogSettings {
-        let unset = LogSettings { internal: of.log.internal, ..LogSettings::default() };
-        self.0.iter().map(|host| host.log.unwrap_or(unset)).reduce(safest).unwrap_or(of.log)
-    }
-
-    fn has_index(&self, index: &Index) -> bool {
-        self.0.iter().flat_map(|host| &host.indexes).any(|declared| declared.layout == index.layout)
+        let mut newer = roles.active.iter().chain(&roles.canaries);
+        let hides = newer.any(|host| host.declarations.log.is_some_and(|log| log.internal));
+        to.log = LogSettings { internal: to.log.internal || hides, ..safest(to.log, wanted) };
     }
 }
 
-impl Undeclared {
-    pub(crate) fn remove_from(&self, of: &mut TypeQueries) {
-        match self {
-            Self::Index(id) => of.dropped.push(*id),
-            Self::Query(name) => drop(of.queries.remove(name)),
-            &Self::Log { max_entries, max_age_ms, internal } => {
-                of.log = LogSettings { max_entries, max_age_ms, internal };
-            }
-        }
+impl Roles<'_> {
+    /// Returns the settings on which the serving hosts agree. A host without settings leaves the access as it is, so that
+    /// a rollback does not expose an internal log.
+    fn log(&self, current: LogSettings) -> LogSettings {
+        let unset = LogSettings { internal: current.internal, ..LogSettings::default() };
+        let declared = self.serving.iter().map(|host| host.declarations.log.unwrap_or(unset));
+        declared.reduce(safest).unwrap_or(current)
     }
 
-    /// Returns true for a ready index that may still serve queries, because another index is being built.
-    pub(crate) fn awaits_replacement(&self, of: &TypeQueries) -> bool {
-        of.current_indexes().any(|index| index.build.is_some())
-            && of
-                .current_indexes()
-                .any(|index| *self == Self::Index(index.id) && index.build.is_none())
+    fn needs_index(&self, index: &Index) -> bool {
+        self.serving.iter().any(|host| host.declarations.has_index(index))
     }
 }
 
-/// Adds a host's new sources, except those that replace a source of the same type. That type's actors would count twice.
-fn add_sources(to: &mut Projection, host: &Declarations, mut new_id: impl FnMut() -> u64) {
-    for source in &host.sources {
-        let mut of_type =
-            to.feeds.iter().filter(|feed| feed.source.actor_type == source.actor_type);
-        if of_type.all(|feed| feed.source != *source && host.sources.contains(&feed.source))
-            && !to.removed.contains(&source.actor_type)
-        {
-            to.feeds.push(Feed::new(new_id(), source.clone()));
+/// Returns true if a host of the type has ever declared anything.
+fn has_declarations(of: &TypeQueries) -> bool {
+    !of.deployment.releases.is_empty()
+        || !of.indexes.is_empty()
+        || !of.queries.is_empty()
+        || !of.projection.declared.is_empty()
+        || !of.projection.feeds.is_empty()
+        || of.log != LogSettings::default()
+}
+
+fn add_indexes(to: &mut TypeQueries, host: &HostRelease, new_id: &mut dyn FnMut() -> u64) {
+    for index in &host.declarations.indexes {
+        if to.current_indexes().all(|known| known.layout != index.layout) {
+            to.indexes.push(Index { id: new_id(), build: Some(Build::default()), ..index.clone() });
         }
     }
 }
 
-/// Uses the time instead of a counter. A counter would start again if the metadata is lost or the type is removed, and
-/// changes that are still in outboxes would then seem to be current, or to come from the future.
-fn start_generation(of: &mut Projection, now: Millis) {
-    of.generation = u64::try_from(now.0).unwrap_or(0).max(of.generation + 1);
+/// Adds the queries that the active release lacks. Of two canaries with the same new query, the later one decides.
+fn add_canary_queries(to: &mut TypeQueries, canary: &HostRelease) {
+    for (name, query) in &canary.declarations.queries {
+        let deployment = &to.deployment;
+        let may_replace = deployment.origins.get(name).is_some_and(|origin| {
+            let owner = deployment.rank(origin.release);
+            let active = deployment.active.and_then(|id| deployment.rank(id));
+            origin.release == canary.id || active < owner && owner < deployment.rank(canary.id)
+        });
+        if may_replace || !to.queries.contains_key(name) {
+            let is_same = to.queries.insert(name.clone(), query.clone()).as_ref() == Some(query);
+            set_origin(to, name, canary, is_same);
+        }
+    }
 }
 
-/// Starts a new generation of a projection with the declared sources.
-pub(crate) fn rebuild(
-    of: &mut Projection,
-    force: bool,
-    now: Millis,
-    mut new_id: impl FnMut() -> u64,
-) -> Result<(), CallError> {
-    let refuse = |text: String| Err(CallError::new(ErrorKind::InvalidArgument, text));
-    if of.declared.is_empty() {
-        return refuse(
-            "the type's hosts declare no sources, so it cannot be rebuilt; nothing was deleted. To stop the \
-             changes of former sources, run `callboard projections prune`"
-                .to_owned(),
-        );
+fn activate_queries(to: &mut TypeQueries, active: &HostRelease, traffic: Traffic<'_>) {
+    for index in &mut to.indexes {
+        let mut declared = active.declarations.indexes.iter();
+        if let Some(declared) = declared.find(|declared| declared.layout == index.layout) {
+            index.name.clone_from(&declared.name);
+            index.fields.clone_from(&declared.fields);
+        }
     }
-    let mut sources = of.declared.iter().chain(of.feeds.iter().map(|feed| &feed.source));
-    if let Some(source) = sources.find(|source| !force && !source.source_actions.is_empty()) {
-        return refuse(format!(
-            "the projection receives turns of {}, and past turns cannot be sent again; nothing was deleted. To start from \
-             an empty projection, use --force",
-            source.actor_type
-        ));
+    for (name, query) in &active.declarations.queries {
+        let is_same = to.queries.insert(name.clone(), query.clone()).as_ref() == Some(query);
+        set_origin(to, name, active, is_same);
     }
-    start_generation(of, now);
-    of.clearing = Some(Build::default());
-    of.feeds = of.declared.iter().map(|source| Feed::new(new_id(), source.clone())).collect();
-    of.removed.clear();
+    set_origin(to, QUERY_ACTION, active, true);
+
+    // A query holds no data, so the queries of a release that the rollout has taken back are removed at once.
+    let deployment = &to.deployment;
+    let later = deployment.releases.iter().skip_while(|it| it.id != active.id).skip(1);
+    let withdrawn = later.filter(|release| !traffic.reaches(&release.version));
+    let withdrawn: Vec<u64> = withdrawn.map(|release| release.id).collect();
+    to.queries.retain(|name, _| {
+        let origin = deployment.origins.get(name);
+        !active.actions.contains(name) && origin.is_none_or(|it| !withdrawn.contains(&it.release))
+    });
+    to.deployment.origins.retain(|name, _| name == QUERY_ACTION || to.queries.contains_key(name));
+}
+
+/// Records the release of a query. An unchanged text keeps its earlier indexes until the release's own are ready.
+fn set_origin(to: &mut TypeQueries, name: &str, host: &HostRelease, is_same_text: bool) {
+    let own = to.current_indexes().filter(|index| host.declarations.has_index(index));
+    let indexes: Vec<u64> = own.map(|index| index.id).collect();
+    let before = to.deployment.origins.remove(name).filter(|_| is_same_text).unwrap_or_default();
+    let previous_indexes = if to.are_ready(&indexes) {
+        Vec::new()
+    } else if to.are_ready(&before.indexes) {
+        before.indexes
+    } else {
+        before.previous_indexes
+    };
+    let origin = Origin { release: host.id, indexes, previous_indexes };
+    to.deployment.origins.insert(name.to_owned(), origin);
+}
+
+/// Drops the oldest indexes that no host needs, if there are too many.
+fn evict_indexes(from: &mut TypeQueries, roles: &Roles<'_>) -> Result<(), CallError> {
+    while from.current_indexes().count() > COEXISTING_INDEXES_MAX {
+        let ad_hoc = from.deployment.origins.get(QUERY_ACTION);
+        let is_active = |id| ad_hoc.is_some_and(|origin| origin.indexes.contains(id));
+        let unused = from.current_indexes().find(|it| !roles.needs_index(it) && !is_active(&it.id));
+        let Some(oldest) = unused else {
+            let text = format!(
+                "the type's hosts declare more than {COEXISTING_INDEXES_MAX} different indexes; stop the older hosts"
+            );
+            return Err(CallError::new(ErrorKind::QuotaExceeded, text));
+        };
+        from.dropped.push(oldest.id);
+    }
     Ok(())
-}
-
-fn keep_or_replace<'a, T: Clone + PartialEq + 'a>(
-    current: &mut T,
-    mut declared: impl Iterator<Item = &'a T> + Clone,
-) {
-    if declared.clone().all(|declared| declared != current)
-        && let Some(newest) = declared.next()
-    {
-        current.clone_from(newest);
-    }
 }
 
 /// Combines the settings of two hosts, so that no entry is deleted or exposed unless both agree.
@@ -215,88 +272,5 @@ fn safest(one: LogSettings, other: LogSettings) -> LogSettings {
         max_entries: longer(one.max_entries, other.max_entries),
         max_age_ms: longer(one.max_age_ms, other.max_age_ms),
         internal: one.internal || other.internal,
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use callboard_types::queries::{DeclaredQuery, Source};
-
-    use super::*;
-
-    fn host(version: u8) -> Declarations {
-        let text = version.to_string();
-        Declarations {
-            indexes: vec![Index {
-                id: 0,
-                name: "i".into(),
-                fields: text.clone(),
-                layout: vec![version],
-                build: None,
-            }],
-            queries: [(
-                "q".to_owned(),
-                DeclaredQuery { sql: text.clone(), ..DeclaredQuery::default() },
-            )]
-            .into(),
-            sources: vec![Source { actor_type: "Order".into(), key: text, ..Source::default() }],
-            log: None,
-        }
-    }
-
-    fn apply(hosts: &[&Declarations], to: &mut TypeQueries) -> Vec<Undeclared> {
-        let (declared, id) = (Declared(hosts.to_vec()), to.indexes.len() as u64 + 1);
-        declared.add_missing(to, Millis(100), || id).expect("within the limit");
-        declared.replace_outdated(to);
-        declared.undeclared(to)
-    }
-
-    #[test]
-    fn a_deployment_removes_nothing_until_the_old_hosts_are_gone() {
-        let (old, new, mut all) = (host(1), host(2), TypeQueries::default());
-        apply(&[&old], &mut all);
-        all.indexes[0].build = None;
-        assert_eq!(apply(&[&old, &new], &mut all), []);
-        assert_eq!(all.indexes.len(), 2);
-        assert_eq!(apply(&[&new], &mut all), [Undeclared::Index(1)]);
-        assert_eq!(all.queries["q"].sql, "2");
-        assert!(Undeclared::Index(1).awaits_replacement(&all));
-    }
-
-    #[test]
-    fn a_registration_neither_shortens_nor_exposes_a_log() {
-        let log = |max_entries, internal| LogSettings { max_entries, max_age_ms: 0, internal };
-        let mut all = TypeQueries { revision: 1, log: log(100, true), ..TypeQueries::default() };
-        let pending = apply(&[&Declarations { log: Some(log(5, false)), ..host(1) }], &mut all);
-        assert_eq!(all.log, log(100, true));
-        assert_eq!(apply(&[&host(1)], &mut all), []);
-        assert_eq!(all.log, log(0, true));
-        pending[0].remove_from(&mut all);
-        assert_eq!(all.log, log(5, false));
-    }
-
-    #[test]
-    fn a_changed_or_returning_source_waits_for_a_rebuild() {
-        let (old, new, mut all) = (host(1), host(2), TypeQueries::default());
-        let keys = |all: &TypeQueries| {
-            all.projection.feeds.iter().map(|it| &*it.source.key).collect::<String>()
-        };
-        apply(&[&old], &mut all);
-        apply(&[&new], &mut all);
-        assert_eq!((&*keys(&all), all.projection.needs_rebuild()), ("1", true));
-        Declared(vec![&new]).prune_sources(&mut all.projection);
-        apply(&[&new], &mut all);
-        assert_eq!(keys(&all), "");
-        assert_eq!(rebuild(&mut all.projection, false, Millis(50), || 9), Ok(()));
-        assert_eq!(all.projection.generation, 101, "it rises although the clock was set back");
-        apply(&[&new, &old], &mut all);
-        assert_eq!((&*keys(&all), all.projection.needs_rebuild()), ("2", false));
-    }
-
-    #[test]
-    fn repeated_edits_of_an_index_evict_its_oldest_versions() {
-        let mut all = TypeQueries::default();
-        (1..=34).for_each(|version| drop(apply(&[&host(version)], &mut all)));
-        assert_eq!(all.dropped, [1, 2]);
     }
 }

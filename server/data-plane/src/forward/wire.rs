@@ -13,7 +13,7 @@ use callboard_types::{ActorId, CallError, ErrorKind, Millis, Tick, limits};
 
 use super::PendingForward;
 use crate::{
-    activation::operate::AdminOperation,
+    activation::{changes::generation_of_id, operate::AdminOperation},
     call::{Call, Hop, Lineage, Link, Outcome, Reply, ReplyExtras, size_of_metadata},
     convert,
 };
@@ -89,11 +89,13 @@ pub(super) fn size(call: &ForwardedCall) -> usize {
 /// Fails if the call exceeds a limit or contains an invalid name.
 pub(crate) fn from_wire(call: ForwardedCall, now: Tick) -> Result<Call, CallError> {
     let argument = convert::payload_from_proto(call.payload);
-    // The argument of a restore or import is a state, which was checked against the state size limit instead.
-    if !matches!(
-        AdminOperation::from_action(&call.action),
-        Some(AdminOperation::Restore | AdminOperation::Import { .. })
-    ) {
+    // The argument of a restore, an import or a change holds states, and was checked against another limit.
+    let holds_states = generation_of_id(&call.request_id).is_some()
+        || matches!(
+            AdminOperation::from_action(&call.action),
+            Some(AdminOperation::Restore | AdminOperation::Import { .. })
+        );
+    if !holds_states {
         convert::check_size(argument.data.len())?;
     }
     convert::check_metadata(&call.metadata)?;

@@ -49,10 +49,31 @@ impl Actors {
         argument: Payload,
     ) -> Result<Reply, CallError> {
         let route = self.one_actor(id)?;
+        self.mark_if_projection(&route, operation).await?;
         call_internal(&self.router, route, |request_id, now, to| {
             operation.call(argument, request_id, now, to)
         })
         .await
+    }
+
+    /// Marks the actor's type as needing a rebuild if it is a projection, and the operation changes the actor's state.
+    pub(super) async fn mark_if_projection(
+        &self,
+        route: &Route,
+        operation: AdminOperation,
+    ) -> Result<(), CallError> {
+        let changed = match operation {
+            AdminOperation::Purge => "purged",
+            AdminOperation::Delete => "deleted",
+            AdminOperation::Restore => "restored",
+            AdminOperation::Import { .. } => "imported",
+            _ => return Ok(()),
+        };
+        if route.actor_type.queries.projection.feeds.is_empty() {
+            return Ok(());
+        }
+        let cause = format!("an operator has {changed} some of its actors");
+        self.metadata.mark_damaged(route.actor_type.view.id, &cause).await
     }
 
     /// Permanently cancels a call at the actor's owner. Returns true if the call was found.

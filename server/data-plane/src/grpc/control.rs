@@ -34,6 +34,7 @@ use crate::{
     activation::operate::AdminOperation,
     call::Payload,
     inspect::Inspector,
+    queries::metadata::MetadataWriter,
     router::{Requester, Route, Router},
 };
 
@@ -46,6 +47,7 @@ const PAGE_MAX: usize = 1_000;
 #[derive(Clone)]
 pub struct Actors {
     pub(super) router: Router,
+    pub(super) metadata: MetadataWriter,
     pub(super) store: Arc<dyn StateStore>,
     inspector: Inspector,
     stats: StatsCollector,
@@ -60,14 +62,14 @@ impl std::fmt::Debug for Actors {
 impl Actors {
     /// Creates the services. The inspector reads individual actors at their owners, and the stats collector queries all
     /// nodes.
-    #[must_use]
-    pub fn new(
+    pub(crate) fn new(
         router: Router,
         store: Arc<dyn StateStore>,
+        metadata: MetadataWriter,
         inspector: Inspector,
         stats: StatsCollector,
     ) -> Self {
-        Self { router, store, inspector, stats }
+        Self { router, metadata, store, inspector, stats }
     }
 
     /// Checks that the caller may perform the request on the actor.

@@ -91,6 +91,9 @@ impl Actors {
         calls: Vec<(Route, Payload)>,
     ) -> Result<Vec<Reply>, CallError> {
         self.router.budget().admit()?;
+        for (route, _) in &calls {
+            self.mark_if_projection(route, operation).await?;
+        }
         let tick = Tick::now();
         let now = (tick, self.router.clock().at(tick));
         let mut queues: Vec<_> = (0..self.router.queues()).map(|_| Vec::new()).collect();

@@ -31,15 +31,17 @@ use callboard_proto::{
     },
     types::v1::NodeAddress,
 };
+use callboard_statestore::StateStore;
 use callboard_transport::{auth::AuthContext, status::to_status};
 use callboard_types::{CallError, ClusterView, ErrorKind, Millis, NodeState, SessionId, limits};
 use futures::{Future, Stream};
 use prost::Message as _;
-use tokio::sync::{Semaphore, mpsc};
+use tokio::sync::{Notify, Semaphore, mpsc};
 use tonic::{Request, Response, Status, Streaming};
 
-pub(crate) use self::declarations::Reconciler;
+pub use self::declarations::Delays;
 use self::type_filter::TypeFilter;
+pub(crate) use self::{declarations::Reconciler, register::read_declarations};
 use crate::{
     catalog::CatalogReader,
     metrics,
@@ -75,21 +77,26 @@ pub struct SessionEntry {
 
 /// The sessions of a node. They are read without locks, and updated when a host connects, registers or disconnects.
 #[derive(Clone, Debug, Default)]
-pub struct Sessions(Arc<ArcSwap<HashMap<u64, SessionEntry>>>);
+pub struct Sessions {
+    all: Arc<ArcSwap<HashMap<u64, SessionEntry>>>,
+    /// Wakes the review of declarations.
+    changed: Arc<Notify>,
+}
 
 impl Sessions {
     /// Returns all sessions.
     #[must_use]
     pub fn all(&self) -> Arc<HashMap<u64, SessionEntry>> {
-        self.0.load_full()
+        self.all.load_full()
     }
 
     fn change(&self, change: impl Fn(&mut HashMap<u64, SessionEntry>)) {
-        self.0.rcu(|sessions| {
+        self.all.rcu(|sessions| {
             let mut next = HashMap::clone(sessions);
             change(&mut next);
             next
         });
+        self.changed.notify_one();
     }
 
     /// Notifies every host that the node is draining.
@@ -142,6 +149,9 @@ pub struct Hosts {
     router: Router,
     directory: Arc<dyn Directory>,
     sessions: Sessions,
+    store: Arc<dyn StateStore>,
+    /// The component that applies the hosts' indexes, queries, sources and log settings.
+    pub(crate) reconciler: Reconciler,
     ids: Arc<AtomicU64>,
     /// Permits that limit concurrent work on descriptors.
     registering: Arc<Semaphore>,
@@ -164,21 +174,17 @@ impl Hosts {
     pub fn new(
         router: Router,
         directory: Arc<dyn Directory>,
+        store: Arc<dyn StateStore>,
         sessions: Sessions,
         (ping, version): (Duration, &'static str),
+        delays: Delays,
     ) -> Self {
         let ids = Arc::new(AtomicU64::new(1));
         let registering = Arc::new(Semaphore::new(limits::REGISTERING_MAX));
-        Self { router, directory, sessions, ids, registering, ping, version }
-    }
-
-    /// Returns the component that applies the hosts' indexes, queries and sources.
-    pub(crate) fn reconciler(&self) -> Reconciler {
-        let (directory, catalog) = (Arc::clone(&self.directory), self.router.catalog_reader());
-        Reconciler {
-            sessions: self.sessions.clone(),
-            metadata: MetadataWriter { directory, catalog },
-        }
+        let metadata =
+            MetadataWriter { directory: Arc::clone(&directory), catalog: router.catalog_reader() };
+        let reconciler = Reconciler::new(sessions.clone(), metadata, delays);
+        Self { router, directory, sessions, store, reconciler, ids, registering, ping, version }
     }
 
     async fn hello(

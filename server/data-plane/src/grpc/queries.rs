@@ -1,36 +1,48 @@
 //! `callboard.control.v1.QueriesService`: the status and maintenance of indexes and projections.
 
+mod preview;
+
 use std::sync::Arc;
 
 use callboard_proto::{
     control::v1::{
-        BuildProgress, IndexStatus, ListIndexesRequest, ListIndexesResponse,
-        ListProjectionsRequest, ListProjectionsResponse, ProjectionStatus, PruneIndexesRequest,
-        PruneIndexesResponse, PruneSourcesRequest, PruneSourcesResponse, QueryStatus,
-        RebuildProjectionRequest, RebuildProjectionResponse, SourceStatus,
-        queries_service_server::QueriesService,
+        AcceptProjectionRequest, AcceptProjectionResponse, BuildProgress, DeclarationsStatus,
+        IndexStatus, ListFailuresRequest, ListIndexesRequest, ListIndexesResponse,
+        ListProjectionsRequest, ListProjectionsResponse, PreviewDeployRequest,
+        PreviewDeployResponse, ProjectionStatus, PruneIndexesRequest, PruneIndexesResponse,
+        PruneSourcesRequest, PruneSourcesResponse, QueryStatus, RebuildProjectionRequest,
+        RebuildProjectionResponse, SourceStatus, queries_service_server::QueriesService,
     },
+    peer::v1::survey_request::About,
     types::v1::IndexDefinition,
 };
 use callboard_query::ChangeFormat;
 use callboard_statestore::StateStore;
 use callboard_transport::{auth::AuthContext, status::to_status};
 use callboard_types::{
-    CallError, Millis, Target, TypeView,
+    CallError, ErrorKind, Millis, Target, TypeView, limits,
     queries::{Build, DeclaredQuery, Feed},
 };
 use tonic::{Request, Response, Status};
 
-use super::host::Reconciler;
+use super::{host::Reconciler, insight::ended_at, stats_query::StatsCollector};
 use crate::{
     catalog::{Catalog, TypeRuntime},
     convert::system_or_default,
-    declarations::{machine, query_to_proto, source_to_proto},
-    maintenance::lag::{Probe, STATUS_ROWS},
+    declarations::{
+        machine::projection::{Rebuild, rebuild},
+        query_to_proto, source_to_proto,
+    },
+    maintenance::lag::{Lag, Probe, STATUS_ROWS},
     queries::metadata::new_id,
     router::Router,
     store::read_error,
 };
+
+/// The age of a pending change from which the status looks for the error that delays it, in milliseconds.
+const DELAYED_MS: u64 = 1_000;
+/// The age from which a projection without hosts counts as failing. Its hosts may be restarting, or starting on demand.
+const UNHOSTED_MS: u64 = 10_000;
 
 /// The service of one node. Cheap to clone.
 #[derive(Clone)]
@@ -38,6 +50,7 @@ pub struct QueryAdmin {
     pub(crate) router: Router,
     pub(crate) store: Arc<dyn StateStore>,
     pub(crate) reconciler: Reconciler,
+    pub(crate) insight: StatsCollector,
 }
 
 impl std::fmt::Debug for QueryAdmin {
@@ -81,6 +94,7 @@ impl QueryAdmin {
 
     async fn source_status(
         &self,
+        auth: &AuthContext,
         projection: &TypeRuntime,
         feed: &Feed,
     ) -> Result<SourceStatus, Status> {
@@ -121,11 +135,69 @@ impl QueryAdmin {
             dead_letters: dead.changes,
             truncated: pending.truncated || dead.truncated,
             problem: problem.unwrap_or_default(),
+            failure: self.failure(auth, projection, &pending, now).await.unwrap_or_default(),
         })
+    }
+
+    /// Returns the error that keeps a pending change from being applied.
+    async fn failure(
+        &self,
+        auth: &AuthContext,
+        projection: &TypeRuntime,
+        pending: &Lag,
+        now: Millis,
+    ) -> Option<String> {
+        let age_ms = pending.age_ms(now);
+        if age_ms < DELAYED_MS {
+            return None;
+        }
+        let TypeView { system, name, .. } = &*projection.view;
+        let releases = &projection.queries.deployment.releases;
+        if !releases.is_empty() && releases.iter().all(|release| release.nodes.is_empty()) {
+            return (age_ms >= UNHOSTED_MS).then(|| format!("no host of {name} is connected"));
+        }
+        let request = ListFailuresRequest {
+            system: system.to_string(),
+            r#type: name.to_string(),
+            limit: limits::FAILURES_LISTED_MAX,
+            ..ListFailuresRequest::default()
+        };
+        let (all, _) = self.insight.query_cluster(About::Failures(request)).await;
+        let failures = all.failures.into_iter();
+        let failures = failures.filter(|turn| pending.request_ids.contains(&turn.request_id));
+        let newest = failures.max_by_key(ended_at)?;
+        let actor = newest.actor?;
+        let error = newest.error.unwrap_or_default();
+        Some(match auth.sees(&Target::actor(system, name, &actor.key)) {
+            true => format!("{name}/{}: {}", actor.key, error.message),
+            false => error.reason,
+        })
+    }
+
+    /// Returns an error if a source of the projection has a dead letter, which would mark the projection again.
+    async fn check_no_dead_letters(&self, projection: &TypeRuntime) -> Result<(), CallError> {
+        let catalog = self.router.catalog_reader().load_full();
+        for Feed { source, .. } in &projection.queries.projection.feeds {
+            let Some(source_type) =
+                catalog.view.type_of(&projection.view.system, &source.actor_type)
+            else {
+                continue;
+            };
+            let probe = Probe { store: &*self.store, projection, source, source_type };
+            if probe.dead_letters().await.map_err(|error| read_error(&error))?.changes > 0 {
+                let text = format!(
+                    "changes of {} are still dead letters; nothing was changed. Retry or drop them first; \
+                     `callboard dead-letters list` shows them",
+                    source.actor_type
+                );
+                return Err(CallError::new(ErrorKind::InvalidArgument, text));
+            }
+        }
+        Ok(())
     }
 }
 
-/// Checks that the declared sources fit the current states. Otherwise a rebuild would delete the projection, and then wait.
+/// Checks that the declared sources fit the current states. Otherwise a rebuild could never finish.
 fn check_sources(catalog: &Catalog, projection: &TypeRuntime) -> Result<(), CallError> {
     for source in &projection.queries.projection.declared {
         let Some(of) = catalog.type_of(&projection.view.system, &source.actor_type) else {
@@ -178,6 +250,12 @@ impl QueriesService for QueryAdmin {
             }));
             let queries = of.queries.queries.iter();
             response.queries.extend(queries.map(|(name, query)| query_status(&of, name, query)));
+            let active = of.queries.deployment.active_release();
+            response.declarations.extend(active.map(|release| DeclarationsStatus {
+                r#type: of.view.name.to_string(),
+                version: release.version.clone(),
+                changing: self.reconciler.is_changing(of.view.id, &of.queries),
+            }));
         }
         Ok(Response::new(response))
     }
@@ -191,7 +269,7 @@ impl QueriesService for QueryAdmin {
         for of in self.types(&auth, &request.system, &request.r#type)? {
             let (projection, mut sources) = (&of.queries.projection, Vec::new());
             for feed in &projection.feeds {
-                sources.push(self.source_status(&of, feed).await?);
+                sources.push(self.source_status(&auth, &of, feed).await?);
             }
             if !sources.is_empty() || !projection.declared.is_empty() {
                 projections.push(ProjectionStatus {
@@ -199,7 +277,11 @@ impl QueriesService for QueryAdmin {
                     generation: projection.generation,
                     clearing: progress(projection.clearing.as_ref(), &of.view),
                     sources,
-                    needs_rebuild: projection.needs_rebuild(),
+                    needs_rebuild: projection.rebuild_cause().is_some(),
+                    rebuild_cause: projection.rebuild_cause().unwrap_or_default().to_owned(),
+                    rebuilding: of.compiled.derivations.rebuild.is_some(),
+                    switching: progress(projection.status.switch.as_ref(), &of.view)
+                        .filter(|_| !projection.is_filling()),
                 });
             }
         }
@@ -212,15 +294,53 @@ impl QueriesService for QueryAdmin {
     ) -> Result<Response<RebuildProjectionResponse>, Status> {
         let (auth, request) = (AuthContext::of(&request), request.into_inner());
         let projection = self.one_type(&auth, &request.system, &request.r#type)?;
+        self.reconciler.finish_rollback(&projection.view).await.map_err(|it| to_status(&it))?;
+        let projection = self.one_type(&auth, &request.system, &request.r#type)?;
         check_sources(&self.router.catalog(), &projection).map_err(|error| to_status(&error))?;
         let metadata = &self.reconciler.metadata;
         let start = metadata.update(projection.view.id, |of| {
-            machine::rebuild(&mut of.projection, request.force, Millis::now(), new_id)
+            let in_place = self.router.catalog().view.before_version_14;
+            let options = Rebuild { force: request.force, in_place, now: Millis::now() };
+            rebuild(&mut of.projection, options, &mut new_id)
         });
         start.await.map_err(|error| to_status(&error))?;
         let generation =
             self.one_type(&auth, &request.system, &request.r#type)?.queries.projection.generation;
         Ok(Response::new(RebuildProjectionResponse { generation }))
+    }
+
+    async fn accept_projection(
+        &self,
+        request: Request<AcceptProjectionRequest>,
+    ) -> Result<Response<AcceptProjectionResponse>, Status> {
+        let auth = AuthContext::of(&request);
+        let of = self.one_type(&auth, &request.get_ref().system, &request.get_ref().r#type)?;
+        self.check_no_dead_letters(&of).await.map_err(|error| to_status(&error))?;
+        let accept = self.reconciler.metadata.update(of.view.id, |queries| {
+            queries.projection.status.damage = None;
+            let text = if queries.projection.sources_differ() {
+                "declares other sources than those in effect; nothing was changed. Run `callboard projections rebuild`"
+            } else if queries.projection.feeds.is_empty() {
+                "is not a projection"
+            } else {
+                return Ok(());
+            };
+            Err(CallError::new(ErrorKind::InvalidArgument, format!("type {} {text}", of.view.name)))
+        });
+        accept.await.map_err(|error| to_status(&error))?;
+        Ok(Response::new(AcceptProjectionResponse {}))
+    }
+
+    async fn preview_deploy(
+        &self,
+        request: Request<PreviewDeployRequest>,
+    ) -> Result<Response<PreviewDeployResponse>, Status> {
+        let auth = AuthContext::of(&request);
+        let request = request.into_inner();
+        let name = request.definition.as_ref().map_or("", |it| &it.name);
+        let of = self.one_type(&auth, &request.system, name)?;
+        let preview = preview::run(&self.router, &*self.store, &of, request).await;
+        preview.map(Response::new).map_err(|error| to_status(&error))
     }
 
     async fn prune_indexes(
@@ -229,10 +349,7 @@ impl QueriesService for QueryAdmin {
     ) -> Result<Response<PruneIndexesResponse>, Status> {
         let (auth, request) = (AuthContext::of(&request), request.into_inner());
         let of = self.one_type(&auth, &request.system, &request.r#type)?;
-        let prune = self.reconciler.prune(&of.view, |hosts, queries| {
-            hosts.undeclared(queries).iter().for_each(|item| item.remove_from(queries));
-        });
-        prune.await.map_err(|error| to_status(&error))?;
+        self.reconciler.prune_indexes(&of.view).await.map_err(|error| to_status(&error))?;
         Ok(Response::new(PruneIndexesResponse {}))
     }
 
@@ -242,10 +359,7 @@ impl QueriesService for QueryAdmin {
     ) -> Result<Response<PruneSourcesResponse>, Status> {
         let (auth, request) = (AuthContext::of(&request), request.into_inner());
         let of = self.one_type(&auth, &request.system, &request.r#type)?;
-        let prune = self
-            .reconciler
-            .prune(&of.view, |hosts, queries| hosts.prune_sources(&mut queries.projection));
-        prune.await.map_err(|error| to_status(&error))?;
+        self.reconciler.prune_sources(&of.view).await.map_err(|error| to_status(&error))?;
         Ok(Response::new(PruneSourcesResponse {}))
     }
 }

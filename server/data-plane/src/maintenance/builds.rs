@@ -9,11 +9,14 @@ use tokio::{sync::Semaphore, time::sleep};
 
 use super::{
     Maintenance, RETRY_DELAY,
-    lag::{OLDEST_ROWS, Probe},
+    lag::{Positions, Probe},
     scan::Step,
-    task::{Goal, Task},
+    task::Task,
 };
-use crate::{metrics::BUILDS, queries::metadata::is_coordinator, store::read_error};
+use crate::{
+    declarations::machine::builds::Goal, metrics::BUILDS, queries::metadata::is_coordinator,
+    store::read_error,
+};
 
 /// The number of concurrent steps for projections. Such a step can wait for a busy actor. Steps for indexes run one at a
 /// time, because each holds many entries in memory.
@@ -88,6 +91,7 @@ impl Progress<'_> {
     ) -> Result<(), CallError> {
         let (projection, mut delay, mut waited) =
             (&*Arc::clone(&self.task.owner), CATCH_UP_DELAY, Duration::ZERO);
+        let mut positions = Positions::default();
         loop {
             let current = self
                 .node
@@ -103,8 +107,8 @@ impl Progress<'_> {
             let Some(found) = found else { return Ok(()) };
             let probe =
                 Probe { store: &*self.node.store, projection, source: &found.source, source_type };
-            let lag = probe.pending(OLDEST_ROWS).await.map_err(|error| read_error(&error))?;
-            if lag.oldest.is_none_or(|oldest| oldest > until) {
+            let is_behind = probe.has_change_until(until, &mut positions).await;
+            if !is_behind.map_err(|error| read_error(&error))? {
                 return Ok(());
             }
             if waited >= STALLED_AFTER {
@@ -123,10 +127,7 @@ impl Progress<'_> {
     async fn record(&mut self, next: Option<Build>) -> Result<(), CallError> {
         let task = &self.task;
         let update = self.node.metadata.update(task.owner.view.id, |queries| {
-            let builds = task.goal.builds(queries).into_iter();
-            builds
-                .filter(|build| build.as_ref() == Some(&task.build))
-                .for_each(|build| build.clone_from(&next));
+            task.goal.record(queries, &task.build, next.as_ref());
             Ok(())
         });
         update.await?;

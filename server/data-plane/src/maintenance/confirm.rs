@@ -46,11 +46,7 @@ async fn confirm(node: &Maintenance, task: &Task, of: &TypeView) -> Result<(), C
         shards.extend(ended.await.and(numbers.await).map_err(|_| shutting_down())?);
     }
     let record = node.metadata.update(task.owner.view.id, |queries| {
-        task.goal
-            .builds(queries)
-            .into_iter()
-            .flatten()
-            .for_each(|build| build.confirmed.extend(&shards));
+        task.goal.confirm(queries, &shards);
         Ok(())
     });
     record.await

@@ -2,9 +2,9 @@
 //!
 //! The store is the only place that has all pending changes, also those of shards that have no owner.
 
-use std::time::Duration;
+use std::{collections::HashSet, time::Duration};
 
-use callboard_statestore::{Error, StateStore, is_full_page};
+use callboard_statestore::{Error, OutboxRow, StateStore, is_full_page};
 use callboard_types::{Millis, TypeView, queries::Source};
 use metrics::{Gauge, gauge};
 use tokio::time::{sleep, timeout};
@@ -13,14 +13,17 @@ use super::{Maintenance, cleanup::coordinated};
 use crate::{
     activation::changes::generation_of_id,
     catalog::TypeRuntime,
-    deliveries::{Item, dead_letter::DeadLetterBody},
-    metrics::PROJECTION_LAG_SECONDS,
+    deliveries::{CallItem, Item, dead_letter::DeadLetterBody},
+    derived::SKIPPED_CHANGE,
+    metrics::{PROJECTION_LAG_SECONDS, PROJECTION_NEEDS_REBUILD},
 };
 
-/// The number of outbox rows per shard, and of dead letters, that a status request reads.
+/// The number of changes per shard, and of dead letters, that a status request counts.
 pub(crate) const STATUS_ROWS: usize = 1_000;
-/// The number of outbox rows per shard that are read to find the oldest change.
-pub(super) const OLDEST_ROWS: usize = 100;
+/// The number of changes per shard that are read to find the oldest one.
+const OLDEST_ROWS: usize = 100;
+/// The number of outbox rows per read.
+const PAGE_ROWS: usize = 1_000;
 const METRIC_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The unprocessed changes of one source.
@@ -28,6 +31,7 @@ const METRIC_INTERVAL: Duration = Duration::from_secs(10);
 pub(crate) struct Lag {
     pub(crate) changes: u64,
     pub(super) oldest: Option<Millis>,
+    pub(crate) request_ids: HashSet<String>,
     /// True if some rows were not read.
     pub(crate) truncated: bool,
 }
@@ -36,6 +40,13 @@ impl Lag {
     pub(crate) fn age_ms(&self, now: Millis) -> u64 {
         self.oldest.map_or(0, |oldest| u64::try_from(now.0 - oldest.0).unwrap_or(0))
     }
+}
+
+/// How far the outboxes of a source are known to have no awaited change.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Positions {
+    shard: u32,
+    after: u64,
 }
 
 /// Finds the stored changes of one source for one projection.
@@ -47,15 +58,52 @@ pub(crate) struct Probe<'a> {
 }
 
 impl Probe<'_> {
-    pub(crate) async fn pending(&self, rows_per_shard: usize) -> Result<Lag, Error> {
+    /// Counts up to about `changes_per_shard` changes in each shard, however many other rows lie between them.
+    pub(crate) async fn pending(&self, changes_per_shard: usize) -> Result<Lag, Error> {
         let mut lag = Lag::default();
-        for number in (0..).take(self.source_type.shards.len()) {
-            let shard = self.source_type.shard_id(number);
-            let rows = self.store.outbox(&shard, (Millis(0), 0), Millis(0), rows_per_shard).await?;
-            lag.truncated |= is_full_page(rows_per_shard, rows.iter().map(|row| row.item.len()));
-            rows.iter().for_each(|row| self.count(&row.item, &mut lag));
+        for shard in (0..).take(self.source_type.shards.len()) {
+            let enough = lag.changes + changes_per_shard as u64;
+            let mut after = Some(0);
+            while let Some(from) = after.filter(|_| lag.changes < enough) {
+                let (rows, next) = self.read(shard, from).await?;
+                rows.iter().for_each(|row| self.count(&row.item, &mut lag));
+                after = next;
+            }
+            lag.truncated |= after.is_some();
         }
         Ok(lag)
+    }
+
+    /// Returns true if a change that was created at or before `until` is still pending. Each call continues at the change
+    /// that the previous one found, so a wait reads other rows only once.
+    pub(super) async fn has_change_until(
+        &self,
+        until: Millis,
+        positions: &mut Positions,
+    ) -> Result<bool, Error> {
+        let is_awaited =
+            |row: &&OutboxRow| self.change(&row.item).is_some_and(|it| it.created_at <= until);
+        while (positions.shard as usize) < self.source_type.shards.len() {
+            let (rows, next) = self.read(positions.shard, positions.after).await?;
+            if let Some(found) = rows.iter().find(is_awaited) {
+                positions.after = found.sequence - 1;
+                return Ok(true);
+            }
+            *positions = match next {
+                Some(after) => Positions { after, ..*positions },
+                None => Positions { shard: positions.shard + 1, after: 0 },
+            };
+        }
+        Ok(false)
+    }
+
+    /// Reads a page of the rows without a delay. Also returns where the next page begins, if there may be one.
+    async fn read(&self, shard: u32, after: u64) -> Result<(Vec<OutboxRow>, Option<u64>), Error> {
+        let shard = self.source_type.shard_id(shard);
+        let rows = self.store.outbox(&shard, (Millis(0), after), Millis(0), PAGE_ROWS).await?;
+        let is_full = is_full_page(PAGE_ROWS, rows.iter().map(|row| row.item.len()));
+        let next = rows.last().filter(|_| is_full).map(|row| row.sequence);
+        Ok((rows, next))
     }
 
     pub(crate) async fn dead_letters(&self) -> Result<Lag, Error> {
@@ -70,43 +118,51 @@ impl Probe<'_> {
         Ok(lag)
     }
 
-    fn count(&self, item: &[u8], lag: &mut Lag) {
-        if let Ok(Item::Call(call)) = Item::decode(item)
-            && call.target.actor_type == self.projection.view.name
+    /// Decodes a row if it is a change of the projection's current generation.
+    fn change(&self, item: &[u8]) -> Option<Box<CallItem>> {
+        let Ok(Item::Call(call)) = Item::decode(item) else { return None };
+        let is_change = call.target.actor_type == self.projection.view.name
             && call.action == self.source.action
             && generation_of_id(&call.request_id)
-                == Some(self.projection.compiled.derivations.generation)
-        {
-            lag.changes += 1;
-            lag.oldest =
-                Some(lag.oldest.map_or(call.created_at, |oldest| oldest.min(call.created_at)));
-        }
+                == Some(self.projection.compiled.derivations.generation);
+        is_change.then_some(call)
+    }
+
+    fn count(&self, item: &[u8], lag: &mut Lag) {
+        let Some(call) = self.change(item) else { return };
+        lag.changes += 1;
+        lag.oldest = Some(lag.oldest.map_or(call.created_at, |oldest| oldest.min(call.created_at)));
+        lag.request_ids.insert(call.request_id);
     }
 }
 
-/// Updates the metric for the projections that this node coordinates.
+/// Updates the metrics for the projections that this node coordinates.
 pub(super) async fn report(node: &Maintenance) {
-    let mut reported: Vec<(u32, Gauge)> = Vec::new();
+    let mut reported: Vec<(u32, [Gauge; 2])> = Vec::new();
     loop {
         let projections = coordinated(node, |of| !of.queries.projection.feeds.is_empty());
         let projections = timeout(METRIC_INTERVAL, projections).await.unwrap_or_default();
         let moved =
             reported.drain(..).filter(|(id, _)| projections.iter().all(|of| of.view.id != *id));
-        moved.for_each(|(_, metric)| metric.set(0));
+        moved.flat_map(|(_, metrics)| metrics).for_each(|metric| metric.set(0));
         for of in projections {
-            let (system, name) = (of.view.system.to_string(), of.view.name.to_string());
-            let metric = gauge!(PROJECTION_LAG_SECONDS, "system" => system, "type" => name);
+            let labels =
+                [("system", of.view.system.to_string()), ("type", of.view.name.to_string())];
+            let lag = gauge!(PROJECTION_LAG_SECONDS, &labels);
+            let needs_rebuild = gauge!(PROJECTION_NEEDS_REBUILD, &labels);
+            needs_rebuild.set(u8::from(of.queries.projection.rebuild_cause().is_some()));
             // The store's own metrics report its failures.
-            if let Ok(age_ms) = oldest_age_ms(node, &of).await {
-                metric.set(Duration::from_millis(age_ms));
+            if let Ok(age_ms) = inspect(node, &of).await {
+                lag.set(Duration::from_millis(age_ms));
             }
-            reported.push((of.view.id, metric));
+            reported.push((of.view.id, [lag, needs_rebuild]));
         }
         sleep(METRIC_INTERVAL).await;
     }
 }
 
-async fn oldest_age_ms(node: &Maintenance, projection: &TypeRuntime) -> Result<u64, Error> {
+/// Returns the age of the oldest pending change, and marks a projection that has dead letters.
+async fn inspect(node: &Maintenance, projection: &TypeRuntime) -> Result<u64, Error> {
     let (catalog, now, mut age_ms) =
         (node.router.catalog_reader().load_full(), node.router.clock().now(), 0);
     for feed in &projection.queries.projection.feeds {
@@ -117,6 +173,20 @@ async fn oldest_age_ms(node: &Maintenance, projection: &TypeRuntime) -> Result<u
         };
         let probe = Probe { store: &*node.store, projection, source: &feed.source, source_type };
         age_ms = age_ms.max(probe.pending(OLDEST_ROWS).await?.age_ms(now));
+        // An earlier release has skipped changes without a mark.
+        if projection.queries.projection.status.damage.is_none()
+            && probe.dead_letters().await?.changes > 0
+        {
+            let generation = projection.queries.projection.generation;
+            let mark = node.metadata.update(projection.view.id, |queries| {
+                if queries.projection.generation == generation && !catalog.view.before_version_14 {
+                    queries.projection.mark_damaged(SKIPPED_CHANGE);
+                }
+                Ok(())
+            });
+            // The next round tries again.
+            let _ = mark.await;
+        }
     }
     Ok(age_ms)
 }

@@ -8,11 +8,12 @@ use callboard_types::{CallError, Tick, limits, queries::Build};
 use futures::future::join_all;
 use tokio::{sync::oneshot, time::Instant};
 
-use super::{Maintenance, Pace, task::Goal};
+use super::{Maintenance, Pace};
 use crate::{
     activation::operate::{AdminOperation, octets},
     call::{ReplyTo, generate_id},
     catalog::TypeRuntime,
+    declarations::machine::builds::Goal,
     derived::document,
     store::{off_thread, read_error},
     worker::shutting_down,
@@ -55,6 +56,7 @@ impl<'a> Step<'a> {
         let more = match goal {
             Goal::Indexes(ids) => self.fill_indexes(ids).await?,
             Goal::Clear(_) => self.call_actors(AdminOperation::Clear, generation).await?,
+            Goal::Switch(to) => self.call_actors(AdminOperation::Switch, *to).await?,
             Goal::Feed(id) => {
                 // The projection may have been deployed before the version of the source that it needs.
                 let feed = self.of.compiled.derivations.feeds.iter().find(|feed| feed.id == *id);

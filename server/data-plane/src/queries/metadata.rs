@@ -52,9 +52,24 @@ impl MetadataWriter {
             }
         }
     }
+
+    /// Marks a type as needing a rebuild, if it is a projection. Call it before the change that makes the projection wrong.
+    pub(crate) async fn mark_damaged(&self, type_id: u32, cause: &str) -> Result<(), CallError> {
+        let view = Arc::clone(&self.catalog.load().view);
+        let is_marked =
+            view.queries.get(&type_id).is_some_and(|it| it.projection.status.damage.is_some());
+        if is_marked || view.before_version_14 {
+            return Ok(());
+        }
+        let mark = self.update(type_id, |queries| {
+            queries.projection.mark_damaged(cause);
+            Ok(())
+        });
+        mark.await
+    }
 }
 
-pub(super) fn ensure_secret(of: &mut TypeQueries) {
+pub(crate) fn ensure_secret(of: &mut TypeQueries) {
     if of.secret == Secret::default() {
         of.secret = Secret(rand::random());
     }

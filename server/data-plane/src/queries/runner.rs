@@ -3,7 +3,7 @@
 //! A query reads from one snapshot, so it counts each actor once, even if that actor's entry moves meanwhile. Large pages
 //! are evaluated on blocking threads, because the threads that receive queries also serve calls.
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::HashSet, sync::Arc, time::Duration};
 
 use callboard_query::{Execution, Interest, Page};
 use callboard_statestore::{Error, Scan, StateStore};
@@ -11,7 +11,7 @@ use callboard_types::{
     CallError, ErrorKind, Tick,
     actor_id::check_key,
     limits,
-    queries::{LOG_ACTION, QUERY_ACTION},
+    queries::{Incomplete, LOG_ACTION, QUERY_ACTION, TypeQueries},
 };
 use futures::future::OptionFuture;
 use metrics::{counter, histogram};
@@ -39,6 +39,8 @@ use crate::{
 
 /// How long a query waits for a build. The indexes of a small type are then usable right after its host has started.
 const BUILD_WAIT: Duration = Duration::from_secs(3);
+/// How long a declared query waits for its index before it reads all actors instead.
+const SCAN_WAIT: Duration = Duration::from_millis(250);
 /// The retry delay that a query suggests during a build, in milliseconds.
 const BUILD_RETRY_MS: u32 = 1_000;
 /// The fixed cost of evaluating a row, expressed in bytes of state.
@@ -54,6 +56,12 @@ fn scan_error(error: &Error) -> CallError {
     }
     tracing::warn!(%error, "a query failed to read the store");
     CallError::new(ErrorKind::Internal, "the query cannot read a stored actor; see the node's log")
+}
+
+/// Returns false if a build has counted more actors than a declared query may read.
+fn fits_scan_budget(of: &TypeRuntime) -> bool {
+    let mut builds = of.queries.current_indexes().filter_map(|index| index.build.as_ref());
+    builds.all(|build| build.total <= limits::QUERY_SCAN_ROWS_DEFAULT)
 }
 
 /// The result of a read.
@@ -72,6 +80,14 @@ struct Running {
     read: Read,
     audience: Audience,
     _permit: Option<OwnedSemaphorePermit>,
+}
+
+/// An execution that has all the rows that it needs.
+struct Scanned {
+    execution: Execution,
+    /// The approximate size of its input.
+    bytes: usize,
+    incomplete: Option<Incomplete>,
 }
 
 pub(super) struct Runner {
@@ -136,18 +152,25 @@ impl Runner {
             Some(on_topics) => on_topics,
             None => &mut ignore,
         };
+        let mut may_scan = false;
         let result = loop {
             let permit = OptionFuture::from(queue.map(Semaphore::acquire)).await;
             let result = match read.is_log() {
                 true => self.read_log(read, on_topics).await,
-                false => self.query(read, audience, on_topics).await,
+                false => self.query(read, audience, may_scan, on_topics).await,
             };
             drop(permit);
             match result {
                 Err(error) if error.kind == ErrorKind::IndexNotReady => {
-                    if timeout_at(began + BUILD_WAIT, catalog.changed()).await.is_err() {
+                    let can_scan = !may_scan && read.action != QUERY_ACTION;
+                    let wait = if can_scan { SCAN_WAIT } else { BUILD_WAIT };
+                    if timeout_at(began + wait, catalog.changed()).await.is_ok() {
+                        continue;
+                    }
+                    if !can_scan {
                         break Err(error.retry_after(BUILD_RETRY_MS));
                     }
+                    may_scan = true;
                 }
                 result => break result,
             }
@@ -187,6 +210,7 @@ impl Runner {
         &self,
         read: &Read,
         audience: &Audience,
+        may_scan: bool,
         on_topics: OnTopics<'_>,
     ) -> Result<ReadResult, CallError> {
         let known = self.type_of(read)?;
@@ -205,12 +229,13 @@ impl Runner {
             Arc::new(Running { read: read.clone(), audience: audience.clone(), _permit: permit });
         let planning = Arc::clone(&shared);
         let (execution, uses_time) = off_thread(move || {
-            let (request, caller) =
-                (planning.read.request(&of)?, planning.audience.principal.as_deref());
-            Ok((
-                Execution::new(of.compiled.readable()?, &request, caller, now)?,
-                request.query().uses_time(),
-            ))
+            let mut request = planning.read.request(&of)?;
+            if may_scan && fits_scan_budget(&of) {
+                request.allow_scan();
+            }
+            let table = of.compiled.readable(&planning.read.action)?;
+            let caller = planning.audience.principal.as_deref();
+            Ok((Execution::new(table, &request, caller, now)?, request.query().uses_time()))
         })
         .await?;
         let of_type = Topic::of_type(&read.target.system, &read.target.actor_type);
@@ -219,10 +244,10 @@ impl Runner {
             Interest::Keys(keys) => keys.iter().map(|key| of_type.of_key(key)).collect(),
             Interest::Topics(hashes) => hashes.into_iter().map(Topic::of_hash).collect(),
         });
-        let (execution, bytes) = self.scan(execution, &shared).await?;
+        let Scanned { execution, bytes, incomplete } = self.scan(execution, &shared).await?;
         off_thread_if_large(bytes, move || {
             let _running = shared;
-            let page = execution.finish()?;
+            let page = execution.finish()?.marked(incomplete);
             counter!(QUERY_SCANNED_TOTAL).increment(page.scanned());
             Ok(ReadResult {
                 payload: page.encode().into(),
@@ -234,14 +259,16 @@ impl Runner {
         .await
     }
 
-    /// Passes rows to an execution until it has enough. Also returns the approximate size of its input.
+    /// Passes rows to an execution until it has enough.
     async fn scan(
         &self,
         mut execution: Execution,
         shared: &Arc<Running>,
-    ) -> Result<(Execution, usize), CallError> {
+    ) -> Result<Scanned, CallError> {
         let read = &shared.read;
-        self.check_usable(read, execution.index())?;
+        let before = self.check_usable(read, execution.index())?;
+        let mut incomplete = before.projection.incomplete();
+        let mut is_rebuilding = before.projection.status.switch.is_some();
         let mut snapshot = self.store.snapshot().await.map_err(|error| read_error(&error))?;
         let (mut is_first, mut bytes) = (true, 0);
         while let Some(callboard_query::Read { index, from, to, descending, limit }) =
@@ -253,7 +280,9 @@ impl Runner {
             let found = snapshot.scan(&scan).await.map_err(|error| scan_error(&error))?;
             if std::mem::take(&mut is_first) {
                 // The database may take its snapshot only with the first statement, after any delay.
-                self.check_usable(read, execution.index())?;
+                let after = self.check_usable(read, execution.index())?;
+                incomplete = after.projection.incomplete().or(incomplete);
+                is_rebuilding |= after.projection.status.switch.is_some();
             }
             let shared = Arc::clone(shared);
             // The parameters count for each row, because each row may be compared with all of them.
@@ -267,22 +296,26 @@ impl Runner {
                     .rows
                     .iter()
                     .map(|row| (&*row.value, document(&row.key, row.state.as_ref(), &row.tags)));
+                // An actor that only the next generation has is stored without a state.
+                let unfilled = found.rows.iter().filter(|row| is_rebuilding && row.state.is_none());
+                let unfilled: HashSet<&str> = unfilled.map(|row| row.key.as_str()).collect();
                 execution.feed(&rows.collect::<Vec<_>>(), found.more, &|key| {
-                    shared.audience.sees(&shared.read, key)
+                    !unfilled.contains(key) && shared.audience.sees(&shared.read, key)
                 })?;
                 Ok(execution)
             })
             .await?;
         }
-        Ok((execution, bytes))
+        Ok(Scanned { execution, bytes, incomplete })
     }
 
-    /// Checks that commits still maintain the index, and that the type is not an incomplete projection.
-    fn check_usable(&self, read: &Read, index: Option<u64>) -> Result<(), CallError> {
+    /// Checks that commits still maintain the index, and that the type is not a projection in its first build. Returns the
+    /// current metadata.
+    fn check_usable(&self, read: &Read, index: Option<u64>) -> Result<Arc<TypeQueries>, CallError> {
         let of = self.type_of(read)?;
         // The build waits for the projection's own turns, so these must not wait for the build.
         let text = if let Some(build) =
-            of.queries.projection.build().filter(|_| !read.is_from_own_type)
+            of.queries.projection.blocking_build().filter(|_| !read.is_from_own_type)
         {
             let name = &of.view.name;
             // The build's error is left out, because it can name an actor that the caller may not see.
@@ -295,7 +328,7 @@ impl Runner {
         } else if index.is_some_and(|id| of.queries.current_indexes().all(|index| index.id != id)) {
             "the query's index has just been removed. Retry the query".to_owned()
         } else {
-            return Ok(());
+            return Ok(Arc::clone(&of.queries));
         };
         Err(CallError::new(ErrorKind::IndexNotReady, text))
     }

@@ -9,6 +9,7 @@ use std::{
 };
 
 use callboard_proto::peer::v1::{WatchCommitsRequest, WatchCommitsResponse};
+use callboard_types::queries::Queries;
 use futures::StreamExt as _;
 use tokio::{sync::Notify, time::sleep};
 use tokio_util::task::AbortOnDropHandle;
@@ -113,6 +114,7 @@ impl Wakeups {
 
     async fn follow_peers(self: &Arc<Self>, peers: &Peers, mut catalog: CatalogReader) {
         let mut tasks = HashMap::new();
+        let mut known = Arc::clone(&catalog.load().view.queries);
         loop {
             let (view, mut before) = (Arc::clone(&catalog.load().view), std::mem::take(&mut tasks));
             let others = view.nodes.iter().filter(|node| node.id != view.node);
@@ -125,9 +127,10 @@ impl Wakeups {
                 tasks.insert(peer, task);
             }
             // A node that has failed may not have reported its last commits.
-            if before.drain().count() > 0 {
+            if before.drain().count() > 0 || results_may_differ(&known, &view.queries) {
                 self.wake_all();
             }
+            known = Arc::clone(&view.queries);
             catalog.changed().await;
         }
     }
@@ -142,4 +145,15 @@ impl Wakeups {
             sleep(RECONNECT_DELAY).await;
         }
     }
+}
+
+/// Returns true if the text of a query or the mark of a projection has changed, which no commit reports.
+fn results_may_differ(before: &Queries, after: &Queries) -> bool {
+    before.iter().any(|(type_id, old)| {
+        after.get(type_id).is_some_and(|new| {
+            new.revision != old.revision
+                && (new.queries != old.queries
+                    || new.projection.incomplete() != old.projection.incomplete())
+        })
+    })
 }

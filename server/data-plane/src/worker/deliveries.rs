@@ -12,7 +12,10 @@ use callboard_types::{ActorId, CallError, Durability, Epoch, ErrorKind, Millis, 
 use prost::Message as _;
 use tokio::sync::mpsc;
 
-use super::context::Context;
+use super::{
+    context::Context,
+    skipped_changes::{SkippedChanges, unmarked_projection},
+};
 use crate::{
     activation::{
         machine::{TurnCall, TurnOutputs},
@@ -28,6 +31,7 @@ use crate::{
         dead_letter::DeadLetterBody,
         machine::{Deliveries, Effect, FailedDelivery, Now, OutboxDepth, Page},
     },
+    ports::Directory,
     store::{OutboxRead, ReadJob, WriteJob},
 };
 
@@ -68,6 +72,7 @@ pub(super) struct DeliveryRunner {
     machine: Deliveries,
     results: mpsc::Sender<DeliveryOutcome>,
     broadcasts: Arc<dyn BroadcastQueue>,
+    skipped: SkippedChanges,
     /// Operators who are waiting for a cancelled row to be deleted, by the ticket of the deletion.
     cancellations: BTreeMap<u64, ReplyTo>,
     /// A buffer for effects, which is reused between steps to avoid an allocation.
@@ -86,6 +91,7 @@ impl DeliveryRunner {
     /// Creates a runner that may use `memory` bytes. Also returns the channel on which the results of attempts arrive.
     pub(super) fn new(
         broadcasts: Arc<dyn BroadcastQueue>,
+        directory: Arc<dyn Directory>,
         memory: u64,
     ) -> (Self, mpsc::Receiver<DeliveryOutcome>) {
         let (results, receiver) = mpsc::channel(limits::DELIVERIES_IN_FLIGHT_MAX);
@@ -93,6 +99,7 @@ impl DeliveryRunner {
             machine: Deliveries::with_memory_limit(memory),
             results,
             broadcasts,
+            skipped: SkippedChanges::new(directory),
             cancellations: BTreeMap::new(),
             effects: Vec::new(),
         };
@@ -109,7 +116,8 @@ impl DeliveryRunner {
     }
 
     pub(super) fn next_wake(&self, cx: &Context) -> Tick {
-        self.machine.next_wake(now(cx)).minus_millis(cx.round.offset_ms)
+        let due = self.machine.next_wake(now(cx)).minus_millis(cx.round.offset_ms);
+        due.min(self.skipped.next_wake())
     }
 
     pub(super) fn activity(&self, cx: &Context) -> Activity {
@@ -119,6 +127,9 @@ impl DeliveryRunner {
     /// Starts the attempts and reads that are due. Called at the end of each round.
     pub(super) fn advance(&mut self, cx: &mut Context) {
         self.machine.pause(!cx.round.leased);
+        for result in self.skipped.take_due(cx.round.now) {
+            self.on_attempt_result(cx, result);
+        }
         self.step(cx, |machine, now, fx| machine.poll(now, fx));
         if let Some(type_id) = self.machine.dead_letters.begin_count(cx.round.now) {
             match cx.shards.actor_type(type_id) {
@@ -223,7 +234,14 @@ impl DeliveryRunner {
 
     // === results ===
 
-    pub(super) fn on_attempt_result(&mut self, cx: &mut Context, result: &DeliveryOutcome) {
+    pub(super) fn on_attempt_result(&mut self, cx: &mut Context, result: DeliveryOutcome) {
+        if let Err(error) = &result.outcome
+            && let Some(attempt) = self.machine.attempt(result.ticket, now(cx))
+            && let Some(projection) =
+                unmarked_projection(cx.shards.catalog(), attempt.item, error, cx.round.wall)
+        {
+            return self.skipped.hold(result, projection, cx.round.now);
+        }
         self.step(cx, |machine, now, fx| {
             machine.on_result(result.ticket, &result.outcome, now, fx);
         });

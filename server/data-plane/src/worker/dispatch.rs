@@ -88,7 +88,7 @@ impl Dispatcher {
         }
         // Send fewer turns at once if the state is large, because the host returns the whole state with each result.
         let state = entry.activation.state().0;
-        let state_bytes = state.map_or(0, |state| state.data.len());
+        let state_bytes = entry.activation.state_bytes();
         let by_size = (limits::PAYLOAD_BYTES_MAX / state_bytes.max(1)).max(1);
         let init = actor_type.runtime.definition.init_action();
         let wanted = RunRequirements {

@@ -52,7 +52,7 @@ impl MemoryMonitor {
         for slot in slots {
             executor.step_untouched(slot, |activation, env, _| {
                 if let Some(since) = activation.idle_since(env) {
-                    let state = activation.state().0.map_or(0, |state| state.data.len());
+                    let state = activation.state_bytes();
                     idle.push((since, slot, (state + limits::MEMORY_PER_ACTOR_BYTES) as u64));
                 }
             });

@@ -4,8 +4,8 @@ use std::{collections::VecDeque, net::SocketAddr, pin::Pin};
 
 use callboard_proto::{
     host::v1::{
-        ConnectRequest, ConnectResponse, HostFrame, Limits, NodeFrame, Registered, Turn, TurnRun,
-        Welcome,
+        ConnectRequest, ConnectResponse, HostFrame, Limits, NodeFrame, Register, Registered, Turn,
+        TurnRun, Welcome,
         host_frame::Frame as FromHost,
         host_service_server::{HostService, HostServiceServer},
         node_frame::Frame as ToHost,
@@ -49,6 +49,8 @@ pub(super) struct Session {
     received: VecDeque<HostFrame>,
     to: mpsc::Sender<Result<ConnectResponse, Status>>,
     credits: usize,
+    /// The program's registration, with only the type that is being checked.
+    pub(super) registration: Register,
 }
 
 struct Host {
@@ -98,7 +100,14 @@ impl HostService for Host {
     ) -> Result<Response<Self::ConnectStream>, Status> {
         let (to, stream) = mpsc::channel(QUEUE);
         let (address, received) = (self.address, VecDeque::new());
-        let session = Session { address, from: request.into_inner(), received, to, credits: 1 };
+        let session = Session {
+            address,
+            from: request.into_inner(),
+            received,
+            to,
+            credits: 1,
+            registration: Register::default(),
+        };
         let taken = self.sessions.send(session).await;
         taken.map_err(|_| Status::unavailable("the check is over"))?;
         Ok(Response::new(Box::pin(ReceiverStream::new(stream))))
@@ -122,7 +131,7 @@ impl Session {
                     self.credits = hello.credits as usize;
                     self.send_frame(ToHost::Welcome(welcome(self.address))).await?;
                 }
-                FromHost::Register(register) => {
+                FromHost::Register(mut register) => {
                     let in_system =
                         if register.system.is_empty() { "default" } else { &register.system };
                     let offers = in_system == system
@@ -131,6 +140,8 @@ impl Session {
                     let registered = Registered { register_id, error: None, view_version: 1 };
                     self.send_frame(ToHost::Registered(registered)).await?;
                     if offers {
+                        register.types.retain(|offered| offered.name == actor_type);
+                        self.registration = register;
                         return Ok(true);
                     }
                 }

@@ -4,11 +4,11 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use callboard_types::{
     CallError, ErrorKind, TypeView,
-    queries::{Build, Feed, TypeQueries},
+    queries::{Build, Feed, Tracking, TypeQueries},
 };
 use serde::{Deserialize, Serialize};
 
-use crate::machine::{Machine, limit_reached};
+use crate::machine::{Command, Machine, command::TRACKING_VERSION, limit_reached};
 
 /// The maximum encoded size of one type's metadata. Each progress report of a build replicates all of it.
 const TYPE_BYTES_MAX: usize = 512 * 1024;
@@ -25,7 +25,32 @@ pub struct SetQueries {
     pub queries: Arc<TypeQueries>,
 }
 
+/// Replaces the metadata together with the parts that [`SetQueries`] does not encode.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SetTrackedQueries {
+    base: SetQueries,
+    tracking: Tracking,
+}
+
+impl SetTrackedQueries {
+    pub(super) fn run(mut self, machine: &mut Machine) -> Result<bool, CallError> {
+        Arc::make_mut(&mut self.base.queries).replace_tracking(self.tracking);
+        self.base.run(machine)
+    }
+}
+
 impl SetQueries {
+    /// Returns the oldest command that can store this value.
+    #[must_use]
+    pub fn command(type_id: u32, mut queries: TypeQueries) -> Command {
+        let tracking = queries.replace_tracking(Tracking::default());
+        let base = Self { type_id, queries: Arc::new(queries) };
+        if tracking == Tracking::default() {
+            return Command::SetQueries(base);
+        }
+        Command::SetTrackedQueries(SetTrackedQueries { base, tracking })
+    }
+
     pub(super) fn run(self, machine: &mut Machine) -> Result<bool, CallError> {
         let Some(view) = machine.type_by_id(self.type_id) else {
             return Err(CallError::new(ErrorKind::UnknownType, "the type has been removed"));
@@ -48,8 +73,12 @@ impl SetQueries {
     }
 
     fn check_size(&self, machine: &Machine) -> Result<(), CallError> {
-        let size =
-            |queries: &TypeQueries| postcard::experimental::serialized_size(queries).unwrap_or(0);
+        let size = |queries: &TypeQueries| {
+            let tracking =
+                queries.tracking().map(|it| postcard::experimental::serialized_size(&it));
+            postcard::experimental::serialized_size(queries).unwrap_or(0)
+                + tracking.and_then(Result::ok).unwrap_or(0)
+        };
         let own = size(&self.queries);
         if own > TYPE_BYTES_MAX {
             return Err(limit_reached(
@@ -90,8 +119,14 @@ impl SetQueries {
 
     /// Returns the commands that restart every build after a restore. Backups have no index entries, and restored
     /// metadata may be older than the store. Repeating a build is harmless.
-    pub(crate) fn after_restore(machine: &Machine) -> impl Iterator<Item = Self> {
-        machine.types().filter_map(|view| {
+    ///
+    /// `damage` marks every projection. Set it unless the metadata and the store come from the same moment.
+    pub(crate) fn after_restore(
+        machine: &Machine,
+        damage: Option<&str>,
+    ) -> impl Iterator<Item = Command> {
+        let damage = damage.filter(|_| machine.admits_version(TRACKING_VERSION));
+        machine.types().filter_map(move |view| {
             let mut queries = TypeQueries::clone(machine.queries.get(&view.id)?);
             queries.revision += 1;
             // No commit is in progress, so the build need not wait until the shards have owners again.
@@ -103,7 +138,13 @@ impl SetQueries {
             for feed in &mut projection.feeds {
                 *feed = Feed::new(feed.id, feed.source.clone());
             }
-            Some(Self { type_id: view.id, queries: Arc::new(queries) })
+            let status = &mut projection.status;
+            status.switch = status.switch.take().map(|_| Build::default());
+            status.is_serving = status.switch.is_some();
+            if let Some(cause) = damage {
+                projection.mark_damaged(cause);
+            }
+            Some(Self::command(view.id, queries))
         })
     }
 }
@@ -111,13 +152,15 @@ impl SetQueries {
 #[cfg(test)]
 mod tests {
     use callboard_types::{
-        TypeDefinition,
-        queries::{DeclaredQuery, Index, LogSettings, Projection, Secret, Source},
+        NodeId, TypeDefinition,
+        deployment::{Deployment, Origin, Release},
+        queries::{
+            DeclaredQuery, Index, LogSettings, Projection, ProjectionStatus, Secret, Source,
+        },
     };
 
     use super::*;
     use crate::machine::{
-        Command,
         command::fixtures::{machine, register, view},
         stored::Stored,
     };
@@ -190,8 +233,10 @@ mod tests {
                 feeds: vec![Feed::new(3, source)],
                 declared: Vec::new(),
                 removed: ["R".to_owned()].into(),
+                status: ProjectionStatus::default(),
             },
             log: LogSettings { max_entries: 4, max_age_ms: 5, internal: true },
+            deployment: Deployment::default(),
         };
         let parts: [&[u8]; 6] = [
             &[27, 7, 1],
@@ -201,7 +246,50 @@ mod tests {
             b"\x02\x00\x01\x03\x01S\x01a\x01k\x01\x01f\x01\x01b\x01\x00\x00\x01\x01R",
             &[4, 5, 1],
         ];
-        let command = Command::SetQueries(SetQueries { type_id: 7, queries: Arc::new(queries) });
-        assert_eq!(postcard::to_stdvec(&command), Ok(parts.concat()));
+        assert_eq!(postcard::to_stdvec(&SetQueries::command(7, queries)), Ok(parts.concat()));
+    }
+
+    fn tracked() -> TypeQueries {
+        let mut queries = TypeQueries { revision: 1, ..TypeQueries::default() };
+        let release = Release {
+            id: 2,
+            text_hash: 3,
+            version: "v".into(),
+            nodes: [NodeId(4)].into(),
+            is_retired: true,
+        };
+        let origin = Origin { release: 2, indexes: vec![5], previous_indexes: vec![6] };
+        queries.deployment = Deployment {
+            releases: vec![release],
+            active: Some(2),
+            origins: [("q".to_owned(), origin)].into(),
+        };
+        queries.projection.status = ProjectionStatus {
+            is_serving: true,
+            switch: Some(Build::default()),
+            damage: Some("d".into()),
+        };
+        queries
+    }
+
+    #[test]
+    fn the_encoding_of_command_version_14_is_frozen() {
+        let parts: [&[u8]; 4] = [
+            &[28, 7, 1],
+            &[0; 43],
+            b"\x01\x02\x03\x01v\x01\x04\x01\x01\x02\x01\x01q\x02\x01\x05\x01\x06",
+            b"\x01\x01\x00\x00\x00\x00\x00\x01\x01d",
+        ];
+        assert_eq!(postcard::to_stdvec(&SetQueries::command(7, tracked())), Ok(parts.concat()));
+    }
+
+    #[test]
+    fn a_follower_stores_the_same_releases_and_status_as_the_leader() {
+        let mut machine = machine();
+        machine.apply(register(1, vec![TypeDefinition::new("A")]));
+        let type_id = view(&machine, "A").id;
+        let sent = postcard::to_stdvec(&SetQueries::command(type_id, tracked())).unwrap();
+        machine.apply(postcard::from_bytes(&sent).unwrap()).outcome.unwrap();
+        assert_eq!(*machine.queries[&type_id], tracked());
     }
 }

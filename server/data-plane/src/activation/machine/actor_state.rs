@@ -5,7 +5,7 @@ use callboard_statestore::{ActorCommit, ActorRecord, HistoryCutoff, HistoryInser
 use callboard_types::{Durability, Millis, Revision};
 use thin_vec::ThinVec;
 
-use super::{Env, Extension};
+use super::{Env, Extension, generation::Generations};
 use crate::{
     activation::{changes::Change, log::ActorLog},
     deliveries::Output,
@@ -109,7 +109,10 @@ impl ActorState {
         self.tags = Bytes::new();
         self.deleted_at = self.revision;
         self.new_history.clear();
-        self.extension.iter_mut().for_each(|extension| extension.log.clear());
+        if let Some(extension) = &mut self.extension {
+            extension.log.clear();
+            extension.generations.delete_next();
+        }
         self.prune_below = self.revision;
     }
 
@@ -131,6 +134,48 @@ impl ActorState {
 
     pub(super) fn log_mut(&mut self) -> &mut ActorLog {
         &mut self.extension.get_or_insert_default().log
+    }
+
+    pub(super) fn generations(&self) -> Option<&Generations> {
+        self.extension.as_ref().map(|extension| &extension.generations)
+    }
+
+    /// Returns true if the actor's state belongs to this generation of its projection.
+    pub(super) fn has_switched_to(&self, generation: u64) -> bool {
+        self.generations().is_some_and(|it| it.has_switched_to(generation))
+    }
+
+    /// Applies a turn's changes to the next state. `None` leaves a value unchanged.
+    pub(super) fn update_next(
+        &mut self,
+        generation: u64,
+        blob: Option<StateBlob>,
+        tags: Option<Bytes>,
+    ) {
+        let extension = self.extension.get_or_insert_default();
+        let next = extension.generations.next_mut(generation, extension.log.end());
+        if blob.is_some() {
+            next.blob = blob;
+        }
+        if let Some(tags) = tags {
+            next.tags = tags;
+        }
+    }
+
+    pub(super) fn delete_next(&mut self) {
+        self.extension.iter_mut().for_each(|extension| extension.generations.delete_next());
+    }
+
+    /// Replaces the data with that of a new generation. Returns false, and keeps the data, if the generation does not have
+    /// this actor.
+    pub(super) fn switch_to(&mut self, env: Env<'_>, generation: u64) -> bool {
+        self.remember(env);
+        let extension = self.extension.get_or_insert_default();
+        let Some(next) = extension.generations.switch_to(generation) else { return false };
+        extension.log.trim(next.log_start);
+        self.blob = next.blob;
+        self.tags = next.tags;
+        true
     }
 
     /// Keeps the data that is about to change, if indexes or projections need the difference.
@@ -184,8 +229,7 @@ impl ActorState {
     /// Encodes the end of the actor's row, which is empty for most actors.
     pub(super) fn encode_extension(&self) -> Vec<u8> {
         let stored = self.extension.as_ref().filter(|extension| extension.is_stored());
-        stored
-            .map_or_else(Vec::new, |it| postcard::to_stdvec(it).expect("plain data always encodes"))
+        stored.map_or_else(Vec::new, |extension| extension.encode())
     }
 
     /// Moves the changes of the log into a commit. Returns the data that the commit replaces, if it was remembered.

@@ -6,6 +6,7 @@ use super::{Activation, Effect, Env, QueuedCall, Work, completion::payload_of};
 use crate::{
     activation::operate::{AdminOperation, ImportOutcome, PastState, octets},
     call::Reply,
+    derived::RebuildStep,
 };
 
 impl Activation {
@@ -84,19 +85,44 @@ impl Activation {
     /// Deletes a projection's actor. A call that arrives late does nothing, because the actor may have new data by then.
     pub(super) fn clear(&mut self, env: Env<'_>, item: QueuedCall, fx: &mut Vec<Effect>) {
         let generation = env.derivations.generation.to_be_bytes();
-        if env.derivations.is_clearing && *item.call.argument.data == generation {
+        if env.derivations.rebuild == Some(RebuildStep::Clearing)
+            && *item.call.argument.data == generation
+        {
             return self.delete(env, item, fx);
         }
         self.settle(env, item, Ok(Reply::default()), (false, Vec::new()), fx);
     }
 
+    /// Replaces the state of a projection's actor with that of the new generation, or deletes the actor if the generation
+    /// does not have it. A call that arrives twice or late does nothing.
+    pub(super) fn switch(&mut self, env: Env<'_>, item: QueuedCall, fx: &mut Vec<Effect>) {
+        let generation = env.derivations.generation;
+        let is_wanted = *item.call.argument.data == generation.to_be_bytes();
+        if is_wanted && env.derivations.rebuild == Some(RebuildStep::Filling) {
+            let text = "the rebuild has not reached its last step at the actor's node";
+            let error = CallError::new(ErrorKind::ProjectionFailed, text);
+            return self.settle(env, item, Err(error), (false, Vec::new()), fx);
+        }
+        let switches = is_wanted
+            && env.derivations.rebuild == Some(RebuildStep::Switching)
+            && !self.state.has_switched_to(generation);
+        if switches {
+            let is_kept = self.state.switch_to(env, generation);
+            self.state.advance(env, true);
+            if !is_kept {
+                self.reset_to_deleted(env);
+            }
+        }
+        self.settle(env, item, Ok(Reply::default()), (switches, Vec::new()), fx);
+    }
+
     /// Deactivates an actor that was loaded only for an import or a build. Otherwise these would fill the memory and start
     /// the timers of actors that were never called.
     pub(super) fn deactivate_after_bulk(&mut self, env: Env<'_>) {
-        use AdminOperation::{Clear, Import, ImportLog, Project};
+        use AdminOperation::{Clear, Import, ImportLog, Project, Switch};
         let Some(busy) = self.busy.as_ref().filter(|busy| !busy.mailbox.is_empty()) else { return };
         let is_bulk = |item: &QueuedCall| {
-            matches!(item.work, Work::Admin(Import { .. } | ImportLog | Project | Clear))
+            matches!(item.work, Work::Admin(Import { .. } | ImportLog | Project | Clear | Switch))
         };
         if !env.keep_in_memory && busy.mailbox.iter().all(is_bulk) {
             self.queue_deactivation(env);

@@ -25,6 +25,7 @@ use crate::{
     },
     call::{Link, Outcome, Payload, Reply, ReplyExtras, ReplyTo},
     deliveries::Output,
+    derived::RebuildStep,
 };
 
 /// The delay before a failed initialisation is retried automatically, in milliseconds.
@@ -84,7 +85,9 @@ impl Activation {
         let SideEffectPlan { outputs, timers, log, link, checkpoint, deactivate, delete } = planned;
         self.state.append_log(env, log);
         self.outcomes.timers.apply(timers, env.advanced_wall());
-        if delete {
+        if delete && self.run_generation().is_some() {
+            self.state.delete_next();
+        } else if delete {
             self.reset_to_deleted(env);
         }
         let forgotten = planted::is(Bug::NoStoredOutcome)
@@ -245,6 +248,10 @@ impl Activation {
         }
     }
 
+    fn run_generation(&self) -> Option<u64> {
+        self.busy.as_ref()?.run_generation
+    }
+
     fn apply_state_change(
         &mut self,
         env: Env<'_>,
@@ -254,6 +261,17 @@ impl Activation {
     ) {
         if env.definition.kind == Kind::Pooled {
             // Pool instances are interchangeable, so they keep no state.
+            return;
+        }
+        if let Some(generation) = self.run_generation() {
+            self.state.update_next(generation, state, tags);
+            // The switch scans only the actors that were stored when it began, so from then on a turn switches its actor.
+            if generation == env.derivations.generation
+                && env.derivations.rebuild != Some(RebuildStep::Filling)
+            {
+                self.state.switch_to(env, generation);
+                self.busy_mut().run_generation = None;
+            }
             return;
         }
         let changed = state.is_some() || tags.is_some();

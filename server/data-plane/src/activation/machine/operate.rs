@@ -33,6 +33,7 @@ impl Activation {
             AdminOperation::ImportLog => Self::import_log,
             AdminOperation::Project => Self::project,
             AdminOperation::Clear => Self::clear,
+            AdminOperation::Switch => Self::switch,
         };
         let item = busy.mailbox.pop_front().expect("the mailbox is not empty");
         execute(self, env, item, fx);

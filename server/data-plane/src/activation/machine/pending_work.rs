@@ -46,6 +46,8 @@ pub(super) struct PendingWork {
     /// The host session that is executing the current run.
     pub(super) session: SessionId,
     pub(super) run: VecDeque<RunningTurn>,
+    /// The generation on whose next state the current run executes, or `None` if it executes on the actor's state.
+    pub(super) run_generation: Option<u64>,
     /// The flow-control window, if the run is a single streaming turn that has a reader.
     pub(super) window: Option<Window>,
     /// The node's estimate of when the first turn of the run started.

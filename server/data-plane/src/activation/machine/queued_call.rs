@@ -80,6 +80,12 @@ impl QueuedCall {
         crate::activation::changes::generation_of(&self.call).filter(|_| self.call.delivery)
     }
 
+    /// Returns true if the call takes part in a rebuild: it is a change, or the projection's own actors have made it.
+    pub(super) fn follows_changes(&self, projection: &str) -> bool {
+        let caller = self.call.lineage.as_ref().and_then(|lineage| lineage.caller.as_ref());
+        self.change_generation().is_some() || caller.is_some_and(|it| *it.actor_type == *projection)
+    }
+
     pub(super) fn new(call: Call, work: Work, now: Tick) -> Self {
         Self {
             call: Box::new(call),

@@ -12,6 +12,7 @@ use crate::{
     activation::{named_timers::is_timer_call, operate::AdminOperation, workflow::Workflow},
     call::{Call, Metadata, Payload, ReplyTo},
     deliveries::outcome_call,
+    derived::RebuildStep,
 };
 
 /// The interval at which the outcomes of a running turn's calls are renewed, in milliseconds.
@@ -88,11 +89,31 @@ impl Activation {
         if self.busy.as_ref().is_some_and(|busy| !busy.run.is_empty()) {
             return 0;
         }
+        let generation = self.generation_of_next_run(env);
+        let next_state = |generation| self.state.generations()?.next(generation);
+        if generation.is_some_and(|generation| next_state(generation).is_none()) {
+            self.init.require_again(env);
+        }
         if self.init.is_pending() {
             return usize::from(self.wants_init(env));
         }
         let busy = self.busy.as_ref().filter(|busy| busy.paused_until(env.now).is_none());
-        busy.map_or(0, |busy| count_ready(env, busy))
+        busy.map_or(0, |busy| count_ready(env, busy, self.unswitched_generation(env)))
+    }
+
+    /// Returns the generation that a rebuild is filling, unless this actor has switched to it.
+    fn unswitched_generation(&self, env: Env<'_>) -> Option<u64> {
+        let step = env.derivations.rebuild?;
+        let generation = env.derivations.generation;
+        (step != RebuildStep::Clearing && !self.state.has_switched_to(generation))
+            .then_some(generation)
+    }
+
+    /// Returns the generation on whose next state the first call in the mailbox must run.
+    fn generation_of_next_run(&self, env: Env<'_>) -> Option<u64> {
+        let generation = self.unswitched_generation(env)?;
+        let first = self.busy.as_ref()?.mailbox.front()?;
+        first.follows_changes(&env.definition.name).then_some(generation)
     }
 
     fn wants_init(&self, env: Env<'_>) -> bool {
@@ -117,7 +138,9 @@ impl Activation {
             return 0;
         }
         let init = self.init.next_attempt(env, self.state.revision());
+        let generation = self.generation_of_next_run(env);
         let busy = self.busy.get_or_insert_with(Box::default);
+        busy.run_generation = generation;
         busy.session = session;
         (busy.head_began, busy.head_since) = (env.now, env.now);
         busy.renew_at = env.now.plus_millis(RENEW_INTERVAL_MS);
@@ -165,7 +188,26 @@ impl Activation {
         busy.map_or(0, |busy| now.micros_since(busy.head_since))
     }
 
-    /// Returns the state and encoded tags that the next turn starts from.
+    /// Returns the state and encoded tags that the current run starts from. They differ from the actor's own during a
+    /// rebuild.
+    #[must_use]
+    pub fn run_state(&self) -> (Option<&StateBlob>, &Bytes) {
+        static NO_TAGS: Bytes = Bytes::new();
+        let Some(generation) = self.busy.as_ref().and_then(|busy| busy.run_generation) else {
+            return self.state();
+        };
+        let next = self.state.generations().and_then(|it| it.next(generation));
+        next.map_or((None, &NO_TAGS), |next| (next.blob.as_ref(), &next.tags))
+    }
+
+    /// Returns the size of the actor's state, and of the next state that a rebuild fills.
+    #[must_use]
+    pub fn state_bytes(&self) -> usize {
+        let next = self.state.generations().map_or(0, |it| it.next_bytes());
+        self.state.blob().map_or(0, |state| state.data.len()) + next
+    }
+
+    /// Returns the actor's state and encoded tags after its most recent turn.
     #[must_use]
     pub fn state(&self) -> (Option<&StateBlob>, &Bytes) {
         (self.state.blob(), self.state.tags())
@@ -354,12 +396,15 @@ impl Activation {
     }
 }
 
-fn count_ready(env: Env<'_>, busy: &PendingWork) -> usize {
+fn count_ready(env: Env<'_>, busy: &PendingWork, unswitched: Option<u64>) -> usize {
     let undurable = busy.settled.iter().filter(|settled| settled.undurable).count();
     if undurable >= limits::SPECULATION_DEPTH_MAX {
         return 0;
     }
     let (mut ready, mut bytes) = (0, 0);
+    let uses_next_state =
+        |item: &QueuedCall| unswitched.is_some() && item.follows_changes(&env.definition.name);
+    let first_uses_next_state = busy.mailbox.front().is_some_and(uses_next_state);
     for item in busy.mailbox.iter().take(limits::RUN_TURNS_MAX) {
         bytes += item.call.argument.data.len();
         if ready > 0 && bytes > limits::PAYLOAD_BYTES_MAX {
@@ -369,6 +414,8 @@ fn count_ready(env: Env<'_>, busy: &PendingWork) -> usize {
             _ if item.checking || item.moves_to_backlog || item.not_before != Tick::default() => {
                 break;
             }
+            // All turns of a run share one state.
+            _ if uses_next_state(item) != first_uses_next_state => break,
             // A timer's call must start a new run, because an earlier turn of this run could cancel the timer.
             _ if ready > 0 && is_timer_call(&item.call) => break,
             Work::Turn { alone, .. } if alone || env.streams(&item.call.action) => {

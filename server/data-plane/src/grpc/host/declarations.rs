@@ -1,59 +1,76 @@
-//! Keeps the replicated indexes, queries and sources in step with the declarations of the connected hosts.
+//! Runs the state machine for declarations whenever the hosts, the rollout or the metadata of a type change.
 
 use std::{
-    collections::{BTreeMap, HashMap},
+    collections::{BTreeMap, BTreeSet, HashMap},
     sync::Arc,
     time::Duration,
 };
 
 use callboard_types::{
-    CallError, ErrorKind, Millis, SessionId, Tick, TypeDefinition, TypeView, limits,
-    queries::TypeQueries,
+    CallError, ErrorKind, Millis, NodeState, SessionId, Tick, TypeView, limits,
+    queries::{Tracking, TypeQueries},
 };
+use tokio::{sync::Mutex, time::sleep};
 
 use super::{Sessions, schemas::HostSchema};
 use crate::{
-    declarations::machine::{Declared, Undeclared},
-    queries::metadata::{MetadataWriter, is_coordinator, new_id},
+    declarations::machine::{Delayed, Situation, Timers},
+    queries::metadata::{MetadataWriter, ensure_secret, is_coordinator, new_id},
 };
 
-/// The interval at which the metadata is compared with the declarations.
+/// The longest interval between two reviews.
 const REVIEW_INTERVAL: Duration = Duration::from_secs(1);
-/// How long a declaration that no host has is left in place, in milliseconds. Its host may not have reached this node yet.
-const SETTLE_MS: u64 = 5_000;
+/// The shortest interval. It limits the work while the catalog changes often.
+const REVIEW_PAUSE: Duration = Duration::from_millis(20);
+/// The cause that marks a projection whose actors are older than its metadata.
+const UNKNOWN_ACTORS: &str = "the store already had actors of this type when it was registered, as after a recovery \
+    without a backup, so its sources may be counted twice";
+
+/// How long the hosts must agree on a change before it is applied.
+#[derive(Clone, Copy, Debug)]
+pub struct Delays {
+    /// The delay until an earlier release replaces a later one that has no host any more.
+    pub rollback: Duration,
+    /// The delay until an index, a query or log entries are removed.
+    pub removal: Duration,
+}
+
+/// What the store held when a type was registered for the first time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum StoredActors {
+    /// The type was registered before.
+    NotChecked,
+    None,
+    /// The store had actors at this time.
+    Found(Millis),
+}
+
+impl Default for Delays {
+    fn default() -> Self {
+        let delay = Duration::from_millis(limits::UNDECLARED_KEPT_MS);
+        Self { rollback: delay, removal: delay }
+    }
+}
 
 /// Cheap to clone.
 #[derive(Clone, Debug)]
 pub(crate) struct Reconciler {
-    pub(crate) sessions: Sessions,
+    sessions: Sessions,
     pub(crate) metadata: MetadataWriter,
+    delays: Delays,
+    /// Held while a type is changed, so that no review reports a host as absent in the middle of its registration.
+    changing: Arc<Mutex<()>>,
 }
 
-/// How long the metadata of a type has differed from the declarations.
-#[derive(Debug, Default)]
-struct Differences {
-    outdated_since: Option<Tick>,
-    undeclared_since: HashMap<Undeclared, Tick>,
-}
-
-fn declared<'a>(hosts: impl IntoIterator<Item = &'a Arc<HostSchema>>) -> Declared<'a> {
-    Declared(hosts.into_iter().map(|host| &host.declarations).collect())
-}
-
-/// Adds the hosts' declarations, except queries of older hosts that would hide an action of the latest registration.
-fn add_missing(
-    all: &Declared<'_>,
-    to: &mut TypeQueries,
-    latest: &TypeDefinition,
-) -> Result<(), CallError> {
-    all.add_missing(to, Millis::now(), new_id)?;
-    to.queries.retain(|name, _| !latest.actions.contains_key(name));
-    Ok(())
-}
+/// The hosts of one type by session id.
+type TypeHosts = BTreeMap<u64, Arc<HostSchema>>;
 
 impl Reconciler {
-    /// Returns the registrations of a type by session id.
-    fn hosts(&self, type_id: u32) -> BTreeMap<u64, Arc<HostSchema>> {
+    pub(crate) fn new(sessions: Sessions, metadata: MetadataWriter, delays: Delays) -> Self {
+        Self { sessions, metadata, delays, changing: Arc::default() }
+    }
+
+    fn hosts(&self, type_id: u32) -> TypeHosts {
         let sessions = self.sessions.all();
         sessions
             .iter()
@@ -61,105 +78,214 @@ impl Reconciler {
             .collect()
     }
 
-    /// Applies the declarations of a host that is registering. As for actions, the latest registration of a query wins.
+    /// Runs a step of the state machine on a type's metadata, with the newest rollout.
+    fn step<T>(
+        &self,
+        type_id: u32,
+        hosts: &TypeHosts,
+        queries: &mut TypeQueries,
+        step: impl FnOnce(Situation<'_>, &mut TypeQueries) -> T,
+    ) -> T {
+        let view = Arc::clone(&self.metadata.catalog.load().view);
+        let live = view.nodes.iter().filter(|node| node.state != NodeState::Down);
+        let live_nodes: BTreeSet<_> = live.map(|node| node.id).collect();
+        let evolution = view.evolutions.get(&type_id).cloned().unwrap_or_default();
+        let situation = Situation {
+            node: view.node,
+            live_nodes: &live_nodes,
+            hosts: hosts.values().map(|host| &host.release).collect(),
+            rollout: &evolution.rollout,
+            now: Millis::now(),
+            is_empty: false,
+            adds_sources: true,
+        };
+        let result = step(situation, queries);
+        if view.before_version_14 {
+            // Without stored releases, the queries in effect stay for as long as a connected host declares them.
+            queries.replace_tracking(Tracking::default());
+        }
+        result
+    }
+
+    /// Applies the declarations of a host that is registering, and adds the type to its session.
     pub(super) async fn register(
         &self,
         type_id: u32,
         session: SessionId,
         host: &Arc<HostSchema>,
+        stored: StoredActors,
     ) -> Result<(), CallError> {
-        let mut others = self.hosts(type_id);
-        others.remove(&session.0);
-        let all = declared(others.values().chain([host]));
+        let _changing = self.changing.lock().await;
+        let mut hosts = self.hosts(type_id);
+        hosts.insert(session.0, Arc::clone(host));
         let update = self.metadata.update(type_id, |queries| {
-            queries.queries.extend(host.declarations.queries.clone());
-            queries.projection.declared.clone_from(&host.declarations.sources);
-            all.replace_outdated(queries);
-            add_missing(&all, queries, &host.candidate.definition)
+            self.step(type_id, &hosts, queries, |situation, queries| {
+                let is_empty = stored == StoredActors::None;
+                let situation = Situation { is_empty, ..situation };
+                match self.delays.rollback.is_zero() {
+                    true => retire_absent(&situation, queries)?,
+                    false => situation.apply(queries, &mut new_id)?,
+                }
+                let projection = &mut queries.projection;
+                if matches!(stored, StoredActors::Found(at) if projection.generation >= at.0.unsigned_abs())
+                {
+                    projection.mark_damaged(UNKNOWN_ACTORS);
+                }
+                if !host.release.declarations.is_empty() {
+                    // Only types with metadata are reviewed.
+                    ensure_secret(queries);
+                }
+                Ok(())
+            })
         });
-        update.await
+        update.await?;
+        self.sessions.change(|sessions| {
+            if let Some(entry) = sessions.get_mut(&session.0) {
+                Arc::make_mut(&mut entry.schemas).insert(type_id, Arc::clone(host));
+            }
+        });
+        Ok(())
     }
 
-    /// Changes a type's metadata, given the declarations of its hosts.
-    pub(crate) async fn prune(
+    /// Returns true if the next review will change the declarations in effect.
+    pub(crate) fn is_changing(&self, type_id: u32, current: &TypeQueries) -> bool {
+        let mut next = current.clone();
+        let hosts = self.hosts(type_id);
+        let applied = self.step(type_id, &hosts, &mut next, |it, next| it.apply(next, &mut new_id));
+        let is_tracked = !self.metadata.catalog.load().view.before_version_14;
+        let differs = next.queries != current.queries
+            || next.indexes != current.indexes
+            || next.log != current.log
+            || next.projection.declared != current.projection.declared;
+        is_tracked && applied.is_ok() && differs
+    }
+
+    /// Applies all delayed changes now.
+    pub(crate) async fn prune_indexes(&self, of: &TypeView) -> Result<(), CallError> {
+        self.prune(of, |situation, queries| {
+            let is_due = |change: &Delayed, _: &TypeQueries| !matches!(change, Delayed::Feed(_));
+            Delayed::apply_due(situation, queries, &mut new_id, is_due)
+        })
+        .await
+    }
+
+    /// Removes the sources that no serving host declares.
+    pub(crate) async fn prune_sources(&self, of: &TypeView) -> Result<(), CallError> {
+        self.prune(of, |situation, queries| {
+            retire_absent(situation, queries)?;
+            situation.prune_sources(queries);
+            Ok(())
+        })
+        .await
+    }
+
+    /// Applies a pending rollback now, because an operator's command depends on the declarations of the running hosts.
+    pub(crate) async fn finish_rollback(&self, of: &TypeView) -> Result<(), CallError> {
+        self.change(of.id, retire_absent).await
+    }
+
+    async fn prune(
         &self,
         of: &TypeView,
-        prune: fn(&Declared<'_>, &mut TypeQueries),
+        prune: fn(&Situation<'_>, &mut TypeQueries) -> Result<(), CallError>,
     ) -> Result<(), CallError> {
-        let hosts = self.hosts(of.id);
-        if hosts.is_empty() {
+        self.change(of.id, |situation, queries| {
+            prune(situation, queries)?;
+            if situation.has_active_host(queries) && !situation.has_unknown_hosts(queries) {
+                return Ok(());
+            }
             let text = format!(
-                "no host of type {} is connected to this node, so it is unknown which declarations are still needed; \
-                 nothing was removed. Start a host and retry, or remove the whole type with `callboard types remove`",
+                "this node lacks a host of type {} for a version that is in use, so it is unknown which declarations \
+                 are still needed; nothing was removed. Start a host or check `callboard rollout status`, and retry. To \
+                 remove the whole type, run `callboard types remove`",
                 of.name
             );
-            return Err(CallError::new(ErrorKind::NoHost, text));
-        }
-        let all = declared(hosts.values());
-        let update = self.metadata.update(of.id, |queries| {
-            all.replace_outdated(queries);
-            prune(&all, queries);
-            Ok(())
+            Err(CallError::new(ErrorKind::NoHost, text))
+        })
+        .await
+    }
+
+    async fn change(
+        &self,
+        type_id: u32,
+        change: impl Fn(&Situation<'_>, &mut TypeQueries) -> Result<(), CallError>,
+    ) -> Result<(), CallError> {
+        let _changing = self.changing.lock().await;
+        let hosts = self.hosts(type_id);
+        let update = self.metadata.update(type_id, |queries| {
+            self.step(type_id, &hosts, queries, |situation, queries| change(&situation, queries))
         });
         update.await
     }
 
     /// Runs until it is dropped.
     pub(crate) async fn run(self) {
-        let (mut catalog, mut known) =
-            (self.metadata.catalog.clone(), HashMap::<u32, Differences>::new());
+        let mut catalog = self.metadata.catalog.clone();
+        let mut timers = HashMap::<u32, Timers>::new();
         loop {
             while catalog.load().view.queries.is_empty() {
                 catalog.changed().await;
             }
-            tokio::time::sleep(REVIEW_INTERVAL).await;
-            let (view, mut before) = (Arc::clone(&catalog.load().view), std::mem::take(&mut known));
-            for of in &view.types {
-                let Some(current) = view.queries.get(&of.id) else { continue };
-                let hosts = self.hosts(of.id);
-                let (all, now) = (declared(hosts.values()), Tick::now());
-                // Nodes may see different hosts. Each adds what its hosts need, but only one replaces and removes.
-                let differences = known.entry(of.id).or_default();
-                if !hosts.is_empty() && is_coordinator(&view, of) {
-                    *differences =
-                        before.remove(&of.id).unwrap_or_default().next(&all, current, now);
-                }
-                let update = self.metadata.update(of.id, |queries| {
-                    differences.resolve(&all, queries, now);
-                    add_missing(&all, queries, &of.definition)
-                });
-                if let Err(error) = update.await {
+            let view = Arc::clone(&catalog.load().view);
+            let mut before = std::mem::take(&mut timers);
+            for of in view.types.iter().filter(|of| view.queries.contains_key(&of.id)) {
+                // Only one node measures the delays.
+                let timers = if is_coordinator(&view, of) {
+                    Some(timers.entry(of.id).or_insert(before.remove(&of.id).unwrap_or_default()))
+                } else if view.before_version_14 {
+                    continue;
+                } else {
+                    None
+                };
+                if let Err(error) = self.review(of.id, timers).await {
                     tracing::debug!(system = %of.system, r#type = %of.name, %error, "failed to apply the hosts' declarations");
                 }
             }
-        }
-    }
-}
-
-impl Differences {
-    fn next(mut self, all: &Declared<'_>, current: &TypeQueries, now: Tick) -> Self {
-        let mut replaced = current.clone();
-        all.replace_outdated(&mut replaced);
-        let since =
-            |item: Undeclared| self.undeclared_since.remove_entry(&item).unwrap_or((item, now));
-        Self {
-            undeclared_since: all.undeclared(current).into_iter().map(since).collect(),
-            outdated_since: (replaced != *current).then(|| self.outdated_since.unwrap_or(now)),
-        }
-    }
-
-    /// Removes the differences that have lasted long enough.
-    fn resolve(&self, all: &Declared<'_>, queries: &mut TypeQueries, now: Tick) {
-        if self.outdated_since.is_some_and(|since| now.millis_after(since) >= SETTLE_MS) {
-            all.replace_outdated(queries);
-        }
-        for item in all.undeclared(queries) {
-            let since = self.undeclared_since.get(&item).copied().unwrap_or(now);
-            if now.millis_after(since) >= limits::UNDECLARED_KEPT_MS
-                && !item.awaits_replacement(queries)
-            {
-                item.remove_from(queries);
+            sleep(REVIEW_PAUSE).await;
+            tokio::select! {
+                () = catalog.changed() => {}
+                () = self.sessions.changed.notified() => {}
+                () = sleep(REVIEW_INTERVAL) => {}
             }
         }
     }
+
+    async fn review(&self, type_id: u32, mut timers: Option<&mut Timers>) -> Result<(), CallError> {
+        let now = Tick::now();
+        if let Some(timers) = &mut timers {
+            timers.observe(self.delayed(type_id), now);
+        }
+        let is_due = |change: &Delayed, of: &TypeQueries| {
+            let is_rollback = matches!(change, Delayed::Retire(_));
+            let delay = if is_rollback { self.delays.rollback } else { self.delays.removal };
+            let delay_ms = u64::try_from(delay.as_millis()).unwrap_or(u64::MAX);
+            timers.as_ref().is_some_and(|timers| timers.is_due(change, of, now, delay_ms))
+        };
+        let apply = |adds_sources| {
+            self.change(type_id, move |situation, queries| {
+                let situation = Situation { adds_sources, ..situation.clone() };
+                Delayed::apply_due(&situation, queries, &mut new_id, is_due)
+            })
+        };
+        match apply(true).await {
+            // A promoted canary has a source that forms a cycle. Its other declarations still take effect.
+            Err(error) if error.kind == ErrorKind::InvalidQuery => apply(false).await,
+            applied => applied,
+        }
+    }
+
+    /// Lists the delayed changes on which a type's hosts agree now.
+    fn delayed(&self, type_id: u32) -> Vec<Delayed> {
+        let current = self.metadata.catalog.load().view.queries.get(&type_id).cloned();
+        let mut next = Arc::unwrap_or_clone(current.unwrap_or_default());
+        self.step(type_id, &self.hosts(type_id), &mut next, |situation, next| {
+            let applied = situation.apply(next, &mut new_id);
+            applied.map(|()| Delayed::all(&situation, next)).unwrap_or_default()
+        })
+    }
+}
+
+fn retire_absent(situation: &Situation<'_>, queries: &mut TypeQueries) -> Result<(), CallError> {
+    let is_due = |change: &Delayed, _: &TypeQueries| matches!(change, Delayed::Retire(_));
+    Delayed::apply_due(situation, queries, &mut new_id, is_due)
 }

@@ -14,20 +14,23 @@ use callboard_schema::{
 };
 use callboard_transport::auth::AuthContext;
 use callboard_types::{
-    CallError, ClusterView, ErrorKind, Target, TypeDefinition, actor_id::check_name,
+    CallError, ClusterView, ErrorKind, Millis, Target, TypeDefinition, actor_id::check_name,
     evolution::Interface, host_settings::HostSettings, limits,
 };
 
 use super::{
-    Hosts, TypeFilter, protocol_error,
+    Hosts, TypeFilter,
+    declarations::StoredActors,
+    protocol_error,
     schemas::{ConnectedHosts, HostSchema},
 };
 use crate::{
     catalog::Catalog,
-    declarations::{Declarations, check_no_cycle},
+    declarations::{Declarations, check_no_cycle, machine::HostRelease},
     grpc::convert,
     ports::Hosting,
     session::SessionLink,
+    store::read_error,
     workers::Offered,
 };
 
@@ -73,6 +76,11 @@ impl Hosts {
         let checked = Arc::new(self.off_thread(move || check(&catalog, system, register)).await?);
         let system = &checked.system;
         let definitions = || checked.types.iter().map(|(candidate, ..)| &candidate.definition);
+        let mut stored = Vec::new();
+        for (candidate, _, declarations) in &checked.types {
+            stored
+                .push(self.stored_actors(system, &candidate.definition.name, declarations).await?);
+        }
         let view_version = if checked.set.is_empty() {
             let types = definitions().cloned().collect();
             self.directory.register_types(system, types, Bytes::new()).await?
@@ -92,19 +100,29 @@ impl Hosts {
         self.router.clone().wait_for_view(view_version).await;
 
         let (view, set) = (self.view(), self.sessions.shared(&checked.set));
-        let (mut offered, mut schemas) = (Vec::new(), Vec::new());
-        for (candidate, settings, declarations) in checked.types.iter().cloned() {
+        let known_before = self.sessions.all().get(&link.id.0).map(|it| Arc::clone(&it.schemas));
+        let mut offered = Vec::new();
+        for (registered, stored) in checked.types.iter().cloned().zip(stored) {
+            let (candidate, settings, declarations) = registered;
             let Some(known) = view.type_of(system, &candidate.definition.name) else { continue };
             let (type_id, definition) = (known.id, Arc::new(candidate.definition.clone()));
             if filter.runs(&definition.name) {
                 offered.push(Offered { type_id, definition, settings: Arc::new(settings) });
             }
-            let schema = Arc::new(HostSchema { candidate, set: set.clone(), declarations });
-            if let Err(error) = self.reconciler().register(type_id, link.id, &schema).await {
+            let actions = candidate.definition.actions.keys().cloned().collect();
+            let release = HostRelease::new(&link.info.version, declarations, actions);
+            let schema = Arc::new(HostSchema { candidate, set: set.clone(), release });
+            if let Err(error) = self.reconciler.register(type_id, link.id, &schema, stored).await {
+                self.sessions.change(|sessions| {
+                    if let Some((entry, schemas)) =
+                        sessions.get_mut(&link.id.0).zip(known_before.clone())
+                    {
+                        entry.schemas = schemas;
+                    }
+                });
                 self.report_unhosted(hosted, Hosting::NoneForGood).await;
                 return Err(error);
             }
-            schemas.push((type_id, schema));
         }
         self.sessions.change(|sessions| {
             if let Some(entry) = sessions.get_mut(&link.id.0) {
@@ -115,12 +133,30 @@ impl Hosts {
                     all.sort();
                     all.dedup();
                 }
-                Arc::make_mut(&mut entry.schemas).extend(schemas.iter().cloned());
             }
         });
         // Until now, another session could take these types for unhosted, and undo the first report.
         self.directory.set_hosted(hosted, Hosting::Some).await;
         Ok(Registration { view_version, names, offered })
+    }
+
+    /// Checks whether the store has actors of a type that is not registered yet, if its declarations depend on that.
+    async fn stored_actors(
+        &self,
+        system: &str,
+        name: &str,
+        declarations: &Declarations,
+    ) -> Result<StoredActors, CallError> {
+        let has_retention = declarations.log.is_some_and(|log| log != Default::default());
+        let is_relevant = has_retention || !declarations.sources.is_empty();
+        if !is_relevant || self.view().type_of(system, name).is_some() {
+            return Ok(StoredActors::NotChecked);
+        }
+        let found = self.store.list(system, name, "", "", 1).await;
+        Ok(match found.map_err(|error| read_error(&error))?.is_empty() {
+            true => StoredActors::None,
+            false => StoredActors::Found(Millis::now()),
+        })
     }
 
     /// Tells the control plane which of these types have no host on this node.
@@ -270,6 +306,16 @@ fn check(
         types.iter().map(|(of, _, declared)| (&*of.definition.name, declared)).collect(),
     )?;
     Ok(CheckedRegistration { system, set: descriptors.encode().into(), descriptors, types })
+}
+
+/// Reads the declarations of one type as a registration would.
+pub(crate) fn read_declarations(
+    catalog: &Catalog,
+    system: String,
+    register: Register,
+) -> Result<Declarations, CallError> {
+    let checked = check(catalog, system, register)?.types.pop();
+    Ok(checked.map(|(.., declarations)| declarations).unwrap_or_default())
 }
 
 fn of_type(name: &str, error: CallError) -> CallError {

@@ -21,7 +21,7 @@ use callboard_types::{
 };
 
 use super::{Hosts, SessionEntry, Sessions};
-use crate::declarations::Declarations;
+use crate::declarations::machine::HostRelease;
 
 /// The interval at which the current schemas are compared with those of the connected hosts.
 const REVIEW_INTERVAL: Duration = Duration::from_secs(1);
@@ -32,7 +32,7 @@ pub(super) struct HostSchema {
     pub(super) candidate: Candidate,
     /// The serialised descriptors; empty if there are none.
     pub(super) set: Bytes,
-    pub(super) declarations: Declarations,
+    pub(super) release: HostRelease,
 }
 
 /// A snapshot of the connected sessions.

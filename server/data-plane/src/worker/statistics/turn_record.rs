@@ -72,7 +72,7 @@ impl TurnRecord<'_> {
         let Self { entry, turn, error, end, .. } = self;
         let deletes = matches!(&end.workflow, Some(Ok(flow)) if flow.delete);
         traced.argument = payload(&turn.call.argument);
-        traced.state_before = entry.activation.state().0.map(state);
+        traced.state_before = entry.activation.run_state().0.map(state);
         traced.state_after.clone_from(&traced.state_before);
         if let (None, Some(Ok(reply))) = (error, &end.outcome) {
             traced.reply = payload(reply);

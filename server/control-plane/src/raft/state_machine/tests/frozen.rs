@@ -292,7 +292,14 @@ fn the_sections_of_format_9_are_frozen_and_an_unknown_one_is_rejected() {
     let with_queries = with_checksum(&[&[9, 7, 9, 10], &sections, &[9, 1, 1, 5], &[0; 43]]);
     assert_eq!(read(&with_queries).expect("readable").machine.queries[&1].revision, 5);
 
-    let newer = with_checksum(&[&[9, 7, 9, 10], &sections, &[10, 0]]);
+    let tracking = b"\x0a\x01\x01\x00\x01\x07\x00\x01\x00\x01\x01d";
+    let tracked = with_checksum(&[&[9, 7, 9, 11], &sections, &[9, 1, 1, 5], &[0; 43], tracking]);
+    let machine = Machine::from(read(&tracked).expect("readable").machine);
+    assert_eq!(machine.queries()[&1].deployment.active, Some(7));
+    assert_eq!(machine.queries()[&1].projection.rebuild_cause(), Some("d"));
+    check_frozen(&State { machine, ..state }, &tracked, 9);
+
+    let newer = with_checksum(&[&[9, 7, 9, 10], &sections, &[11, 0]]);
     assert!(matches!(read(&newer), Err(CodecError::Malformed(_))));
 }
 
