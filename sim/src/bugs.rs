@@ -46,6 +46,12 @@ bugs! {
     NoStoredOutcome = "no-stored-outcome";
     /// A lease renewal takes effect before the node has caught up with the leader's log.
     LeaseBeforeApplied = "lease-before-applied";
+    /// A release is forgotten when its hosts stop, so an old host that returns counts as the newest.
+    ForgetReleaseOrder = "forget-release-order";
+    /// A shorter retention of logs applies as soon as the connected hosts agree on it.
+    RetentionWithoutDelay = "retention-without-delay";
+    /// A change becomes a dead letter without a mark on its projection.
+    SkipWithoutMark = "skip-without-mark";
 }
 
 impl FromStr for Bug {

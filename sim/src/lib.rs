@@ -8,11 +8,14 @@
 //! Everything else is a minimal model: a small consensus protocol (`raft`), a network (`net`), a store with fence rows
 //! (`store`), clocks with offset and drift (`clock`), hosts and gateways (`node`), and callers that retry (`callers`).
 //! `faults` schedules the faults, and `invariants` checks the resulting history.
+//!
+//! Every eighth seed also runs a second simulation, `deploys`, in which host versions come and go under writes.
 
 pub mod bugs;
 mod callers;
 mod clock;
 pub mod coverage;
+mod deploys;
 mod faults;
 mod history;
 mod invariants;
@@ -32,6 +35,9 @@ use bugs::Bug;
 use coverage::Coverage;
 use world::World;
 pub use world::sizing::{Reassignment, Sizing};
+
+/// The simulation of deploys takes as long as this many seeds of the cluster, so only one in so many seeds runs it.
+const DEPLOYS_EVERY: u64 = 8;
 
 /// The size of a simulated cluster. Such a cluster starts balanced, and uses the server's default intervals.
 #[derive(Clone, Copy, Debug)]
@@ -69,7 +75,12 @@ pub fn run_sized(seed: u64, size: Option<ClusterSize>, bug: Option<Bug>, trace: 
     let mut world = World::new(seed, size, bug, trace);
     let panicked = catch_unwind(AssertUnwindSafe(|| world.run())).is_err();
     let mut violations = invariants::check_all(&world.history);
-    if panicked {
+    let deploys = catch_unwind(|| match seed % DEPLOYS_EVERY {
+        0 => deploys::run(seed, bug, trace),
+        _ => Ok(()),
+    });
+    violations.extend(deploys.as_ref().ok().and_then(|result| result.clone().err()));
+    if panicked || deploys.is_err() {
         violations.insert(0, ("no_panic", "a state machine panicked".into()));
     }
     Report {
