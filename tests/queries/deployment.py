@@ -21,6 +21,7 @@ SCRIPTS = {
     "mariadb": [ROOT / "tests/scripts/mysql.sh", "mariadb"],
     "mysql": [ROOT / "tests/scripts/mysql.sh", "mysql"],
 }
+HOST = Path(__file__).with_name("host.py")
 RESERVED = []
 
 
@@ -64,6 +65,16 @@ class Client:
                 raise CallError(json.loads(reply))
             assert time.monotonic() < deadline, reply
             time.sleep(0.05)
+
+    def query_once(self, name):
+        """Returns a page of a declared query. Unlike `call`, it does not wait for a build."""
+        while True:
+            status, reply = request(f"http://{random.choice(self.addresses)}/v1/default/{name}")
+            if status == 200:
+                return json.loads(reply)
+            error = CallError(json.loads(reply))
+            if status != 503 or "INDEX_NOT_READY" in str(error):
+                raise error
 
     def call(self, path, **argument):
         return self.send(f"/{path}", argument)
@@ -183,47 +194,47 @@ class Deployment(contextlib.ExitStack):
             )
         eventually(lambda: all(node.is_ready() for node in nodes))
 
-    def start_host(self, *program, **options):
-        """Returns the process, and the version by which `callboard hosts list` shows it."""
-        version = uuid.uuid4().hex
+    def start_host(self, *program, version=None, **options):
+        """Returns the process, and the name by which `callboard hosts list` shows it."""
+        name = uuid.uuid4().hex
         env = {
             "CALLBOARD_SERVER": ",".join(self.client.addresses),
             "CALLBOARD_TOKEN": self.client.token,
-            "CALLBOARD_HOST_VERSION": version,
+            "CALLBOARD_HOST_NAME": name,
+            "CALLBOARD_HOST_VERSION": name if version is None else version,
         }
-        return self.spawn(sys.executable, *program, env=env, **options), version
+        return self.spawn(sys.executable, *program, env=env, **options), name
 
     def sessions(self):
         nodes = (Client([address], self.client.token) for address in self.client.addresses)
         return [it for node in nodes for it in node.run("hosts", "list")["items"]]
 
-    def run_host(self, *program):
-        process, version = self.start_host(*program)
+    def run_host(self, *program, version=None):
+        process, name = self.start_host(*program, version=version)
 
         def has_registered():
             assert process.poll() is None, "the host has exited"
-            own = [it for it in self.sessions() if it["version"] == version and it["types"]]
+            own = [it for it in self.sessions() if it["name"] == name and it["types"]]
             return len(own) == len(self.nodes)
 
         eventually(has_registered)
-        process.version = version
+        process.name = name
         return process
 
-    def host(self, replacing=None, **types):
+    def host(self, replacing=None, version=None, **types):
         """Starts host.py, and then stops the host that it replaces."""
-        process = self.run_host(Path(__file__).with_name("host.py"), json.dumps(types))
+        process = self.run_host(HOST, json.dumps(types), version=version)
         if replacing:
             self.stop(replacing)
         return process
 
     def stop(self, host):
         kill_tree(host)
-        eventually(lambda: all(it["version"] != host.version for it in self.sessions()))
+        eventually(lambda: all(it["name"] != host.name for it in self.sessions()))
 
     def rejection(self, **types):
         """Returns the output of a host whose registration must fail."""
-        program = [Path(__file__).with_name("host.py"), json.dumps(types)]
-        process, _ = self.start_host(*program, stderr=subprocess.PIPE)
+        process, _ = self.start_host(HOST, json.dumps(types), stderr=subprocess.PIPE)
         output = process.communicate(timeout=TIMEOUT)[1]
         assert process.returncode != 0
         return output

@@ -7,6 +7,7 @@ import itertools
 import os
 import random
 import threading
+import time
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 
@@ -21,7 +22,13 @@ STATUSES = ["open", "sold", "Open", "open ", "ö", "😀", "x' OR '1'='1", "y" *
 SELLERS = ["ada", "bob", "Ada", "cy", None]
 LABELS = ["a", "b", "c"]
 # Each deployment replaces the second index with the next of these.
-VARIANTS = ["price plaintext", "price desc plaintext, seller", "price plaintext, status"]
+VARIANTS = [
+    "price plaintext",
+    "price decimal desc plaintext, seller",
+    "price plaintext, status",
+]
+# Without a hint of a commit, a live query is refreshed after this time.
+REFRESH_SECONDS = 10
 
 
 def random_fields(rng):
@@ -41,12 +48,12 @@ class Load:
         self.client = client
         self.done = Counter()
         self.stopping = threading.Event()
+        self.steps = [self.change, self.change, self.change, self.write_and_find]
 
     def __enter__(self):
         self.stopping.clear()
         self.pool = ThreadPoolExecutor()
-        steps = [self.change, self.change, self.change, self.write_and_find]
-        self.workers = [self.pool.submit(self.repeat, step) for step in steps]
+        self.workers = [self.pool.submit(self.repeat, step) for step in self.steps]
         return self
 
     def __exit__(self, *_):
@@ -77,6 +84,8 @@ class Load:
         key, status = f"probe{number % 20}", f"probe {number}"
         Client(nodes[:1]).call(f"Lot/{key}/write", status=status)
         assert Client(nodes[-1:]).call("Lot:withStatus", status=status)["rows"] == [{"key": key}]
+        # This query uses the index that deployments replace.
+        assert self.client.page("SELECT _key FROM Lot ORDER BY price LIMIT 1")["index"] == "b"
 
 
 class Faults:
@@ -98,7 +107,6 @@ class Faults:
 
     def change_index(self):
         self.deploy()
-        self.insist("indexes", "prune", "Lot")
 
     def rebuild(self):
         self.insist("projections", "rebuild", "Seller", "--yes")
@@ -179,6 +187,7 @@ def test_queries_and_projections_equal_a_scan(app, store):
     faults.host = app.host(Lot={})
     app.load("Lot", {f"lot{number}": random_fields(rng) for number in range(600)})
     faults.deploy()
+    client.run("indexes", "list", "--wait")
     for _ in range(ROUNDS):
         # A fault follows each change at once, to interrupt its build. A later build would repair
         # any damage, so the results are checked in between.
@@ -190,6 +199,8 @@ def test_queries_and_projections_equal_a_scan(app, store):
                 for fault in rng.sample([faults.kill, faults.move_shards], 2):
                     fault()
                     load.advance()
+            client.run("indexes", "list", "--wait")
+            faults.insist("indexes", "prune", "Lot")
             check(client)
     print(f"{store}: {dict(load.done)}")
 
@@ -201,6 +212,11 @@ def test_live_results_follow_the_commits_of_all_nodes(app):
     app.host(Lot={"indexes": {"a": "status"}, "queries": {"open": query}})
     counts = client.watch("Lot:open")
     assert next(counts) == [{"count": 0}]
+    refreshed = 0
     for number in range(1, 21):
         client.call(f"Lot/{number}/set", status="open")
+        committed = time.monotonic()
         assert next(counts) == [{"count": number}]
+        refreshed += time.monotonic() - committed > REFRESH_SECONDS / 2
+    # Two thirds of the commits are on other nodes. One slow result can be a stalled machine.
+    assert refreshed <= 1

@@ -4,11 +4,17 @@ import asyncio
 import json
 import sys
 from datetime import timedelta
+from pathlib import Path
 
 from callboard import Change, Context, History, JsonActor, LogSettings, Source, action, serve
 
 
-def actor_type(name, sources=(), log=None, broken=False, **keywords):
+def summary(state):
+    """Replaces a large text with its length, so that the projection's own state stays small."""
+    return state and state | {"text": len(state.get("text", ""))}
+
+
+def actor_type(name, sources=(), log=None, broken=False, gate=None, initial=None, **keywords):
     log = dict(log or {})
     if "max_age" in log:
         log["max_age"] = timedelta(seconds=log["max_age"])
@@ -29,6 +35,16 @@ def actor_type(name, sources=(), log=None, broken=False, **keywords):
                 state["price"] = state.pop("cost")
                 return state
 
+        if initial:
+
+            @action()
+            async def init(self, ctx: Context[dict]) -> None:
+                ctx.state.setdefault("price", initial)
+
+        @action()
+        async def get(self, ctx: Context[dict]) -> dict:
+            return ctx.state
+
         @action()
         async def set(self, ctx: Context[dict], fields: dict) -> None:
             ctx.tags.update(fields.pop("tags", {}))
@@ -36,6 +52,8 @@ def actor_type(name, sources=(), log=None, broken=False, **keywords):
                 ctx.append_log(entry)
             if fields.pop("fail", False):
                 raise ValueError("the test asked for a failure")
+            for _ in range(fields.pop("tells", 0)):
+                ctx.tell(ctx.ref("Mailer", "main").call("set", {}))
             ctx.state.update(fields)
 
         @action()
@@ -53,13 +71,15 @@ def actor_type(name, sources=(), log=None, broken=False, **keywords):
             """Sums prices. Records each change that does not continue from the previous one."""
             if broken:
                 raise ValueError("this version has a bug")
+            while gate and Path(f"{gate}-{change.source.key}").exists():
+                await asyncio.sleep(0.02)
             for query in keywords.get("queries", {}):
                 await ctx.query(name, query)
             seen = ctx.state.setdefault("seen", {})
-            if seen.pop(change.source.key, None) != change.before:
+            if seen.pop(change.source.key, None) != summary(change.before):
                 ctx.state["gaps"] = ctx.state.get("gaps", 0) + 1
             if change.after is not None:
-                seen[change.source.key] = change.after
+                seen[change.source.key] = summary(change.after)
             before, after = ((it or {}).get("price", 0) for it in (change.before, change.after))
             ctx.state["price"] = ctx.state.get("price", 0) + after - before
             ctx.state["changes"] = ctx.state.get("changes", 0) + 1

@@ -17,8 +17,14 @@ def totals(client, actor_type="Seller"):
     return {key: state["price"] for key, state in states.items()}
 
 
-def status(client):
-    return client.run("projections", "list", "Seller")["items"][0]
+def status(client, projection="Seller"):
+    return client.run("projections", "list", projection)["items"][0]
+
+
+def marked_total(client):
+    page = client.page("SELECT SUM(price) FROM Seller")
+    assert page["partial"] == ("incomplete" in page)
+    return page["rows"][0]["sum"], page.get("incomplete")
 
 
 def test_a_projection_follows_existing_changed_moved_imported_and_purged_actors(app):
@@ -51,6 +57,8 @@ def test_a_purge_deletes_a_projection_only_after_the_changes_of_its_sources(app)
     client.run("projections", "list", "Seller", "--wait")
     assert totals(client, "Account") == {"acme": 100}
     client.run("purge", "--prefix", "acme", "--yes")
+    assert "purged" in status(client, "Account")["rebuildCause"]
+    client.run("projections", "accept", "Account")
     assert (totals(client), totals(client, "Account")) == ({"ada": 0}, {})
 
     client.call("Lot/ada-1/set", seller="ada", price=1)
@@ -71,8 +79,11 @@ def test_changes_wait_visibly_and_in_order_until_a_failing_projection_is_fixed(a
     for price in range(5):
         client.call("Lot/a/set", seller="ada", price=price)
     eventually(lambda: "this version has a bug" in str(client.run("failures")))
+    eventually(lambda: status(client)["status"] == "failing")
     source = status(client)
     assert (source["pending"], source["lagMs"] > 0) == (5, True)
+    assert "Seller/ada" in source["failure"]
+    assert "this version has a bug" in source["failure"]
     app.host(broken, Seller=BY_SELLER)
     assert totals(client) == {"ada": 4}
 
@@ -88,11 +99,10 @@ def test_a_rebuild_applies_changed_sources_and_drops_the_changes_of_the_old_gene
     client.call("Lot/a/set", price=2)
     assert status(client)["needsRebuild"]
     client.run("projections", "rebuild", "Seller", "--yes")
-    early = client.attempt("query", "SELECT SUM(price) FROM Seller", "--timeout", "5s")
-    assert early.returncode != 0, early.stdout
+    assert marked_total(client) == (1, "rebuilding")
     app.host(Seller=by_buyer)
-    assert client.rows("SELECT SUM(price) FROM Seller") == [{"sum": 2}]
     assert totals(client) == {"bob": 2}
+    assert marked_total(client) == (2, None)
     assert not status(client)["needsRebuild"]
 
 
@@ -113,6 +123,7 @@ def test_a_rebuild_after_a_recovery_drops_the_changes_from_before_it(app):
     assert "projections rebuild" in " ".join(recovered.stderr.split())
     app.launch(node)
     app.host(Lot={}, Seller=BY_SELLER)
+    assert "recovery" in status(client)["rebuildCause"]
     client.run("projections", "rebuild", "Seller", "--yes")
     client.call("Lot/a/set", price=3)
     assert totals(client) == {"ada": 3}
@@ -133,12 +144,100 @@ def test_a_change_that_cannot_be_sent_is_a_dead_letter_and_does_not_stop_its_sou
     client = app.start()
     app.host(Lot={}, Seller={"sources": [{"type": "Lot", "key": "seller"}]})
     client.call("Lot/a/set", seller="x" * 600)
-    app.load("Lot", {"b": {"seller": "ada", "text": "x" * 1_100_000}})
-    eventually(lambda: status(client)["deadLetters"] == 2)
+    eventually(lambda: status(client)["deadLetters"] == 1)
+    assert marked_total(client)[1] == "needs rebuild"
     letters = client.run("dead-letters", "list")["items"]
-    assert "Limit the source to the fields" in str(letters)
     retried = client.attempt("dead-letters", "retry", letters[0]["id"])
     assert "projections rebuild Seller" in retried.stdout + retried.stderr
+    assert client.attempt("projections", "accept", "Seller").returncode != 0
+    client.call("Lot/a/set", seller="ada", price=3)
+    client.run("dead-letters", "drop", letters[0]["id"])
+    assert client.attempt("projections", "list", "--wait").returncode == 6
+    assert status(client)["status"] == "needs rebuild"
+    client.run("projections", "rebuild", "Seller", "--yes")
+    assert totals(client) == {"ada": 3}
+    assert marked_total(client) == (3, None)
+
+
+@pytest.mark.parametrize("store", ["sqlite", "mariadb"])
+def test_changes_of_the_largest_states_are_delivered(app, store):
+    if store == "mariadb":
+        app.use_database(store)
+    client = app.start(1 if store == "sqlite" else 3)
+    app.host(Lot={}, Seller={"sources": [{"type": "Lot", "key": "seller"}]})
+    text = "x" * (2 * 1024 * 1024 - 100)
+    # With several keys, some sources and their targets are on different nodes.
+    sellers = ["ada", "bob", "cy", "dan"]
+    for seller in sellers:
+        app.load("Lot", {f"of-{seller}": {"seller": seller, "price": 10, "text": text}})
+        client.call(f"Lot/of-{seller}/set", price=25)
+    assert totals(client) == dict.fromkeys(sellers, 25)
+
+
+def test_queries_and_calls_see_the_old_generation_until_the_new_one_is_complete(app):
+    client = app.start()
+    gate = app.folder / "gate"
+    app.host(Lot={})
+    seller = {"gate": str(gate), "initial": 1000, "indexes": {"byPrice": "price"}}
+    old = app.host(Seller=BY_SELLER | seller, Copy={"sources": [{"type": "Seller"}]})
+    client.call("Lot/a/set", seller="ada", buyer="bob", price=1)
+    client.call("Lot/b/set", seller="cy", buyer="ada", price=2)
+    client.call("Lot/c/set", seller="cy", buyer="dan", price=4)
+    assert totals(client) == {"ada": 1001, "cy": 1006}
+    by_buyer = {"sources": [{"type": "Lot", "key": "buyer"}]}
+    app.host(old, Seller=by_buyer | seller, Copy={"sources": [{"type": "Seller"}]})
+    ranked = "FROM Seller WHERE price IS NULL OR price > 0 ORDER BY price"
+    closed = app.folder / "gate-c"
+    closed.touch()
+    client.run("projections", "rebuild", "Seller", "--yes")
+    eventually(lambda: "bob" in client.states("Seller") and status(client)["pending"] == 1)
+    client.call("Lot/a/set", price=8)
+
+    for _ in range(2):
+        assert client.keys(ranked, allowScan=True) == ["ada", "cy"]
+        assert marked_total(client) == (2007, "rebuilding")
+        assert client.call("Seller/ada/get")["price"] == 1001
+        kill_tree(app.nodes[0].process)
+        app.launch(app.nodes[0])
+    closed.unlink()
+    assert totals(client) == {"ada": 1002, "bob": 1008, "dan": 1004}
+    assert client.keys("FROM Seller WHERE price > 0 ORDER BY price") == ["ada", "dan", "bob"]
+    assert totals(client, "Copy") == totals(client) | {"cy": 0}
+
+
+def test_other_pending_tells_neither_hide_a_change_nor_look_like_one(app):
+    client = app.start()
+    gate = app.folder / "gate"
+    app.stop(app.host(Mailer={}))
+    app.host(Lot={}, Seller=BY_SELLER | {"gate": str(gate)})
+    for _ in range(3):
+        client.call("Lot/a/set", seller="ada", price=1, tells=500)
+    assert totals(client) == {"ada": 1}
+    assert status(client)["status"] == "up to date"
+    closed = app.folder / "gate-a"
+    closed.touch()
+    client.run("projections", "rebuild", "Seller", "--yes")
+    eventually(lambda: "has not applied" in str(status(client)["build"]))
+    assert status(client)["pending"] == 1
+    assert marked_total(client) == (1, "rebuilding")
+    closed.unlink()
+    assert totals(client) == {"ada": 1}
+
+
+@pytest.mark.parametrize(
+    "command", [["purge", "--type", "Seller", "--yes"], ["actors", "delete", "Seller/ada"]]
+)
+def test_a_projection_whose_actor_an_operator_deletes_is_marked_also_for_subscribers(app, command):
+    client = app.start()
+    app.host(Lot={}, Seller=BY_SELLER | {"queries": {"bob": "SELECT price WHERE _key = 'bob'"}})
+    client.call("Lot/a/set", seller="ada", price=1)
+    assert totals(client) == {"ada": 1}
+    live = client.stream("Seller:bob")
+    assert not next(live)["partial"]
+    client.run(*command)
+    assert marked_total(client)[1] == "needs rebuild"
+    assert next(live)["incomplete"] == "needs rebuild"
+    assert "needs rebuild" in client.attempt("query", "SELECT * FROM Seller").stderr
 
 
 def test_a_source_with_actions_sends_each_of_their_turns_and_is_not_rebuilt_by_accident(app):

@@ -5,7 +5,8 @@ import subprocess
 import pytest
 
 from deployment import ENCRYPTED, SCRIPTS
-from processes import ROOT
+from processes import ROOT, eventually
+from write_archive import TYPES
 
 HOST = """
 import asyncio
@@ -29,13 +30,33 @@ ARCHIVES = [
 ]
 
 
-@pytest.mark.parametrize("archive", ARCHIVES)
-def test_a_store_of_a_release_can_be_indexed(app, archive):
+def unpack(app, archive):
     data = app.folder / "node0"
     data.mkdir()
     subprocess.run(
         ["tar", "-xzf", ROOT / f"tests/tests/it/upgrade/{archive}.tar.gz", "-C", data], check=True
     )
+    return data
+
+
+def test_the_indexes_projections_and_logs_of_b6d9f6c4_keep_working(app):
+    unpack(app, "b6d9f6c4-queries")
+    client = app.start()
+    assert client.query_once("Lot:cheap")["rows"] == [{"key": "b"}, {"key": "a"}]
+    assert client.log("Lot/a") == [(2, "two"), (3, "three")]
+    # That release skipped a change of this projection, and did not mark it.
+    eventually(lambda: client.page("SELECT _key FROM Whole").get("incomplete") == "needs rebuild")
+    app.host(**TYPES)
+    client.run("projections", "list", "Seller", "--wait")
+    assert client.rows("SELECT _key, price FROM Seller") == [{"key": "ada", "price": 12}]
+    client.run("projections", "rebuild", "Whole", "--yes")
+    client.run("projections", "list", "--wait")
+    assert client.rows("SELECT SUM(price) FROM Whole") == [{"sum": 12}]
+
+
+@pytest.mark.parametrize("archive", ARCHIVES)
+def test_a_store_of_a_release_can_be_indexed(app, archive):
+    data = unpack(app, archive)
     if archive.endswith("postgres"):
         url, _ = app.use_database("postgres")
         subprocess.run(
