@@ -15,7 +15,7 @@ import (
 type Page[R any] struct {
 	Rows       []R      `json:"rows"`
 	NextCursor string   `json:"nextCursor,omitzero"` // for the option [Cursor]; "" on the last page
-	Partial    bool     `json:"partial"`             // the scan budget ended the page early
+	Partial    bool     `json:"partial"`             // the scan budget ended the page early, or a projection may differ from its sources
 	Columns    []string `json:"columns,omitzero"`    // only for an ad-hoc query
 	Index      string   `json:"index,omitzero"`      // the index that an ad-hoc query used, if any
 }

@@ -246,6 +246,17 @@ tests:
         exp_samples:
           - { labels: '{alertname="CallboardProjectionLagging", job="callboard", system="shop", type="Sales"}', value: 1 }
 
+  - name: one projection needs a rebuild, and another one has been rebuilt
+    interval: 1m
+    input_series:
+      - { series: 'callboard_projection_needs_rebuild{job="callboard", instance="a", system="shop", type="Sales"}', values: 1x15 }
+      - { series: 'callboard_projection_needs_rebuild{job="callboard", instance="a", system="shop", type="Stock"}', values: 1x9 0x5 }
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 15m
+        exp_samples:
+          - { labels: '{alertname="CallboardProjectionNeedsRebuild", job="callboard", system="shop", type="Sales"}', value: 1 }
+
   - name: a state has just come near the limit, and another one did long ago
     interval: 1m
     input_series:

@@ -11,6 +11,8 @@ export interface ResultPage {
   index?: string | null;
   nextCursor?: string | null;
   partial?: boolean;
+  /** The reason why a projection may differ from its sources. */
+  incomplete?: string | null;
 }
 
 /** The parameters that the node binds itself. */
@@ -32,6 +34,7 @@ export function pageOf(response: InvokeResponse, earlier?: ResultPage): ResultPa
     index: reply.has("index") ? read<string>("index") : earlier?.index,
     nextCursor: read<string>("nextCursor"),
     partial: !!read("partial"),
+    incomplete: read<string>("incomplete"),
   };
 }
 

@@ -18,13 +18,15 @@
     ),
   );
 
-  function status({ clearing, needsRebuild }: ProjectionStatus, source?: SourceStatus): [tone: string, label: string, detail?: string] {
+  function status({ clearing, needsRebuild, rebuildCause, rebuilding, switching }: ProjectionStatus, source?: SourceStatus): [tone: string, label: string, detail?: string] {
     if (clearing) return ["busy", "clearing", progress(clearing)];
-    if (needsRebuild) return ["warn", "needs rebuild"];
+    if (needsRebuild) return ["warn", "needs rebuild", rebuildCause];
     if (source?.problem) return ["bad", "stopped", source.problem];
+    if (source?.failure) return ["bad", "failing", source.failure];
     if (source?.deadLetters) return ["bad", "missing changes"];
-    if (source?.build) return ["busy", "building", progress(source.build)];
-    return source?.pending || source?.truncated ? ["busy", "catching up"] : ["good", "up to date"];
+    const build = source?.build ?? switching;
+    if (build || rebuilding) return ["busy", rebuilding ? "rebuilding" : "building", build && progress(build)];
+    return source?.pending ? ["busy", "catching up"] : ["good", "up to date"];
   }
 </script>
 

@@ -39,5 +39,6 @@
     {/snippet}
   </Table>
 </Panel>
-{#if page?.partial}<p class="notice" role="status">This page is partial: the scan budget ran out. The next page continues the scan.</p>{/if}
+{#if page?.incomplete}<p class="notice" role="status">These rows may differ from the projection's sources. Its status is "{page.incomplete}".</p>
+{:else if page?.partial}<p class="notice" role="status">This page is partial: the scan budget ran out. The next page continues the scan.</p>{/if}
 {#if chosen}<Panel title="Row" class="capped" note="As it was when you selected it"><Code text={indented(chosen)} /></Panel>{/if}

@@ -18,7 +18,8 @@ defmodule Callboard do
   @typedoc "The parameters of a query. Unlike an argument, a parameter can be a `DateTime` or `Date`."
   @type parameters :: map() | keyword()
   @typedoc """
-  A page of a query. `:partial` means that the scan budget ended the page early. `:columns` and
+  A page of a query. `:partial` means that the scan budget ended the page early, or that a
+  projection may differ from its sources. `:columns` and
   `:index` are set for ad-hoc queries.
   """
   @type page :: %{

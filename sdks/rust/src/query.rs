@@ -106,7 +106,7 @@ pub struct Page<T> {
     pub rows: Vec<T>,
     /// The cursor of the next page, or `None` on the last page.
     pub next_cursor: Option<String>,
-    /// True if the scan budget ended this page early. Continue with the cursor.
+    /// True if the scan budget ended this page early, or a projection may differ from its sources.
     pub partial: bool,
     /// For an ad-hoc query, the names of the columns.
     #[serde(default)]

@@ -20,6 +20,7 @@ const ELSEWHERE = new Set([
   "callboard_otlp_dropped_total",
   "callboard_peer_certificate_expires_timestamp_seconds",
   "callboard_projection_lag_seconds",
+  "callboard_projection_needs_rebuild",
   "callboard_store_key_encryptions",
   "callboard_tls_certificate_expires_timestamp_seconds",
 ]);

@@ -40,7 +40,7 @@ public sealed record QueryOptions
 /// <summary>One page of a query's result.</summary>
 /// <param name="Rows">The rows: an <see cref="ActorRow{TState}"/> for SELECT *, and otherwise a record of the columns.</param>
 /// <param name="NextCursor">The cursor of the next page, or null on the last page.</param>
-/// <param name="Partial">Whether the scan budget ended this page early. Continue with the cursor.</param>
+/// <param name="Partial">Whether the scan budget ended this page early, or a projection may differ from its sources.</param>
 /// <param name="Columns">For an ad-hoc query, the names of the columns.</param>
 /// <param name="Index">For an ad-hoc query, the index that it used.</param>
 public sealed record QueryPage<TRow>(IReadOnlyList<TRow> Rows, string? NextCursor, bool Partial, IReadOnlyList<string>? Columns, string? Index);

@@ -45,7 +45,7 @@ class Page(Generic[T]):
     rows: list[T]
     #: The `cursor` of the next page, or None on the last page.
     next_cursor: str | None = None
-    #: True if the scan budget ended the page early. Continue with the cursor.
+    #: True if the scan budget ended the page early, or a projection may differ from its sources.
     partial: bool = False
     #: The names of the columns. Only ad-hoc queries report them.
     columns: tuple[str, ...] = ()

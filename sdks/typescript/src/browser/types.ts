@@ -89,7 +89,7 @@ export interface Page<Row> {
   readonly rows: readonly Row[];
   /** The cursor of the next page, or null on the last page. */
   readonly nextCursor: string | null;
-  /** True if the scan budget ended the page early. */
+  /** True if the scan budget ended the page early, or a projection may differ from its sources. */
   readonly partial: boolean;
 }
 

@@ -12,7 +12,7 @@ export interface Page<R> {
   readonly rows: R[];
   /** The `cursor` of the next page, or null on the last page. */
   readonly nextCursor: string | null;
-  /** True if the scan budget ended the page early. Continue with the cursor. */
+  /** True if the scan budget ended the page early, or a projection may differ from its sources. */
   readonly partial: boolean;
 }
 

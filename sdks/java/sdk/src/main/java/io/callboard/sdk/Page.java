@@ -8,7 +8,7 @@ import java.util.Optional;
  *
  * @param rows the rows
  * @param nextCursor the cursor for {@link QueryOptions#withCursor}; empty on the last page
- * @param partial whether the scan budget ended the page early
+ * @param partial whether the scan budget ended the page early, or a projection may differ from its sources
  * @param columns the names of the columns; only for an ad-hoc query
  * @param index the index that an ad-hoc query used
  * @param <R> the type of the rows
