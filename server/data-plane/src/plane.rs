@@ -161,6 +161,14 @@ impl DataPlane {
         let catalog = join(follow, background).map(drop).boxed();
         Self { workers: built, store_tasks, routing_tasks, catalog, handle }
     }
+
+    /// Sets the number of queries that the node runs concurrently, which all systems share. The default is
+    /// [`QUERIES_RUNNING_MAX`](limits::QUERIES_RUNNING_MAX). Each running query uses a connection of the store.
+    #[must_use]
+    pub fn with_query_capacity(self, count: usize) -> Self {
+        self.handle.gateway.reads.set_capacity(count);
+        self
+    }
 }
 
 /// The parts of the call path that a [`Handle`] controls and monitors.

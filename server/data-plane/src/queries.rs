@@ -2,6 +2,7 @@
 //! or an activation.
 
 mod access;
+mod capacity;
 mod live;
 pub(crate) mod log;
 pub(crate) mod metadata;
@@ -21,11 +22,16 @@ use futures::{
     future::{BoxFuture, join3},
     stream::BoxStream,
 };
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
+use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
 use self::{
-    access::Audience, live::LiveReads, metadata::MetadataWriter, read::Read, runner::Runner,
+    access::Audience,
+    capacity::{ReadPermit, Stage, is_shared},
+    live::LiveReads,
+    metadata::MetadataWriter,
+    read::Read,
+    runner::Runner,
     wakeups::Wakeups,
 };
 use crate::{
@@ -36,7 +42,6 @@ use crate::{
     quotas::Permit,
     replies::ReplyBuffer,
     router::Router,
-    worker::too_many_reads,
 };
 
 /// The metadata entry which says that a query's parameters are strings from a URL, whatever their intended types.
@@ -47,7 +52,6 @@ pub const TEXT_PARAMETERS_ENTRY: &str = "callboard-text-parameters";
 pub(crate) struct Reads {
     runner: Arc<Runner>,
     live: Arc<LiveReads>,
-    pending: Arc<Semaphore>,
     closing: CancellationToken,
 }
 
@@ -57,7 +61,7 @@ pub(crate) struct AdmittedRead {
     audience: Audience,
     /// Set if the result must be converted to JSON.
     pub(crate) json_for: Option<JsonConversion>,
-    _permits: (OwnedSemaphorePermit, Option<Permit>),
+    _permits: (ReadPermit, Option<Permit>),
 }
 
 impl Reads {
@@ -72,12 +76,7 @@ impl Reads {
         let (runner, wakeups) =
             (Arc::new(Runner::new(router.clone(), store, metadata)), Arc::<Wakeups>::default());
         let live = Arc::new(LiveReads::new(Arc::clone(&runner), Arc::clone(&wakeups)));
-        let reads = Self {
-            runner,
-            live,
-            pending: Arc::new(Semaphore::new(limits::QUERIES_WAITING_MAX)),
-            closing: CancellationToken::new(),
-        };
+        let reads = Self { runner, live, closing: CancellationToken::new() };
         let follow = wakeups.follow(Arc::clone(&hints), peers, router.catalog_reader());
         let task = join3(follow, hints.publish(), reads.clone().serve_turns(turn_reads));
         (reads, task.map(drop).boxed())
@@ -91,10 +90,10 @@ impl Reads {
     ) -> Result<AdmittedRead, CallError> {
         let router = &self.runner.router;
         router.budget().admit()?;
-        let pending = reserve(&self.pending)?;
         let (mut read, as_json) = Read::of_request(&mut request, router.budget())?;
         let audience = Audience::of_caller(router, auth, &read)?;
         let actor_type = self.runner.type_of(&read)?;
+        let pending = self.reserve(Stage::PendingOfClient, &read.target.system)?;
         let quota = actor_type.usage().admit(Tick::now())?;
         read.convert_argument(&actor_type)?;
         let json_for = as_json.map(|text| JsonConversion { actor_type, text });
@@ -130,16 +129,24 @@ impl Reads {
         self.closing.cancel();
     }
 
+    /// Sets the number of queries that run concurrently.
+    pub(crate) fn set_capacity(&self, count: usize) {
+        self.runner.capacity.set_running_max(count);
+    }
+
+    fn reserve(&self, stage: Stage, system: &Arc<str>) -> Result<ReadPermit, CallError> {
+        self.runner.capacity.try_acquire(stage, system, is_shared(&self.runner.router.catalog()))
+    }
+
     async fn reply(&self, read: &Read, audience: &Audience, deadline: Tick) -> Outcome {
         let result = within(deadline, self.runner.run(read, audience, None).boxed()).await?;
         Ok(Reply { payload: result.payload, ..Reply::default() })
     }
 
     async fn serve_turns(self, mut calls: mpsc::Receiver<TurnCall>) {
-        // Turns have a limit of their own, because a refused read would fail their calls for good.
-        let of_turns = Arc::new(Semaphore::new(limits::QUERIES_WAITING_MAX));
         while let Some(TurnCall { target, call }) = calls.recv().await {
-            let (reads, pending) = (self.clone(), reserve(&of_turns));
+            let reads = self.clone();
+            let pending = self.reserve(Stage::PendingOfTurn, &target.system);
             tokio::spawn(async move {
                 let outcome = async {
                     let _pending = pending?;
@@ -158,10 +165,6 @@ impl Reads {
             });
         }
     }
-}
-
-fn reserve(pending: &Arc<Semaphore>) -> Result<OwnedSemaphorePermit, CallError> {
-    Arc::clone(pending).try_acquire_owned().map_err(|_| too_many_reads())
 }
 
 async fn within<T>(

@@ -10,18 +10,15 @@ use callboard_statestore::{Error, Scan, StateStore};
 use callboard_types::{
     CallError, ErrorKind, Tick,
     actor_id::check_key,
-    limits,
     queries::{LOG_ACTION, QUERY_ACTION},
 };
 use futures::future::OptionFuture;
 use metrics::{counter, histogram};
-use tokio::{
-    sync::{OwnedSemaphorePermit, Semaphore},
-    time::{Instant, timeout_at},
-};
+use tokio::time::{Instant, timeout_at};
 
 use super::{
     access::Audience,
+    capacity::{Capacity, ReadPermit, Stage, is_shared},
     log::{self, LogRange},
     metadata::{MetadataWriter, ensure_secret},
     read::Read,
@@ -71,20 +68,14 @@ pub(super) struct ReadResult {
 struct Running {
     read: Read,
     audience: Audience,
-    _permit: Option<OwnedSemaphorePermit>,
+    _permit: ReadPermit,
 }
 
 pub(super) struct Runner {
     pub(super) router: Router,
     store: Arc<dyn StateStore>,
     metadata: MetadataWriter,
-    running: Arc<Semaphore>,
-    /// Refreshes of live queries wait here first, so that thousands of them cannot queue up in front of other reads.
-    refreshing: Semaphore,
-    /// The same for followed logs.
-    following: Semaphore,
-    /// The same for ad-hoc queries, which may run for minutes.
-    ad_hoc: Semaphore,
+    pub(super) capacity: Capacity,
 }
 
 impl Runner {
@@ -93,16 +84,12 @@ impl Runner {
         store: Arc<dyn StateStore>,
         metadata: MetadataWriter,
     ) -> Self {
-        let permits = |less| Semaphore::new(limits::QUERIES_RUNNING_MAX - less);
-        Self {
-            router,
-            store,
-            metadata,
-            running: Arc::new(permits(0)),
-            refreshing: permits(1),
-            following: permits(1),
-            ad_hoc: permits(2),
-        }
+        Self { router, store, metadata, capacity: Capacity::default() }
+    }
+
+    async fn permit(&self, stage: Stage, read: &Read) -> ReadPermit {
+        let is_shared = is_shared(&self.router.catalog());
+        self.capacity.acquire(stage, &read.target.system, is_shared).await
     }
 
     /// Returns the newest version of the type that a read concerns.
@@ -126,10 +113,10 @@ impl Runner {
     ) -> Result<ReadResult, CallError> {
         let (began, mut catalog) = (Instant::now(), self.router.catalog_reader());
         let queue = match read.action.as_str() {
-            QUERY_ACTION => Some(&self.ad_hoc),
+            QUERY_ACTION => Some(Stage::AdHoc),
             _ if live.is_none() => None,
-            LOG_ACTION => Some(&self.following),
-            _ => Some(&self.refreshing),
+            LOG_ACTION => Some(Stage::Following),
+            _ => Some(Stage::Refreshing),
         };
         let mut ignore = drop;
         let on_topics: OnTopics<'_> = match live {
@@ -137,7 +124,7 @@ impl Runner {
             None => &mut ignore,
         };
         let result = loop {
-            let permit = OptionFuture::from(queue.map(Semaphore::acquire)).await;
+            let permit = OptionFuture::from(queue.map(|stage| self.permit(stage, read))).await;
             let result = match read.is_log() {
                 true => self.read_log(read, on_topics).await,
                 false => self.query(read, audience, on_topics).await,
@@ -198,7 +185,7 @@ impl Runner {
             });
             create.await?;
         }
-        let permit = Arc::clone(&self.running).acquire_owned().await.ok();
+        let permit = self.permit(Stage::Running, read).await;
         self.router.budget().admit()?;
         let (of, now) = (self.type_of(read)?, self.router.clock().advanced_now());
         let shared =
