@@ -207,9 +207,9 @@ impl Binder<'_> {
         {
             field.cast = Some(Cast::Timestamp);
         }
-        let test = self
-            .operands
-            .test(predicate, &Target { name: &path.to_string(), value_type: field.value_type() })?;
+        let name = &path.to_string();
+        let target = Target { name, value_type: field.value_type(), field: Some(&field) };
+        let test = self.operands.test(predicate, &target)?;
         Ok(Filter::Field(self.slot(field), test))
     }
 }

@@ -9,7 +9,7 @@ use crate::{
     field::{Cast, Field, Location, StateSchema, Step},
     json,
     syntax::STATE,
-    value::{Type, Value},
+    value::{Found, Type, Value},
     wire::WirePath,
 };
 
@@ -134,6 +134,25 @@ impl<'a> Reader<'a> {
         values.filter(|it| *it != Value::Null).take(count).collect()
     }
 
+    /// Returns true if an element of a list field is null, lacks the field, or has a value that cannot be converted.
+    fn has_null_element(&self, field: &Field, non_null: usize) -> bool {
+        let found = match &field.location {
+            Location::State { wire: Some(wire), .. } if self.has_message_of(wire) => {
+                wire.find(self.document.state)
+            }
+            Location::State { steps, .. } => self.find_by_name(field, steps),
+            _ => return false,
+        };
+        found.has_gap || found.values.len() > non_null
+    }
+
+    fn find_by_name(&self, field: &Field, steps: &[Step]) -> Found<Value> {
+        match self.format {
+            Format::Protobuf => self.find_in_other_message(field).unwrap_or_default(),
+            _ => self.find_json(steps).map(Value::from_json),
+        }
+    }
+
     fn stored_values(&self, field: &Field) -> Vec<Value> {
         let steps = match &field.location {
             Location::Key => return vec![Value::Text(self.document.key.to_owned())],
@@ -147,10 +166,7 @@ impl<'a> Reader<'a> {
             }
             Location::State { steps, .. } => steps,
         };
-        let by_name = match self.format {
-            Format::Protobuf => self.values_in_other_message(field).unwrap_or_default(),
-            _ => self.json_at(steps).into_iter().map(Value::from_json).collect(),
-        };
+        let by_name = self.find_by_name(field, steps).values;
         by_name.into_iter().filter_map(|it| field.stored_type.convert(it)).collect()
     }
 
@@ -163,10 +179,9 @@ impl<'a> Reader<'a> {
         Field::in_message(&self.descriptor()?, &field.path()).ok()
     }
 
-    fn values_in_other_message(&self, field: &Field) -> Option<Vec<Value>> {
+    fn find_in_other_message(&self, field: &Field) -> Option<Found<Value>> {
         let own = self.counterpart(field)?;
-        let values = own.wire()?.read(self.document.state);
-        Some(values.into_iter().map(|it| own.stored_type.present(it)).collect())
+        Some(own.wire()?.find(self.document.state).map(|it| own.stored_type.present(it)))
     }
 
     /// Returns a field as JSON, as it is stored: a type from an index does not apply.
@@ -199,7 +214,11 @@ impl<'a> Reader<'a> {
     }
 
     fn json_at(&self, steps: &[Step]) -> Vec<&str> {
-        let mut found = Vec::new();
+        self.find_json(steps).values
+    }
+
+    fn find_json(&self, steps: &[Step]) -> Found<&str> {
+        let mut found = Found::default();
         if let Some((root, rest)) = steps.split_first().filter(|it| it.0.name == STATE) {
             self.state_json().inspect(|state| collect_within(state, root.each, rest, &mut found));
         } else if self.format == Format::Json {
@@ -211,26 +230,32 @@ impl<'a> Reader<'a> {
     }
 }
 
-fn collect<'a>(fields: &json::Fields<'a>, steps: &[Step], found: &mut Vec<&'a str>) {
+fn collect<'a>(fields: &json::Fields<'a>, steps: &[Step], found: &mut Found<&'a str>) {
     let Some((step, rest)) = steps.split_first() else { return };
     let named = |name: &str| fields.iter().rfind(|it| it.0 == name);
-    let Some(&(_, value)) = named(&step.json_name).or_else(|| named(&step.name)) else { return };
-    collect_within(value, step.each, rest, found);
+    match named(&step.json_name).or_else(|| named(&step.name)) {
+        Some(&(_, value)) => collect_within(value, step.each, rest, found),
+        None => found.has_gap = true,
+    }
 }
 
-fn collect_within<'a>(value: &'a str, each: bool, rest: &[Step], found: &mut Vec<&'a str>) {
+fn collect_within<'a>(value: &'a str, each: bool, rest: &[Step], found: &mut Found<&'a str>) {
     let mut visit = |value: &'a str| {
         if rest.is_empty() {
-            found.push(value);
+            found.values.push(value);
         } else if let Some(inner) = json::fields(value) {
             collect(&inner, rest, found);
+        } else {
+            found.has_gap = true;
         }
     };
-    if each {
-        json::elements(value).into_iter().flatten().for_each(visit);
-    } else {
-        visit(value);
+    if !each {
+        return visit(value);
     }
+    let mut elements = json::elements(value).into_iter().flatten().peekable();
+    let is_empty = elements.peek().is_none();
+    elements.for_each(visit);
+    found.has_gap |= is_empty;
 }
 
 /// A document with a cache of the fields that a query uses. A field's position in `fields` is its slot.
@@ -247,6 +272,12 @@ impl<'a> Row<'a> {
 
     pub(crate) fn values(&self, slot: usize) -> &[Value] {
         self.values[slot].get_or_init(|| self.reader.values(&self.fields[slot]))
+    }
+
+    /// Returns true if the field is a list in which some element has no value.
+    pub(crate) fn has_null_element(&self, slot: usize) -> bool {
+        let field = &self.fields[slot];
+        field.is_list() && self.reader.has_null_element(field, self.values(slot).len())
     }
 
     pub(crate) fn value(&self, slot: usize) -> &Value {

@@ -19,9 +19,12 @@ pub(crate) enum Filter {
 pub(crate) enum Test {
     /// The set contains null only for `IS NULL`.
     In(BTreeSet<Value>),
+    /// The negation of `IS NULL`. A list passes if it has elements and none of them is null.
     NotNull,
     /// The lower and the upper bound, with true for inclusive ones.
     Range(Option<(Value, bool)>, Option<(Value, bool)>),
+    /// The ranges for the two readings of a numeric string: as text, and as a number.
+    EitherRange(Box<[Test; 2]>),
     Like(Pattern),
 }
 
@@ -32,6 +35,12 @@ impl Filter {
             Self::All(filters) => filters.iter().all(|it| it.matches(row)),
             Self::Any(filters) => filters.iter().any(|it| it.matches(row)),
             Self::Not(filter) => !filter.matches(row),
+            Self::Field(slot, Test::NotNull) if row.has_null_element(*slot) => false,
+            Self::Field(slot, Test::In(set))
+                if set.first() == Some(&Value::Null) && row.has_null_element(*slot) =>
+            {
+                true
+            }
             Self::Field(slot, test) => test.matches(row.values(*slot)),
         }
     }
@@ -110,6 +119,7 @@ impl Test {
                 is_within(it, low.as_ref(), Ordering::Greater)
                     && is_within(it, high.as_ref(), Ordering::Less)
             }),
+            Self::EitherRange(ranges) => ranges.iter().any(|it| it.matches(values)),
             Self::Like(pattern) => {
                 values.iter().any(|it| matches!(it, Value::Text(text) if pattern.matches(text)))
             }

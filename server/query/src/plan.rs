@@ -4,9 +4,9 @@ mod access;
 mod needs;
 pub(crate) mod range;
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
-use callboard_types::{CallError, ErrorKind};
+use callboard_types::{CallError, ErrorKind, limits::INDEXES_MAX};
 
 use crate::{
     bind::Bound, cursor::invalid_cursor, error::Result, filter::Filter, index::Index, table::Table,
@@ -121,9 +121,9 @@ impl Plan {
             );
             return error;
         }
-        error.message.push_str(&format!(
-            "; declare an index with the fields \"{fields}\", or narrow the WHERE clause"
-        ));
+        error
+            .message
+            .push_str(&format!("; {}, or narrow the WHERE clause", declare(table, &fields)));
         error.with("index", fields)
     }
 }
@@ -160,11 +160,23 @@ fn not_ready(table: &Table, access: &Access<'_>) -> Option<CallError> {
     Some(error.with("index", &index.name).with("done", build.done).with("total", build.total))
 }
 
+/// Advises an index, in a way that the type's next registration accepts.
+fn declare(table: &Table, fields: &str) -> String {
+    let names: BTreeSet<_> = table.indexes.iter().map(|it| &it.name).collect();
+    match names.len() < INDEXES_MAX {
+        true => format!("declare an index with the fields \"{fields}\""),
+        false => format!(
+            "the type has reached its limit of {INDEXES_MAX} indexes, so replace one with the fields \"{fields}\""
+        ),
+    }
+}
+
 fn index_required(table: &Table, needs: &Needs<'_>) -> CallError {
     let fields = needs.declaration(table.encrypted);
     let mut message = format!(
-        "no index of type {:?} supports the query; declare an index with the fields \"{fields}\"",
-        table.name
+        "no index of type {:?} supports the query; {}",
+        table.name,
+        declare(table, &fields)
     );
     if fields != needs.declaration(false) {
         message.push_str(

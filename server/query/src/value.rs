@@ -75,6 +75,26 @@ impl Value {
     }
 }
 
+/// The values at a path of a document.
+#[derive(Debug)]
+pub(crate) struct Found<T> {
+    pub values: Vec<T>,
+    /// True if the path ends early somewhere: at a missing field, an empty list, or a value of another shape.
+    pub has_gap: bool,
+}
+
+impl<T> Default for Found<T> {
+    fn default() -> Self {
+        Self { values: Vec::new(), has_gap: false }
+    }
+}
+
+impl<T> Found<T> {
+    pub(crate) fn map<U>(self, convert: impl FnMut(T) -> U) -> Found<U> {
+        Found { values: self.values.into_iter().map(convert).collect(), has_gap: self.has_gap }
+    }
+}
+
 /// The type of a field, from its protobuf definition or from an index.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Type {

@@ -11,7 +11,7 @@ use prost::encoding::{
 };
 use serde::{Deserialize, Serialize};
 
-use crate::value::{Number, Value, time};
+use crate::value::{Found, Number, Value, time};
 
 /// The location and the encoding of a field within a message.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -124,19 +124,23 @@ impl Record<'_> {
 impl WirePath {
     /// Returns the values at this path. A malformed message has none.
     pub(crate) fn read(&self, data: &[u8]) -> Vec<Value> {
-        let mut values = Vec::new();
-        self.collect(data, &self.hops, &mut values).map(|()| values).unwrap_or_default()
+        self.find(data).values
     }
 
-    fn collect(&self, data: &[u8], hops: &[Hop], out: &mut Vec<Value>) -> Option<()> {
+    pub(crate) fn find(&self, data: &[u8]) -> Found<Value> {
+        let mut found = Found::default();
+        self.collect(data, &self.hops, &mut found).map(|()| found).unwrap_or_default()
+    }
+
+    fn collect(&self, data: &[u8], hops: &[Hop], out: &mut Found<Value>) -> Option<()> {
         let Some((hop, rest)) = hops.split_first() else {
-            out.push(self.leaf.decode(data)?);
+            out.values.push(self.leaf.decode(data)?);
             return Some(());
         };
         let scalar = self.leaf.scalar_wire_type().filter(|_| rest.is_empty());
         match (hop, scalar) {
             (Hop::Field(number), Some(_)) => {
-                out.push(self.leaf.last(data, *number, self.has_default)?);
+                out.values.push(self.leaf.last(data, *number, self.has_default)?);
             }
             (Hop::Field(number), None) => {
                 // Decoders merge the occurrences of a message field, which equals concatenating them.
@@ -147,9 +151,11 @@ impl WirePath {
                         None => merged = Some(record?.content.into()),
                     }
                 }
+                out.has_gap |= merged.is_none();
                 return merged.map_or(Some(()), |message| self.collect(&message, rest, out));
             }
             (Hop::Each(number), _) => {
+                out.has_gap |= occurrences(data, *number).next().is_none();
                 for record in occurrences(data, *number) {
                     let Record { wire_type, mut content, .. } = record?;
                     let Some(packed) = scalar.filter(|it| *it != wire_type) else {
@@ -157,7 +163,11 @@ impl WirePath {
                         continue;
                     };
                     while wire_type == WireType::LengthDelimited && !content.is_empty() {
-                        out.push(self.leaf.decode(take_content(&mut content, *number, packed)?)?);
+                        out.values.push(self.leaf.decode(take_content(
+                            &mut content,
+                            *number,
+                            packed,
+                        )?)?);
                     }
                 }
             }
@@ -170,6 +180,7 @@ impl WirePath {
                     };
                     found = if matches { record } else { found };
                 }
+                out.has_gap |= found.is_none();
                 return found.map_or(Some(()), |entry| self.collect(entry.content, rest, out));
             }
         }

@@ -6,6 +6,7 @@ use callboard_types::{CallError, limits::QUERY_LIST_VALUES_MAX};
 
 use crate::{
     error::{Result, excerpt, invalid_argument},
+    field::{Field, Location},
     filter::Test,
     json,
     like::Pattern,
@@ -90,6 +91,7 @@ impl<'a> Operands<'a> {
         let target = Target {
             name: "the other value",
             value_type: if has_time { Type::Time } else { Type::Any },
+            field: None,
         };
         let values = self.values(left, &target, true)?;
         Ok(self.test(predicate, &target)?.matches(&values))
@@ -109,19 +111,7 @@ impl<'a> Operands<'a> {
                 }
                 Test::In(set)
             }
-            Predicate::Range(low, high) => {
-                let mut bounds = [None, None];
-                for (bound, given) in bounds.iter_mut().zip([low, high]) {
-                    let Some((operand, inclusive)) = given else { continue };
-                    self.check_order(operand, target)?;
-                    let Some(value) = self.values(operand, target, false)?.pop() else {
-                        return Ok(never);
-                    };
-                    *bound = Some((value, *inclusive));
-                }
-                let [low, high] = bounds;
-                Test::Range(low, high)
-            }
+            Predicate::Range(low, high) => self.range([low, high], target)?.unwrap_or(never),
             Predicate::StartsWith(operand) | Predicate::Like(operand) => {
                 let target = Target { value_type: Type::Text, ..*target };
                 let Some(Value::Text(text)) = self.values(operand, &target, false)?.pop() else {
@@ -137,6 +127,33 @@ impl<'a> Operands<'a> {
         })
     }
 
+    /// Returns `None` if a bound is null.
+    fn range(
+        &mut self,
+        given: [&Option<(Operand, bool)>; 2],
+        target: &Target<'_>,
+    ) -> Result<Option<Test>> {
+        let mut as_text = [None, None];
+        let mut as_number = [None, None];
+        for (side, given) in given.into_iter().enumerate() {
+            let Some((operand, inclusive)) = given else { continue };
+            self.check_order(operand, target)?;
+            let mut readings = self.values(operand, target, false)?;
+            let Some(last) = readings.pop() else { return Ok(None) };
+            // Text from a URL is only read as the number that it spells.
+            let is_untyped = matches!(operand, Operand::Parameter(name) if self.parameters.get(name).is_some_and(|it| it.is_untyped));
+            let first = readings.pop().filter(|_| !is_untyped).unwrap_or_else(|| last.clone());
+            as_text[side] = Some((first, *inclusive));
+            as_number[side] = Some((last, *inclusive));
+        }
+        let has_one_reading = as_text == as_number;
+        let [as_text, as_number] = [as_text, as_number].map(|[low, high]| Test::Range(low, high));
+        Ok(Some(match has_one_reading {
+            true => as_text,
+            false => Test::EitherRange(Box::new([as_text, as_number])),
+        }))
+    }
+
     /// Refuses a number as the bound of a string field. It would be compared as text, where "9" follows "10".
     fn check_order(&self, operand: &Operand, target: &Target<'_>) -> Result<()> {
         let value = match operand {
@@ -147,14 +164,26 @@ impl<'a> Operands<'a> {
             return Ok(());
         }
         let name = target.name;
+        let alternative = match target.field {
+            Some(field) if field.cast.is_some() => {
+                format!(", or replace \"{name} string\" with \"{name} decimal\" in the indexes")
+            }
+            Some(field) if field.location != Location::Key => {
+                format!(", or index the field as \"{name} decimal\"")
+            }
+            _ => ". A key is always a string; to compare numbers, store the number in the state"
+                .to_owned(),
+        };
         let problem = format!(
-            "is a number, but {name} is a string; use a string to compare them as text, or index the field as \
-             \"{name} decimal\""
+            "is a number, but {name} is a string; use a string to compare them as text{alternative}"
         );
         Err(self.error(operand, &problem))
     }
 
-    /// Returns the converted values of an operand. Untyped text is followed by the number or boolean that it spells.
+    /// Returns the converted values of an operand.
+    ///
+    /// If the field has no type, a parameter's text is followed by the number that it spells, because SDKs send decimals
+    /// and large integers as strings. Untyped text may also spell a boolean. The caller's identity is only ever text.
     fn values(
         &mut self,
         operand: &Operand,
@@ -198,11 +227,14 @@ impl<'a> Operands<'a> {
                     ),
                 )
             })?);
-            if let (true, Type::Any, Value::Text(text)) =
-                (given.is_untyped, &target.value_type, &value)
-            {
-                let spelled = json::validate(text.as_bytes()).ok().map(Value::from_json);
-                values.extend(spelled.filter(|it| matches!(it, Value::Number(_) | Value::Bool(_))));
+            if let (Type::Any, Value::Text(text)) = (&target.value_type, &value) {
+                let is_argument = matches!(operand, Operand::Parameter(_)) && !is_identity(operand);
+                let spelled = json::validate(text.as_bytes()).ok();
+                values.extend(spelled.and_then(|json| match Value::from_json(json) {
+                    it @ (Value::Number(_) | Value::Bool(_)) if given.is_untyped => Some(it),
+                    it @ Value::Number(_) if is_argument && json == text => Some(it),
+                    _ => None,
+                }));
             }
         }
         Ok(values)
@@ -213,6 +245,8 @@ impl<'a> Operands<'a> {
 pub(super) struct Target<'a> {
     pub name: &'a str,
     pub value_type: Type,
+    /// `None` if the left side is a literal or a parameter.
+    pub field: Option<&'a Field>,
 }
 
 fn is_identity(operand: &Operand) -> bool {

@@ -23,6 +23,9 @@ use crate::{
 /// Sorts after every actor key, because UTF-8 has no such byte.
 const AFTER_KEYS: &[u8] = &[0xff];
 
+/// An inclusive start and an exclusive end.
+type Limits = (Vec<u8>, Vec<u8>);
+
 /// A way to read the actors of a query.
 pub(super) struct Access<'a> {
     needs: &'a Needs<'a>,
@@ -156,9 +159,12 @@ impl<'a> Access<'a> {
 
     /// Returns the ranges in ascending order. They are disjoint, unless the rows are sorted or only ends are read.
     pub(super) fn ranges(&self) -> Vec<Range> {
-        let mut ranges = self.prefixes();
-        let limits = self.limits();
-        ranges.iter_mut().for_each(|range| self.set_bounds(range, &limits));
+        let mut ranges = Vec::new();
+        for limits in self.limits() {
+            let mut within = self.prefixes();
+            within.iter_mut().for_each(|range| self.set_bounds(range, &limits));
+            ranges.extend(within);
+        }
         if let Some(keys) = self.keys() {
             let only = |key: &[u8]| Range {
                 from: (Vec::new(), key.to_vec()),
@@ -226,10 +232,12 @@ impl<'a> Access<'a> {
         combinations.into_iter().map(range).collect()
     }
 
-    /// Returns the inclusive start and the exclusive end of the field, or the key, after the prefix.
-    fn limits(&self) -> (Vec<u8>, Vec<u8>) {
-        let limits: Vec<_> = match self.parts.get(self.equal.len()) {
-            None => self.needs.tests_of(&Field::KEY).filter_map(key_limits).collect(),
+    /// Returns the limits of the field, or the key, after the prefix. There are two if a bound has two readings.
+    fn limits(&self) -> Vec<Limits> {
+        let of_tests: Vec<Vec<Limits>> = match self.parts.get(self.equal.len()) {
+            None => {
+                self.needs.tests_of(&Field::KEY).filter_map(key_limits).map(|it| vec![it]).collect()
+            }
             Some(part) if part.is_ordered() => {
                 // Different elements of a list may pass different tests, so their ranges cannot be intersected.
                 let count = if part.field.is_list() { 1 } else { usize::MAX };
@@ -237,16 +245,28 @@ impl<'a> Access<'a> {
                     .needs
                     .tests_of(&part.field)
                     .chain(self.reads_ends.then_some(&Test::NotNull));
-                tests.filter_map(|test| field_limits(test, part.descending)).take(count).collect()
+                let limits = |test: &Test| match test {
+                    Test::EitherRange(both) => {
+                        both.iter().map(|it| field_limits(it, part.descending)).collect()
+                    }
+                    _ => field_limits(test, part.descending).map(|it| vec![it]),
+                };
+                tests.filter_map(limits).take(count).collect()
             }
             Some(_) => Vec::new(),
         };
-        let all = (Vec::new(), AFTER_KEYS.to_vec());
-        let (start, end) = limits.into_iter().fold(all, |a, b| (a.0.max(b.0), a.1.min(b.1)));
-        (cut(&start).to_vec(), if may_be_cut(&end) { after_prefix(cut(&end)) } else { end })
+        let all = vec![(Vec::new(), AFTER_KEYS.to_vec())];
+        let mut limits = of_tests.iter().fold(all, |a, b| intersect(&a, b));
+        if limits.is_empty() {
+            limits.push(Limits::default());
+        }
+        let stored = |(start, end): Limits| {
+            (cut(&start).to_vec(), if may_be_cut(&end) { after_prefix(cut(&end)) } else { end })
+        };
+        limits.into_iter().map(stored).collect()
     }
 
-    fn set_bounds(&self, range: &mut Range, (start, end): &(Vec<u8>, Vec<u8>)) {
+    fn set_bounds(&self, range: &mut Range, (start, end): &Limits) {
         let prefix = cut(&range.prefix);
         if self.equal.len() == self.parts.len() {
             (range.from, range.to) =
@@ -260,7 +280,15 @@ impl<'a> Access<'a> {
     }
 }
 
-fn key_limits(test: &Test) -> Option<(Vec<u8>, Vec<u8>)> {
+fn intersect(a: &[Limits], b: &[Limits]) -> Vec<Limits> {
+    let pairs = a.iter().flat_map(|a| b.iter().map(move |b| ((&a.0).max(&b.0), (&a.1).min(&b.1))));
+    pairs
+        .filter(|(start, end)| start < end)
+        .map(|(start, end)| (start.clone(), end.clone()))
+        .collect()
+}
+
+fn key_limits(test: &Test) -> Option<Limits> {
     let limit = |bound: &Option<(Value, bool)>, is_end: bool| match bound {
         Some((Value::Text(key), inclusive)) if *inclusive == is_end => {
             Some(successor(key.as_bytes()))
@@ -276,14 +304,14 @@ fn key_limits(test: &Test) -> Option<(Vec<u8>, Vec<u8>)> {
         Test::Like(pattern) => {
             Some((pattern.prefix().into(), after_prefix(pattern.prefix().as_bytes())))
         }
-        Test::In(_) | Test::NotNull => None,
+        Test::In(_) | Test::NotNull | Test::EitherRange(_) => None,
     }
 }
 
-fn field_limits(test: &Test, descending: bool) -> Option<(Vec<u8>, Vec<u8>)> {
+fn field_limits(test: &Test, descending: bool) -> Option<Limits> {
     // Each bound is a prefix of encodings, with true if the encodings that have this prefix are included.
     let mut bounds = match test {
-        Test::In(_) => return None,
+        Test::In(_) | Test::EitherRange(_) => return None,
         Test::NotNull => [sortable::NOT_NULL.0, sortable::NOT_NULL.1].map(|tag| (vec![tag], true)),
         Test::Like(pattern) => [pattern.prefix(); 2].map(|it| (sortable::text_prefix(it), true)),
         Test::Range(low, high) => {

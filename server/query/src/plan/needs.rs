@@ -28,13 +28,13 @@ impl<'a> Needs<'a> {
     pub(super) fn of(bound: &'a Bound) -> Self {
         let mut tests = bound.filter.required_tests();
         tests.retain(|(slot, test)| match test {
-            // An empty list has no entries.
+            // A null element has no entry, and neither has an empty list.
             Test::In(values) => {
                 values.len() <= RANGES_MAX
                     && !(bound.fields[*slot].is_list() && values.contains(&Value::Null))
             }
             Test::Like(pattern) => !pattern.prefix().is_empty(),
-            Test::NotNull | Test::Range(..) => true,
+            Test::NotNull | Test::Range(..) | Test::EitherRange(_) => true,
         });
         let mut needs = Self { bound, tests, order: Vec::new(), extreme: None };
         match (&bound.group_by, bound.order_by.last()) {

@@ -1,8 +1,11 @@
 //! Feeds mutated and random text to the parsers, and damaged states to the indexes.
 
-use callboard_query::Query;
+use std::{collections::BTreeSet, ops::Range};
+
+use callboard_query::{Query, StateSchema, index_layouts};
+use callboard_types::{CallError, ErrorKind};
 use rand::prelude::*;
-use serde_json::{Map, json};
+use serde_json::{Map, Value, json};
 
 use crate::{
     protobuf::{full_lot, schema},
@@ -52,45 +55,147 @@ fn text(random: &mut StdRng, words: &[&'static str]) -> String {
     chars.into_iter().collect()
 }
 
+/// Returns a store with JSON states and one with encrypted protobuf states. The indexes are declared together.
+fn store(is_protobuf: bool, advised: &[String]) -> Result<Store, CallError> {
+    let schema = if is_protobuf { schema() } else { StateSchema::default() };
+    let mut store = Store::with(schema, is_protobuf, &[]);
+    let own = if is_protobuf { "status" } else { "price" };
+    store.add_indexes(&advised.iter().map(String::as_str).chain([own]).collect::<Vec<_>>())?;
+    store.fill([("a", full_lot()), ("b", Actor::json(r#"{"price":1,"title":"aéé"}"#))]);
+    Ok(store)
+}
+
+fn argument(random: &mut StdRng, text: &str, query: &Query) -> Value {
+    let values =
+        [json!(null), json!(3), json!(3), json!("3"), json!("a"), json!([1, "b"]), json!({})];
+    let parameters = query.parameters().into_iter();
+    let parameters: Map<_, _> =
+        parameters.map(|it| (it, values.choose(random).unwrap().clone())).collect();
+    json!({"sql": text, "parameters": parameters, "allowScan": true})
+}
+
+#[track_caller]
+fn assert_has_position(text: &str, error: &CallError) {
+    assert_eq!(error.kind, ErrorKind::InvalidQuery, "{text:?}: {error}");
+    let [line, column] = ["line", "column"].map(|it| {
+        error
+            .metadata
+            .get(it)
+            .unwrap_or_else(|| panic!("{text:?}: {error}"))
+            .parse::<usize>()
+            .unwrap()
+            - 1
+    });
+    assert!(column <= text.split('\n').nth(line).unwrap().chars().count(), "{text:?}: {error}");
+}
+
+fn words() -> Vec<&'static str> {
+    SAMPLES.iter().flat_map(|it| it.split(' ')).chain(ODD.iter().copied()).collect()
+}
+
 #[test]
-fn any_text_is_run_or_refused_with_a_position() {
-    let words: Vec<_> =
-        SAMPLES.iter().flat_map(|it| it.split(' ')).chain(ODD.iter().copied()).collect();
-    let mut stores = [Store::new(&["price"]), Store::with(schema(), true, &["status"])];
-    for store in &mut stores {
-        store.fill([("a", full_lot()), ("b", Actor::json(r#"{"price":1,"title":"aéé"}"#))]);
-    }
-    let mut ran = 0;
+fn any_text_is_run_or_refused_with_its_position_or_parameter() {
+    let words = words();
+    let stores = [false, true].map(|is_protobuf| store(is_protobuf, &[]).unwrap());
+    let (mut ran, mut refused) = (BTreeSet::new(), BTreeSet::new());
     for seed in seeds() {
         let random = &mut StdRng::seed_from_u64(seed);
         for _ in 0..500 {
             let (text, store) = (text(random, &words), stores.choose(random).unwrap());
-            let index =
-                callboard_query::index_layouts(&[("i".into(), text.clone())], &store.schema, false);
+            let index = index_layouts(&[("i".into(), text.clone())], &store.schema, false);
+            index.err().inspect(|error| assert_has_position(&text, error));
             let query = Query::parse(&text);
-            for error in index.as_ref().err().into_iter().chain(query.as_ref().err()) {
-                let [line, column] =
-                    ["line", "column"].map(|it| error.metadata[it].parse::<usize>().unwrap() - 1);
-                assert!(
-                    column <= text.split('\n').nth(line).unwrap().chars().count(),
-                    "{text:?}: {error}"
-                );
-            }
-            let Ok(query) = query else { continue };
-            let values = [json!(null), json!(3), json!("a"), json!([1, "b"]), json!({})];
-            let parameters: Map<_, _> = query
-                .parameters()
-                .into_iter()
-                .map(|it| (it, values.choose(random).unwrap().clone()))
-                .collect();
-            ran += usize::from(
-                store
-                    .reply(&json!({"sql": text, "parameters": parameters, "allowScan": true}))
-                    .is_ok(),
-            );
+            match query.and_then(|query| store.reply(&argument(random, &text, &query))) {
+                Ok(_) => ran.insert(text),
+                Err(error) if error.kind == ErrorKind::InvalidArgument => {
+                    assert!(text.contains(&error.metadata["field"]), "{text:?}: {error}");
+                    refused.insert(text)
+                }
+                Err(error) if error.message.contains("of actor") => refused.insert(text),
+                Err(error) => {
+                    assert_has_position(&text, &error);
+                    refused.insert(text)
+                }
+            };
         }
     }
-    assert!(ran > 0);
+    // The mutations must keep reaching the executor as well as the errors.
+    for sample in &SAMPLES[..SAMPLES.len() - 1] {
+        assert!(ran.contains(*sample), "{sample} never ran");
+    }
+    assert!(ran.len() > 10 * seeds().count(), "only {} different queries ran", ran.len());
+    assert!(refused.len() > 100 * seeds().count(), "only {} texts were refused", refused.len());
+}
+
+/// Returns a valid query whose fields and values are unusual.
+fn unusual_query(random: &mut StdRng) -> String {
+    let fields = [
+        "_key",
+        "_tags.region",
+        "_state",
+        "price",
+        "title",
+        "ends_at",
+        "status",
+        "labels[]",
+        "items[].sku",
+        "stock.a",
+        "best",
+        "`a b`",
+        "`desc`",
+        "`number`",
+        "`null`",
+        "`not`",
+        "`7`",
+    ];
+    let tests = [
+        "= 'OPEN'",
+        "= 1",
+        "> 5",
+        "> 'OPEN'",
+        "< :now",
+        "!= 1",
+        "IN (1, 2)",
+        "IS NULL",
+        "IS NOT NULL",
+        "STARTS WITH 'a'",
+        "LIKE '%a'",
+    ];
+    let mut terms = |count: Range<usize>, endings: &[&str], separator: &str| {
+        let count = random.random_range(count);
+        let term =
+            |_| format!("{} {}", fields.choose(random).unwrap(), endings.choose(random).unwrap());
+        (0..count).map(term).collect::<Vec<_>>().join(separator)
+    };
+    let (filter, order) = (terms(1..4, &tests, " AND "), terms(0..3, &["ASC", "DESC"], ", "));
+    format!("SELECT _key WHERE {filter} {}{order}", if order.is_empty() { "" } else { "ORDER BY " })
+}
+
+/// Returns the index that an error advises.
+fn advice(error: &CallError) -> Option<String> {
+    let quoted = || error.message.split_once("index the field as \"")?.1.split('"').next();
+    error.metadata.get("index").map(String::as_str).or_else(quoted).map(str::to_owned)
+}
+
+#[test]
+fn every_advised_index_is_accepted_and_ends_the_error() {
+    let mut followed = 0;
+    for seed in seeds() {
+        let random = &mut StdRng::seed_from_u64(seed);
+        for _ in 0..100 {
+            let (sql, is_protobuf) = (unusual_query(random), random.random());
+            let mut advised = Vec::new();
+            loop {
+                let store = store(is_protobuf, &advised);
+                let store = store.unwrap_or_else(|error| panic!("{sql}: {advised:?}: {error}"));
+                let Some(next) = store.sql(&sql).err().as_ref().and_then(advice) else { break };
+                assert!(!advised.contains(&next), "{sql}: {next} is advised again");
+                advised.push(next);
+            }
+            followed += advised.len();
+        }
+    }
+    assert!(followed > 20 * seeds().count(), "only {followed} indexes were advised");
 }
 
 #[test]

@@ -34,6 +34,9 @@ fn value(random: &mut StdRng, field: &str) -> Value {
 
 fn state(random: &mut StdRng) -> Value {
     let mut list: Vec<_> = (0..random.random_range(0..4)).map(|_| value(random, "l")).collect();
+    if random.random_ratio(1, 4) {
+        list.push(Value::Null);
+    }
     if random.random_ratio(1, 60) {
         list.extend(vec![json!(true); 1_025]);
     }
@@ -51,6 +54,7 @@ fn state(random: &mut StdRng) -> Value {
 fn read(field: &str, key: &str, state: &Value) -> Vec<Value> {
     match field {
         "_key" => vec![json!(key)],
+        "l[]" if state["l"] == json!([]) => vec![Value::Null],
         "l[]" => state["l"].as_array().unwrap().clone(),
         _ => vec![state[field].clone()],
     }
@@ -88,6 +92,8 @@ fn test(random: &mut StdRng) -> (String, Predicate) {
             "STARTS WITH",
             "IS NULL",
             "IS NOT NULL",
+            "> :one",
+            "<= :one",
         ],
     );
     let operands: Vec<_> = (0..6).map(|_| value(random, field)).collect();
@@ -96,7 +102,7 @@ fn test(random: &mut StdRng) -> (String, Predicate) {
         "IN" => format!("({})", operands.iter().map(literal).collect::<Vec<_>>().join(", ")),
         "BETWEEN" => format!("{} AND {}", literal(&operands[0]), literal(&operands[1])),
         "STARTS WITH" => literal(&json!(prefix)),
-        "IS NULL" | "IS NOT NULL" => String::new(),
+        "IS NULL" | "IS NOT NULL" | "> :one" | "<= :one" => String::new(),
         _ => literal(&operands[0]),
     };
     let passes = move |it: &Value| {
@@ -112,10 +118,14 @@ fn test(random: &mut StdRng) -> (String, Predicate) {
             ">=" => is(0, Ordering::is_ge),
             "BETWEEN" => is(0, Ordering::is_ge) && is(1, Ordering::is_le),
             "STARTS WITH" => it.as_str().is_some_and(|it| it.starts_with(&prefix)),
-            _ => !it.is_null(),
+            "> :one" => it.as_f64().is_some_and(|it| it > 1.0) || it.as_str() > Some("1"),
+            "<= :one" => {
+                it.as_f64().is_some_and(|it| it <= 1.0) || it.as_str().is_some_and(|it| it <= "1")
+            }
+            _ => it.is_null(),
         }
     };
-    let is_negated = matches!(operator, "!=" | "IS NULL");
+    let is_negated = matches!(operator, "!=" | "IS NOT NULL");
     (
         format!("{field} {operator} {right}"),
         Box::new(move |key, state| read(field, key, state).iter().any(&passes) != is_negated),
@@ -202,6 +212,11 @@ fn query(random: &mut StdRng, actors: &Actors) -> (String, Vec<Value>, bool) {
     }
 }
 
+/// Returns the parameters of a query. `:one` is a decimal as an SDK sends it.
+fn parameters(sql: &str) -> Value {
+    if sql.contains(":one") { json!({"one": "1"}) } else { json!({}) }
+}
+
 fn random_store(random: &mut StdRng) -> (Store, Actors) {
     let mut store = Store::with(StateSchema::default(), random.random_bool(0.4), &[]);
     store.read_rows_max = pick(random, &[None, Some(1), Some(3)]);
@@ -233,7 +248,7 @@ fn every_query_equals_a_naive_scan() {
             let (sql, expected, is_ordered) = query(random, &actors);
             let context = format!("seed {seed}: {}", sql.replace(&"x".repeat(1_000), "..."));
             let (size, scan) = (pick(random, &[1, 3, 8, 100]), random.random_ratio(1, 5));
-            let mut argument = json!({"sql": sql, "pageSize": size, "allowScan": scan});
+            let mut argument = json!({"sql": sql, "parameters": parameters(&sql), "pageSize": size, "allowScan": scan});
             // The index that the error names must make the query work.
             if let Err(error) = store.reply(&argument) {
                 assert_eq!(error.kind, ErrorKind::IndexRequired, "{context}: {error}");
@@ -266,7 +281,9 @@ fn a_live_query_is_told_of_every_change_and_its_splices_give_the_new_page() {
     for seed in seeds() {
         let random = &mut StdRng::seed_from_u64(seed);
         let (mut store, mut actors) = random_store(random);
-        let argument = json!({"sql": query(random, &actors).0, "allowScan": true, "pageSize": 10});
+        let sql = query(random, &actors).0;
+        let argument =
+            json!({"sql": sql, "parameters": parameters(&sql), "allowScan": true, "pageSize": 10});
         let (table, request) =
             (store.table(), Request::ad_hoc(argument.to_string().as_bytes()).unwrap());
         let interest = Execution::new(&table, &request, None, Millis(0)).unwrap().interest();

@@ -3,6 +3,7 @@
 use callboard_query::StateSchema;
 use callboard_types::{
     ErrorKind::{IndexNotReady, IndexRequired, ScanBudgetExceeded},
+    limits::INDEXES_MAX,
     queries::Build,
 };
 use serde_json::json;
@@ -61,6 +62,25 @@ fn a_missing_index_is_named() {
         store.add_indexes(&[index]).unwrap();
         store.declared(sql, &json!({}), false).unwrap();
     }
+}
+
+#[test]
+fn a_decimal_parameter_reads_only_its_ranges() {
+    let store = large(&["s, p desc"]);
+    for order in ["p", "p DESC", "_key"] {
+        let sql = format!("SELECT _key WHERE s = 1 AND p BETWEEN :a AND :b ORDER BY {order}");
+        let argument = json!({"sql": sql, "parameters": {"a": "500.5", "b": "510"}, "pageSize": 2});
+        assert!(store.page(&argument).unwrap().scanned() <= 3, "{sql}");
+        let expected = if order == "p DESC" { "k509k505k501" } else { "k501k505k509" };
+        assert_eq!(keys(&store.all(argument).unwrap().into()), expected);
+    }
+}
+
+#[test]
+fn a_type_without_room_for_an_index_is_told_to_replace_one() {
+    let fields: Vec<_> = (0..INDEXES_MAX).map(|n| format!("f{n}")).collect();
+    let store = Store::new(&fields.iter().map(String::as_str).collect::<Vec<_>>());
+    fails(store.sql("WHERE v = 1"), IndexRequired, "replace one with the fields \"v\"");
 }
 
 #[test]

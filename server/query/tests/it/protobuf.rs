@@ -263,3 +263,16 @@ fn a_reply_that_cannot_continue_never_loses_rows() {
     fails(call(&store, sql, "Keys", json!({}), &[]), ScanBudgetExceeded, "partial page needs");
     assert_eq!(call(&store, sql, "Lots", json!({}), &[]).unwrap()["partial"], true);
 }
+
+#[test]
+fn a_repeated_field_is_null_if_any_element_lacks_the_field() {
+    let schema = StateSchema { message: "test.Lots".into(), ..schema() };
+    let mut store = Store::with(schema, false, &["lots[].ends_at", "lots[].paid"]);
+    let full = json!({"endsAt": "2026-01-02T00:00:00Z", "paid": false});
+    let states = [("a", json!([full, full])), ("b", json!([full, {}])), ("c", json!([]))];
+    store.fill(states.map(|(key, lots)| (key, message("Lots", json!({ "lots": lots })))));
+    for field in ["ends_at", "paid"] {
+        assert_eq!(store.keys(&format!("WHERE lots[].{field} IS NULL")), "bc");
+        assert_eq!(store.keys(&format!("WHERE lots[].{field} IS NOT NULL")), "a");
+    }
+}

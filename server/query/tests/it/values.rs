@@ -33,6 +33,63 @@ fn a_number_is_not_the_bound_of_a_string_field() {
 }
 
 #[test]
+fn the_advice_for_a_number_as_a_bound_fits_the_field() {
+    let mut store = Store::of_values("v string", &["\"9.50\""]);
+    let of_key = fails(store.sql("WHERE _key > 5"), InvalidQuery, "A key is always a string");
+    assert!(!of_key.message.contains("decimal"), "{of_key}");
+    fails(store.sql("WHERE v > 5"), InvalidQuery, "replace \"v string\" with \"v decimal\"");
+    fails(store.sql("WHERE _tags.n > 5"), InvalidQuery, "index the field as \"_tags.n decimal\"");
+    store.add_indexes(&["v string", "_tags.n decimal"]).unwrap();
+    store.sql("WHERE _tags.n > 5").unwrap();
+}
+
+#[test]
+fn a_decimal_parameter_arrives_as_a_string_and_still_matches_numbers() {
+    let store =
+        Store::of_values("v", &["250", "99.5", "100", "\"250\"", "\"100\"", "\"x\"", "true"]);
+    for (condition, parameter, keys) in [
+        ("v > :p", json!("100"), "adf"),
+        ("v <= :p", json!("1E+2"), "bce"),
+        ("v = :p", json!("100.00"), "c"),
+        ("v != :p", json!("100"), "gbadf"),
+        ("v IN :p", json!(["99.50", "x"]), "bf"),
+        ("v BETWEEN :p AND 300", json!("100"), "ca"),
+        ("v > :p AND v < 'w'", json!("100"), "d"),
+        ("v = :p", json!("0100"), ""),
+        ("v = :p", json!(" 100"), ""),
+        ("v = :p", json!("true"), ""),
+        ("v = :p", json!(100), "c"),
+        ("v = 100 AND :p > 99", json!("100"), "c"),
+    ] {
+        let sql = format!("WHERE {condition} ORDER BY v");
+        assert_eq!(store.declared(&sql, &json!({"p": parameter}), false).unwrap(), keys, "{sql}");
+    }
+    assert_eq!(store.keys("WHERE v = '100'"), "e", "a literal has the kind that it is written in");
+}
+
+#[test]
+fn a_list_is_null_if_any_element_is() {
+    let lists = [
+        r#"[{"at":1},{"at":2}]"#,
+        r#"[{"at":1},{"at":null}]"#,
+        r#"[{"at":1},{}]"#,
+        r#"[{"at":1},7]"#,
+        r#"[{"at":null}]"#,
+        "[]",
+        "null",
+        r#"[{"at":1},{"at":"soon"}]"#,
+    ];
+    let store = Store::of_values("v[].at", &lists);
+    assert_eq!(store.keys("WHERE v[].at IS NULL"), "bcdefg");
+    assert_eq!(store.keys("WHERE v[].at IS NOT NULL ORDER BY _key"), "ah");
+    assert_eq!(store.keys("WHERE v[].at = 1 AND v[].at IS NULL"), "bcd");
+    assert_eq!(store.keys("WHERE v[].at = 2 OR v[].at IS NULL"), "abcdefg");
+    assert_eq!(Store::of_values("v[].at number", &lists).keys("WHERE v[].at IS NULL"), "bcdefgh");
+    let nested = Store::of_values("v[].w[]", &[r#"[{"w":[1]}]"#, r#"[{"w":[1]},{"w":[]}]"#]);
+    assert_eq!(nested.keys("WHERE v[].w[] IS NULL"), "b");
+}
+
+#[test]
 fn numbers_are_exact() {
     let values = [
         "9007199254740993",
@@ -140,7 +197,7 @@ fn parameters() {
     let store = Store::of_values("v", &["42", "\"42\"", "100", "null"]);
     let optional = "WHERE (:p IS NULL OR v = :p)";
     for (sql, argument, is_text, keys) in [
-        ("WHERE v = :p", json!({"p": "42"}), false, "b"),
+        ("WHERE v = :p", json!({"p": "42"}), false, "ab"),
         ("WHERE v = :p", json!({"p": "42"}), true, "ab"),
         ("WHERE v = :p", json!({"p": "042"}), true, ""),
         ("WHERE v = :p", json!({"p": null}), false, ""),
