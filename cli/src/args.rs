@@ -7,7 +7,7 @@ use clap::{ArgAction, Args};
 use crate::{
     connection::Connection,
     failure::Failure,
-    output::{Color, Format, Printer, Reporter},
+    output::{Color, Confirmation, Format, Printer, Reporter},
     security::Security,
 };
 
@@ -86,6 +86,14 @@ impl Global {
     /// Returns a printer that writes to stdout in the chosen format.
     pub(crate) fn printer(&self) -> Printer<io::StdoutLock<'static>> {
         Printer::new(self.output, io::stdout().lock())
+    }
+
+    /// Prints the document of a command that has only changed something, if the output format is JSON.
+    pub(crate) fn confirm(&self, done: &Confirmation) -> Result<(), Failure> {
+        if matches!(self.output, Format::Json | Format::Jsonl) {
+            self.printer().one(done)?;
+        }
+        Ok(())
     }
 
     /// Returns a reporter that writes to stderr at the chosen verbosity.

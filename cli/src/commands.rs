@@ -125,7 +125,7 @@ pub(crate) enum Command {
     Export(data::ExportArgs),
     /// Import the state, tags and logs of actors from an `export` file, or from Spawn's database
     Import(data::ImportArgs),
-    /// Delete actors by key or tag, with their history, logs, schedules and dead letters
+    /// Delete actors by key or tag, with their history, logs, pending calls, schedules and dead letters
     Purge(data::PurgeArgs),
     /// Back up cluster metadata, or all data with --full
     Backup(backup::BackupArgs),

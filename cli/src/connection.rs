@@ -1,12 +1,13 @@
 //! A command's gRPC connection to a node, with timeouts, retries and clients for each service.
 
+mod names;
 mod tls;
 
 use std::{future::Future, io, time::Duration};
 
 use callboard_proto::{
     control::v1::{
-        ListActorTypesRequest, access_service_client::AccessServiceClient,
+        access_service_client::AccessServiceClient,
         actor_types_service_client::ActorTypesServiceClient,
         actors_service_client::ActorsServiceClient, backup_service_client::BackupServiceClient,
         cluster_service_client::ClusterServiceClient, data_service_client::DataServiceClient,
@@ -239,13 +240,6 @@ impl Connection {
             .retry(Retry::SameId)
             .advice("increase --timeout")),
         }
-    }
-
-    /// Fails if the system does not exist. Without this check, a misspelt system name would give an empty result, which
-    /// looks like a healthy system.
-    pub(crate) async fn check_system(&self, system: &str) -> Result<(), Failure> {
-        let request = ListActorTypesRequest { system: system.to_owned() };
-        self.call(self.types().list_actor_types(request)).await.map(drop)
     }
 
     /// Makes an idempotent call, and retries it until `--timeout` while the node is unavailable or overloaded.

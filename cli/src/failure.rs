@@ -163,6 +163,11 @@ impl Failure {
         self.metadata.get(name).map(String::as_str)
     }
 
+    /// Returns true if the node does not have the method, because it runs an older release.
+    pub(crate) fn is_unimplemented(&self) -> bool {
+        self.code == code_name(Code::Unimplemented)
+    }
+
     /// Returns true if the reader closed stdout.
     pub(crate) fn is_closed_pipe(&self) -> bool {
         self.closed_pipe

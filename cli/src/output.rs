@@ -6,7 +6,9 @@
 //!
 //! Both [`Printer`] and [`Reporter`] escape control characters, so commands do not have to.
 
+mod confirmation;
 pub(crate) mod escape;
+mod script;
 
 use std::io::{self, IsTerminal as _, Write};
 
@@ -15,6 +17,7 @@ use comfy_table::{Table, presets};
 use serde::Serialize;
 
 use crate::name;
+pub(crate) use confirmation::Confirmation;
 pub(crate) use escape::visible;
 use escape::{Escaping, visible_lines};
 

@@ -17,7 +17,7 @@ use std::{
 use callboard_data_plane::plane::{DataPlane, Handle, Options};
 use callboard_proto::{
     control::v1::{
-        actors_service_server::ActorsServiceServer,
+        actors_service_server::ActorsServiceServer, data_service_server::DataServiceServer,
         dead_letters_service_server::DeadLettersServiceServer,
         demand_service_server::DemandServiceServer, hosts_service_server::HostsServiceServer,
         insight_service_server::InsightServiceServer,
@@ -254,6 +254,7 @@ fn start_node(
                 .add_service(GatewayServiceServer::new(data.gateway.clone()))
                 .add_service(HostServiceServer::new(data.hosts.clone()))
                 .add_service(ActorsServiceServer::new(data.actors.clone()))
+                .add_service(DataServiceServer::new(data.actors.clone()))
                 .add_service(HostsServiceServer::new(data.actors.clone()))
                 .add_service(DemandServiceServer::new(data.insight.clone()))
                 .add_service(InsightServiceServer::new(data.insight.clone()))

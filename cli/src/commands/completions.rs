@@ -20,7 +20,7 @@ impl CompletionsArgs {
     pub(super) fn run(self, global: &Global) -> Result<(), Failure> {
         let mut script = Vec::new();
         clap_complete::generate(self.shell, &mut Cli::command(), "callboard", &mut script);
-        global.printer().text(&String::from_utf8_lossy(&script))?;
+        global.printer().script(&String::from_utf8_lossy(&script))?;
         Ok(())
     }
 }

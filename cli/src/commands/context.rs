@@ -9,7 +9,7 @@ use crate::{
     args::Global,
     contexts::{Context, Contexts},
     failure::{Exit, Failure},
-    output::{self, Printable},
+    output::{self, Confirmation, Printable},
 };
 
 /// The subcommands of `callboard context`.
@@ -112,23 +112,31 @@ impl ContextCommand {
                 global.printer().one(&shown)?;
             }
             Self::Use(NameArgs { name }) => {
-                contexts.find(&name)?;
+                if !contexts.contexts.contains_key(&name) {
+                    return Err(unknown(&name));
+                }
                 contexts.current.clone_from(&name);
                 contexts.save()?;
                 global.reporter().note(&format!("the current context is {name}"));
+                global.confirm(&Confirmation::new("selected", "context", &name))?;
             }
             Self::Delete(NameArgs { name }) => {
                 if contexts.contexts.remove(&name).is_none() {
-                    let text = format!("context {name:?} not found");
-                    return Err(Failure::new(Exit::NotFound, "UNKNOWN_CONTEXT", text));
+                    return Err(unknown(&name));
                 }
                 if contexts.current == name {
                     contexts.current.clear();
                 }
                 contexts.save()?;
                 global.reporter().note(&format!("deleted context {name}"));
+                global.confirm(&Confirmation::new("deleted", "context", &name))?;
             }
         }
         Ok(())
     }
+}
+
+fn unknown(name: &str) -> Failure {
+    Failure::new(Exit::NotFound, "UNKNOWN_CONTEXT", format!("context {name:?} not found"))
+        .advice("list contexts with `callboard context list`, or create this one with `callboard context add`")
 }

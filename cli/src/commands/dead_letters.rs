@@ -21,7 +21,7 @@ use crate::{
     args::Global,
     connection::Connection,
     failure::Failure,
-    output::{self, Printable},
+    output::{self, Confirmation, Printable},
     payload,
 };
 
@@ -168,13 +168,13 @@ impl DeadLettersCommand {
                 let request = RetryDeadLetterRequest { id: id.clone() };
                 connection.call(connection.dead_letters().retry_dead_letter(request)).await?;
                 global.reporter().note(&format!("the retry of {id} was accepted"));
-                Ok(())
+                global.confirm(&Confirmation::new("retried", "dead-letter", &id))
             }
             Self::Drop(DropArgs { letters: SelectArgs { id: Some(id), .. }, .. }) => {
                 let request = DropDeadLetterRequest { id: id.clone() };
                 connection.call(connection.dead_letters().drop_dead_letter(request)).await?;
                 global.reporter().note(&format!("dropped {id}"));
-                Ok(())
+                global.confirm(&Confirmation::new("dropped", "dead-letter", &id))
             }
             Self::Retry(args) => BulkAction::Retry.run(global, &connection, &args.filter).await,
             Self::Drop(DropArgs { letters, yes: true }) => {
@@ -206,6 +206,9 @@ impl ListArgs {
             request.page_size = request.page_size.saturating_sub(count);
             request.page_token = page.next_page_token;
             if request.page_size == 0 || request.page_token.is_empty() {
+                if letters.is_empty() {
+                    self.filter.check_names(connection, &global.system).await?;
+                }
                 return Ok(global.printer().list(&letters, !request.page_token.is_empty())?);
             }
         }

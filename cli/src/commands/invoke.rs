@@ -129,7 +129,7 @@ impl InvokeArgs {
         if self.print_grpcurl {
             let route = global.security.route(&global.server)?;
             let command = grpcurl::command(&request, self.stream, &route);
-            return Ok(global.printer().text(&format!("{command}\n"))?);
+            return Ok(global.printer().script(&format!("{command}\n"))?);
         }
         let connection = global.connect().await?;
         global.reporter().detail(&format!("request id {}", request.request_id));

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::{Args, CommandFactory as _};
 
-use crate::{Cli, args::Global, failure::Failure, new_file};
+use crate::{Cli, args::Global, failure::Failure, new_file, output::Confirmation};
 
 /// The arguments of `callboard manpages`.
 #[derive(Args)]
@@ -26,6 +26,6 @@ impl ManpagesArgs {
             "read the pages with `man -l {}`",
             self.folder.join("callboard.1").display()
         ));
-        Ok(())
+        global.confirm(&Confirmation::new("wrote", "manpages", &self.folder.display()))
     }
 }

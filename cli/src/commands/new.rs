@@ -13,6 +13,7 @@ use crate::{
     args::Global,
     failure::{Exit, Failure},
     new_file,
+    output::Confirmation,
 };
 
 /// The project templates. File names end in `.tmpl`, so that build tools do not treat the templates as real projects.
@@ -81,7 +82,8 @@ impl NewArgs {
             self.folder.display(),
             next.trim_end()
         ));
-        Ok(())
+        let done = Confirmation::new("created", "project", &self.folder.display());
+        global.confirm(&done.with("language", language.get_name()))
     }
 }
 

@@ -37,7 +37,7 @@ pub(crate) enum ScheduleCommand {
     Resume(named::NamedArgs),
     /// Fire a schedule immediately, in addition to its regular times
     Trigger(named::TriggerArgs),
-    /// Delete a schedule
+    /// Delete a schedule. Also succeeds if the schedule does not exist, because it may have ended by itself
     Delete(named::DeleteArgs),
     /// Show when a schedule would fire, without creating it
     Preview(preview::PreviewArgs),

@@ -27,7 +27,8 @@ const ROWS_MAX: usize = 20;
 #[derive(Args)]
 #[command(
     after_help = "WAIT, HOST and COMMIT show how long calls spent in the mailbox, in your code and in the store,\nas \
-                  p50/p99 for the last refresh interval. TURNS and FAILED are totals since the nodes started."
+                  p50/p99 for the last refresh interval. TURNS and FAILED are totals since the nodes started.\nWAITING \
+                  TELLS counts the tells that a type's actors have sent and that are due but not delivered yet."
 )]
 pub(crate) struct TopArgs {
     /// Show only this type. Default: all types in the system
@@ -63,6 +64,8 @@ struct Type {
     stuck: u64,
     mailbox_calls: u64,
     stored_calls: u64,
+    waiting_tells: u64,
+    oldest_tell_age_ms: u64,
 }
 
 #[derive(Serialize)]
@@ -172,7 +175,9 @@ impl Activity {
             by_failures.then(b.turns_per_second.total_cmp(&a.turns_per_second))
         });
         let mut types: Vec<Type> = now.types.iter().map(Type::from).collect();
-        types.sort_by_key(|it| std::cmp::Reverse((it.stuck, it.mailbox_calls + it.stored_calls)));
+        types.sort_by_key(|it| {
+            std::cmp::Reverse((it.stuck, it.mailbox_calls + it.stored_calls + it.waiting_tells))
+        });
         Self { at_ms: now.at_ms, types, actions, rows_max: usize::MAX }
     }
 }
@@ -194,6 +199,8 @@ impl From<&TypeActivity> for Type {
             stuck,
             mailbox_calls,
             stored_calls,
+            waiting_tells: it.waiting_tells,
+            oldest_tell_age_ms: it.oldest_tell_age_ms,
         }
     }
 }
@@ -244,12 +251,28 @@ impl Printable for Activity {
                 it.stuck,
                 it.mailbox_calls,
                 it.stored_calls,
+                it.waiting_tells,
             ];
-            std::iter::once(it.r#type.clone()).chain(numbers.map(|it| it.to_string())).collect()
+            let age = match it.waiting_tells {
+                0 => "-".to_owned(),
+                _ => output::micros(it.oldest_tell_age_ms.saturating_mul(1_000)),
+            };
+            let numbers = numbers.map(|it| it.to_string());
+            std::iter::once(it.r#type.clone()).chain(numbers).chain([age]).collect()
         });
         output::columns(
             out,
-            &["TYPE", "SESSIONS", "ACTIVE", "BUSY", "STUCK", "MAILBOX", "STORED CALLS"],
+            &[
+                "TYPE",
+                "SESSIONS",
+                "ACTIVE",
+                "BUSY",
+                "STUCK",
+                "MAILBOX",
+                "STORED CALLS",
+                "WAITING TELLS",
+                "OLDEST TELL",
+            ],
             types,
         )?;
         writeln!(out)?;

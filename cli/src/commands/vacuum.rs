@@ -7,6 +7,7 @@ use clap::Args;
 use crate::{
     args::Global,
     failure::{Exit, Failure},
+    output::Confirmation,
 };
 
 /// The arguments of `callboard vacuum`.
@@ -32,6 +33,7 @@ impl VacuumArgs {
         let (before, after) =
             sizes.map_err(|error| Failure::new(Exit::Conflict, "VACUUM", error.to_string()))?;
         global.reporter().note(&format!("the store had {before} bytes and now has {after}"));
-        Ok(())
+        let done = Confirmation::new("vacuumed", "store", &self.folder.display());
+        global.confirm(&done.with("bytesBefore", before).with("bytesAfter", after))
     }
 }

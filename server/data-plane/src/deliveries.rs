@@ -8,6 +8,7 @@ pub mod confirm;
 pub mod dead_letter;
 pub mod item;
 pub mod machine;
+pub mod pending;
 pub mod result;
 
 pub use broadcast::{BroadcastJob, BroadcastQueue};

@@ -17,6 +17,7 @@
 //! | `backlog` | the index of accepted calls that are only in the store |
 //! | `deliveries` | side effects that are being delivered |
 //! | `unhosted` | actors whose deliveries wait for a host |
+//! | `purged` | actors that were purged recently |
 //! | `statistics` | turn counts, failures and traces |
 //! | `context` | shared by all: the clocks, the shard index and the send buffer |
 
@@ -38,6 +39,7 @@ mod host_events;
 mod index_changes;
 mod memory;
 mod ownership;
+mod purged;
 mod round;
 mod send_buffer;
 mod shards;
@@ -72,7 +74,7 @@ use crate::{
     priority::{Arrivals, NodeArrivals},
     session::SessionLink,
     store::{ReadQueue, WriteJob, WriteQueue},
-    workers::{Message, Offered, Workers, WriteKind, WriteResult},
+    workers::{ActorStats, Message, Offered, Workers, WriteKind, WriteResult},
 };
 use admission::Admission;
 use broadcasts::Broadcasts;
@@ -306,13 +308,12 @@ impl Worker {
                 self.flushes.push(WriteJob::barrier(flushed));
                 drop(claimed.send(claims::claim_and_list(&mut executor.cx, type_id)));
             }
-            Message::Activity(to) => self.activity_query = Some(to),
-            Message::Inspect { type_id, key, to } => {
-                let stats = self.query().inspect(type_id, &key);
-                if self.executor.cx.lease_is_valid() {
-                    drop(to.send(stats));
-                }
+            Message::Discard { calls, flushed } => {
+                executor.deliveries.discard(&mut executor.cx, &calls);
+                self.flushes.push(WriteJob::barrier(flushed));
             }
+            Message::Activity(to) => self.activity_query = Some(to),
+            Message::Inspect { type_id, key, to } => self.inspect(type_id, &key, to),
             Message::StatsQuery { about, from, to } => {
                 let busy = executor.busy_slots();
                 drop(to.send(self.query().run(&about, from, busy)));
@@ -321,6 +322,13 @@ impl Worker {
             Message::LiveTrace(trace) => executor.stats.add_live_trace(trace),
             Message::Sample(sampler) => executor.stats.set_sampler(sampler),
             Message::Drain(to) => self.start_drain(to),
+        }
+    }
+
+    fn inspect(&self, type_id: u32, key: &str, to: oneshot::Sender<ActorStats>) {
+        let stats = self.query().inspect(type_id, key);
+        if self.executor.cx.lease_is_valid() {
+            drop(to.send(stats));
         }
     }
 
@@ -467,8 +475,8 @@ impl Worker {
     }
 
     fn query(&self) -> Query<'_> {
-        let Executor { cx, table, backlog, stats, .. } = &self.executor;
-        Query { cx, table, backlog, stats }
+        let Executor { cx, table, backlog, deliveries, stats, .. } = &self.executor;
+        Query { cx, table, backlog, deliveries, stats }
     }
 }
 

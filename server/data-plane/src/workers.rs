@@ -6,7 +6,7 @@ use arc_swap::ArcSwap;
 use bytes::Bytes;
 use callboard_proto::{
     control::v1::Actor,
-    peer::v1::{SurveyResponse, survey_request::About},
+    peer::v1::{DiscardCallsRequest, SurveyResponse, survey_request::About},
 };
 use callboard_statestore::{
     ActorRecord, BroadcastRow, ClaimResult, CommitResult, InboxRow, StateBlob,
@@ -382,6 +382,13 @@ pub enum Message {
         /// Receives the shards that are already claimed.
         claimed: oneshot::Sender<Vec<u32>>,
         /// Notified when this worker's earlier commits have ended.
+        flushed: oneshot::Sender<()>,
+    },
+    /// Delete side effects for a purge.
+    Discard {
+        /// The side effects. Most belong to other workers.
+        calls: Arc<DiscardCallsRequest>,
+        /// Notified when the deletions of outbox rows have ended.
         flushed: oneshot::Sender<()>,
     },
     /// Report the background work to the test clock, at the end of the round.

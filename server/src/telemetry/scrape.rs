@@ -35,7 +35,8 @@ const TURN_FAILURES_TOTAL: &str = "callboard_turn_failures_total";
 const TYPE_ACTORS_ACTIVE: &str = "callboard_type_actors_active";
 /// Actors that have pending calls, by `system` and `type`.
 const TYPE_ACTORS_BUSY: &str = "callboard_type_actors_busy";
-/// Actors that have pending calls and have completed none for five seconds, by `system` and `type`.
+/// Actors that have pending calls and have completed none for five seconds, or whose tells have waited that long without
+/// progress, by `system` and `type`.
 const TYPE_ACTORS_STUCK: &str = "callboard_type_actors_stuck";
 /// Actors whose turn is running on a host, by `system` and `type`.
 const TYPE_ACTORS_RUNNING: &str = "callboard_type_actors_running";
@@ -45,6 +46,10 @@ const TYPE_ACTORS_WAITING: &str = "callboard_type_actors_waiting";
 const TYPE_MAILBOX_CALLS: &str = "callboard_type_mailbox_calls";
 /// Accepted asynchronous calls that wait in the store until memory is available, by `system` and `type`.
 const TYPE_STORED_CALLS: &str = "callboard_type_stored_calls";
+/// Tells, timers and broadcasts that are due and not delivered yet, by the sender's `system` and `type`.
+const TYPE_WAITING_TELLS: &str = "callboard_type_waiting_tells";
+/// How long the oldest waiting tell has been due, by the sender's `system` and `type`. It is 0 if none is waiting.
+const TYPE_OLDEST_TELL_SECONDS: &str = "callboard_type_oldest_tell_age_seconds";
 /// Host sessions that offer a type, by `system` and `type`.
 const TYPE_HOST_SESSIONS: &str = "callboard_type_host_sessions";
 /// 1 while the node holds its lease, otherwise 0.
@@ -139,7 +144,7 @@ impl Parts {
 type Level = fn(&TypeActivity) -> u64;
 type Times = fn(&ActionActivity) -> &Option<Timing>;
 
-const LEVELS: [(&str, &str, Level); 8] = [
+const LEVELS: [(&str, &str, Level); 9] = [
     (TYPE_ACTORS_ACTIVE, "Actors in memory", |it| it.active),
     (TYPE_ACTORS_BUSY, "Actors with pending calls", |it| it.busy),
     (TYPE_ACTORS_STUCK, "Actors with pending calls that make no progress", |it| it.stuck),
@@ -147,6 +152,7 @@ const LEVELS: [(&str, &str, Level); 8] = [
     (TYPE_ACTORS_WAITING, "Actors that are waiting for a host", |it| it.waiting),
     (TYPE_MAILBOX_CALLS, "Calls that are waiting in mailboxes or running", |it| it.mailbox_calls),
     (TYPE_STORED_CALLS, "Accepted calls that are waiting in the store", |it| it.stored_calls),
+    (TYPE_WAITING_TELLS, "Tells that are due and not delivered yet", |it| it.waiting_tells),
     (TYPE_HOST_SESSIONS, "Host sessions that offer the type", |it| it.sessions.into()),
 ];
 
@@ -162,6 +168,8 @@ fn add_type(snapshot: &mut Snapshot, activity: &TypeActivity) {
     for (name, help, level) in LEVELS {
         snapshot.add((name, help), of_type, Value::Gauge(level(activity) as f64));
     }
+    let age = Value::Gauge(activity.oldest_tell_age_ms as f64 / 1e3);
+    snapshot.add((TYPE_OLDEST_TELL_SECONDS, "Age of the oldest waiting tell"), of_type, age);
     for action in &activity.actions {
         let labels = || of_type.into_iter().chain([("action", &*action.action)]);
         for (name, help, times) in TIMES {

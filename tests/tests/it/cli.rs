@@ -1,6 +1,7 @@
 //! Tests the client commands against a real node: human-readable output, JSON output and exit codes.
 
 mod advice;
+mod contract;
 mod schedules;
 mod terminal;
 

@@ -5,6 +5,7 @@ pub(crate) mod bank;
 mod export;
 mod import;
 mod logs;
+mod pending;
 mod purge;
 mod space;
 

@@ -3,6 +3,7 @@
 mod actors;
 mod cluster;
 mod play;
+mod tells;
 mod trace;
 
 use std::time::Duration;

@@ -11,7 +11,12 @@ use super::{
     review::{self, Change},
     scope::Scope,
 };
-use crate::{args::Global, failure::Failure, output::Printable, shell::word};
+use crate::{
+    args::Global,
+    failure::Failure,
+    output::{Confirmation, Printable},
+    shell::word,
+};
 
 /// The wildcard, which matches any suffix of a name.
 const ANY: &str = "*";
@@ -159,11 +164,7 @@ impl RuleArgs {
         let warning = review::warning(&connection, Change::AddRule(&rule)).await;
         let request = AddRuleRequest { rule: Some(rule.clone()) };
         connection.call(connection.access().add_rule(request)).await?;
-        global.reporter().note(&format!("added the rule: {}", Rule::from(rule).name()));
-        if let Some(warning) = warning {
-            global.reporter().warn(&warning);
-        }
-        Ok(())
+        report(global, "added", rule, warning)
     }
 
     async fn remove(self, global: &Global, deny: bool) -> Result<(), Failure> {
@@ -172,12 +173,22 @@ impl RuleArgs {
         let warning = review::warning(&connection, Change::RemoveRule(&rule)).await;
         let request = RemoveRuleRequest { rule: Some(rule.clone()) };
         connection.call(connection.access().remove_rule(request)).await?;
-        global.reporter().note(&format!("removed the rule: {}", Rule::from(rule).name()));
-        if let Some(warning) = warning {
-            global.reporter().warn(&warning);
-        }
-        Ok(())
+        report(global, "removed", rule, warning)
     }
+}
+
+fn report(
+    global: &Global,
+    action: &'static str,
+    rule: control::Rule,
+    warning: Option<String>,
+) -> Result<(), Failure> {
+    let name = Rule::from(rule).name();
+    global.reporter().note(&format!("{action} the rule: {name}"));
+    if let Some(warning) = warning {
+        global.reporter().warn(&warning);
+    }
+    global.confirm(&Confirmation::new(action, "rule", &name))
 }
 
 // === impl RemoveCommand ===

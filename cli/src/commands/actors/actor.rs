@@ -8,7 +8,10 @@ use serde::Serialize;
 
 use crate::{
     actor_ref::name_of,
-    commands::{actors::pending::PendingCall, turn::Host},
+    commands::{
+        actors::pending::{self, PendingCall},
+        turn::Host,
+    },
     output::{self, Printable},
 };
 
@@ -148,6 +151,10 @@ impl Printable for Actor {
         };
         let waits = self.condition.clone().filter(|condition| condition != "idle");
         let doing = self.running.as_ref().map(HeldCall::summary).or(waits);
+        let doing = doing
+            .into_iter()
+            .chain(pending::summary(&self.pending))
+            .reduce(|a, b| format!("{a}; {b}"));
         vec![
             self.name.clone(),
             status.into(),

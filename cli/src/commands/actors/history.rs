@@ -115,6 +115,9 @@ impl HistoryArgs {
                 state_bytes: one.state_bytes,
             })
             .collect();
+        if revisions.is_empty() {
+            connection.check_actor(self.actor.in_system(&global.system)).await?;
+        }
         let truncated = revisions.len() == self.limit as usize;
         Ok(global.printer().list(&revisions, truncated)?)
     }

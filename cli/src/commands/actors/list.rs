@@ -39,7 +39,8 @@ pub(crate) struct ListArgs {
     #[arg(long, group = "only")]
     busy: bool,
 
-    /// List only stuck actors: they have queued or running calls, but have completed none for five seconds
+    /// List only stuck actors: they have queued or running calls, but have completed none for five seconds. Also
+    /// lists the senders of tells that have waited for five seconds without progress
     #[arg(long, group = "only")]
     stuck: bool,
 

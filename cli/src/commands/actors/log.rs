@@ -126,6 +126,9 @@ impl LogArgs {
                 }
             }
         }
+        if after == 0 && !self.follow {
+            connection.check_actor(self.actor.in_system(&global.system)).await?;
+        }
         if !is_streamed {
             global.printer().list(&collected, more)?;
         }

@@ -1,8 +1,8 @@
 //! `callboard actors checkpoint|deactivate|cancel|delete|restore TYPE/KEY`: operations on a single actor.
 
 use callboard_proto::control::v1::{
-    CancelCallRequest, CheckpointActorRequest, DeactivateActorRequest, DeleteActorRequest,
-    GetActorRequest, RestoreActorRequest, restore_actor_request::At,
+    ActorCondition, CancelCallRequest, CheckpointActorRequest, DeactivateActorRequest,
+    DeleteActorRequest, GetActorRequest, RestoreActorRequest, restore_actor_request::At,
 };
 use clap::{Args, builder::NonEmptyStringValueParser};
 
@@ -11,6 +11,8 @@ use crate::{
     args::Global,
     connection::Connection,
     failure::{Exit, Failure},
+    output::Confirmation,
+    shell::word,
 };
 
 /// The arguments of `callboard actors checkpoint`, `deactivate` and `delete`.
@@ -66,27 +68,78 @@ impl ActorArgs {
     pub(super) async fn checkpoint(self, global: &Global) -> Result<(), Failure> {
         let connection = global.connect().await?;
         let request = CheckpointActorRequest { actor: Some(self.actor.in_system(&global.system)) };
-        let saved = connection.call(connection.actors().checkpoint_actor(request)).await?;
+        let saved = connection.call(connection.actors().checkpoint_actor(request)).await;
+        let saved = self.explain_timeout(global, &connection, saved).await?;
+        self.check_existed(saved.revision)?;
         global.reporter().note(&format!("saved {} at revision {}", self.actor, saved.revision));
-        Ok(())
+        global.confirm(
+            &Confirmation::new("saved", "actor", &self.actor).with("revision", saved.revision),
+        )
     }
 
     /// Removes the actor from memory.
     pub(super) async fn deactivate(self, global: &Global) -> Result<(), Failure> {
         let connection = global.connect().await?;
         let request = DeactivateActorRequest { actor: Some(self.actor.in_system(&global.system)) };
-        connection.call(connection.actors().deactivate_actor(request)).await?;
+        connection.check_actor(self.actor.in_system(&global.system)).await?;
+        let answer = connection.call(connection.actors().deactivate_actor(request)).await;
+        self.explain_timeout(global, &connection, answer).await?;
         global.reporter().note(&format!("deactivated {}", self.actor));
-        Ok(())
+        global.confirm(&Confirmation::new("deactivated", "actor", &self.actor))
     }
 
     /// Deletes the actor.
     pub(super) async fn delete(self, global: &Global) -> Result<(), Failure> {
         let connection = global.connect().await?;
         let request = DeleteActorRequest { actor: Some(self.actor.in_system(&global.system)) };
-        let gone = connection.call(connection.actors().delete_actor(request)).await?;
+        let gone = connection.call(connection.actors().delete_actor(request)).await;
+        let gone = self.explain_timeout(global, &connection, gone).await?;
+        self.check_existed(gone.revision)?;
         global.reporter().note(&format!("deleted {} at revision {}", self.actor, gone.revision));
-        Ok(())
+        global.confirm(
+            &Confirmation::new("deleted", "actor", &self.actor).with("revision", gone.revision),
+        )
+    }
+
+    /// Fails if the actor has never had a turn. A deleted actor keeps its revision, so a deletion can be repeated.
+    fn check_existed(&self, revision: u64) -> Result<(), Failure> {
+        if revision > 0 {
+            return Ok(());
+        }
+        let text = format!("actor {} has no state; nothing was changed", self.actor);
+        Err(Failure::new(Exit::NotFound, "UNKNOWN_ACTOR", text)
+            .advice("check the key with `callboard actors list`"))
+    }
+
+    /// Names the cause if an operation has timed out behind a call that waits for a host.
+    async fn explain_timeout<T>(
+        &self,
+        global: &Global,
+        connection: &Connection,
+        answer: Result<T, Failure>,
+    ) -> Result<T, Failure> {
+        let failure = match answer {
+            Err(failure) if failure.exit() == Exit::Deadline || failure.reason() == "NO_HOST" => {
+                failure
+            }
+            answer => return answer,
+        };
+        let id = self.actor.in_system(&global.system);
+        let request = GetActorRequest { actor: Some(id.clone()), ..GetActorRequest::default() };
+        let actor = connection.call(connection.actors().get_actor(request)).await.ok();
+        let actor =
+            actor.and_then(|it| it.actor).filter(|it| it.condition() == ActorCondition::NoHost);
+        let Some(call) = actor.and_then(|it| it.waiting.into_iter().next()) else {
+            return Err(failure);
+        };
+        let name = word(&self.actor.to_string());
+        let system = word(&id.system);
+        Err(failure.advice(format!(
+            "an earlier call to {name} waits for a host. Start a host of {}, or cancel that call with `callboard actors \
+             cancel {name} --request-id {} --system {system}`. `callboard purge` cancels all calls and deletes the actor",
+            id.r#type,
+            word(&call.request_id),
+        )))
     }
 }
 
@@ -102,7 +155,7 @@ impl CancelArgs {
             None => self.request_id,
         };
         let is_named = !request_id.is_empty();
-        let request = CancelCallRequest { actor, request_id };
+        let request = CancelCallRequest { actor, request_id: request_id.clone() };
         let answer = connection.call(connection.actors().cancel_call(request)).await?;
         if !answer.cancelled && !is_named {
             let advice = "select a queued call with --request-id; `callboard actors get` lists the queued calls";
@@ -117,7 +170,10 @@ impl CancelArgs {
             return Err(Failure::new(Exit::NotFound, "UNKNOWN_CALL", text));
         }
         global.reporter().note("cancelled the call; it will not be retried");
-        Ok(())
+        global.confirm(
+            &Confirmation::new("cancelled", "call", &request_id)
+                .with("actor", self.actor.to_string()),
+        )
     }
 
     async fn id_of_timer(
@@ -156,6 +212,9 @@ impl RestoreArgs {
             "restored {} to the state of revision {}; its new revision is {}",
             self.actor, answer.restored, answer.revision
         ));
-        Ok(())
+        let done = Confirmation::new("restored", "actor", &self.actor);
+        global.confirm(
+            &done.with("revision", answer.revision).with("restoredRevision", answer.restored),
+        )
     }
 }

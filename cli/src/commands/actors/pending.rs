@@ -1,6 +1,7 @@
 //! The output form of a pending side effect: a named timer, tell or broadcast that is committed but not yet delivered.
 
 use callboard_proto::control::v1 as control;
+use callboard_types::Millis;
 use serde::Serialize;
 
 use crate::{actor_ref::name_of, output};
@@ -22,6 +23,13 @@ pub(super) struct PendingCall {
     request_id: String,
     due_at_ms: i64,
     created_at_ms: i64,
+    /// In a list of stuck actors, the number of due calls to this target.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    queued: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    queued_since_ms: Option<i64>,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    failure: String,
 }
 
 impl From<control::PendingCall> for PendingCall {
@@ -35,8 +43,24 @@ impl From<control::PendingCall> for PendingCall {
             request_id: call.request_id,
             due_at_ms: call.due_at_ms,
             created_at_ms: call.created_at_ms,
+            queued: (call.queued > 0).then_some(call.queued),
+            queued_since_ms: (call.queued > 0).then_some(call.queued_since_ms),
+            failure: call.failure,
         }
     }
+}
+
+/// Sums up the waiting tells of a stuck actor, as in `3 tells waiting for 25.0s, first to Counter/a: NO_HOST`.
+pub(super) fn summary(calls: &[PendingCall]) -> Option<String> {
+    let since_ms = calls.iter().filter_map(|call| call.queued_since_ms).min()?;
+    let age = output::micros(u64::try_from(Millis::now().0 - since_ms).unwrap_or(0) * 1_000);
+    let count: u64 = calls.iter().filter_map(|call| call.queued).sum();
+    let tells = if count == 1 { "tell" } else { "tells" };
+    let first = calls.first()?;
+    let target = first.target.clone().unwrap_or_else(|| format!("#{}", first.channel));
+    let cause =
+        if first.failure.is_empty() { String::new() } else { format!(": {}", first.failure) };
+    Some(format!("{count} {tells} waiting for {age}, first to {target}{cause}"))
 }
 
 impl PendingCall {

@@ -16,7 +16,12 @@ use super::{
     line::{self, Record},
     selection::{Scan, Selection},
 };
-use crate::{args::Global, failure::Failure, new_file, output::escape::Escaping};
+use crate::{
+    args::Global,
+    failure::Failure,
+    new_file,
+    output::{Confirmation, escape::Escaping},
+};
 use writer::Writer;
 
 /// The arguments of `callboard export`.
@@ -94,7 +99,9 @@ impl ExportArgs {
                 "exported only system {system}; use --all-systems to include the others"
             ));
         }
-        Ok(())
+        // Without a file, the actors are the output.
+        let Some(path) = self.file.as_deref().filter(|path| *path != "-") else { return Ok(()) };
+        global.confirm(&Confirmation::new("wrote", "export", &path.display()).with("actors", count))
     }
 
     /// Opens and locks the partial file. The export's options are saved in the file `options`, so that only an export

@@ -1,5 +1,7 @@
 //! `callboard purge`: finds the selected actors and their related data, asks for confirmation, and deletes them.
 
+mod calls;
+
 use std::collections::{BTreeSet, HashMap};
 
 use callboard_proto::{
@@ -14,6 +16,7 @@ use clap::{ArgGroup, Args};
 use futures::future::try_join_all;
 use serde::Serialize;
 
+use self::calls::PendingCalls;
 use super::{failed_item, projections::Sources, selection::Selection};
 use crate::{
     args::Global,
@@ -21,7 +24,7 @@ use crate::{
     confirm::confirm,
     connection::Connection,
     failure::{Exit, Failure},
-    output::Printable,
+    output::{Confirmation, Printable},
     progress::Progress,
 };
 
@@ -37,8 +40,8 @@ const ACTORS_MAX: usize = 5_000_000;
 #[derive(Args)]
 #[command(
     group(ArgGroup::new("whose").args(["types", "keys", "prefix", "tags"]).required(true).multiple(true)),
-    after_help = "Deletes the state, tags, history and log of the selected actors. Also deletes the schedules that \
-                  call these actors, and dead letters from or to them.\nThe actors' keys remain stored, and recent replies \
+    after_help = "Deletes the state, tags, history and log of the selected actors. Also deletes the pending calls to\nthese \
+                  actors (tells, timers and accepted calls), the schedules that call them, and dead letters from or to them.\nThe actors' keys remain stored, and recent replies \
                   remain until they expire. Stop traffic to the actors \
          first, because any\nlater call creates the actor again.\n\nExamples:\n  callboard purge --tag \
          customer=acme --dry-run\n  callboard purge --prefix acme/ --yes"
@@ -51,16 +54,32 @@ pub(crate) struct PurgeArgs {
     #[arg(long)]
     dry_run: bool,
 
+    /// Also delete the undelivered tells and broadcasts that the selected actors have sent to others
+    #[arg(long)]
+    sent: bool,
+
     /// Skip the confirmation prompt
     #[arg(short, long)]
     yes: bool,
 }
 
-/// The items to delete in one system.
+/// The type and key of each actor.
+type Actors = BTreeSet<(String, String)>;
+
+/// The selected actors of one system.
+struct Scope<'a> {
+    global: &'a Global,
+    connection: &'a Connection,
+    selection: &'a Selection,
+    actors: Actors,
+    /// True if the side effects that the actors have sent are deleted too.
+    sent: bool,
+}
+
+/// The items to delete with the actors.
 #[derive(Default)]
 struct PurgePlan {
-    /// The type and key of each actor.
-    actors: BTreeSet<(String, String)>,
+    pending: PendingCalls,
     schedules: Vec<String>,
     dead_letters: Vec<String>,
 }
@@ -70,14 +89,16 @@ struct PurgePlan {
 struct Item {
     resource: &'static str,
     name: String,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    details: String,
 }
 
 impl Printable for Item {
     const KIND: &'static str = "PurgeItem";
-    const COLUMNS: &'static [&'static str] = &["RESOURCE", "NAME"];
+    const COLUMNS: &'static [&'static str] = &["RESOURCE", "NAME", "DETAILS"];
 
     fn cells(&self) -> Vec<String> {
-        vec![self.resource.to_owned(), self.name.clone()]
+        vec![self.resource.to_owned(), self.name.clone(), self.details.clone()]
     }
 
     fn name(&self) -> String {
@@ -100,38 +121,44 @@ impl PurgeArgs {
             // permissions, so an unauthorized user could otherwise delete schedules before being rejected.
             purge(&connection, &[]).await?;
         }
-        let mut found =
-            PurgePlan { actors: self.actors(&connection, global).await?, ..PurgePlan::default() };
-        self.find_related(&connection, system, &mut found).await?;
-        let counts @ [actors, schedules, dead_letters] =
-            [found.actors.len(), found.schedules.len(), found.dead_letters.len()];
-        let what = format!(
+        let actors = self.actors(&connection, global).await?;
+        let selection = &self.selection;
+        let scope = Scope { global, connection: &connection, selection, actors, sent: self.sent };
+        let plan = PurgePlan::find(&scope).await?;
+        let counts @ [actors, schedules, dead_letters, calls] = [
+            scope.actors.len(),
+            plan.schedules.len(),
+            plan.dead_letters.len(),
+            plan.pending.calls.len(),
+        ];
+        let mut what = format!(
             "{actors} actors, {schedules} schedules and {dead_letters} dead letters of system {system}"
         );
+        if calls > 0 {
+            what.push_str(&format!(", and {calls} pending calls"));
+        }
         if self.dry_run {
-            global.printer().list(&found.into_items(), false)?;
+            global.printer().list(&plan.into_items(scope.actors), false)?;
             global.reporter().note(&format!("would delete {what}"));
             return Ok(());
         }
-        if !self.yes && counts != [0; 3] {
+        if !self.yes && counts != [0; 4] {
             confirm(
                 &format!("this permanently deletes {what} at {}", connection.address()),
                 "list the affected items with --dry-run, then add --yes to confirm",
             )
             .await?;
         }
-        let deleted = found.delete(global, &connection).await;
+        let deleted = plan.delete(&scope).await;
         deleted
             .map_err(|failure| failure.advice_also("run the command again to delete the rest"))?;
         global.reporter().note(&format!("deleted {what}"));
-        Ok(())
+        let done = Confirmation::new("purged", "system", system).with("actors", actors);
+        let done = done.with("schedules", schedules).with("deadLetters", dead_letters);
+        global.confirm(&done.with("pendingCalls", calls))
     }
 
-    async fn actors(
-        &self,
-        connection: &Connection,
-        global: &Global,
-    ) -> Result<BTreeSet<(String, String)>, Failure> {
+    async fn actors(&self, connection: &Connection, global: &Global) -> Result<Actors, Failure> {
         let mut actors = BTreeSet::new();
         let mut scan = self.selection.scan(connection, &global.system).await?.names_only();
         while let Some(page) = scan.next_page(connection).await? {
@@ -160,20 +187,27 @@ impl PurgeArgs {
         }
         Ok(actors)
     }
+}
 
-    async fn find_related(
-        &self,
-        connection: &Connection,
-        system: &str,
-        found: &mut PurgePlan,
-    ) -> Result<(), Failure> {
-        // An actor that is selected by key matches even if it was never stored.
-        let is_theirs = |id: Option<ActorId>| {
-            id.filter(|id| id.system.is_empty() || id.system == system).is_some_and(|id| {
-                self.selection.has(&id, &HashMap::new())
-                    || found.actors.contains(&(id.r#type, id.key))
-            })
-        };
+impl Scope<'_> {
+    /// Returns true if the actor is selected. An actor that is selected by key matches even if it was never stored.
+    fn has(&self, id: &ActorId) -> bool {
+        (id.system.is_empty() || id.system == self.global.system)
+            && (self.selection.has(id, &HashMap::new())
+                || self.actors.contains(&(id.r#type.clone(), id.key.clone())))
+    }
+}
+
+impl PurgePlan {
+    async fn find(scope: &Scope<'_>) -> Result<Self, Failure> {
+        let (connection, system) = (scope.connection, &scope.global.system);
+        let mut found = Self { pending: PendingCalls::find(scope).await?, ..Self::default() };
+        let reporter = scope.global.reporter();
+        reporter.warn_unresponsive_nodes(&Vec::from_iter(found.pending.silent_nodes.clone()));
+        if found.pending.is_unsupported {
+            reporter.warn("the node runs an older release, which cannot find pending calls; they may create the actors again");
+        }
+        let is_theirs = |id: Option<ActorId>| id.is_some_and(|id| scope.has(&id));
         let mut next = Some(String::new());
         while let Some(page_token) = next {
             let request = ListSchedulesRequest {
@@ -205,26 +239,31 @@ impl PurgeArgs {
             }));
             next = Some(page.next_page_token).filter(|token| !token.is_empty());
         }
-        Ok(())
+        Ok(found)
     }
-}
 
-impl PurgePlan {
-    fn into_items(self) -> Vec<Item> {
-        let actors = self.actors.into_iter().map(|(of, key)| ("actor", format!("{of}/{key}")));
+    fn into_items(self, actors: Actors) -> Vec<Item> {
+        let calls = self.pending.calls.into_iter().map(|call| Item {
+            resource: "pending-call",
+            details: calls::describe(&call),
+            name: call.request_id,
+        });
+        let actors = actors.into_iter().map(|(of, key)| ("actor", format!("{of}/{key}")));
         let schedules = self.schedules.into_iter().map(|name| ("schedule", name));
         let dead_letters = self.dead_letters.into_iter().map(|id| ("dead-letter", id));
         actors
             .chain(schedules)
             .chain(dead_letters)
-            .map(|(resource, name)| Item { resource, name })
+            .map(|(resource, name)| Item { resource, name, details: String::new() })
+            .chain(calls)
             .collect()
     }
 
-    /// Deletes the schedules and dead letters first, and then the actors. In the opposite order, a schedule could fire
-    /// and recreate a deleted actor. Also, if the command is interrupted and run again, it needs the actors' tags to
+    /// Deletes the schedules, dead letters and pending calls first, and then the actors. In the opposite order, a call could
+    /// recreate a deleted actor. Also, if the command is interrupted and run again, it needs the actors' tags to
     /// find the remaining items.
-    async fn delete(self, global: &Global, connection: &Connection) -> Result<(), Failure> {
+    async fn delete(self, scope: &Scope<'_>) -> Result<(), Failure> {
+        let Scope { global, connection, .. } = *scope;
         let system = &global.system;
         let delete_schedule = async |name: &String| {
             let request = DeleteScheduleRequest {
@@ -247,7 +286,10 @@ impl PurgePlan {
         for ids in self.dead_letters.chunks(CONCURRENT_DELETES) {
             try_join_all(ids.iter().map(&drop_letter)).await?;
         }
-        purge_in_order(global, connection, &self.actors).await
+        self.pending.delete(scope).await?;
+        let actors = scope.actors.union(&self.pending.targets).cloned().collect();
+        purge_in_order(global, connection, &actors).await?;
+        self.pending.delete_later_calls(scope).await
     }
 }
 
@@ -256,7 +298,7 @@ impl PurgePlan {
 async fn purge_in_order(
     global: &Global,
     connection: &Connection,
-    actors: &BTreeSet<(String, String)>,
+    actors: &Actors,
 ) -> Result<(), Failure> {
     let (system, mut progress) = (&global.system, Progress::new(global.reporter()));
     let sources = Sources::read(connection, system).await?;

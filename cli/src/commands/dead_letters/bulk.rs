@@ -92,6 +92,9 @@ impl BulkAction {
             summary.add_failures(global, failures);
             next = Some(token).filter(|token| !token.is_empty());
         }
+        if summary.retried + summary.dropped + summary.failed == 0 {
+            args.check_names(connection, &global.system).await?;
+        }
         global.printer().one(&summary)?;
         if summary.failed == 0 {
             return Ok(());

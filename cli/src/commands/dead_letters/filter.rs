@@ -5,6 +5,8 @@ use std::time::{Duration, SystemTime};
 use callboard_proto::control::v1::DeadLetterFilter;
 use clap::{Args, builder::NonEmptyStringValueParser};
 
+use crate::{connection::Connection, failure::Failure};
+
 /// Filters for dead letters. Empty values are rejected, so that an unset shell variable cannot select every dead
 /// letter.
 #[derive(Args)]
@@ -33,6 +35,19 @@ pub(super) struct FilterArgs {
 }
 
 impl FilterArgs {
+    /// Fails if the system or a type is unknown. Call it only if nothing matched: a dead letter can outlive its types.
+    pub(super) async fn check_names(
+        &self,
+        connection: &Connection,
+        system: &str,
+    ) -> Result<(), Failure> {
+        connection.check_system(system).await?;
+        for name in self.source.iter().chain(&self.target).filter(|name| !name.is_empty()) {
+            connection.check_type(system, name).await?;
+        }
+        Ok(())
+    }
+
     pub(super) fn source_type(&self) -> String {
         self.source.clone().unwrap_or_default()
     }

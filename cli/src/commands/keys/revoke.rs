@@ -7,6 +7,7 @@ use crate::{
     args::Global,
     commands::access::review::{self, Change},
     failure::Failure,
+    output::Confirmation,
 };
 
 /// The arguments of `callboard keys revoke`.
@@ -30,6 +31,6 @@ impl RevokeArgs {
         if let Some(warning) = warning {
             global.reporter().warn(&warning);
         }
-        Ok(())
+        global.confirm(&Confirmation::new("revoked", "key", &self.name))
     }
 }

@@ -3,7 +3,7 @@
 use callboard_proto::control::v1::DeleteQuotaRequest;
 use clap::Args;
 
-use crate::{args::Global, failure::Failure};
+use crate::{args::Global, failure::Failure, output::Confirmation};
 
 /// The arguments of `callboard quotas delete`.
 #[derive(Args)]
@@ -22,6 +22,6 @@ impl DeleteArgs {
         let request = DeleteQuotaRequest { system: self.of.clone() };
         connection.call(connection.quotas().delete_quota(request)).await?;
         global.reporter().note(&format!("deleted the quota of system {}", self.of));
-        Ok(())
+        global.confirm(&Confirmation::new("deleted", "quota", &self.of))
     }
 }

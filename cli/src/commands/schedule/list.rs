@@ -51,6 +51,7 @@ impl ListArgs {
             ));
         }
         if schedules.is_empty() {
+            connection.check_system(&global.system).await?;
             global.reporter().note(&match self.prefix.as_str() {
                 "" => format!("no schedules in system {}", global.system),
                 prefix => format!("no schedules whose name begins with \"{prefix}\""),

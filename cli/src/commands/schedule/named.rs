@@ -8,7 +8,7 @@ use clap::Args;
 use uuid::Uuid;
 
 use super::display::Schedule;
-use crate::{args::Global, failure::Failure};
+use crate::{args::Global, failure::Failure, output::Confirmation};
 
 /// The arguments of `callboard schedule get`, `pause` and `resume`.
 #[derive(Args)]
@@ -82,14 +82,15 @@ impl DeleteArgs {
         let done = format!("deleted schedule \"{}\", if it existed", self.name);
         let request = DeleteScheduleRequest {
             system: global.system.clone(),
-            name: self.name,
+            name: self.name.clone(),
             request_id: self.key.unwrap_or_else(|| Uuid::now_v7().to_string()),
         };
         let connection = global.connect().await?;
+        connection.check_system(&global.system).await?;
         global.reporter().detail(&format!("request id {}", request.request_id));
         connection.call(connection.schedules().delete_schedule(request)).await?;
         global.reporter().note(&done);
-        Ok(())
+        global.confirm(&Confirmation::new("deleted", "schedule", &self.name))
     }
 }
 

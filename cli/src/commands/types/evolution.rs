@@ -122,7 +122,11 @@ pub(crate) async fn list(
     name: &str,
 ) -> Result<Vec<Evolution>, Failure> {
     let request = ListEvolutionsRequest { system: system.to_owned(), r#type: name.to_owned() };
-    Ok(connection.call(connection.evolution().list_evolutions(request)).await?.evolutions)
+    let found = connection.call(connection.evolution().list_evolutions(request)).await?.evolutions;
+    if found.is_empty() {
+        connection.check_system(system).await?;
+    }
+    Ok(found)
 }
 
 /// Fetches the policy and rollout of one type.

@@ -3,7 +3,7 @@
 use callboard_proto::control::v1::RemoveActorTypeRequest;
 use clap::Args;
 
-use crate::{args::Global, failure::Failure};
+use crate::{args::Global, failure::Failure, output::Confirmation};
 
 /// The arguments of `callboard types remove`.
 #[derive(Args)]
@@ -21,6 +21,8 @@ impl RemoveArgs {
         let connection = global.connect().await?;
         let name = self.actor_type;
         let system = global.system.clone();
+        // The removal also runs for an unknown type, because it finishes the cleanup of an interrupted one.
+        let known = connection.check_type(&system, &name).await;
         let request = RemoveActorTypeRequest { system, r#type: name.clone() };
         let removed = connection.call(connection.types().remove_actor_type(request.clone())).await;
         if let Err(failure) = removed {
@@ -32,7 +34,8 @@ impl RemoveArgs {
             let connection = connection.connect_to(other).await?;
             connection.call(connection.types().remove_actor_type(request)).await?;
         }
+        known?;
         global.reporter().note(&format!("removed type {name}; its name can be reused"));
-        Ok(())
+        global.confirm(&Confirmation::new("removed", "type", &name))
     }
 }

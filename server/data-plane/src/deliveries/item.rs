@@ -207,6 +207,13 @@ impl Item {
         }
     }
 
+    /// Returns true if the item is a change for a projection. The node marks the request ids of changes after their UUID.
+    #[must_use]
+    pub fn is_change(&self) -> bool {
+        let suffix = self.id().get(uuid::fmt::Hyphenated::LENGTH..);
+        suffix.is_some_and(|suffix| suffix.starts_with("/change-"))
+    }
+
     /// Returns when the turn that produced the item settled.
     #[must_use]
     pub fn created_at(&self) -> Millis {

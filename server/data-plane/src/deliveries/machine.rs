@@ -15,10 +15,12 @@ mod backoff;
 mod confirms;
 mod dead_letter_counts;
 mod depth;
+mod discard;
 mod messages;
 mod outbox_scan;
 mod refills;
 mod target_queues;
+mod waiting;
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -42,6 +44,7 @@ pub use self::{
     confirms::{CONFIRM_BATCH_DELAY_MS, CONFIRM_BATCH_MAX, CONFIRMS_PENDING_MAX},
     depth::OutboxDepth,
     messages::{Attempt, Effect, FailedDelivery, Now, Page, StoredRow},
+    waiting::{Tally, Waiting},
 };
 use super::{
     Item, Output,
@@ -359,6 +362,7 @@ impl Deliveries {
         let Some(queue) = self.flights.remove(&ticket).flatten() else { return };
         let found = self.queues.get_mut(queue);
         found.attempts += 1;
+        found.failure = outcome.as_ref().err().map(|error| error.kind);
         let first_tried = *found.first_tried.get_or_insert(now.tick);
         let row = found.rows.front().expect("a queue with an attempt has a head");
         let result = match (&row.item, outcome) {
@@ -469,10 +473,7 @@ impl Deliveries {
     ) {
         let found = self.queues.get_mut(queue);
         let row = found.rows.pop_front().expect("a queue with an attempt has a head");
-        let attempts = std::mem::take(&mut found.attempts);
-        found.first_tried = None;
-        found.failures = 0;
-        (found.has_head_failed, found.is_head_replaced) = (false, false);
+        let attempts = found.forget_head();
         let (source, place) = (found.source(), found.key.place);
         if found.rows.is_empty() {
             self.remove_empty_queue(queue, now);

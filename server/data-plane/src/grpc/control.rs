@@ -48,7 +48,7 @@ pub struct Actors {
     pub(super) router: Router,
     pub(super) store: Arc<dyn StateStore>,
     inspector: Inspector,
-    stats: StatsCollector,
+    pub(super) stats: StatsCollector,
 }
 
 impl std::fmt::Debug for Actors {
@@ -90,10 +90,11 @@ impl Actors {
         let (pending, more_pending) =
             pending::Pending::read(&*self.store, &route).await?.into_first(timer);
         if seen.unknown && pending.is_empty() {
-            return Err(CallError::new(
-                ErrorKind::UnknownActor,
-                format!("actor {} has no stored state and is not active", route.actor_id()),
-            ));
+            let text = format!("actor {} has no stored state and is not active", route.actor_id());
+            let error = CallError::new(ErrorKind::UnknownActor, text);
+            let row =
+                self.store.load(&[route.actor_id()]).await.ok().and_then(|mut it| it.pop()?);
+            return Err(if row.is_some() { error.with("deleted", true) } else { error });
         }
         let Actor { condition, stuck, running, waiting, .. } = seen.doing.unwrap_or_default();
         Ok(Actor {

@@ -1,14 +1,18 @@
 //! `callboard.control.v1.DataService`: bulk export, import and purge. Reads go to the store. Changes are sent as calls
 //! to the actors' owners.
 
+mod discard;
 mod export;
 mod log;
+mod pending;
 
 use callboard_proto::{
     control::v1::{
-        ActorData, ExportActorsRequest, ExportActorsResponse, ExportLogRequest, ExportLogResponse,
-        ImportActorsRequest, ImportActorsResponse, ImportLogRequest, ImportLogResponse,
-        ImportResult, PurgeActorsRequest, PurgeActorsResponse, data_service_server::DataService,
+        ActorData, DropPendingCallsRequest, DropPendingCallsResponse, ExportActorsRequest,
+        ExportActorsResponse, ExportLogRequest, ExportLogResponse, ImportActorsRequest,
+        ImportActorsResponse, ImportLogRequest, ImportLogResponse, ImportResult,
+        ListPendingCallsRequest, ListPendingCallsResponse, PurgeActorsRequest, PurgeActorsResponse,
+        data_service_server::DataService,
     },
     types::v1 as pb,
 };
@@ -181,5 +185,23 @@ impl DataService for Actors {
         let purged = self.purge(&AuthContext::of(&request), request.into_inner().actors).await;
         purged.map_err(|error| to_status(&error))?;
         Ok(Response::new(PurgeActorsResponse {}))
+    }
+
+    async fn list_pending_calls(
+        &self,
+        request: Request<ListPendingCallsRequest>,
+    ) -> Result<Response<ListPendingCallsResponse>, Status> {
+        let page = self.list_pending(&AuthContext::of(&request), request.into_inner()).await;
+        page.map(Response::new).map_err(|error| to_status(&error))
+    }
+
+    async fn drop_pending_calls(
+        &self,
+        request: Request<DropPendingCallsRequest>,
+    ) -> Result<Response<DropPendingCallsResponse>, Status> {
+        let dropped =
+            self.drop_pending(&AuthContext::of(&request), request.into_inner().calls).await;
+        dropped.map_err(|error| to_status(&error))?;
+        Ok(Response::new(DropPendingCallsResponse {}))
     }
 }

@@ -15,10 +15,11 @@ use std::{
 };
 
 use callboard_proto::peer::v1::{
-    BroadcastRequest, BroadcastResponse, ForwardRequest, ForwardedCall, ReadStateRequest,
-    ReadStateResponse, ReadUsageRequest, ReadUsageResponse, SurveyRequest, SurveyResponse,
-    TraceRequest, TraceResponse, WatchCommitsRequest, WatchCommitsResponse,
-    forward_service_server::ForwardService, read_state_response::Outcome as Read,
+    BroadcastRequest, BroadcastResponse, DiscardCallsRequest, DiscardCallsResponse, ForwardRequest,
+    ForwardedCall, ReadStateRequest, ReadStateResponse, ReadUsageRequest, ReadUsageResponse,
+    SurveyRequest, SurveyResponse, TraceRequest, TraceResponse, WatchCommitsRequest,
+    WatchCommitsResponse, forward_service_server::ForwardService,
+    read_state_response::Outcome as Read,
 };
 use callboard_transport::{peer::PeerNode, status::to_status};
 use callboard_types::{CallError, ErrorKind, NodeId, Tick, limits};
@@ -187,6 +188,15 @@ impl ForwardService for Forwarding {
             )
         })?;
         Ok(Response::new(self.stats.query_local(about).await))
+    }
+
+    async fn discard_calls(
+        &self,
+        request: Request<DiscardCallsRequest>,
+    ) -> Result<Response<DiscardCallsResponse>, Status> {
+        sender(&request)?;
+        self.stats.discard_here(request.into_inner()).await.map_err(|error| to_status(&error))?;
+        Ok(Response::new(DiscardCallsResponse {}))
     }
 
     async fn trace(

@@ -14,6 +14,7 @@ use tokio::sync::{Semaphore, oneshot};
 
 use super::host::{SessionEntry, Sessions};
 use crate::{
+    deliveries::pending,
     forward::{Client, Peers},
     insight,
     router::Router,
@@ -120,6 +121,8 @@ fn merge_into(all: &mut SurveyResponse, share: SurveyResponse) {
     all.failures.extend(share.failures);
     all.actors.extend(share.actors);
     all.hosts.extend(share.hosts);
+    all.unstored_calls.extend(share.unstored_calls);
+    pending::keep_page(&mut all.unstored_calls);
 }
 
 /// Keeps one page of the actors found so far, and narrows the query to exclude keys beyond that page.

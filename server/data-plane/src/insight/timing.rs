@@ -62,6 +62,8 @@ pub fn merge_activity(shares: impl IntoIterator<Item = TypeActivity>) -> Vec<Typ
         all.stuck += share.stuck;
         all.mailbox_calls += share.mailbox_calls;
         all.stored_calls += share.stored_calls;
+        all.waiting_tells += share.waiting_tells;
+        all.oldest_tell_age_ms = all.oldest_tell_age_ms.max(share.oldest_tell_age_ms);
         all.sessions += share.sessions;
         for ActionActivity { action, wait, host, commit, failures } in share.actions {
             let all = actions.entry(action).or_default();

@@ -126,6 +126,10 @@ impl Admission {
         if let Some(outcome) = checks::outcome_of_change(&executor.cx.shards, &routed) {
             return executor.cx.out.reply(routed.call.reply_to, outcome);
         }
+        if executor.purged.outdates(shard.0, &routed.key, &routed.call) {
+            // The sender treats this as delivered, and deletes its row.
+            return executor.cx.out.reply(routed.call.reply_to, Ok(Reply::default()));
+        }
         if routed.call.delivery && !executor.cx.shards.has_host(shard.0) && routed.needs_host() {
             // The actor is about to reject this attempt, so it must not use up the system's quota.
             executor.unhosted.add(shard, routed.key_hash, executor.cx.round.now);
@@ -135,9 +139,12 @@ impl Admission {
         if executor.backlog.blocks(&routed) {
             return self.parked.push(routed);
         }
-        let deactivates =
-            AdminOperation::from_action(&routed.call.action) == Some(AdminOperation::Deactivate);
-        if deactivates && executor.find(&routed).is_none() {
+        let operation = AdminOperation::from_action(&routed.call.action);
+        if operation == Some(AdminOperation::Purge) {
+            let round = &executor.cx.round;
+            executor.purged.add(shard.0, &routed.key, round.now, round.wall);
+        }
+        if operation == Some(AdminOperation::Deactivate) && executor.find(&routed).is_none() {
             return executor.cx.out.reply(routed.call.reply_to, Ok(Reply::default()));
         }
         let slot = executor.activate(shard, &routed.key, routed.key_hash, routed.call.priority());

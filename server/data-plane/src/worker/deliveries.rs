@@ -4,15 +4,18 @@
 //! An attempt is routed like any other call. Its result returns over a dedicated channel that has capacity for every attempt
 //! in flight.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
-use callboard_proto::control::v1::GetOutboxResponse;
+use callboard_proto::{control::v1::GetOutboxResponse, peer::v1::DiscardCallsRequest};
 use callboard_statestore::{CommitResult, DeadLetterRow, OutboxDone};
 use callboard_types::{ActorId, CallError, Durability, Epoch, ErrorKind, Millis, Tick, limits};
 use prost::Message as _;
 use tokio::sync::mpsc;
 
-use super::context::Context;
+use super::{claims, context::Context};
 use crate::{
     activation::{
         machine::{TurnCall, TurnOutputs},
@@ -22,11 +25,12 @@ use crate::{
     activity::Activity,
     call::{DeliveryOutcome, DeliveryWaiter, Reply, ReplyTo},
     catalog::TypeShard,
+    convert::actor_id_to_proto,
     deliveries::{
         BroadcastJob, BroadcastQueue, Item,
         confirm::{self, Confirmation},
         dead_letter::DeadLetterBody,
-        machine::{Deliveries, Effect, FailedDelivery, Now, OutboxDepth, Page},
+        machine::{Deliveries, Effect, FailedDelivery, Now, OutboxDepth, Page, Waiting},
     },
     store::{OutboxRead, ReadJob, WriteJob},
 };
@@ -136,6 +140,40 @@ impl DeliveryRunner {
     /// Stops starting deliveries of outbox rows, because the node is draining.
     pub(super) fn drain(&mut self) {
         self.machine.shut_down();
+    }
+
+    pub(super) fn waiting(&self, cx: &Context) -> Vec<Waiting<'_>> {
+        self.machine.waiting(now(cx))
+    }
+
+    /// Iterates over the source, due time and item of each side effect that has no outbox row.
+    pub(super) fn unstored(&self) -> impl Iterator<Item = (&ActorId, Millis, &Item)> {
+        self.machine.unstored()
+    }
+
+    /// Deletes those of the named side effects that this worker holds, for a purge.
+    pub(super) fn discard(&mut self, cx: &mut Context, calls: &DiscardCallsRequest) {
+        let mut rows: BTreeMap<TypeShard, BTreeSet<u64>> = BTreeMap::new();
+        for row in &calls.rows {
+            rows.entry((row.type_id, row.shard)).or_default().insert(row.sequence);
+        }
+        for (shard, sequences) in rows {
+            // An unclaimed shard cannot delete rows yet. The purge lists them again and retries.
+            claims::claim_type(cx, shard.0);
+            self.step(cx, |machine, now, fx| machine.discard_rows(shard, &sequences, now, fx));
+        }
+        let named =
+            calls.unstored.iter().filter_map(|it| Some((&*it.request_id, it.actor.as_ref()?)));
+        let named: BTreeMap<_, _> = named.collect();
+        let matches = |source: &ActorId, item: &Item| {
+            named.get(item.id()).is_some_and(|actor| {
+                let is_it = |id: &ActorId| actor_id_to_proto(id) == **actor;
+                is_it(source) || matches!(item, Item::Call(call) if is_it(&call.target))
+            })
+        };
+        if !named.is_empty() {
+            self.step(cx, |machine, now, fx| machine.discard_unstored(matches, now, fx));
+        }
     }
 
     // === shards ===

@@ -10,6 +10,7 @@ use super::{
     backlog::Backlog,
     context::Context,
     deliveries::DeliveryRunner,
+    purged::PurgedActors,
     statistics::Statistics,
     table::{Entry, Table},
     unhosted::UnhostedActors,
@@ -41,6 +42,7 @@ pub(super) struct Executor {
     pub(super) deliveries: DeliveryRunner,
     pub(super) stats: Statistics,
     pub(super) unhosted: UnhostedActors,
+    pub(super) purged: PurgedActors,
     timers: BinaryHeap<Reverse<(Tick, Slot)>>,
     /// A buffer for effects, which is reused between steps to avoid an allocation.
     effects: Vec<Effect>,
@@ -62,6 +64,7 @@ impl Executor {
             deliveries,
             stats: Statistics::default(),
             unhosted: UnhostedActors::default(),
+            purged: PurgedActors::default(),
             timers: BinaryHeap::new(),
             effects: Vec::new(),
             touched: Vec::new(),
@@ -362,6 +365,7 @@ impl Executor {
 
     pub(super) fn on_tick(&mut self) {
         self.unhosted.expire(self.cx.round.now);
+        self.purged.expire(self.cx.round.now);
         self.stats.on_tick(&self.cx, self.busy.iter().filter_map(|slot| self.table.get(*slot)));
         if self.busy.len() > 2 * self.table.len() + BUSY_SLACK {
             self.compact_busy();

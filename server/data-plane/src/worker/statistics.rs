@@ -2,6 +2,7 @@
 
 mod counts;
 pub(super) mod query;
+mod tells;
 mod traces;
 mod turn_record;
 

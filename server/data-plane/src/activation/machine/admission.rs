@@ -88,7 +88,11 @@ impl Activation {
             }
         }
         let stays = env.use_backlog && keeps_outcome && call.asynchronous;
-        if !replayed && let Err(error) = self.check_capacity_and_order(env, call.after, stays) {
+        if work == Work::Admin(AdminOperation::Purge) {
+            self.cancel_for_purge(fx);
+        } else if !replayed
+            && let Err(error) = self.check_capacity_and_order(env, call.after, stays)
+        {
             let error = call.refused_for(error);
             return refuse(call.reply_to, error, fx);
         }

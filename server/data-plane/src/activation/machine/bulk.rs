@@ -1,8 +1,11 @@
 //! Applies an import, a purge or a step of a projection's build to one actor.
 
-use callboard_types::{CallError, Durability, ErrorKind};
+use callboard_types::{CallError, Durability, ErrorKind, Tick};
 
-use super::{Activation, Effect, Env, QueuedCall, Work, completion::payload_of};
+use super::{
+    Activation, Effect, Env, QueuedCall, TurnCompletion, Work, completion::payload_of,
+    retries::cancelled_by_operator,
+};
 use crate::{
     activation::operate::{AdminOperation, ImportOutcome, PastState, octets},
     call::Reply,
@@ -101,6 +104,38 @@ impl Activation {
         if !env.keep_in_memory && busy.mailbox.iter().all(is_bulk) {
             self.queue_deactivation(env);
         }
+    }
+
+    /// Marks the running and waiting calls as cancelled, because a purge has arrived. They would need a host, and their
+    /// side effects could create the actor again. Changes for a projection still run.
+    pub(super) fn cancel_for_purge(&mut self, fx: &mut Vec<Effect>) {
+        self.abandon_run(fx);
+        let waiting = self.busy.iter_mut().flat_map(|busy| &mut busy.mailbox);
+        for item in waiting.filter(|item| matches!(item.work, Work::Turn { .. } | Work::Read)) {
+            if item.change_generation().is_none() {
+                item.is_purged = true;
+                // Neither a retry delay nor the backlog may move the call behind the purge.
+                item.not_before = Tick::default();
+                item.moves_to_backlog = false;
+            }
+        }
+    }
+
+    /// Ends the first call in the mailbox if a purge has cancelled it. Returns false if there is no such call.
+    pub(super) fn drop_purged(&mut self, env: Env<'_>, fx: &mut Vec<Effect>) -> bool {
+        let is_purged = |item: &mut QueuedCall| item.is_purged && !item.checking;
+        let Some(mut item) = self.busy.as_mut().and_then(|it| it.mailbox.pop_front_if(is_purged))
+        else {
+            return false;
+        };
+        item.stopped = true;
+        if item.work.mutates() {
+            // The outcome is stored, so that a retry does not run the call after the purge.
+            self.end_turn(env, item, TurnCompletion::failed(cancelled_by_operator()), fx);
+        } else {
+            self.settle(env, item, Err(cancelled_by_operator()), (false, Vec::new()), fx);
+        }
+        true
     }
 
     /// Deletes the actor and its stored outcomes. An ordinary deletion leaves the outcomes in the row, where the

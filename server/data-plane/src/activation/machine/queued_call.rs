@@ -68,6 +68,8 @@ pub(super) struct QueuedCall {
     pub(super) rerouted: bool,
     /// True if an operator cancelled the call while a host was running it.
     pub(super) stopped: bool,
+    /// True if a purge of the actor arrived after the call, which is therefore cancelled instead of run.
+    pub(super) is_purged: bool,
     pub(super) arrived: Tick,
     /// When the call began to wait for its next attempt. Earlier attempts and retry delays do not count as time in the
     /// mailbox.
@@ -100,6 +102,7 @@ impl QueuedCall {
             not_before: Tick::default(),
             rerouted: false,
             stopped: false,
+            is_purged: false,
             arrived: now,
             due: now,
         }

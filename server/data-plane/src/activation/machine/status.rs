@@ -3,7 +3,7 @@
 use callboard_types::{ErrorKind, Revision, SessionId, Tick, limits};
 
 use super::{Activation, Env, Phase, QueuedCall, Work};
-use crate::{call::Call, priority::Priority};
+use crate::{activation::operate::AdminOperation, call::Call, priority::Priority};
 
 /// An actor's current activity, or the reason why its next call is waiting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -93,11 +93,15 @@ impl Activation {
             .map_or(Priority::Interactive, |item| item.call.priority())
     }
 
-    /// Returns true if calls are waiting and all of them can still be rejected, because none was durably accepted.
+    /// Returns true if calls are waiting and all of them can still be rejected, because none was durably accepted. A purge
+    /// is never rejected, because it creates no actor.
     #[must_use]
     pub fn has_only_rejectable_calls(&self) -> bool {
         let mailbox = self.busy.as_ref().map(|busy| &busy.mailbox);
-        mailbox.is_some_and(|all| !all.is_empty() && all.iter().all(|item| !item.row_durable))
+        let is_rejectable = |item: &QueuedCall| {
+            !item.row_durable && item.work != Work::Admin(AdminOperation::Purge)
+        };
+        mailbox.is_some_and(|all| !all.is_empty() && all.iter().all(is_rejectable))
     }
 
     /// Returns true if the activation has calls or a save is in progress.

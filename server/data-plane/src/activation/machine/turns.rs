@@ -369,6 +369,7 @@ fn count_ready(env: Env<'_>, busy: &PendingWork) -> usize {
             _ if item.checking || item.moves_to_backlog || item.not_before != Tick::default() => {
                 break;
             }
+            _ if item.is_purged => break,
             // A timer's call must start a new run, because an earlier turn of this run could cancel the timer.
             _ if ready > 0 && is_timer_call(&item.call) => break,
             Work::Turn { alone, .. } if alone || env.streams(&item.call.action) => {

@@ -8,7 +8,7 @@ use hashbrown::{HashMap, HashSet};
 
 use super::{
     Deliveries, Effect, FailedDelivery, MEMORY_BYTES_MAX, Now, Page, QUEUE_ROWS_MAX,
-    ROWS_BYTES_MAX, ROWS_HELD_MAX, Row, State, StoredRow, TargetQueue, due_tick,
+    ROWS_BYTES_MAX, ROWS_HELD_MAX, Row, State, StoredRow, Tally, TargetQueue, due_tick,
     refills::{RECHECK_MS, REFILL_BELOW_PERCENT},
     target_queues::QueueKey,
     undecodable,
@@ -37,8 +37,8 @@ pub(super) struct Shard {
     /// The rows that were deleted since the current scan began. A page that was read before the deletion may still
     /// contain them.
     deleted: HashSet<u64>,
-    /// The queues that have rows only in the store, with the number of those rows.
-    absent: HashMap<QueueKey, usize>,
+    /// The queues that have rows only in the store.
+    absent: HashMap<QueueKey, Absent>,
     /// True if the last scan has seen all due rows.
     is_counted: bool,
     scan: Option<OutboxScan>,
@@ -49,6 +49,20 @@ pub(super) struct Shard {
     pause_ms: u64,
 }
 
+/// The rows of one queue that are only in the store.
+#[derive(Debug, Default)]
+struct Absent {
+    rows: usize,
+    tally: Tally,
+}
+
+impl Absent {
+    fn add(&mut self, row: &Row) {
+        self.rows += 1;
+        self.tally.add(Tally::of([row]));
+    }
+}
+
 /// A scan in progress.
 #[derive(Debug)]
 struct OutboxScan {
@@ -57,7 +71,7 @@ struct OutboxScan {
     /// The rows that were committed during the scan.
     buffered: VecDeque<(QueueKey, Row)>,
     /// The absent queues from before the scan, which estimate their sizes until the scan has counted them again.
-    absent_before: HashMap<QueueKey, usize>,
+    absent_before: HashMap<QueueKey, Absent>,
     /// True if another scan must follow.
     again: bool,
     /// True if the scan has loaded any rows into memory.
@@ -89,15 +103,28 @@ impl Shard {
         }
     }
 
+    /// Keeps scans from loading a row. Returns false if the row is already in memory or being deleted.
+    pub(super) fn remember(&mut self, sequence: u64) -> bool {
+        self.known.insert(sequence)
+    }
+
     pub(super) fn is_scanning(&self) -> bool {
         self.scan.is_some()
     }
 
     /// Returns the numbers of rows that are not in their queues. A queue may occur several times.
     pub(super) fn unqueued_rows(&self) -> impl Iterator<Item = (&QueueKey, usize)> {
-        let absent = self.scan.as_ref().map_or(&self.absent, |scan| &scan.absent_before);
         let buffered = self.scan.iter().flat_map(|scan| &scan.buffered).map(|(key, _)| (key, 1));
-        absent.iter().map(|(key, rows)| (key, *rows)).chain(buffered)
+        self.last_counted().iter().map(|(key, absent)| (key, absent.rows)).chain(buffered)
+    }
+
+    /// Returns the number and age of each queue's rows that are only in the store.
+    pub(super) fn absent_tallies(&self) -> impl Iterator<Item = (&QueueKey, Tally)> {
+        self.last_counted().iter().map(|(key, absent)| (key, absent.tally))
+    }
+
+    fn last_counted(&self) -> &HashMap<QueueKey, Absent> {
+        self.scan.as_ref().map_or(&self.absent, |scan| &scan.absent_before)
     }
 
     pub(super) fn has_uncounted_rows(&self) -> bool {
@@ -242,7 +269,7 @@ impl Deliveries {
             // A queue starts a scan when it becomes empty. Topping it up earlier would read a long backlog over and over.
             let is_queued = is_blocked && self.queues.find(&key).is_some();
             let at = now.tick.plus_millis(if is_queued { SCAN_PAUSE_MS.1 } else { shard.pause_ms });
-            *shard.absent.entry(key).or_default() += 1;
+            shard.absent.entry(key).or_default().add(&row);
             shard.again_at = shard.again_at.min(at);
             self.schedule_check(at, now);
             return false;
@@ -263,13 +290,8 @@ impl Deliveries {
             key.stored && key != but
         });
         let Some(queue) = found else { return false };
-        let (key, rows) = {
-            let queue = self.queues.get(queue);
-            (
-                queue.key.clone(),
-                queue.rows.iter().filter_map(|row| row.sequence).collect::<Vec<_>>(),
-            )
-        };
+        let key = self.queues.get(queue).key.clone();
+        let rows = std::mem::take(&mut self.queues.get_mut(queue).rows);
         self.drop_queue(queue);
         self.leave_in_store(key, &rows, now);
         true
@@ -282,21 +304,31 @@ impl Deliveries {
         }
         self.next_trim = now.tick.plus_millis(SCAN_PAUSE_MS.0);
         for (key, rows) in self.queues.take_stalled_tails(now.tick) {
-            self.stored.rows -= rows.len();
-            self.stored.bytes -= rows.iter().map(|row| row.bytes).sum::<usize>();
-            let rows: Vec<u64> = rows.iter().filter_map(|row| row.sequence).collect();
             self.leave_in_store(key, &rows, now);
         }
     }
 
     /// Records that rows of a queue have left memory, and schedules the scan that reads them again.
-    fn leave_in_store(&mut self, key: QueueKey, rows: &[u64], now: Now) {
+    fn leave_in_store(&mut self, key: QueueKey, rows: &VecDeque<Row>, now: Now) {
+        self.stored.rows -= rows.len();
+        self.stored.bytes -= rows.iter().map(|row| row.bytes).sum::<usize>();
         let Some(shard) = self.shards.get_mut(&key.place) else { return };
-        rows.iter().for_each(|sequence| shard.forget(*sequence, false));
+        rows.iter().filter_map(|row| row.sequence).for_each(|it| shard.forget(it, false));
         let at = now.tick.plus_millis(shard.pause_ms);
         shard.again_at = shard.again_at.min(at);
-        *shard.absent.entry(key).or_default() += rows.len();
+        let absent = shard.absent.entry(key).or_default();
+        rows.iter().for_each(|row| absent.add(row));
         self.schedule_check(at, now);
+    }
+
+    /// Schedules a scan that counts the rows outside of memory again, because some of them may have been discarded.
+    pub(super) fn recount_absent(&mut self, place: TypeShard, now: Now) {
+        let Some(shard) = self.shards.get_mut(&place) else { return };
+        if !shard.absent.is_empty() {
+            let at = now.tick.plus_millis(SCAN_PAUSE_MS.0);
+            shard.again_at = shard.again_at.min(at);
+            self.schedule_check(at, now);
+        }
     }
 
     fn is_memory_at(&self, percent: usize) -> bool {

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
-use callboard_types::{ActorId, Millis, Tick, shard::key_hash};
+use callboard_types::{ActorId, ErrorKind, Millis, Tick, shard::key_hash};
 use hashbrown::HashMap;
 use slab::Slab;
 
@@ -17,7 +17,7 @@ pub(super) struct QueueKey {
     pub(super) place: TypeShard,
     /// True if the queue's rows are outbox rows in the store.
     pub(super) stored: bool,
-    source: ActorId,
+    pub(super) source: ActorId,
     target: Target,
 }
 
@@ -39,6 +39,14 @@ impl QueueKey {
     /// Returns true if the queue holds outbox rows of the actor with this key.
     pub(super) fn is_from(&self, place: TypeShard, actor: &str) -> bool {
         self.stored && self.place == place && *self.source.key == *actor
+    }
+
+    /// Returns the target actor, or else the channel.
+    pub(super) fn target(&self) -> Result<&ActorId, &str> {
+        match &self.target {
+            Target::Actor(actor) => Ok(actor),
+            Target::Channel(channel) => Err(channel),
+        }
     }
 
     pub(super) fn target_name(&self) -> String {
@@ -88,6 +96,8 @@ pub(super) struct TargetQueue {
     pub(super) attempts: u32,
     /// The number of times that the head's action has failed.
     pub(super) failures: u32,
+    /// The error of the head's last attempt.
+    pub(super) failure: Option<ErrorKind>,
     /// When the latest attempt started.
     pub(super) sent_at: Tick,
     /// When the head was first attempted.
@@ -95,13 +105,23 @@ pub(super) struct TargetQueue {
     /// True if the action itself failed in the last attempt. For a durable target, this proves that the call has not
     /// been applied.
     pub(super) has_head_failed: bool,
-    /// True if the head is a timer that was replaced or cancelled. It is not retried.
+    /// True if the head is a timer that was replaced or cancelled, or a call that was discarded. It is not retried.
     pub(super) is_head_replaced: bool,
 }
 
 impl TargetQueue {
     pub(super) fn source(&self) -> ActorId {
         self.key.source.clone()
+    }
+
+    /// Resets everything that is known about the head, and returns its number of attempts.
+    pub(super) fn forget_head(&mut self) -> u32 {
+        self.first_tried = None;
+        self.failures = 0;
+        self.failure = None;
+        self.has_head_failed = false;
+        self.is_head_replaced = false;
+        std::mem::take(&mut self.attempts)
     }
 
     /// Returns true if the head has needed a retry, or its attempt is slow.
@@ -144,6 +164,7 @@ impl TargetQueues {
             state: State::Idle,
             attempts: 0,
             failures: 0,
+            failure: None,
             sent_at: Tick::NEVER,
             first_tried: None,
             has_head_failed: false,
@@ -184,6 +205,10 @@ impl TargetQueues {
             .filter(|queue| queue.key.stored && queue.rows.len() > 1 && queue.is_stalled(now))
             .map(|queue| (queue.key.clone(), queue.rows.split_off(1)))
             .collect()
+    }
+
+    pub(super) fn iter(&self) -> impl Iterator<Item = (usize, &TargetQueue)> {
+        self.all.iter()
     }
 
     pub(super) fn get(&self, queue: usize) -> &TargetQueue {

@@ -3,6 +3,7 @@
 mod back_pressure;
 mod confirmations;
 mod crashes;
+mod waiting;
 
 use super::*;
 use crate::{

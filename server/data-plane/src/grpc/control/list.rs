@@ -42,6 +42,7 @@ impl Actors {
             true => StoredPage::default(),
             false => self.stored(&asked).await.map_err(|error| read_error(&error))?,
         };
+        let tags = asked.tags.clone();
         let search = ActorSearch {
             list: Some(asked),
             keys: rows.iter().map(|row| row.id.key.to_string()).collect(),
@@ -53,6 +54,8 @@ impl Actors {
         if in_memory {
             rows = self.rows_of(&actors).await;
         }
+        let untagged = self.untagged_senders(&actors, &rows, &tags).await;
+        let untagged = untagged.map_err(|error| read_error(&error))?;
         let mut by_key: HashMap<String, Actor> =
             actors.into_iter().map(|actor| (key_of(&actor).to_owned(), actor)).collect();
         for row in rows {
@@ -66,7 +69,28 @@ impl Actors {
         keep_first(&mut actors, order, limit);
         let is_full = order == ActorOrder::Unspecified && actors.len() == limit;
         let next = actors.last().filter(|_| is_full).map(|last| key_of(last).to_owned()).or(until);
+        actors.retain(|actor| !untagged.iter().any(|key| key == key_of(actor)));
         Ok(ListActorsResponse { actors, next_page_token: next.unwrap_or_default(), silent_nodes })
+    }
+
+    /// Returns the keys of the stuck senders that lack the wanted tags. A worker checks only active actors.
+    async fn untagged_senders(
+        &self,
+        actors: &[Actor],
+        rows: &[ActorSummary],
+        wanted: &HashMap<String, String>,
+    ) -> Result<Vec<String>, Error> {
+        let unchecked = |it: &&Actor| !wanted.is_empty() && !it.active && !it.pending.is_empty();
+        let mut untagged = Vec::new();
+        for key in
+            actors.iter().filter(unchecked).map(key_of).map(str::to_owned).collect::<Vec<_>>()
+        {
+            let row = rows.iter().find(|row| *row.id.key == *key).cloned();
+            if self.with_tags(Vec::from_iter(row), wanted).await?.is_empty() {
+                untagged.push(key);
+            }
+        }
+        Ok(untagged)
     }
 
     /// Reads the stored actors of a page.

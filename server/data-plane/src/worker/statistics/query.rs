@@ -15,7 +15,9 @@ use super::{Statistics, counts::Counts, running_host, turn_record::error_summary
 use crate::{
     activation::machine::{CallView, Condition},
     convert, insight,
-    worker::{backlog::Backlog, context::Context, table::Entry, table::Table},
+    worker::{
+        backlog::Backlog, context::Context, deliveries::DeliveryRunner, table::Entry, table::Table,
+    },
     workers::{ActorStats, Slot},
 };
 
@@ -28,6 +30,7 @@ pub(in crate::worker) struct Query<'a> {
     pub(in crate::worker) cx: &'a Context,
     pub(in crate::worker) table: &'a Table,
     pub(in crate::worker) backlog: &'a Backlog,
+    pub(in crate::worker) deliveries: &'a DeliveryRunner,
     pub(in crate::worker) stats: &'a Statistics,
 }
 
@@ -51,6 +54,9 @@ impl Query<'_> {
             About::Failures(request) => response.failures = self.failures(request),
             About::Actors(request) => {
                 (response.actors, next) = self.search(request, from, busy).unwrap_or_default();
+            }
+            About::UnstoredCalls(search) => {
+                response.unstored_calls = self.unstored_calls(search, busy)
             }
             About::Hosts(_) | About::Demand(_) => {}
         }
@@ -107,6 +113,7 @@ impl Query<'_> {
                 activity.mailbox_calls += entry.activation.depth() as u64;
             }
         }
+        self.add_tells(&mut types);
         types.into_values().collect()
     }
 
@@ -152,7 +159,11 @@ impl Query<'_> {
         found.sort_unstable_by(|a, b| (a.0, &a.1.key).cmp(&(b.0, &b.1.key)));
         found.dedup_by(|a, b| a.1.key == b.1.key);
         let page = found.into_iter().take(request.page_size as usize);
-        Some((page.filter_map(|(_, entry)| self.describe(entry, 0)).collect(), next))
+        // Senders come first, because their entries must survive when duplicates are removed.
+        let is_stuck = request.only() == ActorFilter::Stuck;
+        let mut actors = if is_stuck { self.stuck_senders(type_id, search) } else { Vec::new() };
+        actors.extend(page.filter_map(|(_, entry)| self.describe(entry, 0)));
+        Some((actors, next))
     }
 
     fn is_match(&self, request: &ListActorsRequest, entry: &Entry) -> bool {
@@ -176,7 +187,7 @@ impl Query<'_> {
     }
 
     /// Describes an activation, with at most `waiting_max` of its waiting calls.
-    fn describe(&self, entry: &Entry, waiting_max: usize) -> Option<Actor> {
+    pub(super) fn describe(&self, entry: &Entry, waiting_max: usize) -> Option<Actor> {
         let Context { round, shards, .. } = self.cx;
         let actor_type = shards.actor_type(entry.type_id)?;
         let (activation, env) = (&entry.activation, actor_type.env(round, entry.shard, &entry.key));

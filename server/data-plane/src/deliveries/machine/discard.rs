@@ -1,0 +1,97 @@
+//! Discards side effects for a purge, whether they are delayed, queued, paused, in flight or only in the store.
+//!
+//! An attempt in flight cannot be taken back. It is not repeated, and the purge of its target drops it.
+
+use std::collections::{BTreeSet, VecDeque};
+
+use callboard_types::{ActorId, Millis};
+
+use super::{Deliveries, Effect, Now, Row, State};
+use crate::{catalog::TypeShard, deliveries::Item};
+
+impl Deliveries {
+    /// Iterates over the source, due time and item of each side effect that has no outbox row.
+    pub fn unstored(&self) -> impl Iterator<Item = (&ActorId, Millis, &Item)> {
+        let queues = self.queues.iter().map(|(_, queue)| queue).filter(|queue| !queue.key.stored);
+        let queued = queues.flat_map(|queue| queue.rows.iter().map(|row| (&queue.key, row)));
+        let later = self.later.values().map(|(key, row)| (key, row));
+        queued.chain(later).map(|(key, row)| (&key.source, row.due_at, &row.item))
+    }
+
+    /// Discards the matching side effects that have no outbox row.
+    pub fn discard_unstored(
+        &mut self,
+        matches: impl Fn(&ActorId, &Item) -> bool,
+        now: Now,
+        fx: &mut Vec<Effect>,
+    ) {
+        for (_, (_, row)) in
+            self.later.extract_if(.., |_, (key, row)| matches(&key.source, &row.item))
+        {
+            self.memory.rows -= 1;
+            self.memory.bytes -= row.bytes;
+        }
+        let unstored = self.queues.iter().filter(|(_, queue)| !queue.key.stored);
+        for (queue, source) in unstored.map(|(at, queue)| (at, queue.source())).collect::<Vec<_>>()
+        {
+            self.discard_in(queue, |row| matches(&source, &row.item), now, fx);
+        }
+    }
+
+    /// Deletes outbox rows without delivering them. Does nothing unless the shard is open.
+    pub fn discard_rows(
+        &mut self,
+        place: TypeShard,
+        sequences: &BTreeSet<u64>,
+        now: Now,
+        fx: &mut Vec<Effect>,
+    ) {
+        let matches = |row: &Row| row.sequence.is_some_and(|it| sequences.contains(&it));
+        for queue in self.queues.of_shard(place) {
+            self.discard_in(queue, matches, now, fx);
+        }
+        for sequence in sequences {
+            // A row counts as known until it is deleted, so that no scan loads it meanwhile.
+            if self.shards.get_mut(&place).is_some_and(|shard| shard.remember(*sequence)) {
+                self.stored.rows += 1;
+                self.delete_row(place, (*sequence, 0), None, None, fx);
+            }
+        }
+        self.recount_absent(place, now);
+    }
+
+    fn discard_in(
+        &mut self,
+        queue: usize,
+        matches: impl Fn(&Row) -> bool,
+        now: Now,
+        fx: &mut Vec<Effect>,
+    ) {
+        let found = self.queues.get_mut(queue);
+        if !found.rows.iter().any(&matches) {
+            return;
+        }
+        let tail = found.rows.split_off(1);
+        let (discarded, kept): (VecDeque<_>, VecDeque<_>) = tail.into_iter().partition(&matches);
+        found.rows.extend(kept);
+        let place = found.key.place;
+        match found.state {
+            _ if !found.rows.front().is_some_and(&matches) => {}
+            State::InFlight(_) => found.is_head_replaced = true,
+            State::Paused(_) => self.complete_paused(queue, now, fx),
+            State::Ready | State::Idle => {
+                found.state = State::Idle;
+                self.ready.retain(|other| *other != queue);
+                self.complete_head(queue, None, now, fx);
+            }
+        }
+        for row in discarded {
+            if let Some(sequence) = row.sequence {
+                self.delete_row(place, (sequence, row.bytes), None, None, fx);
+            } else {
+                self.memory.rows -= 1;
+                self.memory.bytes -= row.bytes;
+            }
+        }
+    }
+}
