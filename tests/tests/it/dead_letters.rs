@@ -238,9 +238,10 @@ async fn the_command_line_lists_retries_and_drops() {
     assert_eq!(shell.json(&page)["truncated"], true);
     let next = shell.json(&[&page[..], &["--after", both[0]]].concat());
     assert_eq!(next["items"][0]["id"], both[1]);
-    assert_eq!(shell.json(&["dead-letters", "list", "--source", "Late"])["items"], json!([]));
+    assert_eq!(shell.json(&["dead-letters", "list", "--target", "Log"])["items"], json!([]));
 
     let unknown = (Some(3), "UNKNOWN_TYPE".to_owned());
+    assert_eq!(shell.fails(&["dead-letters", "list", "--source", "Late"]), unknown);
     assert_eq!(shell.fails(&["dead-letters", "retry", &kept]), unknown);
     shell
         .host(definition("Late", Durability::Durable, &["note"]))

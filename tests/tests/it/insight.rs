@@ -113,7 +113,7 @@ async fn an_error_in_a_host_is_found_with_its_stack_trace_which_no_caller_sees()
     assert!(!shown.contains(['\u{1b}', '\u{202e}']), "control characters are escaped: {shown:?}");
     let failing = shell.json(&["actors", "list", "--failing"]);
     assert_eq!(failing["items"][0]["trouble"]["message"], "no money", "{failing}");
-    assert_eq!(shell.json(&["failures", "Counter/other"])["items"], serde_json::json!([]));
+    assert_eq!(shell.fails(&["failures", "Counter/other"]).1, "UNKNOWN_ACTOR");
     assert_eq!(shell.fails(&["failures", "--system", "Default"]).1, "UNKNOWN_SYSTEM");
     let (exit, _, output) = shell.run(&["trace", "Counter", "--action", "ad", "--for", "1ms"]);
     assert!(exit == Some(0) && output.contains("it has add, total"), "{output}");
