@@ -99,36 +99,36 @@ const SUCCEEDING: &[&str] = &[
     "types remove Idle",
 ];
 
-/// Command lines with one unknown name, `nope`.
+/// Command lines with one unknown name, `nope`. `KEY` stands for a new key, because some commands activate the actor.
 const NOT_FOUND: &[&str] = &[
     "context use nope",
     "context delete nope",
     "invoke nope/a note",
     "invoke Log/a nope",
-    "state get Log/nope",
+    "state get Log/KEY",
     "query nope all",
     "query Log nope",
     "indexes list nope",
     "indexes prune nope",
     "projections list nope",
-    "projections rebuild nope",
+    "projections rebuild nope --yes",
     "projections prune nope",
     "actors list nope",
-    "actors get Log/nope",
-    "actors checkpoint Log/nope",
-    "actors deactivate Log/nope",
-    "actors cancel Log/nope",
+    "actors get Log/KEY",
+    "actors checkpoint Log/KEY",
+    "actors deactivate Log/KEY",
+    "actors cancel Log/KEY",
     "actors cancel Log/a --request-id nope",
     "actors cancel Log/a --timer nope",
-    "actors delete Log/nope",
+    "actors delete Log/KEY",
     "actors delete nope/a",
-    "actors log Log/nope",
-    "actors history Log/nope",
-    "actors state-at Log/nope --revision 1",
-    "actors restore Log/nope --revision 1",
+    "actors log Log/KEY",
+    "actors history Log/KEY",
+    "actors state-at Log/KEY --revision 1",
+    "actors restore Log/KEY --revision 1",
     "top nope",
     "failures nope",
-    "failures Log/nope",
+    "failures Log/KEY",
     "trace nope",
     "schedule update nope Log/a note --every 1h",
     "schedule get nope",
@@ -292,9 +292,11 @@ async fn an_unknown_name_is_not_found() {
     let (folder, server) = (tempfile::tempdir().expect("a folder"), node.address().to_string());
     let in_a_system = IN_A_SYSTEM.iter().map(|line| format!("--system nope {line}"));
     let mut failures = Vec::new();
-    for line in NOT_FOUND.iter().map(ToString::to_string).chain(in_a_system) {
+    let lines = NOT_FOUND.iter().zip(0..).map(|(line, n)| line.replace("KEY", &format!("k{n}")));
+    for line in lines.chain(in_a_system) {
         let output = run(folder.path(), &server, &line);
-        let error = serde_json::from_slice::<Value>(&output.stderr);
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        let error = serde_json::from_str::<Value>(stderr.lines().last().unwrap_or_default());
         if output.status.code() != Some(3) || !output.stdout.is_empty() || error.is_err() {
             failures.push(format!("{line}: {output:?}"));
         }
