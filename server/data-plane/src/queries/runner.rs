@@ -15,13 +15,11 @@ use callboard_types::{
 };
 use futures::future::OptionFuture;
 use metrics::{counter, histogram};
-use tokio::{
-    sync::{OwnedSemaphorePermit, Semaphore},
-    time::{Instant, timeout_at},
-};
+use tokio::time::{Instant, timeout_at};
 
 use super::{
     access::Audience,
+    capacity::{Capacity, ReadPermit, Stage, is_shared},
     log::{self, LogRange},
     metadata::{MetadataWriter, ensure_secret},
     read::Read,
@@ -79,7 +77,7 @@ pub(super) struct ReadResult {
 struct Running {
     read: Read,
     audience: Audience,
-    _permit: Option<OwnedSemaphorePermit>,
+    _permit: ReadPermit,
 }
 
 /// An execution that has all the rows that it needs.
@@ -94,13 +92,7 @@ pub(super) struct Runner {
     pub(super) router: Router,
     store: Arc<dyn StateStore>,
     metadata: MetadataWriter,
-    running: Arc<Semaphore>,
-    /// Refreshes of live queries wait here first, so that thousands of them cannot queue up in front of other reads.
-    refreshing: Semaphore,
-    /// The same for followed logs.
-    following: Semaphore,
-    /// The same for ad-hoc queries, which may run for minutes.
-    ad_hoc: Semaphore,
+    pub(super) capacity: Capacity,
 }
 
 impl Runner {
@@ -109,16 +101,12 @@ impl Runner {
         store: Arc<dyn StateStore>,
         metadata: MetadataWriter,
     ) -> Self {
-        let permits = |less| Semaphore::new(limits::QUERIES_RUNNING_MAX - less);
-        Self {
-            router,
-            store,
-            metadata,
-            running: Arc::new(permits(0)),
-            refreshing: permits(1),
-            following: permits(1),
-            ad_hoc: permits(2),
-        }
+        Self { router, store, metadata, capacity: Capacity::default() }
+    }
+
+    async fn permit(&self, stage: Stage, read: &Read) -> ReadPermit {
+        let is_shared = is_shared(&self.router.catalog());
+        self.capacity.acquire(stage, &read.target.system, is_shared).await
     }
 
     /// Returns the newest version of the type that a read concerns.
@@ -142,10 +130,10 @@ impl Runner {
     ) -> Result<ReadResult, CallError> {
         let (began, mut catalog) = (Instant::now(), self.router.catalog_reader());
         let queue = match read.action.as_str() {
-            QUERY_ACTION => Some(&self.ad_hoc),
+            QUERY_ACTION => Some(Stage::AdHoc),
             _ if live.is_none() => None,
-            LOG_ACTION => Some(&self.following),
-            _ => Some(&self.refreshing),
+            LOG_ACTION => Some(Stage::Following),
+            _ => Some(Stage::Refreshing),
         };
         let mut ignore = drop;
         let on_topics: OnTopics<'_> = match live {
@@ -154,7 +142,7 @@ impl Runner {
         };
         let mut may_scan = false;
         let result = loop {
-            let permit = OptionFuture::from(queue.map(Semaphore::acquire)).await;
+            let permit = OptionFuture::from(queue.map(|stage| self.permit(stage, read))).await;
             let result = match read.is_log() {
                 true => self.read_log(read, on_topics).await,
                 false => self.query(read, audience, may_scan, on_topics).await,
@@ -222,7 +210,7 @@ impl Runner {
             });
             create.await?;
         }
-        let permit = Arc::clone(&self.running).acquire_owned().await.ok();
+        let permit = self.permit(Stage::Running, read).await;
         self.router.budget().admit()?;
         let (of, now) = (self.type_of(read)?, self.router.clock().advanced_now());
         let shared =

@@ -416,6 +416,7 @@ fn count_ready(env: Env<'_>, busy: &PendingWork, unswitched: Option<u64>) -> usi
             }
             // All turns of a run share one state.
             _ if uses_next_state(item) != first_uses_next_state => break,
+            _ if item.is_purged => break,
             // A timer's call must start a new run, because an earlier turn of this run could cancel the timer.
             _ if ready > 0 && is_timer_call(&item.call) => break,
             Work::Turn { alone, .. } if alone || env.streams(&item.call.action) => {
