@@ -16,7 +16,7 @@ use crate::{
     args::Global,
     connection::Connection,
     failure::Failure,
-    output::{self, Format, Printable},
+    output::{self, Confirmation, Format, Printable},
     progress::Progress,
 };
 
@@ -110,7 +110,7 @@ impl IndexesCommand {
                 global.reporter().note(&format!(
                     "{actor_type} now has only the indexes and queries that its hosts declare"
                 ));
-                Ok(())
+                global.confirm(&Confirmation::new("pruned", "type", &actor_type))
             }
         }
     }

@@ -9,7 +9,7 @@ use callboard_proto::control::v1::{
 };
 use clap::{Subcommand, builder::NonEmptyStringValueParser};
 
-use crate::{args::Global, confirm::confirm, failure::Failure};
+use crate::{args::Global, confirm::confirm, failure::Failure, output::Confirmation};
 
 /// The subcommands of `callboard projections`.
 #[derive(Subcommand)]
@@ -50,7 +50,7 @@ impl ProjectionsCommand {
     /// Runs the subcommand.
     pub(super) async fn run(self, global: &Global) -> Result<(), Failure> {
         let (connection, system) = (global.connect().await?, global.system.clone());
-        let done = match self {
+        let (action, name, note) = match self {
             Self::List(args) => return args.run(global, &connection).await,
             Self::Rebuild { actor_type, force, yes } => {
                 if !yes {
@@ -63,22 +63,25 @@ impl ProjectionsCommand {
                 let request =
                     RebuildProjectionRequest { system, r#type: actor_type.clone(), force };
                 connection.call(connection.queries().rebuild_projection(request)).await?;
-                format!(
+                let note = format!(
                     "started the rebuild; wait for it with `callboard projections list {actor_type} --wait`"
-                )
+                );
+                ("rebuilding", actor_type, note)
             }
             Self::Accept { actor_type } => {
                 let request = AcceptProjectionRequest { system, r#type: actor_type.clone() };
                 connection.call(connection.queries().accept_projection(request)).await?;
-                format!("{actor_type} now counts as complete")
+                let note = format!("{actor_type} now counts as complete");
+                ("accepted", actor_type, note)
             }
             Self::Prune { actor_type } => {
                 let request = PruneSourcesRequest { system, r#type: actor_type.clone() };
                 connection.call(connection.queries().prune_sources(request)).await?;
-                format!("{actor_type} now has only the sources that its hosts declare")
+                let note = format!("{actor_type} now has only the sources that its hosts declare");
+                ("pruned", actor_type, note)
             }
         };
-        global.reporter().note(&done);
-        Ok(())
+        global.reporter().note(&note);
+        global.confirm(&Confirmation::new(action, "projection", &name))
     }
 }

@@ -247,9 +247,10 @@ async fn a_projection_is_awaited_and_rebuilt_only_after_confirmation() {
     });
     operator.fails("projections rebuild Seller", 2, &["deletes all Seller", "--yes"]).await;
     operator.fails("projections list --wait", 6, &["needs rebuild"]).await;
-    operator.ok("projections rebuild Seller --yes").await;
+    assert_eq!(operator.json("projections rebuild Seller --yes").await["action"], "rebuilding");
     assert!(operator.ok("projections list Seller --wait").await.contains("up to date"));
-    operator.ok("projections prune Seller").await;
+    assert_eq!(operator.json("projections prune Seller").await["action"], "pruned");
+    assert_eq!(operator.json("projections accept Seller").await["action"], "accepted");
     assert_eq!(operator.ok("export --type Seller").await, line("Seller", "7", r#""state":5"#));
 
     // An import must not add the exported total to the total that the imported lot causes.

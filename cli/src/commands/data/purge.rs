@@ -315,7 +315,8 @@ async fn purge_in_order(
             .peekable();
         if ids.peek().is_some() && !sources.of(name).is_empty() {
             global.reporter().warn(&format!(
-                "{name} is a projection. If sources of its purged actors remain, run `callboard projections rebuild {name}`"
+                "{name} is a projection, and a purge marks its results. Afterwards, run `callboard projections rebuild {name}`, \
+                 or `callboard projections accept {name}` if its purged actors have no other sources"
             ));
         }
         while ids.peek().is_some() {

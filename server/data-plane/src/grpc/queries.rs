@@ -318,14 +318,19 @@ impl QueriesService for QueryAdmin {
         self.check_no_dead_letters(&of).await.map_err(|error| to_status(&error))?;
         let accept = self.reconciler.metadata.update(of.view.id, |queries| {
             queries.projection.status.damage = None;
-            let text = if queries.projection.sources_differ() {
-                "declares other sources than those in effect; nothing was changed. Run `callboard projections rebuild`"
-            } else if queries.projection.feeds.is_empty() {
-                "is not a projection"
-            } else {
-                return Ok(());
-            };
-            Err(CallError::new(ErrorKind::InvalidArgument, format!("type {} {text}", of.view.name)))
+            let name = &of.view.name;
+            if queries.projection.sources_differ() {
+                let text = format!(
+                    "the hosts of {name} declare other sources than those in effect; nothing was changed. Run \
+                     `callboard projections rebuild {name}`"
+                );
+                return Err(CallError::new(ErrorKind::InvalidArgument, text));
+            }
+            if queries.projection.feeds.is_empty() {
+                let text = format!("{name} is not a projection");
+                return Err(CallError::new(ErrorKind::UnknownType, text));
+            }
+            Ok(())
         });
         accept.await.map_err(|error| to_status(&error))?;
         Ok(Response::new(AcceptProjectionResponse {}))
