@@ -1,12 +1,15 @@
 //! Keeps a set of types registered with the nodes. New types get a new host, and the old host is then drained.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use callboard::raw::{self, BoxFuture, Handler, Host, HostOptions, Mode, TurnInput, TurnOutput};
 use callboard_proto::types::v1::{ActorTypeDefinition, CallError};
 use parking_lot::Mutex;
-use tokio::task::JoinSet;
+use tokio::{
+    task::JoinSet,
+    time::{sleep, timeout},
+};
 
 use crate::{Error, Settings};
 
@@ -14,6 +17,9 @@ use crate::{Error, Settings};
 const CREDITS_PER_TURN: u32 = 4;
 const CREDITS_MIN: u32 = 1_024;
 const CREDITS_MAX: u32 = 65_536;
+/// How long a new host may take to reach the remaining nodes, and how often that is checked.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
+const CONNECT_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// A [`Handler`] that can fail with `?`.
 pub(crate) trait RunTurn: Send + Sync + 'static {
@@ -147,6 +153,21 @@ impl Hosting {
 
     pub(crate) fn is_serving(&self) -> bool {
         self.state.lock().host.is_ok()
+    }
+
+    /// Returns the addresses of the nodes that have accepted the current types.
+    pub(crate) fn nodes(&self) -> Vec<String> {
+        self.state.lock().host.as_ref().map(|host| host.health().nodes).unwrap_or_default()
+    }
+
+    /// Waits briefly until these nodes have accepted the current types.
+    pub(crate) async fn wait_for_nodes(&self, nodes: &[String]) {
+        let connected = async {
+            while !nodes.iter().all(|node| self.nodes().contains(node)) {
+                sleep(CONNECT_POLL_INTERVAL).await;
+            }
+        };
+        let _node_is_down = timeout(CONNECT_TIMEOUT, connected).await;
     }
 
     /// Returns the cause if no turn can arrive.

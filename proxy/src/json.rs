@@ -3,6 +3,7 @@
 mod callbacks;
 mod failure;
 mod manifest;
+mod redeploy;
 mod relay;
 mod result;
 mod turn;
@@ -25,6 +26,7 @@ use crate::{
 };
 use callbacks::Callbacks;
 use manifest::Manifest;
+use redeploy::{Discoveries, Names};
 use relay::Relay;
 
 /// The time limit for reading the manifest. It allows for the cold start of a serverless function.
@@ -38,6 +40,7 @@ pub(crate) struct JsonProxy {
     endpoint: Arc<Endpoint>,
     limit: Arc<Semaphore>,
     callbacks: Arc<Callbacks>,
+    discoveries: Arc<Discoveries>,
     hosting: Arc<Hosting>,
     /// The manifest that the nodes accepted last.
     registered: Mutex<Option<Declared>>,
@@ -57,15 +60,43 @@ impl JsonProxy {
             )));
         }
         let own_url: HttpUrl = listen.to_string().parse()?;
+        let endpoint =
+            Arc::new(Endpoint::new(url.clone(), JSON, secret.clone(), endpoint_ca.as_deref())?);
         Ok(Self {
             system: settings.system.clone(),
-            endpoint: Endpoint::new(url.clone(), JSON, secret.clone(), endpoint_ca.as_deref())?
-                .into(),
+            discoveries: Discoveries::new(Arc::clone(&endpoint)).into(),
+            endpoint,
             limit: Semaphore::new(settings.concurrency.get().into()).into(),
             callbacks: Callbacks::new(&callback_url.unwrap_or(&own_url).to_string()).into(),
             hosting: Hosting::new(settings).into(),
             registered: Mutex::default(),
         })
+    }
+
+    async fn register_changes(&self) -> Result<(), CheckError> {
+        let declared = self.discover().await?;
+        if self.registered.lock().as_ref() == Some(&declared) {
+            return Ok(self.hosting.resume().await?);
+        }
+        let (version, types) = declared.clone();
+        let handler = Relay {
+            versions: types.iter().map(|it| (it.name.clone(), it.state_version)).collect(),
+            names: Names::new(&self.system, &types, Arc::clone(&self.discoveries)).into(),
+            endpoint: Arc::clone(&self.endpoint),
+            limit: Arc::clone(&self.limit),
+            callbacks: Arc::clone(&self.callbacks),
+        }
+        .into_handler();
+        let nodes = self.hosting.nodes();
+        // A rejection is fatal, as it is for any host. The endpoint already runs the new code, so the old types must
+        // not stay registered.
+        self.hosting
+            .register(Registration { system: self.system.clone(), version, types, handler })
+            .await?;
+        *self.registered.lock() = Some(declared);
+        // The turns that wait for the new types may run on any of these nodes.
+        self.hosting.wait_for_nodes(&nodes).await;
+        Ok(())
     }
 
     async fn discover(&self) -> Result<Declared, Fault> {
@@ -95,25 +126,7 @@ impl Monitored for JsonProxy {
     }
 
     async fn check(&self) -> Result<(), CheckError> {
-        let declared = self.discover().await?;
-        if self.registered.lock().as_ref() == Some(&declared) {
-            return Ok(self.hosting.resume().await?);
-        }
-        let (version, types) = declared.clone();
-        let handler = Relay {
-            versions: types.iter().map(|it| (it.name.clone(), it.state_version)).collect(),
-            endpoint: Arc::clone(&self.endpoint),
-            limit: Arc::clone(&self.limit),
-            callbacks: Arc::clone(&self.callbacks),
-        }
-        .into_handler();
-        // A rejection is fatal, as it is for any host. The endpoint already runs the new code, so the old types must
-        // not stay registered.
-        self.hosting
-            .register(Registration { system: self.system.clone(), version, types, handler })
-            .await?;
-        *self.registered.lock() = Some(declared);
-        Ok(())
+        self.discoveries.serve(self.register_changes()).await
     }
 }
 

@@ -32,6 +32,8 @@ class Endpoint:
     def __init__(self):
         self.actions = {"add": add, "result": lambda turn: turn["argument"]}
         self.settings = {}
+        self.types = ["T"]
+        self.manifest_reads = 0
         self.secret = None
         self.tls = None
         self.connections = []
@@ -72,7 +74,9 @@ class Handler(BaseHTTPRequestHandler):
     def do_GET(self):
         endpoint = self.server.endpoint
         actions = [{"name": name} for name in endpoint.actions]
-        self.answer(b"", lambda: {"types": [{"name": "T", "actions": actions} | endpoint.settings]})
+        types = [{"name": name, "actions": actions} | endpoint.settings for name in endpoint.types]
+        endpoint.manifest_reads += 1
+        self.answer(b"", lambda: {"types": types})
 
     def do_POST(self):
         body = self.rfile.read(int(self.headers["Content-Length"]))

@@ -175,6 +175,38 @@ def test_a_changed_manifest_is_registered(node, endpoint, start_proxy):
     eventually(lambda: node.post("T/k/plus", 1) == (200, 1))
 
 
+def test_a_redeployed_endpoint_can_use_its_new_actions_at_once(node, endpoint, start_proxy):
+    endpoint.actions["call"] = lambda turn: callback(turn, "call", **turn["argument"])[1]
+    start_proxy("--discovery-interval", "1h").ready()
+
+    def deploy(action):
+        endpoint.actions = endpoint.actions | {action: add}
+        return {"type": "T", "key": action, "action": action}
+
+    deploy("remind")
+    node.call("T/a/result", {"timers": [{"name": "due", "action": "remind", "argument": 1}]})
+    eventually(lambda: node.state("T/a") == 1)
+    assert node.call("T/a/result", {"reply": 2, "pipe": deploy("piped")}) == 2
+    assert node.call("T/a/call", deploy("nested") | {"index": 0, "argument": 3}) == 3
+    node.call("T/a/result", {"tells": [deploy("told") | {"argument": 4}]})
+    eventually(lambda: node.state("T/told") == 4)
+    endpoint.types = ["T", "U"]
+    call = {"index": 0, "type": "U", "key": "k", "action": "add", "argument": 5}
+    assert node.call("T/a/call", call) == 5
+
+
+def test_only_unknown_names_cause_a_read_of_the_manifest(node, endpoint, start_proxy):
+    start_proxy("--discovery-interval", "1h").ready()
+    timer = {"name": "due", "action": "add", "argument": 1, "delay_ms": 60_000}
+    pipe = {"type": "T", "key": "b", "action": "add"}
+    assert node.call("T/a/result", {"timers": [timer], "reply": 1, "pipe": pipe}) == 1
+    assert endpoint.manifest_reads == 1
+    assert (
+        'no action "typo"' in node.fail("T/a/result", {"timers": [timer | {"action": "typo"}]})[1]
+    )
+    assert endpoint.manifest_reads == 2
+
+
 def test_sigterm_finishes_the_running_turn(node, endpoint, start_proxy):
     def last(turn):
         proxy.process.terminate()

@@ -19,7 +19,7 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::{sync::watch, time::timeout};
 
-use super::{failure::Failure, result::target, value::Value};
+use super::{failure::Failure, redeploy::Names, result::target, value::Value};
 use crate::{
     errors::{INTERNAL, invalid_request, rejection},
     exchange::Exchange,
@@ -69,6 +69,7 @@ pub(super) struct Callbacks {
 
 pub(super) struct RunningTurn {
     pub(super) exchange: Exchange,
+    names: Arc<Names>,
     /// The indexes of the calls that are waiting for their reply.
     pending: watch::Sender<HashSet<u32>>,
     /// One more than the highest index that was sent to the node, apart from queries and log reads.
@@ -90,10 +91,10 @@ impl Callbacks {
         Self { base_url: base_url.trim_end_matches('/').to_owned(), turns: Mutex::default() }
     }
 
-    pub(super) fn grant(&self, exchange: Exchange) -> Grant<'_> {
+    pub(super) fn grant(&self, exchange: Exchange, names: Arc<Names>) -> Grant<'_> {
         let (pending, next_index, calls) = Default::default();
-        let (turn, token) =
-            (Arc::new(RunningTurn { exchange, pending, next_index, calls }), rand::random());
+        let turn = Arc::new(RunningTurn { exchange, names, pending, next_index, calls });
+        let token = rand::random();
         self.turns.lock().insert(token, Arc::clone(&turn));
         Grant { turn, url: format!("{}/turns/{token:032x}", self.base_url), token, callbacks: self }
     }
@@ -154,18 +155,29 @@ impl RunningTurn {
 
     async fn call(self: Arc<Self>, call: Call) -> Result<Option<Value>, CallError> {
         let index = call.index;
+        let call = TurnCall::from(call);
         // A resent turn repeats its calls, possibly while they still run. The node deduplicates them by their index.
         while !self.pending.send_if_modified(|pending| pending.insert(index)) {
             let _ = self.pending.subscribe().wait_for(|pending| !pending.contains(&index)).await;
         }
         self.exchange.suspend();
+        if let Some(target) = &call.target {
+            self.names.prepare_call(&self.exchange, target, &call.action).await;
+        }
         let is_ordered = index < FIRST_READ_INDEX;
         if is_ordered {
             let mut next = self.next_index.subscribe();
-            let _ = timeout(REORDER_TIMEOUT, next.wait_for(|next| *next >= index)).await;
+            // An earlier call that has arrived may still be waiting for the manifest.
+            while timeout(REORDER_TIMEOUT, next.wait_for(|next| *next >= index)).await.is_err()
+                && self
+                    .pending
+                    .borrow()
+                    .iter()
+                    .any(|it| (*self.next_index.borrow()..index).contains(it))
+            {}
         }
         // The first poll sends the call.
-        let (reply, ()) = tokio::join!(biased; self.exchange.handle.call_at(call.into()), async {
+        let (reply, ()) = tokio::join!(biased; self.exchange.handle.call_at(call), async {
             if is_ordered {
                 self.next_index.send_modify(|next| *next = (index + 1).max(*next));
             }

@@ -8,6 +8,7 @@ use tokio::sync::Semaphore;
 
 use super::{
     callbacks::Callbacks,
+    redeploy::Names,
     result::{Before, TurnResult},
     turn::Turn,
     value::Value,
@@ -24,6 +25,7 @@ use crate::{
 pub(super) struct Relay {
     /// The state version of each type.
     pub(super) versions: HashMap<String, u32>,
+    pub(super) names: Arc<Names>,
     pub(super) endpoint: Arc<Endpoint>,
     pub(super) limit: Arc<Semaphore>,
     pub(super) callbacks: Arc<Callbacks>,
@@ -52,7 +54,7 @@ impl RunTurn for Relay {
         let argument =
             Value::read(turn.payload.as_ref()).map_err(|cause| unreadable_argument(&cause))?;
         let exchange = Exchange::begin(&self.limit, input.handle.clone()).await;
-        let grant = self.callbacks.grant(exchange);
+        let grant = self.callbacks.grant(exchange, Arc::clone(&self.names));
         let exchange = &grant.turn.exchange;
         let request = Turn {
             actor: input.handle.actor().into(),
@@ -82,6 +84,7 @@ impl RunTurn for Relay {
         if grant.turn.has_called() {
             output.outcome = output.outcome.map_err(propagated);
         }
+        self.names.prepare_result(exchange, &output).await;
         Ok(output)
     }
 }
