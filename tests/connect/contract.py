@@ -177,3 +177,17 @@ class Contract:
 
     def assert_still_in_broker(self, app, broker, topic, count):
         assert app.wait_for("in", lag=count)["counts"]["accepted"] == 1
+
+
+class LogContract(Contract):
+    """The additional tests of a broker that keeps its events after they were read."""
+
+    def test_a_running_source_reads_the_events_after_a_restored_backup(self, app, broker, topic):
+        app.apply(sources={"in": broker.source(topic) | LEDGER})
+        broker.publish(topic, numbered(range(3)))
+        app.wait_for_items("Ledger", "k0", 3)
+        app.run("backup", "--full", app.folder / "backup")
+        broker.publish(topic, numbered(range(3, 6)))
+        app.wait_for_items("Ledger", "k0", 6)
+        app.restore(app.folder / "backup")
+        assert app.wait_for_items("Ledger", "k0", 6) == list(range(6))

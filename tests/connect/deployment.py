@@ -3,6 +3,7 @@
 import json
 import os
 import secrets
+import shutil
 import subprocess
 import sys
 import urllib.parse
@@ -81,6 +82,14 @@ class Deployment:
         connector.url, connector.admin_url = f"http://127.0.0.1:{port}", admin_url
         self.connectors.append(connector)
         return connector.start()
+
+    def restore(self, backup: Path) -> None:
+        """Replaces the node's data with a full backup. The other processes keep running."""
+        self.node.kill()
+        data = self.node.command[self.node.command.index("--data") + 1]
+        shutil.rmtree(data)
+        self.run("restore", backup, "--data", data)
+        self.node.start()
 
     def shift_clock(self, seconds):
         """Sets the wall clock of the node forward, from its next start."""

@@ -29,7 +29,7 @@ def topic(app, broker, name):
     return name
 
 
-class TestKafka(contract.Contract):
+class TestKafka(contract.LogContract):
     @pytest.fixture
     def topic(self, app, broker, name):
         broker.create(name, 4)

@@ -42,7 +42,7 @@ def publish_raw(broker, subject, header, payload, count=1):
         assert b"PONG\r\n" in connection.makefile("rb")
 
 
-class TestJetStream(contract.Contract):
+class TestJetStream(contract.LogContract):
     @pytest.fixture(scope="class")
     @classmethod
     def broker(cls, tmp_path_factory):

@@ -62,6 +62,7 @@ pub(super) async fn run(target: Arc<Target>, name: &str, connect: Connect<dyn Lo
                 writer,
                 log: Arc::clone(&log),
                 index,
+                partitions: all.len(),
                 origin,
                 extent: extent.subscribe(),
             }

@@ -1,9 +1,12 @@
 //! Reads one partition of a log on behalf of its cursor.
 
-use std::{collections::VecDeque, sync::Arc};
+use std::{collections::VecDeque, sync::Arc, time::Duration};
 
 use callboard_connect_api::Counts;
-use tokio::{sync::watch, time::sleep};
+use tokio::{
+    sync::watch,
+    time::{Instant, sleep},
+};
 
 use super::{
     IDLE_INTERVAL, log,
@@ -22,10 +25,17 @@ use crate::{
     task::{Backoff, Task},
 };
 
+/// How often a reader that commits nothing compares its offset with the cursor.
+const VERIFY_INTERVAL: Duration = Duration::from_secs(5);
+/// The addition to that interval for each partition. It limits an idle source to 40 reads per second.
+const VERIFY_INTERVAL_PER_PARTITION: Duration = Duration::from_millis(25);
+
 pub(super) struct PartitionReader {
     pub(super) writer: Writer,
     pub(super) log: Arc<dyn Log>,
     pub(super) index: u32,
+    /// The number of partitions of the log.
+    pub(super) partitions: usize,
     /// `LOG/PARTITION`, which is the start of each event's id.
     pub(super) origin: String,
     /// The partition as the broker described it a few seconds ago.
@@ -54,7 +64,7 @@ impl PartitionReader {
     async fn step(&mut self) -> Result<()> {
         let target = Arc::clone(&self.writer.target);
         let (task, on_reset) = (&target.task, target.settings.on_reset.unwrap_or_default());
-        let from = task.process.cluster.state::<Cursor>(self.writer.cursor.clone()).await?.offset;
+        let from = self.stored_offset().await?;
         let start = task.connector.starts.get(&self.index);
         let mut extent = self.extent.borrow_and_update().clone();
         if !matches!(
@@ -93,6 +103,10 @@ impl PartitionReader {
                 )))
             }
         }
+    }
+
+    async fn stored_offset(&self) -> Result<Option<Offset>> {
+        Ok(self.task().process.cluster.state::<Cursor>(self.writer.cursor.clone()).await?.offset)
     }
 
     async fn move_cursor(&mut self, from: Option<Offset>, to: Offset) -> Result<()> {
@@ -135,7 +149,17 @@ impl PartitionReader {
         let mut reader = None;
         // The routed events that wait for capacity, and the offset after them.
         let (mut routed, mut fetched_to) = (VecDeque::new(), offset.next);
+        let partitions = u32::try_from(self.partitions).unwrap_or(u32::MAX);
+        let verify_interval = VERIFY_INTERVAL + VERIFY_INTERVAL_PER_PARTITION * partitions;
+        let mut verified_at = Instant::now();
         while self.is_readable(&offset, fetched_to) {
+            // A restore moves the cursor back. Without new events, no rejected commit would reveal that.
+            if verified_at.elapsed() > verify_interval {
+                if self.stored_offset().await?.as_ref() != Some(&offset) {
+                    return Ok(());
+                }
+                verified_at = Instant::now();
+            }
             let free = self.writer.admit(true).await;
             if free == 0 {
                 self.writer.report();
@@ -177,6 +201,7 @@ impl PartitionReader {
                     return Ok(());
                 }
                 self.task().monitor().progress(self.index);
+                verified_at = Instant::now();
             }
             self.writer.report();
             offset = to;
