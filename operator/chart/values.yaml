@@ -25,9 +25,12 @@ log:
 resources:
   requests: { cpu: 50m, memory: 64Mi }
   limits: { memory: 512Mi }
+# The user of nodes, hosts and connector processes: `fixed` is 65532, and `assigned` leaves the choice to an admission
+# controller. Default: `assigned` on OpenShift, otherwise `fixed`.
+podUser: ""
+# The operator's own Pods run as the image's user, or as the user that OpenShift assigns.
 podSecurityContext:
   runAsNonRoot: true
-  runAsUser: 65532
   seccompProfile: { type: RuntimeDefault }
 podAnnotations: {}
 podLabels: {}

@@ -14,7 +14,7 @@ use serde::Deserialize;
 use self::model::{Declared, Model};
 use crate::{
     cluster::Cluster,
-    context::{Context, Pass, Reconciler},
+    context::{Context, Pass, Reconciler, demand},
     kubernetes::kind::Kind,
     names::Owner,
     problem::Result,
@@ -49,8 +49,7 @@ impl Reconciler for Activators {
             Declared::Connector(connector) => connector.kind.to_string(),
         });
         let (cluster, system) = cx.system(owner, &model.system).await?;
-        cluster
-            .demand()
+        demand(&cluster, &system)
             .await
             .map_err(|problem| problem.about(&format!("ActorSystem {}", model.system)))?;
         match &model.declared {

@@ -13,7 +13,10 @@ use std::{
 
 use callboard::{
     ClientOptions, Code, Connection, Transport,
-    proto::control::v1::{GetDemandRequest, demand_service_client::DemandServiceClient},
+    proto::control::v1::{
+        GetClusterStatusRequest, GetClusterStatusResponse, GetDemandRequest,
+        cluster_service_client::ClusterServiceClient, demand_service_client::DemandServiceClient,
+    },
     raw::{Channel, Client},
 };
 use parking_lot::Mutex;
@@ -62,6 +65,7 @@ impl Clusters {
                 Mutex::new(Link { ca: ca.to_owned(), tokens: tokens.clone(), ..Link::default() });
             let cluster = Arc::new(Cluster {
                 url: addresses.url(),
+                accepted_id: Mutex::default(),
                 link,
                 keys: Mutex::default(),
                 samples: watch::Sender::new(None),
@@ -85,6 +89,8 @@ impl Clusters {
 
 pub(crate) struct Cluster {
     pub(crate) url: String,
+    /// The id in the ActorSystem's status. No other cluster gets API keys.
+    pub(crate) accepted_id: Mutex<Option<String>>,
     link: Mutex<Link>,
     keys: Mutex<keys::KeyList>,
     samples: watch::Sender<Sample>,
@@ -114,6 +120,24 @@ impl Cluster {
         let sample = self.samples().wait_for(Option::is_some).await.ok().and_then(|it| it.clone());
         sample
             .unwrap_or_else(|| Err(Problem::new("NodesUnreachable", "the ActorSystem was deleted")))
+    }
+
+    pub(crate) async fn status(&self) -> Result<GetClusterStatusResponse> {
+        let status = self.rpc(GetClusterStatusRequest {}, |channel, request| async move {
+            ClusterServiceClient::new(channel).get_cluster_status(request).await
+        });
+        Ok(status.await?)
+    }
+
+    /// Fails if the nodes belong to a cluster that the ActorSystem has not accepted.
+    async fn check_accepted(&self) -> Result<()> {
+        let id = self.status().await?.cluster_id;
+        if self.accepted_id.lock().as_ref() == Some(&id) {
+            return Ok(());
+        }
+        let message =
+            format!("the nodes belong to cluster {id}, which the ActorSystem has not accepted");
+        Err(Problem::progress("WaitingForActorSystem", message))
     }
 
     /// Calls a method of a generated gRPC client.

@@ -3,18 +3,20 @@
 use std::{collections::HashSet, sync::Arc, time::Duration};
 
 use futures::{Stream, StreamExt, stream};
-use kube::api::DynamicObject;
+use kube::{api::DynamicObject, runtime::reflector::Store};
 use parking_lot::Mutex;
 use serde::{Serialize, de::DeserializeOwned};
 use tokio::sync::Notify;
 
 use crate::{
     cluster::{Cluster, Clusters},
+    demand::Demand,
     kubernetes::{Kubernetes, kind::Kind, secret::Secrets},
     names::{Addresses, Owner},
     options::Options,
     problem::{Problem, Result},
     resources::conditions::{Conditions, Findings},
+    template::PodUser,
 };
 
 /// The namespace and name of a resource.
@@ -23,6 +25,8 @@ pub(crate) type Key = (String, String);
 pub(crate) struct Context {
     pub(crate) kubernetes: Kubernetes,
     pub(crate) options: Arc<Options>,
+    pub(crate) pod_user: PodUser,
+    pub(crate) all_systems: Arc<AllSystems>,
     pub(crate) clusters: Clusters,
     pub(crate) system_queue: Arc<Queue>,
     pub(crate) host_queue: Arc<Queue>,
@@ -56,17 +60,19 @@ impl Context {
                 format!("ActorSystem {name} has not started yet"),
             )
         };
-        if system.data["status"]["clusterId"].is_null() {
-            return Err(starting());
-        }
+        let id = system.data["status"]["clusterId"].as_str().ok_or_else(starting)?;
         let key = (namespace.clone(), name.to_owned());
-        if let Some(cluster) = self.clusters.get(&key) {
-            return Ok((cluster, system));
-        }
-        // The operator has just started, or the ActorSystem is paused.
-        let secret =
-            self.secrets(owner).get(&format!("{name}-node")).await?.ok_or_else(starting)?;
-        Ok((self.clusters.connect(key, &self.addresses(namespace, name), &secret)?.0, system))
+        let cluster = match self.clusters.get(&key) {
+            Some(cluster) => cluster,
+            // The operator has just started, or the ActorSystem is paused.
+            None => {
+                let secret =
+                    self.secrets(owner).get(&format!("{name}-node")).await?.ok_or_else(starting)?;
+                self.clusters.connect(key, &self.addresses(namespace, name), &secret)?.0
+            }
+        };
+        cluster.accepted_id.lock().get_or_insert_with(|| id.to_owned());
+        Ok((cluster, system))
     }
 
     /// Schedules the resources that may depend on an ActorSystem of this namespace.
@@ -76,6 +82,20 @@ impl Context {
         {
             queue.push_all(&self.kubernetes.cache.list(kind, namespace));
         }
+    }
+}
+
+/// The ActorSystems of all managed namespaces. Each namespace may have a cache of its own.
+#[derive(Default)]
+pub(crate) struct AllSystems(Mutex<Vec<Store<DynamicObject>>>);
+
+impl AllSystems {
+    pub(crate) fn add(&self, store: Store<DynamicObject>) {
+        self.0.lock().push(store);
+    }
+
+    pub(crate) fn list(&self) -> Vec<Arc<DynamicObject>> {
+        self.0.lock().iter().flat_map(Store::state).collect()
     }
 }
 
@@ -104,6 +124,16 @@ impl Queue {
         });
         batches.flatten()
     }
+}
+
+/// Returns the demand of an ActorSystem, or why it serves no calls.
+pub(crate) async fn demand(cluster: &Cluster, system: &DynamicObject) -> Result<Arc<Demand>> {
+    // Nodes that have lost their database still answer on an open connection.
+    let status = &system.data["status"];
+    if status["readyReplicas"] == 0 || status["refusedCluster"].is_object() {
+        return Err(Problem::new("NodesUnreachable", "no node is ready"));
+    }
+    cluster.demand().await
 }
 
 pub(crate) fn key(object: &DynamicObject) -> Key {

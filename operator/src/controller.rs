@@ -20,7 +20,7 @@ use crate::{
     activator::Activators,
     clock,
     cluster::Clusters,
-    context::{Context, Pass, Queue, Reconciler, key},
+    context::{AllSystems, Context, Pass, Queue, Reconciler, key},
     host::Hosts,
     kubernetes::{
         Kubernetes,
@@ -30,14 +30,17 @@ use crate::{
     names::{HOST_LABEL, Owner, PAUSED_ANNOTATION, SYSTEM_LABEL},
     options::Options,
     problem::{Problem, Result},
-    resources::conditions::Findings,
+    resources::conditions::{Conditions, Findings},
     system::Systems,
     telemetry::Telemetry,
+    template::PodUser,
 };
 
 /// The most resources of one kind that are reconciled at a time.
 const CONCURRENCY_MAX: u16 = 16;
 const RECONCILE_TIMEOUT: Duration = Duration::from_secs(60);
+/// The time limit for recording that a reconciliation has failed.
+const FAILURE_TIMEOUT: Duration = Duration::from_secs(10);
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 const RETRY_INTERVAL: Duration = Duration::from_secs(3);
 
@@ -46,12 +49,17 @@ pub(crate) async fn run(
     client: Client,
     namespace: Option<String>,
     options: Arc<Options>,
+    pod_user: PodUser,
+    all_systems: Arc<AllSystems>,
     telemetry: Arc<Telemetry>,
 ) {
     let (cache, changes) = Cache::watch(&client, namespace.as_deref());
+    all_systems.add(cache.store(Kind::ActorSystem));
     let cx = Arc::new(Context {
         kubernetes: Kubernetes::new(client, cache),
         options,
+        pod_user,
+        all_systems,
         clusters: Clusters::default(),
         system_queue: Arc::default(),
         host_queue: Arc::default(),
@@ -116,7 +124,8 @@ fn schedule(cx: &Context, Change { kind, old, new }: &Change) {
     if *kind == Kind::ActorSystem {
         if differs(|it| {
             let status = &it.data["status"];
-            json!([status["clusterId"], status["image"], status["readyReplicas"] == 0])
+            let is_down = status["readyReplicas"] == 0;
+            json!([status["clusterId"], status["refusedCluster"], status["image"], is_down])
         }) {
             cx.wake_dependents(&namespace);
         }
@@ -142,12 +151,18 @@ async fn control<R: Reconciler>(
         Box::pin(async move {
             let work = reconcile(&*reconciler, &cx, &telemetry, &cached);
             let result = tokio::time::timeout(RECONCILE_TIMEOUT, work).await;
-            result.unwrap_or_else(|_| Err(Problem::new("Timeout", "the reconciliation timed out")))
+            let result = result.unwrap_or_else(|_| Err(timed_out()));
+            if let Err(problem) = &result {
+                let record = record_failure(R::KIND, &cx, &telemetry, &cached, problem);
+                // If Kubernetes is unreachable, only the metric and the log can show the failure.
+                let _ = tokio::time::timeout(FAILURE_TIMEOUT, record).await;
+            }
+            result
         })
     };
     let retry = |object: Arc<DynamicObject>, error: &Problem, _| {
         let (namespace, name) = key(&object);
-        tracing::warn!(kind = ?R::KIND, namespace, name, error = error.message, "cannot update the status");
+        tracing::warn!(kind = ?R::KIND, namespace, name, error = error.message, "the reconciliation failed");
         Action::requeue(RETRY_INTERVAL)
     };
     Controller::for_stream_with(
@@ -160,6 +175,55 @@ async fn control<R: Reconciler>(
     .run(run, retry, Arc::clone(cx))
     .for_each(|_| ready(()))
     .await;
+}
+
+fn timed_out() -> Problem {
+    let seconds = RECONCILE_TIMEOUT.as_secs();
+    let message = format!(
+        "the reconciliation did not finish within {seconds} s, so the state is unknown; check that the API server, its \
+         admission webhooks and the nodes respond"
+    );
+    Problem::new("Timeout", message)
+}
+
+/// Replaces the conditions after a reconciliation that stored no status. The rest of the status stays.
+async fn record_failure(
+    kind: Kind,
+    cx: &Context,
+    telemetry: &Telemetry,
+    cached: &DynamicObject,
+    problem: &Problem,
+) -> Result<()> {
+    let owner = Owner::of(kind, cached);
+    count(kind, cx, telemetry, &owner, Some(problem));
+    let object = cx.kubernetes.api(kind, &owner.namespace).get(&owner.name).await?;
+    let before = Conditions::deserialize(&object.data["status"]).unwrap_or_default();
+    let mut conditions = before.clone();
+    conditions.abandon(object.metadata.generation.unwrap_or_default(), problem, clock::now());
+    if conditions != before {
+        let mut status = object.data["status"].clone();
+        status["conditions"] = json!(conditions.conditions);
+        status["observedGeneration"] = json!(conditions.observed_generation);
+        cx.kubernetes.write_status(kind, &owner, status).await?;
+        cx.kubernetes.event(&owner, EventType::Warning, problem.reason, &problem.message).await;
+    }
+    Ok(())
+}
+
+/// Updates the metrics.
+fn count(
+    kind: Kind,
+    cx: &Context,
+    telemetry: &Telemetry,
+    owner: &Owner,
+    problem: Option<&Problem>,
+) {
+    let reason = problem.map_or("UpToDate", |it| it.reason);
+    telemetry.reconciliations.with_label_values(&[&owner.kind, reason]).inc();
+    if cx.kubernetes.cache.get(kind, &owner.namespace, &owner.name).is_some() {
+        let labels = [&owner.kind, &owner.namespace, &owner.name];
+        telemetry.resource_ready.with_label_values(&labels).set(problem.is_none().into());
+    }
 }
 
 async fn reconcile<R: Reconciler>(
@@ -216,14 +280,6 @@ async fn reconcile<R: Reconciler>(
     if is_new {
         cx.kubernetes.event(&owner, severity, reason, message).await;
     }
-    telemetry.reconciliations.with_label_values(&[&owner.kind, reason]).inc();
-    if cx.kubernetes.cache.get(R::KIND, &owner.namespace, &owner.name).is_some() {
-        let gauge = telemetry.resource_ready.with_label_values(&[
-            &owner.kind,
-            &owner.namespace,
-            &owner.name,
-        ]);
-        gauge.set(problem.is_none().into());
-    }
+    count(R::KIND, cx, telemetry, &owner, problem.as_ref());
     Ok(Action::requeue(interval))
 }

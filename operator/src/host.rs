@@ -26,7 +26,7 @@ use self::{
 use crate::{
     clock,
     cluster::{Cluster, keys},
-    context::{Key, Pass, Reconciler, key},
+    context::{Key, Pass, Reconciler, demand, key},
     kubernetes::{
         cache::Cache,
         kind::Kind,
@@ -34,7 +34,7 @@ use crate::{
         secret::Retention,
     },
     names::{Owner, POOL_LABEL},
-    problem::{Problem, Result},
+    problem::Result,
     resources::{
         conditions::Conditions,
         host::{HostSpec, HostStatus},
@@ -99,11 +99,7 @@ impl Reconciler for Hosts {
                     _ => problem,
                 }
             })?;
-        // Nodes that have lost their database still answer on an open connection.
-        let demand = match system.data["status"]["readyReplicas"].as_u64() {
-            Some(0) => Err(Problem::new("NodesUnreachable", "no node is ready")),
-            _ => cluster.demand().await,
-        };
+        let demand = demand(&cluster, &system).await;
         pass.findings.is_available = Some(has_ready_pod && demand.is_ok());
         let secret = keys::KeySecret {
             suffix: COMPONENT,
@@ -147,12 +143,13 @@ impl Reconciler for Hosts {
             &system,
             system.data["status"]["image"].as_str().unwrap_or(&cx.options.image),
         );
-        let objects =
-            Environment { owner, model: &model, credentials: &credentials, image }.objects(&plan);
+        let user = cx.pod_user;
+        let objects = Environment { owner, model: &model, credentials: &credentials, image, user }
+            .objects(&plan);
         let applied = kubernetes.sync(owner, COMPONENT, &objects).await?;
         let deployments = applied.iter().take(plan.pools.len()).map(|it| pod::deployed(it).err());
-        let problems =
-            [weighted.err(), plan.problem(&observed)].into_iter().chain(deployments).flatten();
+        let problems = [weighted.err(), plan.problem(&observed)].into_iter().chain(deployments);
+        let problems = problems.chain([plan.pool_without_pods(&observed)]).flatten();
         problems.min_by_key(|problem| problem.is_progress).map_or(Ok(()), Err)
     }
 }

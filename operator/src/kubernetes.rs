@@ -135,6 +135,14 @@ impl Kubernetes {
         unless_gone(self.api(kind, namespace).delete(name, &params).await)
     }
 
+    /// Deletes an object, and leaves the objects that it owns running.
+    pub(crate) async fn orphan(&self, kind: Kind, object: &DynamicObject) -> Result<()> {
+        let preconditions = Preconditions { uid: object.uid(), resource_version: None };
+        let params = DeleteParams::orphan().preconditions(preconditions);
+        let api = self.api(kind, &object.namespace().unwrap_or_default());
+        unless_gone(api.delete(&object.name_any(), &params).await)
+    }
+
     pub(crate) async fn write_status(
         &self,
         kind: Kind,

@@ -31,9 +31,11 @@ use tokio::{
 };
 
 use self::{
+    context::AllSystems,
     leader::Election,
     options::{Command, Options},
     telemetry::Telemetry,
+    template::PodUser,
 };
 
 type Outcome = Result<(), Box<dyn std::error::Error>>;
@@ -73,6 +75,16 @@ fn print_definitions(as_json: bool) -> Outcome {
     Ok(())
 }
 
+/// OpenShift rejects a Pod whose user is outside the range of its namespace.
+async fn pod_user(client: &kube::Client, options: &Options) -> kube::Result<PodUser> {
+    if let Some(user) = options.pod_user {
+        return Ok(user);
+    }
+    let groups = client.list_api_groups().await.inspect_err(|error| tracing::error!("{error}"))?;
+    let is_openshift = groups.groups.iter().any(|group| group.name == "security.openshift.io");
+    Ok(if is_openshift { PodUser::Assigned } else { PodUser::Fixed })
+}
+
 async fn run(options: Arc<Options>) -> Outcome {
     let mut terminate = signal(SignalKind::terminate())?;
     let mut interrupt = signal(SignalKind::interrupt())?;
@@ -90,12 +102,29 @@ async fn run(options: Arc<Options>) -> Outcome {
         election.acquire(|| telemetry.set_ready()).await;
         tracing::info!("elected as the leader");
         telemetry.leader.set(1);
-        let controllers = options.scopes().into_iter().map(|namespace| {
-            controller::run(client.clone(), namespace, Arc::clone(&options), Arc::clone(&telemetry))
-        });
+        let control = async {
+            let Ok(pod_user) = pod_user(&client, &options).await else {
+                return "cannot list the API groups to detect OpenShift; set --pod-user";
+            };
+            let systems = Arc::new(AllSystems::default());
+            let controllers = options.scopes().into_iter().map(|namespace| {
+                let options = Arc::clone(&options);
+                let telemetry = Arc::clone(&telemetry);
+                controller::run(
+                    client.clone(),
+                    namespace,
+                    options,
+                    pod_user,
+                    Arc::clone(&systems),
+                    telemetry,
+                )
+            });
+            join_all(controllers).await;
+            "the controllers stopped"
+        };
         tokio::select! {
             () = election.hold() => "could not renew the leader's Lease; exiting so that another replica takes over",
-            _ = join_all(controllers) => "the controllers stopped",
+            cause = control => cause,
         }
     };
     // Every step can be repeated by the next leader, so there is nothing to drain.

@@ -25,6 +25,11 @@ pub(crate) const SECRETS_ANNOTATION: &str = "callboard.io/secrets-hash";
 /// The name of the API key that a Pod uses. The key is not revoked while the Pod exists.
 pub(crate) const KEY_ANNOTATION: &str = "callboard.io/api-key";
 pub(crate) const PAUSED_ANNOTATION: &str = "callboard.io/paused";
+/// The id of a lost cluster that an empty one may replace.
+pub(crate) const REPLACE_ANNOTATION: &str = "callboard.io/replace-cluster";
+/// The emptyDir volumes that must not keep the Cluster Autoscaler from removing a Pod's machine.
+pub(crate) const EVICTABLE_VOLUMES_ANNOTATION: &str =
+    "cluster-autoscaler.kubernetes.io/safe-to-evict-local-volumes";
 /// The readiness gate of host Pods.
 pub(crate) const REGISTERED_CONDITION: &str = "callboard.io/registered";
 

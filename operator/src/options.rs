@@ -4,6 +4,8 @@ use std::collections::BTreeSet;
 
 use clap::{Parser, Subcommand};
 
+use crate::template::PodUser;
+
 /// Run Callboard on Kubernetes
 ///
 /// The operator manages the resources ActorSystem, ActorHost and Activator. It must run inside the Kubernetes cluster,
@@ -22,6 +24,9 @@ pub(crate) struct Options {
     /// DNS domain of the Kubernetes cluster
     #[arg(long, value_name = "DOMAIN", default_value = "cluster.local")]
     pub(crate) cluster_domain: String,
+    /// User of the Pods that the operator creates [default: assigned on OpenShift, otherwise fixed]
+    #[arg(long, value_name = "USER")]
+    pub(crate) pod_user: Option<PodUser>,
     /// Port for /healthz, /readyz and /metrics, on all addresses of the Pod
     #[arg(long, value_name = "PORT", default_value_t = 7075)]
     pub(crate) admin_port: u16,

@@ -4,7 +4,9 @@ mod certificates;
 mod connectors;
 mod database;
 mod diagnosis;
+mod identity;
 mod machine;
+mod machine_identity;
 mod nodes;
 mod objects;
 mod secrets;
@@ -15,7 +17,7 @@ use std::{collections::BTreeSet, time::Duration};
 use callboard::proto::control::v1::Role;
 use kube::ResourceExt;
 
-use self::{database::Database, nodes::Nodes, objects::Layout};
+use self::{database::Database, machine::MAINTENANCE, nodes::Nodes, objects::Layout};
 use crate::{
     activator,
     cluster::{Cluster, keys},
@@ -61,7 +63,8 @@ impl Reconciler for Systems {
             is_formed,
         };
         // If a source is missing, the nodes are still managed with the last good copy.
-        let (secret, secrets_result) = sources.copy(&cx.secrets(owner)).await?;
+        let secrets = cx.secrets(owner);
+        let (secret, secrets_result) = sources.copy(&secrets).await?;
         let (cluster, has_new_ca) = cx.clusters.connect(key(pass.object), &addresses, &secret)?;
         if has_new_ca {
             cx.wake_dependents(&owner.namespace);
@@ -75,21 +78,38 @@ impl Reconciler for Systems {
                 "several nodes need a shared database; change statestore.type or replicas",
             ));
         }
-        if pass.status.image.is_none() {
-            pass.status.image = recorded_image(cx, owner).await?;
+        let image = image(spec, pass).await?;
+        let identity = identity::observe(cx, pass.object, &pass.status, has_database);
+        // Maintenance may change the volumes, so their cluster is examined again afterwards.
+        let is_in_maintenance = spec.maintenance == Some(true);
+        pass.status
+            .refused_cluster
+            .take_if(|it| is_in_maintenance || identity.refusal(it).is_none());
+        let layout = Layout {
+            owner,
+            spec,
+            addresses: &addresses,
+            image: &image,
+            secret: &secret,
+            replicas,
+            user: cx.pod_user,
+            is_idle: is_in_maintenance || pass.status.refused_cluster.is_some(),
+        };
+        let nodes =
+            Nodes { cx, cluster: &cluster, layout: &layout, identity: &identity, pods: &pods };
+        let nodes_result = nodes.reconcile(&mut pass.status).await;
+        cluster.accepted_id.lock().clone_from(&pass.status.cluster_id);
+        let is_updated = nodes_result.as_ref().err().is_none_or(|it| it.reason == MAINTENANCE);
+        if is_updated && secrets_result.is_ok() {
+            let mut versions = secrets.versions();
+            versions.remove(&secret.name);
+            pass.status.secret_versions = Some(versions);
         }
-        let image = spec
-            .image
-            .as_ref()
-            .or(pass.status.image.as_ref())
-            .unwrap_or(&cx.options.image)
-            .trim()
-            .to_owned();
-        let layout =
-            Layout { owner, spec, addresses: &addresses, image: &image, secret: &secret, replicas };
-        let nodes_result = Nodes { cx, cluster: &cluster, layout: &layout, pods: &pods }
-            .reconcile(&mut pass.status)
-            .await;
+        let refused = pass.status.refused_cluster.as_ref();
+        if let Some(problem) = refused.and_then(|found| identity.refusal(found)) {
+            pass.findings.is_available = Some(false);
+            return Err(problem);
+        }
         if pass.status.cluster_id.is_some()
             && ((nodes_result.is_ok() && replicas > 0) || pass.status.image.is_none())
         {
@@ -101,25 +121,52 @@ impl Reconciler for Systems {
         {
             pass.findings.is_available = Some(false);
         }
-        let mut results =
-            vec![secrets_result, nodes_result, volumes::expand(cx, &layout, &pods).await];
+        let mut results = vec![
+            identity.conflict().map_or(Ok(()), Err),
+            secrets_result,
+            volumes::check_pending(cx, &layout, &pods).await,
+            nodes_result,
+            volumes::expand(cx, &layout, &pods).await,
+            volumes::allow_eviction(cx, owner, &pods).await,
+        ];
         if let (Some(_), Some(image)) = (&pass.status.leader, &pass.status.image) {
-            let image = &Image::of(pass.object, image);
-            let client = keys::KeySecret {
-                suffix: "client",
-                retention: Retention::Keep,
-                rules: &[keys::rule(Role::Caller, "*", "*")],
-                generated: &[],
-            };
-            results.push(keys::ensure(&cluster, &cx.secrets(owner), client).await.map(drop));
-            results.push(
-                connectors::reconcile(cx, owner, &cluster, spec.connectors.as_ref(), image).await,
-            );
-            results.push(revoke_unused_keys(cx, owner, &cluster, spec).await);
-            results.push(activator::remove_undeclared(cx, owner, &cluster).await);
+            let image = Image::of(pass.object, image);
+            results.push(reconcile_dependents(cx, owner, &cluster, spec, &image).await);
         }
         results.into_iter().collect()
     }
+}
+
+/// Manages the objects that need a working cluster.
+async fn reconcile_dependents(
+    cx: &Context,
+    owner: &Owner,
+    cluster: &Cluster,
+    spec: &SystemSpec,
+    image: &Image<'_>,
+) -> Result<()> {
+    let client = keys::KeySecret {
+        suffix: "client",
+        retention: Retention::Keep,
+        rules: &[keys::rule(Role::Caller, "*", "*")],
+        generated: &[],
+    };
+    let results = [
+        keys::ensure(cluster, &cx.secrets(owner), client).await.map(drop),
+        connectors::reconcile(cx, owner, cluster, spec.connectors.as_ref(), image).await,
+        revoke_unused_keys(cx, owner, cluster, spec).await,
+        activator::remove_undeclared(cx, owner, cluster).await,
+    ];
+    results.into_iter().collect()
+}
+
+/// Returns the image that the nodes should run.
+async fn image(spec: &SystemSpec, pass: &mut Pass<'_, SystemStatus>) -> Result<String> {
+    if pass.status.image.is_none() {
+        pass.status.image = recorded_image(pass.cx, pass.owner).await?;
+    }
+    let image = spec.image.as_ref().or(pass.status.image.as_ref());
+    Ok(image.unwrap_or(&pass.cx.options.image).trim().to_owned())
 }
 
 /// Returns the image of an earlier ActorSystem of this name. Applying it again must not upgrade the data on its volumes.
@@ -133,6 +180,9 @@ fn report_pods(pods: &[Pod], pass: &mut Pass<'_, SystemStatus>) {
     let ready = pods.iter().filter(|pod| pod.is_ready).count();
     pass.status.replicas = Some(pods.len());
     pass.status.ready_replicas = Some(ready);
+    // These are set again if the leader answers.
+    pass.status.leader = None;
+    pass.status.losses_tolerated = None;
     // A node is ready only while it has its database and a majority.
     pass.findings.is_available = Some(ready > 0);
 }

@@ -12,18 +12,28 @@ const USER: u32 = 65532;
 /// How long a stopping Pod keeps serving, so that every Kubernetes node stops sending it new connections first.
 pub(crate) const ENDPOINT_REMOVAL_SECONDS: u64 = 5;
 
+/// Who chooses the user and the groups of a Pod.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+pub(crate) enum PodUser {
+    /// The user of the Callboard image, 65532
+    Fixed,
+    /// The user and the fsGroup that an admission controller assigns, as on OpenShift
+    Assigned,
+}
+
 /// Returns the base of a Pod's spec. With [`restricted_container`], it meets the Pod Security Standard `restricted`.
-pub(crate) fn restricted_pod() -> Value {
-    json!({
+pub(crate) fn restricted_pod(user: PodUser) -> Value {
+    let id = (user == PodUser::Fixed).then_some(USER);
+    without_nulls(json!({
         "automountServiceAccountToken": false,
         // A Service named `callboard` would otherwise define variables that start with CALLBOARD_.
         "enableServiceLinks": false,
         "securityContext": {
-            "runAsNonRoot": true, "runAsUser": USER, "runAsGroup": USER,
-            "fsGroup": USER, "fsGroupChangePolicy": "OnRootMismatch",
+            "runAsNonRoot": true, "runAsUser": id, "runAsGroup": id,
+            "fsGroup": id, "fsGroupChangePolicy": "OnRootMismatch",
             "seccompProfile": {"type": "RuntimeDefault"},
         },
-    })
+    }))
 }
 
 pub(crate) fn restricted_container(is_read_only: bool) -> Value {

@@ -3,7 +3,7 @@
 #
 #   cluster.sh FOLDER up                      starts an empty cluster, and waits until it is ready
 #   cluster.sh FOLDER in COMMAND...           runs a command in the cluster's network, with its DNS, kubectl and helm
-#   cluster.sh FOLDER image NAMES TREE [CMD]  imports a directory as an image; NAMES has commas, and CMD is a JSON list
+#   cluster.sh FOLDER image NAMES TREE [CMD]  imports a directory as an image of $IMAGE_USER; NAMES has commas, and CMD is a JSON list
 #   cluster.sh FOLDER down                    stops the cluster, and keeps only FOLDER/logs
 #
 # No image is pulled. The cluster runs in its own namespaces and cgroup, and its network has no route to the outside.
@@ -216,8 +216,8 @@ image() {
   local parts
   parts=$(mktemp -d -p "$state")
   tar -C "$2" -cf "$parts/layer.tar" .
-  printf '{"architecture":"%s","os":"linux","config":{"Env":["PATH=/usr/local/bin:/usr/bin:/bin"],"Cmd":%s},"rootfs":{"type":"layers","diff_ids":["sha256:%s"]}}' \
-    "$(dpkg --print-architecture)" "${3:-null}" "$(sha256sum "$parts/layer.tar" | cut -d' ' -f1)" >"$parts/config.json"
+  printf '{"architecture":"%s","os":"linux","config":{"User":"%s","Env":["PATH=/usr/local/bin:/usr/bin:/bin"],"Cmd":%s},"rootfs":{"type":"layers","diff_ids":["sha256:%s"]}}' \
+    "$(dpkg --print-architecture)" "${IMAGE_USER:-}" "${3:-null}" "$(sha256sum "$parts/layer.tar" | cut -d' ' -f1)" >"$parts/config.json"
   printf '[{"Config":"config.json","RepoTags":["%s"],"Layers":["layer.tar"]}]' "${1//,/\",\"}" >"$parts/manifest.json"
   tar -C "$parts" -c manifest.json config.json layer.tar | inside --mount --pid ctr -n k8s.io images import - >/dev/null
   rm -r "$parts"

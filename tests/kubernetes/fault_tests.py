@@ -6,7 +6,6 @@ from concurrent.futures import ThreadPoolExecutor
 
 from callers import Http
 from kube import IMAGE, eventually, host, run, system
-from processes import ROOT
 
 SHOP, CART = "actorsystem/shop", "actorhost/cart"
 SYSTEM = system(statestore={"type": "Postgres", "credentialsSecretRef": "database"})
@@ -97,12 +96,31 @@ def test_a_deleted_actor_system_returns_with_its_data_and_keys(ns):
     assert_data_is_intact(ns)
 
 
+def test_a_second_actor_system_on_the_database_is_told_whose_it_is(ns):
+    ns.apply(system("twin", replicas=1, statestore={"credentialsSecretRef": "database"}))
+    message = ns.wait("actorsystem/twin", "WrongDatabase", f"{ns.name}/shop")["message"]
+    assert ns.status(SHOP)["clusterId"] in message
+    assert "recover" not in message.lower()
+    assert "clusterId" not in ns.status("actorsystem/twin")
+    ns.kubectl("delete", "actorsystem/twin")
+    ns.ready(SHOP)
+
+
 def test_the_manual_recovers_a_cluster_that_has_lost_its_majority(ns):
     ns.kubectl("delete", "pvc/data-shop-0", "pvc/data-shop-1", "pod/shop-0", "pod/shop-1")
-    ns.wait(SHOP, "NodeNotReady")
-    commands = (ROOT / "docs/kubernetes/nodes.md").read_text().split("```sh")[-1].split("```")[0]
-    run("bash", "-ec", commands.replace("kubectl ", f"kubectl -n {ns.name} "))
+    ns.wait(SHOP, "VolumeLost", "shop-0, shop-1")
+    ns.follow_manual("Stop the nodes", "Keep the database", "Start the nodes")
     eventually(lambda: "Counter" in ns.cli("types", "list"))
+    ns.ready(CART)
+    assert_data_is_intact(ns)
+
+
+def test_the_manual_restores_a_backup_into_a_new_database(ns, postgres):
+    ns.follow_manual("Take a backup")
+    assert Http(ns).call("Counter", "savings", "add", 1) == 43
+    ns.follow_manual("Stop the nodes")
+    ns.apply(postgres.create("second"))
+    ns.follow_manual("Wait for a changed Secret", "Restore a full backup", "Start the nodes")
     ns.ready(CART)
     assert_data_is_intact(ns)
 

@@ -26,9 +26,9 @@ image_callboard() {
   for program in callboard{,-connect,-operator}; do
     strip -o "$tree/usr/local/bin/$program" "${CARGO_TARGET_DIR:-$root/target}/debug/$program"
   done
-  cp /bin/{mv,sleep} "$tree/usr/local/bin/"
+  cp /bin/{mv,rm,sh,sleep,tar,test} "$tree/usr/local/bin/"
   install -D {,"$tree"}/etc/ssl/certs/ca-certificates.crt
-  import local.test/callboard:0.1.0,local.test/callboard:next,local.test/callboard:later '["callboard"]'
+  IMAGE_USER=65532:65532 import local.test/callboard:0.1.0,local.test/callboard:next,local.test/callboard:later '["callboard"]'
 }
 
 # This machine's Python, the Python SDK, the programs in app/, and the HTTP host of the manual.
@@ -42,7 +42,8 @@ image_shop() {
     tar -C "$tree/usr/local/lib" -x
   cp -a "$venv"/lib/*/site-packages/{google,grpc,xxhash,typing_extensions.py} "$root/sdks/python/src/callboard" "$tree/app/"
   cp "$here"/app/main.py "$tree/app/"
-  install -D -t "$tree/app/tests/proxy" "$here/app/spawn_main.py" "$root"/tests/proxy/{spawn,endpoint,processes}.py
+  install -D -t "$tree/app/tests/proxy" "$here/app/spawn_main.py" "$root/sdk-gen/tests/spawn/stock.proto" \
+    "$root"/tests/proxy/{spawn,endpoint,processes}.py
   awk '/^```/ && found { exit } found; /^```python/ { found = 1 }' "$root/docs/http-hosts.md" >"$tree/app/counter.py"
   "$venv/bin/python" -m compileall -q "$tree/app"
   import local.test/shop:1,local.test/shop:2 '["python3","/app/main.py"]'

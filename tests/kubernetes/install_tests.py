@@ -7,10 +7,20 @@ import sys
 import pytest
 import yaml
 
-from kube import CHART, IMAGE, MACHINE, TIMEOUT, CommandError, Namespace, run
+from kube import CHART, IMAGE, MACHINE, TIMEOUT, CommandError, Namespace, eventually, run
 from processes import ROOT, request
 
 PAGE = ROOT / "docs/kubernetes.md"
+OPENSHIFT_API = """
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata: {name: constraints.security.openshift.io}
+spec:
+  group: security.openshift.io
+  scope: Cluster
+  names: {kind: Constraint, plural: constraints}
+  versions: [{name: v1, served: true, storage: true, schema: {openAPIV3Schema: {type: object}}}]
+"""
 
 
 @pytest.fixture(scope="module")
@@ -26,6 +36,17 @@ def test_the_commands_of_the_manual_work(ns, postgres):
     print(run("bash", stdin=f"{{\n{script}\n}}", env=env, cwd=ROOT, timeout=3 * TIMEOUT))
     assert len(ns.get("pvc")) == 3
     assert ns.get("crd/actorsystems.callboard.io"), "uninstalling must not delete users' resources"
+
+
+def test_another_release_adopts_the_definitions_that_were_kept(ns):
+    before = ns.uids("crds")
+    blocks = re.findall(
+        r"```sh\n(.*?)```", (PAGE.with_suffix("") / "operator.md").read_text(), re.S
+    )
+    [command] = [it for it in blocks if "--take-ownership" in it]
+    run("bash", "-ec", command, env=os.environ | {"REGISTRY": "local.test"}, cwd=ROOT)
+    run("helm", "uninstall", "callboard", "--namespace=platform", "--wait")
+    assert ns.uids("crds") == before
 
 
 def test_the_manifests_of_the_manual_are_valid(ns):
@@ -73,4 +94,18 @@ def test_the_optional_objects_select_the_nodes(ns, tmp_path):
     assert b"callboard_" in request(f"{url}/metrics")[1]
     (tmp_path / "rules.yaml").write_text(yaml.safe_dump(objects["PrometheusRule"]["spec"]))
     assert "SUCCESS" in run("promtool", "check", "rules", tmp_path / "rules.yaml")
+
+
+def test_no_pod_names_a_user_where_the_api_of_openshift_exists(ns):
+    def users(namespace, name):
+        context = namespace.get(name)["spec"]["template"]["spec"]["securityContext"]
+        return context.keys() & {"runAsUser", "runAsGroup", "fsGroup"}
+
+    operator = Namespace("callboard-system")
+    assert not users(operator, "deployment/callboard-operator")
+    assert users(ns, "statefulset/callboard")
+    ns.apply(OPENSHIFT_API)
+    ns.kubectl("wait", "--for=condition=Established", "crd/constraints.security.openshift.io")
+    operator.kubectl("delete", "pods", "--all")
+    eventually(lambda: not users(ns, "statefulset/callboard"))
     run("kubectl", "delete", "--wait=false", "-f", ROOT / "operator/install.yaml")

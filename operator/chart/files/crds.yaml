@@ -169,7 +169,7 @@ spec:
                 nullable: true
                 properties:
                   size:
-                    description: "The minimum size. Default: 10Gi. An increase expands the existing volumes, if their storage class allows it."
+                    description: "The size of new volumes. Default: 10Gi. An increase also expands the existing ones, if their storage class allows it."
                     maxLength: 20
                     nullable: true
                     type: string
@@ -222,7 +222,9 @@ spec:
                 nullable: true
                 type: string
               clusterId:
-                description: The id of the cluster. Once it is set, no node may create another cluster.
+                description: >-
+                  The id of the cluster. It changes only with a restore, a recovery, or the
+                  annotation `callboard.io/replace-cluster`.
                 nullable: true
                 type: string
               conditions:
@@ -283,11 +285,37 @@ spec:
                 minimum: 0.0
                 nullable: true
                 type: integer
+              refusedCluster:
+                description: >-
+                  A cluster that the nodes reported, and that the operator did not accept. The
+                  nodes are stopped while this is set.
+                nullable: true
+                properties:
+                  id:
+                    description: The id of the cluster.
+                    type: string
+                  isEmpty:
+                    description: >-
+                      True if the cluster has no API keys, which shows that it does not come from a
+                      backup.
+                    type: boolean
+                required:
+                - id
+                - isEmpty
+                type: object
               replicas:
                 description: The number of node Pods.
                 minimum: 0.0
                 nullable: true
                 type: integer
+              secretVersions:
+                additionalProperties:
+                  type: string
+                description: >-
+                  For each Secret that the nodes' settings come from, the `resourceVersion` that
+                  all nodes run with.
+                nullable: true
+                type: object
             type: object
         required:
         - spec
@@ -712,7 +740,7 @@ spec:
                 - steps
                 type: object
               terminationGracePeriodSeconds:
-                description: "How long a Pod may take to finish its turns. Default: 60. In a task pool, it is at least 3660."
+                description: "How long a Pod may take to finish its turns. Default: 60, or 405 for Spawn. In a task pool, it is at least 3660."
                 minimum: 0.0
                 nullable: true
                 type: integer

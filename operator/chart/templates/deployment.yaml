@@ -42,6 +42,9 @@ spec:
             - {{ print "--cluster-domain=" .Values.clusterDomain | quote }}
             - {{ print "--log=" .Values.log.filter | quote }}
             - {{ print "--log-format=" .Values.log.format | quote }}
+            {{- with .Values.podUser }}
+            - {{ print "--pod-user=" . | quote }}
+            {{- end }}
             {{- with .Values.namespaces }}
             - {{ print "--namespaces=" (join "," .) | quote }}
             {{- end }}

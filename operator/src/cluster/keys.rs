@@ -97,6 +97,7 @@ pub(crate) async fn ensure(
         let is_outdated = secret.get("token").is_none() || secret.get("rulesHash") != Some(grants);
         if !secret.values.is_empty() && (is_outdated || is_revoked(cluster, key).await) {
             cluster.demand().await?;
+            cluster.check_accepted().await?;
             let name = format!("{PREFIX}{}.{}", secret.name, clock::now().as_millis());
             let request =
                 CreateApiKeyRequest { name: name.clone(), lasts_ms: 0, rules: rules.to_vec() };
@@ -131,6 +132,13 @@ pub(crate) async fn ensure(
         url: cluster.url.clone(),
         ca_hash: hash(&json!(ca)),
     })
+}
+
+/// Returns true if the cluster has no API keys at all.
+pub(crate) async fn has_none(cluster: &Cluster) -> Result<bool> {
+    // The last list may be that of another cluster.
+    *cluster.keys.lock() = KeyList::default();
+    Ok(list(cluster).await?.names.is_empty())
 }
 
 async fn is_revoked(cluster: &Cluster, key: &str) -> bool {

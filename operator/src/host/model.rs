@@ -26,6 +26,7 @@ const SPAWN_PREFIX: &str = "spawn-eigr.io/";
 const SPAWN_SYSTEM: &str = "spawn-eigr.io/actor-system";
 const SPAWN_APP_PORT: &str = "spawn-eigr.io/app-port";
 const SPAWN_PROXY_PORT: &str = "spawn-eigr.io/sidecar-http-port";
+const SPAWN_PROTOS_PATH: &str = "spawn-eigr.io/grpc-include-protos-path";
 const DEFAULT_REPLICAS_MAX: u16 = 10;
 
 /// Returns the name of an ActorHost's ActorSystem.
@@ -41,6 +42,7 @@ pub(super) struct Workload {
     pub(super) container: Container,
     pub(super) protocol: Protocol,
     pub(super) proxy_port: Option<u16>,
+    pub(super) protos_path: Option<String>,
     pub(super) volumes: Option<Vec<Object>>,
     pub(super) topology: Topology,
     pub(super) grace_seconds: Option<u32>,
@@ -131,6 +133,7 @@ fn workload(spec: &HostSpec, annotations: &BTreeMap<String, String>) -> Result<W
         },
         protocol: spec.host.protocol.unwrap_or(default_protocol),
         proxy_port: port(SPAWN_PROXY_PORT)?,
+        protos_path: annotations.get(SPAWN_PROTOS_PATH).map(|path| path.trim().to_owned()),
         volumes: spec.volumes.clone(),
         topology,
         grace_seconds: spec.termination_grace_period_seconds,
@@ -230,7 +233,8 @@ pub(super) fn ignored_fields(
 ) -> Vec<String> {
     let is_ignored = |name: &&String| {
         name.starts_with(SPAWN_PREFIX)
-            && ![SPAWN_SYSTEM, SPAWN_APP_PORT, SPAWN_PROXY_PORT].contains(&name.as_str())
+            && ![SPAWN_SYSTEM, SPAWN_APP_PORT, SPAWN_PROXY_PORT, SPAWN_PROTOS_PATH]
+                .contains(&name.as_str())
     };
     let mut ignored: Vec<String> = annotations.keys().filter(is_ignored).cloned().collect();
     for (index, task) in spec.host.task_actors.iter().flatten().enumerate() {

@@ -9,11 +9,11 @@ use super::{
 };
 use crate::{
     cluster::keys::Credentials,
-    names::{Owner, POOL_LABEL, REGISTERED_CONDITION, VERSION_LABEL},
+    names::{EVICTABLE_VOLUMES_ANNOTATION, Owner, POOL_LABEL, REGISTERED_CONDITION, VERSION_LABEL},
     resources::{API_VERSION, host::Protocol},
     template::{
-        self, ENDPOINT_REMOVAL_SECONDS, Image, field_variable, merged, overlaid, secret_variable,
-        variable, without_nulls,
+        self, ENDPOINT_REMOVAL_SECONDS, Image, PodUser, field_variable, merged, overlaid,
+        secret_variable, variable, without_nulls,
     },
 };
 
@@ -22,7 +22,14 @@ pub(super) const COMPONENT: &str = "host";
 pub(super) const ENDPOINT_SECRET: &str = "endpointSecret";
 const PROXY_HEALTH_PORT: u16 = 7076;
 const PROXY_DATA_PATH: &str = "/var/run/callboard-proxy";
+const PROXY_VOLUME: &str = "callboard-proxy";
+/// The volume in which a Spawn application gives its protos to the proxy. The name and the paths are Spawn's.
+const SHARED_VOLUME: &str = "shared-volume";
+const SHARED_PATH: &str = "/shared";
+const PROTOS_PATH: &str = "/shared/protos";
 const GRACE_SECONDS: u64 = 60;
+/// Spawn's default. An action of a Spawn application may take 60 s.
+const SPAWN_GRACE_SECONDS: u64 = 405;
 /// The default turn timeout of a task actor, and a margin.
 const TASK_GRACE_SECONDS: u64 = 3_660;
 
@@ -33,6 +40,7 @@ pub(super) struct Environment<'a> {
     pub(super) credentials: &'a Credentials,
     /// The image of the proxy.
     pub(super) image: Image<'a>,
+    pub(super) user: PodUser,
 }
 
 impl Environment<'_> {
@@ -93,6 +101,10 @@ impl Environment<'_> {
             self.credentials.annotations(),
             json!({"kubectl.kubernetes.io/default-container": "host"}),
         );
+        if pool.workload.protocol == Protocol::Spawn {
+            annotations[EVICTABLE_VOLUMES_ANNOTATION] =
+                format!("{PROXY_VOLUME},{SHARED_VOLUME}").into();
+        }
         if pool.task.is_some() {
             // The autoscalers of machines would not wait for a task to finish.
             annotations["cluster-autoscaler.kubernetes.io/safe-to-evict"] = "false".into();
@@ -107,9 +119,12 @@ impl Environment<'_> {
         let Workload { container, protocol, topology, .. } = &pool.workload;
         let mut volumes = vec![self.credentials.volume()];
         volumes.extend(pool.workload.volumes.iter().flatten().map(|it| json!(it)));
-        let mut pod = template::restricted_pod();
+        let mut pod = template::restricted_pod(self.user);
         if *protocol == Protocol::Spawn {
-            volumes.push(json!({"name": "callboard-proxy", "emptyDir": {}}));
+            volumes.push(json!({"name": PROXY_VOLUME, "emptyDir": {}}));
+            if volumes.iter().all(|it| it["name"] != SHARED_VOLUME) {
+                volumes.push(json!({"name": SHARED_VOLUME, "emptyDir": {}}));
+            }
             // Spawn runs an image as its own user, which is often root.
             pod["securityContext"] = json!({"seccompProfile": {"type": "RuntimeDefault"}});
         }
@@ -152,7 +167,7 @@ impl Environment<'_> {
             ours,
             without_nulls(json!({
                 "command": container.command, "args": container.args, "env": container.env, "envFrom": container.env_from,
-                "ports": container.ports, "volumeMounts": container.volume_mounts,
+                "ports": container.ports, "volumeMounts": application_mounts(&pool.workload),
             })),
         )
     }
@@ -160,6 +175,7 @@ impl Environment<'_> {
     fn proxy(&self, pool: &Pool<'_>) -> Option<Value> {
         let workload = &pool.workload;
         let mut mounts = vec![Credentials::mount()];
+        let mut env = self.variables(pool);
         let mut command = vec!["callboard".to_owned(), "proxy".to_owned()];
         command.push(format!("--health-listen={}", template::listen_address(PROXY_HEALTH_PORT)));
         match workload.protocol {
@@ -179,14 +195,17 @@ impl Environment<'_> {
                     "--spawn".to_owned(),
                     format!("--registration-file={PROXY_DATA_PATH}/registration"),
                 ]);
-                mounts.push(json!({"name": "callboard-proxy", "mountPath": PROXY_DATA_PATH}));
+                mounts.push(json!({"name": PROXY_VOLUME, "mountPath": PROXY_DATA_PATH}));
+                mounts.extend(application_mounts(workload));
+                let protos = workload.protos_path.as_deref().unwrap_or(PROTOS_PATH);
+                env.push(variable("PROXY_GRPC_INCLUDE_PROTOS_PATH", protos));
             }
         }
         Some(template::callboard_container(
             "proxy",
             self.image.name,
             json!({
-                "command": command, "env": self.variables(pool), "volumeMounts": mounts,
+                "command": command, "env": env, "volumeMounts": mounts,
                 "resources": {"requests": {"cpu": "50m", "memory": "32Mi"}},
                 "livenessProbe": template::liveness_probe("/health/liveness", PROXY_HEALTH_PORT),
                 "lifecycle": leave_service(pool),
@@ -242,6 +261,19 @@ impl Environment<'_> {
     }
 }
 
+/// Returns the program's own mounts. As in Spawn, the proxy of a Spawn application gets them too.
+fn application_mounts(workload: &Workload) -> Vec<Value> {
+    let own = workload.container.volume_mounts.iter().flatten();
+    let mut mounts: Vec<Value> = own.map(|it| json!(it)).collect();
+    let is_shared = |it: &Value| {
+        it["mountPath"].as_str().is_some_and(|path| path.trim_end_matches('/') == SHARED_PATH)
+    };
+    if workload.protocol == Protocol::Spawn && !mounts.iter().any(is_shared) {
+        mounts.insert(0, json!({"name": SHARED_VOLUME, "mountPath": SHARED_PATH}));
+    }
+    mounts
+}
+
 /// Returns the pool's own fields, which take precedence over the Pod template that all pools share.
 fn pool_overlay(pool: &Pool<'_>) -> Value {
     let replace = |mut value: Value| {
@@ -263,7 +295,9 @@ fn pool_overlay(pool: &Pool<'_>) -> Value {
 
 fn grace_seconds(Pool { workload, task, .. }: &Pool<'_>) -> u64 {
     let in_overlay = json!(workload.overlay)["spec"]["terminationGracePeriodSeconds"].as_u64();
-    let seconds = in_overlay.or(workload.grace_seconds.map(u64::from)).unwrap_or(GRACE_SECONDS);
+    let default =
+        if workload.protocol == Protocol::Spawn { SPAWN_GRACE_SECONDS } else { GRACE_SECONDS };
+    let seconds = in_overlay.or(workload.grace_seconds.map(u64::from)).unwrap_or(default);
     if task.is_some() { seconds.max(TASK_GRACE_SECONDS) } else { seconds }
 }
 

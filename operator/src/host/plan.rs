@@ -181,6 +181,13 @@ impl<'a> Plan<'a> {
             .or_else(canary)
             .or_else(|| self.task_problem.clone())
     }
+
+    /// Reports a pool that needs Pods and has no ready one. The status of its Deployment may not show that yet.
+    pub(super) fn pool_without_pods(&self, observed: &Observed<'_>) -> Option<Problem> {
+        let has_no_pod = |pool: &&Pool<'_>| !observed.pool(pool.name).any(|pod| pod.is_ready);
+        let pool = self.pools.iter().filter(|pool| pool.replicas > 0).find(has_no_pod)?;
+        Some(Problem::progress("Scaling", format!("the pool {} has no ready Pod", pool.name)))
+    }
 }
 
 /// Records the main pool in the status. Returns true if it has a ready Pod.

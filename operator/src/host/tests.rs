@@ -1,23 +1,27 @@
 //! Tests of the way from an ActorHost to its objects.
 
+use kube::api::DynamicObject;
 use serde_json::Value;
 
 use super::{machine_usage::Usage, *};
-use crate::cluster::keys::Credentials;
+use crate::{cluster::keys::Credentials, template::PodUser};
 
-fn objects(spec: &Value, status: &mut HostStatus) -> Vec<Value> {
+fn model(spec: &Value) -> (DynamicObject, Model) {
     let object = serde_json::from_value(
         json!({"metadata": {"name": "cart", "namespace": "prod"}, "spec": spec}),
     )
     .unwrap();
     let model = Model::new(&object, &serde_json::from_value(spec.clone()).unwrap()).unwrap();
-    let observed = Observed {
-        pods: &[],
-        can_create_pods: true,
-        sizes: [].into(),
-        key: "key",
-        now: Duration::ZERO,
-    };
+    (object, model)
+}
+
+fn observed(pods: &[Pod]) -> Observed<'_> {
+    Observed { pods, can_create_pods: true, sizes: [].into(), key: "key", now: Duration::ZERO }
+}
+
+fn objects(spec: &Value, status: &mut HostStatus) -> Vec<Value> {
+    let (object, model) = model(spec);
+    let observed = observed(&[]);
     let plan = Plan::new(&model, status, &observed, &mut Usage::default(), None).unwrap();
     plan.record(status);
     let credentials =
@@ -28,6 +32,7 @@ fn objects(spec: &Value, status: &mut HostStatus) -> Vec<Value> {
         model: &model,
         credentials: &credentials,
         image: Image::of(&object, "callboard"),
+        user: PodUser::Fixed,
     }
     .objects(&plan)
 }
@@ -67,4 +72,38 @@ fn a_task_pool_replaces_the_shared_placement() {
     let selectors: Vec<_> =
         objects.iter().map(|it| &it["spec"]["template"]["spec"]["nodeSelector"]).collect();
     assert_eq!(json!(selectors), json!([{"size": "small"}, {"gpu": "true"}]));
+}
+
+#[test]
+fn a_host_that_needs_pods_is_not_ready_without_a_ready_one() {
+    for (replicas, is_ready, has_problem) in [(1, false, true), (1, true, false), (0, false, false)]
+    {
+        let (_, model) = model(&json!({"host": {"image": "shop:1"}, "replicas": replicas}));
+        let labels = [(POOL_LABEL.into(), machine_usage::MAIN_POOL.into())].into();
+        let pods = [Pod { labels, is_ready, ..Pod::default() }];
+        let observed = observed(&pods);
+        let plan =
+            Plan::new(&model, &HostStatus::default(), &observed, &mut Usage::default(), None);
+        assert_eq!(plan.unwrap().pool_without_pods(&observed).is_some(), has_problem);
+    }
+}
+
+#[test]
+fn a_spawn_application_shares_its_own_volume_with_the_proxy() {
+    let mount = json!({"name": "shared-volume", "mountPath": "/shared"});
+    let volume = json!({"name": "shared-volume", "configMap": {"name": "protos"}});
+    let spec = json!({"host": {"image": "shop:1", "volumeMounts": [mount]}, "volumes": [volume]});
+    let pod = objects(&spec, &mut HostStatus::default())[0]["spec"]["template"]["spec"].take();
+    let shared = |list: &Value| -> Value {
+        list.as_array()
+            .unwrap()
+            .iter()
+            .filter(|it| it["name"] == "shared-volume")
+            .cloned()
+            .collect()
+    };
+    assert_eq!(shared(&pod["volumes"]), json!([volume]));
+    for container in [0, 1] {
+        assert_eq!(shared(&pod["containers"][container]["volumeMounts"]), json!([mount]));
+    }
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use k8s_openapi::{ByteString, api::core::v1};
 use kube::{Api, Client, ResourceExt, api::Patch};
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 
 use super::{apply_params, name_conflict};
@@ -68,6 +69,8 @@ impl From<&v1::Secret> for Secret {
 pub(crate) struct Secrets<'a> {
     api: Api<v1::Secret>,
     pub(crate) owner: &'a Owner,
+    /// The `resourceVersion` of each Secret that was read or written.
+    versions: Mutex<BTreeMap<String, String>>,
 }
 
 /// Whether a generated Secret outlives its owner.
@@ -79,11 +82,25 @@ pub(crate) enum Retention {
 
 impl<'a> Secrets<'a> {
     pub(crate) fn new(client: &Client, owner: &'a Owner) -> Self {
-        Self { api: Api::namespaced(client.clone(), &owner.namespace), owner }
+        Self {
+            api: Api::namespaced(client.clone(), &owner.namespace),
+            owner,
+            versions: Mutex::default(),
+        }
+    }
+
+    pub(crate) fn versions(&self) -> BTreeMap<String, String> {
+        self.versions.lock().clone()
+    }
+
+    fn record(&self, secret: &v1::Secret) {
+        self.versions
+            .lock()
+            .insert(secret.name_any(), secret.resource_version().unwrap_or_default());
     }
 
     pub(crate) async fn get(&self, name: &str) -> Result<Option<Secret>> {
-        Ok(self.api.get_opt(name).await?.as_ref().map(Secret::from))
+        Ok(self.api.get_opt(name).await?.inspect(|it| self.record(it)).as_ref().map(Secret::from))
     }
 
     /// Reads the Secret that a field of the spec names.
@@ -106,7 +123,7 @@ impl<'a> Secrets<'a> {
         F: Future<Output = Result<Secret>>,
     {
         let name = self.owner.child(suffix);
-        let live = self.api.get_opt(&name).await?;
+        let live = self.api.get_opt(&name).await?.inspect(|it| self.record(it));
         if live.as_ref().is_some_and(|live| !self.owner.matches(live.labels())) {
             return Err(name_conflict(self.owner, &format!("Secret {name}")));
         }
@@ -128,7 +145,7 @@ impl<'a> Secrets<'a> {
                 .iter()
                 .map(|(key, value)| (key, json!(ByteString(value.clone().into_bytes()))));
             let secret = json!({"apiVersion": "v1", "kind": "Secret", "metadata": metadata, "data": data.collect::<Value>()});
-            self.api.patch(&name, &apply_params(), &Patch::Apply(secret)).await?;
+            self.record(&self.api.patch(&name, &apply_params(), &Patch::Apply(secret)).await?);
         }
         Ok(new)
     }

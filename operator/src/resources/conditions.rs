@@ -73,6 +73,15 @@ impl Conditions {
         }
     }
 
+    /// Records a reconciliation that ended without a result. What the earlier one found may no longer be true.
+    pub(crate) fn abandon(&mut self, generation: i64, problem: &Problem, now: Time) {
+        self.observed_generation = Some(generation);
+        for name in ["Ready", "Progressing"] {
+            self.set(name, false, (problem.reason, &problem.message), now);
+        }
+        self.conditions.retain(|it| it.r#type != "Available");
+    }
+
     fn set(&mut self, name: &str, is_true: bool, (reason, message): (&str, &str), now: Time) {
         let mut new = Condition {
             r#type: name.to_owned(),
@@ -96,4 +105,20 @@ impl Conditions {
 
 pub(crate) fn shorten(message: &str) -> &str {
     &message[..message.floor_char_boundary(MESSAGE_BYTES_MAX)]
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_abandoned_reconciliation_leaves_nothing_ready_or_available() {
+        let mut conditions = Conditions::default();
+        let serving = Findings { is_available: Some(true), ignored: Vec::new() };
+        conditions.update(1, None, &serving, Time::ZERO);
+        conditions.abandon(1, &Problem::new("Timeout", "timed out"), Time::ZERO);
+        let holding = conditions.conditions.iter().filter(|it| it.status == "True");
+        assert_eq!(holding.map(|it| &it.r#type).collect::<Vec<_>>(), ["FieldsSupported"]);
+        assert_eq!(conditions.ready().unwrap().reason, "Timeout");
+    }
 }

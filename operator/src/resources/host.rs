@@ -51,7 +51,7 @@ pub(crate) struct HostSpec {
     pub(crate) affinity: Option<Object>,
     /// Where the Pods may run.
     pub(crate) topology: Option<Topology>,
-    /// How long a Pod may take to finish its turns. Default: 60. In a task pool, it is at least 3660.
+    /// How long a Pod may take to finish its turns. Default: 60, or 405 for Spawn. In a task pool, it is at least 3660.
     pub(crate) termination_grace_period_seconds: Option<u32>,
 }
 

@@ -1,6 +1,8 @@
 //! The resource ActorSystem.
 #![expect(clippy::duplicated_attributes, reason = "several printer columns have the same type")]
 
+use std::collections::BTreeMap;
+
 use kube::CustomResource;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -79,7 +81,7 @@ pub(crate) struct Statestore {
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Storage {
-    /// The minimum size. Default: 10Gi. An increase expands the existing volumes, if their storage class allows it.
+    /// The size of new volumes. Default: 10Gi. An increase also expands the existing ones, if their storage class allows it.
     #[schemars(extend("maxLength" = 20, "x-kubernetes-validations" = [{
         "rule": "self.matches('^[0-9]+([.][0-9]+)?[MGT]i?$')",
         "message": "must be a size such as 500Mi or 10Gi",
@@ -118,8 +120,12 @@ pub(crate) struct Connectors {
 pub(crate) struct SystemStatus {
     #[serde(flatten)]
     pub(crate) conditions: Conditions,
-    /// The id of the cluster. Once it is set, no node may create another cluster.
+    /// The id of the cluster. It changes only with a restore, a recovery, or the annotation `callboard.io/replace-cluster`.
     pub(crate) cluster_id: Option<String>,
+    /// A cluster that the nodes reported, and that the operator did not accept. The nodes are stopped while this is set.
+    pub(crate) refused_cluster: Option<FoundCluster>,
+    /// For each Secret that the nodes' settings come from, the `resourceVersion` that all nodes run with.
+    pub(crate) secret_versions: Option<BTreeMap<String, String>>,
     /// The address for clients.
     pub(crate) address: Option<String>,
     /// The last image that all nodes ran. Proxies and connectors use it.
@@ -134,4 +140,13 @@ pub(crate) struct SystemStatus {
     pub(crate) leader: Option<String>,
     /// How many more voters the cluster can lose and keep working.
     pub(crate) losses_tolerated: Option<usize>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct FoundCluster {
+    /// The id of the cluster.
+    pub(crate) id: String,
+    /// True if the cluster has no API keys, which shows that it does not come from a backup.
+    pub(crate) is_empty: bool,
 }

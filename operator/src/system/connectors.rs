@@ -17,7 +17,7 @@ use crate::{
     names::{JOB_LABEL, Owner},
     problem::Result,
     resources::system::Connectors,
-    template::{self, Image, merged, overlaid, variable},
+    template::{self, Image, PodUser, merged, overlaid, variable},
 };
 
 pub(super) const COMPONENT: &str = "connect";
@@ -48,8 +48,10 @@ pub(super) async fn reconcile(
         generated: &[],
     };
     let credentials = keys::ensure(cluster, &secrets, secret).await?;
-    let applied =
-        cx.kubernetes.sync(owner, COMPONENT, &objects(owner, spec, image, &credentials)).await?;
+    let applied = cx
+        .kubernetes
+        .sync(owner, COMPONENT, &objects(owner, spec, image, cx.pod_user, &credentials))
+        .await?;
     let pods = cx.kubernetes.cache.of(Kind::Pod, owner, COMPONENT);
     let problem = pods.iter().find_map(|it| Pod::from(&**it).problem);
     problem.map_or_else(|| pod::deployed(&applied[0]), Err)
@@ -59,6 +61,7 @@ fn objects(
     owner: &Owner,
     spec: &Connectors,
     image: &Image<'_>,
+    user: PodUser,
     credentials: &Credentials,
 ) -> [Value; 2] {
     let name = owner.child(COMPONENT);
@@ -89,7 +92,7 @@ fn objects(
     });
     let pod = json!({
         "metadata": {"labels": owner.labels(COMPONENT), "annotations": credentials.annotations()},
-        "spec": merged(template::restricted_pod(), pod),
+        "spec": merged(template::restricted_pod(user), pod),
     });
     let pod = overlaid(pod, spec.pod_template.as_ref());
     let deployment = template::deployment(&metadata, &selector, spec.replicas.unwrap_or(1), &pod);

@@ -2,6 +2,7 @@
 
 use std::{net::SocketAddr, time::Duration};
 
+use futures::future::join_all;
 use http_body_util::{BodyExt, Limited};
 use hyper_util::{client::legacy::Client, rt::TokioExecutor};
 use k8s_openapi::api::core::v1::Event;
@@ -28,8 +29,12 @@ pub(super) fn stuck_pod(pod: &Pod, now: Time) -> Option<Problem> {
         .then(|| Problem::new("PodStuck", format!("Pod {} does not stop; {advice}", pod.name)))
 }
 
-/// Asks the node's readiness endpoint for the cause.
-pub(super) async fn unready_node(pod: &Pod) -> Problem {
+/// Returns the name of each unready Pod, and the cause in its node's health report.
+pub(super) async fn health_reports(pods: &[Pod]) -> Vec<(String, String)> {
+    join_all(pods.iter().filter(|pod| !pod.is_ready).map(health_report)).await
+}
+
+async fn health_report(pod: &Pod) -> (String, String) {
     let probe = async {
         let url = format!("http://{}/readyz", SocketAddr::new(pod.ip.parse().ok()?, ADMIN_PORT));
         let client = Client::builder(TokioExecutor::new()).build_http::<String>();
@@ -39,13 +44,7 @@ pub(super) async fn unready_node(pod: &Pod) -> Problem {
     };
     let cause = tokio::time::timeout(PROBE_TIMEOUT, probe).await.ok().flatten();
     let cause = cause.as_deref().unwrap_or("see its log").trim_start_matches("not ready ");
-    let advice = match cause.contains("waiting for the cluster") {
-        true => {
-            "; if this lasts, most members are missing: restore the earlier spec.replicas, or recover the cluster"
-        }
-        false => "",
-    };
-    Problem::new("NodeNotReady", format!("Pod {} is not ready: {cause}{advice}", pod.name))
+    (pod.name.clone(), cause.to_owned())
 }
 
 /// Returns why the StatefulSet cannot create a Pod. Unlike a Deployment, it reports that only in an event.

@@ -6,6 +6,8 @@ use std::{collections::BTreeMap, time::Duration};
 
 use crate::problem::Problem;
 
+/// The reason of the condition Ready once all Pods are idle.
+pub(super) const MAINTENANCE: &str = "Maintenance";
 /// How long a running node may be unready before it counts as broken.
 const UNREADY_GRACE: Duration = Duration::from_secs(20);
 /// How long hosts may take to reconnect to a restarted node. It allows for a cached DNS answer.
@@ -28,6 +30,8 @@ pub(super) struct Observed {
     /// True if every host has a session with every node.
     pub(super) hosts_are_connected: bool,
     pub(super) is_in_maintenance: bool,
+    /// True if the StatefulSet would create claims with another size than the spec's.
+    pub(super) has_outdated_claim_size: bool,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -64,6 +68,8 @@ pub(super) enum Step {
         is_overdue: bool,
     },
     Resize(u16),
+    /// Deletes the StatefulSet without its Pods, because Kubernetes rejects any change of its claim templates.
+    Recreate,
     /// Restarts a working node, subject to the disruption budget.
     Evict(u16),
     /// Restarts a Pod regardless of the disruption budget.
@@ -72,6 +78,11 @@ pub(super) enum Step {
     Remove(u64),
     /// Removes the member of the last Pod while it runs, and then stops that Pod.
     RemoveAndShrink(u64),
+}
+
+/// Returns the size of a new StatefulSet. It adopts the Pods of a deleted one, and would stop those beyond its size.
+pub(super) fn initial_size(wanted: u16, known_members: Option<u16>) -> u16 {
+    if wanted == 0 { 0 } else { wanted.max(known_members.unwrap_or(0)) }
 }
 
 /// Returns how many more voters the cluster can lose.
@@ -94,6 +105,11 @@ impl Observed {
     pub(super) fn next_step(&self) -> Step {
         if let Some(size) = self.immediate_size().filter(|size| *size != self.size) {
             return Step::Resize(size);
+        }
+        if self.has_outdated_claim_size
+            && self.size == initial_size(self.wanted, self.known_members)
+        {
+            return Step::Recreate;
         }
         // These Pods need not be replaced one at a time, because they are not part of a working cluster.
         let is_dispensable = |pod: &NodePod| {
@@ -199,7 +215,7 @@ impl Observed {
         }
         if self.is_in_maintenance {
             return Some(Step::Wait(Problem::new(
-                "Maintenance",
+                MAINTENANCE,
                 "all nodes are stopped; remove spec.maintenance to start them",
             )));
         }

@@ -1,10 +1,12 @@
 //! Observes the nodes of an ActorSystem, and carries out the step that the state machine chooses.
 
-use std::{collections::BTreeSet, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use callboard::proto::control::v1::{
-    GetClusterStatusRequest, NodeState, RemoveNodeRequest,
-    cluster_service_client::ClusterServiceClient,
+    NodeState, RemoveNodeRequest, cluster_service_client::ClusterServiceClient,
 };
 use kube::{
     api::{DynamicObject, ListParams, PostParams},
@@ -13,8 +15,9 @@ use kube::{
 use serde_json::{Value, json};
 
 use super::{
-    diagnosis,
-    machine::{Member, NodePod, Observed, Step, losses_tolerated},
+    diagnosis, identity,
+    machine::{Member, NodePod, Observed, Step, initial_size, losses_tolerated},
+    machine_identity::Identity,
     objects::{COMPONENT, Layout, MAINTENANCE_LABEL},
 };
 use crate::{
@@ -43,6 +46,7 @@ pub(super) struct Nodes<'a> {
     pub(super) cx: &'a Context,
     pub(super) cluster: &'a Cluster,
     pub(super) layout: &'a Layout<'a>,
+    pub(super) identity: &'a Identity,
     pub(super) pods: &'a [Pod],
 }
 
@@ -50,18 +54,15 @@ impl Nodes<'_> {
     pub(super) async fn reconcile(&self, status: &mut SystemStatus) -> Result<()> {
         let Layout { owner, replicas: wanted, .. } = *self.layout;
         let members = self.members(status).await;
-        let live = self
-            .cx
-            .kubernetes
-            .api(Kind::StatefulSet, &owner.namespace)
-            .get_opt(&owner.name)
-            .await?;
+        let sets = self.cx.kubernetes.api(Kind::StatefulSet, &owner.namespace);
+        let live = sets.get_opt(&owner.name).await?;
+        if live.as_ref().is_some_and(|it| it.metadata.deletion_timestamp.is_some()) {
+            return Err(Problem::progress("Updating", "waiting until the old StatefulSet is gone"));
+        }
         let claims = live.as_ref().map(|it| &it.data["spec"]["volumeClaimTemplates"]);
-        // A new StatefulSet adopts the Pods that a deleted one left behind, and would stop those beyond its size.
         let size =
             live.as_ref().and_then(|it| it.data["spec"]["replicas"].as_u64()?.try_into().ok());
-        let size =
-            size.unwrap_or(if wanted == 0 { 0 } else { wanted.max(status.members.unwrap_or(0)) });
+        let size = size.unwrap_or_else(|| initial_size(wanted, status.members));
         let status = &*status;
         let apply = |size| async move {
             self.cx
@@ -76,12 +77,9 @@ impl Nodes<'_> {
             wanted,
             size,
             known_members: status.members,
-            is_in_maintenance: self.layout.spec.maintenance == Some(true),
-            pods: self
-                .pods
-                .iter()
-                .filter_map(|pod| Some((self.ordinal(&pod.name)?, node_pod(pod, revision))))
-                .collect(),
+            is_in_maintenance: self.layout.is_idle,
+            has_outdated_claim_size: claims.is_some_and(|it| self.layout.has_other_size(it)),
+            pods: self.node_pods(revision),
             hosts_are_connected: members.is_ok()
                 && self.cluster.demand().await.is_ok_and(|it| hosts_are_connected(&it)),
             members: members.clone().ok().flatten(),
@@ -95,17 +93,19 @@ impl Nodes<'_> {
             Step::Done => return self.layout.check_storage_class(claims),
             Step::Wait(problem) => {
                 self.layout.check_storage_class(claims)?;
+                let problem = self.identity.explain_crash(problem);
                 return Err(self.explain(&observed, members.err()).await.unwrap_or(problem));
             }
-            Step::WaitForNode { ordinal, is_overdue } => {
-                let waiting =
-                    progress(&format!("waiting for Pod {}-{ordinal} to become ready", owner.name));
-                return Err(if is_overdue {
-                    diagnosis::unready_node(self.pod(ordinal)?).await
-                } else {
-                    waiting
-                });
+            Step::WaitForNode { is_overdue: true, .. } => {
+                let reports = diagnosis::health_reports(self.pods).await;
+                let members = status.members.filter(|_| observed.members.is_none());
+                return Err(self.identity.explain(&reports, members));
             }
+            Step::WaitForNode { ordinal, .. } => {
+                let name = owner.child(&ordinal.to_string());
+                return Err(progress(&format!("waiting for Pod {name} to become ready")));
+            }
+            Step::Recreate => self.recreate(live.as_ref()).await?,
             Step::Resize(new) => {
                 apply(new).await.map(|_| format!("scaling from {size} to {new} nodes"))?
             }
@@ -127,17 +127,16 @@ impl Nodes<'_> {
 
     /// Asks the cluster for its members, and records them in the status. Returns `None` if it has no leader.
     async fn members(&self, status: &mut SystemStatus) -> Result<Option<Vec<Member>>> {
-        (status.leader, status.losses_tolerated) = (None, None);
-        if !self.pods.iter().any(|pod| pod.is_ready) {
+        if status.refused_cluster.is_some() || !self.pods.iter().any(|pod| pod.is_ready) {
             return Err(Problem::new("NodesUnreachable", "no node is ready"));
         }
-        let cluster = self.cluster.rpc(GetClusterStatusRequest {}, |channel, request| async move {
-            ClusterServiceClient::new(channel).get_cluster_status(request).await
-        });
-        let cluster = cluster.await?;
+        let cluster = self.cluster.status().await?;
         if !cluster.leader_answered || !cluster.lease_held {
             return Ok(None);
         }
+        let owner = self.layout.owner;
+        identity::record(self.cx, owner, self.cluster, self.identity, &cluster.cluster_id, status)
+            .await?;
         let domain = format!(".{}:", self.layout.addresses.nodes);
         let members = cluster.nodes.iter().map(|node| Member {
             id: node.node_id,
@@ -153,7 +152,6 @@ impl Nodes<'_> {
             Some(leader.map_or_else(outside, |it| self.layout.owner.child(&it.to_string())));
         status.losses_tolerated = Some(losses_tolerated(&members));
         status.members = members.iter().filter_map(|it| it.ordinal?.checked_add(1)).max();
-        status.cluster_id = Some(cluster.cluster_id);
         Ok(Some(members))
     }
 
@@ -192,12 +190,27 @@ impl Nodes<'_> {
         }
     }
 
+    async fn recreate(&self, set: Option<&DynamicObject>) -> Result<String> {
+        if let Some(set) = set {
+            self.cx.kubernetes.orphan(Kind::StatefulSet, set).await?;
+        }
+        let size = self.layout.claim_size();
+        Ok(format!(
+            "replacing the StatefulSet, so that new claims have {size}; its Pods keep running"
+        ))
+    }
+
     async fn remove(&self, node_id: u64) -> Result<String> {
         let removed =
             self.cluster.rpc(RemoveNodeRequest { node_id }, |channel, request| async move {
                 ClusterServiceClient::new(channel).remove_node(request).await
             });
         or_missing(removed.await).map(|_| format!("removed node {node_id} from the cluster"))
+    }
+
+    fn node_pods(&self, revision: Option<&str>) -> BTreeMap<u16, NodePod> {
+        let pods = self.pods.iter();
+        pods.filter_map(|pod| Some((self.ordinal(&pod.name)?, node_pod(pod, revision)))).collect()
     }
 
     fn ordinal(&self, pod: &str) -> Option<u16> {

@@ -6,18 +6,20 @@ use std::collections::BTreeMap;
 
 use serde_json::{Map, Value, json};
 
-use super::secrets;
+use super::{secrets, volumes};
 use crate::{
     kubernetes::secret::Secret,
     names::{ADMIN_PORT, Addresses, GATEWAY_PORT, JOB_LABEL, Owner, PEER_PORT, SECRETS_ANNOTATION},
     problem::{Problem, Result},
     resources::system::{SystemSpec, SystemStatus},
-    template::{self, field_variable, merged, overlaid, secret_variable, variable},
+    template::{self, PodUser, field_variable, merged, overlaid, secret_variable, variable},
 };
 
 pub(super) const COMPONENT: &str = "node";
 pub(super) const MAINTENANCE_LABEL: &str = "callboard.io/maintenance";
 pub(super) const SECRETS_PATH: &str = "/etc/callboard";
+/// The name of the nodes' emptyDir volume.
+pub(super) const TMP_VOLUME: &str = "tmp";
 /// The endpoint removal, the node's drain of 20 s, and a margin.
 const GRACE_SECONDS: u32 = 45;
 /// The node's own timeouts suit local disks. Network volumes and CPU limits cause longer pauses, which must not cost a
@@ -58,6 +60,9 @@ pub(super) struct Layout<'a> {
     pub(super) secret: &'a Secret,
     /// The number of nodes that the spec asks for.
     pub(super) replicas: u16,
+    pub(super) user: PodUser,
+    /// True if the Pods must run no nodes.
+    pub(super) is_idle: bool,
 }
 
 impl Layout<'_> {
@@ -128,13 +133,23 @@ impl Layout<'_> {
         self.spec.storage.as_ref()?.size.as_deref()
     }
 
+    pub(super) fn claim_size(&self) -> &str {
+        self.volume_size().unwrap_or("10Gi")
+    }
+
+    /// Returns true if these claim templates need a new size. A new storage class is left to the user.
+    pub(super) fn has_other_size(&self, claims: &Value) -> bool {
+        volumes::compare(&claims[0], self.claim_size()).is_ne()
+            && self.check_storage_class(Some(claims)).is_ok()
+    }
+
     fn claim_templates(&self) -> Value {
         json!([{
             "metadata": {"name": "data"},
             "spec": {
                 "accessModes": ["ReadWriteOnce"],
                 "storageClassName": self.spec.storage.as_ref().map(|it| &it.storage_class_name),
-                "resources": {"requests": {"storage": self.volume_size().unwrap_or("10Gi")}},
+                "resources": {"requests": {"storage": self.claim_size()}},
             },
         }])
     }
@@ -154,7 +169,7 @@ impl Layout<'_> {
             "volumeMounts": [
                 {"name": "data", "mountPath": "/data"},
                 {"name": "secrets", "mountPath": SECRETS_PATH, "readOnly": true},
-                {"name": "tmp", "mountPath": "/tmp"},
+                {"name": TMP_VOLUME, "mountPath": "/tmp"},
             ],
         });
         let pod = json!({
@@ -164,13 +179,13 @@ impl Layout<'_> {
             "volumes": [
                 // A node refuses keys that everybody can read.
                 {"name": "secrets", "secret": {"secretName": self.secret.name, "defaultMode": 0o440}},
-                {"name": "tmp", "emptyDir": {}},
+                {"name": TMP_VOLUME, "emptyDir": {}},
             ],
         });
         let annotations = json!({SECRETS_ANNOTATION: secrets::hash(self.secret)});
         let metadata = json!({"labels": self.owner.labels(COMPONENT), "annotations": annotations});
         let template =
-            json!({"metadata": metadata, "spec": merged(template::restricted_pod(), pod)});
+            json!({"metadata": metadata, "spec": merged(template::restricted_pod(self.user), pod)});
         let template = overlaid(template, self.spec.pod_template.as_ref());
         let idle = json!({
             "metadata": {"labels": {MAINTENANCE_LABEL: "true"}},
@@ -179,7 +194,7 @@ impl Layout<'_> {
                 "containers": [{"name": "node", "command": ["sleep", "infinity"], "livenessProbe": null, "lifecycle": null}],
             },
         });
-        Ok(if self.spec.maintenance == Some(true) { merged(template, idle) } else { template })
+        Ok(if self.is_idle { merged(template, idle) } else { template })
     }
 
     fn environment(&self) -> Result<Vec<Value>> {
@@ -276,6 +291,8 @@ mod tests {
             image: "callboard",
             secret: &Secret::new("shop-node", [("storeUrl", "postgres://db")]),
             replicas: 3,
+            user: PodUser::Fixed,
+            is_idle: false,
         };
         insta::assert_snapshot!(serde_saphyr::to_string(&layout.pod_template().unwrap()).unwrap());
     }

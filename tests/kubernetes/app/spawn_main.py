@@ -1,10 +1,12 @@
 """A Spawn application with the named actor Till, and a web server that calls it."""
 
 import os
+import shutil
 import signal
 import sys
 import threading
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from pathlib import Path
 from types import SimpleNamespace
 
 import spawn
@@ -25,5 +27,12 @@ actions = ThreadingHTTPServer(("0.0.0.0", int(os.environ["USER_FUNCTION_PORT"]))
 actions.application = application
 threading.Thread(target=actions.serve_forever, daemon=True).start()
 web = ThreadingHTTPServer(("0.0.0.0", 8800), Web)
-application.register()
+if "--projection" in sys.argv:
+    os.makedirs("/shared/protos", exist_ok=True)
+    shutil.copy(Path(__file__).with_name("stock.proto"), "/shared/protos")
+    application.actions = {"Fill": spawn.add, "Record": spawn.add}
+    kinds = {"Shelf": spawn.UNNAMED, "StockList": spawn.PROJECTION}
+    application.register(*(application.actor(*it) | {2: {}} for it in kinds.items()))
+else:
+    application.register()
 web.serve_forever()

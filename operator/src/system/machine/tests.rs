@@ -27,6 +27,7 @@ fn cluster(size: u16) -> Observed {
         members: Some((0..size).map(member).collect()),
         hosts_are_connected: true,
         is_in_maintenance: false,
+        has_outdated_claim_size: false,
     }
 }
 
@@ -130,4 +131,15 @@ fn pods_that_never_started_do_not_block_scaling_down() {
 fn a_stopped_cluster_starts_with_all_its_members() {
     let it = Observed { wanted: 1, size: 0, pods: BTreeMap::new(), members: None, ..cluster(5) };
     assert_eq!(it.next_step(), Step::Resize(5));
+}
+
+#[test]
+fn a_new_claim_size_replaces_the_stateful_set_unless_that_would_change_its_size() {
+    let running = Observed { has_outdated_claim_size: true, ..cluster(3) };
+    assert_eq!(running.next_step(), Step::Recreate);
+    let refused =
+        Observed { known_members: None, members: None, pods: BTreeMap::new(), ..running.clone() };
+    assert_eq!(refused.next_step(), Step::Recreate);
+    let shrinking = Observed { wanted: 1, size: 2, ..running };
+    assert!(matches!(shrinking.next_step(), Step::Wait(_)));
 }

@@ -1,0 +1,62 @@
+//! Gathers the inputs for the decisions about an ActorSystem's cluster id, and records the result.
+
+use kube::{ResourceExt, api::DynamicObject, runtime::events::EventType};
+
+use super::machine_identity::{Claim, Identity};
+use crate::{
+    cluster::{Cluster, keys},
+    context::{Context, key},
+    names::{Owner, REPLACE_ANNOTATION},
+    problem::Result,
+    resources::system::{FoundCluster, SystemStatus},
+};
+
+pub(super) fn observe(
+    cx: &Context,
+    system: &DynamicObject,
+    status: &SystemStatus,
+    has_database: bool,
+) -> Identity {
+    let age = |it: &DynamicObject| (it.metadata.creation_timestamp.clone(), key(it));
+    let all = cx.all_systems.list();
+    let claims = all.iter().filter(|other| key(other) != key(system)).filter_map(|other| {
+        let (namespace, name) = key(other);
+        Some(Claim {
+            cluster_id: other.data["status"]["clusterId"].as_str()?.to_owned(),
+            system: format!("{namespace}/{name}"),
+            is_older: age(other) < age(system),
+        })
+    });
+    Identity {
+        name: system.name_any(),
+        known: status.cluster_id.clone(),
+        replaceable: system.annotations().get(REPLACE_ANNOTATION).map(|it| it.trim().to_owned()),
+        has_database,
+        claims: claims.collect(),
+    }
+}
+
+/// Records the cluster that the nodes report, either as the ActorSystem's own or as refused.
+pub(super) async fn record(
+    cx: &Context,
+    owner: &Owner,
+    cluster: &Cluster,
+    identity: &Identity,
+    id: &str,
+    status: &mut SystemStatus,
+) -> Result<()> {
+    if identity.known.as_deref() == Some(id) {
+        return Ok(());
+    }
+    let found = FoundCluster { id: id.to_owned(), is_empty: keys::has_none(cluster).await? };
+    if let Some(problem) = identity.refusal(&found) {
+        status.refused_cluster = Some(found);
+        return Err(problem);
+    }
+    if let Some(known) = &identity.known {
+        let message = format!("cluster {id} has replaced cluster {known}");
+        cx.kubernetes.event(owner, EventType::Warning, "ClusterReplaced", &message).await;
+    }
+    status.cluster_id = Some(found.id);
+    Ok(())
+}
