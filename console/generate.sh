@@ -2,7 +2,7 @@
 # Generates the console's clients from the protocol, into src/gen.
 set -euo pipefail
 cd "$(dirname "$0")"
-protos=(callboard/{type/v1/type,gateway/v1/gateway}.proto callboard/control/v1/{access,control,dead_letters,insight,queries,schedules}.proto)
+protos=(callboard/{type/v1/type,gateway/v1/gateway}.proto callboard/control/v1/{access,control,dead_letters,insight,node,queries,schedules}.proto)
 set=src/gen/protocol.binpb
 rm -rf src/gen
 mkdir src/gen

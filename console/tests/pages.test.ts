@@ -255,7 +255,7 @@ story("the keyboard reaches pages, their search and the other theme", async (pag
 story("the overview's layout does not shift when its data loads", async (page) => {
   let answer = (): void => {};
   const held = new Promise<void>((resolve) => (answer = resolve));
-  await page.route(/InsightService|ClusterService|DeadLettersService/, (request) => held.then(() => request.continue()).catch(() => {}));
+  await page.route(/InsightService|ClusterService|NodeService|DeadLettersService/, (request) => held.then(() => request.continue()).catch(() => {}));
   await open(page, site, "overview");
   await panel(page, "Alerts").waitFor();
   const places = () => page.locator(".panel, .tile").evaluateAll((all) => all.map((it) => JSON.stringify(it.getBoundingClientRect())));

@@ -9,7 +9,7 @@ import { FileDescriptorSetSchema } from "@bufbuild/protobuf/wkt";
 const METHODS = `
   GetIdentity ListSystems ListActorTypes GetActorType ListHosts
   ListActors GetActor DeactivateActor CancelCall ListRevisions GetRevision
-  GetClusterStatus WatchClusterStatus DrainNode UndrainNode
+  GetHealth WatchClusterStatus DrainNode UndrainNode
   GetActivity ListFailures TraceTurns
   ListDeadLetters RetryDeadLetter DropDeadLetter RetryDeadLetters DropDeadLetters
   ListSchedules PreviewSchedule PauseSchedule ResumeSchedule TriggerSchedule

@@ -6,6 +6,7 @@ mod clock;
 use std::{collections::VecDeque, net::SocketAddr, sync::Arc, time::Duration};
 
 use axum::{Router, extract::State, http::StatusCode, routing::get};
+use callboard_proto::control::v1::HealthReport;
 use callboard_types::limits;
 use hyper::server::conn::http1;
 use hyper_util::{rt::TokioIo, service::TowerToHyperService};
@@ -23,17 +24,6 @@ const CONNECTION_TIMEOUT: Duration = Duration::from_mins(1);
 /// The pause after `accept` fails, which happens when the process has no file descriptor left.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
-/// The status that `/readyz` reports.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Readiness {
-    /// True while the node is serving.
-    pub(crate) ready: bool,
-    /// The reason why the node is not ready. `None` if it is ready or shutting down.
-    pub(crate) obstacle: Option<String>,
-    /// A problem to report to operators even though the node is ready. Empty if there is none.
-    pub(crate) warning: String,
-}
-
 /// Binds the admin address.
 ///
 /// # Errors
@@ -47,7 +37,7 @@ pub(crate) fn bind(address: SocketAddr) -> std::io::Result<std::net::TcpListener
 /// Serves until the cancellation token is cancelled.
 pub(crate) async fn serve(
     listener: std::net::TcpListener,
-    ready: watch::Receiver<Readiness>,
+    ready: watch::Receiver<HealthReport>,
     scraper: Scraper,
     clock: ClockSlot,
     stop: CancellationToken,
@@ -83,12 +73,15 @@ pub(crate) async fn serve(
     Ok(())
 }
 
-async fn readyz(State(ready): State<Arc<watch::Receiver<Readiness>>>) -> (StatusCode, String) {
-    let Readiness { ready, obstacle, warning } = ready.borrow().clone();
-    if !ready {
-        let why = obstacle.map(|why| why + "\n").unwrap_or_default();
-        return (StatusCode::SERVICE_UNAVAILABLE, format!("not ready\n{why}"));
-    }
-    let warning = if warning.is_empty() { warning } else { warning + "\n" };
-    (StatusCode::OK, format!("ready\n{warning}"))
+async fn readyz(State(report): State<Arc<watch::Receiver<HealthReport>>>) -> (StatusCode, String) {
+    let report = report.borrow();
+    let (status, summary) = match report.ready {
+        true => (StatusCode::OK, "ready\n"),
+        false => (StatusCode::SERVICE_UNAVAILABLE, "not ready\n"),
+    };
+    let lines = report.problems.iter().map(|problem| match problem.advice.as_str() {
+        "" => format!("{}\n", problem.text),
+        advice => format!("{}: {advice}\n", problem.text),
+    });
+    (status, std::iter::once(summary.to_owned()).chain(lines).collect())
 }

@@ -6,6 +6,7 @@ mod service;
 use std::{io, path::Path};
 
 use async_recursion::async_recursion as boxed;
+use callboard_control_plane::recover::successor_id;
 use callboard_statestore_sql::{SqlStore, dump::Loader};
 
 use crate::{
@@ -17,7 +18,8 @@ use file::Reader;
 pub use file::{has_magic, is_full, verify};
 pub(crate) use service::Backups;
 
-/// Restores a full backup into the empty store and data directory that `config` specifies.
+/// Restores a full backup into the empty store and data directory that `config` specifies. The restored cluster gets
+/// a new id.
 ///
 /// # Errors
 /// Nothing is restored if the file is damaged, its encryption key is missing, or the directory or store is in use.
@@ -35,9 +37,12 @@ pub async fn restore(config: &Config, path: &Path) -> Result<Recovered, Error> {
     // Reopening the store also checks that the node has every encryption key that the rows were encrypted with.
     let store = node::open_store(config).await?;
     let finish = async {
+        let successor = successor_id(&cluster_id);
         let recovered =
-            recover::create_control_plane(config, Some(control), cluster_id, &store).await?;
+            recover::create_control_plane(config, Some(control), cluster_id, successor, &store)
+                .await?;
         store.finish_restore(&recovered.cluster_id).await?;
+        recover::wait_for_old_nodes(config).await;
         Ok(recovered)
     };
     let recovered = finish.await;

@@ -23,7 +23,7 @@ pub mod recover;
 pub mod telemetry;
 mod threads;
 
-pub use callboard_control_plane::{Tolerance, schedules::time_zones, tolerance::Outlook};
+pub use callboard_control_plane::{health, schedules::time_zones};
 pub use callboard_statestore_sql::vacuum;
 pub use config::Config;
 pub use node::Node;

@@ -2,7 +2,8 @@
 //!
 //! The order is: admin port, store, other ports, control plane (which may have to join a cluster first), data plane,
 //! gateway. `membership` joins the cluster, `peers` and `gateway` serve the ports, `certificates` reloads TLS
-//! certificates, and `readiness` reports whether the node is ready. `shutdown` stops the node.
+//! certificates, `store_monitor` watches the database, and `readiness` publishes the health report. `shutdown` stops the
+//! node.
 
 mod auth;
 mod certificates;
@@ -26,6 +27,7 @@ mod reload;
 mod secrets;
 mod shutdown;
 mod startup;
+mod store_monitor;
 
 use std::{net::SocketAddr, sync::Arc, thread::JoinHandle, time::Duration};
 
@@ -36,12 +38,14 @@ use callboard_data_plane::plane::{DataPlane, Handle as DataHandle, Options as Da
 use callboard_statestore_sql::SqlStore;
 use callboard_transport::peer::{PeerDialer, PeerIdentity};
 use tokio::sync::watch;
-use tokio_util::sync::CancellationToken;
+use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 
 use crate::{Config, VERSION, plane_adapters::ControlDirectory, telemetry};
+pub use callboard_control_plane::Error as ControlError;
 pub use error::Error;
 pub(crate) use membership::{base_options, encryption_keys, open_store};
 pub(crate) use secrets::Secrets;
+pub(crate) use store_monitor::{CHECK_INTERVAL as STORE_CHECK_INTERVAL, StoreMonitor};
 
 use client_drain::ClientDrain;
 use listeners::{Addresses, Listeners};
@@ -62,6 +66,8 @@ pub struct Node {
     threads: Vec<JoinHandle<()>>,
     background: Background,
     readiness_monitor: tokio::task::JoinHandle<()>,
+    store_monitor: Arc<StoreMonitor>,
+    store_checks: AbortOnDropHandle<()>,
     observers: Monitoring,
     /// The token that closes the gateway. Once it is cancelled, the gateway accepts no new connections or requests, so
     /// callers move to other nodes.
@@ -157,11 +163,12 @@ impl Node {
         let addresses = listeners.addresses();
         let identity = listeners.start_credentials(background).await?;
         let (alarm, failed) = watch::channel(None);
-        let options =
+        let mut options =
             membership::control_options(config, addresses, identity.as_ref(), store, background)
                 .await?;
-        startup::report("waiting for the cluster: finding peers, joining, or electing a leader");
-        let opened = ControlPlane::open(options).await?;
+        let store_monitor = StoreMonitor::new(config, store);
+        options.store = Some(Arc::clone(&store_monitor) as _);
+        let opened = membership::open_control_plane(options, store).await?;
         let forwarding = LateForwarding::default();
         if let (Some((acceptor, incoming)), Some(identity)) = (listeners.peer, &identity) {
             let serving =
@@ -172,20 +179,24 @@ impl Node {
         let (control, control_handle) = rejoin::start_control_plane(config, opened).await?;
         let (cluster, node) = (control.cluster_id(), control_handle.node());
         startup::report("checking that the state store belongs to this cluster");
-        let state = match membership::bind_store(config, store, cluster, &control_handle).await {
-            Ok(state) => state,
-            Err(error) => {
-                control.shutdown().await;
-                return Err(error);
-            }
-        };
+        let state =
+            match membership::bind_store(config, store, &store_monitor, cluster, &control_handle)
+                .await
+            {
+                Ok(state) => state,
+                Err(error) => {
+                    control.shutdown().await;
+                    return Err(error);
+                }
+            };
 
         startup::report("setting up the gateway and authentication");
         if let Some(identity) = &identity {
             identity.accept_join_tokens(control_handle.lease().clock());
         }
         let data_options = data_options(config, identity.clone());
-        let directory = Arc::new(ControlDirectory(control_handle.clone()));
+        let directory =
+            Arc::new(ControlDirectory(control_handle.clone(), Arc::clone(&store_monitor)));
         let view_version = control_handle.view().borrow().version;
         let plane = DataPlane::new(&data_options, node, state, directory);
         let data = plane.handle;
@@ -195,7 +206,8 @@ impl Node {
         observers.open(&data, &control_handle, cluster, store, background).await;
         forwarding.open(data.forward_service());
 
-        let process = node_service::NodeControl::new(&config.log.filter, identity);
+        let process =
+            node_service::NodeControl::new(control_handle.clone(), &config.log.filter, identity);
         let authenticator = auth::build_authenticator(config, &control_handle, background).await?;
         let (health, routes) = gateway::routes(&data, &control_handle, store, process).await;
         let origins = config.origins().map_err(|error| config_error(&error))?;
@@ -207,17 +219,24 @@ impl Node {
         let tasks = [("commit", plane.store_tasks), ("routing", plane.routing_tasks)];
         let threads = gateway::spawn(workers, tasks, &router, &mut clients, &ends, &alarm);
         let threads = threads.map_err(Error::Thread)?;
-        background.spawn(gateway::accept_until(listeners.gateway.0, closing.clone(), alarm));
+        background.spawn(gateway::accept_until(
+            listeners.gateway.0,
+            closing.clone(),
+            alarm.clone(),
+        ));
+        let checks = Arc::clone(&store_monitor).run(control_handle.clone(), data.clone(), alarm);
+        let store_checks = AbortOnDropHandle::new(tokio::spawn(checks));
 
         let leaving = CancellationToken::new();
         let readiness_monitor = ReadinessMonitor {
             data: data.clone(),
             control: control_handle.clone(),
+            store: Arc::clone(&store_monitor),
             health,
-            ready: observers.readiness.clone(),
+            report: observers.readiness.clone(),
             leaving: leaving.clone(),
         };
-        readiness_monitor.initial_check().await;
+        readiness_monitor.check().await;
         let readiness_monitor = tokio::spawn(readiness_monitor.run());
         Ok(Parts {
             clients,
@@ -227,6 +246,8 @@ impl Node {
             data,
             threads,
             readiness_monitor,
+            store_monitor,
+            store_checks,
             leaving,
             closing,
             failed,
@@ -293,6 +314,8 @@ struct Parts {
     data: DataHandle,
     threads: Vec<JoinHandle<()>>,
     readiness_monitor: tokio::task::JoinHandle<()>,
+    store_monitor: Arc<StoreMonitor>,
+    store_checks: AbortOnDropHandle<()>,
     leaving: CancellationToken,
     closing: CancellationToken,
     failed: watch::Receiver<Option<String>>,
@@ -318,6 +341,8 @@ impl Parts {
             threads: self.threads,
             background,
             readiness_monitor: self.readiness_monitor,
+            store_monitor: self.store_monitor,
+            store_checks: self.store_checks,
             observers,
             leaving: self.leaving,
             closing: self.closing,

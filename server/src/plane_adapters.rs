@@ -12,9 +12,11 @@ use callboard_types::{
 };
 use tokio::sync::watch;
 
+use crate::node::StoreMonitor;
+
 /// Implements the data plane's `Directory` with the control plane.
 #[derive(Debug)]
-pub(crate) struct ControlDirectory(pub(crate) Handle);
+pub(crate) struct ControlDirectory(pub(crate) Handle, pub(crate) Arc<StoreMonitor>);
 
 impl ControlDirectory {
     async fn ensure_system(&self, system: &str) -> Result<(), CallError> {
@@ -59,6 +61,8 @@ impl Directory for ControlDirectory {
     }
 
     async fn set_queries(&self, type_id: u32, queries: TypeQueries) -> Result<u64, CallError> {
+        // The metadata may say that index entries are stored, so a restore that loses them must be detectable.
+        self.1.mark_writes().await?;
         self.0.set_queries(type_id, queries).await
     }
 

@@ -1,8 +1,8 @@
 //! Rebuilds a lost control plane from the state store, in the data directory of one node.
 //!
-//! Every node must be stopped first, but this module cannot check that. As a safeguard, it first fences every shard in
-//! the store: it increments the shard's epoch and records no owner. A node that is still running can then commit
-//! nothing.
+//! The recovered cluster gets a new id, so that nodes of the old cluster are locked out whether they still run or start
+//! again. With the new id in the store, they can claim no shard, and they exit at their next check of the store. Every
+//! shard is then fenced: its epoch is incremented, with no owner. A node that is still running can then commit nothing.
 //!
 //! The new control plane must assign each shard with an even higher epoch, or the store rejects the assignment. This
 //! applies whether or not the shard's type was in a backup.
@@ -13,7 +13,7 @@ use async_recursion::async_recursion as boxed;
 use callboard_control_plane::{
     ControlPlane, FirstStart,
     machine::command::EPOCH_MAX,
-    recover::{ENCRYPTION_CONTEXT, inspect},
+    recover::{ENCRYPTION_CONTEXT, are_related, inspect, successor_id},
 };
 use callboard_statestore::{ClaimResult, ShardClaim, StateStore as _};
 use callboard_statestore_sql::SqlStore;
@@ -27,8 +27,10 @@ use crate::{
 /// The result of a recovery.
 #[derive(Clone, Debug)]
 pub struct Recovered {
-    /// The cluster id, as recorded in the store.
+    /// The id of the new cluster, which the store now records.
     pub cluster_id: String,
+    /// The id of the cluster that it replaces.
+    pub former_cluster_id: String,
     /// The id of the node that owns the data directory.
     pub node: u64,
     /// The number of shards that have an epoch in the store.
@@ -96,16 +98,21 @@ pub(crate) fn check_data_directory(data: &Path, must_be_empty: bool) -> Result<(
     Ok(())
 }
 
-/// Revokes every shard from its owner by incrementing its epoch. Returns the new epochs.
-async fn fence(
-    store: &SqlStore,
-    stored: Vec<(ShardId, Epoch)>,
-) -> Result<Vec<(ShardId, Epoch)>, Error> {
+fn check_epochs(stored: &[(ShardId, Epoch)]) -> Result<(), Error> {
     if let Some((shard, epoch)) = stored.iter().find(|(_, epoch)| *epoch >= EPOCH_MAX) {
         return Err(Error::Cluster(format!(
             "the store has the impossibly high epoch {epoch} for shard {shard}; its row in shard_fence is damaged"
         )));
     }
+    Ok(())
+}
+
+/// Revokes every shard from its owner by incrementing its epoch. Returns the new epochs.
+async fn fence(
+    store: &SqlStore,
+    stored: Vec<(ShardId, Epoch)>,
+) -> Result<Vec<(ShardId, Epoch)>, Error> {
+    check_epochs(&stored)?;
     // No node has id 0, so this claim cannot be mistaken for a node's claim.
     let unowned = |(shard, epoch): (ShardId, Epoch)| ShardClaim {
         shard,
@@ -140,18 +147,32 @@ async fn rebuild(
                 .to_owned(),
         ));
     };
-    if let Some(made_of) = made_of.filter(|made_of| *made_of != cluster_id) {
+    if let Some(made_of) = made_of.filter(|made_of| !are_related(made_of, &cluster_id)) {
         return Err(Error::Cluster(format!(
             "the backup is from cluster {made_of}, but the state store belongs to cluster {cluster_id}"
         )));
     }
-    create_control_plane(config, backup, cluster_id, store).await
+    // Reject unusable inputs before the old cluster is locked out.
+    node::Secrets::load(config).map_err(|error| node::config_error(&error))?;
+    check_epochs(&store.highest_epochs().await?)?;
+    let successor = successor_id(&cluster_id);
+    store.replace_cluster(&cluster_id, &successor).await?;
+    wait_for_old_nodes(config).await;
+    create_control_plane(config, backup, cluster_id, successor, store).await
 }
 
-/// Creates a new control plane for a store that is known to belong to `cluster_id`.
+/// Gives running nodes of the old cluster time to see the store's new id. Until then, they answer reads from memory.
+pub(crate) async fn wait_for_old_nodes(config: &Config) {
+    if config.store.is_shared() {
+        tokio::time::sleep(2 * node::STORE_CHECK_INTERVAL).await;
+    }
+}
+
+/// Creates the control plane of the cluster `cluster_id`, for a store that no other cluster can use.
 pub(crate) async fn create_control_plane(
     config: &Config,
     backup: Option<Vec<u8>>,
+    former_cluster_id: String,
     cluster_id: String,
     store: &SqlStore,
 ) -> Result<Recovered, Error> {
@@ -179,7 +200,7 @@ pub(crate) async fn create_control_plane(
     };
     // Start the control plane once, to verify that it works before the operator starts the node.
     let (control, handle) = ControlPlane::start(options).await?;
-    let recovered = Recovered { cluster_id, node: handle.node().0, shards };
+    let recovered = Recovered { cluster_id, former_cluster_id, node: handle.node().0, shards };
     control.shutdown().await;
     Ok(recovered)
 }

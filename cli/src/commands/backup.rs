@@ -7,9 +7,13 @@ use callboard_proto::control::v1::{
 };
 use clap::Args;
 use futures::{StreamExt as _, TryStreamExt as _, stream::BoxStream};
+use serde::Serialize;
 use tonic::Status;
 
-use crate::{args::Global, connection::Connection, failure::Failure, new_file};
+use crate::{
+    args::Global, commands::cluster::change, connection::Connection, failure::Failure, new_file,
+    output::Printable,
+};
 
 /// The arguments of `callboard backup`.
 #[derive(Args)]
@@ -28,6 +32,27 @@ pub(crate) struct BackupArgs {
     /// undelivered side effects and dead letters
     #[arg(long)]
     full: bool,
+}
+
+/// A backup in its output form.
+#[derive(Serialize)]
+struct Backup {
+    file: String,
+    bytes: usize,
+    full: bool,
+}
+
+impl Printable for Backup {
+    const KIND: &'static str = "Backup";
+    const COLUMNS: &'static [&'static str] = &["FILE"];
+
+    fn cells(&self) -> Vec<String> {
+        vec![self.name()]
+    }
+
+    fn name(&self) -> String {
+        self.file.clone()
+    }
 }
 
 // === impl BackupArgs ===
@@ -79,7 +104,7 @@ impl BackupArgs {
         global
             .reporter()
             .note(&format!("wrote {} ({bytes} bytes, with a checksum){holds}", path.display()));
-        Ok(())
+        change::print(global, &Backup { file: path.display().to_string(), bytes, full: self.full })
     }
 
     async fn chunks(

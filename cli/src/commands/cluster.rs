@@ -1,5 +1,7 @@
 //! `callboard cluster …`.
 
+pub(super) mod change;
+mod health;
 mod join;
 mod leader;
 mod log;
@@ -20,7 +22,7 @@ use crate::{args::Global, commands::client, failure::Failure};
 /// The subcommands of `callboard cluster`.
 #[derive(Subcommand)]
 pub(crate) enum ClusterCommand {
-    /// Show the nodes, their shards and their leases
+    /// Show the connected node's health report, and the nodes with their shards and leases
     Status(status::StatusArgs),
     /// Run a node that joins a cluster (same as `callboard serve --join`)
     Join(join::JoinArgs),

@@ -4,7 +4,12 @@ pub(super) mod child;
 
 use std::{ffi::OsString, net::SocketAddr, path::PathBuf, process::ExitCode};
 
-use callboard_server::{Config, Node, config::otlp_endpoint_ignored, node::Error, telemetry};
+use callboard_server::{
+    Config, Node,
+    config::otlp_endpoint_ignored,
+    node::{ControlError, Error},
+    telemetry,
+};
 use callboard_types::clock::Tick;
 use serde::Serialize;
 use tokio::signal::unix::{Signal, SignalKind, signal};
@@ -240,7 +245,7 @@ fn not_started(config: &Config, error: &Error) -> Failure {
         Error::Certificate(_) => {
             ("CERTIFICATE", "create a CA and certificates with `callboard certs`")
         }
-        Error::Cluster(_) | Error::Removed(_) => (
+        Error::Cluster(_) | Error::Removed(_) | Error::Control(ControlError::WrongStore(_)) => (
             "CLUSTER",
             "compare this node's cluster.* and store.url settings with those of the other nodes",
         ),

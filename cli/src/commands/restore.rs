@@ -19,9 +19,9 @@ use crate::{
                   serve` and the same settings.\n  4. Let the other nodes join with empty data directories.\n\nA \
                   --full backup also restores the state store at store.url. That store must be empty, and can be any \
                   supported database.\n\nA backup made without --full contains no actors, so first restore the \
-                  database with its own tools. The database's backup may be older or newer than FILE. Each shard is \
-                  reassigned with a higher epoch, so that its previous owner can no longer write to the store. Actor \
-                  types that are missing from FILE are recreated when hosts register them.\n\nIf you have no backup, \
+                  database with its own tools. The database's backup may be older or newer than FILE. Actor \
+                  types that are missing from FILE are recreated when hosts register them.\n\nThe cluster gets a new \
+                  id, so any node of the old cluster that uses the store exits. If you have no backup, \
                   use `callboard cluster recover`."
 )]
 pub(crate) struct RestoreArgs {
@@ -49,7 +49,6 @@ impl RestoreArgs {
                 .advice("use a complete backup, an empty data directory, an empty store, and the cluster's \
                      encryption keys")
         })?;
-        recover::report(&restored, &config, global);
-        Ok(())
+        recover::report(&restored, &config, global)
     }
 }

@@ -1,7 +1,8 @@
 // Builds the alerts for the overview page, most severe first. Each alert links to a page with details.
-import { type GetClusterStatusResponse, NodeState } from "../gen/callboard/control/v1/control_pb";
+import { NodeState } from "../gen/callboard/control/v1/control_pb";
 import type { ListDeadLettersResponse } from "../gen/callboard/control/v1/dead_letters_pb";
 import type { EndedTurn, GetActivityResponse, ListFailuresResponse } from "../gen/callboard/control/v1/insight_pb";
+import type { GetHealthResponse, HealthProblem } from "../gen/callboard/control/v1/node_pb";
 import { backlogOf } from "./activity.svelte";
 import type { Connectors } from "./connectors";
 import { counted, gist, unresponsiveNote } from "./format";
@@ -16,7 +17,7 @@ export interface Alert {
 }
 
 export interface Sources {
-  cluster: Polled<GetClusterStatusResponse>;
+  cluster: Polled<GetHealthResponse>;
   activity: Polled<GetActivityResponse>;
   failures: Polled<ListFailuresResponse>;
   letters: Polled<ListDeadLettersResponse>;
@@ -32,16 +33,20 @@ export const FAILURES_MAX = 200;
 const RECENT_MS = 15 * 60_000;
 const ALERTS_MAX = 50;
 
-export const UNCONFIRMED = "The leader did not answer, or cannot reach a majority of the voters.";
+/** The problems with which the leader cannot confirm the states of the nodes. Even healthy nodes then seem unresponsive. */
+const UNCONFIRMED = ["NO_MAJORITY", "NO_LEASE", "LEADER_UNCONFIRMED"];
 
-/**
- * Returns true if the leader cannot confirm the states of the nodes, because it did not respond or has lost its
- * majority. The status then shows even healthy nodes as unresponsive.
- *
- * A leader without a majority cannot renew its own lease, so it reports itself as unresponsive too.
- */
-export const isUnconfirmed = ({ leaderAnswered, leaderId, nodes }: GetClusterStatusResponse): boolean =>
-  nodes.some(({ nodeId, unresponsive }) => unresponsive && (!leaderAnswered || nodeId === leaderId));
+export const isUnconfirmed = ({ health }: GetHealthResponse): boolean =>
+  !!health?.problems.some(({ reason }) => UNCONFIRMED.includes(reason));
+
+/** Returns a heading for a problem of the health report. */
+export function titleOf({ reason, nodeId }: HealthProblem, { status }: GetHealthResponse): string {
+  if (UNCONFIRMED.includes(reason)) return "Node states are not confirmed";
+  const isDown = status?.nodes.some((node) => node.nodeId === nodeId && node.state === NodeState.DOWN);
+  if (reason === "NODE_UNAVAILABLE") return `Node ${nodeId} is ${isDown ? "down" : "unresponsive"}`;
+  const words = reason.toLowerCase().replaceAll("_", " ");
+  return nodeId ? `Node ${nodeId}: ${words}` : `Cluster: ${words}`;
+}
 
 function recentFailures({ activity, failures }: Sources): EndedTurn[] {
   const now = Number(activity.data?.atMs ?? Date.now());
@@ -67,13 +72,11 @@ export function alertsOf(sources: Sources): Alert[] {
   const add = (level: Alert["level"], title: string, detail: string, href: string): void => {
     if (!alerts.has(title)) alerts.set(title, { level, title, detail, href });
   };
-  if (cluster && !cluster.leaderId) add("bad", "The cluster has no leader", "A majority of the voters must be able to reach each other.", link("cluster"));
-  if (cluster && !cluster.leaseHeld) add("bad", `Node ${cluster.nodeId} has no lease`, "It runs no actors.", link("cluster"));
-  const unconfirmed = cluster && isUnconfirmed(cluster);
-  if (cluster?.leaderId && unconfirmed) add("bad", "Node states are not confirmed", UNCONFIRMED, link("cluster"));
-  for (const { nodeId, state, address, unresponsive } of cluster?.nodes ?? []) {
-    if (unresponsive && !unconfirmed) add("bad", `Node ${nodeId} is unresponsive`, address, link("cluster"));
-    if (state === NodeState.DOWN) add("bad", `Node ${nodeId} is down`, address, link("cluster"));
+  for (const problem of cluster?.health?.problems ?? []) {
+    // A problem with a node id affects the calls to that node's actors.
+    if (cluster) add(problem.blocking || problem.nodeId ? "bad" : "warn", titleOf(problem, cluster), problem.text, link("cluster"));
+  }
+  for (const { nodeId, state, address } of cluster?.status?.nodes ?? []) {
     if (state === NodeState.DRAINING) add("warn", `Node ${nodeId} is draining`, address, link("cluster"));
   }
   if (activity?.silentNodes.length) add("warn", "Metrics are incomplete", unresponsiveNote(activity.silentNodes), link("cluster"));

@@ -7,6 +7,7 @@ import { AccessService } from "../gen/callboard/control/v1/access_pb";
 import * as control from "../gen/callboard/control/v1/control_pb";
 import { DeadLettersService } from "../gen/callboard/control/v1/dead_letters_pb";
 import { InsightService } from "../gen/callboard/control/v1/insight_pb";
+import { NodeService } from "../gen/callboard/control/v1/node_pb";
 import { QueriesService } from "../gen/callboard/control/v1/queries_pb";
 import { SchedulesService } from "../gen/callboard/control/v1/schedules_pb";
 import { GatewayService } from "../gen/callboard/gateway/v1/gateway_pb";
@@ -30,6 +31,7 @@ export const api = {
   gateway: createClient(GatewayService, transport),
   hosts: createClient(control.HostsService, transport),
   insight: createClient(InsightService, transport),
+  node: createClient(NodeService, transport),
   queries: createClient(QueriesService, transport),
   schedules: createClient(SchedulesService, transport),
   systems: createClient(control.SystemsService, transport),

@@ -1,6 +1,6 @@
 <script lang="ts">
   import { NodeState } from "../gen/callboard/control/v1/control_pb";
-  import { isUnconfirmed, UNCONFIRMED } from "../lib/alerts";
+  import { isUnconfirmed, titleOf } from "../lib/alerts";
   import { api } from "../lib/api";
   import { clock, count, counted, millis, NOTHING, word } from "../lib/format";
   import { Operation, follow, getCatalog, Newest, Pages, poll } from "../lib/live.svelte";
@@ -16,9 +16,9 @@
 
   const catalog = getCatalog();
   // Poll as well as watch, because remaining lease times change without an event.
-  const polled = poll(() => ({}), api.cluster.getClusterStatus, 2_000);
-  const status = $derived(polled.data);
-  const unconfirmed = $derived(status && isUnconfirmed(status));
+  const polled = poll(() => ({}), api.node.getHealth, 2_000);
+  const status = $derived(polled.data?.status);
+  const unconfirmed = $derived(polled.data && isUnconfirmed(polled.data));
   const events = new Newest<{ at: number; text: string }>();
   const watched = follow(() => ({}), api.cluster.watchClusterStatus, (change) => {
     for (const { text } of change.events) events.add({ at: Date.now(), text });
@@ -36,7 +36,9 @@
     });
 </script>
 
-{#if unconfirmed}<p class="notice">Node states are not confirmed. {UNCONFIRMED}</p>{/if}
+{#each polled.data?.health?.problems ?? [] as problem (`${problem.reason} ${problem.nodeId}`)}
+  <p class="notice"><b>{polled.data && titleOf(problem, polled.data)}.</b> <Text text={[problem.text, problem.advice].filter(Boolean).join(": ")} /></p>
+{/each}
 <Panel title="Nodes" note={status && `As node ${status.nodeId} sees them; term ${status.term}, view ${status.viewVersion}`}>
   <Table
     columns={[["Node", 6.5], ["State", 8], ["Role", 5.5], ["Address"], ["Version", 6], ["Shards", 5.5, "num"], ["Moving", 7, "num"], ["Lease left", 6.5, "num"], ["", 7]]}

@@ -16,7 +16,7 @@
 
   const { system } = route;
   const activity = watchActivity();
-  const cluster = poll(() => ({}), api.cluster.getClusterStatus, 5_000);
+  const cluster = poll(() => ({}), api.node.getHealth, 5_000);
   const failures = poll(() => ({ system, limit: FAILURES_MAX }), api.insight.listFailures, 5_000);
   const letters = poll(() => ({ system, pageSize: 1 }), api.deadLetters.listDeadLetters, 15_000);
   const connectors = poll(() => true, (_, options) => readVisibleConnectors(options), ({ denied }) => (denied ? 0 : 5_000));
@@ -27,7 +27,7 @@
   const alerts = $derived(alertsOf(sources));
   const gaps = $derived(gapsOf(sources));
   const complete = $derived(!gaps.length && !session.staleSince && Object.values(sources).every(({ data }) => data));
-  const nodes = $derived(cluster.data?.nodes);
+  const nodes = $derived(cluster.data?.status?.nodes);
   const up = $derived(nodes?.filter(({ state, unresponsive }) => state === NodeState.UP && !unresponsive).length);
   // Sort by total turns, which gives a more stable order than the current rate.
   const busiest = $derived(

@@ -27,6 +27,8 @@ use crate::{
     propose::Proposer,
 };
 
+/// The length to which the leader shortens a node's store failure, because it passes those of all nodes on.
+const STORE_FAILURE_CHARS_MAX: usize = 200;
 /// The capacity of the queue of renewals that wait for a round. Renewals beyond it are dropped, and their nodes send
 /// new ones.
 const QUEUE: usize = 1_024;
@@ -63,6 +65,7 @@ pub(crate) struct Arrival {
     pub(crate) view_version: u64,
     pub(crate) version: String,
     pub(crate) time_zones: String,
+    pub(crate) store_failure: String,
 }
 
 /// A renewal that is waiting for a quorum round.
@@ -195,6 +198,7 @@ impl RenewalRegistry {
                 view_version: arrival.view_version,
                 version: arrival.version.clone(),
                 time_zones: arrival.time_zones.clone(),
+                store_failure: arrival.store_failure.clone(),
             }
         });
         leases.collect()
@@ -217,6 +221,7 @@ impl RenewalRegistry {
             view_version: request.view_version,
             version: request.version.chars().take(64).collect(),
             time_zones: request.time_zones.chars().take(64).collect(),
+            store_failure: request.store_failure.chars().take(STORE_FAILURE_CHARS_MAX).collect(),
         };
         let mut registry_state = self.0.lock();
         let zones_changed = registry_state

@@ -68,6 +68,9 @@ pub enum Error {
         /// The reason for the rejection, with advice.
         reason: String,
     },
+    /// The node's database is not the one that its peers use.
+    #[error("{0}")]
+    WrongStore(String),
     /// A backup cannot be used.
     #[error("the backup of the control plane cannot be used: {0}")]
     Backup(String),

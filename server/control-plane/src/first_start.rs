@@ -8,7 +8,7 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use callboard_proto::peer::v1::{GreetRequest, GreetResponse, JoinRequest, JoinResponse};
-use callboard_types::{Retry, Tick};
+use callboard_types::{NodeId, Retry, Tick};
 use futures::future::join_all;
 
 use crate::{
@@ -18,7 +18,9 @@ use crate::{
     options::Seeds,
     peer_context::{FOUNDING_MILLIS, PeerContext},
     rate_limited_log::RateLimitedLog,
+    recover::are_related,
     rejoin,
+    store_probe::{self, MATCH_TIMEOUT},
 };
 
 /// How long a node may take to reply to a greeting.
@@ -73,14 +75,28 @@ impl JoiningNode<'_> {
         only_cluster: Option<&str>,
     ) -> Result<Identity, Error> {
         let (mut pause, mut log_limiter) = (PAUSE_MIN, RateLimitedLog::default());
+        // Only the pauses count, so that an outage of the database is not reported as a wrong `store.url`.
+        let mut mismatched_for = Duration::ZERO;
         loop {
             let began = Tick::now();
             let mut seen = self.greet_seeds(seeds, false).await;
-            seen.retain(|seed| only_cluster.is_none_or(|id| seed.answer.cluster_id == id));
-            if let Some(identity) = self.join(&seen).await? {
+            seen.retain(|seed| {
+                only_cluster.is_none_or(|id| are_related(&seed.answer.cluster_id, id))
+            });
+            let (members, mismatch) = self.members_with_same_store(&seen).await?;
+            if let Some(identity) = self.join(&members).await? {
                 return Ok(identity);
             }
+            let delay = with_jitter(pause);
+            match mismatch.filter(|_| members.is_empty()) {
+                Some(it) if it.is_final || mismatched_for >= MATCH_TIMEOUT => {
+                    return Err(Error::WrongStore(it.text));
+                }
+                Some(_) => mismatched_for += delay,
+                None => mismatched_for = Duration::ZERO,
+            }
             if let Some(count) = expected
+                && seen.iter().all(|seen| seen.answer.cluster_id.is_empty())
                 && self.is_founder(&seen, count)
                 && self.collect_promises(seeds, count, began).await
             {
@@ -96,7 +112,7 @@ impl JoiningNode<'_> {
                     "no cluster has admitted this node yet; retrying"
                 );
             }
-            tokio::time::sleep(with_jitter(pause)).await;
+            tokio::time::sleep(delay).await;
             pause = (pause * 2).min(if expected.is_some() { PAUSE_MAX / 8 } else { PAUSE_MAX });
         }
     }
@@ -130,8 +146,29 @@ impl JoiningNode<'_> {
         by_data_dir.into_values().collect()
     }
 
-    /// Asks the nodes that belong to a cluster to admit this node.
-    async fn join(&self, seen: &[SeedReply]) -> Result<Option<Identity>, Error> {
+    /// Returns the cluster members that use this node's database, and the reason why another member does not. A node must
+    /// check this before it joins, because it may then become a voter that the cluster needs.
+    async fn members_with_same_store<'a>(
+        &self,
+        seen: &'a [SeedReply],
+    ) -> Result<(Vec<&'a SeedReply>, Option<store_probe::Mismatch>), Error> {
+        let members = seen.iter().filter(|seen| !seen.answer.cluster_id.is_empty());
+        let Some(store) = &self.options.store else { return Ok((members.collect(), None)) };
+        let mut matching = Vec::new();
+        let mut mismatches = Vec::new();
+        for member in members {
+            let read = store.read(NodeId(member.answer.node_id)).await;
+            let (cluster, mark) = read.map_err(Error::WrongStore)?;
+            match store_probe::compare(&member.answer, cluster.as_deref(), mark) {
+                Some(mismatch) => mismatches.push(mismatch),
+                None => matching.push(member),
+            }
+        }
+        Ok((matching, mismatches.into_iter().min_by_key(|mismatch| mismatch.is_final)))
+    }
+
+    /// Asks members of a cluster to admit this node.
+    async fn join(&self, members: &[&SeedReply]) -> Result<Option<Identity>, Error> {
         let request = JoinRequest {
             node_id: 0,
             address: self.options.address.clone(),
@@ -140,7 +177,7 @@ impl JoiningNode<'_> {
             commands_min: COMMAND_VERSIONS.0,
             commands_max: COMMAND_VERSIONS.1,
         };
-        for member in seen.iter().filter(|seen| !seen.answer.cluster_id.is_empty()) {
+        for member in members {
             let address = &member.address;
             match self.peer_context.peers().join(address, request.clone(), JOIN_TIMEOUT).await {
                 Ok(answer) if !answer.cluster_id.is_empty() && answer.node_id != 0 => {

@@ -2,10 +2,11 @@
 
 mod access;
 mod evolution;
+mod health;
 mod operate;
 mod quotas;
 mod remove;
-mod tolerance;
+mod restored;
 
 use std::{fmt, future::Future, sync::Arc};
 
@@ -32,6 +33,7 @@ use crate::{
     },
     propose::Proposer,
     reports::Reports,
+    store_probe::StoreProbe,
 };
 
 /// A handle to the control plane. Cheap to clone. After the control plane stops, its requests return errors.
@@ -47,6 +49,8 @@ pub struct Handle {
     pub(crate) schedules: Schedules,
     pub(crate) fatal: watch::Receiver<Option<Fatal>>,
     pub(crate) cipher: Arc<dyn Cipher>,
+    pub(crate) store: Option<Arc<dyn StoreProbe>>,
+    pub(crate) observed: Arc<parking_lot::Mutex<health::Observed>>,
 }
 
 impl fmt::Debug for Handle {

@@ -6,7 +6,7 @@
 //! * [`lease`]: pure state machines that decide which nodes may serve and which are down. `renew` and `confirm` are
 //!   their async shells.
 //! * `peer_context`, `first_start`, `startup`: joining a cluster, and starting a new incarnation of a node.
-//! * `leader_reconciler`: the leader's duties. [`tolerance`]: fault tolerance, and advice for operators.
+//! * `leader_reconciler`: the leader's duties. [`health`], `tolerance`: the health report, with advice for operators.
 //! * [`schedules`]: computes due times, and proposes changes to schedules.
 //! * [`service`]: starts and stops the control plane. [`handle`]: its API for the rest of the node.
 //! * [`grpc`]: `callboard.control.v1` for operators, and `callboard.peer.v1` between nodes.
@@ -19,6 +19,7 @@ pub mod error;
 mod first_start;
 pub mod grpc;
 pub mod handle;
+pub mod health;
 mod hosted;
 mod identity;
 mod incarnations;
@@ -39,7 +40,8 @@ mod reports;
 pub mod schedules;
 pub mod service;
 mod startup;
-pub mod tolerance;
+pub mod store_probe;
+mod tolerance;
 mod transfer;
 mod view;
 
@@ -48,4 +50,3 @@ pub use handle::Handle;
 pub use options::{FirstStart, Options, Seeds};
 pub use schedules::Schedules;
 pub use service::{ControlPlane, OpenedControlPlane};
-pub use tolerance::Tolerance;

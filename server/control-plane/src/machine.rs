@@ -125,6 +125,17 @@ impl Machine {
         &self.cluster_id
     }
 
+    /// Replaces the cluster's id, in a copy of the metadata from which a cluster is recovered.
+    pub(crate) fn rename(&mut self, cluster_id: &str) {
+        self.cluster_id = cluster_id.into();
+    }
+
+    /// Returns true if a node has or once had this id.
+    #[must_use]
+    pub fn has_issued(&self, node: NodeId) -> bool {
+        (1..self.next_node_id).contains(&node.0)
+    }
+
     /// Returns the nodes and their gateway addresses, sorted by id.
     pub fn nodes(&self) -> impl Iterator<Item = (NodeId, &Arc<str>)> {
         self.members.iter().map(|(id, member)| (*id, member.address()))

@@ -156,9 +156,8 @@ pub(crate) fn snapshot_built(bytes: usize) {
     gauge!(SNAPSHOT_BYTES).set(bytes as f64);
 }
 
-#[expect(clippy::cast_precision_loss, reason = "a cluster has a few voters")]
-pub(crate) fn losses_tolerated(losses: usize) {
-    gauge!(LOSSES_TOLERATED).set(losses as f64);
+pub(crate) fn losses_tolerated(losses: u32) {
+    gauge!(LOSSES_TOLERATED).set(losses);
 }
 
 #[expect(clippy::cast_precision_loss, reason = "terms and versions are far below 2^53")]

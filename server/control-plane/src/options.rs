@@ -6,7 +6,7 @@ use callboard_transport::peer::PeerIdentity;
 use callboard_types::{Cipher, Epoch, NoCipher, ShardId};
 use tokio::sync::watch;
 
-use crate::{Error, lease::Timings};
+use crate::{Error, lease::Timings, store_probe::StoreProbe};
 
 /// Settings of one node's control plane.
 #[derive(Clone, Debug)]
@@ -55,6 +55,8 @@ pub struct Options {
     pub schedules_per_system: u64,
     /// The cipher that encrypts the log, snapshots and backups.
     pub cipher: Arc<dyn Cipher>,
+    /// The node's state store. A node joins only the cluster that its store belongs to.
+    pub store: Option<Arc<dyn StoreProbe>>,
 }
 
 /// How a node with an empty data directory creates or joins a cluster.
@@ -78,7 +80,7 @@ pub enum FirstStart {
     },
     /// The first node of a cluster whose control plane was lost.
     Recover {
-        /// The cluster id recorded in the state store. If it is empty, the id in the backup is used.
+        /// The id of the recovered cluster; see [`crate::recover::successor_id`].
         cluster_id: String,
         /// The output of [`crate::Handle::backup`], if a backup exists.
         backup: Option<Arc<[u8]>>,
@@ -117,6 +119,7 @@ impl Options {
             voters_max: 5,
             schedules_per_system: 1_000_000,
             cipher: NoCipher::shared(),
+            store: None,
         }
     }
 

@@ -14,6 +14,7 @@ use crate::{
     incarnations::Incarnations,
     peers::{AddressClaim, Peers},
     propose::Proposer,
+    store_probe::StoreProbe,
 };
 
 /// How long a node keeps its promise to support one founder of a new cluster, in milliseconds.
@@ -33,6 +34,7 @@ struct Inner {
     peers: Peers,
     /// True if this node never founds a cluster.
     joins_only: bool,
+    store: Option<Arc<dyn StoreProbe>>,
     promise: Mutex<Option<Promise>>,
     /// Set once this node has loaded the committed state, before it takes part in Raft.
     committed: OnceLock<(Proposer, Incarnations)>,
@@ -55,9 +57,22 @@ pub(crate) struct PeerHandlers {
 }
 
 impl PeerContext {
-    pub(crate) fn new(data_dir_id: String, peers: Peers, joins_only: bool) -> Self {
+    pub(crate) fn new(
+        data_dir_id: String,
+        peers: Peers,
+        joins_only: bool,
+        store: Option<Arc<dyn StoreProbe>>,
+    ) -> Self {
         let (promise, known, member) = (Mutex::default(), OnceLock::new(), OnceLock::new());
-        Self(Arc::new(Inner { data_dir_id, peers, joins_only, promise, committed: known, member }))
+        Self(Arc::new(Inner {
+            data_dir_id,
+            peers,
+            joins_only,
+            store,
+            promise,
+            committed: known,
+            member,
+        }))
     }
 
     pub(crate) fn data_dir_id(&self) -> &str {
@@ -119,6 +134,7 @@ impl PeerContext {
         answer.cluster_id.clone_from(&identity.cluster_id);
         answer.group.clone_from(&identity.group);
         answer.node_id = identity.node_id;
+        answer.store_mark = self.0.store.as_ref().map_or(0, |store| store.mark());
         let is_of_us = request.cluster_id == identity.cluster_id && request.group == identity.group;
         let Some((proposer, incarnations)) = self.0.committed.get().filter(|_| is_of_us) else {
             return answer;
@@ -165,7 +181,7 @@ mod tests {
     #[test]
     fn a_node_follows_one_founder_at_a_time_and_none_once_it_has_a_cluster() {
         let secret = PeerIdentity::new("a secret of the cluster");
-        let peer_context = PeerContext::new("me".into(), Peers::new(secret), false);
+        let peer_context = PeerContext::new("me".into(), Peers::new(secret), false, None);
         assert!(!ask(&peer_context, "a", false, Tick(0)).promised, "no promise was requested");
         assert!(ask(&peer_context, "a", true, Tick(0)).promised);
         assert!(!ask(&peer_context, "b", true, Tick(0).plus_millis(PROMISE_MILLIS - 1)).promised);

@@ -1,8 +1,8 @@
 //! Rebuilds a lost control plane, either from a backup of the cluster metadata or only from the epochs in the state
 //! store.
 //!
-//! The cluster keeps its id, because the state store records it. The Raft group gets a new id, so the new group rejects
-//! any node of the lost control plane that reappears. Those nodes must rejoin with empty data directories.
+//! The recovered cluster gets a new id, which replaces the old one in the state store. Both the store and the new nodes
+//! therefore reject any node of the lost control plane that reappears. Those nodes must join with empty data directories.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -76,6 +76,25 @@ impl MetadataSnapshot {
     }
 }
 
+/// Returns a new id for a cluster that is recovered from the cluster `former`. It keeps the last group of the UUID, so
+/// that backups and databases from before and after a recovery are still recognised as [related](are_related).
+#[must_use]
+pub fn successor_id(former: &str) -> String {
+    let fresh = uuid::Uuid::now_v7().to_string();
+    let (time, _) = fresh.rsplit_once('-').expect("a UUID has five groups");
+    format!("{time}-{}", lineage(former))
+}
+
+/// Returns true if two clusters are the same, or descend from the same cluster by restores and recoveries.
+#[must_use]
+pub fn are_related(one: &str, other: &str) -> bool {
+    lineage(one) == lineage(other)
+}
+
+fn lineage(cluster_id: &str) -> &str {
+    cluster_id.rsplit_once('-').map_or(cluster_id, |(_, last)| last)
+}
+
 /// Encodes a state as a backup.
 pub(crate) fn backup(state: &State) -> Vec<u8> {
     let backup = Backup {
@@ -124,23 +143,22 @@ pub(crate) fn prepare(
     let FirstStart::Recover { cluster_id, backup, epochs } = &options.first_start else {
         return Err(Error::Options("recovery was not requested".into()));
     };
+    if cluster_id.is_empty() {
+        return Err(Error::Options("recovery needs a cluster id".into()));
+    }
     let Some(backup) = backup else {
-        if cluster_id.is_empty() {
-            return Err(Error::Options(
-                "recovery without a backup needs the cluster id, which is recorded in the state store".into(),
-            ));
-        }
         // Without a backup, start with empty metadata. Hosts will register their actor types again, and each shard's
         // epoch is raised when the state store rejects the first attempt to claim it.
         return Ok(Identity::recovered(cluster_id.clone(), 1, true));
     };
-    let (backup, machine, version) = read(backup)?;
-    if !cluster_id.is_empty() && backup.cluster_id != *cluster_id {
+    let (backup, mut machine, version) = read(backup)?;
+    if !are_related(&backup.cluster_id, cluster_id) {
         return Err(Error::Backup(format!(
             "the backup was made of cluster {}, but the state store belongs to cluster {cluster_id}",
             backup.cluster_id
         )));
     }
+    machine.rename(cluster_id);
     let (machine, node) = rebuild(machine, options, folder_id, epochs)?;
     // Pretend that this node committed the whole state alone, in a term before any election of the new group.
     let log_id = LogId::new(LeaderId { term: 0, node_id: node.0 }, version + 1);
@@ -153,7 +171,7 @@ pub(crate) fn prepare(
     snapshots
         .save(&state.meta(), &encoded)
         .map_err(|source| Error::DataDirectory { path: options.data_dir.clone(), source })?;
-    Ok(Identity::recovered(backup.cluster_id, node.0, false))
+    Ok(Identity::recovered(cluster_id.clone(), node.0, false))
 }
 
 /// Removes the nodes of the lost control plane, adds this node, and raises every epoch above the stored epoch.

@@ -159,6 +159,7 @@ impl Renewals {
         let number = self.holder.record_sent(sent_at);
         let (node, timeout) = (self.node, self.options.lease);
         let (proposer, confirmer) = (self.proposer.clone(), self.confirmer.clone());
+        let store = self.options.store.as_ref();
         let request = RenewLeaseRequest {
             envelope: None,
             incarnation: self.incarnation,
@@ -167,6 +168,7 @@ impl Renewals {
             time_zones: time_zones(),
             wall_us: wall_micros(),
             trip_us: self.trips.fastest(),
+            store_failure: store.and_then(|store| store.health().failure).unwrap_or_default(),
         };
         async move {
             let answer = match proposer.leader() {

@@ -92,6 +92,12 @@ impl OpenedControlPlane {
         Membership::new(self.peer_context.clone(), self.options.timings())
     }
 
+    /// Returns the id of the node's cluster, or `None` if the node is not a member yet.
+    #[must_use]
+    pub fn cluster_id(&self) -> Option<&str> {
+        self.known.as_ref().map(|identity| identity.cluster_id.as_str())
+    }
+
     /// Starts the control plane on the current runtime.
     ///
     /// What happens next depends on the node:
@@ -173,7 +179,7 @@ impl ControlPlane {
             peers.set_identity(identity);
         }
         let joins_only = matches!(options.first_start, FirstStart::Join { .. });
-        let peer_context = PeerContext::new(folder_id, peers, joins_only);
+        let peer_context = PeerContext::new(folder_id, peers, joins_only, options.store.clone());
         Ok(OpenedControlPlane { options, directory, peer_context, known, files })
     }
 
@@ -230,6 +236,8 @@ impl ControlPlane {
             schedules: schedules.clone(),
             fatal,
             cipher: Arc::clone(&options.cipher),
+            store: options.store.clone(),
+            observed: Arc::default(),
         };
         let incarnation = incarnations.own();
         let renewals = Renewals::new(

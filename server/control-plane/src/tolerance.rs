@@ -5,32 +5,32 @@ use callboard_types::{NodeState, NodeView};
 
 /// The fault tolerance of a cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Tolerance {
+pub(crate) struct Tolerance {
     /// The number of voters that the cluster can lose, in any combination, and still have a majority.
-    pub losses: usize,
+    pub(crate) losses: usize,
     /// Advice for the operator. Empty if the cluster tolerates a loss or has only one node.
-    pub advice: String,
+    pub(crate) advice: String,
     /// Whether the tolerance will change without operator action.
-    pub outlook: Outlook,
+    pub(crate) outlook: Outlook,
 }
 
 /// The expected change in a cluster's fault tolerance.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Outlook {
+pub(crate) enum Outlook {
     /// The tolerance will not change by itself.
     #[default]
     Steady,
     /// The cluster will tolerate a loss once its new nodes become voters.
     Recovering,
-    /// No leader with a majority responds, so the cluster has stopped or is holding an election.
-    NoMajority,
+    /// No leader has confirmed a majority, so the cluster has stopped or is holding an election.
+    Unconfirmed,
 }
 
 impl Tolerance {
     /// Computes the tolerance of a cluster with these nodes. Pass unresponsive nodes as down. `has_leader` is true if a
     /// leader responds and a majority follows it.
     #[must_use]
-    pub fn of(nodes: &[NodeView], has_leader: bool) -> Self {
+    pub(crate) fn of(nodes: &[NodeView], has_leader: bool) -> Self {
         if nodes.len() < 2 {
             return Self::default();
         }
@@ -43,11 +43,7 @@ impl Tolerance {
             nodes.iter().filter(|node| node.voter).partition(is_up);
         let majority = (up.len() + down.len()) / 2 + 1;
         if !has_leader || up.len() < majority {
-            return Self::none(
-                Outlook::NoMajority,
-                "start the nodes that are not running. If most voters have lost their data directories, stop \
-                     every node, empty all data directories, and run `callboard cluster recover` on one node",
-            );
+            return Self::none(Outlook::Unconfirmed, "wait before you stop another node");
         }
         if up.len() > majority {
             return Self { losses: up.len() - majority, ..Self::default() };
@@ -138,9 +134,9 @@ mod tests {
     }
 
     #[test]
-    fn a_cluster_without_a_majority_says_how_it_is_recovered() {
+    fn no_loss_is_tolerated_unless_a_leader_confirms_a_majority() {
         for stopped in [Tolerance::of(&nodes(&[UP; 3]), false), tolerance(&[UP, DOWN, DOWN])] {
-            assert!(stopped.losses == 0 && stopped.advice.contains("callboard cluster recover"));
+            assert!(stopped.losses == 0 && stopped.outlook == Outlook::Unconfirmed);
         }
     }
 }

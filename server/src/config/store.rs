@@ -17,6 +17,9 @@ pub struct StoreConfig {
     /// node uses SQLite in its data directory. The password is hidden when the settings are printed.
     #[serde(serialize_with = "for_people")]
     pub url: String,
+    /// The maximum number of connections to a shared database, at least 5. A full backup opens one more. With 0, the node
+    /// uses up to 13 connections, or up to 6 behind a pooler in session mode, such as PgBouncer.
+    pub max_connections: usize,
     /// The keys for encrypting stored actor data, one `NAME:KEY` per line. Each key is 32 bytes in base64 or
     /// hexadecimal. The first key encrypts new data, and all keys can decrypt. Use the same keys on every node. Printed
     /// settings show "redacted" in place of the value.
@@ -60,6 +63,7 @@ impl fmt::Debug for StoreConfig {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("StoreConfig")
             .field("url", &self.redacted_url())
+            .field("max_connections", &self.max_connections)
             .field("encryption_keys", &self.encryption_keys)
             .field("encryption_keys_file", &self.encryption_keys_file)
             .finish()

@@ -3,7 +3,10 @@
 
 use std::{sync::Arc, time::Duration};
 
-use callboard_control_plane::{FirstStart, Handle, Options, Seeds};
+use callboard_control_plane::{
+    ControlPlane, FirstStart, Handle, OpenedControlPlane, Options, Seeds,
+    store_probe::{self, MATCH_TIMEOUT},
+};
 use callboard_statestore::{
     StateStore,
     encrypted::{Encrypted, Keys},
@@ -13,7 +16,9 @@ use callboard_transport::peer::PeerIdentity;
 use callboard_types::NodeId;
 use tokio::sync::watch;
 
-use super::{Addresses, Background, Error, config_error, lan::Lan};
+use super::{
+    Addresses, Background, Error, StoreMonitor, config_error, lan::Lan, store_monitor::mark_file,
+};
 use crate::{
     Config, VERSION,
     discovery::{Discovery, PeerSource},
@@ -23,9 +28,6 @@ use crate::{
 const STORE_TIMEOUT: Duration = Duration::from_secs(30);
 /// The pause between attempts to reach the store.
 const STORE_PAUSE: Duration = Duration::from_millis(500);
-/// How long a joining node waits for the cluster id to appear in the store. The first node may admit other nodes before
-/// it has written the id.
-const CLUSTER_ID_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Reads the node's encryption keys.
 pub(crate) fn encryption_keys(config: &Config) -> Result<Keys, Error> {
@@ -56,6 +58,7 @@ async fn connect_store(config: &Config) -> Result<SqlStore, Error> {
     }
     let mut options = SharedOptions::new(&config.store.url);
     options.lease = Duration::from_millis(config.cluster.lease_ms);
+    options.max_connections = config.store.max_connections;
     Ok(retry_while_unavailable(|| SqlStore::open_shared(options.clone())).await?)
 }
 
@@ -151,9 +154,9 @@ async fn first_start(config: &Config, store: &SqlStore, lan: Lan) -> Result<Firs
     if places.is_empty() {
         if let (Some(cluster), true) = (taken, is_new) {
             return Err(Error::Cluster(format!(
-                "the store already belongs to cluster {cluster}, so this node cannot create a new cluster on it. To \
-                 join that cluster, use --join. If every node's data directory is lost, rebuild the cluster with \
-                 `callboard cluster recover`. To create a new cluster, use an empty database"
+                "the database belongs to cluster {cluster}, so this node cannot create a new cluster on it. To create \
+                 a new cluster, use an empty database. To join that cluster, use --join. If that cluster has lost \
+                 all its data directories, see \"Recover from a lost majority\" in docs/cluster.md"
             )));
         }
         return Ok(FirstStart::Bootstrap);
@@ -169,13 +172,40 @@ async fn first_start(config: &Config, store: &SqlStore, lan: Lan) -> Result<Firs
     }
     if let (Some(cluster), true) = (&taken, is_new) {
         tracing::warn!(
-            cluster,
-            "the store already belongs to a cluster, so this node will only join; if every node's data \
-                 directory is lost, use `callboard cluster recover`"
+            "the database belongs to cluster {cluster}, so this node will only join that cluster; to create a new \
+             cluster, use an empty database"
         );
         return Ok(FirstStart::Join { seeds });
     }
     Ok(FirstStart::Expect { count, seeds })
+}
+
+/// Opens the control plane's files. Fails if the store does not belong to the data directory's cluster, so that such a
+/// node never votes.
+pub(super) async fn open_control_plane(
+    options: Options,
+    store: &SqlStore,
+) -> Result<OpenedControlPlane, Error> {
+    let stored = retry_while_unavailable(|| store.cluster_id()).await?;
+    let has_used_store = !options.peer_address.is_empty() && mark_file::exists(&options.data_dir);
+    let opened = ControlPlane::open(options).await?;
+    match (stored, opened.cluster_id()) {
+        (Some(stored), Some(ours)) if stored != ours => {
+            return Err(Error::Cluster(store_probe::wrong_cluster(&stored, ours)));
+        }
+        (None, Some(ours)) if has_used_store => {
+            return Err(Error::Cluster(store_probe::unnamed_store(ours)));
+        }
+        (Some(stored), None) => super::startup::report(&format!(
+            "the database belongs to cluster {stored}, and no node of that cluster has admitted this node yet. To \
+             create a new cluster, use an empty database. To join that cluster, start its nodes, and check \
+             cluster.peers and cluster.secret"
+        )),
+        _ => super::startup::report(
+            "waiting for the cluster: finding peers, joining, or electing a leader",
+        ),
+    }
+    Ok(opened)
 }
 
 /// Checks that the store belongs to the cluster. The first node writes the cluster id to the store. Later nodes must
@@ -185,6 +215,7 @@ async fn first_start(config: &Config, store: &SqlStore, lan: Lan) -> Result<Firs
 pub(super) async fn bind_store(
     config: &Config,
     store: &Arc<SqlStore>,
+    monitor: &StoreMonitor,
     cluster: &str,
     control: &Handle,
 ) -> Result<Arc<dyn StateStore>, Error> {
@@ -199,20 +230,17 @@ pub(super) async fn bind_store(
     // reported as a wrong `store.url`.
     let mut waited = Duration::ZERO;
     while !may_name && retry_while_unavailable(|| store.cluster_id()).await?.is_none() {
-        if has_served || waited >= CLUSTER_ID_TIMEOUT {
-            return Err(Error::Cluster(format!(
-                "this node belongs to cluster {cluster}, but its store does not have that cluster's id, so the store \
-                 does not contain the cluster's actors; set store.url to the cluster's store. To move to another \
-                 store, use `callboard backup --full` and `callboard restore`. To create a new cluster, use an empty \
-                 data directory"
-            )));
+        if has_served || waited >= MATCH_TIMEOUT {
+            return Err(Error::Cluster(store_probe::unnamed_store(cluster)));
         }
         tokio::time::sleep(STORE_PAUSE).await;
         waited += STORE_PAUSE;
     }
+    let is_new = retry_while_unavailable(|| store.cluster_id()).await?.is_none();
     retry_while_unavailable(|| store.bind_cluster(cluster)).await?;
     let keys = encryption_keys(config)?;
-    Ok(Arc::new(
-        retry_while_unavailable(|| Encrypted::open(Arc::clone(store) as _, keys.clone())).await?,
-    ))
+    let encrypted =
+        retry_while_unavailable(|| Encrypted::open(Arc::clone(store) as _, keys.clone())).await?;
+    monitor.start(config, cluster, control.node(), is_new).await?;
+    Ok(Arc::new(encrypted))
 }

@@ -2,8 +2,9 @@
 
 use std::{net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
 
-use callboard_control_plane::Handle as ControlHandle;
+use callboard_control_plane::{Handle as ControlHandle, health};
 use callboard_data_plane::plane::Handle as DataHandle;
+use callboard_proto::control::v1::HealthReport;
 use callboard_statestore::encrypted::Keys;
 use callboard_statestore_sql::SqlStore;
 use tokio::sync::watch;
@@ -12,7 +13,7 @@ use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 use super::{Background, Error, config_error, encryption_keys, key_usage::KeyUsage};
 use crate::{
     Config,
-    admin::{self, ClockSlot, Readiness},
+    admin::{self, ClockSlot},
     telemetry::{otlp::Exporter, scrape::Scraper},
 };
 
@@ -22,8 +23,8 @@ const LAST_SPANS: Duration = Duration::from_secs(2);
 pub(super) struct Monitoring {
     /// The address of the admin port.
     pub(super) address: SocketAddr,
-    /// The status that `/readyz` reports.
-    pub(super) readiness: watch::Sender<Readiness>,
+    /// The report that `/readyz` and the metrics show.
+    pub(super) readiness: watch::Sender<HealthReport>,
     /// The test clock that the admin port serves, if any.
     pub(super) test_clock: ClockSlot,
     scraper: Scraper,
@@ -54,8 +55,8 @@ impl Monitoring {
         let unbound = |error| Error::Listen { address: config.listen.admin, error };
         let listener = admin::bind(config.listen.admin).map_err(unbound)?;
         let address = listener.local_addr().map_err(unbound)?;
-        let (scraper, (readiness, seen)) =
-            (Scraper::default(), watch::channel(Readiness::default()));
+        let (readiness, seen) = watch::channel(health::starting("reading the settings"));
+        let scraper = Scraper::new(seen.clone());
         let test_clock = ClockSlot::default();
         let admin =
             admin::serve(listener, seen, scraper.clone(), Arc::clone(&test_clock), stop.clone());

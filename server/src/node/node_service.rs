@@ -1,13 +1,16 @@
-//! Implements `callboard.control.v1.NodeService`, which manages this node's log filter and issues join tokens.
+//! Implements `callboard.control.v1.NodeService`, which reports this node's health, manages its log filter and issues
+//! join tokens.
 
 use std::{
     sync::{Arc, Mutex, PoisonError},
     time::Duration,
 };
 
+use callboard_control_plane::Handle as ControlHandle;
 use callboard_proto::control::v1::{
-    CreateJoinTokenRequest, CreateJoinTokenResponse, GetLogFilterRequest, GetLogFilterResponse,
-    SetLogFilterRequest, SetLogFilterResponse, node_service_server::NodeService,
+    CreateJoinTokenRequest, CreateJoinTokenResponse, GetHealthRequest, GetHealthResponse,
+    GetLogFilterRequest, GetLogFilterResponse, SetLogFilterRequest, SetLogFilterResponse,
+    node_service_server::NodeService,
 };
 use callboard_transport::{auth::AuthContext, peer::PeerIdentity, status::to_status};
 use callboard_types::{CallError, ErrorKind, Target};
@@ -27,6 +30,7 @@ struct Filter {
 /// The `NodeService` implementation.
 #[derive(Clone, Debug)]
 pub(super) struct NodeControl {
+    control: ControlHandle,
     settings: Arc<str>,
     filter: Arc<Mutex<Filter>>,
     /// The node's peer credentials, which are needed to issue join tokens. `None` on a standalone node.
@@ -37,9 +41,13 @@ pub(super) struct NodeControl {
 
 impl NodeControl {
     /// Creates the service. `filter` is the configured `log.filter`.
-    pub(super) fn new(filter: &str, identity: Option<PeerIdentity>) -> Self {
+    pub(super) fn new(
+        control: ControlHandle,
+        filter: &str,
+        identity: Option<PeerIdentity>,
+    ) -> Self {
         let current = Filter { current: filter.to_owned(), end: None };
-        Self { settings: filter.into(), filter: Arc::new(Mutex::new(current)), identity }
+        Self { control, settings: filter.into(), filter: Arc::new(Mutex::new(current)), identity }
     }
 
     /// Checks that the caller has the method's permission for the whole cluster.
@@ -72,6 +80,15 @@ impl NodeControl {
 
 #[tonic::async_trait]
 impl NodeService for NodeControl {
+    async fn get_health(
+        &self,
+        request: Request<GetHealthRequest>,
+    ) -> Result<Response<GetHealthResponse>, Status> {
+        self.authorize(&request)?;
+        let (health, status) = self.control.fresh_health().await;
+        Ok(Response::new(GetHealthResponse { health: Some(health), status: Some(status) }))
+    }
+
     async fn get_log_filter(
         &self,
         request: Request<GetLogFilterRequest>,

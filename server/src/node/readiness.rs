@@ -1,109 +1,96 @@
-//! Monitors the node's readiness and reports it to probes and load balancers.
+//! Keeps the node's health report up to date, and passes it on to probes, metrics and the log.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
-use callboard_control_plane::{Handle as ControlHandle, Tolerance, tolerance::Outlook};
+use callboard_control_plane::{Handle as ControlHandle, health::Reason};
 use callboard_data_plane::plane::Handle as DataHandle;
-use callboard_types::Tick;
+use callboard_proto::control::v1::{HealthProblem, HealthReport};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tonic_health::{ServingStatus, server::HealthReporter};
 
-use crate::admin::Readiness;
+use super::StoreMonitor;
 
-/// The interval between readiness checks and metrics upkeep.
+/// The interval between two reports.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
-/// The extra pause, per node in the cluster, between queries for the cluster's fault tolerance. A larger cluster is
-/// queried less often, because the leader's response is larger.
-const TOLERANCE_PAUSE_PER_NODE: Duration = Duration::from_millis(20);
+/// The extra pause, per node in the cluster, between queries of other nodes. A larger cluster is queried less often,
+/// because there are more nodes to ask and the leader's response is larger.
+const PAUSE_PER_NODE: Duration = Duration::from_millis(20);
 /// The number of consecutive checks that must see a change in fault tolerance before it is logged.
 const CHECKS_BEFORE_LOGGING: u32 = 5;
 
-/// The readiness monitor. The node is ready while commits succeed, the leader is known, and the node's lease is valid.
+/// The readiness monitor. The node is ready while it can use the database and its lease is valid.
 ///
 /// There is no separate check that the cluster view is up to date. A lease is extended only after the view has caught
 /// up with the committed log, so the view is at least as recent as the last renewal.
 pub(super) struct ReadinessMonitor {
     pub(super) data: DataHandle,
     pub(super) control: ControlHandle,
+    pub(super) store: Arc<StoreMonitor>,
     pub(super) health: HealthReporter,
-    pub(super) ready: watch::Sender<Readiness>,
+    pub(super) report: watch::Sender<HealthReport>,
     /// Cancelled when shutdown starts. The node then reports that it is not ready.
     pub(super) leaving: CancellationToken,
 }
 
 impl ReadinessMonitor {
     pub(super) async fn run(self) {
-        let tolerance = watch::Sender::new(Tolerance::default());
-        // Use two loops, because the leader may respond slowly and readiness checks must not wait for it.
-        let asking = async {
-            let mut logged = ToleranceLog::default();
+        // Use separate loops, because other nodes may respond slowly and the report must not wait for them.
+        let asking_leader = async {
             loop {
-                let now = self.control.tolerance().await;
-                if logged.should_log(&now) {
-                    log(&now);
-                }
-                tolerance.send_replace(now);
-                let nodes = u32::try_from(self.control.view().borrow().nodes.len());
-                let pause = TOLERANCE_PAUSE_PER_NODE.saturating_mul(nodes.unwrap_or(u32::MAX));
-                tokio::time::sleep(CHECK_INTERVAL + pause).await;
+                self.control.observe_leases().await;
+                self.pause().await;
+            }
+        };
+        let asking_peers = async {
+            loop {
+                self.pause().await;
+                self.control.observe_peers().await;
             }
         };
         let checking = async {
             let mut lease_log = LeaseLog::default();
+            let mut tolerance_log = ToleranceLog::default();
             loop {
-                let mut changes = tolerance.subscribe();
-                let _ = tokio::time::timeout(CHECK_INTERVAL, changes.changed()).await;
-                let warning = warning(&changes.borrow());
-                lease_log.update(self.control.lease().is_valid_at(Tick::now()));
-                self.check(warning).await;
+                let report = self.check().await;
+                let lacks = |reason: Reason| reason.find(&report).is_none();
+                let has_lease = lacks(Reason::NoLease) && lacks(Reason::NoMajority);
+                lease_log.update(has_lease);
+                // Every election briefly leaves the tolerance unknown.
+                if has_lease && lacks(Reason::LeaderUnconfirmed) {
+                    tolerance_log.update(&report);
+                }
+                tokio::time::sleep(CHECK_INTERVAL).await;
             }
         };
         tokio::select! {
-            () = asking => {}
+            biased;
+            () = asking_leader => {}
+            () = asking_peers => {}
             () = checking => {}
             () = self.leaving.cancelled() => {}
         }
-        self.publish(Readiness::default()).await;
+        self.control.report_stopping();
+        self.check().await;
     }
 
-    /// Runs the first check, before the node reports that it has started.
-    pub(super) async fn initial_check(&self) {
-        self.check(String::new()).await;
-    }
-
-    fn has_majority(&self) -> bool {
-        self.control.view().borrow().leader.is_some()
-            && self.control.lease().is_valid_at(Tick::now())
-    }
-
-    async fn check(&self, warning: String) {
-        let obstacle = match self.data.store_failure() {
-            Some(cause) => Some(format!("the state store cannot be written: {cause}")),
-            None => {
-                (!self.has_majority()).then(|| "cannot reach a majority of the cluster".to_owned())
-            }
-        };
-        self.publish(Readiness { ready: obstacle.is_none(), obstacle, warning }).await;
-    }
-
-    async fn publish(&self, now: Readiness) {
-        let ready = now.ready;
-        if self.ready.send_replace(now).ready != ready {
-            let status = if ready { ServingStatus::Serving } else { ServingStatus::NotServing };
+    /// Builds and publishes the report.
+    pub(super) async fn check(&self) -> HealthReport {
+        self.store.set_data_failure(self.data.store_failure().map(|cause| cause.to_string()));
+        let report = self.control.health();
+        let before = self.report.send_replace(report.clone());
+        if before.ready != report.ready || Reason::Starting.find(&before).is_some() {
+            let status =
+                if report.ready { ServingStatus::Serving } else { ServingStatus::NotServing };
             self.health.set_service_status("readiness", status).await;
             self.health.set_service_status("", status).await;
         }
+        report
     }
-}
 
-fn warning(tolerance: &Tolerance) -> String {
-    match tolerance.advice.as_str() {
-        "" => String::new(),
-        advice if tolerance.outlook == Outlook::NoMajority => {
-            format!("no leader with a majority is responding. If this persists, {advice}")
-        }
-        advice => format!("losing one more voter would stop the cluster: {advice}"),
+    async fn pause(&self) {
+        let nodes = u32::try_from(self.control.view().borrow().nodes.len()).unwrap_or(u32::MAX);
+        tokio::time::sleep(CHECK_INTERVAL + PAUSE_PER_NODE.saturating_mul(nodes)).await;
     }
 }
 
@@ -138,26 +125,29 @@ struct ToleranceLog {
 }
 
 impl ToleranceLog {
-    /// Returns true if a lasting change should be logged. Loss of the majority is ignored, because every election
-    /// briefly looks like such a loss.
-    fn should_log(&mut self, now: &Tolerance) -> bool {
-        let differs = now.outlook != Outlook::NoMajority && now.advice != self.advice;
-        self.differed = if differs { self.differed + 1 } else { 0 };
+    fn update(&mut self, report: &HealthReport) {
+        let lasting = Reason::NoFaultTolerance.find(report);
+        let problem = lasting.or_else(|| Reason::AwaitingVoters.find(report));
+        if !self.should_log(problem.map_or("", |problem| &problem.advice)) {
+            return;
+        }
+        match problem {
+            Some(HealthProblem { text, advice, .. }) if lasting.is_some() => {
+                tracing::warn!("{text}: {advice}")
+            }
+            Some(HealthProblem { text, advice, .. }) => tracing::info!("{text}: {advice}"),
+            None => tracing::info!("the cluster can tolerate the loss of a voter"),
+        }
+    }
+
+    /// Returns true if a lasting change should be logged.
+    fn should_log(&mut self, advice: &str) -> bool {
+        self.differed = if advice == self.advice { 0 } else { self.differed + 1 };
         let lasts = self.differed >= CHECKS_BEFORE_LOGGING;
         if lasts {
-            *self = Self { advice: now.advice.clone(), differed: 0 };
+            *self = Self { advice: advice.to_owned(), differed: 0 };
         }
         lasts
-    }
-}
-
-fn log(now: &Tolerance) {
-    if now.advice.is_empty() {
-        tracing::info!("the cluster can tolerate the loss of a voter");
-    } else if now.outlook == Outlook::Recovering {
-        tracing::info!("{}", warning(now));
-    } else {
-        tracing::warn!("{}", warning(now));
     }
 }
 
@@ -167,11 +157,11 @@ mod tests {
 
     #[test]
     fn a_change_is_logged_once_and_only_if_it_lasts() {
-        let (fine, mut logged) = (Tolerance::default(), ToleranceLog::default());
-        let at_risk = Tolerance { advice: "start node 3".into(), ..Tolerance::default() };
-        assert!(![&at_risk, &fine].repeat(10).into_iter().any(|now| logged.should_log(now)));
-        for now in [&at_risk, &fine] {
-            assert_eq!((0..20).filter(|_| logged.should_log(now)).count(), 1);
+        let mut logged = ToleranceLog::default();
+        let changes = ["start node 3", ""];
+        assert!(!changes.repeat(10).into_iter().any(|advice| logged.should_log(advice)));
+        for advice in changes {
+            assert_eq!((0..20).filter(|_| logged.should_log(advice)).count(), 1);
         }
     }
 }

@@ -75,6 +75,8 @@ impl Node {
             let remaining = LEAVE_TIMEOUT.saturating_sub(leaving_since.elapsed());
             control.until_voters_are_members(remaining).await;
         }
+        self.store_checks.abort();
+        let _rolled_back = self.store_monitor.mark_writes().await;
         drop(self.data);
         self.observers.close().await;
         self.control.shutdown().await;

@@ -5,17 +5,18 @@ use std::{
     time::Duration,
 };
 
+use callboard_control_plane::health::Reason;
 use callboard_data_plane::{
     insight::{BOUNDS_MICROS, merge_activity},
     metrics::OTLP_DROPPED_TOTAL,
     plane::Handle as DataHandle,
 };
-use callboard_proto::control::v1::{ActionActivity, Timing, TypeActivity};
+use callboard_proto::control::v1::{ActionActivity, HealthReport, Timing, TypeActivity};
 use callboard_statestore_sql::SqlStore;
 use callboard_types::{Lease, Tick};
 use metrics::{describe_counter, describe_gauge, gauge};
 use prometheus::proto::{Bucket, Histogram};
-use tokio::sync::Mutex;
+use tokio::sync::{Mutex, watch};
 
 use super::{
     prometheus_text,
@@ -49,7 +50,11 @@ const TYPE_STORED_CALLS: &str = "callboard_type_stored_calls";
 const TYPE_HOST_SESSIONS: &str = "callboard_type_host_sessions";
 /// 1 while the node holds its lease, otherwise 0.
 const LEASE_HELD: &str = "callboard_lease_held";
-/// 0 while commits are failing, otherwise 1.
+/// 1 while `/readyz` reports that the node is ready, otherwise 0.
+const READY: &str = "callboard_ready";
+/// The number of problems in the node's health report, by `reason`.
+const HEALTH_PROBLEMS: &str = "callboard_health_problems";
+/// 1 while the node can read and write the database, otherwise 0.
 const STORE_UP: &str = "callboard_store_up";
 /// The size of the database, as the database reports it. It is refreshed once a minute. The nodes of a cluster share
 /// one database, so do not add up their values.
@@ -65,8 +70,11 @@ const SIZE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Collects a node's metrics. Until [`open`](Self::open) is called, it returns only the metrics in the recorder. Cheap
 /// to clone.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Scraper(Arc<OnceLock<Parts>>);
+#[derive(Clone, Debug)]
+pub(crate) struct Scraper {
+    parts: Arc<OnceLock<Parts>>,
+    health: watch::Receiver<HealthReport>,
+}
 
 #[derive(Debug)]
 struct Parts {
@@ -77,15 +85,21 @@ struct Parts {
 }
 
 impl Scraper {
+    pub(crate) fn new(health: watch::Receiver<HealthReport>) -> Self {
+        describe_gauge!(READY, "1 while /readyz reports that the node is ready, otherwise 0");
+        describe_gauge!(HEALTH_PROBLEMS, "Problems in the node's health report");
+        Self { parts: Arc::default(), health }
+    }
+
     pub(crate) fn open(&self, data: DataHandle, lease: Lease, store: Arc<SqlStore>) {
         describe_gauge!(LEASE_HELD, "1 while the node holds its lease, otherwise 0");
-        describe_gauge!(STORE_UP, "0 while commits are failing, otherwise 1");
+        describe_gauge!(STORE_UP, "1 while the node can read and write the database, otherwise 0");
         describe_gauge!(STORE_SIZE_BYTES, "The size of the database");
         describe_counter!(
             OTLP_DROPPED_TOTAL,
             "Telemetry that could not be sent to the OTLP collector"
         );
-        self.0.get_or_init(|| Parts { data, lease, store, size_due: Mutex::default() });
+        self.parts.get_or_init(|| Parts { data, lease, store, size_due: Mutex::default() });
     }
 
     /// Returns the metrics in the Prometheus text format.
@@ -99,8 +113,14 @@ impl Scraper {
         encode: impl FnOnce(Snapshot) -> T + Send + 'static,
     ) -> T {
         let mut types = Vec::new();
-        if let Some(parts) = self.0.get() {
-            let is_up = parts.data.store_failure().is_none();
+        let health = self.health.borrow().clone();
+        gauge!(READY).set(u8::from(health.ready));
+        for reason in Reason::ALL.map(Reason::name) {
+            let count = health.problems.iter().filter(|problem| problem.reason == reason).count();
+            gauge!(HEALTH_PROBLEMS, "reason" => reason).set(count as f64);
+        }
+        if let Some(parts) = self.parts.get() {
+            let is_up = health.database_available;
             gauge!(STORE_UP).set(u8::from(is_up));
             gauge!(LEASE_HELD).set(u8::from(parts.lease.is_valid_at(Tick::now())));
             if is_up {

@@ -21,6 +21,7 @@
 //!   batch and reads their epochs.
 //! * Weak durability settings are rejected, and the settings in effect are read back from the database.
 //! * After an error that leaves the data in doubt, the store rejects every request (`health.rs`).
+//! * A database that was restored to an earlier point is not used until the node has caught up with that (`marks.rs`).
 //! * If a commit's response is lost, its status is looked up before any other work on its shards
 //!   (`shared/commit_status.rs`).
 
@@ -46,6 +47,7 @@ mod counter;
 pub mod dump;
 mod fences;
 mod health;
+mod marks;
 mod metric_names;
 mod mysql;
 mod own_thread;
@@ -58,11 +60,13 @@ mod shared;
 pub mod spawn_snapshots;
 mod sqlite;
 
+pub use marks::MarkRecord;
 pub use shared::{SharedOptions, address::without_password};
 pub use sqlite::{SqliteOptions, vacuum};
 
 use health::Health;
-use queries::{Pool, QueryRequest, Total};
+use marks::Marks;
+use queries::{Pool, QueryRequest, ReadTransaction, Total};
 use requests::{DeadLetterQuery, Listing, OutboxQuery, ReadRequest, Reply, WriteRequest};
 use shared::{
     Dialect,
@@ -79,6 +83,9 @@ const QUEUE_CAPACITY: usize = 64;
 #[derive(Debug)]
 pub struct SqlStore {
     writer: mpsc::Sender<WriteRequest>,
+    /// The queue for the requests of `marks.rs`. On a shared database, they have their own connection.
+    monitor: mpsc::Sender<WriteRequest>,
+    marks: Arc<Marks>,
     write_partitions: usize,
     readers: Vec<mpsc::Sender<ReadRequest>>,
     next_reader: AtomicUsize,
@@ -169,13 +176,20 @@ impl SqlStore {
         for reader in &self.readers {
             let _ended = reader.send(ReadRequest::Close).await;
         }
-        let _ended = self.writer.send(WriteRequest::Close).await;
+        for writer in [&self.writer, &self.monitor] {
+            let _ended = writer.send(WriteRequest::Close).await;
+        }
         let mut ended = self.ended.clone();
         let _gone = ended.wait_for(|ended| *ended).await;
     }
 
+    async fn begin_read(&self) -> Result<ReadTransaction, Error> {
+        self.marks.check_open()?;
+        self.queries.begin(&self.health).await
+    }
+
     async fn total(&self, total: Total, system: &str, actor_type: &str) -> Result<u64, Error> {
-        let transaction = self.queries.begin(&self.health).await?;
+        let transaction = self.begin_read().await?;
         transaction
             .read(|reply| QueryRequest::Total(total, system.into(), actor_type.into(), reply))
             .await
@@ -183,14 +197,18 @@ impl SqlStore {
 
     async fn write<T>(&self, job: impl FnOnce(Reply<T>) -> WriteRequest) -> Result<T, Error> {
         self.health.check()?;
+        self.marks.check_open()?;
         let (reply, answer) = oneshot::channel();
         let sent = self.writer.send(job(reply)).await;
         sent.map_err(|_| self.health.stopped_error())?;
-        answer.await.map_err(|_| self.health.stopped_error())?
+        let done = answer.await.map_err(|_| self.health.stopped_error())?;
+        self.marks.record_write();
+        done
     }
 
     async fn read<T>(&self, request: impl FnOnce(Reply<T>) -> ReadRequest) -> Result<T, Error> {
         self.health.check()?;
+        self.marks.check_open()?;
         let (reply, answer) = oneshot::channel();
         let turn = self.next_reader.fetch_add(1, Ordering::Relaxed);
         let reader = &self.readers[turn % self.readers.len()];
@@ -359,7 +377,7 @@ impl StateStore for SqlStore {
     }
 
     async fn snapshot(&self) -> Result<Box<dyn Snapshot>, Error> {
-        Ok(Box::new(self.queries.begin(&self.health).await?))
+        Ok(Box::new(self.begin_read().await?))
     }
 
     async fn count_actors(&self, system: &str, actor_type: &str) -> Result<u64, Error> {
@@ -378,7 +396,7 @@ impl StateStore for SqlStore {
     }
 
     async fn read_log(&self, id: &ActorId, read: LogRead) -> Result<(Vec<LogEntry>, bool), Error> {
-        let transaction = self.queries.begin(&self.health).await?;
+        let transaction = self.begin_read().await?;
         transaction.read(|reply| QueryRequest::Log(id.clone(), read, reply)).await
     }
 

@@ -11,6 +11,8 @@ use callboard_statestore::{
 use callboard_types::{ActorId, Epoch, Millis, ShardId};
 use tokio::sync::oneshot;
 
+use crate::marks::{MarkRecord, MarkStep};
+
 /// The channel for a request's result.
 pub(crate) type Reply<T> = oneshot::Sender<Result<T, Error>>;
 
@@ -23,6 +25,7 @@ pub(crate) enum WriteRequest {
     Expire(Reply<bool>),
     /// Records the cluster id, or compares it with the recorded one.
     BindCluster(String, Reply<()>),
+    Mark(MarkStep, Reply<MarkRecord>),
     /// Deletes the fence rows of the given system and type.
     ForgetShards(String, String, Reply<()>),
     InsertDeadLetters(Vec<DeadLetterRow>, Reply<()>),

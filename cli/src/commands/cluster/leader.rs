@@ -3,7 +3,14 @@
 use callboard_proto::control::v1::TransferLeaderRequest;
 use clap::Args;
 
-use crate::{args::Global, commands::cluster::node_ref::NodeRef, failure::Failure};
+use crate::{
+    args::Global,
+    commands::cluster::{
+        change::{self, Change},
+        node_ref::NodeRef,
+    },
+    failure::Failure,
+};
 
 /// The arguments of `callboard cluster transfer-leader`.
 #[derive(Args)]
@@ -28,6 +35,7 @@ impl TransferArgs {
         let answer = connection.call(connection.cluster().transfer_leader(request)).await?;
         let text = format!("node {} is the leader in term {}", answer.leader_id, answer.term);
         global.reporter().note(&text);
-        Ok(())
+        let change = Change::of_node("transfer-leader", answer.leader_id);
+        change::print(global, &Change { term: Some(answer.term), ..change })
     }
 }

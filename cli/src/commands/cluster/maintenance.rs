@@ -2,7 +2,11 @@
 
 use callboard_proto::control::v1::{RebalanceRequest, TakeSnapshotRequest};
 
-use crate::{args::Global, failure::Failure};
+use crate::{
+    args::Global,
+    commands::cluster::change::{self, Change},
+    failure::Failure,
+};
 
 /// Spreads the shards evenly.
 pub(super) async fn rebalance(global: &Global) -> Result<(), Failure> {
@@ -15,7 +19,8 @@ pub(super) async fn rebalance(global: &Global) -> Result<(), Failure> {
             "moving {count} shards; follow the progress with `callboard cluster status --watch`"
         ),
     });
-    Ok(())
+    let shards_moving = Some(answer.shards_moving);
+    change::print(global, &Change { action: "rebalance", shards_moving, ..Change::default() })
 }
 
 /// Writes a snapshot.
@@ -25,5 +30,6 @@ pub(super) async fn snapshot(global: &Global) -> Result<(), Failure> {
     let answer = connection.call(connection.cluster().take_snapshot(request)).await?;
     let text = format!("took a snapshot up to log index {}", answer.log_index);
     global.reporter().note(&text);
-    Ok(())
+    let log_index = Some(answer.log_index);
+    change::print(global, &Change { action: "snapshot", log_index, ..Change::default() })
 }

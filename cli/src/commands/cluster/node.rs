@@ -5,7 +5,12 @@ use clap::Args;
 
 use crate::{
     args::Global,
-    commands::cluster::{node_ref::NodeRef, status::Cluster, watch},
+    commands::cluster::{
+        change::{self, Change},
+        node_ref::NodeRef,
+        status::Cluster,
+        watch,
+    },
     failure::Failure,
 };
 
@@ -55,7 +60,8 @@ impl DrainArgs {
             connection.within_timeout(drained, "the drain continues").await?;
             talk.note(&format!("node {node} owns no shards and can be stopped"));
         }
-        Ok(())
+        let shards_owned = Some(if self.wait { 0 } else { answer.shards_owned });
+        change::print(global, &Change { shards_owned, ..Change::of_node("drain", node) })
     }
 }
 
@@ -71,7 +77,7 @@ impl UndrainArgs {
         global.reporter().note(&format!(
             "node {node} can own shards again; run `callboard cluster rebalance` to move shards to it now"
         ));
-        Ok(())
+        change::print(global, &Change::of_node("undrain", node))
     }
 }
 
@@ -91,6 +97,6 @@ impl RemoveArgs {
             "removed node {node} from the cluster; it can rejoin as a new node with an empty data directory, or with \
              cluster.rejoin_after_removal"
         ));
-        Ok(())
+        change::print(global, &Change::of_node("remove", node))
     }
 }

@@ -40,7 +40,11 @@ impl NodeRef {
         let mut cluster = connection.cluster();
         let status = connection.call(cluster.get_cluster_status(GetClusterStatusRequest {}));
         match self {
-            Self::Id(id) => Ok(*id),
+            Self::Id(id) => {
+                let nodes = status.await?.nodes;
+                let found = nodes.iter().map(|node| node.node_id).find(|known| known == id);
+                found.ok_or_else(|| unknown(format!("the cluster has no node {id}"), &nodes))
+            }
             Self::Connected => Ok(status.await?.node_id),
             Self::Address(wanted) => find(wanted, &status.await?.nodes),
         }
@@ -89,17 +93,18 @@ fn find(wanted: &str, nodes: &[Node]) -> Result<u64, Failure> {
     let is_wanted = |node: &&Node| addresses(node).any(|address| matches(wanted, address));
     match nodes.iter().filter(is_wanted).collect::<Vec<_>>().as_slice() {
         [node] => Ok(node.node_id),
-        [] => {
-            let text = format!("no node has the name or address \"{wanted}\"");
-            Err(Failure::new(Exit::NotFound, "UNKNOWN_NODE", text)
-                .advice(format!("choose one of: {}", list(nodes.iter()))))
-        }
+        [] => Err(unknown(format!("no node has the name or address \"{wanted}\""), nodes)),
         several => {
             let candidates = list(several.iter().copied());
             Err(Failure::usage(format!("\"{wanted}\" matches several nodes: {candidates}"))
                 .advice("use the node's id"))
         }
     }
+}
+
+fn unknown(text: String, nodes: &[Node]) -> Failure {
+    Failure::new(Exit::NotFound, "UNKNOWN_NODE", text)
+        .advice(format!("choose one of: {}", list(nodes.iter())))
 }
 
 fn list<'a>(nodes: impl Iterator<Item = &'a Node>) -> String {

@@ -8,11 +8,13 @@ use callboard_server::{
     recover::{self, Recovered},
 };
 use clap::Args;
+use serde::Serialize;
 
 use crate::{
     args::Global,
-    commands::serve,
+    commands::{cluster::change, serve},
     failure::{Exit, Failure},
+    output::Printable,
 };
 
 /// The arguments of `callboard cluster recover`.
@@ -20,8 +22,8 @@ use crate::{
 #[command(
     after_help = "Use this when a majority of the voting nodes have lost their data directories:\n  1. Stop all nodes \
                   and give each an empty data directory.\n  2. Run this command on one node.\n  3. Start that node \
-                  with `callboard serve`, and let the others join it.\n\nThe state store keeps its actors. Each shard \
-                  is reassigned with a higher epoch, so that its previous owner can no longer write to the store.\nIf \
+                  with `callboard serve`, and let the others join it.\n\nThe state store keeps its actors. The \
+                  cluster gets a new id, so any node of the old cluster that uses the store exits.\nIf \
                   you pass a backup, only its cluster metadata is used. Without a backup, actor types are recreated \
                   when hosts register them."
 )]
@@ -32,6 +34,30 @@ pub(crate) struct RecoverArgs {
 
     #[command(flatten)]
     settings: serve::Settings,
+}
+
+/// The result of a recovery or a restore, in its output form.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Recovery<'a> {
+    cluster_id: &'a str,
+    former_cluster_id: &'a str,
+    node_id: u64,
+    data: String,
+    shards: usize,
+}
+
+impl Printable for Recovery<'_> {
+    const KIND: &'static str = "Recovery";
+    const COLUMNS: &'static [&'static str] = &["CLUSTER"];
+
+    fn cells(&self) -> Vec<String> {
+        vec![self.name()]
+    }
+
+    fn name(&self) -> String {
+        self.cluster_id.to_owned()
+    }
 }
 
 // === impl RecoverArgs ===
@@ -61,7 +87,7 @@ pub(in crate::commands) fn rebuild(
             "stop all nodes, and use an empty data directory, a complete backup, and this cluster's store.url",
         )
     })?;
-    report(&recovered, &loaded.config, global);
+    report(&recovered, &loaded.config, global)?;
     global.reporter().paragraph(
         "A projection may count its sources twice after a recovery. When the hosts have connected, run \
          `callboard projections rebuild` for each projection",
@@ -70,14 +96,20 @@ pub(in crate::commands) fn rebuild(
 }
 
 /// Prints the result of a recovery and the next steps.
-pub(in crate::commands) fn report(recovered: &Recovered, config: &Config, global: &Global) {
+pub(in crate::commands) fn report(
+    recovered: &Recovered,
+    config: &Config,
+    global: &Global,
+) -> Result<(), Failure> {
+    let Recovered { cluster_id, former_cluster_id, node, shards } = recovered;
+    let data = config.node.data.display().to_string();
     global.reporter().paragraph(&format!(
-        "recovered cluster {} with node {} in {}; the epochs of {} shards were read from the store.\nStart the \
-             node with `callboard serve` and the same settings. For a multi-node cluster, add --bootstrap-expect \
-             1, then start the other nodes with --join and empty data directories",
-        recovered.cluster_id,
-        recovered.node,
-        config.node.data.display(),
-        recovered.shards
+        "recovered cluster {cluster_id} with node {node} in {data}; the epochs of {shards} shards were read from the \
+         store. It replaces cluster {former_cluster_id}, whose nodes can no longer use this store.\nStart the node \
+         with `callboard serve` and the same settings. For a multi-node cluster, add --bootstrap-expect 1, then start \
+         the other nodes with --join and empty data directories"
     ));
+    let recovery =
+        Recovery { cluster_id, former_cluster_id, node_id: *node, data, shards: *shards };
+    change::print(global, &recovery)
 }

@@ -6,16 +6,17 @@ use std::{
 };
 
 use callboard_proto::control::v1::{
-    self as control, GetClusterStatusRequest, GetClusterStatusResponse,
+    self as control, GetClusterStatusRequest, GetClusterStatusResponse, GetHealthRequest,
+    GetHealthResponse, HealthReport,
 };
-use callboard_server::{Outlook, Tolerance};
-use callboard_types::{NodeId, NodeState, NodeView};
 use clap::Args;
 use serde::Serialize;
+use tonic::Code;
 
 use crate::{
     args::Global,
-    commands::cluster::{node_ref, watch},
+    commands::cluster::{health::Health, node_ref, watch},
+    connection::Connection,
     failure::Failure,
     output::{self, Printable},
 };
@@ -42,11 +43,10 @@ pub(super) struct Cluster {
     lease_held: bool,
     leader_answered: bool,
     /// The number of voters that can fail without stopping the cluster.
-    losses_tolerated: usize,
+    losses_tolerated: u32,
     /// Advice for when the cluster tolerates no failure.
     advice: String,
-    #[serde(skip)]
-    outlook: Outlook,
+    health: Health,
     nodes: Vec<Node>,
 }
 
@@ -72,16 +72,35 @@ struct Node {
     unresponsive: bool,
 }
 
-impl From<GetClusterStatusResponse> for Cluster {
-    fn from(status: GetClusterStatusResponse) -> Self {
+impl Cluster {
+    /// Fetches the status together with the node's health report.
+    pub(super) async fn fetch(connection: &Connection) -> Result<Self, Failure> {
+        let mut node = connection.node();
+        let answer = connection.call(async {
+            match node.get_health(GetHealthRequest {}).await {
+                // An older node rejects the unknown method with one of these codes.
+                Err(error)
+                    if matches!(error.code(), Code::Unimplemented | Code::PermissionDenied) =>
+                {
+                    let status =
+                        connection.cluster().get_cluster_status(GetClusterStatusRequest {}).await?;
+                    Ok(status
+                        .map(|status| GetHealthResponse { health: None, status: Some(status) }))
+                }
+                answer => answer,
+            }
+        });
+        let GetHealthResponse { health, status } = answer.await?;
+        Ok(Self::new(status.unwrap_or_default(), health))
+    }
+
+    pub(super) fn new(status: GetClusterStatusResponse, report: Option<HealthReport>) -> Self {
         let leader = status.leader_id;
-        let views: Vec<NodeView> = status.nodes.iter().map(view).collect();
-        let is_led = status.leader_answered && status.lease_held;
-        let Tolerance { losses, advice, outlook } = Tolerance::of(&views, is_led);
+        let health = Health::new(report, &status);
         Self {
-            outlook,
-            losses_tolerated: losses,
-            advice,
+            losses_tolerated: health.losses_tolerated(),
+            advice: health.voter_advice(),
+            health,
             cluster_id: status.cluster_id,
             node_id: status.node_id,
             leader_id: leader,
@@ -92,22 +111,6 @@ impl From<GetClusterStatusResponse> for Cluster {
             leader_answered: status.leader_answered,
             nodes: status.nodes.into_iter().map(|node| Node::new(node, leader)).collect(),
         }
-    }
-}
-
-/// Converts a node to the type used in the cluster view.
-fn view(node: &control::Node) -> NodeView {
-    NodeView {
-        id: NodeId(node.node_id),
-        address: node.address.clone(),
-        peer_address: node.peer_address.clone(),
-        voter: node.voter,
-        state: match node.state() {
-            control::NodeState::Down => NodeState::Down,
-            _ if node.unresponsive => NodeState::Down,
-            control::NodeState::Draining => NodeState::Draining,
-            control::NodeState::Up | control::NodeState::Unspecified => NodeState::Up,
-        },
     }
 }
 
@@ -200,22 +203,6 @@ impl Cluster {
         Some(("time zones", text))
     }
 
-    /// Returns the rows that show the cluster's fault tolerance and any advice. A single node gets no tolerance row.
-    fn tolerance(&self) -> impl Iterator<Item = (&'static str, String)> {
-        let text = match self.losses_tolerated {
-            0 if self.leader_id == 0 => "nothing: the cluster has no leader".to_owned(),
-            0 if self.outlook == Outlook::NoMajority => {
-                "nothing: a majority of the voters is unresponsive".to_owned()
-            }
-            0 => "no loss: losing one more voter stops the cluster".to_owned(),
-            1 => "the loss of any node".to_owned(),
-            losses => format!("the loss of any {losses} nodes"),
-        };
-        let tolerates = (self.nodes.len() > 1).then_some(("tolerates", text));
-        let advice = (!self.advice.is_empty()).then(|| ("advice", self.advice.clone()));
-        tolerates.into_iter().chain(advice)
-    }
-
     /// Returns the number of shards that a node owns, or 0 for an unknown node.
     pub(super) fn shards_of(&self, node: u64) -> u32 {
         self.nodes.iter().find(|it| it.node_id == node).map_or(0, |node| node.shards_owned)
@@ -250,7 +237,8 @@ impl Printable for Cluster {
             ("seen by", seen_by),
             ("its lease", lease.to_owned()),
         ];
-        let rows = rows.into_iter().chain(self.tolerance()).chain(self.time_zones());
+        let rows =
+            rows.into_iter().chain(self.health.rows(self.nodes.len())).chain(self.time_zones());
         output::pairs(out, rows.map(|(label, text)| (label.to_owned(), text)))?;
         writeln!(out)?;
         output::columns(out, &Self::NODE_COLUMNS, self.nodes.iter().map(Node::cells))
@@ -266,14 +254,15 @@ impl StatusArgs {
         if self.watch {
             return watch::run(&connection, global).await;
         }
-        let request = GetClusterStatusRequest {};
-        let status = connection.call(connection.cluster().get_cluster_status(request)).await?;
-        Ok(global.printer().one(&Cluster::from(status))?)
+        let cluster = Cluster::fetch(&connection).await?;
+        Ok(global.printer().one(&cluster)?)
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use callboard_server::health;
+
     use crate::output::{Format, Printer};
 
     use super::*;
@@ -296,7 +285,7 @@ mod tests {
             view_version: 41,
             ..node(node_id, control::NodeState::Up, owned)
         };
-        let cluster = Cluster::from(GetClusterStatusResponse {
+        let status = GetClusterStatusResponse {
             cluster_id: "0193-abc".into(),
             node_id: 1,
             leader_id: 2,
@@ -310,7 +299,9 @@ mod tests {
             cluster_version: 1,
             lease_held: true,
             leader_answered: true,
-        });
+        };
+        let report = health::assess(&status, &health::Observations::default());
+        let cluster = Cluster::new(status, Some(report));
         let mut out = Vec::new();
         Printer::new(format, &mut out).one(&cluster).expect("writing to a Vec cannot fail");
         String::from_utf8(out).expect("output is text")
@@ -323,8 +314,12 @@ mod tests {
         leader:      node 2, term 7
         seen by:     node 1, view 42
         its lease:   held
-        tolerates:   no loss: losing one more voter stops the cluster
+        health:      ready
+        database:    available
+        tolerates:   no loss
+        warning:     losing one more voter would stop the cluster
         advice:      start node 3 (10.0.0.3:7070) again, or replace it with a new node that has an empty data directory: `callboard serve --join 10.0.0.1:7072`. If a node will not return, remove it: `callboard cluster remove 3`
+        warning:     node 3 (10.0.0.3:7070) is down
         time zones:  2026a at node 2, 2026f at node 1 and 3; schedules may fire an hour early or late until all machines have the same tzdata
 
         NODE  STATE  ROLE    SHARDS  MOVING  LEASE   VERSION  ADDRESS        PEER ADDRESS   NAME
@@ -337,7 +332,7 @@ mod tests {
     #[test]
     fn the_json_contract_of_a_cluster_holds() {
         insta::assert_snapshot!(printed(Format::Jsonl), @r#"
-        {"apiVersion":"callboard.io/cli/v1","kind":"Cluster","clusterId":"0193-abc","nodeId":1,"leaderId":2,"term":7,"viewVersion":42,"commandVersion":1,"leaseHeld":true,"leaderAnswered":true,"lossesTolerated":0,"advice":"start node 3 (10.0.0.3:7070) again, or replace it with a new node that has an empty data directory: `callboard serve --join 10.0.0.1:7072`. If a node will not return, remove it: `callboard cluster remove 3`","nodes":[{"nodeId":1,"state":"up","role":"voter","address":"10.0.0.1:7070","peerAddress":"10.0.0.1:7072","version":"0.1.0","timeZones":"2026f","shardsOwned":30,"shardsLeaving":0,"shardsArriving":2,"renewedAgoMs":120,"leaseRemainingMs":1880,"viewVersion":41},{"nodeId":2,"state":"up","role":"leader","address":"10.0.0.2:7070","peerAddress":"10.0.0.2:7072","version":"0.1.0","timeZones":"2026a","shardsOwned":34,"shardsLeaving":2,"shardsArriving":0,"renewedAgoMs":120,"leaseRemainingMs":1880,"viewVersion":41},{"nodeId":3,"state":"down","role":"voter","address":"10.0.0.3:7070","peerAddress":"10.0.0.3:7072","version":"0.1.0","timeZones":"2026f","shardsOwned":0,"shardsLeaving":0,"shardsArriving":0,"renewedAgoMs":null,"leaseRemainingMs":null,"viewVersion":0}]}
+        {"apiVersion":"callboard.io/cli/v1","kind":"Cluster","clusterId":"0193-abc","nodeId":1,"leaderId":2,"term":7,"viewVersion":42,"commandVersion":1,"leaseHeld":true,"leaderAnswered":true,"lossesTolerated":0,"advice":"start node 3 (10.0.0.3:7070) again, or replace it with a new node that has an empty data directory: `callboard serve --join 10.0.0.1:7072`. If a node will not return, remove it: `callboard cluster remove 3`","health":{"ready":true,"databaseAvailable":true,"problems":[{"reason":"NO_FAULT_TOLERANCE","blocking":false,"nodeId":0,"text":"losing one more voter would stop the cluster","advice":"start node 3 (10.0.0.3:7070) again, or replace it with a new node that has an empty data directory: `callboard serve --join 10.0.0.1:7072`. If a node will not return, remove it: `callboard cluster remove 3`"},{"reason":"NODE_UNAVAILABLE","blocking":false,"nodeId":3,"text":"node 3 (10.0.0.3:7070) is down","advice":""}]},"nodes":[{"nodeId":1,"state":"up","role":"voter","address":"10.0.0.1:7070","peerAddress":"10.0.0.1:7072","version":"0.1.0","timeZones":"2026f","shardsOwned":30,"shardsLeaving":0,"shardsArriving":2,"renewedAgoMs":120,"leaseRemainingMs":1880,"viewVersion":41},{"nodeId":2,"state":"up","role":"leader","address":"10.0.0.2:7070","peerAddress":"10.0.0.2:7072","version":"0.1.0","timeZones":"2026a","shardsOwned":34,"shardsLeaving":2,"shardsArriving":0,"renewedAgoMs":120,"leaseRemainingMs":1880,"viewVersion":41},{"nodeId":3,"state":"down","role":"voter","address":"10.0.0.3:7070","peerAddress":"10.0.0.3:7072","version":"0.1.0","timeZones":"2026f","shardsOwned":0,"shardsLeaving":0,"shardsArriving":0,"renewedAgoMs":null,"leaseRemainingMs":null,"viewVersion":0}]}
         "#);
     }
 }

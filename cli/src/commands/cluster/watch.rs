@@ -60,8 +60,8 @@ pub(super) async fn run(connection: &Connection, global: &Global) -> Result<(), 
     let mut first = true;
     while let Some(message) = stream.next().await {
         let message = message?;
-        if let (true, Some(status)) = (first, message.status) {
-            printer.one(&Cluster::from(status))?;
+        if first {
+            printer.one(&Cluster::fetch(connection).await?)?;
             if global.output == Format::Table {
                 printer.text("\n")?;
             }
@@ -96,7 +96,7 @@ pub(super) async fn until(
         let request = WatchClusterStatusRequest {};
         let mut stream = connection.cluster().watch_cluster_status(request).await?.into_inner();
         while let Some(Ok(message)) = stream.next().await {
-            if message.status.is_some_and(|status| condition(&Cluster::from(status))) {
+            if message.status.is_some_and(|status| condition(&Cluster::new(status, None))) {
                 return Ok(());
             }
         }

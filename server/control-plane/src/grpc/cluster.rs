@@ -4,7 +4,7 @@
 //! leader directly.
 
 mod events;
-mod status;
+pub(crate) mod status;
 
 use std::{pin::Pin, sync::Arc, time::Duration};
 
@@ -16,7 +16,7 @@ use callboard_proto::control::v1::{
     WatchClusterStatusRequest, WatchClusterStatusResponse, cluster_service_server::ClusterService,
 };
 use callboard_transport::{auth::AuthContext, status::to_status};
-use callboard_types::{CallError, ClusterView, NodeId, Target, Tick};
+use callboard_types::{CallError, ClusterView, NodeId, Target};
 use futures::{Stream, StreamExt};
 use tonic::{Request, Response, Status};
 
@@ -48,11 +48,8 @@ impl Cluster {
 
     async fn status(&self, view: &ClusterView) -> GetClusterStatusResponse {
         let leases = self.handle.leases().await;
-        let held = self.handle.lease().is_valid_at(Tick::now());
-        let mut status = status::of(view, self.handle.cluster_version(), held, leases.as_deref());
-        for (shown, node) in status.nodes.iter_mut().zip(&view.nodes) {
-            shown.unresponsive = self.handle.is_unresponsive(node, leases.as_deref());
-        }
+        let mut status = self.handle.status_of(view, leases.as_deref());
+        status::count_shards(&mut status, view);
         status
     }
 

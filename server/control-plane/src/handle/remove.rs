@@ -23,9 +23,9 @@ impl Handle {
     /// the cluster no longer needs the node, which may be this one.
     ///
     /// # Errors
-    /// Fails if the node could not be drained in time, or if the other nodes could not continue without it. Can also
-    /// fail with [`ErrorKind::StoreUnavailable`]. After an error, the node may still be a member, and may still be
-    /// draining.
+    /// Fails if no node ever had this id, if the node could not be drained in time, or if the other nodes could not
+    /// continue without it. Can also fail with [`ErrorKind::StoreUnavailable`]. After an error, the node may still be a
+    /// member, and may still be draining.
     #[boxed]
     pub async fn remove_node(&self, node: NodeId, timeout: Duration) -> Result<(), CallError> {
         let view = self.proposer.publisher.current();
@@ -38,6 +38,13 @@ impl Handle {
         }
         let removal = async {
             self.proposer.propose(&Command::RemoveNode(RemoveNode { node })).await?;
+            // Check only now, because the proposal has brought the local state up to date.
+            if !self.proposer.replicated.read().machine.has_issued(node) {
+                let text = format!(
+                    "the cluster has never had a node {node}; `callboard cluster status` lists its nodes"
+                );
+                return Err(CallError::new(ErrorKind::InvalidArgument, text));
+            }
             self.until_out_of_group(node).await
         };
         tokio::select! {

@@ -44,6 +44,7 @@ pub(super) fn template(statement: Statement, is_galera: bool) -> Cow<'static, st
         Statement::SlotsShared => SLOTS_SHARED,
         Statement::SlotsExtend => SLOTS_EXTEND,
         Statement::ClusterRecord => CLUSTER_RECORD,
+        Statement::MetaSet => META_SET,
         Statement::Size => SIZE,
         Statement::InsertPacks(slot) => return spill(&spill_table(slot)).into(),
         Statement::FindPacks(slot) => return spilled(&spill_table(slot)).into(),
@@ -192,6 +193,9 @@ VALUES(holds_until))";
 
 const SIZE: &str = "\
 SELECT CAST(COALESCE(SUM(data_length + index_length), 0) AS SIGNED) FROM information_schema.tables WHERE table_schema = DATABASE()";
+
+const META_SET: &str = "\
+INSERT INTO store_meta (name, value) VALUES ($1, $2) ON DUPLICATE KEY UPDATE value = $2";
 
 const CLUSTER_RECORD: &str = "\
 INSERT INTO store_meta (name, value) VALUES ('cluster_id', $1) ON DUPLICATE KEY UPDATE name = name";

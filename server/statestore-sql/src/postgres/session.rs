@@ -65,6 +65,7 @@ pub(super) struct PgSession {
     /// The SQL that follows `begin` in a transaction that reads ranges.
     pub(super) range_settings: &'static str,
     pub(super) pooled: bool,
+    pub(super) occupies_pooler_slot: bool,
     pub(super) serializable: bool,
     pub(super) in_transaction: bool,
     /// The texts of the prepared single-statement commits.
@@ -139,6 +140,10 @@ impl Session for PgSession {
 
     fn timeline(&self) -> Option<Timeline> {
         self.timeline
+    }
+
+    fn occupies_pooler_slot(&self) -> bool {
+        self.occupies_pooler_slot
     }
 
     async fn confirm(&mut self) -> Result<(), Failure> {

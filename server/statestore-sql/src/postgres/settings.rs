@@ -20,6 +20,10 @@ const SETTINGS_QUERY: &str = "SELECT 'version', version(); SELECT name, setting 
 
 const STARTED: &str = "SELECT 'started', pg_postmaster_start_time()::text";
 
+/// Detects a pooler. The driver sends `DateStyle` when it logs in, so the server reports the source `client`. A pooler logs
+/// in by itself, and passes the client's settings on with SET, if at all.
+const LOGIN_SOURCE: &str = "SELECT 'source', source FROM pg_settings WHERE name = 'DateStyle'";
+
 const TIMELINE: &str = "SELECT 'system', system_identifier::text FROM pg_control_system(); \
     SELECT 'number', left(pg_walfile_name(pg_current_wal_insert_lsn()), 8)";
 
@@ -62,9 +66,12 @@ pub(super) async fn open(
     let limit = target.statement_timeout.as_millis().to_string();
     let mut settings = Vec::from(LIMITS.map(|name| (name, limit.as_str())));
     let (mut primary, mut timeline) = (0, None);
+    let mut occupies_pooler_slot = false;
     if !is_distributed {
         check(&facts, target.modes.storage_syncs)?;
         if target.is_first && !pooled {
+            let login = ServerSettings::new(&script(&mut connection, LOGIN_SOURCE).await?);
+            occupies_pooler_slot = login.get("source") != "client";
             check_own_session(&mut connection, options).await?;
         }
         settings.extend(PLANNER);
@@ -99,6 +106,7 @@ pub(super) async fn open(
         begin,
         range_settings: if is_distributed { "" } else { RANGE_SETTINGS },
         pooled,
+        occupies_pooler_slot,
         serializable,
         in_transaction: false,
         shapes: Vec::new(),

@@ -51,6 +51,7 @@ pub(super) fn text(statement: Statement, serializable: bool) -> Cow<'static, str
         Statement::SlotsShared => SLOTS_SHARED,
         Statement::SlotsExtend => SLOTS_EXTEND,
         Statement::ClusterRecord => CLUSTER_RECORD,
+        Statement::MetaSet => META_SET,
         // Querying the sizes of individual tables would wait for their locks.
         Statement::Size => "SELECT pg_database_size(current_database())",
         Statement::InsertPacks(slot) => return spill(&spill_table(slot)).into(),
@@ -227,6 +228,9 @@ SELECT slot, holds_until FROM spill_slot WHERE slot = ANY($1::int8[]) ORDER BY s
 const SLOTS_EXTEND: &str = "\
 INSERT INTO spill_slot AS o (slot, holds_until) SELECT s, e FROM unnest($1::int8[], $2::int8[]) AS w(s, e) ORDER BY s ON \
 CONFLICT (slot) DO UPDATE SET holds_until = greatest(o.holds_until, excluded.holds_until)";
+
+const META_SET: &str = "\
+INSERT INTO store_meta (name, value) VALUES ($1, $2) ON CONFLICT (name) DO UPDATE SET value = $2";
 
 const CLUSTER_RECORD: &str = "\
 INSERT INTO store_meta (name, value) VALUES ('cluster_id', $1) ON CONFLICT (name) DO NOTHING";

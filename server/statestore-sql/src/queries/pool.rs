@@ -21,8 +21,8 @@ use crate::{
     requests::Reply,
 };
 
-/// The maximum number of connections: one for each running query, one for log reads and one for maintenance.
-const CONNECTIONS_MAX: usize = limits::QUERIES_RUNNING_MAX + 2;
+/// The default maximum number of connections: one for each running query, one for log reads and one for maintenance.
+pub(crate) const CONNECTIONS_MAX: usize = limits::QUERIES_RUNNING_MAX + 2;
 /// How long an unused connection stays open.
 const IDLE_MAX: Duration = Duration::from_secs(60);
 /// How long a read may continue after its transaction was abandoned. Waiting briefly is cheaper than reconnecting.
@@ -51,13 +51,15 @@ pub(crate) struct Pool {
 }
 
 impl Pool {
-    /// Starts a pool on the current runtime. `create` must not connect yet. The task ends after all connections are closed.
+    /// Starts a pool of at most `size` connections on the current runtime. `create` must not connect yet. The task ends
+    /// after all connections are closed.
     pub(crate) fn start<C: QueryConnection>(
+        size: usize,
         create: impl Fn() -> C + Send + 'static,
     ) -> (Self, JoinHandle<()>) {
         let (waiting, queue) = mpsc::channel(QUEUE_CAPACITY);
         let (is_closed, closing) = watch::channel(false);
-        (Self { waiting, is_closed }, tokio::spawn(dispatch(create, queue, closing)))
+        (Self { waiting, is_closed }, tokio::spawn(dispatch(size, create, queue, closing)))
     }
 
     /// Waits for a free connection and begins a transaction.
@@ -80,6 +82,7 @@ async fn closed(closing: &mut watch::Receiver<bool>) {
 }
 
 async fn dispatch<C: QueryConnection>(
+    size: usize,
     create: impl Fn() -> C,
     mut queue: mpsc::Receiver<Reply<ReadTransaction>>,
     mut closing: watch::Receiver<bool>,
@@ -95,7 +98,7 @@ async fn dispatch<C: QueryConnection>(
             Some(ended) = running.join_next() => {
                 idle.extend(ended.ok().flatten().map(|connection| (connection, Instant::now() + IDLE_MAX)));
             }
-            Some(reply) = queue.recv(), if running.len() < CONNECTIONS_MAX => {
+            Some(reply) = queue.recv(), if running.len() < size => {
                 if !reply.is_closed() {
                     let connection = idle.pop_back().map_or_else(&create, |(connection, _)| connection);
                     running.spawn(run_transaction(connection, reply, closing.clone()));

@@ -170,6 +170,10 @@ impl Writer {
         let shards = shards(batch);
         let shards: BTreeSet<&ShardId> = shards.iter().collect();
         let fences = lock(&mut self.link, Statement::FencesShared, &shards).await?;
+        // A restore changes the versions of the fence rows, so the first commit after it is never a single statement.
+        if self.link.has_single_statement_commit() {
+            self.link.verify_mark().await?;
+        }
         Ok(fences.check_batch(batch))
     }
 

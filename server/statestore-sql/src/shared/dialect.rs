@@ -51,6 +51,11 @@ pub(crate) trait Session: Debug + Send {
         false
     }
 
+    /// Returns true if the connection goes through a pooler that reserves a server connection for it until it is closed.
+    fn occupies_pooler_slot(&self) -> bool {
+        false
+    }
+
     /// Waits until all data that is visible on the server is as durable as an acknowledged commit.
     async fn confirm(&mut self) -> Result<(), Failure>;
 

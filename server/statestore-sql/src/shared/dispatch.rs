@@ -112,6 +112,7 @@ fn reservation(job: &WriteRequest) -> Reservation {
         WriteRequest::Commit(batch, _) => batch.fences().map(|(shard, _)| Some(shard)).collect(),
         WriteRequest::Expire(_)
         | WriteRequest::BindCluster(..)
+        | WriteRequest::Mark(..)
         | WriteRequest::ForgetShards(..)
         | WriteRequest::InsertDeadLetters(..)
         | WriteRequest::DropDeadLetter(..)

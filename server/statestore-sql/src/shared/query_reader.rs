@@ -26,7 +26,8 @@ impl QueryConnection for QueryReader {
     const IS_CANCELLABLE: bool = true;
 
     async fn begin(&mut self) -> Result<(), Error> {
-        self.link.begin_as(Transaction::Snapshot).await.map_err(Failure::into_error)
+        self.link.begin_as(Transaction::Snapshot).await.map_err(Failure::into_error)?;
+        self.link.verify_mark().await.map_err(Failure::into_error)
     }
 
     async fn serve(&mut self, request: QueryRequest) {

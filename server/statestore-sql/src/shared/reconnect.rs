@@ -15,9 +15,12 @@ use super::{
     fence_versions::FenceVersion,
     rows::{Parameters, Row},
     server::{Server, Stage},
-    sql::Statement,
+    sql::{self, Statement},
 };
-use crate::plan::CommitPlan;
+use crate::{
+    marks::{MarkRecord, name_and_value},
+    plan::CommitPlan,
+};
 
 /// The maximum number of retries after conflicts. After that, the caller gets a "database is busy" error.
 const CONFLICTS_MAX: u32 = 24;
@@ -56,28 +59,56 @@ pub(super) async fn back_off(conflicts: u32) -> bool {
 pub(crate) struct ReconnectingSession {
     pub(super) server: Arc<Server>,
     session: Option<Box<dyn Session>>,
+    /// The stage for reconnecting.
+    stage: Stage,
+    /// The node's mark before the current transaction began. Its snapshot need not have a later one.
+    mark_at_begin: u64,
 }
 
 impl ReconnectingSession {
     /// Connects immediately, so that connection errors are reported at startup.
     pub(crate) async fn open(server: &Arc<Server>) -> Result<Self, Error> {
         let (session, _) = server.connect(Stage::Opening).await?;
-        Ok(Self { server: Arc::clone(server), session: Some(session) })
+        Ok(Self { session: Some(session), ..Self::lazy(server) })
     }
 
     /// Creates a session that connects when it is first used.
     pub(crate) fn lazy(server: &Arc<Server>) -> Self {
-        Self { server: Arc::clone(server), session: None }
+        Self { server: Arc::clone(server), session: None, stage: Stage::Running, mark_at_begin: 0 }
+    }
+
+    /// Like [`lazy`](Self::lazy), but the session stays usable after a restore of the database.
+    pub(crate) fn for_monitoring(server: &Arc<Server>) -> Self {
+        Self { stage: Stage::Monitoring, ..Self::lazy(server) }
+    }
+
+    /// Reads the record with the mark in the row `name`.
+    pub(crate) async fn read_mark(&mut self, name: &str) -> Result<MarkRecord, Failure> {
+        let rows = self.rows(sql::MARK, Parameters::default().and(name)).await?;
+        Ok(MarkRecord::decode(rows.iter().map(name_and_value))?)
+    }
+
+    /// Checks that the open transaction sees this cluster's database, with all of this node's commits.
+    pub(crate) async fn verify_mark(&mut self) -> Result<(), Failure> {
+        if self.stage == Stage::Monitoring || !self.server.marks.is_tracking() {
+            return Ok(());
+        }
+        let row = self.server.marks.own_row();
+        let record = self.read_mark(&row).await?;
+        Ok(self.server.marks.verify(self.mark_at_begin, &record)?)
     }
 
     /// Connects unless there is a connection to the current primary. Returns true if an existing connection is reused,
     /// in which case it may turn out to be dead.
     pub(crate) async fn ready(&mut self) -> Result<bool, Failure> {
+        if self.stage != Stage::Monitoring {
+            self.server.marks.check_open()?;
+        }
         self.session.take_if(|session| !self.server.is_current(&**session));
         if self.session.is_some() {
             return Ok(true);
         }
-        self.session = Some(Box::pin(self.server.connect(Stage::Running)).await?.0);
+        self.session = Some(Box::pin(self.server.connect(self.stage)).await?.0);
         Ok(false)
     }
 
@@ -88,6 +119,7 @@ impl ReconnectingSession {
 
     /// Opens a transaction, on a new connection if the old one turns out to be dead.
     pub(crate) async fn begin_as(&mut self, kind: Transaction) -> Result<(), Failure> {
+        self.mark_at_begin = self.server.marks.known();
         loop {
             let used = self.ready().await?;
             let answer = timeout(self.server.response_timeout(), self.session()?.begin(kind)).await;

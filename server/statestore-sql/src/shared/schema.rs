@@ -13,15 +13,16 @@ use crate::postgres::NO_TIME_LIMITS_IN_TRANSACTION;
 const OWN_DATABASE: &str = "Give Callboard a database of its own";
 
 impl Server {
-    /// Verifies the server and migrates its schema.
-    pub(crate) async fn prepare(&self) -> Result<(), Error> {
+    /// Verifies the server and migrates its schema. Returns true if each connection occupies a slot of a pooler.
+    pub(crate) async fn prepare(&self) -> Result<bool, Error> {
         let (mut guard, target) = self.connect(Stage::First).await?;
         let pool = self.pool(&target).await?;
         let prepared = self.migrate_locked(&pool, &mut *guard).await;
         let _closed = pool.close().await;
+        let is_behind_pooler = guard.occupies_pooler_slot();
         // Closing the session releases the lock, even if the response is lost.
         guard.close().await;
-        prepared
+        prepared.map(|()| is_behind_pooler)
     }
 
     async fn migrate_locked(

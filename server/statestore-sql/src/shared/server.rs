@@ -2,7 +2,7 @@
 
 use std::{
     sync::{
-        Mutex, MutexGuard, OnceLock,
+        Arc, Mutex, MutexGuard, OnceLock,
         atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering},
     },
     time::Duration,
@@ -22,7 +22,11 @@ use super::{
     rows::Parameters,
     socket, sql,
 };
-use crate::{columns::Columns, metric_names, requests::wrong_cluster};
+use crate::{
+    marks::{MarkRecord, Marks, name_and_value},
+    metric_names,
+    requests::wrong_cluster,
+};
 
 /// How long to wait for one host before also trying the next. A machine that is powered off never responds.
 const HEAD_START: Duration = Duration::from_millis(400);
@@ -40,6 +44,14 @@ pub(crate) enum Stage {
     /// The store is open. All connection errors are then transient: a rejected login or a missing database probably
     /// means that maintenance is in progress.
     Running,
+    /// Like `Running`, but the connection may reach a database that was restored or belongs to another cluster.
+    Monitoring,
+}
+
+impl Stage {
+    fn is_open(self) -> bool {
+        matches!(self, Self::Running | Self::Monitoring)
+    }
 }
 
 /// A shared database: its hosts, its current primary, and the timeouts for using it.
@@ -49,6 +61,7 @@ pub(crate) struct Server {
     pub(super) dialect: &'static dyn Dialect,
     /// The cluster that the store was bound to.
     pub(super) cluster: OnceLock<String>,
+    pub(super) marks: Arc<Marks>,
     /// The host of the newest connection, which is tried first.
     host: AtomicUsize,
     /// The id of the primary that the newest connection reached.
@@ -87,6 +100,7 @@ impl Server {
             address,
             dialect,
             cluster: OnceLock::new(),
+            marks: Arc::default(),
             host: AtomicUsize::new(0),
             primary: AtomicU64::new(0),
             timeline: Mutex::default(),
@@ -156,7 +170,7 @@ impl Server {
     fn record_primary(&self, host: usize, session: &dyn Session, stage: Stage) {
         socket::tune(self.address.port(host), self.lease);
         self.primary.store(session.primary(), Ordering::Relaxed);
-        if self.host.swap(host, Ordering::Relaxed) != host && stage == Stage::Running {
+        if self.host.swap(host, Ordering::Relaxed) != host && stage.is_open() {
             let host = &self.address.hosts[host];
             tracing::warn!(%host, "the store switched to another database host");
             metrics::counter!(metric_names::HOST_CHANGES_TOTAL).increment(1);
@@ -164,7 +178,7 @@ impl Server {
     }
 
     async fn attempt(&self, host: usize, stage: Stage) -> (usize, Result<Connected, ConnectError>) {
-        let least = if stage == Stage::Running { CONNECT_WAIT_MIN } else { OPENING_WAIT };
+        let least = if stage.is_open() { CONNECT_WAIT_MIN } else { OPENING_WAIT };
         let wait = self.lease.max(least);
         let attempt = async {
             let logged_in = timeout(wait, self.log_in(host, stage)).await;
@@ -173,9 +187,8 @@ impl Server {
             if stage != Stage::First {
                 let unconfirmed =
                     "a commit was not confirmed; check that the synchronous standby is connected";
-                let trusted = timeout(wait, self.verify_session(&mut *session)).await;
+                let trusted = timeout(wait, self.verify_session(&mut *session, stage)).await;
                 trusted.map_err(|_| ConnectError::Unavailable(unconfirmed.into()))??;
-                session.timeline().map_or(Ok(()), |timeline| self.check_timeline(timeline))?;
             }
             Ok((session, target))
         };
@@ -221,15 +234,29 @@ impl Server {
         }
     }
 
-    /// Checks that the session's data belongs to this cluster, and that a failover cannot roll it back.
-    async fn verify_session(&self, session: &mut dyn Session) -> Result<(), Failure> {
+    /// Checks that the session's data belongs to this cluster, that it has this node's commits, and that a failover cannot
+    /// roll it back.
+    async fn verify_session(
+        &self,
+        session: &mut dyn Session,
+        stage: Stage,
+    ) -> Result<(), ConnectError> {
         session.confirm().await?;
-        let Some(ours) = self.cluster.get() else { return Ok(()) };
-        let rows = session.run(sql::CLUSTER, &Parameters::default()).await?;
-        match rows.first().map_or(Ok("nobody"), |row| row.text(0))? {
-            stored if stored == ours => Ok(()),
-            stored => Err(wrong_cluster("it", stored, ours).into()),
-        }
+        // Check the timeline before the mark, because a former primary would look like a restored database.
+        session.timeline().map_or(Ok(()), |timeline| self.check_timeline(timeline))?;
+        let Some(ours) = self.cluster.get().filter(|_| stage != Stage::Monitoring) else {
+            return Ok(());
+        };
+        let known = self.marks.known();
+        let row = self.marks.own_row();
+        let rows = session.run(sql::MARK, &Parameters::default().and(row.as_str())).await?;
+        let verified = MarkRecord::decode(rows.iter().map(name_and_value)).and_then(|record| {
+            match record.cluster.as_deref().unwrap_or("nobody") {
+                stored if stored != ours => Err(wrong_cluster("it", stored, ours)),
+                _ => self.marks.verify(known, &record),
+            }
+        });
+        Ok(verified.map_err(Failure::from)?)
     }
 
     /// Rejects a host whose timeline is older than one that this node has used. A former primary that was restarted
@@ -266,7 +293,7 @@ impl Server {
             ConnectError::Unavailable(_) => false,
         };
         match failed {
-            _ if stage == Stage::Running => {
+            _ if stage.is_open() => {
                 Error::Unavailable(format!("no database host accepts writes: {text}"))
             }
             _ if !failed.iter().any(lasts) => Error::Unavailable(text),

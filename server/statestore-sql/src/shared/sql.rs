@@ -84,6 +84,8 @@ pub(crate) enum Statement {
     EmptySpillTable(usize),
     /// Records the cluster id unless one is already recorded. Parameter: the id.
     ClusterRecord,
+    /// Inserts or replaces a row of `store_meta`. Parameters: name, value.
+    MetaSet,
     /// Returns the size of the database in bytes.
     Size,
     /// A statement for indexes or logs.
@@ -104,6 +106,10 @@ pub(crate) const LOW_WATER: Statement = Standard("SELECT min(low_water) FROM sha
 /// Reads the recorded cluster id.
 pub(crate) const CLUSTER: Statement =
     Standard("SELECT value FROM store_meta WHERE name = 'cluster_id'");
+
+/// Reads the names and values of a `MarkRecord`. Parameter: the name of the mark's row.
+pub(crate) const MARK: Statement =
+    Standard("SELECT name, value FROM store_meta WHERE name IN ('cluster_id', 'restored_at', $1)");
 
 /// Lists the actors of one type in key order, starting after a key. Parameters: system, type, key, limit.
 pub(crate) const LIST_AFTER: Statement = Standard(

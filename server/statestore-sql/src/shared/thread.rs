@@ -58,19 +58,25 @@ async fn run(
 type Parts = (Vec<JoinHandle<()>>, watch::Sender<bool>, SqlStore);
 
 async fn open(options: &SharedOptions, server: Arc<Server>) -> Result<Parts, Error> {
-    Box::pin(server.prepare()).await?;
+    let is_behind_pooler = Box::pin(server.prepare()).await?;
+    let connections = options.connections(is_behind_pooler);
+    tracing::debug!(?connections, is_behind_pooler, "connecting to the database");
     let health = Arc::new(Health::default());
     let ring = Arc::new(Ring::new(options.outcome_window));
-    let mut writers = Vec::with_capacity(options.writers);
-    for _ in 0..options.writers {
+    let mut writers = Vec::with_capacity(connections.writers);
+    for _ in 0..connections.writers {
         writers.push(Writer::open(&server, &ring, &health).await?);
     }
-    let mut links = Vec::with_capacity(options.readers);
-    for _ in 0..options.readers {
+    let mut links = Vec::with_capacity(connections.readers);
+    for _ in 0..connections.readers {
         links.push(ReconnectingSession::open(&server).await?);
     }
     let (writer, jobs) = mpsc::channel::<WriteRequest>(QUEUE_CAPACITY);
     let mut tasks = vec![tokio::spawn(Dispatcher::new(writers, Arc::clone(&health)).run(jobs))];
+    let (monitor, steps) = mpsc::channel::<WriteRequest>(QUEUE_CAPACITY);
+    let monitoring = vec![Writer::for_monitoring(&server, &ring)];
+    tasks.push(tokio::spawn(Dispatcher::new(monitoring, Arc::clone(&health)).run(steps)));
+    let marks = Arc::clone(&server.marks);
     let mut readers = vec![];
     for link in links {
         let (ask, asked) = mpsc::channel::<ReadRequest>(QUEUE_CAPACITY);
@@ -78,13 +84,16 @@ async fn open(options: &SharedOptions, server: Arc<Server>) -> Result<Parts, Err
         tasks.push(tokio::spawn(reader.run(asked)));
         readers.push(ask);
     }
-    let (queries, pool) =
-        Pool::start(move || QueryReader { link: ReconnectingSession::lazy(&server) });
+    let (queries, pool) = Pool::start(connections.queries, move || QueryReader {
+        link: ReconnectingSession::lazy(&server),
+    });
     tasks.push(pool);
     let (ended, has_ended) = watch::channel(false);
     let store = SqlStore {
         writer,
-        write_partitions: options.writers,
+        monitor,
+        marks,
+        write_partitions: connections.writers,
         readers,
         next_reader: AtomicUsize::new(0),
         queries,

@@ -20,6 +20,7 @@ use crate::{
     columns::Columns,
     dump::UNFINISHED,
     health::Health,
+    marks::{MarkRecord, MarkStep},
     requests::{Reply, WriteRequest, wrong_cluster},
     ring::Ring,
 };
@@ -49,6 +50,17 @@ impl Writer {
         })
     }
 
+    /// Creates the writer for the requests of `marks.rs`. It connects when it is first used, and its errors never fail
+    /// the store.
+    pub(crate) fn for_monitoring(server: &Arc<Server>, ring: &Arc<Ring>) -> Self {
+        Self {
+            link: ReconnectingSession::for_monitoring(server),
+            ring: Arc::clone(ring),
+            slots: [0; SPILL_TABLES],
+            health: Arc::default(),
+        }
+    }
+
     /// Runs one request.
     pub(crate) async fn run(&mut self, job: WriteRequest) {
         match job {
@@ -76,6 +88,13 @@ impl Writer {
             }
             WriteRequest::BindCluster(cluster, reply) => {
                 let done = retry_on_conflict!(self.bind_cluster(&cluster));
+                self.respond(reply, done);
+            }
+            WriteRequest::Mark(step, reply) => {
+                let done = retry_on_conflict!(async {
+                    let work = self.mark(&step).await;
+                    self.finish(work).await
+                });
                 self.respond(reply, done);
             }
             WriteRequest::ForgetShards(system, actor_type, reply) => {
@@ -132,7 +151,13 @@ impl Writer {
 
     /// Commits if `work` succeeded, and rolls back otherwise. Use this only for idempotent work, because the caller
     /// retries if the response to COMMIT is lost.
+    ///
+    /// Nothing is committed to a database that was restored, or that a recovery has given to another cluster.
     pub(super) async fn finish<T>(&mut self, work: Result<T, Failure>) -> Result<T, Failure> {
+        let work = match work {
+            Ok(done) => self.link.verify_mark().await.map(|()| done),
+            failed => failed,
+        };
         match work {
             Ok(done) => match self.link.commit().await {
                 Ok(()) => Ok(done),
@@ -167,6 +192,18 @@ impl Writer {
         };
         let dropped = dropped.await;
         self.finish(dropped).await
+    }
+
+    async fn mark(&mut self, step: &MarkStep) -> Result<MarkRecord, Failure> {
+        let marks = Arc::clone(&self.link.server.marks);
+        let known = marks.known();
+        self.link.begin().await?;
+        let mut record = self.link.read_mark(&marks.row_for(step)).await?;
+        for (name, value) in marks.apply(step, known, &mut record) {
+            let row = Parameters::default().and(name.as_str()).and(value.as_str());
+            self.link.rows(Statement::MetaSet, row).await?;
+        }
+        Ok(record)
     }
 
     async fn bind_cluster(&mut self, cluster: &str) -> Result<(), Failure> {

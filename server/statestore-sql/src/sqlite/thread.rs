@@ -17,7 +17,7 @@ use crate::{
     QUEUE_CAPACITY, SqlStore, SqliteOptions,
     health::Health,
     own_thread,
-    queries::Pool,
+    queries::{CONNECTIONS_MAX, Pool},
     ring::Ring,
     sqlite::{
         checkpoint::Checkpointer,
@@ -114,17 +114,20 @@ async fn open(options: &SqliteOptions) -> Result<(Threads, SqlStore), Error> {
         read_queues.push(queue);
         running.push(spawn(&format!("store-reader-{number}"), move || reader.run(requests))?);
     }
-    let (queries, query_pool) = Pool::start({
+    let (queries, query_pool) = Pool::start(CONNECTIONS_MAX, {
         let (data_dir, options) = (Arc::clone(&data_dir), Arc::new(options.clone()));
         let gate = checkpoints.read_gates();
         move || QueryReader::new(&data_dir, &options, gate())
     });
     let (jobs, requests) = mpsc::channel(QUEUE_CAPACITY);
-    let writer = Writer::new(database, checkpoints, Arc::clone(&health));
+    let marks = Arc::default();
+    let writer = Writer::new(database, checkpoints, Arc::clone(&health), Arc::clone(&marks));
     running.push(spawn("store-writer", move || writer.run(requests))?);
     let (ended, has_ended) = watch::channel(false);
     let threads = Threads { running, query_pool, data_dir, ended };
     let store = SqlStore {
+        monitor: jobs.clone(),
+        marks,
         writer: jobs,
         write_partitions: 1,
         readers: read_queues,

@@ -13,6 +13,7 @@ use tokio::sync::mpsc;
 
 use crate::{
     health::Health,
+    marks::Marks,
     metric_names,
     requests::{Reply, WriteRequest},
     sqlite::{
@@ -46,11 +47,17 @@ pub(crate) struct Writer {
     checkpoints: Checkpoints,
     shrinker: Shrinker,
     health: Arc<Health>,
+    marks: Arc<Marks>,
 }
 
 impl Writer {
-    pub(crate) fn new(database: Database, checkpoints: Checkpoints, health: Arc<Health>) -> Self {
-        Self { database, checkpoints, shrinker: Shrinker::new(Tick::now()), health }
+    pub(crate) fn new(
+        database: Database,
+        checkpoints: Checkpoints,
+        health: Arc<Health>,
+        marks: Arc<Marks>,
+    ) -> Self {
+        Self { database, checkpoints, shrinker: Shrinker::new(Tick::now()), health, marks }
     }
 
     /// Runs requests until the store is closed or all senders are dropped, and returns the connection.
@@ -105,6 +112,10 @@ impl Writer {
             WriteRequest::Expire(reply) => self.respond(reply, Database::expire),
             WriteRequest::BindCluster(cluster, reply) => {
                 self.respond(reply, |db| db.bind_cluster(&cluster));
+            }
+            WriteRequest::Mark(step, reply) => {
+                let marks = Arc::clone(&self.marks);
+                self.respond(reply, |db| db.mark(&marks, &step));
             }
             WriteRequest::ForgetShards(system, actor_type, reply) => {
                 self.respond(reply, |db| db.forget_shards(&system, &actor_type));

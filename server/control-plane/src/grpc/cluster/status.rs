@@ -16,32 +16,27 @@ struct ShardCounts {
     arriving: u32,
 }
 
-/// Builds the status. `leases` is the leader's reply, if it responded.
-pub(super) fn of(
+/// Builds the status without shard counts. `leases` is the leader's reply, if it responded.
+pub(crate) fn of(
     view: &ClusterView,
     cluster_version: u32,
     lease_held: bool,
     leases: Option<&[NodeLease]>,
 ) -> GetClusterStatusResponse {
-    let shards = shards(view);
     let nodes = view.nodes.iter().map(|node| {
-        let counted = shards.get(&node.id).copied().unwrap_or_default();
         let lease = leases.into_iter().flatten().find(|lease| lease.node_id == node.id.0);
         Node {
             node_id: node.id.0,
             address: node.address.clone(),
             voter: node.voter,
-            shards_owned: counted.owned,
             state: state(node.state).into(),
             peer_address: node.peer_address.clone(),
             version: lease.map(|lease| lease.version.clone()).unwrap_or_default(),
             time_zones: lease.map(|lease| lease.time_zones.clone()).unwrap_or_default(),
-            shards_leaving: counted.leaving,
-            shards_arriving: counted.arriving,
             renewed_ago_ms: lease.and_then(|lease| lease.renewed_ago_ms),
             lease_remaining_ms: lease.map(|lease| lease.remaining_ms),
             view_version: lease.map(|lease| lease.view_version).unwrap_or_default(),
-            unresponsive: false,
+            ..Node::default()
         }
     });
     GetClusterStatusResponse {
@@ -54,6 +49,17 @@ pub(super) fn of(
         cluster_version,
         lease_held,
         leader_answered: leases.is_some(),
+    }
+}
+
+/// Adds the shard counts to a status.
+pub(crate) fn count_shards(status: &mut GetClusterStatusResponse, view: &ClusterView) {
+    let shards = shards(view);
+    for node in &mut status.nodes {
+        let counted = shards.get(&NodeId(node.node_id)).copied().unwrap_or_default();
+        node.shards_owned = counted.owned;
+        node.shards_leaving = counted.leaving;
+        node.shards_arriving = counted.arriving;
     }
 }
 
@@ -124,8 +130,10 @@ mod tests {
             view_version: 8,
             version: "0.1.0".into(),
             time_zones: "2026f".into(),
+            store_failure: String::new(),
         };
-        let status = of(&view, 2, true, Some(&[lease]));
+        let mut status = of(&view, 2, true, Some(&[lease]));
+        count_shards(&mut status, &view);
         assert_eq!((status.node_id, status.leader_id, status.term), (1, 2, 3));
         assert_eq!((status.cluster_id.as_str(), status.view_version), ("c", 9));
         assert!(status.lease_held && status.leader_answered);

@@ -113,14 +113,16 @@ fn a_lost_control_plane_comes_back_from_a_backup_above_every_stored_epoch() {
     drop(nodes);
 
     let shard = |number| ShardId { system: "default".into(), actor_type: "Counter".into(), number };
+    let successor = crate::recover::successor_id(&lost);
+    assert_ne!(successor, lost);
     let recover = FirstStart::Recover {
-        cluster_id: lost.clone(),
+        cluster_id: successor.clone(),
         backup: Some(backup),
         epochs: vec![(shard(0), Epoch(70)), (shard(1), Epoch(1))],
     };
     let recovered = start_together(vec![prepare(recover, |_| {})]);
     let view = recovered[0].handle.view().borrow().clone();
-    assert_eq!(view.cluster_id, lost, "the state store records this cluster id");
+    assert_eq!(view.cluster_id, successor);
     assert!(view.has_system("shop"));
     let access = recovered[0].handle.access_rules().get();
     assert!(access.rules().any(|known| **known == rule), "access rules are restored");

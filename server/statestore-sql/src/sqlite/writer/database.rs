@@ -13,6 +13,7 @@ use crate::{
     columns::Columns,
     counter::signed,
     fences::{Changes, Fences},
+    marks::{MarkRecord, MarkStep, Marks, name_and_value},
     plan::CommitPlan,
     requests::wrong_cluster,
     ring::Ring,
@@ -31,6 +32,9 @@ const SLOTS: &str = "SELECT \"slot\", \"holds_until\" FROM \"spill_slot\"";
 const RECORD_CLUSTER: &str = "INSERT INTO \"store_meta\" (\"name\", \"value\") VALUES ('cluster_id', ?) \
                               ON CONFLICT (\"name\") DO NOTHING";
 const CLUSTER: &str = "SELECT \"value\" FROM \"store_meta\" WHERE \"name\" = 'cluster_id'";
+const MARK: &str = "SELECT \"name\", \"value\" FROM \"store_meta\" WHERE \"name\" IN ('cluster_id', 'restored_at', ?)";
+const SET_META: &str = "INSERT INTO \"store_meta\" (\"name\", \"value\") VALUES (?, ?) \
+                        ON CONFLICT (\"name\") DO UPDATE SET \"value\" = excluded.\"value\"";
 
 /// Returns the recorded cluster id.
 pub(crate) fn cluster_id(connection: &StoreConnection) -> Result<Option<String>, Error> {
@@ -183,6 +187,18 @@ impl Database {
 
     pub(super) fn drop_dead_letter(&self, id: &str) -> Result<bool, Error> {
         self.write(|connection| Ok(connection.execute(Flow::DropDeadLetter, [id])? > 0))
+    }
+
+    pub(super) fn mark(&self, marks: &Marks, step: &MarkStep) -> Result<MarkRecord, Error> {
+        self.write(|connection| {
+            let row = [marks.row_for(step)];
+            let rows = connection.prepare(MARK)?.rows(row, |row| name_and_value(row))?;
+            let mut record = MarkRecord::decode(rows.into_iter().map(Ok))?;
+            for row in marks.apply(step, marks.known(), &mut record) {
+                connection.execute(SET_META, row)?;
+            }
+            Ok(record)
+        })
     }
 
     pub(super) fn bind_cluster(&self, cluster: &str) -> Result<(), Error> {

@@ -1,0 +1,91 @@
+//! The health report in the output of `callboard cluster status`.
+
+use callboard_proto::control::v1::{GetClusterStatusResponse, HealthProblem, HealthReport};
+use callboard_server::health::{self, Observations, Reason};
+use serde::Serialize;
+
+/// The problems whose advice concerns the cluster's voters.
+const OF_VOTERS: [Reason; 5] = [
+    Reason::NoMajority,
+    Reason::NoLease,
+    Reason::LeaderUnconfirmed,
+    Reason::NoFaultTolerance,
+    Reason::AwaitingVoters,
+];
+
+/// A health report in its output form.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct Health {
+    ready: bool,
+    /// `None` if the node is too old to report on its database.
+    database_available: Option<bool>,
+    problems: Vec<Problem>,
+    #[serde(skip)]
+    report: HealthReport,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Problem {
+    reason: String,
+    blocking: bool,
+    node_id: u64,
+    text: String,
+    advice: String,
+}
+
+impl Health {
+    /// Converts a node's report. For a node that is too old to send one, builds the report from the status.
+    pub(super) fn new(report: Option<HealthReport>, status: &GetClusterStatusResponse) -> Self {
+        let database_available = report.as_ref().map(|report| report.database_available);
+        let report = report.unwrap_or_else(|| health::assess(status, &Observations::default()));
+        let convert = |HealthProblem { reason, blocking, node_id, text, advice }| Problem {
+            reason,
+            blocking,
+            node_id,
+            text,
+            advice,
+        };
+        let problems = report.problems.iter().cloned().map(convert).collect();
+        Self { ready: report.ready, database_available, problems, report }
+    }
+
+    pub(super) fn losses_tolerated(&self) -> u32 {
+        self.report.losses_tolerated
+    }
+
+    /// Returns the advice for a cluster that tolerates no failure, or an empty text.
+    pub(super) fn voter_advice(&self) -> String {
+        let problem = OF_VOTERS.iter().find_map(|reason| reason.find(&self.report));
+        problem.map(|problem| problem.advice.clone()).unwrap_or_default()
+    }
+
+    /// Returns the rows that describe the report. A single node gets no row for its fault tolerance.
+    pub(super) fn rows(&self, nodes: usize) -> Vec<(&'static str, String)> {
+        let database = match self.database_available {
+            Some(true) => "available",
+            Some(false) => "unavailable",
+            None => "not reported by this node's version",
+        };
+        let summary = if self.ready { "ready" } else { "not ready" };
+        let mut rows = vec![("health", summary.to_owned()), ("database", database.to_owned())];
+        rows.extend((nodes > 1).then(|| ("tolerates", self.tolerance())));
+        for Problem { blocking, text, advice, .. } in &self.problems {
+            rows.push((if *blocking { "problem" } else { "warning" }, text.clone()));
+            rows.extend((!advice.is_empty()).then(|| ("advice", advice.clone())));
+        }
+        rows
+    }
+
+    fn tolerance(&self) -> String {
+        let has = |reason: Reason| reason.find(&self.report).is_some();
+        match self.report.losses_tolerated {
+            0 if has(Reason::NoMajority) => "nothing: this node cannot reach a majority".to_owned(),
+            0 if has(Reason::NoLease) || has(Reason::LeaderUnconfirmed) => "unknown".to_owned(),
+            0 => "no loss".to_owned(),
+            1 => "the loss of any node".to_owned(),
+            losses => format!("the loss of any {losses} nodes"),
+        }
+    }
+}
