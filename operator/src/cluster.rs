@@ -14,8 +14,9 @@ use std::{
 use callboard::{
     ClientOptions, Code, Connection, Transport,
     proto::control::v1::{
-        GetClusterStatusRequest, GetClusterStatusResponse, GetDemandRequest,
-        cluster_service_client::ClusterServiceClient, demand_service_client::DemandServiceClient,
+        GetClusterStatusRequest, GetClusterStatusResponse, GetDemandRequest, GetHealthRequest,
+        HealthReport, cluster_service_client::ClusterServiceClient,
+        demand_service_client::DemandServiceClient, node_service_client::NodeServiceClient,
     },
     raw::{Channel, Client},
 };
@@ -24,6 +25,7 @@ use tokio::sync::watch;
 use tonic::{Response, Status};
 
 use crate::{
+    clock::{self, Time},
     context::Key,
     demand::Demand,
     kubernetes::secret::Secret,
@@ -36,6 +38,8 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 const POLL_INTERVAL: Duration = Duration::from_millis(400);
 /// How many polls an unchanged kind of error keeps its message.
 const ERROR_REFRESH_POLLS: u64 = 10;
+/// How long nodes without a health report are not asked again. Each request adds a line to their audit log.
+const HEALTH_RETRY_DELAY: Duration = Duration::from_secs(120);
 const DEMAND_BYTES_MAX: usize = 64 << 20;
 
 /// The last result of polling, or `None` before the first.
@@ -66,6 +70,7 @@ impl Clusters {
             let cluster = Arc::new(Cluster {
                 url: addresses.url(),
                 accepted_id: Mutex::default(),
+                health_due_at: Mutex::default(),
                 link,
                 keys: Mutex::default(),
                 samples: watch::Sender::new(None),
@@ -91,6 +96,7 @@ pub(crate) struct Cluster {
     pub(crate) url: String,
     /// The id in the ActorSystem's status. No other cluster gets API keys.
     pub(crate) accepted_id: Mutex<Option<String>>,
+    health_due_at: Mutex<Time>,
     link: Mutex<Link>,
     keys: Mutex<keys::KeyList>,
     samples: watch::Sender<Sample>,
@@ -127,6 +133,23 @@ impl Cluster {
             ClusterServiceClient::new(channel).get_cluster_status(request).await
         });
         Ok(status.await?)
+    }
+
+    /// Returns a node's health report, or `None` if the node's release has none.
+    pub(crate) async fn health(&self) -> Result<Option<HealthReport>> {
+        if clock::now() < *self.health_due_at.lock() {
+            return Ok(None);
+        }
+        let answer = self.rpc(GetHealthRequest {}, |channel, request| async move {
+            NodeServiceClient::new(channel).get_health(request).await
+        });
+        match answer.await {
+            Err(error) if error.code() == Code::Unimplemented => {
+                *self.health_due_at.lock() = clock::now() + HEALTH_RETRY_DELAY;
+                Ok(None)
+            }
+            answer => Ok(answer?.health),
+        }
     }
 
     /// Fails if the nodes belong to a cluster that the ActorSystem has not accepted.

@@ -90,7 +90,12 @@ impl Nodes<'_> {
             None => Step::Wait(progress("waiting for the StatefulSet controller")),
         };
         let action = match step {
-            Step::Done => return self.layout.check_storage_class(claims),
+            Step::Done => {
+                if size > 0 {
+                    diagnosis::check_health(self.cluster).await?;
+                }
+                return self.layout.check_storage_class(claims);
+            }
             Step::Wait(problem) => {
                 self.layout.check_storage_class(claims)?;
                 let problem = self.identity.explain_crash(problem);
