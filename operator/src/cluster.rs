@@ -13,7 +13,11 @@ use std::{
 
 use callboard::{
     ClientOptions, Code, Connection, Transport,
-    proto::control::v1::{GetDemandRequest, demand_service_client::DemandServiceClient},
+    proto::control::v1::{
+        GetClusterStatusRequest, GetClusterStatusResponse, GetDemandRequest, GetHealthRequest,
+        HealthReport, cluster_service_client::ClusterServiceClient,
+        demand_service_client::DemandServiceClient, node_service_client::NodeServiceClient,
+    },
     raw::{Channel, Client},
 };
 use parking_lot::Mutex;
@@ -21,6 +25,7 @@ use tokio::sync::watch;
 use tonic::{Response, Status};
 
 use crate::{
+    clock::{self, Time},
     context::Key,
     demand::Demand,
     kubernetes::secret::Secret,
@@ -33,6 +38,8 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 const POLL_INTERVAL: Duration = Duration::from_millis(400);
 /// How many polls an unchanged kind of error keeps its message.
 const ERROR_REFRESH_POLLS: u64 = 10;
+/// How long nodes without a health report are not asked again. Each request adds a line to their audit log.
+const HEALTH_RETRY_DELAY: Duration = Duration::from_secs(120);
 const DEMAND_BYTES_MAX: usize = 64 << 20;
 
 /// The last result of polling, or `None` before the first.
@@ -62,6 +69,8 @@ impl Clusters {
                 Mutex::new(Link { ca: ca.to_owned(), tokens: tokens.clone(), ..Link::default() });
             let cluster = Arc::new(Cluster {
                 url: addresses.url(),
+                accepted_id: Mutex::default(),
+                health_due_at: Mutex::default(),
                 link,
                 keys: Mutex::default(),
                 samples: watch::Sender::new(None),
@@ -85,6 +94,9 @@ impl Clusters {
 
 pub(crate) struct Cluster {
     pub(crate) url: String,
+    /// The id in the ActorSystem's status. No other cluster gets API keys.
+    pub(crate) accepted_id: Mutex<Option<String>>,
+    health_due_at: Mutex<Time>,
     link: Mutex<Link>,
     keys: Mutex<keys::KeyList>,
     samples: watch::Sender<Sample>,
@@ -114,6 +126,41 @@ impl Cluster {
         let sample = self.samples().wait_for(Option::is_some).await.ok().and_then(|it| it.clone());
         sample
             .unwrap_or_else(|| Err(Problem::new("NodesUnreachable", "the ActorSystem was deleted")))
+    }
+
+    pub(crate) async fn status(&self) -> Result<GetClusterStatusResponse> {
+        let status = self.rpc(GetClusterStatusRequest {}, |channel, request| async move {
+            ClusterServiceClient::new(channel).get_cluster_status(request).await
+        });
+        Ok(status.await?)
+    }
+
+    /// Returns a node's health report, or `None` if the node's release has none.
+    pub(crate) async fn health(&self) -> Result<Option<HealthReport>> {
+        if clock::now() < *self.health_due_at.lock() {
+            return Ok(None);
+        }
+        let answer = self.rpc(GetHealthRequest {}, |channel, request| async move {
+            NodeServiceClient::new(channel).get_health(request).await
+        });
+        match answer.await {
+            Err(error) if error.code() == Code::Unimplemented => {
+                *self.health_due_at.lock() = clock::now() + HEALTH_RETRY_DELAY;
+                Ok(None)
+            }
+            answer => Ok(answer?.health),
+        }
+    }
+
+    /// Fails if the nodes belong to a cluster that the ActorSystem has not accepted.
+    async fn check_accepted(&self) -> Result<()> {
+        let id = self.status().await?.cluster_id;
+        if self.accepted_id.lock().as_ref() == Some(&id) {
+            return Ok(());
+        }
+        let message =
+            format!("the nodes belong to cluster {id}, which the ActorSystem has not accepted");
+        Err(Problem::progress("WaitingForActorSystem", message))
     }
 
     /// Calls a method of a generated gRPC client.
