@@ -38,9 +38,14 @@ pub async fn restore(config: &Config, path: &Path) -> Result<Recovered, Error> {
     let store = node::open_store(config).await?;
     let finish = async {
         let successor = successor_id(&cluster_id);
-        let recovered =
-            recover::create_control_plane(config, Some(control), cluster_id, successor, &store)
-                .await?;
+        let recovered = recover::create_control_plane(
+            config,
+            recover::Metadata::OfFullBackup(control),
+            cluster_id,
+            successor,
+            &store,
+        )
+        .await?;
         store.finish_restore(&recovered.cluster_id).await?;
         recover::wait_for_old_nodes(config).await;
         Ok(recovered)

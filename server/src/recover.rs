@@ -158,7 +158,7 @@ async fn rebuild(
     let successor = successor_id(&cluster_id);
     store.replace_cluster(&cluster_id, &successor).await?;
     wait_for_old_nodes(config).await;
-    create_control_plane(config, backup, cluster_id, successor, store).await
+    create_control_plane(config, Metadata::Separate(backup), cluster_id, successor, store).await
 }
 
 /// Gives running nodes of the old cluster time to see the store's new id. Until then, they answer reads from memory.
@@ -168,10 +168,18 @@ pub(crate) async fn wait_for_old_nodes(config: &Config) {
     }
 }
 
+/// The cluster metadata from which a control plane is created.
+pub(crate) enum Metadata {
+    /// It comes from the same moment as the store.
+    OfFullBackup(Vec<u8>),
+    /// It may be older than the store, or is lost.
+    Separate(Option<Vec<u8>>),
+}
+
 /// Creates the control plane of the cluster `cluster_id`, for a store that no other cluster can use.
 pub(crate) async fn create_control_plane(
     config: &Config,
-    backup: Option<Vec<u8>>,
+    metadata: Metadata,
     former_cluster_id: String,
     cluster_id: String,
     store: &SqlStore,
@@ -193,7 +201,12 @@ pub(crate) async fn create_control_plane(
     if let Some(secrets) = secrets {
         (options.peer, options.peer_address) = (secrets.identity(), peer);
     }
+    let (backup, is_full_backup) = match metadata {
+        Metadata::OfFullBackup(backup) => (Some(backup), true),
+        Metadata::Separate(backup) => (backup, false),
+    };
     options.first_start = FirstStart::Recover {
+        is_full_backup,
         cluster_id: cluster_id.clone(),
         backup: backup.map(Arc::from),
         epochs,

@@ -67,7 +67,8 @@ pub(crate) fn run(seed: u64, bug: Option<Bug>, trace: bool) -> Result<(), Violat
     for _ in 0..QUIET_STEPS {
         simulation.step(true)?;
     }
-    checks::settled(&simulation.fleet, &simulation.cluster, &simulation.actors)
+    let newest = simulation.checks.newest(&simulation.fleet);
+    checks::settled(newest, &simulation.fleet, &simulation.cluster, &simulation.actors)
 }
 
 impl Simulation {

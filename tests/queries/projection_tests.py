@@ -129,6 +129,23 @@ def test_a_rebuild_after_a_recovery_drops_the_changes_from_before_it(app):
     assert totals(client) == {"ada": 3}
 
 
+@pytest.mark.parametrize("kind", ["full", "metadata"])
+def test_only_a_restore_of_older_metadata_marks_a_projection(app, kind):
+    client = app.start(STORE__URL=f"sqlite://{app.folder}/store.db")
+    app.host(Lot={}, Seller=BY_SELLER)
+    client.call("Lot/a/set", seller="ada", price=1)
+    assert totals(client) == {"ada": 1}
+    client.run("backup", *(["--full"] if kind == "full" else []), app.folder / "backup")
+    kill_tree(app.nodes[0].process)
+    if kind == "full":
+        app.settings["STORE__URL"] = f"sqlite://{app.folder}/restored.db"
+    data = app.folder / "new0"
+    restored = run("restore", app.folder / "backup", "--data", data, env=app.environment())
+    assert restored.returncode == 0, restored.stderr
+    client = app.start(data="new")
+    assert marked_total(client) == (1, None if kind == "full" else "needs rebuild")
+
+
 def test_an_import_of_a_projection_together_with_its_source_counts_once(app):
     client = app.start()
     app.host(Lot={}, Seller=BY_SELLER)

@@ -81,6 +81,8 @@ class Fleet:
         self.hosts = {}
         self.weights = {}
         self.active = 0
+        # The versions in the order of their deploy, or of a rollout that activated them again.
+        self.order = []
         # When a host that keeps more than each number of entries last had traffic.
         self.protected_at = {}
 
@@ -92,7 +94,7 @@ class Fleet:
         return self.versions[number].label in self.weights
 
     def expected(self, running):
-        newest = {self.group(number): number for number in sorted(running)}.values()
+        newest = {self.group(it): it for it in self.order if it in running}.values()
         qualified = [
             it
             for it in newest
@@ -102,8 +104,16 @@ class Fleet:
         ]
         return max(filter(self.share, qualified), key=self.share, default=self.active)
 
+    def activate(self, number):
+        is_earlier = self.order.index(number) < self.order.index(self.active)
+        if is_earlier and self.group(number) != self.group(self.active):
+            self.order.remove(number)
+            self.order.append(number)
+        self.active = number
+
     def new_version(self):
         number = len(self.versions)
+        self.order.append(number)
         label = f"v{number}" if self.has_labels else ""
         price = self.rng.choice(["price", "price decimal"])
         max_entries = self.rng.choice([0, 5, 20])
@@ -205,7 +215,7 @@ def test_queries_logs_and_projections_stay_right_through_random_deploys(app, has
                 eventually(lambda it=expected: all(load.version_in_effect(n) == it for n in nodes))
             if event == "stop" and expected != fleet.active:
                 assert time.monotonic() - began >= DELAY_SECONDS, "the rollback did not wait"
-            fleet.active = expected
+            fleet.activate(expected)
             fleet.note_protection()
             check_log(client, fleet)
             results[check_projection(client)] += 1

@@ -68,6 +68,13 @@ impl MetadataSnapshot {
         self.0.schedules_version == earlier.0.schedules_version
     }
 
+    /// Marks the projections in this copy that may not match a snapshot of the state store taken since `earlier`.
+    pub fn mark_changed_projections(&mut self, earlier: &Self) {
+        for command in SetQueries::after_backup(&earlier.0.machine, &self.0.machine) {
+            self.0.machine.apply(command);
+        }
+    }
+
     /// Resets the schedules in this copy to their state in `earlier`: occurrences that have fired since then become due
     /// again, and schedules created since then are kept. The copy is then consistent with any snapshot of the state
     /// store that was taken between the two copies.
@@ -140,7 +147,8 @@ pub(crate) fn prepare(
     folder_id: &str,
     snapshots: &SnapshotStore,
 ) -> Result<Identity, Error> {
-    let FirstStart::Recover { cluster_id, backup, epochs } = &options.first_start else {
+    let FirstStart::Recover { cluster_id, backup, is_full_backup, epochs } = &options.first_start
+    else {
         return Err(Error::Options("recovery was not requested".into()));
     };
     if cluster_id.is_empty() {
@@ -159,7 +167,7 @@ pub(crate) fn prepare(
         )));
     }
     machine.rename(cluster_id);
-    let (machine, node) = rebuild(machine, options, folder_id, epochs)?;
+    let (machine, node) = rebuild(machine, options, folder_id, epochs, *is_full_backup)?;
     // Pretend that this node committed the whole state alone, in a term before any election of the new group.
     let log_id = LogId::new(LeaderId { term: 0, node_id: node.0 }, version + 1);
     let nodes = BTreeMap::from([(node.0, BasicNode::new(&options.peer_address))]);
@@ -180,6 +188,7 @@ fn rebuild(
     options: &Options,
     folder_id: &str,
     epochs: &[(ShardId, Epoch)],
+    is_full_backup: bool,
 ) -> Result<(Machine, NodeId), Error> {
     let lost: Vec<(NodeId, u64)> =
         machine.members().map(|(node, member)| (node, member.incarnation())).collect();
@@ -201,7 +210,9 @@ fn rebuild(
         Some(EpochRaise { type_id: found.id, shard: shard.number, above: above.next() })
     });
     commands.push(Command::RaiseEpochs(RaiseEpochs { shards: raised.collect() }));
-    commands.extend(SetQueries::after_restore(&machine, None));
+    let damage =
+        (!is_full_backup).then_some("a recovery has restored older metadata than the store's");
+    commands.extend(SetQueries::after_restore(&machine, damage).map(|(_, command)| command));
     for command in commands {
         machine.apply(command).outcome.map_err(|error| Error::Backup(error.message))?;
     }

@@ -76,6 +76,7 @@ impl Backups {
             let before = self.control.committed_metadata().await?;
             snapshot.take().await.map_err(backup_failed)?;
             let mut after = self.control.committed_metadata().await?;
+            after.mark_changed_projections(&before);
             if after.has_schedules_of(&before) {
                 return Ok((after, String::new()));
             }

@@ -11,7 +11,8 @@ use crate::NodeId;
 /// The releases of one type.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Deployment {
-    /// The releases, oldest first. A release keeps its place when its hosts return.
+    /// The releases, oldest first. A release keeps its place when its hosts return. A rollout that activates it again
+    /// makes it the newest.
     pub releases: Vec<Release>,
     /// The id of the release whose declarations are in effect.
     pub active: Option<u64>,

@@ -21,6 +21,8 @@ pub(super) struct Checks {
     last_ran_ms: BTreeMap<usize, u64>,
     /// When a host of each version last ran and had traffic.
     last_served_ms: BTreeMap<usize, u64>,
+    /// The versions in the order in which they were deployed, or put into effect again by a rollout.
+    order: Vec<usize>,
     /// True once the query with the unchanging text has used an index.
     has_answered: bool,
 }
@@ -43,6 +45,11 @@ impl Checks {
     ) -> Result<(), Violation> {
         let commits = std::mem::take(&mut cluster.commits);
         for commit in &commits {
+            let is_known = |version: &usize| {
+                commit.after.deployment.rank(fleet.versions[*version].lot.id).is_some()
+            };
+            let deployed = (self.order.len()..fleet.versions.len()).filter(is_known);
+            self.order.extend(deployed);
             self.text_follows_rollout(fleet, commit, cluster.elapsed_ms)?;
             self.retention_waits(fleet, commit, cluster.elapsed_ms)?;
         }
@@ -53,7 +60,7 @@ impl Checks {
     }
 
     fn text_follows_rollout(
-        &self,
+        &mut self,
         fleet: &Fleet,
         commit: &Commit,
         now: u64,
@@ -62,8 +69,13 @@ impl Checks {
         let Some((from, to)) = versions.filter(|(from, to)| from != to) else { return Ok(()) };
         let (from_share, from_group) = share(&commit.rollout, &fleet.versions[from].label);
         let (to_share, to_group) = share(&commit.rollout, &fleet.versions[to].label);
+        let is_later = self.rank(to) > self.rank(from);
+        if !is_later && from_group != to_group {
+            self.order.retain(|version| *version != to);
+            self.order.push(to);
+        }
         let is_allowed = if from_group == to_group {
-            to > from || now - self.last_ran_ms[&from] >= limits::UNDECLARED_KEPT_MS
+            is_later || now - self.last_ran_ms[&from] >= limits::UNDECLARED_KEPT_MS
         } else {
             to_share > 50 || from_share == 0
         };
@@ -74,6 +86,15 @@ impl Checks {
             "at {now} ms, the query of version {to} ({to_share} %) replaced that of version {from} ({from_share} %)"
         );
         Err(("text_follows_rollout", text))
+    }
+
+    fn rank(&self, version: usize) -> Option<usize> {
+        self.order.iter().position(|it| *it == version)
+    }
+
+    /// Returns the running version that was deployed last.
+    pub(super) fn newest(&self, fleet: &Fleet) -> usize {
+        fleet.running().max_by_key(|version| self.rank(*version)).expect("a host runs")
     }
 
     fn retention_waits(&self, fleet: &Fleet, commit: &Commit, now: u64) -> Result<(), Violation> {
@@ -105,8 +126,12 @@ impl Checks {
 }
 
 /// Checks the end of a run, in which all hosts have been connected for long, without a rollout.
-pub(super) fn settled(fleet: &Fleet, cluster: &Cluster, actors: &Actors) -> Result<(), Violation> {
-    let newest = fleet.running().max().expect("a host runs");
+pub(super) fn settled(
+    newest: usize,
+    fleet: &Fleet,
+    cluster: &Cluster,
+    actors: &Actors,
+) -> Result<(), Violation> {
     let lot = cluster.queries(LOT);
     let projection = &cluster.queries(SELLER).projection;
     let running = || fleet.running().map(|version| &fleet.versions[version]);

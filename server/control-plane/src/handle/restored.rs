@@ -20,6 +20,8 @@ use crate::machine::{
 const RAISES_MAX: usize = 4_096;
 /// How often a command is built again because another node has changed the same type.
 const ROUNDS_MAX: usize = 20;
+/// The cause with which projections are marked.
+const DAMAGE: &str = "the database was restored to an earlier point";
 /// How long a node may take to report its mark.
 const MARK_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -74,14 +76,13 @@ impl Handle {
         let mut done = BTreeSet::new();
         for _ in 0..ROUNDS_MAX {
             let machine = self.committed_metadata().await?.0.machine;
-            let mut commands: Vec<_> = SetQueries::after_restore(&machine).collect();
-            commands.retain(|command| !done.contains(&command.type_id));
+            let mut commands: Vec<_> = SetQueries::after_restore(&machine, Some(DAMAGE)).collect();
+            commands.retain(|(type_id, _)| !done.contains(type_id));
             if commands.is_empty() {
                 return Ok(());
             }
-            for command in commands {
-                let type_id = command.type_id;
-                match self.proposer.propose(&Command::SetQueries(command)).await {
+            for (type_id, command) in commands {
+                match self.proposer.propose(&command).await {
                     Ok(_) => done.extend([type_id]),
                     Err(error) if is_outdated(&error) => {}
                     Err(error) => return Err(error),

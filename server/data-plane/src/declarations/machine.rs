@@ -79,7 +79,7 @@ impl<'a> Situation<'a> {
         }
         let traffic = Traffic(self.rollout);
         releases::record_hosts(to, self.node, self.live_nodes, &self.hosts);
-        releases::choose_active(&mut to.deployment, traffic, self.node);
+        let is_rollback = releases::choose_active(&mut to.deployment, traffic, self.node);
         let roles = self.roles(to);
         for host in roles.active.iter().chain(&roles.canaries) {
             add_indexes(to, host, new_id);
@@ -93,6 +93,9 @@ impl<'a> Situation<'a> {
             if self.adds_sources {
                 projection::add_sources(&mut to.projection, self.now, new_id);
             }
+        }
+        if is_rollback {
+            releases::make_active_newest(&mut to.deployment);
         }
         self.protect_logs(to, &roles);
         evict_indexes(to, &roles)

@@ -117,14 +117,14 @@ impl SetQueries {
         Ok(())
     }
 
-    /// Returns the commands that restart every build after a restore. Backups have no index entries, and restored
+    /// Returns the command for each type that restarts its builds after a restore. Backups have no index entries, and restored
     /// metadata may be older than the store. Repeating a build is harmless.
     ///
     /// `damage` marks every projection. Set it unless the metadata and the store come from the same moment.
     pub(crate) fn after_restore(
         machine: &Machine,
         damage: Option<&str>,
-    ) -> impl Iterator<Item = Command> {
+    ) -> impl Iterator<Item = (u32, Command)> {
         let damage = damage.filter(|_| machine.admits_version(TRACKING_VERSION));
         machine.types().filter_map(move |view| {
             let mut queries = TypeQueries::clone(machine.queries.get(&view.id)?);
@@ -144,8 +144,28 @@ impl SetQueries {
             if let Some(cause) = damage {
                 projection.mark_damaged(cause);
             }
-            Some(Self::command(view.id, queries))
+            Some((view.id, Self::command(view.id, queries)))
         })
+    }
+
+    /// Returns the commands that mark each projection whose rebuild has begun or ended since `earlier`. It is unknown which
+    /// generation a snapshot of the store from in between contains.
+    pub(crate) fn after_backup(earlier: &Machine, later: &Machine) -> Vec<Command> {
+        let step =
+            |of: &TypeQueries| (of.projection.generation, of.projection.status.switch.is_some());
+        let changed = later.queries.iter().filter(|(type_id, queries)| {
+            let before = earlier.queries.get(type_id).filter(|it| it.projection.generation > 0);
+            before.is_some_and(|before| step(before) != step(queries))
+        });
+        let marked = changed.map(|(type_id, queries)| {
+            let mut queries = TypeQueries::clone(queries);
+            queries.revision += 1;
+            queries.projection.mark_damaged(
+                "it was restored from a backup that was taken as a rebuild began or ended",
+            );
+            Self::command(*type_id, queries)
+        });
+        marked.filter(|_| later.admits_version(TRACKING_VERSION)).collect()
     }
 }
 

@@ -101,26 +101,41 @@ fn insert(releases: &mut Vec<Release>, host: &HostRelease) {
 }
 
 /// Activates the newest release of the group that has most of the traffic. Without such a group, the active release
-/// stays as long as it has any traffic.
-pub(super) fn choose_active(deployment: &mut Deployment, traffic: Traffic<'_>, node: NodeId) {
+/// stays as long as it has any traffic. Returns true if the rollout has activated an earlier release.
+pub(super) fn choose_active(
+    deployment: &mut Deployment,
+    traffic: Traffic<'_>,
+    node: NodeId,
+) -> bool {
     let active = deployment.active_release().map(|release| release.version.as_str());
     let active_share = active.map_or(0, |version| traffic.share(version));
+    let is_same_group = |release: &Release| {
+        active.map(|it| traffic.group(it)) == Some(traffic.group(&release.version))
+    };
     let mut groups = BTreeSet::new();
     // A release without hosts is not skipped until it is retired, because its hosts may only be restarting.
     let newest_first = deployment.releases.iter().rev().filter(|release| !release.is_retired);
     let newest_of_groups = newest_first.filter(|it| groups.insert(traffic.group(&it.version)));
     let qualified = newest_of_groups.filter(|release| {
         let share = traffic.share(&release.version);
-        let is_same_group =
-            active.map(|it| traffic.group(it)) == Some(traffic.group(&release.version));
-        let takes_over = share > ALL_PERCENT / 2 || is_same_group || active_share == 0;
+        let takes_over = share > ALL_PERCENT / 2 || is_same_group(release) || active_share == 0;
         share > 0 && takes_over
     });
     let mut qualified: Vec<&Release> = qualified.collect();
     // Of equal shares, the older release wins.
     qualified.reverse();
     let best = qualified.into_iter().min_by_key(|it| Reverse(traffic.share(&it.version)));
-    if let Some(best) = best.filter(|release| release.nodes.contains(&node)) {
-        deployment.active = Some(best.id);
+    let Some(best) = best.filter(|release| release.nodes.contains(&node)) else { return false };
+    let is_earlier =
+        deployment.rank(best.id) < deployment.active.and_then(|id| deployment.rank(id));
+    let is_rollback = is_earlier && !is_same_group(best);
+    deployment.active = Some(best.id);
+    is_rollback
+}
+
+/// Keeps a rollback in effect when the rollout is cleared, although hosts of the later releases may still run.
+pub(super) fn make_active_newest(deployment: &mut Deployment) {
+    if let Some(at) = deployment.active.and_then(|id| deployment.rank(id)) {
+        deployment.releases[at..].rotate_left(1);
     }
 }

@@ -111,6 +111,9 @@ fn a_canary_only_adds_until_it_has_most_of_the_traffic_and_a_rollback_removes_it
     }
     lot.run(&hosts, MINUTE);
     assert_eq!(lot.summary(), "1 only1 i1");
+    lot.weigh(&[]);
+    lot.run(&hosts, MINUTE);
+    assert_eq!(lot.summary(), "1 only1 i1", "the rollback outlasts the rollout");
 }
 
 #[test]

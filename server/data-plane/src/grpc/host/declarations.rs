@@ -70,10 +70,12 @@ impl Reconciler {
         Self { sessions, metadata, delays, changing: Arc::default() }
     }
 
+    /// Returns a type's hosts, except those that are draining. These take no turns, so they must not activate a release.
     fn hosts(&self, type_id: u32) -> TypeHosts {
         let sessions = self.sessions.all();
         sessions
             .iter()
+            .filter(|(_, entry)| !entry.link.is_draining())
             .filter_map(|(id, entry)| Some((*id, Arc::clone(entry.schemas.get(&type_id)?))))
             .collect()
     }
