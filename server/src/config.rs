@@ -117,11 +117,18 @@ pub struct LimitsConfig {
     /// process's resource limits. When memory use approaches the budget, the node first deactivates idle actors and
     /// then rejects new work.
     pub memory: Memory,
+    /// The number of queries that the node runs at once, from 1 to 256. Further queries wait, and the systems share the
+    /// capacity fairly. Each running query uses a database connection; see `store.max_connections`.
+    pub concurrent_queries: usize,
 }
 
 impl Default for LimitsConfig {
     fn default() -> Self {
-        Self { schedules_per_system: 1_000_000, memory: Memory::default() }
+        Self {
+            schedules_per_system: 1_000_000,
+            memory: Memory::default(),
+            concurrent_queries: callboard_types::limits::QUERIES_RUNNING_MAX,
+        }
     }
 }
 
@@ -233,6 +240,11 @@ impl Config {
         self.cluster.check(self)?;
         if self.node.workers > 256 {
             return Err(Error::Invalid("node.workers must be between 0 and 256".to_owned()));
+        }
+        if !(1..=256).contains(&self.limits.concurrent_queries) {
+            return Err(Error::Invalid(
+                "limits.concurrent_queries must be between 1 and 256".to_owned(),
+            ));
         }
         if self.node.host_ping_ms == 0 {
             return Err(Error::Invalid("node.host_ping_ms must be at least 1".to_owned()));

@@ -163,12 +163,10 @@ impl Node {
         let addresses = listeners.addresses();
         let identity = listeners.start_credentials(background).await?;
         let (alarm, failed) = watch::channel(None);
-        let mut options =
-            membership::control_options(config, addresses, identity.as_ref(), store, background)
-                .await?;
+        let options =
+            membership::control_options(config, addresses, identity.as_ref(), store, background);
         let store_monitor = StoreMonitor::new(config, store);
-        options.store = Some(Arc::clone(&store_monitor) as _);
-        let opened = membership::open_control_plane(options, store).await?;
+        let opened = membership::open_control_plane(options.await?, store, &store_monitor).await?;
         let forwarding = LateForwarding::default();
         if let (Some((acceptor, incoming)), Some(identity)) = (listeners.peer, &identity) {
             let serving =
@@ -176,29 +174,19 @@ impl Node {
             background.spawn(serving);
             background.spawn(gateway::accept_until(acceptor, stop.clone(), alarm.clone()));
         }
-        let (control, control_handle) = rejoin::start_control_plane(config, opened).await?;
+        let (control, control_handle, state) =
+            membership::join(config, opened, store, &store_monitor).await?;
         let (cluster, node) = (control.cluster_id(), control_handle.node());
-        startup::report("checking that the state store belongs to this cluster");
-        let state =
-            match membership::bind_store(config, store, &store_monitor, cluster, &control_handle)
-                .await
-            {
-                Ok(state) => state,
-                Err(error) => {
-                    control.shutdown().await;
-                    return Err(error);
-                }
-            };
 
         startup::report("setting up the gateway and authentication");
         if let Some(identity) = &identity {
             identity.accept_join_tokens(control_handle.lease().clock());
         }
-        let data_options = data_options(config, identity.clone());
         let directory =
             Arc::new(ControlDirectory(control_handle.clone(), Arc::clone(&store_monitor)));
         let view_version = control_handle.view().borrow().version;
-        let plane = DataPlane::new(&data_options, node, state, directory);
+        let plane = DataPlane::new(&data_options(config, identity.clone()), node, state, directory)
+            .with_query_capacity(config.limits.concurrent_queries);
         let data = plane.handle;
         background.spawn(plane.catalog);
         // The catalog starts empty, so earlier requests would be told that their types do not exist.
@@ -219,13 +207,8 @@ impl Node {
         let tasks = [("commit", plane.store_tasks), ("routing", plane.routing_tasks)];
         let threads = gateway::spawn(workers, tasks, &router, &mut clients, &ends, &alarm);
         let threads = threads.map_err(Error::Thread)?;
-        background.spawn(gateway::accept_until(
-            listeners.gateway.0,
-            closing.clone(),
-            alarm.clone(),
-        ));
-        let checks = Arc::clone(&store_monitor).run(control_handle.clone(), data.clone(), alarm);
-        let store_checks = AbortOnDropHandle::new(tokio::spawn(checks));
+        let store_checks = store_monitor.spawn(&control_handle, &data, &alarm);
+        background.spawn(gateway::accept_until(listeners.gateway.0, closing.clone(), alarm));
 
         let leaving = CancellationToken::new();
         let readiness_monitor = ReadinessMonitor {
@@ -236,8 +219,7 @@ impl Node {
             report: observers.readiness.clone(),
             leaving: leaving.clone(),
         };
-        readiness_monitor.check().await;
-        let readiness_monitor = tokio::spawn(readiness_monitor.run());
+        let readiness_monitor = readiness_monitor.start().await;
         Ok(Parts {
             clients,
             addresses,

@@ -50,14 +50,16 @@ pub(crate) async fn open_store(config: &Config) -> Result<SqlStore, Error> {
 
 async fn connect_store(config: &Config) -> Result<SqlStore, Error> {
     if !config.store.is_shared() {
-        let options = match config.store.url.as_str() {
+        let mut options = match config.store.url.as_str() {
             "" => SqliteOptions::new(&config.node.data),
             url => SqliteOptions::from_url(url)?,
         };
+        options.concurrent_queries = config.limits.concurrent_queries;
         return Ok(SqlStore::open_sqlite(options).await?);
     }
     let mut options = SharedOptions::new(&config.store.url);
     options.lease = Duration::from_millis(config.cluster.lease_ms);
+    options.concurrent_queries = config.limits.concurrent_queries;
     options.max_connections = config.store.max_connections;
     Ok(retry_while_unavailable(|| SqlStore::open_shared(options.clone())).await?)
 }
@@ -183,9 +185,11 @@ async fn first_start(config: &Config, store: &SqlStore, lan: Lan) -> Result<Firs
 /// Opens the control plane's files. Fails if the store does not belong to the data directory's cluster, so that such a
 /// node never votes.
 pub(super) async fn open_control_plane(
-    options: Options,
+    mut options: Options,
     store: &SqlStore,
+    monitor: &Arc<StoreMonitor>,
 ) -> Result<OpenedControlPlane, Error> {
+    options.store = Some(Arc::clone(monitor) as _);
     let stored = retry_while_unavailable(|| store.cluster_id()).await?;
     let has_used_store = !options.peer_address.is_empty() && mark_file::exists(&options.data_dir);
     let opened = ControlPlane::open(options).await?;
@@ -208,11 +212,29 @@ pub(super) async fn open_control_plane(
     Ok(opened)
 }
 
+/// Starts the control plane, and binds the store to its cluster. Also returns the store for the data plane.
+pub(super) async fn join(
+    config: &Config,
+    opened: OpenedControlPlane,
+    store: &Arc<SqlStore>,
+    monitor: &StoreMonitor,
+) -> Result<(ControlPlane, Handle, Arc<dyn StateStore>), Error> {
+    let (control, handle) = super::rejoin::start_control_plane(config, opened).await?;
+    super::startup::report("checking that the state store belongs to this cluster");
+    match bind_store(config, store, monitor, control.cluster_id(), &handle).await {
+        Ok(state) => Ok((control, handle, state)),
+        Err(error) => {
+            control.shutdown().await;
+            Err(error)
+        }
+    }
+}
+
 /// Checks that the store belongs to the cluster. The first node writes the cluster id to the store. Later nodes must
 /// find it there, or they would store their actors in a separate database.
 ///
 /// Returns the store for the data plane, which encrypts data if the node has encryption keys.
-pub(super) async fn bind_store(
+async fn bind_store(
     config: &Config,
     store: &Arc<SqlStore>,
     monitor: &StoreMonitor,

@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use callboard_control_plane::{Handle as ControlHandle, health::Reason};
 use callboard_data_plane::plane::Handle as DataHandle;
 use callboard_proto::control::v1::{HealthProblem, HealthReport};
-use tokio::sync::watch;
+use tokio::{sync::watch, task::JoinHandle};
 use tokio_util::sync::CancellationToken;
 use tonic_health::{ServingStatus, server::HealthReporter};
 
@@ -34,7 +34,13 @@ pub(super) struct ReadinessMonitor {
 }
 
 impl ReadinessMonitor {
-    pub(super) async fn run(self) {
+    /// Publishes the first report, and then keeps it up to date on a new task.
+    pub(super) async fn start(self) -> JoinHandle<()> {
+        self.check().await;
+        tokio::spawn(self.run())
+    }
+
+    async fn run(self) {
         // Use separate loops, because other nodes may respond slowly and the report must not wait for them.
         let asking_leader = async {
             loop {
@@ -75,7 +81,7 @@ impl ReadinessMonitor {
     }
 
     /// Builds and publishes the report.
-    pub(super) async fn check(&self) -> HealthReport {
+    async fn check(&self) -> HealthReport {
         self.store.set_data_failure(self.data.store_failure().map(|cause| cause.to_string()));
         let report = self.control.health();
         let before = self.report.send_replace(report.clone());

@@ -24,6 +24,7 @@ use callboard_statestore_sql::{MarkRecord, SqlStore};
 use callboard_types::{CallError, ErrorKind, Millis, NodeId, Tick};
 use futures::future::BoxFuture;
 use tokio::sync::watch;
+use tokio_util::task::AbortOnDropHandle;
 
 use super::{Error, membership::retry_while_unavailable};
 use crate::Config;
@@ -92,7 +93,17 @@ impl StoreMonitor {
     }
 
     /// Checks the store until a restore or a recovery has given it to another cluster. Then raises `alarm`.
-    pub(super) async fn run(
+    pub(super) fn spawn(
+        self: &Arc<Self>,
+        control: &ControlHandle,
+        data: &DataHandle,
+        alarm: &watch::Sender<Option<String>>,
+    ) -> AbortOnDropHandle<()> {
+        let checks = Arc::clone(self).run(control.clone(), data.clone(), alarm.clone());
+        AbortOnDropHandle::new(tokio::spawn(checks))
+    }
+
+    async fn run(
         self: Arc<Self>,
         control: ControlHandle,
         data: DataHandle,

@@ -11,7 +11,7 @@ use crate::requests::Reply;
 mod pool;
 mod ranges;
 
-pub(crate) use pool::{CONNECTIONS_MAX, Pool, QueryConnection};
+pub(crate) use pool::{EXTRA_CONNECTIONS, Pool, QueryConnection};
 pub(crate) use ranges::{ScanBy, ScanRange, ranges};
 
 /// A number that is computed from all rows of a type.

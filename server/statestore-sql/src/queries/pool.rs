@@ -21,8 +21,8 @@ use crate::{
     requests::Reply,
 };
 
-/// The default maximum number of connections: one for each running query, one for log reads and one for maintenance.
-pub(crate) const CONNECTIONS_MAX: usize = limits::QUERIES_RUNNING_MAX + 2;
+/// The number of connections in addition to those of running queries: one for log reads and one for maintenance.
+pub(crate) const EXTRA_CONNECTIONS: usize = 2;
 /// How long an unused connection stays open.
 const IDLE_MAX: Duration = Duration::from_secs(60);
 /// How long a read may continue after its transaction was abandoned. Waiting briefly is cheaper than reconnecting.

@@ -6,7 +6,7 @@ use callboard_statestore::Error;
 use callboard_types::limits;
 
 use super::address::Family;
-use crate::queries;
+use crate::queries::EXTRA_CONNECTIONS;
 
 /// The default number of write connections. Concurrent writers share the database's log flushes, and four saturate a
 /// typical disk.
@@ -37,7 +37,9 @@ pub struct SharedOptions {
     pub writers: usize,
     /// The number of read connections, from 1 to 64.
     pub readers: usize,
-    /// The maximum number of connections, except those of a dump. It can reduce `writers` and `readers`. With 0, there is
+    /// The number of queries that can read at once.
+    pub concurrent_queries: usize,
+    /// The maximum number of connections, except those of a dump. It can reduce the numbers above. With 0, there is
     /// a limit only behind a pooler in session mode.
     pub max_connections: usize,
     /// The duration of this node's lease on its shards. The server releases the locks of a stalled or partitioned node
@@ -64,6 +66,7 @@ impl SharedOptions {
             url: url.into(),
             writers: WRITERS,
             readers: READERS,
+            concurrent_queries: limits::QUERIES_RUNNING_MAX,
             max_connections: 0,
             lease: LEASE,
             outcome_window: Duration::from_millis(window),
@@ -94,7 +97,8 @@ impl SharedOptions {
             true => 1,
             false => self.readers.min(limit / 4),
         };
-        let queries = queries::CONNECTIONS_MAX.min(limit - 1 - writers - readers);
+        let queries =
+            (self.concurrent_queries + EXTRA_CONNECTIONS).min(limit - 1 - writers - readers);
         Connections { writers, readers, queries }
     }
 
@@ -137,6 +141,7 @@ impl fmt::Debug for SharedOptions {
         f.debug_struct("SharedOptions")
             .field("writers", &self.writers)
             .field("readers", &self.readers)
+            .field("concurrent_queries", &self.concurrent_queries)
             .field("max_connections", &self.max_connections)
             .field("lease", &self.lease)
             .field("outcome_window", &self.outcome_window)
@@ -154,7 +159,7 @@ mod tests {
             let options = SharedOptions { max_connections, ..SharedOptions::new("") };
             let Connections { writers, readers, queries } = options.connections(true);
             assert!(writers >= 1 && readers >= 1 && queries >= 2, "{max_connections}");
-            let most = 1 + WRITERS + READERS + queries::CONNECTIONS_MAX;
+            let most = 1 + WRITERS + READERS + options.concurrent_queries + EXTRA_CONNECTIONS;
             assert_eq!(1 + writers + readers + queries, max_connections.min(most));
         }
     }

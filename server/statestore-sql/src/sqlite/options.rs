@@ -23,6 +23,8 @@ pub struct SqliteOptions {
     /// The maximum size of the database in pages, or 0 for no limit. At the limit, commits fail as if the disk were
     /// full.
     pub max_pages: u32,
+    /// The number of queries that can read at once.
+    pub concurrent_queries: usize,
     /// The configured `journal_mode`. Only `wal` is accepted.
     pub journal_mode: String,
     /// The configured `synchronous` level. Anything weaker than `full` is rejected.
@@ -41,6 +43,7 @@ impl SqliteOptions {
             cache_kib: 32 * 1_024,
             wal_limit: 64 * 1_024 * 1_024,
             max_pages: 0,
+            concurrent_queries: limits::QUERIES_RUNNING_MAX,
             journal_mode: "wal".to_owned(),
             synchronous: "full".to_owned(),
         }

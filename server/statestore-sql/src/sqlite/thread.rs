@@ -17,7 +17,7 @@ use crate::{
     QUEUE_CAPACITY, SqlStore, SqliteOptions,
     health::Health,
     own_thread,
-    queries::{CONNECTIONS_MAX, Pool},
+    queries::{EXTRA_CONNECTIONS, Pool},
     ring::Ring,
     sqlite::{
         checkpoint::Checkpointer,
@@ -114,7 +114,7 @@ async fn open(options: &SqliteOptions) -> Result<(Threads, SqlStore), Error> {
         read_queues.push(queue);
         running.push(spawn(&format!("store-reader-{number}"), move || reader.run(requests))?);
     }
-    let (queries, query_pool) = Pool::start(CONNECTIONS_MAX, {
+    let (queries, query_pool) = Pool::start(options.concurrent_queries + EXTRA_CONNECTIONS, {
         let (data_dir, options) = (Arc::clone(&data_dir), Arc::new(options.clone()));
         let gate = checkpoints.read_gates();
         move || QueryReader::new(&data_dir, &options, gate())
