@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Builds everything that the chaos test needs, and runs it with hosts in three languages.
 #
-#   tests/scripts/chaos.sh [run|rolling|full-database|self-test] [OPTION...]    options are those of callboard-chaos
+#   tests/scripts/chaos.sh [run|rolling|health|full-database|self-test] [OPTION...]    options are those of callboard-chaos
 #
 # Needs root, or a kernel that grants user namespaces. Installs the server that --database names if there is none.
 set -euo pipefail
@@ -22,11 +22,17 @@ export PATH
 command=${1:-run}
 shift || true
 case $command in
+  health)
+    # With these timeouts, a slow machine does not cause elections of its own.
+    export CALLBOARD__CLUSTER__LEASE_MS=4000 CALLBOARD__CLUSTER__LEASE_MARGIN_MS=400
+    export CALLBOARD__CLUSTER__ELECTION_MIN_MS=1000 CALLBOARD__CLUSTER__ELECTION_MAX_MS=1500
+    exec "$target/debug/callboard-chaos" health "$@"
+    ;;
   self-test | full-database) exec "$target/debug/callboard-chaos" "$command" "$@" ;;
   run) set -- "$@" ;;
   rolling) set -- rolling "$@" ;;
   *)
-    echo "usage: $0 [run|rolling|full-database|self-test] [OPTION...]" >&2
+    echo "usage: $0 [run|rolling|health|full-database|self-test] [OPTION...]" >&2
     exit 2
     ;;
 esac

@@ -15,6 +15,7 @@ pub mod dead_letters;
 pub mod disk;
 pub mod failover;
 pub mod full_database;
+pub mod health;
 pub mod history;
 pub mod host;
 pub mod hunt;

@@ -9,8 +9,8 @@ use std::{fmt::Display, io::Write, path::PathBuf, process::ExitCode, time::Durat
 use callboard_proto::types::v1::Durability;
 use callboard_tests::{
     chaos::{
-        Error, HostCommand, Options, database::Engine, disk::Disk, failover, full_database, host,
-        hunt, plan::Kind, rolling, run, self_test,
+        Error, HostCommand, Options, database::Engine, disk::Disk, failover, full_database, health,
+        host, hunt, plan::Kind, rolling, run, self_test,
     },
     net,
 };
@@ -90,6 +90,8 @@ enum Command {
     },
     /// Fill the database's disk until calls are rejected, then free the space.
     FullDatabase,
+    /// Inject each kind of fault once, and compare the nodes' health reports with what works.
+    Health,
     /// Search for a planted bug, and fail if no run finds it. The nodes must be built with the feature `planted`.
     Hunt {
         /// The name of the bug.
@@ -246,11 +248,14 @@ async fn command(program: &Program) -> Result<bool, Error> {
             })
             .await
         }
-        None => in_folder(program, async |options| run_faults(program, options).await).await,
+        None | Some(Command::Health) => {
+            in_folder(program, async |options| run_faults(program, options).await).await
+        }
     }
 }
 
-/// Runs the default command. Skips power cuts if this machine cannot simulate them, unless `--faults` lists them.
+/// Runs the default command or `health`. Skips power cuts if this machine cannot simulate them, unless `--faults`
+/// lists them.
 async fn run_faults(program: &Program, options: &Options) -> Result<bool, Error> {
     let mut options = options.clone();
     if options.kinds.contains(&Kind::PowerCut)
@@ -262,7 +267,10 @@ async fn run_faults(program: &Program, options: &Options) -> Result<bool, Error>
         print_line(format_args!("{NO_POWER_CUTS}, so this run makes none: {why}"));
         options.kinds.retain(|kind| *kind != Kind::PowerCut);
     }
-    let summary = run::run(&options).await?;
+    let summary = match program.command {
+        Some(Command::Health) => health::run(&options).await?,
+        _ => run::run(&options).await?,
+    };
     print_line(&summary);
     Ok(summary.findings.is_empty())
 }

@@ -19,6 +19,7 @@ use super::{
     Error, RECOVERY_MAX,
     actors::{self, REGISTER},
     client::Shared,
+    health::{self, Known},
     history::Event,
     node::Node,
     plan::{Kind, PlannedFault, Round},
@@ -54,6 +55,8 @@ pub struct Nemesis<'a> {
     recoveries: Mutex<Vec<Duration>>,
     /// True once a node has been paused inside a transaction.
     stopped_in_commit: AtomicBool,
+    /// True if each fault lasts until the nodes' health reports have been compared with what works.
+    compares_health: AtomicBool,
 }
 
 impl<'a> Nemesis<'a> {
@@ -74,6 +77,7 @@ impl<'a> Nemesis<'a> {
             findings: Mutex::new(Vec::new()),
             recoveries: Mutex::new(Vec::new()),
             stopped_in_commit: AtomicBool::new(false),
+            compares_health: AtomicBool::new(false),
         }
     }
 
@@ -85,7 +89,27 @@ impl<'a> Nemesis<'a> {
         let [first, second] = &round.tracks;
         tokio::try_join!(self.run_track(first), self.run_track(second))?;
         self.heal().await?;
-        self.wait_for_recovery("healing").await
+        self.wait_for_recovery("healing").await?;
+        self.hold(Duration::ZERO, Known::Healed).await;
+        Ok(())
+    }
+
+    /// Makes each later fault last until the nodes' health reports have been compared with what works.
+    pub fn compare_health_during_faults(&self) {
+        self.compares_health.store(true, Ordering::Relaxed);
+    }
+
+    /// Leaves the cluster as it is for `lasts`, and then for the comparison of the health reports, if that is enabled.
+    async fn hold(&self, lasts: Duration, known: Known) {
+        tokio::time::sleep(lasts).await;
+        if !self.compares_health.load(Ordering::Relaxed) {
+            return;
+        }
+        let members = self.members.read().await.clone();
+        match Box::pin(health::compare(&members, known)).await {
+            Ok(reports) => self.testbed.recorder.log(format!("health: {reports}")),
+            Err(wrong) => self.finding(wrong).await,
+        }
     }
 
     /// Waits until all nodes serve, and records the recovery time.

@@ -60,6 +60,12 @@ pub fn gateway(port: Port) -> String {
     format!("{}:{GATEWAY}", net::address(port))
 }
 
+/// Returns the admin address of the node at a port.
+#[must_use]
+pub fn admin(port: Port) -> String {
+    format!("{}:{ADMIN}", net::address(port))
+}
+
 impl Node {
     /// Creates a node with a new disk, without starting it.
     ///
@@ -91,7 +97,7 @@ impl Node {
         command
             .arg("serve")
             .arg("--insecure")
-            .args(["--listen", &self.gateway(), "--admin", &format!("{ip}:{ADMIN}")])
+            .args(["--listen", &self.gateway(), "--admin", &admin(self.port)])
             .arg("--data")
             .arg(self.disk.path().join("data"));
         let mut set = |key: &str, value: String| {

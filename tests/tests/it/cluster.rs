@@ -4,8 +4,10 @@
 
 mod clocks;
 mod credentials;
+mod database;
 mod fleet;
 mod healing;
+mod health;
 mod joining;
 mod keep_alive;
 mod leaving;

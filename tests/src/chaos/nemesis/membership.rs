@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use rand::{Rng, rngs::StdRng, seq::IndexedRandom};
 
-use super::{Error, Nemesis};
+use super::{Error, Known, Nemesis};
 use crate::{
     chaos::{cluster, plan::PlannedFault},
     net::Port,
@@ -27,7 +27,7 @@ impl Nemesis<'_> {
         let port = self.any_member(random).await?;
         self.record_start(fault, format!("node {port} is drained"));
         let drained = self.request_change(port, cluster::Change::Drain).await;
-        tokio::time::sleep(lasts).await;
+        self.hold(lasts, Known::Nothing).await;
         // Always undrain the node here, because `heal` does not. A cluster of drained nodes would test little.
         let undrained = self.request_change(port, cluster::Change::Undrain).await;
         self.record_end(
@@ -79,7 +79,8 @@ impl Nemesis<'_> {
         }
         self.members.write().await.push(new);
         self.shared.use_node(new, true);
-        tokio::time::sleep(lasts + Duration::from_millis(random.random_range(0..1_000))).await;
+        self.hold(lasts + Duration::from_millis(random.random_range(0..1_000)), Known::Nothing)
+            .await;
         match self.request_change(old, cluster::Change::Remove).await {
             Ok(()) => {
                 self.shared.use_node(old, false);

@@ -1,10 +1,10 @@
 //! Network faults.
 
-use std::time::Duration;
+use std::{sync::atomic::Ordering, time::Duration};
 
 use rand::{Rng, rngs::StdRng};
 
-use super::{Error, Nemesis};
+use super::{Error, Known, Nemesis};
 use crate::{
     chaos::{
         client, cluster,
@@ -24,7 +24,7 @@ impl Nemesis<'_> {
         let (what, rules) = self.network_fault(fault.kind, random).await?;
         self.record_start(fault, what);
         self.testbed.switch.rules().set(fault.number, rules);
-        tokio::time::sleep(Duration::from_millis(fault.lasts_ms)).await;
+        self.hold(Duration::from_millis(fault.lasts_ms), Known::Nothing).await;
         self.testbed.switch.rules().end(fault.number);
         self.record_end(fault, "");
         Ok(())
@@ -93,7 +93,9 @@ impl Nemesis<'_> {
                 (what, between(Ports::of([node]), to, Effect::Reset))
             }
             Kind::Loss => {
-                let permille = random.random_range(20..250);
+                // With heavy loss, chance decides whether a write works, so no health report would be right.
+                let most = if self.compares_health.load(Ordering::Relaxed) { 50 } else { 250 };
+                let permille = random.random_range(20..most);
                 let among = self.one_node_or_all(random).await?;
                 let what = format!("{permille} of 1000 frames of {} are lost", name(among));
                 (what, between(among, Ports::ALL, Effect::Loss(permille)))

@@ -5,7 +5,7 @@ use std::{sync::atomic::Ordering, time::Duration};
 use callboard_types::Millis;
 use rand::{Rng, rngs::StdRng, seq::IndexedRandom};
 
-use super::{Error, Nemesis};
+use super::{Error, Known, Nemesis};
 use crate::{
     chaos::{plan::PlannedFault, process::FreezeMode, testbed::DATABASE},
     net::Port,
@@ -30,7 +30,7 @@ impl Nemesis<'_> {
         let node = self.testbed.node(port)?;
         self.check_unexpected_exit(port).await?;
         node.lock().await.process().kill().await?;
-        tokio::time::sleep(lasts).await;
+        self.hold(lasts, Known::Stopped(port)).await;
         self.restart_node(port, fault, random).await
     }
 
@@ -65,9 +65,10 @@ impl Nemesis<'_> {
             node.process().freeze(FreezeMode::Idle).await?;
             node.disk().cut_power()?;
             node.process().resume()?;
-            tokio::time::sleep(lasts).await;
+            self.hold(lasts, Known::Nothing).await;
         }
         node.process().kill().await?;
+        self.hold(Duration::ZERO, Known::Stopped(port)).await;
         node.disk().power_on().await?;
         drop(node);
         self.restart_node(port, fault, random).await
@@ -84,7 +85,7 @@ impl Nemesis<'_> {
         self.record_start(fault, format!("node {port} is paused"));
         let node = self.testbed.node(port)?;
         node.lock().await.process().pause()?;
-        tokio::time::sleep(lasts).await;
+        self.hold(lasts, Known::Stopped(port)).await;
         node.lock().await.process().resume()?;
         self.record_end(fault, "resumed");
         Ok(())
@@ -112,7 +113,7 @@ impl Nemesis<'_> {
                 let what = format!("node {port} is paused with {open} open transactions");
                 self.record_start(fault, what);
                 self.stopped_in_commit.store(true, Ordering::Relaxed);
-                tokio::time::sleep(lasts).await;
+                self.hold(lasts, Known::Stopped(port)).await;
                 node.lock().await.process().resume()?;
                 self.record_end(fault, "resumed");
                 return Ok(());
@@ -135,7 +136,7 @@ impl Nemesis<'_> {
         let seconds = if random.random_bool(0.5) { JUMP } else { -JUMP };
         self.record_start(fault, format!("the clock of node {port} jumps by {seconds} s"));
         self.testbed.node(port)?.lock().await.clock().set(seconds)?;
-        tokio::time::sleep(lasts).await;
+        self.hold(lasts, Known::Nothing).await;
         self.testbed.node(port)?.lock().await.clock().set(0)?;
         self.record_end(fault, "the clock is reset");
         Ok(())
@@ -153,7 +154,7 @@ impl Nemesis<'_> {
         self.check_unexpected_exit(port).await?;
         self.may_exit.lock().await.push(port);
         self.testbed.node(port)?.lock().await.disk().fill()?;
-        tokio::time::sleep(lasts).await;
+        self.hold(lasts, Known::Nothing).await;
         let mut node = self.testbed.node(port)?.lock().await;
         node.disk().empty()?;
         let ended = node.process().exit_status()?;
@@ -179,7 +180,7 @@ impl Nemesis<'_> {
             if !graceful {
                 self.testbed.recorder.log(format!("node {port} did not shut down gracefully"));
             }
-            tokio::time::sleep(pause).await;
+            self.hold(pause, Known::Stopped(port)).await;
             self.testbed.node(port)?.lock().await.start()?;
             tokio::time::sleep(Duration::from_secs(1)).await;
         }
@@ -212,7 +213,7 @@ impl Nemesis<'_> {
             names.push(host.name().to_owned());
         }
         self.record_start(fault, format!("hosts are killed: {}", names.join(", ")));
-        tokio::time::sleep(lasts).await;
+        self.hold(lasts, Known::Nothing).await;
         for host in hosts {
             host.lock().await.start()?;
         }
@@ -232,7 +233,7 @@ impl Nemesis<'_> {
                 let text = format!("host {} did not shut down gracefully", host.name());
                 self.testbed.recorder.log(text);
             }
-            tokio::time::sleep(pause).await;
+            self.hold(pause, Known::Nothing).await;
             host.start()?;
         }
         self.record_end(fault, "all hosts restarted");
@@ -257,7 +258,7 @@ impl Nemesis<'_> {
             self.record_start(fault, "the database is killed");
             database.kill(DATABASE).await?;
         }
-        tokio::time::sleep(lasts).await;
+        self.hold(lasts, Known::Nothing).await;
         database.start().await?;
         self.record_end(fault, "restarted");
         Ok(())

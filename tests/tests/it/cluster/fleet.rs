@@ -181,7 +181,11 @@ impl Fleet {
     /// Creates a database and the nodes' directories, but starts no node.
     pub(super) async fn stopped(count: usize) -> Self {
         let store = tokio::task::spawn_blocking(|| Postgres::shared().database());
-        let store = store.await.expect("a database");
+        Self::stopped_on(count, store.await.expect("a database"))
+    }
+
+    /// Like [`stopped`](Self::stopped), with the given database.
+    pub(super) fn stopped_on(count: usize, store: String) -> Self {
         let members = (0..count).map(|_| Member::new()).collect();
         let secrets = vec![("cluster.secret", SECRET.to_owned())];
         Self { members, store, secrets }
@@ -189,14 +193,19 @@ impl Fleet {
 
     /// Starts nodes on a new database and returns once all serve.
     pub(super) async fn start(count: usize) -> Self {
-        let mut fleet = Self::stopped(count).await;
-        fleet.start_all_again().await;
+        Self::stopped(count).await.started().await
+    }
+
+    /// Starts the nodes of a new cluster and returns once all serve.
+    pub(super) async fn started(mut self) -> Self {
+        let count = self.members.len();
+        self.start_all_again().await;
         let whole = |status: &Value| {
             let nodes = nodes(status);
             nodes.len() == count && nodes.iter().all(|node| node["role"] != "learner")
         };
-        fleet.until(TIMEOUT, "all nodes vote", whole).await;
-        fleet
+        self.until(TIMEOUT, "all nodes vote", whole).await;
+        self
     }
 
     pub(super) fn store(&self) -> &str {
@@ -290,7 +299,8 @@ impl Fleet {
         self.members[at].command_of(verb, &settings).output().expect("the binary runs")
     }
 
-    fn spawn(&mut self, at: usize, extra: &[(&str, &str)]) {
+    /// Starts a node with additional settings, without waiting for it.
+    pub(super) fn spawn(&mut self, at: usize, extra: &[(&str, &str)]) {
         let settings = self.settings();
         let settings: Vec<_> = settings.iter().map(|(key, value)| (*key, &**value)).collect();
         self.members[at].spawn(&[&settings[..], extra].concat());
@@ -370,6 +380,12 @@ pub(super) fn nodes(status: &Value) -> Vec<Value> {
 pub(super) fn node(status: &Value, number: u64) -> Value {
     let found = nodes(status).into_iter().find(|node| node["nodeId"] == number);
     found.unwrap_or_else(|| panic!("there is no node {number}: {status}"))
+}
+
+/// Returns the reasons of the problems in a cluster status.
+pub(super) fn problems(status: &Value) -> Vec<&str> {
+    let problems = status["health"]["problems"].as_array().expect("a health report");
+    problems.iter().filter_map(|problem| problem["reason"].as_str()).collect()
 }
 
 /// Runs a client command that must succeed.

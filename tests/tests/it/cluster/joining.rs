@@ -73,7 +73,11 @@ async fn nodes_with_the_wrong_secret_or_database_cannot_join() {
     let output = Member::new().fails(&joining(&peer, SECRET, other.store()));
     let text = String::from_utf8_lossy(&output.stderr);
     assert_eq!(output.status.code(), Some(1), "{text}");
-    assert!(text.contains("store"), "{text}");
+    assert!(text.contains("the database belongs to cluster"), "{text}");
+
+    // As members, the rejected nodes would have become voters that never vote.
+    let status = fleet.until(RECOVERY_TIMEOUT, "it answers", |_| true).await;
+    assert_eq!(fleet::nodes(&status).len(), 3, "{status}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

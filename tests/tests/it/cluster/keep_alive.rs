@@ -1,15 +1,16 @@
-//! Tests a rolling restart behind a load balancer, with clients that keep their connections and never retry.
+//! Tests a rolling restart behind a load balancer, with clients that keep their connections and never retry a request
+//! that they have sent.
 
 use std::{
     io,
     sync::{
         Arc,
-        atomic::{AtomicUsize, Ordering::Relaxed},
+        atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed},
     },
     time::Duration,
 };
 
-use callboard_tests::local::caller::call;
+use callboard_tests::local::caller::{call, text};
 use callboard_types::{CallError, ErrorKind};
 use tokio::{
     io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader},
@@ -22,6 +23,27 @@ use super::{Client, Fleet, Hosts, RECOVERY_TIMEOUT, fleet};
 
 /// Each client's pause between calls, in milliseconds. The node must not close a connection during a pause.
 const PAUSES_MS: [u64; 3] = [0, 5, 200];
+/// The number of actors.
+const KEYS: usize = 24;
+/// The number of nodes, each of which is restarted once.
+const NODES: usize = 3;
+
+/// What the test shares with one client.
+#[derive(Default)]
+struct Progress {
+    /// The number of calls that were started. Unless the client fails, each is acknowledged.
+    calls: AtomicUsize,
+    /// The number of requests that tonic cancelled without sending them.
+    unsent: AtomicUsize,
+    is_stopped: AtomicBool,
+}
+
+impl Progress {
+    /// Returns the key for the next call, or `None` once the client must stop.
+    fn next_key(&self) -> Option<usize> {
+        (!self.is_stopped.load(Relaxed)).then(|| self.calls.fetch_add(1, Relaxed) % KEYS)
+    }
+}
 
 /// Relays each new connection to the current backend. Like a Kubernetes Service, it leaves open connections alone.
 async fn balance(listener: TcpListener, backend: watch::Receiver<String>) -> io::Result<()> {
@@ -52,13 +74,15 @@ async fn post(connection: &mut BufReader<TcpStream>, key: usize) -> io::Result<b
     Ok(!head.contains("connection: close"))
 }
 
-async fn http_client(address: String, pause: Duration, calls: Arc<AtomicUsize>) -> io::Result<()> {
-    loop {
-        let mut connection = BufReader::new(TcpStream::connect(&address).await?);
-        while post(&mut connection, calls.fetch_add(1, Relaxed) % 24).await? {
-            tokio::time::sleep(pause).await;
+async fn http_client(address: String, pause: Duration, progress: Arc<Progress>) -> io::Result<()> {
+    let mut connection = BufReader::new(TcpStream::connect(&address).await?);
+    while let Some(key) = progress.next_key() {
+        match post(&mut connection, key).await? {
+            true => tokio::time::sleep(pause).await,
+            false => connection = BufReader::new(TcpStream::connect(&address).await?),
         }
     }
+    Ok(())
 }
 
 /// Returns true for hyper's error for a request that was still in the client's own queue when GOAWAY arrived. No server
@@ -67,36 +91,51 @@ fn is_unsent(error: &CallError) -> bool {
     error.kind == ErrorKind::Cancelled && error.message == "operation was canceled"
 }
 
-async fn grpc_client(address: String, pause: Duration, calls: Arc<AtomicUsize>) -> io::Result<()> {
+async fn grpc_client(address: String, pause: Duration, progress: Arc<Progress>) -> io::Result<()> {
     let client = Client::new(&[address]);
-    loop {
-        let key = format!("k{}", calls.fetch_add(1, Relaxed) % 24);
-        let send = || client.invoke_once(call("Counter", &key, "add", "1"));
+    while let Some(key) = progress.next_key() {
+        // Each attempt has its own request id. If the first had reached a node, the totals would be too high.
+        let send = || client.invoke_once(call("Counter", &format!("k{key}"), "add", "1"));
         let result = match send().await {
-            Err(error) if is_unsent(&error) => send().await,
+            Err(error) if is_unsent(&error) => {
+                progress.unsent.fetch_add(1, Relaxed);
+                send().await
+            }
             result => result,
         };
         result.map_err(io::Error::other)?;
         tokio::time::sleep(pause).await;
     }
+    Ok(())
 }
 
-async fn until_each_is_served(clients: &[Arc<AtomicUsize>]) {
-    let goals: Vec<usize> = clients.iter().map(|calls| calls.load(Relaxed) + 3).collect();
-    let served = || clients.iter().zip(&goals).all(|(calls, goal)| calls.load(Relaxed) >= *goal);
+async fn until_each_is_served(clients: &[Arc<Progress>]) {
+    let calls = |client: &Arc<Progress>| client.calls.load(Relaxed);
+    let goals: Vec<usize> = clients.iter().map(|client| calls(client) + 3).collect();
+    let served = || clients.iter().zip(&goals).all(|(client, goal)| calls(client) >= *goal);
     fleet::eventually("every client is served", served).await;
 }
 
+async fn sum_of_totals(gateways: &[String]) -> usize {
+    let client = Client::new(gateways);
+    let mut sum = 0;
+    for key in 0..KEYS {
+        let reply = client.invoke_with_retries(call("Counter", &format!("k{key}"), "total", "0"));
+        sum += text(&reply.await.expect("served")).parse::<usize>().expect("a number");
+    }
+    sum
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_rolling_restart_fails_no_call_of_clients_that_never_retry() {
-    let mut fleet = Fleet::start(3).await;
+async fn a_rolling_restart_fails_no_request_that_a_client_has_sent() {
+    let mut fleet = Fleet::start(NODES).await;
     let gateways = fleet.gateways();
     let _hosts = Hosts::start(&gateways).await;
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
     let address = listener.local_addr().expect("bound").to_string();
     let backend = watch::Sender::new(gateways[0].clone());
     let (mut tasks, mut clients) = (JoinSet::new(), Vec::new());
-    tasks.spawn(balance(listener, backend.subscribe()));
+    let balancer = tokio::spawn(balance(listener, backend.subscribe()));
     for pause in PAUSES_MS.map(Duration::from_millis) {
         let (http, grpc) = (Arc::default(), Arc::default());
         tasks.spawn(http_client(address.clone(), pause, Arc::clone(&http)));
@@ -104,9 +143,9 @@ async fn a_rolling_restart_fails_no_call_of_clients_that_never_retry() {
         clients.extend([http, grpc]);
     }
     let roll = async {
-        for at in 0..3 {
+        for at in 0..NODES {
             until_each_is_served(&clients).await;
-            backend.send_replace(gateways[(at + 1) % 3].clone());
+            backend.send_replace(gateways[(at + 1) % NODES].clone());
             fleet.terminate(at);
             fleet.start_again(at).await;
             fleet.until_at(at, "it serves", |status| status["leaseHeld"] == true).await;
@@ -118,6 +157,20 @@ async fn a_rolling_restart_fails_no_call_of_clients_that_never_retry() {
         () = roll => {}
         failed = tasks.join_next() => panic!("a call failed: {failed:?}"),
     }
-    let calls: usize = clients.iter().map(|calls| calls.load(Relaxed)).sum();
-    eprintln!("measured: none of {calls} calls failed");
+    clients.iter().for_each(|client| client.is_stopped.store(true, Relaxed));
+    for ended in tasks.join_all().await {
+        ended.expect("no call fails");
+    }
+    balancer.abort();
+    let calls: usize = clients.iter().map(|client| client.calls.load(Relaxed)).sum();
+    assert_eq!(
+        sum_of_totals(&gateways).await,
+        calls,
+        "each call ran once, and no cancelled request ran"
+    );
+    let unsent: Vec<usize> = clients.iter().map(|client| client.unsent.load(Relaxed)).collect();
+    assert!(unsent.iter().all(|count| *count <= NODES), "more than one per GOAWAY: {unsent:?}");
+    eprintln!(
+        "measured: none of {calls} calls failed; requests that tonic did not send: {unsent:?}"
+    );
 }

@@ -83,6 +83,23 @@ async fn damaged_backups_and_partial_restores_are_detected() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_reports_that_its_sqlite_file_was_replaced_by_an_older_copy() {
+    let (mut node, mut operator) = shop("", "").await;
+    node.stop().await;
+    let file = node.config().node.data.join("store.db");
+    fs::copy(&file, operator.path("copy")).expect("copied");
+    for is_replaced in [false, true] {
+        node.start_again(|_| ()).await;
+        operator.server = node.address().to_string();
+        operator.import(&varied()).await;
+        let status = operator.ok("cluster status").await;
+        assert_eq!(status.contains("restored to an earlier point"), is_replaced, "{status}");
+        node.stop().await;
+        fs::copy(operator.path("copy"), &file).expect("copied");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_existing_node_does_not_start_on_an_empty_store() {
     let (mut node, operator) = shop("", "").await;
     node.stop().await;
