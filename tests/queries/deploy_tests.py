@@ -87,7 +87,10 @@ def test_a_field_keeps_its_old_type_until_the_active_versions_index_is_ready(app
     queries = {"cheap": "SELECT _key WHERE status = 'open' ORDER BY price LIMIT 1"}
     app.host(version="v1", Lot={"indexes": {"byStatus": "status, price"}, "queries": queries})
     # As text, "10" is the lowest price. As a number, "9" is.
-    lots = {f"l{n}": {"status": "open", "price": str(n), "labels": list(range(40))} for n in range(9, 900)}
+    lots = {
+        f"l{n}": {"status": "open", "price": str(n), "labels": list(range(40))}
+        for n in range(9, 900)
+    }
     app.load("Lot", lots)
     client.run("indexes", "list", "--wait")
     typed = {"byStatus": "status, price decimal"}

@@ -71,7 +71,8 @@ def actor_type(name, sources=(), log=None, broken=False, gate=None, initial=None
             """Sums prices. Records each change that does not continue from the previous one."""
             if broken:
                 raise ValueError("this version has a bug")
-            while gate and Path(f"{gate}-{change.source.key}").exists():
+            # The test is another process, so a file is the only gate that it can open.
+            while gate and Path(f"{gate}-{change.source.key}").exists():  # noqa: ASYNC110, ASYNC240
                 await asyncio.sleep(0.02)
             for query in keywords.get("queries", {}):
                 await ctx.query(name, query)

@@ -135,7 +135,9 @@ class Fleet:
         """Returns the versions that run after an event, and a function that causes the event."""
         running = set(self.hosts)
         if event in ("deploy", "restart"):
-            number = self.new_version() if event == "deploy" else self.rng.choice(self.versions).number
+            number = (
+                self.new_version() if event == "deploy" else self.rng.choice(self.versions).number
+            )
             return running | {number}, lambda: self.start(number)
         if event == "stop" and len(running) > 1:
             number = self.rng.choice([self.active, *running])
@@ -170,7 +172,9 @@ def check_projection(client):
     def sources():
         return client.run("projections", "list", "Seller")["items"]
 
-    eventually(lambda: not any(it["pending"] or it["build"] or it["rebuilding"] for it in sources()))
+    eventually(
+        lambda: not any(it["pending"] or it["build"] or it["rebuilding"] for it in sources())
+    )
     listed = sources()
     page = client.query_once("Seller:totals")
     if page["partial"] or listed[0]["needsRebuild"] or listed != sources():

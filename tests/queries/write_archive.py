@@ -33,7 +33,9 @@ def write(archive: str) -> None:
         # Some of the metadata is then in the snapshot, and the rest only in the log.
         client.attempt("cluster", "snapshot")
         app.load("Lot", {"b": {"seller": "ada", "price": 2, "text": "x" * 1_100_000}})
-        eventually(lambda: all(not it["pending"] for it in client.run("projections", "list")["items"]))
+        eventually(
+            lambda: all(not it["pending"] for it in client.run("projections", "list")["items"])
+        )
         app.stop(host)
         # This change stays in the outbox.
         app.load("Lot", {"a": {"seller": "ada", "price": 10}})
