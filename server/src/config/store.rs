@@ -18,7 +18,8 @@ pub struct StoreConfig {
     #[serde(serialize_with = "for_people")]
     pub url: String,
     /// The maximum number of connections to a shared database, at least 5. A full backup opens one more. With 0, the node
-    /// uses up to `limits.concurrent_queries` + 9 connections, or up to 6 behind a pooler in session mode, such as PgBouncer.
+    /// uses up to `limits.concurrent_queries` + 9 connections, or up to 6 behind a pooler in session mode, such as
+    /// PgBouncer.
     pub max_connections: usize,
     /// The keys for encrypting stored actor data, one `NAME:KEY` per line. Each key is 32 bytes in base64 or
     /// hexadecimal. The first key encrypts new data, and all keys can decrypt. Use the same keys on every node. Printed
