@@ -133,8 +133,8 @@ impl Node {
             startup::report("opening the state store, and migrating its schema if needed");
             // Lock the data directory first, so that the following steps have exclusive access to it.
             let store = Arc::new(membership::open_store(config).await?);
-            let started =
-                rejoin::start(config, &store, &mut observers, &stop, &mut background).await;
+            let start = rejoin::start(config, &store, &mut observers, &stop, &mut background);
+            let started = Box::pin(start).await;
             Ok::<_, Error>((store, started))
         }));
         match starting.await? {

@@ -38,6 +38,20 @@ def test_a_canary_adds_and_the_majority_replaces_and_a_rollback_removes(app):
     assert client.run("indexes", "list")["declarations"] == [{"type": "Lot", "version": "v1"}]
 
 
+def test_a_canarys_typed_index_does_not_change_an_ad_hoc_query(app):
+    client = app.start()
+    app.host(version="v1", Lot=LEAKING)
+    app.load("Lot", {price: {"seller": "ada", "price": price} for price in ["5", "30"]})
+    client.run("rollout", "set", "Lot", "v2=10")
+    indexes = LEAKING["indexes"] | {"byPrice": "price decimal"}
+    app.host(version="v2", Lot=LEAKING | {"indexes": indexes})
+    client.run("indexes", "list", "--wait")
+    for weight, expected in [(10, ["30", "5"]), (90, ["5", "30"]), (0, ["30", "5"])]:
+        client.run("rollout", "set", "Lot", f"v2={weight}")
+        page = client.page("SELECT _key FROM Lot WHERE seller = 'ada' ORDER BY price")
+        assert [row["key"] for row in page["rows"]] == expected
+
+
 @pytest.mark.parametrize("versions", [("v1", "v2"), ("", "")], ids=["versions", "no versions"])
 def test_an_old_host_that_returns_does_not_undo_a_fix(app, versions):
     client = app.start()

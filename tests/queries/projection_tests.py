@@ -1,10 +1,12 @@
 """Projections on one node."""
 
+import json
 import shutil
+import sys
 
 import pytest
 
-from deployment import CallError
+from deployment import HOST, CallError
 from processes import eventually, kill_tree, run
 
 BY_SELLER = {"sources": [{"type": "Lot", "key": "seller", "fields": ["price"]}]}
@@ -43,7 +45,25 @@ def test_a_projection_follows_existing_changed_moved_imported_and_purged_actors(
     assert totals(client) == totals(client, "Copy") == {"ada": 0, "bob": 10}
     with pytest.raises(CallError, match="internal"):
         client.call("Seller/ada/count")
-    assert "cycle" in app.rejection(Lot={"sources": [{"type": "Copy"}]})
+    cycle = {"Lot": {"sources": [{"type": "Copy"}]}}
+    assert "cycle" in app.rejection(**cycle)
+    check = ["types", "check", "Lot", "--", sys.executable, HOST, json.dumps(cycle)]
+    assert "cycle" in run("--server", client.addresses[0], *check).stderr
+    assert run("--server", client.addresses[0], "projections", "prune", "Lot").returncode == 3
+
+
+def test_a_projection_shows_the_mark_of_its_source(app):
+    client = app.start()
+    copy = {"sources": [{"type": "Seller", "fields": ["price"]}], "queries": {"all": "SELECT _key"}}
+    app.host(Lot={}, Seller=BY_SELLER, Copy=copy)
+    client.call("Lot/a/set", seller="ada", price=1)
+    assert totals(client) == totals(client, "Copy") == {"ada": 1}
+    client.run("purge", "--type", "Seller", "--key", "ada", "--yes")
+    assert client.query_once("Copy:all")["incomplete"] == "needs rebuild"
+    assert "Seller" in status(client, "Copy")["rebuildCause"]
+    client.run("projections", "rebuild", "Seller", "--yes")
+    assert totals(client) == totals(client, "Copy") == {"ada": 1}
+    assert "incomplete" not in client.query_once("Copy:all")
 
 
 def test_a_purge_deletes_a_projection_only_after_the_changes_of_its_sources(app):

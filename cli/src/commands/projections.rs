@@ -71,7 +71,7 @@ impl ProjectionsCommand {
             Self::Accept { actor_type } => {
                 let request = AcceptProjectionRequest { system, r#type: actor_type.clone() };
                 connection.call(connection.queries().accept_projection(request)).await?;
-                let note = format!("{actor_type} now counts as complete");
+                let note = format!("accepted the data of {actor_type} as it is");
                 ("accepted", actor_type, note)
             }
             Self::Prune { actor_type } => {

@@ -118,6 +118,16 @@ groups:
             `callboard projections list` shows the pending changes. `callboard failures` shows whether the projection's
             action fails. Check that the projection has a host.
 
+      - alert: CallboardProjectionNeedsRebuild
+        expr: max by (job, system, type) (callboard_projection_needs_rebuild) > 0
+        for: 5m
+        labels: { severity: warning, look_at: hosts }
+        annotations:
+          summary: The projection {{ $labels.system }}/{{ $labels.type }} may differ from its sources
+          description: It has missed a change, or its sources have changed. The results of its queries are marked.
+          action: >-
+            `callboard projections list` shows the cause. Remove it, and run `callboard projections rebuild TYPE`.
+
       - alert: CallboardStateNearLimit
         expr: |
           count by (job, system, type) (

@@ -3,6 +3,7 @@
 mod key_fields;
 mod pool_permits;
 mod queries;
+pub(crate) mod upstream;
 
 use std::{
     collections::HashMap,

@@ -139,7 +139,7 @@ impl ToleranceLog {
         }
         match problem {
             Some(HealthProblem { text, advice, .. }) if lasting.is_some() => {
-                tracing::warn!("{text}: {advice}")
+                tracing::warn!("{text}: {advice}");
             }
             Some(HealthProblem { text, advice, .. }) => tracing::info!("{text}: {advice}"),
             None => tracing::info!("the cluster can tolerate the loss of a voter"),

@@ -37,7 +37,7 @@ const (
 	ActorFilter_ACTOR_FILTER_UNSPECIFIED ActorFilter = 0
 	// Actors with queued or running calls.
 	ActorFilter_ACTOR_FILTER_BUSY ActorFilter = 1
-	// Actors that have queued or running calls, but have not completed a call for five seconds.
+	// Actors that have queued or running calls, but have not completed a call for five seconds, or whose tells are stuck.
 	ActorFilter_ACTOR_FILTER_STUCK ActorFilter = 2
 	// In-memory actors that are blocked by an error (see Actor.trouble).
 	ActorFilter_ACTOR_FILTER_FAILING ActorFilter = 3
@@ -1332,14 +1332,14 @@ type Actor struct {
 	Trouble *typev1.CallError `protobuf:"bytes,8,opt,name=trouble,proto3" json:"trouble,omitempty"`
 	// The actor's current activity.
 	Condition ActorCondition `protobuf:"varint,9,opt,name=condition,proto3,enum=callboard.control.v1.ActorCondition" json:"condition,omitempty"`
-	// True if the actor has queued or running calls and has completed none for five seconds.
+	// True if the actor has queued or running calls and has completed none for five seconds, or its tells are stuck.
 	Stuck bool `protobuf:"varint,10,opt,name=stuck,proto3" json:"stuck,omitempty"`
 	// The running call, if any.
 	Running *HeldCall `protobuf:"bytes,11,opt,name=running,proto3" json:"running,omitempty"`
 	// The first 20 calls that are queued in the actor's mailbox. Only GetActor sets this field.
 	Waiting []*HeldCall `protobuf:"bytes,12,rep,name=waiting,proto3" json:"waiting,omitempty"`
-	// The actor's first 100 undelivered named timers, tells and broadcasts, ordered by due time. Only GetActor sets this
-	// field, and only for durable types.
+	// The actor's first 100 undelivered named timers, tells and broadcasts, ordered by due time. Only GetActor and a list
+	// of stuck actors set this field.
 	Pending []*PendingCall `protobuf:"bytes,13,rep,name=pending,proto3" json:"pending,omitempty"`
 	// True if the actor has more pending calls than `pending` lists.
 	MorePending   bool `protobuf:"varint,14,opt,name=more_pending,json=morePending,proto3" json:"more_pending,omitempty"`

@@ -785,6 +785,353 @@ func (*PurgeActorsResponse) Descriptor() ([]byte, []int) {
 	return file_callboard_control_v1_data_proto_rawDescGZIP(), []int{11}
 }
 
+// Selects pending calls by their target.
+type ListPendingCallsRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The system of the selected actors; empty means `default`.
+	System string `protobuf:"bytes,1,opt,name=system,proto3" json:"system,omitempty"`
+	// The types of the selected actors. Empty means all types.
+	Types []string `protobuf:"bytes,2,rep,name=types,proto3" json:"types,omitempty"`
+	// The prefix that the key of a selected actor must have.
+	KeyPrefix string `protobuf:"bytes,3,opt,name=key_prefix,json=keyPrefix,proto3" json:"key_prefix,omitempty"`
+	// True to also list the side effects that the selected actors have sent.
+	Sent bool `protobuf:"varint,4,opt,name=sent,proto3" json:"sent,omitempty"`
+	// The next_page_token of the previous page.
+	PageToken     string `protobuf:"bytes,5,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListPendingCallsRequest) Reset() {
+	*x = ListPendingCallsRequest{}
+	mi := &file_callboard_control_v1_data_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListPendingCallsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListPendingCallsRequest) ProtoMessage() {}
+
+func (x *ListPendingCallsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_callboard_control_v1_data_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListPendingCallsRequest.ProtoReflect.Descriptor instead.
+func (*ListPendingCallsRequest) Descriptor() ([]byte, []int) {
+	return file_callboard_control_v1_data_proto_rawDescGZIP(), []int{12}
+}
+
+func (x *ListPendingCallsRequest) GetSystem() string {
+	if x != nil {
+		return x.System
+	}
+	return ""
+}
+
+func (x *ListPendingCallsRequest) GetTypes() []string {
+	if x != nil {
+		return x.Types
+	}
+	return nil
+}
+
+func (x *ListPendingCallsRequest) GetKeyPrefix() string {
+	if x != nil {
+		return x.KeyPrefix
+	}
+	return ""
+}
+
+func (x *ListPendingCallsRequest) GetSent() bool {
+	if x != nil {
+		return x.Sent
+	}
+	return false
+}
+
+func (x *ListPendingCallsRequest) GetPageToken() string {
+	if x != nil {
+		return x.PageToken
+	}
+	return ""
+}
+
+// A page of pending calls.
+type ListPendingCallsResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The calls of the selected actors that the caller may view. A page can be empty even if more pages follow.
+	Calls []*UndeliveredCall `protobuf:"bytes,1,rep,name=calls,proto3" json:"calls,omitempty"`
+	// The token for the next page. Empty on the last page.
+	NextPageToken string `protobuf:"bytes,2,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
+	// Nodes that did not respond. The calls that they hold only in memory are missing from the result.
+	SilentNodes   []uint64 `protobuf:"varint,3,rep,packed,name=silent_nodes,json=silentNodes,proto3" json:"silent_nodes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListPendingCallsResponse) Reset() {
+	*x = ListPendingCallsResponse{}
+	mi := &file_callboard_control_v1_data_proto_msgTypes[13]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListPendingCallsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListPendingCallsResponse) ProtoMessage() {}
+
+func (x *ListPendingCallsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_callboard_control_v1_data_proto_msgTypes[13]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListPendingCallsResponse.ProtoReflect.Descriptor instead.
+func (*ListPendingCallsResponse) Descriptor() ([]byte, []int) {
+	return file_callboard_control_v1_data_proto_rawDescGZIP(), []int{13}
+}
+
+func (x *ListPendingCallsResponse) GetCalls() []*UndeliveredCall {
+	if x != nil {
+		return x.Calls
+	}
+	return nil
+}
+
+func (x *ListPendingCallsResponse) GetNextPageToken() string {
+	if x != nil {
+		return x.NextPageToken
+	}
+	return ""
+}
+
+func (x *ListPendingCallsResponse) GetSilentNodes() []uint64 {
+	if x != nil {
+		return x.SilentNodes
+	}
+	return nil
+}
+
+// A tell, a timer, a broadcast or an accepted call that has not run yet.
+type UndeliveredCall struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The sending actor. Unset for an accepted call, and if the caller may not view the actor.
+	Source *typev1.ActorId `protobuf:"bytes,1,opt,name=source,proto3" json:"source,omitempty"`
+	// The actor to call. Unset for a broadcast.
+	Target *typev1.ActorId `protobuf:"bytes,2,opt,name=target,proto3" json:"target,omitempty"`
+	// The action to call. Empty for a broadcast.
+	Action string `protobuf:"bytes,3,opt,name=action,proto3" json:"action,omitempty"`
+	// The channel of a broadcast.
+	Channel string `protobuf:"bytes,4,opt,name=channel,proto3" json:"channel,omitempty"`
+	// The request id.
+	RequestId string `protobuf:"bytes,5,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	// When the call is due, in Unix milliseconds; 0 means immediately.
+	DueAtMs int64 `protobuf:"varint,6,opt,name=due_at_ms,json=dueAtMs,proto3" json:"due_at_ms,omitempty"`
+	// True if the target has accepted the call. PurgeActors cancels such a call, and DropPendingCalls ignores it.
+	Accepted bool `protobuf:"varint,7,opt,name=accepted,proto3" json:"accepted,omitempty"`
+	// True if the target's type is registered and is not a pool, so that PurgeActors accepts the target.
+	Purgeable bool `protobuf:"varint,8,opt,name=purgeable,proto3" json:"purgeable,omitempty"`
+	// Identifies the call's outbox row. Empty if it has none.
+	Row           string `protobuf:"bytes,9,opt,name=row,proto3" json:"row,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *UndeliveredCall) Reset() {
+	*x = UndeliveredCall{}
+	mi := &file_callboard_control_v1_data_proto_msgTypes[14]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UndeliveredCall) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UndeliveredCall) ProtoMessage() {}
+
+func (x *UndeliveredCall) ProtoReflect() protoreflect.Message {
+	mi := &file_callboard_control_v1_data_proto_msgTypes[14]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UndeliveredCall.ProtoReflect.Descriptor instead.
+func (*UndeliveredCall) Descriptor() ([]byte, []int) {
+	return file_callboard_control_v1_data_proto_rawDescGZIP(), []int{14}
+}
+
+func (x *UndeliveredCall) GetSource() *typev1.ActorId {
+	if x != nil {
+		return x.Source
+	}
+	return nil
+}
+
+func (x *UndeliveredCall) GetTarget() *typev1.ActorId {
+	if x != nil {
+		return x.Target
+	}
+	return nil
+}
+
+func (x *UndeliveredCall) GetAction() string {
+	if x != nil {
+		return x.Action
+	}
+	return ""
+}
+
+func (x *UndeliveredCall) GetChannel() string {
+	if x != nil {
+		return x.Channel
+	}
+	return ""
+}
+
+func (x *UndeliveredCall) GetRequestId() string {
+	if x != nil {
+		return x.RequestId
+	}
+	return ""
+}
+
+func (x *UndeliveredCall) GetDueAtMs() int64 {
+	if x != nil {
+		return x.DueAtMs
+	}
+	return 0
+}
+
+func (x *UndeliveredCall) GetAccepted() bool {
+	if x != nil {
+		return x.Accepted
+	}
+	return false
+}
+
+func (x *UndeliveredCall) GetPurgeable() bool {
+	if x != nil {
+		return x.Purgeable
+	}
+	return false
+}
+
+func (x *UndeliveredCall) GetRow() string {
+	if x != nil {
+		return x.Row
+	}
+	return ""
+}
+
+// Pending calls to be deleted.
+type DropPendingCallsRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The calls as ListPendingCalls returned them, at most 2,048.
+	Calls         []*UndeliveredCall `protobuf:"bytes,1,rep,name=calls,proto3" json:"calls,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DropPendingCallsRequest) Reset() {
+	*x = DropPendingCallsRequest{}
+	mi := &file_callboard_control_v1_data_proto_msgTypes[15]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DropPendingCallsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DropPendingCallsRequest) ProtoMessage() {}
+
+func (x *DropPendingCallsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_callboard_control_v1_data_proto_msgTypes[15]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DropPendingCallsRequest.ProtoReflect.Descriptor instead.
+func (*DropPendingCallsRequest) Descriptor() ([]byte, []int) {
+	return file_callboard_control_v1_data_proto_rawDescGZIP(), []int{15}
+}
+
+func (x *DropPendingCallsRequest) GetCalls() []*UndeliveredCall {
+	if x != nil {
+		return x.Calls
+	}
+	return nil
+}
+
+// Confirms that all nodes have handled the request.
+type DropPendingCallsResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DropPendingCallsResponse) Reset() {
+	*x = DropPendingCallsResponse{}
+	mi := &file_callboard_control_v1_data_proto_msgTypes[16]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DropPendingCallsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DropPendingCallsResponse) ProtoMessage() {}
+
+func (x *DropPendingCallsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_callboard_control_v1_data_proto_msgTypes[16]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DropPendingCallsResponse.ProtoReflect.Descriptor instead.
+func (*DropPendingCallsResponse) Descriptor() ([]byte, []int) {
+	return file_callboard_control_v1_data_proto_rawDescGZIP(), []int{16}
+}
+
 // The request for CreateBackup.
 type CreateBackupRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -794,7 +1141,7 @@ type CreateBackupRequest struct {
 
 func (x *CreateBackupRequest) Reset() {
 	*x = CreateBackupRequest{}
-	mi := &file_callboard_control_v1_data_proto_msgTypes[12]
+	mi := &file_callboard_control_v1_data_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -806,7 +1153,7 @@ func (x *CreateBackupRequest) String() string {
 func (*CreateBackupRequest) ProtoMessage() {}
 
 func (x *CreateBackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_callboard_control_v1_data_proto_msgTypes[12]
+	mi := &file_callboard_control_v1_data_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -819,7 +1166,7 @@ func (x *CreateBackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateBackupRequest.ProtoReflect.Descriptor instead.
 func (*CreateBackupRequest) Descriptor() ([]byte, []int) {
-	return file_callboard_control_v1_data_proto_rawDescGZIP(), []int{12}
+	return file_callboard_control_v1_data_proto_rawDescGZIP(), []int{17}
 }
 
 // A piece of a backup.
@@ -835,7 +1182,7 @@ type CreateBackupResponse struct {
 
 func (x *CreateBackupResponse) Reset() {
 	*x = CreateBackupResponse{}
-	mi := &file_callboard_control_v1_data_proto_msgTypes[13]
+	mi := &file_callboard_control_v1_data_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -847,7 +1194,7 @@ func (x *CreateBackupResponse) String() string {
 func (*CreateBackupResponse) ProtoMessage() {}
 
 func (x *CreateBackupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_callboard_control_v1_data_proto_msgTypes[13]
+	mi := &file_callboard_control_v1_data_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -860,7 +1207,7 @@ func (x *CreateBackupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateBackupResponse.ProtoReflect.Descriptor instead.
 func (*CreateBackupResponse) Descriptor() ([]byte, []int) {
-	return file_callboard_control_v1_data_proto_rawDescGZIP(), []int{13}
+	return file_callboard_control_v1_data_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *CreateBackupResponse) GetChunk() []byte {
@@ -929,7 +1276,33 @@ const file_callboard_control_v1_data_proto_rawDesc = "" +
 	"\aresults\x18\x01 \x03(\x0e2\".callboard.control.v1.ImportResult\"@\n" +
 	"\x12PurgeActorsRequest\x12*\n" +
 	"\x06actors\x18\x01 \x03(\v2\x1a.callboard.type.v1.ActorId\"\x15\n" +
-	"\x13PurgeActorsResponse\"\x15\n" +
+	"\x13PurgeActorsResponse\"n\n" +
+	"\x17ListPendingCallsRequest\x12\x0e\n" +
+	"\x06system\x18\x01 \x01(\t\x12\r\n" +
+	"\x05types\x18\x02 \x03(\t\x12\x12\n" +
+	"\n" +
+	"key_prefix\x18\x03 \x01(\t\x12\f\n" +
+	"\x04sent\x18\x04 \x01(\b\x12\x12\n" +
+	"\n" +
+	"page_token\x18\x05 \x01(\t\"\x7f\n" +
+	"\x18ListPendingCallsResponse\x124\n" +
+	"\x05calls\x18\x01 \x03(\v2%.callboard.control.v1.UndeliveredCall\x12\x17\n" +
+	"\x0fnext_page_token\x18\x02 \x01(\t\x12\x14\n" +
+	"\fsilent_nodes\x18\x03 \x03(\x04\"\xe3\x01\n" +
+	"\x0fUndeliveredCall\x12*\n" +
+	"\x06source\x18\x01 \x01(\v2\x1a.callboard.type.v1.ActorId\x12*\n" +
+	"\x06target\x18\x02 \x01(\v2\x1a.callboard.type.v1.ActorId\x12\x0e\n" +
+	"\x06action\x18\x03 \x01(\t\x12\x0f\n" +
+	"\achannel\x18\x04 \x01(\t\x12\x12\n" +
+	"\n" +
+	"request_id\x18\x05 \x01(\t\x12\x11\n" +
+	"\tdue_at_ms\x18\x06 \x01(\x03\x12\x10\n" +
+	"\baccepted\x18\a \x01(\b\x12\x11\n" +
+	"\tpurgeable\x18\b \x01(\b\x12\v\n" +
+	"\x03row\x18\t \x01(\t\"O\n" +
+	"\x17DropPendingCallsRequest\x124\n" +
+	"\x05calls\x18\x01 \x03(\v2%.callboard.control.v1.UndeliveredCall\"\x1a\n" +
+	"\x18DropPendingCallsResponse\"\x15\n" +
 	"\x13CreateBackupRequest\"6\n" +
 	"\x14CreateBackupResponse\x12\r\n" +
 	"\x05chunk\x18\x01 \x01(\f\x12\x0f\n" +
@@ -939,13 +1312,15 @@ const file_callboard_control_v1_data_proto_rawDesc = "" +
 	"\x15IMPORT_RESULT_CREATED\x10\x01\x12\x1a\n" +
 	"\x16IMPORT_RESULT_REPLACED\x10\x02\x12\x1b\n" +
 	"\x17IMPORT_RESULT_UNCHANGED\x10\x03\x12\x1a\n" +
-	"\x16IMPORT_RESULT_CONFLICT\x10\x042\x99\x04\n" +
+	"\x16IMPORT_RESULT_CONFLICT\x10\x042\x8b\x06\n" +
 	"\vDataService\x12k\n" +
 	"\fExportActors\x12).callboard.control.v1.ExportActorsRequest\x1a*.callboard.control.v1.ExportActorsResponse\"\x04\xa0\xe7\x18\x04\x12k\n" +
 	"\fImportActors\x12).callboard.control.v1.ImportActorsRequest\x1a*.callboard.control.v1.ImportActorsResponse\"\x04\xa0\xe7\x18\x05\x12b\n" +
 	"\tExportLog\x12&.callboard.control.v1.ExportLogRequest\x1a'.callboard.control.v1.ExportLogResponse\"\x04\xa0\xe7\x18\x04\x12b\n" +
 	"\tImportLog\x12&.callboard.control.v1.ImportLogRequest\x1a'.callboard.control.v1.ImportLogResponse\"\x04\xa0\xe7\x18\x05\x12h\n" +
-	"\vPurgeActors\x12(.callboard.control.v1.PurgeActorsRequest\x1a).callboard.control.v1.PurgeActorsResponse\"\x04\xa0\xe7\x18\x052~\n" +
+	"\vPurgeActors\x12(.callboard.control.v1.PurgeActorsRequest\x1a).callboard.control.v1.PurgeActorsResponse\"\x04\xa0\xe7\x18\x05\x12w\n" +
+	"\x10ListPendingCalls\x12-.callboard.control.v1.ListPendingCallsRequest\x1a..callboard.control.v1.ListPendingCallsResponse\"\x04\xa0\xe7\x18\x04\x12w\n" +
+	"\x10DropPendingCalls\x12-.callboard.control.v1.DropPendingCallsRequest\x1a..callboard.control.v1.DropPendingCallsResponse\"\x04\xa0\xe7\x18\x052~\n" +
 	"\rBackupService\x12m\n" +
 	"\fCreateBackup\x12).callboard.control.v1.CreateBackupRequest\x1a*.callboard.control.v1.CreateBackupResponse\"\x04\xa0\xe7\x18\x060\x01B\x1b\n" +
 	"\x17io.callboard.control.v1P\x01b\x06proto3"
@@ -963,59 +1338,72 @@ func file_callboard_control_v1_data_proto_rawDescGZIP() []byte {
 }
 
 var file_callboard_control_v1_data_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_callboard_control_v1_data_proto_msgTypes = make([]protoimpl.MessageInfo, 16)
+var file_callboard_control_v1_data_proto_msgTypes = make([]protoimpl.MessageInfo, 21)
 var file_callboard_control_v1_data_proto_goTypes = []any{
-	(ImportResult)(0),            // 0: callboard.control.v1.ImportResult
-	(*ActorData)(nil),            // 1: callboard.control.v1.ActorData
-	(*LogEntry)(nil),             // 2: callboard.control.v1.LogEntry
-	(*ExportLogRequest)(nil),     // 3: callboard.control.v1.ExportLogRequest
-	(*ExportLogResponse)(nil),    // 4: callboard.control.v1.ExportLogResponse
-	(*ImportLogRequest)(nil),     // 5: callboard.control.v1.ImportLogRequest
-	(*ImportLogResponse)(nil),    // 6: callboard.control.v1.ImportLogResponse
-	(*ExportActorsRequest)(nil),  // 7: callboard.control.v1.ExportActorsRequest
-	(*ExportActorsResponse)(nil), // 8: callboard.control.v1.ExportActorsResponse
-	(*ImportActorsRequest)(nil),  // 9: callboard.control.v1.ImportActorsRequest
-	(*ImportActorsResponse)(nil), // 10: callboard.control.v1.ImportActorsResponse
-	(*PurgeActorsRequest)(nil),   // 11: callboard.control.v1.PurgeActorsRequest
-	(*PurgeActorsResponse)(nil),  // 12: callboard.control.v1.PurgeActorsResponse
-	(*CreateBackupRequest)(nil),  // 13: callboard.control.v1.CreateBackupRequest
-	(*CreateBackupResponse)(nil), // 14: callboard.control.v1.CreateBackupResponse
-	nil,                          // 15: callboard.control.v1.ActorData.TagsEntry
-	nil,                          // 16: callboard.control.v1.ExportActorsRequest.TagsEntry
-	(*typev1.ActorId)(nil),       // 17: callboard.type.v1.ActorId
-	(*typev1.Payload)(nil),       // 18: callboard.type.v1.Payload
+	(ImportResult)(0),                // 0: callboard.control.v1.ImportResult
+	(*ActorData)(nil),                // 1: callboard.control.v1.ActorData
+	(*LogEntry)(nil),                 // 2: callboard.control.v1.LogEntry
+	(*ExportLogRequest)(nil),         // 3: callboard.control.v1.ExportLogRequest
+	(*ExportLogResponse)(nil),        // 4: callboard.control.v1.ExportLogResponse
+	(*ImportLogRequest)(nil),         // 5: callboard.control.v1.ImportLogRequest
+	(*ImportLogResponse)(nil),        // 6: callboard.control.v1.ImportLogResponse
+	(*ExportActorsRequest)(nil),      // 7: callboard.control.v1.ExportActorsRequest
+	(*ExportActorsResponse)(nil),     // 8: callboard.control.v1.ExportActorsResponse
+	(*ImportActorsRequest)(nil),      // 9: callboard.control.v1.ImportActorsRequest
+	(*ImportActorsResponse)(nil),     // 10: callboard.control.v1.ImportActorsResponse
+	(*PurgeActorsRequest)(nil),       // 11: callboard.control.v1.PurgeActorsRequest
+	(*PurgeActorsResponse)(nil),      // 12: callboard.control.v1.PurgeActorsResponse
+	(*ListPendingCallsRequest)(nil),  // 13: callboard.control.v1.ListPendingCallsRequest
+	(*ListPendingCallsResponse)(nil), // 14: callboard.control.v1.ListPendingCallsResponse
+	(*UndeliveredCall)(nil),          // 15: callboard.control.v1.UndeliveredCall
+	(*DropPendingCallsRequest)(nil),  // 16: callboard.control.v1.DropPendingCallsRequest
+	(*DropPendingCallsResponse)(nil), // 17: callboard.control.v1.DropPendingCallsResponse
+	(*CreateBackupRequest)(nil),      // 18: callboard.control.v1.CreateBackupRequest
+	(*CreateBackupResponse)(nil),     // 19: callboard.control.v1.CreateBackupResponse
+	nil,                              // 20: callboard.control.v1.ActorData.TagsEntry
+	nil,                              // 21: callboard.control.v1.ExportActorsRequest.TagsEntry
+	(*typev1.ActorId)(nil),           // 22: callboard.type.v1.ActorId
+	(*typev1.Payload)(nil),           // 23: callboard.type.v1.Payload
 }
 var file_callboard_control_v1_data_proto_depIdxs = []int32{
-	17, // 0: callboard.control.v1.ActorData.actor:type_name -> callboard.type.v1.ActorId
-	18, // 1: callboard.control.v1.ActorData.state:type_name -> callboard.type.v1.Payload
-	15, // 2: callboard.control.v1.ActorData.tags:type_name -> callboard.control.v1.ActorData.TagsEntry
-	18, // 3: callboard.control.v1.LogEntry.value:type_name -> callboard.type.v1.Payload
-	17, // 4: callboard.control.v1.ExportLogRequest.actor:type_name -> callboard.type.v1.ActorId
+	22, // 0: callboard.control.v1.ActorData.actor:type_name -> callboard.type.v1.ActorId
+	23, // 1: callboard.control.v1.ActorData.state:type_name -> callboard.type.v1.Payload
+	20, // 2: callboard.control.v1.ActorData.tags:type_name -> callboard.control.v1.ActorData.TagsEntry
+	23, // 3: callboard.control.v1.LogEntry.value:type_name -> callboard.type.v1.Payload
+	22, // 4: callboard.control.v1.ExportLogRequest.actor:type_name -> callboard.type.v1.ActorId
 	2,  // 5: callboard.control.v1.ExportLogResponse.entries:type_name -> callboard.control.v1.LogEntry
-	17, // 6: callboard.control.v1.ImportLogRequest.actor:type_name -> callboard.type.v1.ActorId
+	22, // 6: callboard.control.v1.ImportLogRequest.actor:type_name -> callboard.type.v1.ActorId
 	2,  // 7: callboard.control.v1.ImportLogRequest.entries:type_name -> callboard.control.v1.LogEntry
-	16, // 8: callboard.control.v1.ExportActorsRequest.tags:type_name -> callboard.control.v1.ExportActorsRequest.TagsEntry
+	21, // 8: callboard.control.v1.ExportActorsRequest.tags:type_name -> callboard.control.v1.ExportActorsRequest.TagsEntry
 	1,  // 9: callboard.control.v1.ExportActorsResponse.actors:type_name -> callboard.control.v1.ActorData
 	1,  // 10: callboard.control.v1.ImportActorsRequest.actors:type_name -> callboard.control.v1.ActorData
 	0,  // 11: callboard.control.v1.ImportActorsResponse.results:type_name -> callboard.control.v1.ImportResult
-	17, // 12: callboard.control.v1.PurgeActorsRequest.actors:type_name -> callboard.type.v1.ActorId
-	7,  // 13: callboard.control.v1.DataService.ExportActors:input_type -> callboard.control.v1.ExportActorsRequest
-	9,  // 14: callboard.control.v1.DataService.ImportActors:input_type -> callboard.control.v1.ImportActorsRequest
-	3,  // 15: callboard.control.v1.DataService.ExportLog:input_type -> callboard.control.v1.ExportLogRequest
-	5,  // 16: callboard.control.v1.DataService.ImportLog:input_type -> callboard.control.v1.ImportLogRequest
-	11, // 17: callboard.control.v1.DataService.PurgeActors:input_type -> callboard.control.v1.PurgeActorsRequest
-	13, // 18: callboard.control.v1.BackupService.CreateBackup:input_type -> callboard.control.v1.CreateBackupRequest
-	8,  // 19: callboard.control.v1.DataService.ExportActors:output_type -> callboard.control.v1.ExportActorsResponse
-	10, // 20: callboard.control.v1.DataService.ImportActors:output_type -> callboard.control.v1.ImportActorsResponse
-	4,  // 21: callboard.control.v1.DataService.ExportLog:output_type -> callboard.control.v1.ExportLogResponse
-	6,  // 22: callboard.control.v1.DataService.ImportLog:output_type -> callboard.control.v1.ImportLogResponse
-	12, // 23: callboard.control.v1.DataService.PurgeActors:output_type -> callboard.control.v1.PurgeActorsResponse
-	14, // 24: callboard.control.v1.BackupService.CreateBackup:output_type -> callboard.control.v1.CreateBackupResponse
-	19, // [19:25] is the sub-list for method output_type
-	13, // [13:19] is the sub-list for method input_type
-	13, // [13:13] is the sub-list for extension type_name
-	13, // [13:13] is the sub-list for extension extendee
-	0,  // [0:13] is the sub-list for field type_name
+	22, // 12: callboard.control.v1.PurgeActorsRequest.actors:type_name -> callboard.type.v1.ActorId
+	15, // 13: callboard.control.v1.ListPendingCallsResponse.calls:type_name -> callboard.control.v1.UndeliveredCall
+	22, // 14: callboard.control.v1.UndeliveredCall.source:type_name -> callboard.type.v1.ActorId
+	22, // 15: callboard.control.v1.UndeliveredCall.target:type_name -> callboard.type.v1.ActorId
+	15, // 16: callboard.control.v1.DropPendingCallsRequest.calls:type_name -> callboard.control.v1.UndeliveredCall
+	7,  // 17: callboard.control.v1.DataService.ExportActors:input_type -> callboard.control.v1.ExportActorsRequest
+	9,  // 18: callboard.control.v1.DataService.ImportActors:input_type -> callboard.control.v1.ImportActorsRequest
+	3,  // 19: callboard.control.v1.DataService.ExportLog:input_type -> callboard.control.v1.ExportLogRequest
+	5,  // 20: callboard.control.v1.DataService.ImportLog:input_type -> callboard.control.v1.ImportLogRequest
+	11, // 21: callboard.control.v1.DataService.PurgeActors:input_type -> callboard.control.v1.PurgeActorsRequest
+	13, // 22: callboard.control.v1.DataService.ListPendingCalls:input_type -> callboard.control.v1.ListPendingCallsRequest
+	16, // 23: callboard.control.v1.DataService.DropPendingCalls:input_type -> callboard.control.v1.DropPendingCallsRequest
+	18, // 24: callboard.control.v1.BackupService.CreateBackup:input_type -> callboard.control.v1.CreateBackupRequest
+	8,  // 25: callboard.control.v1.DataService.ExportActors:output_type -> callboard.control.v1.ExportActorsResponse
+	10, // 26: callboard.control.v1.DataService.ImportActors:output_type -> callboard.control.v1.ImportActorsResponse
+	4,  // 27: callboard.control.v1.DataService.ExportLog:output_type -> callboard.control.v1.ExportLogResponse
+	6,  // 28: callboard.control.v1.DataService.ImportLog:output_type -> callboard.control.v1.ImportLogResponse
+	12, // 29: callboard.control.v1.DataService.PurgeActors:output_type -> callboard.control.v1.PurgeActorsResponse
+	14, // 30: callboard.control.v1.DataService.ListPendingCalls:output_type -> callboard.control.v1.ListPendingCallsResponse
+	17, // 31: callboard.control.v1.DataService.DropPendingCalls:output_type -> callboard.control.v1.DropPendingCallsResponse
+	19, // 32: callboard.control.v1.BackupService.CreateBackup:output_type -> callboard.control.v1.CreateBackupResponse
+	25, // [25:33] is the sub-list for method output_type
+	17, // [17:25] is the sub-list for method input_type
+	17, // [17:17] is the sub-list for extension type_name
+	17, // [17:17] is the sub-list for extension extendee
+	0,  // [0:17] is the sub-list for field type_name
 }
 
 func init() { file_callboard_control_v1_data_proto_init() }
@@ -1029,7 +1417,7 @@ func file_callboard_control_v1_data_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_callboard_control_v1_data_proto_rawDesc), len(file_callboard_control_v1_data_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   16,
+			NumMessages:   21,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

@@ -22,11 +22,13 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	DataService_ExportActors_FullMethodName = "/callboard.control.v1.DataService/ExportActors"
-	DataService_ImportActors_FullMethodName = "/callboard.control.v1.DataService/ImportActors"
-	DataService_ExportLog_FullMethodName    = "/callboard.control.v1.DataService/ExportLog"
-	DataService_ImportLog_FullMethodName    = "/callboard.control.v1.DataService/ImportLog"
-	DataService_PurgeActors_FullMethodName  = "/callboard.control.v1.DataService/PurgeActors"
+	DataService_ExportActors_FullMethodName     = "/callboard.control.v1.DataService/ExportActors"
+	DataService_ImportActors_FullMethodName     = "/callboard.control.v1.DataService/ImportActors"
+	DataService_ExportLog_FullMethodName        = "/callboard.control.v1.DataService/ExportLog"
+	DataService_ImportLog_FullMethodName        = "/callboard.control.v1.DataService/ImportLog"
+	DataService_PurgeActors_FullMethodName      = "/callboard.control.v1.DataService/PurgeActors"
+	DataService_ListPendingCalls_FullMethodName = "/callboard.control.v1.DataService/ListPendingCalls"
+	DataService_DropPendingCalls_FullMethodName = "/callboard.control.v1.DataService/DropPendingCalls"
 )
 
 // DataServiceClient is the client API for DataService service.
@@ -47,8 +49,15 @@ type DataServiceClient interface {
 	ExportLog(ctx context.Context, in *ExportLogRequest, opts ...grpc.CallOption) (*ExportLogResponse, error)
 	// Replaces or extends an actor's log. The entries are durable when the method returns.
 	ImportLog(ctx context.Context, in *ImportLogRequest, opts ...grpc.CallOption) (*ImportLogResponse, error)
-	// Deletes actors as DeleteActor does, takes them out of memory, and lets all their stored outcomes expire.
+	// Cancels the running, queued and accepted calls of actors. Then deletes the actors as DeleteActor does, takes them out
+	// of memory, and lets all their stored outcomes expire.
 	PurgeActors(ctx context.Context, in *PurgeActorsRequest, opts ...grpc.CallOption) (*PurgeActorsResponse, error)
+	// Lists one page of the tells, timers and accepted calls that wait for the selected actors. Reads the outboxes of all
+	// actors. Changes for projections are left out.
+	ListPendingCalls(ctx context.Context, in *ListPendingCallsRequest, opts ...grpc.CallOption) (*ListPendingCallsResponse, error)
+	// Deletes listed tells, timers and broadcasts without delivering them. The caller needs the permission for each call's
+	// target or source. A call stays if it is being delivered or its shard is moving, so list the calls again afterwards.
+	DropPendingCalls(ctx context.Context, in *DropPendingCallsRequest, opts ...grpc.CallOption) (*DropPendingCallsResponse, error)
 }
 
 type dataServiceClient struct {
@@ -109,6 +118,26 @@ func (c *dataServiceClient) PurgeActors(ctx context.Context, in *PurgeActorsRequ
 	return out, nil
 }
 
+func (c *dataServiceClient) ListPendingCalls(ctx context.Context, in *ListPendingCallsRequest, opts ...grpc.CallOption) (*ListPendingCallsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ListPendingCallsResponse)
+	err := c.cc.Invoke(ctx, DataService_ListPendingCalls_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *dataServiceClient) DropPendingCalls(ctx context.Context, in *DropPendingCallsRequest, opts ...grpc.CallOption) (*DropPendingCallsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(DropPendingCallsResponse)
+	err := c.cc.Invoke(ctx, DataService_DropPendingCalls_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // DataServiceServer is the server API for DataService service.
 // All implementations must embed UnimplementedDataServiceServer
 // for forward compatibility.
@@ -127,8 +156,15 @@ type DataServiceServer interface {
 	ExportLog(context.Context, *ExportLogRequest) (*ExportLogResponse, error)
 	// Replaces or extends an actor's log. The entries are durable when the method returns.
 	ImportLog(context.Context, *ImportLogRequest) (*ImportLogResponse, error)
-	// Deletes actors as DeleteActor does, takes them out of memory, and lets all their stored outcomes expire.
+	// Cancels the running, queued and accepted calls of actors. Then deletes the actors as DeleteActor does, takes them out
+	// of memory, and lets all their stored outcomes expire.
 	PurgeActors(context.Context, *PurgeActorsRequest) (*PurgeActorsResponse, error)
+	// Lists one page of the tells, timers and accepted calls that wait for the selected actors. Reads the outboxes of all
+	// actors. Changes for projections are left out.
+	ListPendingCalls(context.Context, *ListPendingCallsRequest) (*ListPendingCallsResponse, error)
+	// Deletes listed tells, timers and broadcasts without delivering them. The caller needs the permission for each call's
+	// target or source. A call stays if it is being delivered or its shard is moving, so list the calls again afterwards.
+	DropPendingCalls(context.Context, *DropPendingCallsRequest) (*DropPendingCallsResponse, error)
 	mustEmbedUnimplementedDataServiceServer()
 }
 
@@ -153,6 +189,12 @@ func (UnimplementedDataServiceServer) ImportLog(context.Context, *ImportLogReque
 }
 func (UnimplementedDataServiceServer) PurgeActors(context.Context, *PurgeActorsRequest) (*PurgeActorsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method PurgeActors not implemented")
+}
+func (UnimplementedDataServiceServer) ListPendingCalls(context.Context, *ListPendingCallsRequest) (*ListPendingCallsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ListPendingCalls not implemented")
+}
+func (UnimplementedDataServiceServer) DropPendingCalls(context.Context, *DropPendingCallsRequest) (*DropPendingCallsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method DropPendingCalls not implemented")
 }
 func (UnimplementedDataServiceServer) mustEmbedUnimplementedDataServiceServer() {}
 func (UnimplementedDataServiceServer) testEmbeddedByValue()                     {}
@@ -265,6 +307,42 @@ func _DataService_PurgeActors_Handler(srv interface{}, ctx context.Context, dec 
 	return interceptor(ctx, in, info, handler)
 }
 
+func _DataService_ListPendingCalls_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ListPendingCallsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(DataServiceServer).ListPendingCalls(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: DataService_ListPendingCalls_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(DataServiceServer).ListPendingCalls(ctx, req.(*ListPendingCallsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _DataService_DropPendingCalls_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(DropPendingCallsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(DataServiceServer).DropPendingCalls(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: DataService_DropPendingCalls_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(DataServiceServer).DropPendingCalls(ctx, req.(*DropPendingCallsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // DataService_ServiceDesc is the grpc.ServiceDesc for DataService service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -291,6 +369,14 @@ var DataService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "PurgeActors",
 			Handler:    _DataService_PurgeActors_Handler,
+		},
+		{
+			MethodName: "ListPendingCalls",
+			Handler:    _DataService_ListPendingCalls_Handler,
+		},
+		{
+			MethodName: "DropPendingCalls",
+			Handler:    _DataService_DropPendingCalls_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},

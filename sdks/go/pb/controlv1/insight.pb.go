@@ -306,7 +306,8 @@ type TypeActivity struct {
 	Active uint64 `protobuf:"varint,3,opt,name=active,proto3" json:"active,omitempty"`
 	// Actors with queued or running calls.
 	Busy uint64 `protobuf:"varint,4,opt,name=busy,proto3" json:"busy,omitempty"`
-	// Actors that have queued or running calls, but have not completed a call for five seconds.
+	// Actors that have queued or running calls, but have not completed a call for five seconds. Also counts actors whose
+	// tells have waited for five seconds without progress.
 	Stuck uint64 `protobuf:"varint,5,opt,name=stuck,proto3" json:"stuck,omitempty"`
 	// The number of queued and running calls.
 	MailboxCalls uint64 `protobuf:"varint,6,opt,name=mailbox_calls,json=mailboxCalls,proto3" json:"mailbox_calls,omitempty"`
@@ -319,9 +320,13 @@ type TypeActivity struct {
 	// Actors whose turn is running on a host.
 	Running uint64 `protobuf:"varint,10,opt,name=running,proto3" json:"running,omitempty"`
 	// Actors that could start a turn if a host had capacity.
-	Waiting       uint64 `protobuf:"varint,11,opt,name=waiting,proto3" json:"waiting,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Waiting uint64 `protobuf:"varint,11,opt,name=waiting,proto3" json:"waiting,omitempty"`
+	// The tells, timers and broadcasts of this type's actors that are due and not delivered yet, in memory or in the store.
+	WaitingTells uint64 `protobuf:"varint,12,opt,name=waiting_tells,json=waitingTells,proto3" json:"waiting_tells,omitempty"`
+	// How long the oldest of them has been due, in milliseconds.
+	OldestTellAgeMs uint64 `protobuf:"varint,13,opt,name=oldest_tell_age_ms,json=oldestTellAgeMs,proto3" json:"oldest_tell_age_ms,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *TypeActivity) Reset() {
@@ -427,6 +432,20 @@ func (x *TypeActivity) GetRunning() uint64 {
 func (x *TypeActivity) GetWaiting() uint64 {
 	if x != nil {
 		return x.Waiting
+	}
+	return 0
+}
+
+func (x *TypeActivity) GetWaitingTells() uint64 {
+	if x != nil {
+		return x.WaitingTells
+	}
+	return 0
+}
+
+func (x *TypeActivity) GetOldestTellAgeMs() uint64 {
+	if x != nil {
+		return x.OldestTellAgeMs
 	}
 	return 0
 }
@@ -1288,7 +1307,14 @@ type PendingCall struct {
 	// When the call is due, in Unix milliseconds; 0 means immediately.
 	DueAtMs int64 `protobuf:"varint,6,opt,name=due_at_ms,json=dueAtMs,proto3" json:"due_at_ms,omitempty"`
 	// When the turn that created the call ended, in Unix milliseconds.
-	CreatedAtMs   int64 `protobuf:"varint,7,opt,name=created_at_ms,json=createdAtMs,proto3" json:"created_at_ms,omitempty"`
+	CreatedAtMs int64 `protobuf:"varint,7,opt,name=created_at_ms,json=createdAtMs,proto3" json:"created_at_ms,omitempty"`
+	// The number of due calls to this target, of which this call is the first. Only a list of stuck actors sets this field
+	// and the next two. It has one entry per target; a last entry without a target or channel sums up all further targets.
+	Queued uint64 `protobuf:"varint,8,opt,name=queued,proto3" json:"queued,omitempty"`
+	// When the oldest of those calls became due, in Unix milliseconds.
+	QueuedSinceMs int64 `protobuf:"varint,9,opt,name=queued_since_ms,json=queuedSinceMs,proto3" json:"queued_since_ms,omitempty"`
+	// The error reason of the call's last attempt, such as NO_HOST. Empty if none is known.
+	Failure       string `protobuf:"bytes,10,opt,name=failure,proto3" json:"failure,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1372,6 +1398,27 @@ func (x *PendingCall) GetCreatedAtMs() int64 {
 	return 0
 }
 
+func (x *PendingCall) GetQueued() uint64 {
+	if x != nil {
+		return x.Queued
+	}
+	return 0
+}
+
+func (x *PendingCall) GetQueuedSinceMs() int64 {
+	if x != nil {
+		return x.QueuedSinceMs
+	}
+	return 0
+}
+
+func (x *PendingCall) GetFailure() string {
+	if x != nil {
+		return x.Failure
+	}
+	return ""
+}
+
 var File_callboard_control_v1_insight_proto protoreflect.FileDescriptor
 
 const file_callboard_control_v1_insight_proto_rawDesc = "" +
@@ -1394,7 +1441,7 @@ const file_callboard_control_v1_insight_proto_rawDesc = "" +
 	"\x05types\x18\x01 \x03(\v2\".callboard.control.v1.TypeActivity\x12\x15\n" +
 	"\rbounds_micros\x18\x02 \x03(\x04\x12\r\n" +
 	"\x05at_ms\x18\x03 \x01(\x03\x12\x14\n" +
-	"\fsilent_nodes\x18\x04 \x03(\x04\"\xf1\x01\n" +
+	"\fsilent_nodes\x18\x04 \x03(\x04\"\xa4\x02\n" +
 	"\fTypeActivity\x12\x0e\n" +
 	"\x06system\x18\x01 \x01(\t\x12\f\n" +
 	"\x04type\x18\x02 \x01(\t\x12\x0e\n" +
@@ -1407,7 +1454,9 @@ const file_callboard_control_v1_insight_proto_rawDesc = "" +
 	"\aactions\x18\t \x03(\v2$.callboard.control.v1.ActionActivity\x12\x0f\n" +
 	"\arunning\x18\n" +
 	" \x01(\x04\x12\x0f\n" +
-	"\awaiting\x18\v \x01(\x04\"\x9d\x02\n" +
+	"\awaiting\x18\v \x01(\x04\x12\x15\n" +
+	"\rwaiting_tells\x18\f \x01(\x04\x12\x1a\n" +
+	"\x12oldest_tell_age_ms\x18\r \x01(\x04\"\x9d\x02\n" +
 	"\x0eActionActivity\x12\x0e\n" +
 	"\x06action\x18\x01 \x01(\t\x12*\n" +
 	"\x04wait\x18\x02 \x01(\v2\x1c.callboard.control.v1.Timing\x12*\n" +
@@ -1481,7 +1530,7 @@ const file_callboard_control_v1_insight_proto_rawDesc = "" +
 	"\x12TraceTurnsResponse\x12.\n" +
 	"\x05turns\x18\x01 \x03(\v2\x1f.callboard.control.v1.EndedTurn\x12\x0f\n" +
 	"\adropped\x18\x02 \x01(\x04\x12\x14\n" +
-	"\fsilent_nodes\x18\x03 \x03(\x04\"\xa7\x01\n" +
+	"\fsilent_nodes\x18\x03 \x03(\x04\"\xe1\x01\n" +
 	"\vPendingCall\x12\r\n" +
 	"\x05timer\x18\x01 \x01(\t\x12*\n" +
 	"\x06target\x18\x02 \x01(\v2\x1a.callboard.type.v1.ActorId\x12\x0e\n" +
@@ -1490,7 +1539,11 @@ const file_callboard_control_v1_insight_proto_rawDesc = "" +
 	"\n" +
 	"request_id\x18\x05 \x01(\t\x12\x11\n" +
 	"\tdue_at_ms\x18\x06 \x01(\x03\x12\x15\n" +
-	"\rcreated_at_ms\x18\a \x01(\x032\xb4\x03\n" +
+	"\rcreated_at_ms\x18\a \x01(\x03\x12\x0e\n" +
+	"\x06queued\x18\b \x01(\x04\x12\x17\n" +
+	"\x0fqueued_since_ms\x18\t \x01(\x03\x12\x0f\n" +
+	"\afailure\x18\n" +
+	" \x01(\t2\xb4\x03\n" +
 	"\x0eInsightService\x12h\n" +
 	"\vGetActivity\x12(.callboard.control.v1.GetActivityRequest\x1a).callboard.control.v1.GetActivityResponse\"\x04\xa0\xe7\x18\x04\x12k\n" +
 	"\fListFailures\x12).callboard.control.v1.ListFailuresRequest\x1a*.callboard.control.v1.ListFailuresResponse\"\x04\xa0\xe7\x18\x04\x12g\n" +

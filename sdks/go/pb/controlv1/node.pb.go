@@ -311,11 +311,258 @@ func (x *CreateJoinTokenResponse) GetExpiresAtMs() int64 {
 	return 0
 }
 
+// The request for GetHealth.
+type GetHealthRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetHealthRequest) Reset() {
+	*x = GetHealthRequest{}
+	mi := &file_callboard_control_v1_node_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetHealthRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetHealthRequest) ProtoMessage() {}
+
+func (x *GetHealthRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_callboard_control_v1_node_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetHealthRequest.ProtoReflect.Descriptor instead.
+func (*GetHealthRequest) Descriptor() ([]byte, []int) {
+	return file_callboard_control_v1_node_proto_rawDescGZIP(), []int{6}
+}
+
+// The node's health.
+type GetHealthResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The report.
+	Health *HealthReport `protobuf:"bytes,1,opt,name=health,proto3" json:"health,omitempty"`
+	// The cluster status on which the report is based.
+	Status        *GetClusterStatusResponse `protobuf:"bytes,2,opt,name=status,proto3" json:"status,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetHealthResponse) Reset() {
+	*x = GetHealthResponse{}
+	mi := &file_callboard_control_v1_node_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetHealthResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetHealthResponse) ProtoMessage() {}
+
+func (x *GetHealthResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_callboard_control_v1_node_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetHealthResponse.ProtoReflect.Descriptor instead.
+func (*GetHealthResponse) Descriptor() ([]byte, []int) {
+	return file_callboard_control_v1_node_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *GetHealthResponse) GetHealth() *HealthReport {
+	if x != nil {
+		return x.Health
+	}
+	return nil
+}
+
+func (x *GetHealthResponse) GetStatus() *GetClusterStatusResponse {
+	if x != nil {
+		return x.Status
+	}
+	return nil
+}
+
+// What works and what does not, as one node sees it.
+type HealthReport struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// True if the node can serve calls, which means that no problem is blocking.
+	Ready bool `protobuf:"varint,1,opt,name=ready,proto3" json:"ready,omitempty"`
+	// True if the node can read and write the database.
+	DatabaseAvailable bool `protobuf:"varint,2,opt,name=database_available,json=databaseAvailable,proto3" json:"database_available,omitempty"`
+	// The number of voters that the cluster can lose and keep working. 0 if no leader has confirmed a majority.
+	LossesTolerated uint32 `protobuf:"varint,3,opt,name=losses_tolerated,json=lossesTolerated,proto3" json:"losses_tolerated,omitempty"`
+	// The problems, blocking ones first.
+	Problems      []*HealthProblem `protobuf:"bytes,4,rep,name=problems,proto3" json:"problems,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *HealthReport) Reset() {
+	*x = HealthReport{}
+	mi := &file_callboard_control_v1_node_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *HealthReport) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*HealthReport) ProtoMessage() {}
+
+func (x *HealthReport) ProtoReflect() protoreflect.Message {
+	mi := &file_callboard_control_v1_node_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use HealthReport.ProtoReflect.Descriptor instead.
+func (*HealthReport) Descriptor() ([]byte, []int) {
+	return file_callboard_control_v1_node_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *HealthReport) GetReady() bool {
+	if x != nil {
+		return x.Ready
+	}
+	return false
+}
+
+func (x *HealthReport) GetDatabaseAvailable() bool {
+	if x != nil {
+		return x.DatabaseAvailable
+	}
+	return false
+}
+
+func (x *HealthReport) GetLossesTolerated() uint32 {
+	if x != nil {
+		return x.LossesTolerated
+	}
+	return 0
+}
+
+func (x *HealthReport) GetProblems() []*HealthProblem {
+	if x != nil {
+		return x.Problems
+	}
+	return nil
+}
+
+// One problem in a health report.
+type HealthProblem struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The kind of problem, such as `DATABASE_UNAVAILABLE`. Later releases may add reasons.
+	Reason string `protobuf:"bytes,1,opt,name=reason,proto3" json:"reason,omitempty"`
+	// True if the problem keeps the reporting node from serving calls.
+	Blocking bool `protobuf:"varint,2,opt,name=blocking,proto3" json:"blocking,omitempty"`
+	// The affected node; 0 for the cluster as a whole.
+	NodeId uint64 `protobuf:"varint,3,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	// A human-readable description.
+	Text string `protobuf:"bytes,4,opt,name=text,proto3" json:"text,omitempty"`
+	// What an operator should do. Empty if nothing is needed.
+	Advice        string `protobuf:"bytes,5,opt,name=advice,proto3" json:"advice,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *HealthProblem) Reset() {
+	*x = HealthProblem{}
+	mi := &file_callboard_control_v1_node_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *HealthProblem) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*HealthProblem) ProtoMessage() {}
+
+func (x *HealthProblem) ProtoReflect() protoreflect.Message {
+	mi := &file_callboard_control_v1_node_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use HealthProblem.ProtoReflect.Descriptor instead.
+func (*HealthProblem) Descriptor() ([]byte, []int) {
+	return file_callboard_control_v1_node_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *HealthProblem) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+func (x *HealthProblem) GetBlocking() bool {
+	if x != nil {
+		return x.Blocking
+	}
+	return false
+}
+
+func (x *HealthProblem) GetNodeId() uint64 {
+	if x != nil {
+		return x.NodeId
+	}
+	return 0
+}
+
+func (x *HealthProblem) GetText() string {
+	if x != nil {
+		return x.Text
+	}
+	return ""
+}
+
+func (x *HealthProblem) GetAdvice() string {
+	if x != nil {
+		return x.Advice
+	}
+	return ""
+}
+
 var File_callboard_control_v1_node_proto protoreflect.FileDescriptor
 
 const file_callboard_control_v1_node_proto_rawDesc = "" +
 	"\n" +
-	"\x1fcallboard/control/v1/node.proto\x12\x14callboard.control.v1\x1a%callboard/options/v1/permission.proto\"\x15\n" +
+	"\x1fcallboard/control/v1/node.proto\x12\x14callboard.control.v1\x1a\"callboard/control/v1/control.proto\x1a%callboard/options/v1/permission.proto\"\x15\n" +
 	"\x13GetLogFilterRequest\"&\n" +
 	"\x14GetLogFilterResponse\x12\x0e\n" +
 	"\x06filter\x18\x01 \x01(\t\"7\n" +
@@ -328,8 +575,24 @@ const file_callboard_control_v1_node_proto_rawDesc = "" +
 	"\blasts_ms\x18\x01 \x01(\x04\"?\n" +
 	"\x17CreateJoinTokenResponse\x12\r\n" +
 	"\x05token\x18\x01 \x01(\t\x12\x15\n" +
-	"\rexpires_at_ms\x18\x02 \x01(\x032\xdd\x02\n" +
-	"\vNodeService\x12k\n" +
+	"\rexpires_at_ms\x18\x02 \x01(\x03\"\x12\n" +
+	"\x10GetHealthRequest\"\x87\x01\n" +
+	"\x11GetHealthResponse\x122\n" +
+	"\x06health\x18\x01 \x01(\v2\".callboard.control.v1.HealthReport\x12>\n" +
+	"\x06status\x18\x02 \x01(\v2..callboard.control.v1.GetClusterStatusResponse\"\x8a\x01\n" +
+	"\fHealthReport\x12\r\n" +
+	"\x05ready\x18\x01 \x01(\b\x12\x1a\n" +
+	"\x12database_available\x18\x02 \x01(\b\x12\x18\n" +
+	"\x10losses_tolerated\x18\x03 \x01(\r\x125\n" +
+	"\bproblems\x18\x04 \x03(\v2#.callboard.control.v1.HealthProblem\"`\n" +
+	"\rHealthProblem\x12\x0e\n" +
+	"\x06reason\x18\x01 \x01(\t\x12\x10\n" +
+	"\bblocking\x18\x02 \x01(\b\x12\x0f\n" +
+	"\anode_id\x18\x03 \x01(\x04\x12\f\n" +
+	"\x04text\x18\x04 \x01(\t\x12\x0e\n" +
+	"\x06advice\x18\x05 \x01(\t2\xc1\x03\n" +
+	"\vNodeService\x12b\n" +
+	"\tGetHealth\x12&.callboard.control.v1.GetHealthRequest\x1a'.callboard.control.v1.GetHealthResponse\"\x04\xa0\xe7\x18\x04\x12k\n" +
 	"\fGetLogFilter\x12).callboard.control.v1.GetLogFilterRequest\x1a*.callboard.control.v1.GetLogFilterResponse\"\x04\xa0\xe7\x18\x04\x12k\n" +
 	"\fSetLogFilter\x12).callboard.control.v1.SetLogFilterRequest\x1a*.callboard.control.v1.SetLogFilterResponse\"\x04\xa0\xe7\x18\x05\x12t\n" +
 	"\x0fCreateJoinToken\x12,.callboard.control.v1.CreateJoinTokenRequest\x1a-.callboard.control.v1.CreateJoinTokenResponse\"\x04\xa0\xe7\x18\x06B&\n" +
@@ -347,27 +610,37 @@ func file_callboard_control_v1_node_proto_rawDescGZIP() []byte {
 	return file_callboard_control_v1_node_proto_rawDescData
 }
 
-var file_callboard_control_v1_node_proto_msgTypes = make([]protoimpl.MessageInfo, 6)
+var file_callboard_control_v1_node_proto_msgTypes = make([]protoimpl.MessageInfo, 10)
 var file_callboard_control_v1_node_proto_goTypes = []any{
-	(*GetLogFilterRequest)(nil),     // 0: callboard.control.v1.GetLogFilterRequest
-	(*GetLogFilterResponse)(nil),    // 1: callboard.control.v1.GetLogFilterResponse
-	(*SetLogFilterRequest)(nil),     // 2: callboard.control.v1.SetLogFilterRequest
-	(*SetLogFilterResponse)(nil),    // 3: callboard.control.v1.SetLogFilterResponse
-	(*CreateJoinTokenRequest)(nil),  // 4: callboard.control.v1.CreateJoinTokenRequest
-	(*CreateJoinTokenResponse)(nil), // 5: callboard.control.v1.CreateJoinTokenResponse
+	(*GetLogFilterRequest)(nil),      // 0: callboard.control.v1.GetLogFilterRequest
+	(*GetLogFilterResponse)(nil),     // 1: callboard.control.v1.GetLogFilterResponse
+	(*SetLogFilterRequest)(nil),      // 2: callboard.control.v1.SetLogFilterRequest
+	(*SetLogFilterResponse)(nil),     // 3: callboard.control.v1.SetLogFilterResponse
+	(*CreateJoinTokenRequest)(nil),   // 4: callboard.control.v1.CreateJoinTokenRequest
+	(*CreateJoinTokenResponse)(nil),  // 5: callboard.control.v1.CreateJoinTokenResponse
+	(*GetHealthRequest)(nil),         // 6: callboard.control.v1.GetHealthRequest
+	(*GetHealthResponse)(nil),        // 7: callboard.control.v1.GetHealthResponse
+	(*HealthReport)(nil),             // 8: callboard.control.v1.HealthReport
+	(*HealthProblem)(nil),            // 9: callboard.control.v1.HealthProblem
+	(*GetClusterStatusResponse)(nil), // 10: callboard.control.v1.GetClusterStatusResponse
 }
 var file_callboard_control_v1_node_proto_depIdxs = []int32{
-	0, // 0: callboard.control.v1.NodeService.GetLogFilter:input_type -> callboard.control.v1.GetLogFilterRequest
-	2, // 1: callboard.control.v1.NodeService.SetLogFilter:input_type -> callboard.control.v1.SetLogFilterRequest
-	4, // 2: callboard.control.v1.NodeService.CreateJoinToken:input_type -> callboard.control.v1.CreateJoinTokenRequest
-	1, // 3: callboard.control.v1.NodeService.GetLogFilter:output_type -> callboard.control.v1.GetLogFilterResponse
-	3, // 4: callboard.control.v1.NodeService.SetLogFilter:output_type -> callboard.control.v1.SetLogFilterResponse
-	5, // 5: callboard.control.v1.NodeService.CreateJoinToken:output_type -> callboard.control.v1.CreateJoinTokenResponse
-	3, // [3:6] is the sub-list for method output_type
-	0, // [0:3] is the sub-list for method input_type
-	0, // [0:0] is the sub-list for extension type_name
-	0, // [0:0] is the sub-list for extension extendee
-	0, // [0:0] is the sub-list for field type_name
+	8,  // 0: callboard.control.v1.GetHealthResponse.health:type_name -> callboard.control.v1.HealthReport
+	10, // 1: callboard.control.v1.GetHealthResponse.status:type_name -> callboard.control.v1.GetClusterStatusResponse
+	9,  // 2: callboard.control.v1.HealthReport.problems:type_name -> callboard.control.v1.HealthProblem
+	6,  // 3: callboard.control.v1.NodeService.GetHealth:input_type -> callboard.control.v1.GetHealthRequest
+	0,  // 4: callboard.control.v1.NodeService.GetLogFilter:input_type -> callboard.control.v1.GetLogFilterRequest
+	2,  // 5: callboard.control.v1.NodeService.SetLogFilter:input_type -> callboard.control.v1.SetLogFilterRequest
+	4,  // 6: callboard.control.v1.NodeService.CreateJoinToken:input_type -> callboard.control.v1.CreateJoinTokenRequest
+	7,  // 7: callboard.control.v1.NodeService.GetHealth:output_type -> callboard.control.v1.GetHealthResponse
+	1,  // 8: callboard.control.v1.NodeService.GetLogFilter:output_type -> callboard.control.v1.GetLogFilterResponse
+	3,  // 9: callboard.control.v1.NodeService.SetLogFilter:output_type -> callboard.control.v1.SetLogFilterResponse
+	5,  // 10: callboard.control.v1.NodeService.CreateJoinToken:output_type -> callboard.control.v1.CreateJoinTokenResponse
+	7,  // [7:11] is the sub-list for method output_type
+	3,  // [3:7] is the sub-list for method input_type
+	3,  // [3:3] is the sub-list for extension type_name
+	3,  // [3:3] is the sub-list for extension extendee
+	0,  // [0:3] is the sub-list for field type_name
 }
 
 func init() { file_callboard_control_v1_node_proto_init() }
@@ -375,13 +648,14 @@ func file_callboard_control_v1_node_proto_init() {
 	if File_callboard_control_v1_node_proto != nil {
 		return
 	}
+	file_callboard_control_v1_control_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_callboard_control_v1_node_proto_rawDesc), len(file_callboard_control_v1_node_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   6,
+			NumMessages:   10,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

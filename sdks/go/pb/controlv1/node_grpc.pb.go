@@ -22,6 +22,7 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
+	NodeService_GetHealth_FullMethodName       = "/callboard.control.v1.NodeService/GetHealth"
 	NodeService_GetLogFilter_FullMethodName    = "/callboard.control.v1.NodeService/GetLogFilter"
 	NodeService_SetLogFilter_FullMethodName    = "/callboard.control.v1.NodeService/SetLogFilter"
 	NodeService_CreateJoinToken_FullMethodName = "/callboard.control.v1.NodeService/CreateJoinToken"
@@ -33,6 +34,8 @@ const (
 //
 // Manages the process of the connected node.
 type NodeServiceClient interface {
+	// Returns the node's health report, which `/readyz`, the gRPC health service and the metrics also show.
+	GetHealth(ctx context.Context, in *GetHealthRequest, opts ...grpc.CallOption) (*GetHealthResponse, error)
 	// Returns the node's log filter.
 	GetLogFilter(ctx context.Context, in *GetLogFilterRequest, opts ...grpc.CallOption) (*GetLogFilterResponse, error)
 	// Changes the node's log filter until the given duration has elapsed, an empty filter is set, or the node restarts.
@@ -48,6 +51,16 @@ type nodeServiceClient struct {
 
 func NewNodeServiceClient(cc grpc.ClientConnInterface) NodeServiceClient {
 	return &nodeServiceClient{cc}
+}
+
+func (c *nodeServiceClient) GetHealth(ctx context.Context, in *GetHealthRequest, opts ...grpc.CallOption) (*GetHealthResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(GetHealthResponse)
+	err := c.cc.Invoke(ctx, NodeService_GetHealth_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
 }
 
 func (c *nodeServiceClient) GetLogFilter(ctx context.Context, in *GetLogFilterRequest, opts ...grpc.CallOption) (*GetLogFilterResponse, error) {
@@ -86,6 +99,8 @@ func (c *nodeServiceClient) CreateJoinToken(ctx context.Context, in *CreateJoinT
 //
 // Manages the process of the connected node.
 type NodeServiceServer interface {
+	// Returns the node's health report, which `/readyz`, the gRPC health service and the metrics also show.
+	GetHealth(context.Context, *GetHealthRequest) (*GetHealthResponse, error)
 	// Returns the node's log filter.
 	GetLogFilter(context.Context, *GetLogFilterRequest) (*GetLogFilterResponse, error)
 	// Changes the node's log filter until the given duration has elapsed, an empty filter is set, or the node restarts.
@@ -103,6 +118,9 @@ type NodeServiceServer interface {
 // pointer dereference when methods are called.
 type UnimplementedNodeServiceServer struct{}
 
+func (UnimplementedNodeServiceServer) GetHealth(context.Context, *GetHealthRequest) (*GetHealthResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method GetHealth not implemented")
+}
 func (UnimplementedNodeServiceServer) GetLogFilter(context.Context, *GetLogFilterRequest) (*GetLogFilterResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method GetLogFilter not implemented")
 }
@@ -131,6 +149,24 @@ func RegisterNodeServiceServer(s grpc.ServiceRegistrar, srv NodeServiceServer) {
 		t.testEmbeddedByValue()
 	}
 	s.RegisterService(&NodeService_ServiceDesc, srv)
+}
+
+func _NodeService_GetHealth_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(GetHealthRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(NodeServiceServer).GetHealth(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: NodeService_GetHealth_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(NodeServiceServer).GetHealth(ctx, req.(*GetHealthRequest))
+	}
+	return interceptor(ctx, in, info, handler)
 }
 
 func _NodeService_GetLogFilter_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
@@ -194,6 +230,10 @@ var NodeService_ServiceDesc = grpc.ServiceDesc{
 	ServiceName: "callboard.control.v1.NodeService",
 	HandlerType: (*NodeServiceServer)(nil),
 	Methods: []grpc.MethodDesc{
+		{
+			MethodName: "GetHealth",
+			Handler:    _NodeService_GetHealth_Handler,
+		},
 		{
 			MethodName: "GetLogFilter",
 			Handler:    _NodeService_GetLogFilter_Handler,

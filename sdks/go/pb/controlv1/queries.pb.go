@@ -89,7 +89,9 @@ type ListIndexesResponse struct {
 	// The indexes. While an index is being replaced, two have the same name.
 	Indexes []*IndexStatus `protobuf:"bytes,1,rep,name=indexes,proto3" json:"indexes,omitempty"`
 	// The declared queries.
-	Queries       []*QueryStatus `protobuf:"bytes,2,rep,name=queries,proto3" json:"queries,omitempty"`
+	Queries []*QueryStatus `protobuf:"bytes,2,rep,name=queries,proto3" json:"queries,omitempty"`
+	// The host version whose declarations are in effect, for each type that has one.
+	Declarations  []*DeclarationsStatus `protobuf:"bytes,3,rep,name=declarations,proto3" json:"declarations,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -138,6 +140,77 @@ func (x *ListIndexesResponse) GetQueries() []*QueryStatus {
 	return nil
 }
 
+func (x *ListIndexesResponse) GetDeclarations() []*DeclarationsStatus {
+	if x != nil {
+		return x.Declarations
+	}
+	return nil
+}
+
+// The origin of a type's indexes, queries, sources and log settings.
+type DeclarationsStatus struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The type.
+	Type string `protobuf:"bytes,1,opt,name=type,proto3" json:"type,omitempty"`
+	// The host version whose declarations are in effect. Empty if its hosts have no version.
+	Version string `protobuf:"bytes,2,opt,name=version,proto3" json:"version,omitempty"`
+	// True if a change of the rollout or of the hosts is being applied at this moment.
+	Changing      bool `protobuf:"varint,3,opt,name=changing,proto3" json:"changing,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DeclarationsStatus) Reset() {
+	*x = DeclarationsStatus{}
+	mi := &file_callboard_control_v1_queries_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DeclarationsStatus) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DeclarationsStatus) ProtoMessage() {}
+
+func (x *DeclarationsStatus) ProtoReflect() protoreflect.Message {
+	mi := &file_callboard_control_v1_queries_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DeclarationsStatus.ProtoReflect.Descriptor instead.
+func (*DeclarationsStatus) Descriptor() ([]byte, []int) {
+	return file_callboard_control_v1_queries_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *DeclarationsStatus) GetType() string {
+	if x != nil {
+		return x.Type
+	}
+	return ""
+}
+
+func (x *DeclarationsStatus) GetVersion() string {
+	if x != nil {
+		return x.Version
+	}
+	return ""
+}
+
+func (x *DeclarationsStatus) GetChanging() bool {
+	if x != nil {
+		return x.Changing
+	}
+	return false
+}
+
 // One index.
 type IndexStatus struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -153,7 +226,7 @@ type IndexStatus struct {
 
 func (x *IndexStatus) Reset() {
 	*x = IndexStatus{}
-	mi := &file_callboard_control_v1_queries_proto_msgTypes[2]
+	mi := &file_callboard_control_v1_queries_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -165,7 +238,7 @@ func (x *IndexStatus) String() string {
 func (*IndexStatus) ProtoMessage() {}
 
 func (x *IndexStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_callboard_control_v1_queries_proto_msgTypes[2]
+	mi := &file_callboard_control_v1_queries_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -178,7 +251,7 @@ func (x *IndexStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IndexStatus.ProtoReflect.Descriptor instead.
 func (*IndexStatus) Descriptor() ([]byte, []int) {
-	return file_callboard_control_v1_queries_proto_rawDescGZIP(), []int{2}
+	return file_callboard_control_v1_queries_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *IndexStatus) GetType() string {
@@ -215,7 +288,7 @@ type QueryStatus struct {
 
 func (x *QueryStatus) Reset() {
 	*x = QueryStatus{}
-	mi := &file_callboard_control_v1_queries_proto_msgTypes[3]
+	mi := &file_callboard_control_v1_queries_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -227,7 +300,7 @@ func (x *QueryStatus) String() string {
 func (*QueryStatus) ProtoMessage() {}
 
 func (x *QueryStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_callboard_control_v1_queries_proto_msgTypes[3]
+	mi := &file_callboard_control_v1_queries_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -240,7 +313,7 @@ func (x *QueryStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryStatus.ProtoReflect.Descriptor instead.
 func (*QueryStatus) Descriptor() ([]byte, []int) {
-	return file_callboard_control_v1_queries_proto_rawDescGZIP(), []int{3}
+	return file_callboard_control_v1_queries_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *QueryStatus) GetType() string {
@@ -274,7 +347,7 @@ type BuildProgress struct {
 
 func (x *BuildProgress) Reset() {
 	*x = BuildProgress{}
-	mi := &file_callboard_control_v1_queries_proto_msgTypes[4]
+	mi := &file_callboard_control_v1_queries_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -286,7 +359,7 @@ func (x *BuildProgress) String() string {
 func (*BuildProgress) ProtoMessage() {}
 
 func (x *BuildProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_callboard_control_v1_queries_proto_msgTypes[4]
+	mi := &file_callboard_control_v1_queries_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -299,7 +372,7 @@ func (x *BuildProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BuildProgress.ProtoReflect.Descriptor instead.
 func (*BuildProgress) Descriptor() ([]byte, []int) {
-	return file_callboard_control_v1_queries_proto_rawDescGZIP(), []int{4}
+	return file_callboard_control_v1_queries_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *BuildProgress) GetActorsDone() uint64 {
@@ -343,7 +416,7 @@ type ListProjectionsRequest struct {
 
 func (x *ListProjectionsRequest) Reset() {
 	*x = ListProjectionsRequest{}
-	mi := &file_callboard_control_v1_queries_proto_msgTypes[5]
+	mi := &file_callboard_control_v1_queries_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -355,7 +428,7 @@ func (x *ListProjectionsRequest) String() string {
 func (*ListProjectionsRequest) ProtoMessage() {}
 
 func (x *ListProjectionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_callboard_control_v1_queries_proto_msgTypes[5]
+	mi := &file_callboard_control_v1_queries_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -368,7 +441,7 @@ func (x *ListProjectionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListProjectionsRequest.ProtoReflect.Descriptor instead.
 func (*ListProjectionsRequest) Descriptor() ([]byte, []int) {
-	return file_callboard_control_v1_queries_proto_rawDescGZIP(), []int{5}
+	return file_callboard_control_v1_queries_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *ListProjectionsRequest) GetSystem() string {
@@ -396,7 +469,7 @@ type ListProjectionsResponse struct {
 
 func (x *ListProjectionsResponse) Reset() {
 	*x = ListProjectionsResponse{}
-	mi := &file_callboard_control_v1_queries_proto_msgTypes[6]
+	mi := &file_callboard_control_v1_queries_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -408,7 +481,7 @@ func (x *ListProjectionsResponse) String() string {
 func (*ListProjectionsResponse) ProtoMessage() {}
 
 func (x *ListProjectionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_callboard_control_v1_queries_proto_msgTypes[6]
+	mi := &file_callboard_control_v1_queries_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -421,7 +494,7 @@ func (x *ListProjectionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListProjectionsResponse.ProtoReflect.Descriptor instead.
 func (*ListProjectionsResponse) Descriptor() ([]byte, []int) {
-	return file_callboard_control_v1_queries_proto_rawDescGZIP(), []int{6}
+	return file_callboard_control_v1_queries_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *ListProjectionsResponse) GetProjections() []*ProjectionStatus {
@@ -431,26 +504,33 @@ func (x *ListProjectionsResponse) GetProjections() []*ProjectionStatus {
 	return nil
 }
 
-// One projection. It is up to date if `clearing` is unset, and no source has `build`, `pending` or `dead_letters`.
+// One projection. It is up to date if `needs_rebuild` and `rebuilding` are false, and no source has `build`, `pending` or
+// `dead_letters`.
 type ProjectionStatus struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The projection's type.
 	Type string `protobuf:"bytes,1,opt,name=type,proto3" json:"type,omitempty"`
 	// A number that increases with each rebuild.
 	Generation uint64 `protobuf:"varint,2,opt,name=generation,proto3" json:"generation,omitempty"`
-	// The progress of a rebuild's first step, which deletes the projection's actors.
+	// The progress of deleting the projection's actors. A rebuild has this step only while a node runs an earlier release.
 	Clearing *BuildProgress `protobuf:"bytes,3,opt,name=clearing,proto3" json:"clearing,omitempty"`
 	// The sources in effect.
 	Sources []*SourceStatus `protobuf:"bytes,4,rep,name=sources,proto3" json:"sources,omitempty"`
-	// True if the hosts declare other sources than those in effect. A rebuild applies the declared sources.
-	NeedsRebuild  bool `protobuf:"varint,5,opt,name=needs_rebuild,json=needsRebuild,proto3" json:"needs_rebuild,omitempty"`
+	// True if the projection may differ from its sources, or if the hosts declare other sources than those in effect.
+	NeedsRebuild bool `protobuf:"varint,5,opt,name=needs_rebuild,json=needsRebuild,proto3" json:"needs_rebuild,omitempty"`
+	// The reason for `needs_rebuild`.
+	RebuildCause string `protobuf:"bytes,6,opt,name=rebuild_cause,json=rebuildCause,proto3" json:"rebuild_cause,omitempty"`
+	// True during a rebuild.
+	Rebuilding bool `protobuf:"varint,7,opt,name=rebuilding,proto3" json:"rebuilding,omitempty"`
+	// The progress of a rebuild's last step, which switches each actor to the new generation.
+	Switching     *BuildProgress `protobuf:"bytes,8,opt,name=switching,proto3" json:"switching,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ProjectionStatus) Reset() {
 	*x = ProjectionStatus{}
-	mi := &file_callboard_control_v1_queries_proto_msgTypes[7]
+	mi := &file_callboard_control_v1_queries_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -462,7 +542,7 @@ func (x *ProjectionStatus) String() string {
 func (*ProjectionStatus) ProtoMessage() {}
 
 func (x *ProjectionStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_callboard_control_v1_queries_proto_msgTypes[7]
+	mi := &file_callboard_control_v1_queries_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -475,7 +555,7 @@ func (x *ProjectionStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProjectionStatus.ProtoReflect.Descriptor instead.
 func (*ProjectionStatus) Descriptor() ([]byte, []int) {
-	return file_callboard_control_v1_queries_proto_rawDescGZIP(), []int{7}
+	return file_callboard_control_v1_queries_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ProjectionStatus) GetType() string {
@@ -513,6 +593,27 @@ func (x *ProjectionStatus) GetNeedsRebuild() bool {
 	return false
 }
 
+func (x *ProjectionStatus) GetRebuildCause() string {
+	if x != nil {
+		return x.RebuildCause
+	}
+	return ""
+}
+
+func (x *ProjectionStatus) GetRebuilding() bool {
+	if x != nil {
+		return x.Rebuilding
+	}
+	return false
+}
+
+func (x *ProjectionStatus) GetSwitching() *BuildProgress {
+	if x != nil {
+		return x.Switching
+	}
+	return nil
+}
+
 // One source of a projection.
 type SourceStatus struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -529,14 +630,16 @@ type SourceStatus struct {
 	// True if there were too many rows to count, so that the three figures above are lower bounds.
 	Truncated bool `protobuf:"varint,6,opt,name=truncated,proto3" json:"truncated,omitempty"`
 	// The reason why the source sends no changes, such as a type that is not registered. Usually empty.
-	Problem       string `protobuf:"bytes,7,opt,name=problem,proto3" json:"problem,omitempty"`
+	Problem string `protobuf:"bytes,7,opt,name=problem,proto3" json:"problem,omitempty"`
+	// The error that keeps a pending change from being applied. The change is retried. Usually empty.
+	Failure       string `protobuf:"bytes,8,opt,name=failure,proto3" json:"failure,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *SourceStatus) Reset() {
 	*x = SourceStatus{}
-	mi := &file_callboard_control_v1_queries_proto_msgTypes[8]
+	mi := &file_callboard_control_v1_queries_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -548,7 +651,7 @@ func (x *SourceStatus) String() string {
 func (*SourceStatus) ProtoMessage() {}
 
 func (x *SourceStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_callboard_control_v1_queries_proto_msgTypes[8]
+	mi := &file_callboard_control_v1_queries_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -561,7 +664,7 @@ func (x *SourceStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SourceStatus.ProtoReflect.Descriptor instead.
 func (*SourceStatus) Descriptor() ([]byte, []int) {
-	return file_callboard_control_v1_queries_proto_rawDescGZIP(), []int{8}
+	return file_callboard_control_v1_queries_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *SourceStatus) GetDefinition() *typev1.SourceDefinition {
@@ -613,6 +716,13 @@ func (x *SourceStatus) GetProblem() string {
 	return ""
 }
 
+func (x *SourceStatus) GetFailure() string {
+	if x != nil {
+		return x.Failure
+	}
+	return ""
+}
+
 // The request for RebuildProjection.
 type RebuildProjectionRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -628,7 +738,7 @@ type RebuildProjectionRequest struct {
 
 func (x *RebuildProjectionRequest) Reset() {
 	*x = RebuildProjectionRequest{}
-	mi := &file_callboard_control_v1_queries_proto_msgTypes[9]
+	mi := &file_callboard_control_v1_queries_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -640,7 +750,7 @@ func (x *RebuildProjectionRequest) String() string {
 func (*RebuildProjectionRequest) ProtoMessage() {}
 
 func (x *RebuildProjectionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_callboard_control_v1_queries_proto_msgTypes[9]
+	mi := &file_callboard_control_v1_queries_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -653,7 +763,7 @@ func (x *RebuildProjectionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RebuildProjectionRequest.ProtoReflect.Descriptor instead.
 func (*RebuildProjectionRequest) Descriptor() ([]byte, []int) {
-	return file_callboard_control_v1_queries_proto_rawDescGZIP(), []int{9}
+	return file_callboard_control_v1_queries_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *RebuildProjectionRequest) GetSystem() string {
@@ -688,7 +798,7 @@ type RebuildProjectionResponse struct {
 
 func (x *RebuildProjectionResponse) Reset() {
 	*x = RebuildProjectionResponse{}
-	mi := &file_callboard_control_v1_queries_proto_msgTypes[10]
+	mi := &file_callboard_control_v1_queries_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -700,7 +810,7 @@ func (x *RebuildProjectionResponse) String() string {
 func (*RebuildProjectionResponse) ProtoMessage() {}
 
 func (x *RebuildProjectionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_callboard_control_v1_queries_proto_msgTypes[10]
+	mi := &file_callboard_control_v1_queries_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -713,7 +823,7 @@ func (x *RebuildProjectionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RebuildProjectionResponse.ProtoReflect.Descriptor instead.
 func (*RebuildProjectionResponse) Descriptor() ([]byte, []int) {
-	return file_callboard_control_v1_queries_proto_rawDescGZIP(), []int{10}
+	return file_callboard_control_v1_queries_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *RebuildProjectionResponse) GetGeneration() uint64 {
@@ -721,6 +831,317 @@ func (x *RebuildProjectionResponse) GetGeneration() uint64 {
 		return x.Generation
 	}
 	return 0
+}
+
+// The request for AcceptProjection.
+type AcceptProjectionRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The system; empty means `default`.
+	System string `protobuf:"bytes,1,opt,name=system,proto3" json:"system,omitempty"`
+	// The projection's type.
+	Type          string `protobuf:"bytes,2,opt,name=type,proto3" json:"type,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AcceptProjectionRequest) Reset() {
+	*x = AcceptProjectionRequest{}
+	mi := &file_callboard_control_v1_queries_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AcceptProjectionRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AcceptProjectionRequest) ProtoMessage() {}
+
+func (x *AcceptProjectionRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_callboard_control_v1_queries_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AcceptProjectionRequest.ProtoReflect.Descriptor instead.
+func (*AcceptProjectionRequest) Descriptor() ([]byte, []int) {
+	return file_callboard_control_v1_queries_proto_rawDescGZIP(), []int{12}
+}
+
+func (x *AcceptProjectionRequest) GetSystem() string {
+	if x != nil {
+		return x.System
+	}
+	return ""
+}
+
+func (x *AcceptProjectionRequest) GetType() string {
+	if x != nil {
+		return x.Type
+	}
+	return ""
+}
+
+// Confirms that the mark was removed.
+type AcceptProjectionResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AcceptProjectionResponse) Reset() {
+	*x = AcceptProjectionResponse{}
+	mi := &file_callboard_control_v1_queries_proto_msgTypes[13]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AcceptProjectionResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AcceptProjectionResponse) ProtoMessage() {}
+
+func (x *AcceptProjectionResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_callboard_control_v1_queries_proto_msgTypes[13]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AcceptProjectionResponse.ProtoReflect.Descriptor instead.
+func (*AcceptProjectionResponse) Descriptor() ([]byte, []int) {
+	return file_callboard_control_v1_queries_proto_rawDescGZIP(), []int{13}
+}
+
+// The request for PreviewDeploy.
+type PreviewDeployRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The system; empty means `default`.
+	System string `protobuf:"bytes,1,opt,name=system,proto3" json:"system,omitempty"`
+	// The type as the new host declares it. The type must be registered.
+	Definition *typev1.ActorTypeDefinition `protobuf:"bytes,2,opt,name=definition,proto3" json:"definition,omitempty"`
+	// The host's serialised google.protobuf.FileDescriptorSet; empty if it has none.
+	DescriptorSet []byte `protobuf:"bytes,3,opt,name=descriptor_set,json=descriptorSet,proto3" json:"descriptor_set,omitempty"`
+	// The `next_page_token` of the previous response, to continue counting log entries.
+	PageToken     string `protobuf:"bytes,4,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PreviewDeployRequest) Reset() {
+	*x = PreviewDeployRequest{}
+	mi := &file_callboard_control_v1_queries_proto_msgTypes[14]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PreviewDeployRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PreviewDeployRequest) ProtoMessage() {}
+
+func (x *PreviewDeployRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_callboard_control_v1_queries_proto_msgTypes[14]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PreviewDeployRequest.ProtoReflect.Descriptor instead.
+func (*PreviewDeployRequest) Descriptor() ([]byte, []int) {
+	return file_callboard_control_v1_queries_proto_rawDescGZIP(), []int{14}
+}
+
+func (x *PreviewDeployRequest) GetSystem() string {
+	if x != nil {
+		return x.System
+	}
+	return ""
+}
+
+func (x *PreviewDeployRequest) GetDefinition() *typev1.ActorTypeDefinition {
+	if x != nil {
+		return x.Definition
+	}
+	return nil
+}
+
+func (x *PreviewDeployRequest) GetDescriptorSet() []byte {
+	if x != nil {
+		return x.DescriptorSet
+	}
+	return nil
+}
+
+func (x *PreviewDeployRequest) GetPageToken() string {
+	if x != nil {
+		return x.PageToken
+	}
+	return ""
+}
+
+// The effects of a deploy.
+type PreviewDeployResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The changes. Every page has all of them.
+	Changes []*DeployChange `protobuf:"bytes,1,rep,name=changes,proto3" json:"changes,omitempty"`
+	// The number of log entries that the new retention would delete, among the actors of this page.
+	LogEntriesDeleted uint64 `protobuf:"varint,2,opt,name=log_entries_deleted,json=logEntriesDeleted,proto3" json:"log_entries_deleted,omitempty"`
+	// Set if more actors must be counted.
+	NextPageToken string `protobuf:"bytes,3,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PreviewDeployResponse) Reset() {
+	*x = PreviewDeployResponse{}
+	mi := &file_callboard_control_v1_queries_proto_msgTypes[15]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PreviewDeployResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PreviewDeployResponse) ProtoMessage() {}
+
+func (x *PreviewDeployResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_callboard_control_v1_queries_proto_msgTypes[15]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PreviewDeployResponse.ProtoReflect.Descriptor instead.
+func (*PreviewDeployResponse) Descriptor() ([]byte, []int) {
+	return file_callboard_control_v1_queries_proto_rawDescGZIP(), []int{15}
+}
+
+func (x *PreviewDeployResponse) GetChanges() []*DeployChange {
+	if x != nil {
+		return x.Changes
+	}
+	return nil
+}
+
+func (x *PreviewDeployResponse) GetLogEntriesDeleted() uint64 {
+	if x != nil {
+		return x.LogEntriesDeleted
+	}
+	return 0
+}
+
+func (x *PreviewDeployResponse) GetNextPageToken() string {
+	if x != nil {
+		return x.NextPageToken
+	}
+	return ""
+}
+
+// One effect of a deploy.
+type DeployChange struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// What changes: `index`, `query`, `source`, `projection` or `log`.
+	Subject string `protobuf:"bytes,1,opt,name=subject,proto3" json:"subject,omitempty"`
+	// The name of the index, the query or the source type. Otherwise the type's name.
+	Name string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	// What happens: `build`, `add`, `change`, `remove` or `rebuild`.
+	Effect string `protobuf:"bytes,3,opt,name=effect,proto3" json:"effect,omitempty"`
+	// The declaration in effect; empty if there is none.
+	Before string `protobuf:"bytes,4,opt,name=before,proto3" json:"before,omitempty"`
+	// The new declaration; empty if there is none.
+	After         string `protobuf:"bytes,5,opt,name=after,proto3" json:"after,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DeployChange) Reset() {
+	*x = DeployChange{}
+	mi := &file_callboard_control_v1_queries_proto_msgTypes[16]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DeployChange) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DeployChange) ProtoMessage() {}
+
+func (x *DeployChange) ProtoReflect() protoreflect.Message {
+	mi := &file_callboard_control_v1_queries_proto_msgTypes[16]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DeployChange.ProtoReflect.Descriptor instead.
+func (*DeployChange) Descriptor() ([]byte, []int) {
+	return file_callboard_control_v1_queries_proto_rawDescGZIP(), []int{16}
+}
+
+func (x *DeployChange) GetSubject() string {
+	if x != nil {
+		return x.Subject
+	}
+	return ""
+}
+
+func (x *DeployChange) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *DeployChange) GetEffect() string {
+	if x != nil {
+		return x.Effect
+	}
+	return ""
+}
+
+func (x *DeployChange) GetBefore() string {
+	if x != nil {
+		return x.Before
+	}
+	return ""
+}
+
+func (x *DeployChange) GetAfter() string {
+	if x != nil {
+		return x.After
+	}
+	return ""
 }
 
 // The request for PruneIndexes.
@@ -736,7 +1157,7 @@ type PruneIndexesRequest struct {
 
 func (x *PruneIndexesRequest) Reset() {
 	*x = PruneIndexesRequest{}
-	mi := &file_callboard_control_v1_queries_proto_msgTypes[11]
+	mi := &file_callboard_control_v1_queries_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -748,7 +1169,7 @@ func (x *PruneIndexesRequest) String() string {
 func (*PruneIndexesRequest) ProtoMessage() {}
 
 func (x *PruneIndexesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_callboard_control_v1_queries_proto_msgTypes[11]
+	mi := &file_callboard_control_v1_queries_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -761,7 +1182,7 @@ func (x *PruneIndexesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PruneIndexesRequest.ProtoReflect.Descriptor instead.
 func (*PruneIndexesRequest) Descriptor() ([]byte, []int) {
-	return file_callboard_control_v1_queries_proto_rawDescGZIP(), []int{11}
+	return file_callboard_control_v1_queries_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *PruneIndexesRequest) GetSystem() string {
@@ -787,7 +1208,7 @@ type PruneIndexesResponse struct {
 
 func (x *PruneIndexesResponse) Reset() {
 	*x = PruneIndexesResponse{}
-	mi := &file_callboard_control_v1_queries_proto_msgTypes[12]
+	mi := &file_callboard_control_v1_queries_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -799,7 +1220,7 @@ func (x *PruneIndexesResponse) String() string {
 func (*PruneIndexesResponse) ProtoMessage() {}
 
 func (x *PruneIndexesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_callboard_control_v1_queries_proto_msgTypes[12]
+	mi := &file_callboard_control_v1_queries_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -812,7 +1233,7 @@ func (x *PruneIndexesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PruneIndexesResponse.ProtoReflect.Descriptor instead.
 func (*PruneIndexesResponse) Descriptor() ([]byte, []int) {
-	return file_callboard_control_v1_queries_proto_rawDescGZIP(), []int{12}
+	return file_callboard_control_v1_queries_proto_rawDescGZIP(), []int{18}
 }
 
 // The request for PruneSources.
@@ -828,7 +1249,7 @@ type PruneSourcesRequest struct {
 
 func (x *PruneSourcesRequest) Reset() {
 	*x = PruneSourcesRequest{}
-	mi := &file_callboard_control_v1_queries_proto_msgTypes[13]
+	mi := &file_callboard_control_v1_queries_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -840,7 +1261,7 @@ func (x *PruneSourcesRequest) String() string {
 func (*PruneSourcesRequest) ProtoMessage() {}
 
 func (x *PruneSourcesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_callboard_control_v1_queries_proto_msgTypes[13]
+	mi := &file_callboard_control_v1_queries_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -853,7 +1274,7 @@ func (x *PruneSourcesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PruneSourcesRequest.ProtoReflect.Descriptor instead.
 func (*PruneSourcesRequest) Descriptor() ([]byte, []int) {
-	return file_callboard_control_v1_queries_proto_rawDescGZIP(), []int{13}
+	return file_callboard_control_v1_queries_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *PruneSourcesRequest) GetSystem() string {
@@ -879,7 +1300,7 @@ type PruneSourcesResponse struct {
 
 func (x *PruneSourcesResponse) Reset() {
 	*x = PruneSourcesResponse{}
-	mi := &file_callboard_control_v1_queries_proto_msgTypes[14]
+	mi := &file_callboard_control_v1_queries_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -891,7 +1312,7 @@ func (x *PruneSourcesResponse) String() string {
 func (*PruneSourcesResponse) ProtoMessage() {}
 
 func (x *PruneSourcesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_callboard_control_v1_queries_proto_msgTypes[14]
+	mi := &file_callboard_control_v1_queries_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -904,7 +1325,7 @@ func (x *PruneSourcesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PruneSourcesResponse.ProtoReflect.Descriptor instead.
 func (*PruneSourcesResponse) Descriptor() ([]byte, []int) {
-	return file_callboard_control_v1_queries_proto_rawDescGZIP(), []int{14}
+	return file_callboard_control_v1_queries_proto_rawDescGZIP(), []int{20}
 }
 
 var File_callboard_control_v1_queries_proto protoreflect.FileDescriptor
@@ -914,10 +1335,15 @@ const file_callboard_control_v1_queries_proto_rawDesc = "" +
 	"\"callboard/control/v1/queries.proto\x12\x14callboard.control.v1\x1a%callboard/options/v1/permission.proto\x1a\x1ccallboard/type/v1/type.proto\"2\n" +
 	"\x12ListIndexesRequest\x12\x0e\n" +
 	"\x06system\x18\x01 \x01(\t\x12\f\n" +
-	"\x04type\x18\x02 \x01(\t\"}\n" +
+	"\x04type\x18\x02 \x01(\t\"\xbd\x01\n" +
 	"\x13ListIndexesResponse\x122\n" +
 	"\aindexes\x18\x01 \x03(\v2!.callboard.control.v1.IndexStatus\x122\n" +
-	"\aqueries\x18\x02 \x03(\v2!.callboard.control.v1.QueryStatus\"\x87\x01\n" +
+	"\aqueries\x18\x02 \x03(\v2!.callboard.control.v1.QueryStatus\x12>\n" +
+	"\fdeclarations\x18\x03 \x03(\v2(.callboard.control.v1.DeclarationsStatus\"E\n" +
+	"\x12DeclarationsStatus\x12\f\n" +
+	"\x04type\x18\x01 \x01(\t\x12\x0f\n" +
+	"\aversion\x18\x02 \x01(\t\x12\x10\n" +
+	"\bchanging\x18\x03 \x01(\b\"\x87\x01\n" +
 	"\vIndexStatus\x12\f\n" +
 	"\x04type\x18\x01 \x01(\t\x126\n" +
 	"\n" +
@@ -936,14 +1362,18 @@ const file_callboard_control_v1_queries_proto_rawDesc = "" +
 	"\x06system\x18\x01 \x01(\t\x12\f\n" +
 	"\x04type\x18\x02 \x01(\t\"V\n" +
 	"\x17ListProjectionsResponse\x12;\n" +
-	"\vprojections\x18\x01 \x03(\v2&.callboard.control.v1.ProjectionStatus\"\xb7\x01\n" +
+	"\vprojections\x18\x01 \x03(\v2&.callboard.control.v1.ProjectionStatus\"\x9a\x02\n" +
 	"\x10ProjectionStatus\x12\f\n" +
 	"\x04type\x18\x01 \x01(\t\x12\x12\n" +
 	"\n" +
 	"generation\x18\x02 \x01(\x04\x125\n" +
 	"\bclearing\x18\x03 \x01(\v2#.callboard.control.v1.BuildProgress\x123\n" +
 	"\asources\x18\x04 \x03(\v2\".callboard.control.v1.SourceStatus\x12\x15\n" +
-	"\rneeds_rebuild\x18\x05 \x01(\b\"\xd6\x01\n" +
+	"\rneeds_rebuild\x18\x05 \x01(\b\x12\x15\n" +
+	"\rrebuild_cause\x18\x06 \x01(\t\x12\x12\n" +
+	"\n" +
+	"rebuilding\x18\a \x01(\b\x126\n" +
+	"\tswitching\x18\b \x01(\v2#.callboard.control.v1.BuildProgress\"\xe7\x01\n" +
 	"\fSourceStatus\x127\n" +
 	"\n" +
 	"definition\x18\x01 \x01(\v2#.callboard.type.v1.SourceDefinition\x122\n" +
@@ -952,14 +1382,36 @@ const file_callboard_control_v1_queries_proto_rawDesc = "" +
 	"\x06lag_ms\x18\x04 \x01(\x04\x12\x14\n" +
 	"\fdead_letters\x18\x05 \x01(\x04\x12\x11\n" +
 	"\ttruncated\x18\x06 \x01(\b\x12\x0f\n" +
-	"\aproblem\x18\a \x01(\t\"G\n" +
+	"\aproblem\x18\a \x01(\t\x12\x0f\n" +
+	"\afailure\x18\b \x01(\t\"G\n" +
 	"\x18RebuildProjectionRequest\x12\x0e\n" +
 	"\x06system\x18\x01 \x01(\t\x12\f\n" +
 	"\x04type\x18\x02 \x01(\t\x12\r\n" +
 	"\x05force\x18\x03 \x01(\b\"/\n" +
 	"\x19RebuildProjectionResponse\x12\x12\n" +
 	"\n" +
-	"generation\x18\x01 \x01(\x04\"3\n" +
+	"generation\x18\x01 \x01(\x04\"7\n" +
+	"\x17AcceptProjectionRequest\x12\x0e\n" +
+	"\x06system\x18\x01 \x01(\t\x12\f\n" +
+	"\x04type\x18\x02 \x01(\t\"\x1a\n" +
+	"\x18AcceptProjectionResponse\"\x8e\x01\n" +
+	"\x14PreviewDeployRequest\x12\x0e\n" +
+	"\x06system\x18\x01 \x01(\t\x12:\n" +
+	"\n" +
+	"definition\x18\x02 \x01(\v2&.callboard.type.v1.ActorTypeDefinition\x12\x16\n" +
+	"\x0edescriptor_set\x18\x03 \x01(\f\x12\x12\n" +
+	"\n" +
+	"page_token\x18\x04 \x01(\t\"\x82\x01\n" +
+	"\x15PreviewDeployResponse\x123\n" +
+	"\achanges\x18\x01 \x03(\v2\".callboard.control.v1.DeployChange\x12\x1b\n" +
+	"\x13log_entries_deleted\x18\x02 \x01(\x04\x12\x17\n" +
+	"\x0fnext_page_token\x18\x03 \x01(\t\"\\\n" +
+	"\fDeployChange\x12\x0f\n" +
+	"\asubject\x18\x01 \x01(\t\x12\f\n" +
+	"\x04name\x18\x02 \x01(\t\x12\x0e\n" +
+	"\x06effect\x18\x03 \x01(\t\x12\x0e\n" +
+	"\x06before\x18\x04 \x01(\t\x12\r\n" +
+	"\x05after\x18\x05 \x01(\t\"3\n" +
 	"\x13PruneIndexesRequest\x12\x0e\n" +
 	"\x06system\x18\x01 \x01(\t\x12\f\n" +
 	"\x04type\x18\x02 \x01(\t\"\x16\n" +
@@ -967,11 +1419,13 @@ const file_callboard_control_v1_queries_proto_rawDesc = "" +
 	"\x13PruneSourcesRequest\x12\x0e\n" +
 	"\x06system\x18\x01 \x01(\t\x12\f\n" +
 	"\x04type\x18\x02 \x01(\t\"\x16\n" +
-	"\x14PruneSourcesResponse2\xc6\x04\n" +
+	"\x14PruneSourcesResponse2\xaf\x06\n" +
 	"\x0eQueriesService\x12h\n" +
 	"\vListIndexes\x12(.callboard.control.v1.ListIndexesRequest\x1a).callboard.control.v1.ListIndexesResponse\"\x04\xa0\xe7\x18\x04\x12t\n" +
 	"\x0fListProjections\x12,.callboard.control.v1.ListProjectionsRequest\x1a-.callboard.control.v1.ListProjectionsResponse\"\x04\xa0\xe7\x18\x04\x12z\n" +
-	"\x11RebuildProjection\x12..callboard.control.v1.RebuildProjectionRequest\x1a/.callboard.control.v1.RebuildProjectionResponse\"\x04\xa0\xe7\x18\x05\x12k\n" +
+	"\x11RebuildProjection\x12..callboard.control.v1.RebuildProjectionRequest\x1a/.callboard.control.v1.RebuildProjectionResponse\"\x04\xa0\xe7\x18\x05\x12w\n" +
+	"\x10AcceptProjection\x12-.callboard.control.v1.AcceptProjectionRequest\x1a..callboard.control.v1.AcceptProjectionResponse\"\x04\xa0\xe7\x18\x05\x12n\n" +
+	"\rPreviewDeploy\x12*.callboard.control.v1.PreviewDeployRequest\x1a+.callboard.control.v1.PreviewDeployResponse\"\x04\xa0\xe7\x18\x04\x12k\n" +
 	"\fPruneIndexes\x12).callboard.control.v1.PruneIndexesRequest\x1a*.callboard.control.v1.PruneIndexesResponse\"\x04\xa0\xe7\x18\x05\x12k\n" +
 	"\fPruneSources\x12).callboard.control.v1.PruneSourcesRequest\x1a*.callboard.control.v1.PruneSourcesResponse\"\x04\xa0\xe7\x18\x05B\x1b\n" +
 	"\x17io.callboard.control.v1P\x01b\x06proto3"
@@ -988,53 +1442,68 @@ func file_callboard_control_v1_queries_proto_rawDescGZIP() []byte {
 	return file_callboard_control_v1_queries_proto_rawDescData
 }
 
-var file_callboard_control_v1_queries_proto_msgTypes = make([]protoimpl.MessageInfo, 15)
+var file_callboard_control_v1_queries_proto_msgTypes = make([]protoimpl.MessageInfo, 21)
 var file_callboard_control_v1_queries_proto_goTypes = []any{
-	(*ListIndexesRequest)(nil),        // 0: callboard.control.v1.ListIndexesRequest
-	(*ListIndexesResponse)(nil),       // 1: callboard.control.v1.ListIndexesResponse
-	(*IndexStatus)(nil),               // 2: callboard.control.v1.IndexStatus
-	(*QueryStatus)(nil),               // 3: callboard.control.v1.QueryStatus
-	(*BuildProgress)(nil),             // 4: callboard.control.v1.BuildProgress
-	(*ListProjectionsRequest)(nil),    // 5: callboard.control.v1.ListProjectionsRequest
-	(*ListProjectionsResponse)(nil),   // 6: callboard.control.v1.ListProjectionsResponse
-	(*ProjectionStatus)(nil),          // 7: callboard.control.v1.ProjectionStatus
-	(*SourceStatus)(nil),              // 8: callboard.control.v1.SourceStatus
-	(*RebuildProjectionRequest)(nil),  // 9: callboard.control.v1.RebuildProjectionRequest
-	(*RebuildProjectionResponse)(nil), // 10: callboard.control.v1.RebuildProjectionResponse
-	(*PruneIndexesRequest)(nil),       // 11: callboard.control.v1.PruneIndexesRequest
-	(*PruneIndexesResponse)(nil),      // 12: callboard.control.v1.PruneIndexesResponse
-	(*PruneSourcesRequest)(nil),       // 13: callboard.control.v1.PruneSourcesRequest
-	(*PruneSourcesResponse)(nil),      // 14: callboard.control.v1.PruneSourcesResponse
-	(*typev1.IndexDefinition)(nil),    // 15: callboard.type.v1.IndexDefinition
-	(*typev1.QueryDefinition)(nil),    // 16: callboard.type.v1.QueryDefinition
-	(*typev1.SourceDefinition)(nil),   // 17: callboard.type.v1.SourceDefinition
+	(*ListIndexesRequest)(nil),         // 0: callboard.control.v1.ListIndexesRequest
+	(*ListIndexesResponse)(nil),        // 1: callboard.control.v1.ListIndexesResponse
+	(*DeclarationsStatus)(nil),         // 2: callboard.control.v1.DeclarationsStatus
+	(*IndexStatus)(nil),                // 3: callboard.control.v1.IndexStatus
+	(*QueryStatus)(nil),                // 4: callboard.control.v1.QueryStatus
+	(*BuildProgress)(nil),              // 5: callboard.control.v1.BuildProgress
+	(*ListProjectionsRequest)(nil),     // 6: callboard.control.v1.ListProjectionsRequest
+	(*ListProjectionsResponse)(nil),    // 7: callboard.control.v1.ListProjectionsResponse
+	(*ProjectionStatus)(nil),           // 8: callboard.control.v1.ProjectionStatus
+	(*SourceStatus)(nil),               // 9: callboard.control.v1.SourceStatus
+	(*RebuildProjectionRequest)(nil),   // 10: callboard.control.v1.RebuildProjectionRequest
+	(*RebuildProjectionResponse)(nil),  // 11: callboard.control.v1.RebuildProjectionResponse
+	(*AcceptProjectionRequest)(nil),    // 12: callboard.control.v1.AcceptProjectionRequest
+	(*AcceptProjectionResponse)(nil),   // 13: callboard.control.v1.AcceptProjectionResponse
+	(*PreviewDeployRequest)(nil),       // 14: callboard.control.v1.PreviewDeployRequest
+	(*PreviewDeployResponse)(nil),      // 15: callboard.control.v1.PreviewDeployResponse
+	(*DeployChange)(nil),               // 16: callboard.control.v1.DeployChange
+	(*PruneIndexesRequest)(nil),        // 17: callboard.control.v1.PruneIndexesRequest
+	(*PruneIndexesResponse)(nil),       // 18: callboard.control.v1.PruneIndexesResponse
+	(*PruneSourcesRequest)(nil),        // 19: callboard.control.v1.PruneSourcesRequest
+	(*PruneSourcesResponse)(nil),       // 20: callboard.control.v1.PruneSourcesResponse
+	(*typev1.IndexDefinition)(nil),     // 21: callboard.type.v1.IndexDefinition
+	(*typev1.QueryDefinition)(nil),     // 22: callboard.type.v1.QueryDefinition
+	(*typev1.SourceDefinition)(nil),    // 23: callboard.type.v1.SourceDefinition
+	(*typev1.ActorTypeDefinition)(nil), // 24: callboard.type.v1.ActorTypeDefinition
 }
 var file_callboard_control_v1_queries_proto_depIdxs = []int32{
-	2,  // 0: callboard.control.v1.ListIndexesResponse.indexes:type_name -> callboard.control.v1.IndexStatus
-	3,  // 1: callboard.control.v1.ListIndexesResponse.queries:type_name -> callboard.control.v1.QueryStatus
-	15, // 2: callboard.control.v1.IndexStatus.definition:type_name -> callboard.type.v1.IndexDefinition
-	4,  // 3: callboard.control.v1.IndexStatus.build:type_name -> callboard.control.v1.BuildProgress
-	16, // 4: callboard.control.v1.QueryStatus.definition:type_name -> callboard.type.v1.QueryDefinition
-	7,  // 5: callboard.control.v1.ListProjectionsResponse.projections:type_name -> callboard.control.v1.ProjectionStatus
-	4,  // 6: callboard.control.v1.ProjectionStatus.clearing:type_name -> callboard.control.v1.BuildProgress
-	8,  // 7: callboard.control.v1.ProjectionStatus.sources:type_name -> callboard.control.v1.SourceStatus
-	17, // 8: callboard.control.v1.SourceStatus.definition:type_name -> callboard.type.v1.SourceDefinition
-	4,  // 9: callboard.control.v1.SourceStatus.build:type_name -> callboard.control.v1.BuildProgress
-	0,  // 10: callboard.control.v1.QueriesService.ListIndexes:input_type -> callboard.control.v1.ListIndexesRequest
-	5,  // 11: callboard.control.v1.QueriesService.ListProjections:input_type -> callboard.control.v1.ListProjectionsRequest
-	9,  // 12: callboard.control.v1.QueriesService.RebuildProjection:input_type -> callboard.control.v1.RebuildProjectionRequest
-	11, // 13: callboard.control.v1.QueriesService.PruneIndexes:input_type -> callboard.control.v1.PruneIndexesRequest
-	13, // 14: callboard.control.v1.QueriesService.PruneSources:input_type -> callboard.control.v1.PruneSourcesRequest
-	1,  // 15: callboard.control.v1.QueriesService.ListIndexes:output_type -> callboard.control.v1.ListIndexesResponse
-	6,  // 16: callboard.control.v1.QueriesService.ListProjections:output_type -> callboard.control.v1.ListProjectionsResponse
-	10, // 17: callboard.control.v1.QueriesService.RebuildProjection:output_type -> callboard.control.v1.RebuildProjectionResponse
-	12, // 18: callboard.control.v1.QueriesService.PruneIndexes:output_type -> callboard.control.v1.PruneIndexesResponse
-	14, // 19: callboard.control.v1.QueriesService.PruneSources:output_type -> callboard.control.v1.PruneSourcesResponse
-	15, // [15:20] is the sub-list for method output_type
-	10, // [10:15] is the sub-list for method input_type
-	10, // [10:10] is the sub-list for extension type_name
-	10, // [10:10] is the sub-list for extension extendee
-	0,  // [0:10] is the sub-list for field type_name
+	3,  // 0: callboard.control.v1.ListIndexesResponse.indexes:type_name -> callboard.control.v1.IndexStatus
+	4,  // 1: callboard.control.v1.ListIndexesResponse.queries:type_name -> callboard.control.v1.QueryStatus
+	2,  // 2: callboard.control.v1.ListIndexesResponse.declarations:type_name -> callboard.control.v1.DeclarationsStatus
+	21, // 3: callboard.control.v1.IndexStatus.definition:type_name -> callboard.type.v1.IndexDefinition
+	5,  // 4: callboard.control.v1.IndexStatus.build:type_name -> callboard.control.v1.BuildProgress
+	22, // 5: callboard.control.v1.QueryStatus.definition:type_name -> callboard.type.v1.QueryDefinition
+	8,  // 6: callboard.control.v1.ListProjectionsResponse.projections:type_name -> callboard.control.v1.ProjectionStatus
+	5,  // 7: callboard.control.v1.ProjectionStatus.clearing:type_name -> callboard.control.v1.BuildProgress
+	9,  // 8: callboard.control.v1.ProjectionStatus.sources:type_name -> callboard.control.v1.SourceStatus
+	5,  // 9: callboard.control.v1.ProjectionStatus.switching:type_name -> callboard.control.v1.BuildProgress
+	23, // 10: callboard.control.v1.SourceStatus.definition:type_name -> callboard.type.v1.SourceDefinition
+	5,  // 11: callboard.control.v1.SourceStatus.build:type_name -> callboard.control.v1.BuildProgress
+	24, // 12: callboard.control.v1.PreviewDeployRequest.definition:type_name -> callboard.type.v1.ActorTypeDefinition
+	16, // 13: callboard.control.v1.PreviewDeployResponse.changes:type_name -> callboard.control.v1.DeployChange
+	0,  // 14: callboard.control.v1.QueriesService.ListIndexes:input_type -> callboard.control.v1.ListIndexesRequest
+	6,  // 15: callboard.control.v1.QueriesService.ListProjections:input_type -> callboard.control.v1.ListProjectionsRequest
+	10, // 16: callboard.control.v1.QueriesService.RebuildProjection:input_type -> callboard.control.v1.RebuildProjectionRequest
+	12, // 17: callboard.control.v1.QueriesService.AcceptProjection:input_type -> callboard.control.v1.AcceptProjectionRequest
+	14, // 18: callboard.control.v1.QueriesService.PreviewDeploy:input_type -> callboard.control.v1.PreviewDeployRequest
+	17, // 19: callboard.control.v1.QueriesService.PruneIndexes:input_type -> callboard.control.v1.PruneIndexesRequest
+	19, // 20: callboard.control.v1.QueriesService.PruneSources:input_type -> callboard.control.v1.PruneSourcesRequest
+	1,  // 21: callboard.control.v1.QueriesService.ListIndexes:output_type -> callboard.control.v1.ListIndexesResponse
+	7,  // 22: callboard.control.v1.QueriesService.ListProjections:output_type -> callboard.control.v1.ListProjectionsResponse
+	11, // 23: callboard.control.v1.QueriesService.RebuildProjection:output_type -> callboard.control.v1.RebuildProjectionResponse
+	13, // 24: callboard.control.v1.QueriesService.AcceptProjection:output_type -> callboard.control.v1.AcceptProjectionResponse
+	15, // 25: callboard.control.v1.QueriesService.PreviewDeploy:output_type -> callboard.control.v1.PreviewDeployResponse
+	18, // 26: callboard.control.v1.QueriesService.PruneIndexes:output_type -> callboard.control.v1.PruneIndexesResponse
+	20, // 27: callboard.control.v1.QueriesService.PruneSources:output_type -> callboard.control.v1.PruneSourcesResponse
+	21, // [21:28] is the sub-list for method output_type
+	14, // [14:21] is the sub-list for method input_type
+	14, // [14:14] is the sub-list for extension type_name
+	14, // [14:14] is the sub-list for extension extendee
+	0,  // [0:14] is the sub-list for field type_name
 }
 
 func init() { file_callboard_control_v1_queries_proto_init() }
@@ -1048,7 +1517,7 @@ func file_callboard_control_v1_queries_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_callboard_control_v1_queries_proto_rawDesc), len(file_callboard_control_v1_queries_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   15,
+			NumMessages:   21,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

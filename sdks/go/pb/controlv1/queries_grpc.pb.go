@@ -27,6 +27,8 @@ const (
 	QueriesService_ListIndexes_FullMethodName       = "/callboard.control.v1.QueriesService/ListIndexes"
 	QueriesService_ListProjections_FullMethodName   = "/callboard.control.v1.QueriesService/ListProjections"
 	QueriesService_RebuildProjection_FullMethodName = "/callboard.control.v1.QueriesService/RebuildProjection"
+	QueriesService_AcceptProjection_FullMethodName  = "/callboard.control.v1.QueriesService/AcceptProjection"
+	QueriesService_PreviewDeploy_FullMethodName     = "/callboard.control.v1.QueriesService/PreviewDeploy"
 	QueriesService_PruneIndexes_FullMethodName      = "/callboard.control.v1.QueriesService/PruneIndexes"
 	QueriesService_PruneSources_FullMethodName      = "/callboard.control.v1.QueriesService/PruneSources"
 )
@@ -41,9 +43,15 @@ type QueriesServiceClient interface {
 	ListIndexes(ctx context.Context, in *ListIndexesRequest, opts ...grpc.CallOption) (*ListIndexesResponse, error)
 	// Lists projections with their lag.
 	ListProjections(ctx context.Context, in *ListProjectionsRequest, opts ...grpc.CallOption) (*ListProjectionsResponse, error)
-	// Starts to delete all actors of a projection, and to send it the current state of every source actor.
+	// Starts to fill a new generation of a projection with the current state of every source actor. The new generation then
+	// replaces all actors of the projection.
 	RebuildProjection(ctx context.Context, in *RebuildProjectionRequest, opts ...grpc.CallOption) (*RebuildProjectionResponse, error)
-	// Removes the indexes and queries that no connected host declares. Otherwise they are removed after a minute.
+	// Removes the mark "needs rebuild" that a skipped change, a purge or a recovery has left, and keeps the data as it is.
+	AcceptProjection(ctx context.Context, in *AcceptProjectionRequest, opts ...grpc.CallOption) (*AcceptProjectionResponse, error)
+	// Reports what would change if a host's declarations took effect. It changes nothing.
+	PreviewDeploy(ctx context.Context, in *PreviewDeployRequest, opts ...grpc.CallOption) (*PreviewDeployResponse, error)
+	// Applies the changes that otherwise wait for a minute: a rollback, the removal of indexes and queries that no connected
+	// host declares, and a shorter retention of logs.
 	PruneIndexes(ctx context.Context, in *PruneIndexesRequest, opts ...grpc.CallOption) (*PruneIndexesResponse, error)
 	// Removes the sources of a projection that no connected host declares, and keeps the projection's actors.
 	PruneSources(ctx context.Context, in *PruneSourcesRequest, opts ...grpc.CallOption) (*PruneSourcesResponse, error)
@@ -87,6 +95,26 @@ func (c *queriesServiceClient) RebuildProjection(ctx context.Context, in *Rebuil
 	return out, nil
 }
 
+func (c *queriesServiceClient) AcceptProjection(ctx context.Context, in *AcceptProjectionRequest, opts ...grpc.CallOption) (*AcceptProjectionResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(AcceptProjectionResponse)
+	err := c.cc.Invoke(ctx, QueriesService_AcceptProjection_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *queriesServiceClient) PreviewDeploy(ctx context.Context, in *PreviewDeployRequest, opts ...grpc.CallOption) (*PreviewDeployResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(PreviewDeployResponse)
+	err := c.cc.Invoke(ctx, QueriesService_PreviewDeploy_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *queriesServiceClient) PruneIndexes(ctx context.Context, in *PruneIndexesRequest, opts ...grpc.CallOption) (*PruneIndexesResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(PruneIndexesResponse)
@@ -117,9 +145,15 @@ type QueriesServiceServer interface {
 	ListIndexes(context.Context, *ListIndexesRequest) (*ListIndexesResponse, error)
 	// Lists projections with their lag.
 	ListProjections(context.Context, *ListProjectionsRequest) (*ListProjectionsResponse, error)
-	// Starts to delete all actors of a projection, and to send it the current state of every source actor.
+	// Starts to fill a new generation of a projection with the current state of every source actor. The new generation then
+	// replaces all actors of the projection.
 	RebuildProjection(context.Context, *RebuildProjectionRequest) (*RebuildProjectionResponse, error)
-	// Removes the indexes and queries that no connected host declares. Otherwise they are removed after a minute.
+	// Removes the mark "needs rebuild" that a skipped change, a purge or a recovery has left, and keeps the data as it is.
+	AcceptProjection(context.Context, *AcceptProjectionRequest) (*AcceptProjectionResponse, error)
+	// Reports what would change if a host's declarations took effect. It changes nothing.
+	PreviewDeploy(context.Context, *PreviewDeployRequest) (*PreviewDeployResponse, error)
+	// Applies the changes that otherwise wait for a minute: a rollback, the removal of indexes and queries that no connected
+	// host declares, and a shorter retention of logs.
 	PruneIndexes(context.Context, *PruneIndexesRequest) (*PruneIndexesResponse, error)
 	// Removes the sources of a projection that no connected host declares, and keeps the projection's actors.
 	PruneSources(context.Context, *PruneSourcesRequest) (*PruneSourcesResponse, error)
@@ -141,6 +175,12 @@ func (UnimplementedQueriesServiceServer) ListProjections(context.Context, *ListP
 }
 func (UnimplementedQueriesServiceServer) RebuildProjection(context.Context, *RebuildProjectionRequest) (*RebuildProjectionResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method RebuildProjection not implemented")
+}
+func (UnimplementedQueriesServiceServer) AcceptProjection(context.Context, *AcceptProjectionRequest) (*AcceptProjectionResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method AcceptProjection not implemented")
+}
+func (UnimplementedQueriesServiceServer) PreviewDeploy(context.Context, *PreviewDeployRequest) (*PreviewDeployResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method PreviewDeploy not implemented")
 }
 func (UnimplementedQueriesServiceServer) PruneIndexes(context.Context, *PruneIndexesRequest) (*PruneIndexesResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method PruneIndexes not implemented")
@@ -223,6 +263,42 @@ func _QueriesService_RebuildProjection_Handler(srv interface{}, ctx context.Cont
 	return interceptor(ctx, in, info, handler)
 }
 
+func _QueriesService_AcceptProjection_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(AcceptProjectionRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(QueriesServiceServer).AcceptProjection(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: QueriesService_AcceptProjection_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(QueriesServiceServer).AcceptProjection(ctx, req.(*AcceptProjectionRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _QueriesService_PreviewDeploy_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(PreviewDeployRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(QueriesServiceServer).PreviewDeploy(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: QueriesService_PreviewDeploy_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(QueriesServiceServer).PreviewDeploy(ctx, req.(*PreviewDeployRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _QueriesService_PruneIndexes_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(PruneIndexesRequest)
 	if err := dec(in); err != nil {
@@ -277,6 +353,14 @@ var QueriesService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "RebuildProjection",
 			Handler:    _QueriesService_RebuildProjection_Handler,
+		},
+		{
+			MethodName: "AcceptProjection",
+			Handler:    _QueriesService_AcceptProjection_Handler,
+		},
+		{
+			MethodName: "PreviewDeploy",
+			Handler:    _QueriesService_PreviewDeploy_Handler,
 		},
 		{
 			MethodName: "PruneIndexes",

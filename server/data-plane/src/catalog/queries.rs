@@ -7,7 +7,7 @@ use std::{
 
 use callboard_query::{ChangeFormat, Query, StateSchema, Table};
 use callboard_types::{
-    CallError, ClusterView, Durability, Kind, TypeView, limits,
+    CallError, ClusterView, Durability, ErrorKind, Kind, TypeView, limits,
     queries::{Index, QUERY_ACTION, TypeQueries},
 };
 
@@ -51,6 +51,8 @@ pub struct CompiledQueries {
     is_encrypted: bool,
     written: Lazy<Arc<Table>>,
     ad_hoc: Lazy<Arc<Table>>,
+    /// Like `ad_hoc`, but only the active release gives fields their types.
+    ad_hoc_active: Lazy<Arc<Table>>,
     declared: HashMap<String, Lazy<(Query, Arc<Table>)>>,
 }
 
@@ -87,6 +89,7 @@ impl CompiledQueries {
             is_encrypted,
             written: Lazy::new(),
             ad_hoc: Lazy::new(),
+            ad_hoc_active: Lazy::new(),
         };
         for (target, queries) in subscribers {
             let feeds = queries.projection.feeds.iter();
@@ -140,6 +143,23 @@ impl CompiledQueries {
         }
         let compile = || self.table_for(self.own_indexes(QUERY_ACTION)).map(Arc::new);
         self.ad_hoc.get_or_init(compile).as_ref().map_err(Clone::clone)
+    }
+
+    /// Plans a query with the indexes that it may use. An ad-hoc query uses the typed indexes of other releases only if
+    /// it would fail without them, so that a canary cannot change its result.
+    pub(crate) fn plan<T>(
+        &self,
+        name: &str,
+        plan: impl Fn(&Arc<Table>) -> Result<T, CallError>,
+    ) -> Result<T, CallError> {
+        if let Some(own) = self.own_indexes(name).filter(|_| name == QUERY_ACTION) {
+            let compile = || Ok(Arc::new(self.table_for(Some(own))?.typed_only_by(own)));
+            match plan(self.ad_hoc_active.get_or_init(compile).as_ref().map_err(Clone::clone)?) {
+                Err(error) if error.kind != ErrorKind::IndexNotReady => {}
+                planned => return planned,
+            }
+        }
+        plan(self.readable(name)?)
     }
 
     /// Returns the declared query with this name, if there is one.

@@ -62,6 +62,8 @@ struct Roles<'a> {
     canaries: Vec<&'a HostRelease>,
     /// The active release, and all others that have traffic. Their declarations are not removed.
     serving: Vec<&'a HostRelease>,
+    /// True if the rollout has taken back the active release, but no host of another release has replaced it yet.
+    is_withdrawn: bool,
 }
 
 impl<'a> Situation<'a> {
@@ -128,7 +130,9 @@ impl<'a> Situation<'a> {
     fn roles(&self, of: &TypeQueries) -> Roles<'a> {
         let deployment = &of.deployment;
         let traffic = Traffic(self.rollout);
-        let mut roles = Roles { active: None, canaries: Vec::new(), serving: Vec::new() };
+        let is_withdrawn = traffic.has_withdrawn(deployment);
+        let mut roles =
+            Roles { active: None, canaries: Vec::new(), serving: Vec::new(), is_withdrawn };
         let mut follows_active = deployment.active.is_none();
         for release in &deployment.releases {
             let is_active = Some(release.id) == deployment.active;
@@ -166,6 +170,9 @@ impl Roles<'_> {
     /// a rollback does not expose an internal log.
     fn log(&self, current: LogSettings) -> LogSettings {
         let unset = LogSettings { internal: current.internal, ..LogSettings::default() };
+        if self.is_withdrawn {
+            return unset;
+        }
         let declared = self.serving.iter().map(|host| host.declarations.log.unwrap_or(unset));
         declared.reduce(safest).unwrap_or(current)
     }

@@ -21,13 +21,13 @@ use callboard_statestore::StateStore;
 use callboard_transport::{auth::AuthContext, status::to_status};
 use callboard_types::{
     CallError, ErrorKind, Millis, Target, TypeView, limits,
-    queries::{Build, DeclaredQuery, Feed},
+    queries::{Build, DeclaredQuery, Feed, Incomplete},
 };
 use tonic::{Request, Response, Status};
 
 use super::{host::Reconciler, insight::ended_at, stats_query::StatsCollector};
 use crate::{
-    catalog::{Catalog, TypeRuntime},
+    catalog::{Catalog, TypeRuntime, upstream},
     convert::system_or_default,
     declarations::{
         machine::projection::{Rebuild, rebuild},
@@ -272,13 +272,14 @@ impl QueriesService for QueryAdmin {
                 sources.push(self.source_status(&auth, &of, feed).await?);
             }
             if !sources.is_empty() || !projection.declared.is_empty() {
+                let cause = rebuild_cause(&self.router.catalog(), &of);
                 projections.push(ProjectionStatus {
                     r#type: of.view.name.to_string(),
                     generation: projection.generation,
                     clearing: progress(projection.clearing.as_ref(), &of.view),
                     sources,
-                    needs_rebuild: projection.rebuild_cause().is_some(),
-                    rebuild_cause: projection.rebuild_cause().unwrap_or_default().to_owned(),
+                    needs_rebuild: cause.is_some(),
+                    rebuild_cause: cause.unwrap_or_default(),
                     rebuilding: of.compiled.derivations.rebuild.is_some(),
                     switching: progress(projection.status.switch.as_ref(), &of.view)
                         .filter(|_| !projection.is_filling()),
@@ -364,7 +365,21 @@ impl QueriesService for QueryAdmin {
     ) -> Result<Response<PruneSourcesResponse>, Status> {
         let (auth, request) = (AuthContext::of(&request), request.into_inner());
         let of = self.one_type(&auth, &request.system, &request.r#type)?;
+        if of.queries.projection.generation == 0 {
+            let text = format!("{} is not a projection", of.view.name);
+            return Err(to_status(&CallError::new(ErrorKind::UnknownType, text)));
+        }
         self.reconciler.prune_sources(&of.view).await.map_err(|error| to_status(&error))?;
         Ok(Response::new(PruneSourcesResponse {}))
     }
+}
+
+/// Returns the reason why a projection, or a projection among its sources, needs a rebuild.
+fn rebuild_cause(catalog: &Catalog, of: &TypeRuntime) -> Option<String> {
+    let projection = &of.queries.projection;
+    projection.rebuild_cause().map(str::to_owned).or_else(|| {
+        let (mark, name) = upstream::inherited_mark(&catalog.view, &of.view.system, projection)?;
+        (mark == Incomplete::NeedsRebuild)
+            .then(|| format!("its data comes from {name}; rebuild or accept that projection first"))
+    })
 }

@@ -5,7 +5,7 @@
 
 use std::{collections::HashSet, sync::Arc, time::Duration};
 
-use callboard_query::{Execution, Interest, Page};
+use callboard_query::{Execution, Interest, Page, Table};
 use callboard_statestore::{Error, Scan, StateStore};
 use callboard_types::{
     CallError, ErrorKind, Tick,
@@ -27,7 +27,7 @@ use super::{
 use crate::{
     budget::MemoryCategory,
     call::Payload,
-    catalog::TypeRuntime,
+    catalog::{TypeRuntime, upstream},
     commit_hints::Topic,
     derived::document,
     metrics::{QUERY_SCANNED_TOTAL, READ_SECONDS, READS_TOTAL},
@@ -221,9 +221,10 @@ impl Runner {
             if may_scan && fits_scan_budget(&of) {
                 request.allow_scan();
             }
-            let table = of.compiled.readable(&planning.read.action)?;
             let caller = planning.audience.principal.as_deref();
-            Ok((Execution::new(table, &request, caller, now)?, request.query().uses_time()))
+            let plan = |table: &Arc<Table>| Execution::new(table, &request, caller, now);
+            let execution = of.compiled.plan(&planning.read.action, plan)?;
+            Ok((execution, request.query().uses_time()))
         })
         .await?;
         let of_type = Topic::of_type(&read.target.system, &read.target.actor_type);
@@ -255,7 +256,7 @@ impl Runner {
     ) -> Result<Scanned, CallError> {
         let read = &shared.read;
         let before = self.check_usable(read, execution.index())?;
-        let mut incomplete = before.projection.incomplete();
+        let mut incomplete = self.mark(read, &before);
         let mut is_rebuilding = before.projection.status.switch.is_some();
         let mut snapshot = self.store.snapshot().await.map_err(|error| read_error(&error))?;
         let (mut is_first, mut bytes) = (true, 0);
@@ -269,7 +270,7 @@ impl Runner {
             if std::mem::take(&mut is_first) {
                 // The database may take its snapshot only with the first statement, after any delay.
                 let after = self.check_usable(read, execution.index())?;
-                incomplete = after.projection.incomplete().or(incomplete);
+                incomplete = self.mark(read, &after).or(incomplete);
                 is_rebuilding |= after.projection.status.switch.is_some();
             }
             let shared = Arc::clone(shared);
@@ -295,6 +296,16 @@ impl Runner {
             .await?;
         }
         Ok(Scanned { execution, bytes, incomplete })
+    }
+
+    /// Returns the mark of a projection, or else that of a projection among its sources.
+    fn mark(&self, read: &Read, of: &TypeQueries) -> Option<Incomplete> {
+        of.projection.incomplete().or_else(|| {
+            let catalog = self.router.catalog();
+            let inherited =
+                upstream::inherited_mark(&catalog.view, &read.target.system, &of.projection);
+            inherited.map(|(mark, _)| mark)
+        })
     }
 
     /// Checks that commits still maintain the index, and that the type is not a projection in its first build. Returns the

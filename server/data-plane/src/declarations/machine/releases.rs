@@ -43,6 +43,14 @@ impl Traffic<'_> {
     pub(super) fn reaches(self, version: &str) -> bool {
         self.share(version) > 0 || self.names(version)
     }
+
+    /// Returns true if the active release has no actors, and is not merely waiting for the first host of its successor.
+    pub(super) fn has_withdrawn(self, deployment: &Deployment) -> bool {
+        deployment.active_release().is_some_and(|active| {
+            let has_other = deployment.releases.iter().any(|it| self.reaches(&it.version));
+            !self.reaches(&active.version) && (has_other || self.weight(&active.version).is_some())
+        })
+    }
 }
 
 /// Records which releases have a host on this node, and adds the unknown ones.

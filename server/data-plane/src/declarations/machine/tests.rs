@@ -252,3 +252,17 @@ fn repeated_edits_keep_a_bounded_number_of_indexes_and_releases() {
     assert_eq!(lot.queries.deployment.releases.len(), limits::RELEASES_MAX);
     assert_eq!(lot.queries.deployment.active_release().unwrap().version, "299");
 }
+
+#[test]
+fn a_weight_of_0_ends_a_retention_before_an_older_host_has_returned() {
+    let new = with_log("v2", 5, false);
+    let mut ledger = Type::default();
+    ledger.weigh(&[("v2", 100)]);
+    ledger.run(&[&new], MINUTE);
+    assert_eq!(ledger.queries.log.max_entries, 5);
+    ledger.weigh(&[("v2", 0)]);
+    for ms in [0, MINUTE] {
+        ledger.run(&[&new], ms);
+        assert_eq!(ledger.queries.log.max_entries, 0);
+    }
+}

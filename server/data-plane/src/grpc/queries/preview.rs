@@ -1,18 +1,20 @@
 //! Serves `PreviewDeploy`: compares a host's declarations with those in effect, and counts the log entries to delete.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use callboard_proto::{
     control::v1::{PreviewDeployRequest, PreviewDeployResponse},
     host::v1::Register,
 };
 use callboard_statestore::{ActorRecord, Error, LogRead, StateStore};
-use callboard_types::{ActorId, CallError, Millis, TypeView, limits, queries::LogSettings};
+use callboard_types::{
+    ActorId, CallError, ErrorKind, Millis, TypeView, limits, queries::LogSettings,
+};
 use tokio::time::Instant;
 
 use crate::{
     activation::{machine::Extension, outcome::Outcomes},
-    catalog::TypeRuntime,
+    catalog::{TypeRuntime, upstream},
     declarations::preview,
     grpc::host::read_declarations,
     queries::log::oldest_kept,
@@ -36,6 +38,15 @@ pub(super) async fn run(
     let catalog = router.catalog_reader().load_full();
     let system = of.view.system.to_string();
     let declarations = off_thread(move || read_declarations(&catalog, system, register)).await?;
+    let view = Arc::clone(&router.catalog().view);
+    let sources = declarations.sources.iter().map(|source| source.actor_type.as_str());
+    if upstream::with_sources(&view, &of.view.system, sources).contains(&*of.view.name) {
+        let text = format!(
+            "type {} cannot have these sources, because its own changes would come back to it in a cycle",
+            of.view.name
+        );
+        return Err(CallError::new(ErrorKind::InvalidQuery, text));
+    }
     let mut response = PreviewDeployResponse {
         changes: preview::changes(&of.view.name, &of.queries, &declarations),
         ..PreviewDeployResponse::default()

@@ -56,7 +56,7 @@ impl Query<'_> {
                 (response.actors, next) = self.search(request, from, busy).unwrap_or_default();
             }
             About::UnstoredCalls(search) => {
-                response.unstored_calls = self.unstored_calls(search, busy)
+                response.unstored_calls = self.unstored_calls(search, busy);
             }
             About::Hosts(_) | About::Demand(_) => {}
         }

@@ -281,7 +281,7 @@ export type Actor = Message<"callboard.control.v1.Actor"> & {
   /** The actor's current activity. */
   condition: ActorCondition;
 
-  /** True if the actor has queued or running calls and has completed none for five seconds. */
+  /** True if the actor has queued or running calls and has completed none for five seconds, or its tells are stuck. */
   stuck: boolean;
 
   /** The running call, if any. */
@@ -291,8 +291,8 @@ export type Actor = Message<"callboard.control.v1.Actor"> & {
   waiting: HeldCall[];
 
   /**
-   * The actor's first 100 undelivered named timers, tells and broadcasts, ordered by due time. Only GetActor sets this
-   * field, and only for durable types.
+   * The actor's first 100 undelivered named timers, tells and broadcasts, ordered by due time. Only GetActor and a list
+   * of stuck actors set this field.
    */
   pending: PendingCall[];
 
@@ -849,7 +849,7 @@ export const ActorFilter = {
   UNSPECIFIED: 0,
   /** Actors with queued or running calls. */
   BUSY: 1,
-  /** Actors that have queued or running calls, but have not completed a call for five seconds. */
+  /** Actors that have queued or running calls, but have not completed a call for five seconds, or whose tells are stuck. */
   STUCK: 2,
   /** In-memory actors that are blocked by an error (see Actor.trouble). */
   FAILING: 3,

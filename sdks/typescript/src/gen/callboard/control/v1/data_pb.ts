@@ -10,7 +10,7 @@ import { enumDesc, fileDesc, messageDesc, serviceDesc } from "@bufbuild/protobuf
 
 /** Describes the file callboard/control/v1/data.proto. */
 export const file_callboard_control_v1_data: GenFile = /*@__PURE__*/ fileDesc(
-  "Ch9jYWxsYm9hcmQvY29udHJvbC92MS9kYXRhLnByb3RvEhRjYWxsYm9hcmQuY29udHJvbC52MRolY2FsbGJvYXJkL29wdGlvbnMvdjEvcGVybWlzc2lvbi5wcm90bxocY2FsbGJvYXJkL3R5cGUvdjEvdHlwZS5wcm90byLdAQoJQWN0b3JEYXRhEikKBWFjdG9yGAEgASgLMhouY2FsbGJvYXJkLnR5cGUudjEuQWN0b3JJZBIpCgVzdGF0ZRgCIAEoCzIaLmNhbGxib2FyZC50eXBlLnYxLlBheWxvYWQSNwoEdGFncxgDIAMoCzIpLmNhbGxib2FyZC5jb250cm9sLnYxLkFjdG9yRGF0YS5UYWdzRW50cnkSFAoMbG9nX3Bvc2l0aW9uGAQgASgEGisKCVRhZ3NFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAk6AjgBIlgKCExvZ0VudHJ5EhAKCHBvc2l0aW9uGAEgASgEEg8KB3RpbWVfbXMYAiABKAMSKQoFdmFsdWUYAyABKAsyGi5jYWxsYm9hcmQudHlwZS52MS5QYXlsb2FkIkwKEEV4cG9ydExvZ1JlcXVlc3QSKQoFYWN0b3IYASABKAsyGi5jYWxsYm9hcmQudHlwZS52MS5BY3RvcklkEg0KBWFmdGVyGAIgASgEIkQKEUV4cG9ydExvZ1Jlc3BvbnNlEi8KB2VudHJpZXMYASADKAsyHi5jYWxsYm9hcmQuY29udHJvbC52MS5Mb2dFbnRyeSJ9ChBJbXBvcnRMb2dSZXF1ZXN0EikKBWFjdG9yGAEgASgLMhouY2FsbGJvYXJkLnR5cGUudjEuQWN0b3JJZBIvCgdlbnRyaWVzGAIgAygLMh4uY2FsbGJvYXJkLmNvbnRyb2wudjEuTG9nRW50cnkSDQoFYWZ0ZXIYAyABKAQiJQoRSW1wb3J0TG9nUmVzcG9uc2USEAoIcG9zaXRpb24YASABKAQi8AEKE0V4cG9ydEFjdG9yc1JlcXVlc3QSDgoGc3lzdGVtGAEgASgJEgwKBHR5cGUYAiABKAkSEgoKa2V5X3ByZWZpeBgDIAEoCRIQCghvbmx5X2tleRgEIAEoCRJBCgR0YWdzGAUgAygLMjMuY2FsbGJvYXJkLmNvbnRyb2wudjEuRXhwb3J0QWN0b3JzUmVxdWVzdC5UYWdzRW50cnkSEQoJYWZ0ZXJfa2V5GAYgASgJEhIKCm5hbWVzX29ubHkYByABKAgaKwoJVGFnc0VudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAEiXwoURXhwb3J0QWN0b3JzUmVzcG9uc2USLwoGYWN0b3JzGAEgAygLMh8uY2FsbGJvYXJkLmNvbnRyb2wudjEuQWN0b3JEYXRhEhYKDm5leHRfYWZ0ZXJfa2V5GAIgASgJIm4KE0ltcG9ydEFjdG9yc1JlcXVlc3QSLwoGYWN0b3JzGAEgAygLMh8uY2FsbGJvYXJkLmNvbnRyb2wudjEuQWN0b3JEYXRhEg8KB3JlcGxhY2UYAiABKAgSFQoNdmFsaWRhdGVfb25seRgDIAEoCCJLChRJbXBvcnRBY3RvcnNSZXNwb25zZRIzCgdyZXN1bHRzGAEgAygOMiIuY2FsbGJvYXJkLmNvbnRyb2wudjEuSW1wb3J0UmVzdWx0IkAKElB1cmdlQWN0b3JzUmVxdWVzdBIqCgZhY3RvcnMYASADKAsyGi5jYWxsYm9hcmQudHlwZS52MS5BY3RvcklkIhUKE1B1cmdlQWN0b3JzUmVzcG9uc2UiFQoTQ3JlYXRlQmFja3VwUmVxdWVzdCI2ChRDcmVhdGVCYWNrdXBSZXNwb25zZRINCgVjaHVuaxgBIAEoDBIPCgd3YXJuaW5nGAIgASgJKp0BCgxJbXBvcnRSZXN1bHQSHQoZSU1QT1JUX1JFU1VMVF9VTlNQRUNJRklFRBAAEhkKFUlNUE9SVF9SRVNVTFRfQ1JFQVRFRBABEhoKFklNUE9SVF9SRVNVTFRfUkVQTEFDRUQQAhIbChdJTVBPUlRfUkVTVUxUX1VOQ0hBTkdFRBADEhoKFklNUE9SVF9SRVNVTFRfQ09ORkxJQ1QQBDKZBAoLRGF0YVNlcnZpY2USawoMRXhwb3J0QWN0b3JzEikuY2FsbGJvYXJkLmNvbnRyb2wudjEuRXhwb3J0QWN0b3JzUmVxdWVzdBoqLmNhbGxib2FyZC5jb250cm9sLnYxLkV4cG9ydEFjdG9yc1Jlc3BvbnNlIgSg5xgEEmsKDEltcG9ydEFjdG9ycxIpLmNhbGxib2FyZC5jb250cm9sLnYxLkltcG9ydEFjdG9yc1JlcXVlc3QaKi5jYWxsYm9hcmQuY29udHJvbC52MS5JbXBvcnRBY3RvcnNSZXNwb25zZSIEoOcYBRJiCglFeHBvcnRMb2cSJi5jYWxsYm9hcmQuY29udHJvbC52MS5FeHBvcnRMb2dSZXF1ZXN0GicuY2FsbGJvYXJkLmNvbnRyb2wudjEuRXhwb3J0TG9nUmVzcG9uc2UiBKDnGAQSYgoJSW1wb3J0TG9nEiYuY2FsbGJvYXJkLmNvbnRyb2wudjEuSW1wb3J0TG9nUmVxdWVzdBonLmNhbGxib2FyZC5jb250cm9sLnYxLkltcG9ydExvZ1Jlc3BvbnNlIgSg5xgFEmgKC1B1cmdlQWN0b3JzEiguY2FsbGJvYXJkLmNvbnRyb2wudjEuUHVyZ2VBY3RvcnNSZXF1ZXN0GikuY2FsbGJvYXJkLmNvbnRyb2wudjEuUHVyZ2VBY3RvcnNSZXNwb25zZSIEoOcYBTJ+Cg1CYWNrdXBTZXJ2aWNlEm0KDENyZWF0ZUJhY2t1cBIpLmNhbGxib2FyZC5jb250cm9sLnYxLkNyZWF0ZUJhY2t1cFJlcXVlc3QaKi5jYWxsYm9hcmQuY29udHJvbC52MS5DcmVhdGVCYWNrdXBSZXNwb25zZSIEoOcYBjABQhsKF2lvLmNhbGxib2FyZC5jb250cm9sLnYxUAFiBnByb3RvMw",
+  "Ch9jYWxsYm9hcmQvY29udHJvbC92MS9kYXRhLnByb3RvEhRjYWxsYm9hcmQuY29udHJvbC52MRolY2FsbGJvYXJkL29wdGlvbnMvdjEvcGVybWlzc2lvbi5wcm90bxocY2FsbGJvYXJkL3R5cGUvdjEvdHlwZS5wcm90byLdAQoJQWN0b3JEYXRhEikKBWFjdG9yGAEgASgLMhouY2FsbGJvYXJkLnR5cGUudjEuQWN0b3JJZBIpCgVzdGF0ZRgCIAEoCzIaLmNhbGxib2FyZC50eXBlLnYxLlBheWxvYWQSNwoEdGFncxgDIAMoCzIpLmNhbGxib2FyZC5jb250cm9sLnYxLkFjdG9yRGF0YS5UYWdzRW50cnkSFAoMbG9nX3Bvc2l0aW9uGAQgASgEGisKCVRhZ3NFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAk6AjgBIlgKCExvZ0VudHJ5EhAKCHBvc2l0aW9uGAEgASgEEg8KB3RpbWVfbXMYAiABKAMSKQoFdmFsdWUYAyABKAsyGi5jYWxsYm9hcmQudHlwZS52MS5QYXlsb2FkIkwKEEV4cG9ydExvZ1JlcXVlc3QSKQoFYWN0b3IYASABKAsyGi5jYWxsYm9hcmQudHlwZS52MS5BY3RvcklkEg0KBWFmdGVyGAIgASgEIkQKEUV4cG9ydExvZ1Jlc3BvbnNlEi8KB2VudHJpZXMYASADKAsyHi5jYWxsYm9hcmQuY29udHJvbC52MS5Mb2dFbnRyeSJ9ChBJbXBvcnRMb2dSZXF1ZXN0EikKBWFjdG9yGAEgASgLMhouY2FsbGJvYXJkLnR5cGUudjEuQWN0b3JJZBIvCgdlbnRyaWVzGAIgAygLMh4uY2FsbGJvYXJkLmNvbnRyb2wudjEuTG9nRW50cnkSDQoFYWZ0ZXIYAyABKAQiJQoRSW1wb3J0TG9nUmVzcG9uc2USEAoIcG9zaXRpb24YASABKAQi8AEKE0V4cG9ydEFjdG9yc1JlcXVlc3QSDgoGc3lzdGVtGAEgASgJEgwKBHR5cGUYAiABKAkSEgoKa2V5X3ByZWZpeBgDIAEoCRIQCghvbmx5X2tleRgEIAEoCRJBCgR0YWdzGAUgAygLMjMuY2FsbGJvYXJkLmNvbnRyb2wudjEuRXhwb3J0QWN0b3JzUmVxdWVzdC5UYWdzRW50cnkSEQoJYWZ0ZXJfa2V5GAYgASgJEhIKCm5hbWVzX29ubHkYByABKAgaKwoJVGFnc0VudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAEiXwoURXhwb3J0QWN0b3JzUmVzcG9uc2USLwoGYWN0b3JzGAEgAygLMh8uY2FsbGJvYXJkLmNvbnRyb2wudjEuQWN0b3JEYXRhEhYKDm5leHRfYWZ0ZXJfa2V5GAIgASgJIm4KE0ltcG9ydEFjdG9yc1JlcXVlc3QSLwoGYWN0b3JzGAEgAygLMh8uY2FsbGJvYXJkLmNvbnRyb2wudjEuQWN0b3JEYXRhEg8KB3JlcGxhY2UYAiABKAgSFQoNdmFsaWRhdGVfb25seRgDIAEoCCJLChRJbXBvcnRBY3RvcnNSZXNwb25zZRIzCgdyZXN1bHRzGAEgAygOMiIuY2FsbGJvYXJkLmNvbnRyb2wudjEuSW1wb3J0UmVzdWx0IkAKElB1cmdlQWN0b3JzUmVxdWVzdBIqCgZhY3RvcnMYASADKAsyGi5jYWxsYm9hcmQudHlwZS52MS5BY3RvcklkIhUKE1B1cmdlQWN0b3JzUmVzcG9uc2UibgoXTGlzdFBlbmRpbmdDYWxsc1JlcXVlc3QSDgoGc3lzdGVtGAEgASgJEg0KBXR5cGVzGAIgAygJEhIKCmtleV9wcmVmaXgYAyABKAkSDAoEc2VudBgEIAEoCBISCgpwYWdlX3Rva2VuGAUgASgJIn8KGExpc3RQZW5kaW5nQ2FsbHNSZXNwb25zZRI0CgVjYWxscxgBIAMoCzIlLmNhbGxib2FyZC5jb250cm9sLnYxLlVuZGVsaXZlcmVkQ2FsbBIXCg9uZXh0X3BhZ2VfdG9rZW4YAiABKAkSFAoMc2lsZW50X25vZGVzGAMgAygEIuMBCg9VbmRlbGl2ZXJlZENhbGwSKgoGc291cmNlGAEgASgLMhouY2FsbGJvYXJkLnR5cGUudjEuQWN0b3JJZBIqCgZ0YXJnZXQYAiABKAsyGi5jYWxsYm9hcmQudHlwZS52MS5BY3RvcklkEg4KBmFjdGlvbhgDIAEoCRIPCgdjaGFubmVsGAQgASgJEhIKCnJlcXVlc3RfaWQYBSABKAkSEQoJZHVlX2F0X21zGAYgASgDEhAKCGFjY2VwdGVkGAcgASgIEhEKCXB1cmdlYWJsZRgIIAEoCBILCgNyb3cYCSABKAkiTwoXRHJvcFBlbmRpbmdDYWxsc1JlcXVlc3QSNAoFY2FsbHMYASADKAsyJS5jYWxsYm9hcmQuY29udHJvbC52MS5VbmRlbGl2ZXJlZENhbGwiGgoYRHJvcFBlbmRpbmdDYWxsc1Jlc3BvbnNlIhUKE0NyZWF0ZUJhY2t1cFJlcXVlc3QiNgoUQ3JlYXRlQmFja3VwUmVzcG9uc2USDQoFY2h1bmsYASABKAwSDwoHd2FybmluZxgCIAEoCSqdAQoMSW1wb3J0UmVzdWx0Eh0KGUlNUE9SVF9SRVNVTFRfVU5TUEVDSUZJRUQQABIZChVJTVBPUlRfUkVTVUxUX0NSRUFURUQQARIaChZJTVBPUlRfUkVTVUxUX1JFUExBQ0VEEAISGwoXSU1QT1JUX1JFU1VMVF9VTkNIQU5HRUQQAxIaChZJTVBPUlRfUkVTVUxUX0NPTkZMSUNUEAQyiwYKC0RhdGFTZXJ2aWNlEmsKDEV4cG9ydEFjdG9ycxIpLmNhbGxib2FyZC5jb250cm9sLnYxLkV4cG9ydEFjdG9yc1JlcXVlc3QaKi5jYWxsYm9hcmQuY29udHJvbC52MS5FeHBvcnRBY3RvcnNSZXNwb25zZSIEoOcYBBJrCgxJbXBvcnRBY3RvcnMSKS5jYWxsYm9hcmQuY29udHJvbC52MS5JbXBvcnRBY3RvcnNSZXF1ZXN0GiouY2FsbGJvYXJkLmNvbnRyb2wudjEuSW1wb3J0QWN0b3JzUmVzcG9uc2UiBKDnGAUSYgoJRXhwb3J0TG9nEiYuY2FsbGJvYXJkLmNvbnRyb2wudjEuRXhwb3J0TG9nUmVxdWVzdBonLmNhbGxib2FyZC5jb250cm9sLnYxLkV4cG9ydExvZ1Jlc3BvbnNlIgSg5xgEEmIKCUltcG9ydExvZxImLmNhbGxib2FyZC5jb250cm9sLnYxLkltcG9ydExvZ1JlcXVlc3QaJy5jYWxsYm9hcmQuY29udHJvbC52MS5JbXBvcnRMb2dSZXNwb25zZSIEoOcYBRJoCgtQdXJnZUFjdG9ycxIoLmNhbGxib2FyZC5jb250cm9sLnYxLlB1cmdlQWN0b3JzUmVxdWVzdBopLmNhbGxib2FyZC5jb250cm9sLnYxLlB1cmdlQWN0b3JzUmVzcG9uc2UiBKDnGAUSdwoQTGlzdFBlbmRpbmdDYWxscxItLmNhbGxib2FyZC5jb250cm9sLnYxLkxpc3RQZW5kaW5nQ2FsbHNSZXF1ZXN0Gi4uY2FsbGJvYXJkLmNvbnRyb2wudjEuTGlzdFBlbmRpbmdDYWxsc1Jlc3BvbnNlIgSg5xgEEncKEERyb3BQZW5kaW5nQ2FsbHMSLS5jYWxsYm9hcmQuY29udHJvbC52MS5Ecm9wUGVuZGluZ0NhbGxzUmVxdWVzdBouLmNhbGxib2FyZC5jb250cm9sLnYxLkRyb3BQZW5kaW5nQ2FsbHNSZXNwb25zZSIEoOcYBTJ+Cg1CYWNrdXBTZXJ2aWNlEm0KDENyZWF0ZUJhY2t1cBIpLmNhbGxib2FyZC5jb250cm9sLnYxLkNyZWF0ZUJhY2t1cFJlcXVlc3QaKi5jYWxsYm9hcmQuY29udHJvbC52MS5DcmVhdGVCYWNrdXBSZXNwb25zZSIEoOcYBjABQhsKF2lvLmNhbGxib2FyZC5jb250cm9sLnYxUAFiBnByb3RvMw",
   [file_callboard_options_v1_permission, file_callboard_type_v1_type],
 );
 
@@ -189,13 +189,103 @@ export type PurgeActorsResponse = Message<"callboard.control.v1.PurgeActorsRespo
 export const PurgeActorsResponseSchema: GenMessage<PurgeActorsResponse> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_data, 11);
 
+/** Selects pending calls by their target. */
+export type ListPendingCallsRequest = Message<"callboard.control.v1.ListPendingCallsRequest"> & {
+  /** The system of the selected actors; empty means `default`. */
+  system: string;
+
+  /** The types of the selected actors. Empty means all types. */
+  types: string[];
+
+  /** The prefix that the key of a selected actor must have. */
+  keyPrefix: string;
+
+  /** True to also list the side effects that the selected actors have sent. */
+  sent: boolean;
+
+  /** The next_page_token of the previous page. */
+  pageToken: string;
+};
+
+/** Describes the message callboard.control.v1.ListPendingCallsRequest. Use `create(ListPendingCallsRequestSchema)` to create one. */
+export const ListPendingCallsRequestSchema: GenMessage<ListPendingCallsRequest> = /*@__PURE__*/
+  messageDesc(file_callboard_control_v1_data, 12);
+
+/** A page of pending calls. */
+export type ListPendingCallsResponse = Message<"callboard.control.v1.ListPendingCallsResponse"> & {
+  /** The calls of the selected actors that the caller may view. A page can be empty even if more pages follow. */
+  calls: UndeliveredCall[];
+
+  /** The token for the next page. Empty on the last page. */
+  nextPageToken: string;
+
+  /** Nodes that did not respond. The calls that they hold only in memory are missing from the result. */
+  silentNodes: bigint[];
+};
+
+/** Describes the message callboard.control.v1.ListPendingCallsResponse. Use `create(ListPendingCallsResponseSchema)` to create one. */
+export const ListPendingCallsResponseSchema: GenMessage<ListPendingCallsResponse> = /*@__PURE__*/
+  messageDesc(file_callboard_control_v1_data, 13);
+
+/** A tell, a timer, a broadcast or an accepted call that has not run yet. */
+export type UndeliveredCall = Message<"callboard.control.v1.UndeliveredCall"> & {
+  /** The sending actor. Unset for an accepted call, and if the caller may not view the actor. */
+  source?: ActorId | undefined;
+
+  /** The actor to call. Unset for a broadcast. */
+  target?: ActorId | undefined;
+
+  /** The action to call. Empty for a broadcast. */
+  action: string;
+
+  /** The channel of a broadcast. */
+  channel: string;
+
+  /** The request id. */
+  requestId: string;
+
+  /** When the call is due, in Unix milliseconds; 0 means immediately. */
+  dueAtMs: bigint;
+
+  /** True if the target has accepted the call. PurgeActors cancels such a call, and DropPendingCalls ignores it. */
+  accepted: boolean;
+
+  /** True if the target's type is registered and is not a pool, so that PurgeActors accepts the target. */
+  purgeable: boolean;
+
+  /** Identifies the call's outbox row. Empty if it has none. */
+  row: string;
+};
+
+/** Describes the message callboard.control.v1.UndeliveredCall. Use `create(UndeliveredCallSchema)` to create one. */
+export const UndeliveredCallSchema: GenMessage<UndeliveredCall> = /*@__PURE__*/
+  messageDesc(file_callboard_control_v1_data, 14);
+
+/** Pending calls to be deleted. */
+export type DropPendingCallsRequest = Message<"callboard.control.v1.DropPendingCallsRequest"> & {
+  /** The calls as ListPendingCalls returned them, at most 2,048. */
+  calls: UndeliveredCall[];
+};
+
+/** Describes the message callboard.control.v1.DropPendingCallsRequest. Use `create(DropPendingCallsRequestSchema)` to create one. */
+export const DropPendingCallsRequestSchema: GenMessage<DropPendingCallsRequest> = /*@__PURE__*/
+  messageDesc(file_callboard_control_v1_data, 15);
+
+/** Confirms that all nodes have handled the request. */
+export type DropPendingCallsResponse = Message<"callboard.control.v1.DropPendingCallsResponse"> & {
+};
+
+/** Describes the message callboard.control.v1.DropPendingCallsResponse. Use `create(DropPendingCallsResponseSchema)` to create one. */
+export const DropPendingCallsResponseSchema: GenMessage<DropPendingCallsResponse> = /*@__PURE__*/
+  messageDesc(file_callboard_control_v1_data, 16);
+
 /** The request for CreateBackup. */
 export type CreateBackupRequest = Message<"callboard.control.v1.CreateBackupRequest"> & {
 };
 
 /** Describes the message callboard.control.v1.CreateBackupRequest. Use `create(CreateBackupRequestSchema)` to create one. */
 export const CreateBackupRequestSchema: GenMessage<CreateBackupRequest> = /*@__PURE__*/
-  messageDesc(file_callboard_control_v1_data, 12);
+  messageDesc(file_callboard_control_v1_data, 17);
 
 /** A piece of a backup. */
 export type CreateBackupResponse = Message<"callboard.control.v1.CreateBackupResponse"> & {
@@ -208,7 +298,7 @@ export type CreateBackupResponse = Message<"callboard.control.v1.CreateBackupRes
 
 /** Describes the message callboard.control.v1.CreateBackupResponse. Use `create(CreateBackupResponseSchema)` to create one. */
 export const CreateBackupResponseSchema: GenMessage<CreateBackupResponse> = /*@__PURE__*/
-  messageDesc(file_callboard_control_v1_data, 13);
+  messageDesc(file_callboard_control_v1_data, 18);
 
 /** The result of importing one actor. */
 export const ImportResult = {
@@ -263,11 +353,32 @@ export const DataService: GenService<{
     input: typeof ImportLogRequestSchema;
     output: typeof ImportLogResponseSchema;
   };
-  /** Deletes actors as DeleteActor does, takes them out of memory, and lets all their stored outcomes expire. */
+  /**
+   * Cancels the running, queued and accepted calls of actors. Then deletes the actors as DeleteActor does, takes them out
+   * of memory, and lets all their stored outcomes expire.
+   */
   purgeActors: {
     methodKind: "unary";
     input: typeof PurgeActorsRequestSchema;
     output: typeof PurgeActorsResponseSchema;
+  };
+  /**
+   * Lists one page of the tells, timers and accepted calls that wait for the selected actors. Reads the outboxes of all
+   * actors. Changes for projections are left out.
+   */
+  listPendingCalls: {
+    methodKind: "unary";
+    input: typeof ListPendingCallsRequestSchema;
+    output: typeof ListPendingCallsResponseSchema;
+  };
+  /**
+   * Deletes listed tells, timers and broadcasts without delivering them. The caller needs the permission for each call's
+   * target or source. A call stays if it is being delivered or its shard is moving, so list the calls again afterwards.
+   */
+  dropPendingCalls: {
+    methodKind: "unary";
+    input: typeof DropPendingCallsRequestSchema;
+    output: typeof DropPendingCallsResponseSchema;
   };
 }> = /*@__PURE__*/
   serviceDesc(file_callboard_control_v1_data, 0);

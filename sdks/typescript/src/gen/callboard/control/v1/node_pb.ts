@@ -2,14 +2,16 @@
 // Do not edit: change the proto file and generate again.
 
 import { file_callboard_options_v1_permission } from "../../options/v1/permission_pb.js";
+import type { GetClusterStatusResponse } from "./control_pb.js";
+import { file_callboard_control_v1_control } from "./control_pb.js";
 import type { Message } from "@bufbuild/protobuf";
 import type { GenFile, GenMessage, GenService } from "@bufbuild/protobuf/codegenv2";
 import { fileDesc, messageDesc, serviceDesc } from "@bufbuild/protobuf/codegenv2";
 
 /** Describes the file callboard/control/v1/node.proto. */
 export const file_callboard_control_v1_node: GenFile = /*@__PURE__*/ fileDesc(
-  "Ch9jYWxsYm9hcmQvY29udHJvbC92MS9ub2RlLnByb3RvEhRjYWxsYm9hcmQuY29udHJvbC52MRolY2FsbGJvYXJkL29wdGlvbnMvdjEvcGVybWlzc2lvbi5wcm90byIVChNHZXRMb2dGaWx0ZXJSZXF1ZXN0IiYKFEdldExvZ0ZpbHRlclJlc3BvbnNlEg4KBmZpbHRlchgBIAEoCSI3ChNTZXRMb2dGaWx0ZXJSZXF1ZXN0Eg4KBmZpbHRlchgBIAEoCRIQCghsYXN0c19tcxgCIAEoBCImChRTZXRMb2dGaWx0ZXJSZXNwb25zZRIOCgZmaWx0ZXIYASABKAkiKgoWQ3JlYXRlSm9pblRva2VuUmVxdWVzdBIQCghsYXN0c19tcxgBIAEoBCI/ChdDcmVhdGVKb2luVG9rZW5SZXNwb25zZRINCgV0b2tlbhgBIAEoCRIVCg1leHBpcmVzX2F0X21zGAIgASgDMt0CCgtOb2RlU2VydmljZRJrCgxHZXRMb2dGaWx0ZXISKS5jYWxsYm9hcmQuY29udHJvbC52MS5HZXRMb2dGaWx0ZXJSZXF1ZXN0GiouY2FsbGJvYXJkLmNvbnRyb2wudjEuR2V0TG9nRmlsdGVyUmVzcG9uc2UiBKDnGAQSawoMU2V0TG9nRmlsdGVyEikuY2FsbGJvYXJkLmNvbnRyb2wudjEuU2V0TG9nRmlsdGVyUmVxdWVzdBoqLmNhbGxib2FyZC5jb250cm9sLnYxLlNldExvZ0ZpbHRlclJlc3BvbnNlIgSg5xgFEnQKD0NyZWF0ZUpvaW5Ub2tlbhIsLmNhbGxib2FyZC5jb250cm9sLnYxLkNyZWF0ZUpvaW5Ub2tlblJlcXVlc3QaLS5jYWxsYm9hcmQuY29udHJvbC52MS5DcmVhdGVKb2luVG9rZW5SZXNwb25zZSIEoOcYBkImChdpby5jYWxsYm9hcmQuY29udHJvbC52MUIJTm9kZVByb3RvUAFiBnByb3RvMw",
-  [file_callboard_options_v1_permission],
+  "Ch9jYWxsYm9hcmQvY29udHJvbC92MS9ub2RlLnByb3RvEhRjYWxsYm9hcmQuY29udHJvbC52MRoiY2FsbGJvYXJkL2NvbnRyb2wvdjEvY29udHJvbC5wcm90bxolY2FsbGJvYXJkL29wdGlvbnMvdjEvcGVybWlzc2lvbi5wcm90byIVChNHZXRMb2dGaWx0ZXJSZXF1ZXN0IiYKFEdldExvZ0ZpbHRlclJlc3BvbnNlEg4KBmZpbHRlchgBIAEoCSI3ChNTZXRMb2dGaWx0ZXJSZXF1ZXN0Eg4KBmZpbHRlchgBIAEoCRIQCghsYXN0c19tcxgCIAEoBCImChRTZXRMb2dGaWx0ZXJSZXNwb25zZRIOCgZmaWx0ZXIYASABKAkiKgoWQ3JlYXRlSm9pblRva2VuUmVxdWVzdBIQCghsYXN0c19tcxgBIAEoBCI/ChdDcmVhdGVKb2luVG9rZW5SZXNwb25zZRINCgV0b2tlbhgBIAEoCRIVCg1leHBpcmVzX2F0X21zGAIgASgDIhIKEEdldEhlYWx0aFJlcXVlc3QihwEKEUdldEhlYWx0aFJlc3BvbnNlEjIKBmhlYWx0aBgBIAEoCzIiLmNhbGxib2FyZC5jb250cm9sLnYxLkhlYWx0aFJlcG9ydBI+CgZzdGF0dXMYAiABKAsyLi5jYWxsYm9hcmQuY29udHJvbC52MS5HZXRDbHVzdGVyU3RhdHVzUmVzcG9uc2UiigEKDEhlYWx0aFJlcG9ydBINCgVyZWFkeRgBIAEoCBIaChJkYXRhYmFzZV9hdmFpbGFibGUYAiABKAgSGAoQbG9zc2VzX3RvbGVyYXRlZBgDIAEoDRI1Cghwcm9ibGVtcxgEIAMoCzIjLmNhbGxib2FyZC5jb250cm9sLnYxLkhlYWx0aFByb2JsZW0iYAoNSGVhbHRoUHJvYmxlbRIOCgZyZWFzb24YASABKAkSEAoIYmxvY2tpbmcYAiABKAgSDwoHbm9kZV9pZBgDIAEoBBIMCgR0ZXh0GAQgASgJEg4KBmFkdmljZRgFIAEoCTLBAwoLTm9kZVNlcnZpY2USYgoJR2V0SGVhbHRoEiYuY2FsbGJvYXJkLmNvbnRyb2wudjEuR2V0SGVhbHRoUmVxdWVzdBonLmNhbGxib2FyZC5jb250cm9sLnYxLkdldEhlYWx0aFJlc3BvbnNlIgSg5xgEEmsKDEdldExvZ0ZpbHRlchIpLmNhbGxib2FyZC5jb250cm9sLnYxLkdldExvZ0ZpbHRlclJlcXVlc3QaKi5jYWxsYm9hcmQuY29udHJvbC52MS5HZXRMb2dGaWx0ZXJSZXNwb25zZSIEoOcYBBJrCgxTZXRMb2dGaWx0ZXISKS5jYWxsYm9hcmQuY29udHJvbC52MS5TZXRMb2dGaWx0ZXJSZXF1ZXN0GiouY2FsbGJvYXJkLmNvbnRyb2wudjEuU2V0TG9nRmlsdGVyUmVzcG9uc2UiBKDnGAUSdAoPQ3JlYXRlSm9pblRva2VuEiwuY2FsbGJvYXJkLmNvbnRyb2wudjEuQ3JlYXRlSm9pblRva2VuUmVxdWVzdBotLmNhbGxib2FyZC5jb250cm9sLnYxLkNyZWF0ZUpvaW5Ub2tlblJlc3BvbnNlIgSg5xgGQiYKF2lvLmNhbGxib2FyZC5jb250cm9sLnYxQglOb2RlUHJvdG9QAWIGcHJvdG8z",
+  [file_callboard_control_v1_control, file_callboard_options_v1_permission],
 );
 
 /** The request for GetLogFilter. */
@@ -79,8 +81,76 @@ export type CreateJoinTokenResponse = Message<"callboard.control.v1.CreateJoinTo
 export const CreateJoinTokenResponseSchema: GenMessage<CreateJoinTokenResponse> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_node, 5);
 
+/** The request for GetHealth. */
+export type GetHealthRequest = Message<"callboard.control.v1.GetHealthRequest"> & {
+};
+
+/** Describes the message callboard.control.v1.GetHealthRequest. Use `create(GetHealthRequestSchema)` to create one. */
+export const GetHealthRequestSchema: GenMessage<GetHealthRequest> = /*@__PURE__*/
+  messageDesc(file_callboard_control_v1_node, 6);
+
+/** The node's health. */
+export type GetHealthResponse = Message<"callboard.control.v1.GetHealthResponse"> & {
+  /** The report. */
+  health?: HealthReport | undefined;
+
+  /** The cluster status on which the report is based. */
+  status?: GetClusterStatusResponse | undefined;
+};
+
+/** Describes the message callboard.control.v1.GetHealthResponse. Use `create(GetHealthResponseSchema)` to create one. */
+export const GetHealthResponseSchema: GenMessage<GetHealthResponse> = /*@__PURE__*/
+  messageDesc(file_callboard_control_v1_node, 7);
+
+/** What works and what does not, as one node sees it. */
+export type HealthReport = Message<"callboard.control.v1.HealthReport"> & {
+  /** True if the node can serve calls, which means that no problem is blocking. */
+  ready: boolean;
+
+  /** True if the node can read and write the database. */
+  databaseAvailable: boolean;
+
+  /** The number of voters that the cluster can lose and keep working. 0 if no leader has confirmed a majority. */
+  lossesTolerated: number;
+
+  /** The problems, blocking ones first. */
+  problems: HealthProblem[];
+};
+
+/** Describes the message callboard.control.v1.HealthReport. Use `create(HealthReportSchema)` to create one. */
+export const HealthReportSchema: GenMessage<HealthReport> = /*@__PURE__*/
+  messageDesc(file_callboard_control_v1_node, 8);
+
+/** One problem in a health report. */
+export type HealthProblem = Message<"callboard.control.v1.HealthProblem"> & {
+  /** The kind of problem, such as `DATABASE_UNAVAILABLE`. Later releases may add reasons. */
+  reason: string;
+
+  /** True if the problem keeps the reporting node from serving calls. */
+  blocking: boolean;
+
+  /** The affected node; 0 for the cluster as a whole. */
+  nodeId: bigint;
+
+  /** A human-readable description. */
+  text: string;
+
+  /** What an operator should do. Empty if nothing is needed. */
+  advice: string;
+};
+
+/** Describes the message callboard.control.v1.HealthProblem. Use `create(HealthProblemSchema)` to create one. */
+export const HealthProblemSchema: GenMessage<HealthProblem> = /*@__PURE__*/
+  messageDesc(file_callboard_control_v1_node, 9);
+
 /** Manages the process of the connected node. */
 export const NodeService: GenService<{
+  /** Returns the node's health report, which `/readyz`, the gRPC health service and the metrics also show. */
+  getHealth: {
+    methodKind: "unary";
+    input: typeof GetHealthRequestSchema;
+    output: typeof GetHealthResponseSchema;
+  };
   /** Returns the node's log filter. */
   getLogFilter: {
     methodKind: "unary";

@@ -2,7 +2,7 @@
 // Do not edit: change the proto file and generate again.
 
 import { file_callboard_options_v1_permission } from "../../options/v1/permission_pb.js";
-import type { IndexDefinition, QueryDefinition, SourceDefinition } from "../../type/v1/type_pb.js";
+import type { ActorTypeDefinition, IndexDefinition, QueryDefinition, SourceDefinition } from "../../type/v1/type_pb.js";
 import { file_callboard_type_v1_type } from "../../type/v1/type_pb.js";
 import type { Message } from "@bufbuild/protobuf";
 import type { GenFile, GenMessage, GenService } from "@bufbuild/protobuf/codegenv2";
@@ -10,7 +10,7 @@ import { fileDesc, messageDesc, serviceDesc } from "@bufbuild/protobuf/codegenv2
 
 /** Describes the file callboard/control/v1/queries.proto. */
 export const file_callboard_control_v1_queries: GenFile = /*@__PURE__*/ fileDesc(
-  "CiJjYWxsYm9hcmQvY29udHJvbC92MS9xdWVyaWVzLnByb3RvEhRjYWxsYm9hcmQuY29udHJvbC52MRolY2FsbGJvYXJkL29wdGlvbnMvdjEvcGVybWlzc2lvbi5wcm90bxocY2FsbGJvYXJkL3R5cGUvdjEvdHlwZS5wcm90byIyChJMaXN0SW5kZXhlc1JlcXVlc3QSDgoGc3lzdGVtGAEgASgJEgwKBHR5cGUYAiABKAkifQoTTGlzdEluZGV4ZXNSZXNwb25zZRIyCgdpbmRleGVzGAEgAygLMiEuY2FsbGJvYXJkLmNvbnRyb2wudjEuSW5kZXhTdGF0dXMSMgoHcXVlcmllcxgCIAMoCzIhLmNhbGxib2FyZC5jb250cm9sLnYxLlF1ZXJ5U3RhdHVzIocBCgtJbmRleFN0YXR1cxIMCgR0eXBlGAEgASgJEjYKCmRlZmluaXRpb24YAiABKAsyIi5jYWxsYm9hcmQudHlwZS52MS5JbmRleERlZmluaXRpb24SMgoFYnVpbGQYAyABKAsyIy5jYWxsYm9hcmQuY29udHJvbC52MS5CdWlsZFByb2dyZXNzIlMKC1F1ZXJ5U3RhdHVzEgwKBHR5cGUYASABKAkSNgoKZGVmaW5pdGlvbhgCIAEoCzIiLmNhbGxib2FyZC50eXBlLnYxLlF1ZXJ5RGVmaW5pdGlvbiJhCg1CdWlsZFByb2dyZXNzEhMKC2FjdG9yc19kb25lGAEgASgEEhQKDGFjdG9yc190b3RhbBgCIAEoBBIWCg5zaGFyZHNfd2FpdGluZxgDIAEoDRINCgVlcnJvchgEIAEoCSI2ChZMaXN0UHJvamVjdGlvbnNSZXF1ZXN0Eg4KBnN5c3RlbRgBIAEoCRIMCgR0eXBlGAIgASgJIlYKF0xpc3RQcm9qZWN0aW9uc1Jlc3BvbnNlEjsKC3Byb2plY3Rpb25zGAEgAygLMiYuY2FsbGJvYXJkLmNvbnRyb2wudjEuUHJvamVjdGlvblN0YXR1cyK3AQoQUHJvamVjdGlvblN0YXR1cxIMCgR0eXBlGAEgASgJEhIKCmdlbmVyYXRpb24YAiABKAQSNQoIY2xlYXJpbmcYAyABKAsyIy5jYWxsYm9hcmQuY29udHJvbC52MS5CdWlsZFByb2dyZXNzEjMKB3NvdXJjZXMYBCADKAsyIi5jYWxsYm9hcmQuY29udHJvbC52MS5Tb3VyY2VTdGF0dXMSFQoNbmVlZHNfcmVidWlsZBgFIAEoCCLWAQoMU291cmNlU3RhdHVzEjcKCmRlZmluaXRpb24YASABKAsyIy5jYWxsYm9hcmQudHlwZS52MS5Tb3VyY2VEZWZpbml0aW9uEjIKBWJ1aWxkGAIgASgLMiMuY2FsbGJvYXJkLmNvbnRyb2wudjEuQnVpbGRQcm9ncmVzcxIPCgdwZW5kaW5nGAMgASgEEg4KBmxhZ19tcxgEIAEoBBIUCgxkZWFkX2xldHRlcnMYBSABKAQSEQoJdHJ1bmNhdGVkGAYgASgIEg8KB3Byb2JsZW0YByABKAkiRwoYUmVidWlsZFByb2plY3Rpb25SZXF1ZXN0Eg4KBnN5c3RlbRgBIAEoCRIMCgR0eXBlGAIgASgJEg0KBWZvcmNlGAMgASgIIi8KGVJlYnVpbGRQcm9qZWN0aW9uUmVzcG9uc2USEgoKZ2VuZXJhdGlvbhgBIAEoBCIzChNQcnVuZUluZGV4ZXNSZXF1ZXN0Eg4KBnN5c3RlbRgBIAEoCRIMCgR0eXBlGAIgASgJIhYKFFBydW5lSW5kZXhlc1Jlc3BvbnNlIjMKE1BydW5lU291cmNlc1JlcXVlc3QSDgoGc3lzdGVtGAEgASgJEgwKBHR5cGUYAiABKAkiFgoUUHJ1bmVTb3VyY2VzUmVzcG9uc2UyxgQKDlF1ZXJpZXNTZXJ2aWNlEmgKC0xpc3RJbmRleGVzEiguY2FsbGJvYXJkLmNvbnRyb2wudjEuTGlzdEluZGV4ZXNSZXF1ZXN0GikuY2FsbGJvYXJkLmNvbnRyb2wudjEuTGlzdEluZGV4ZXNSZXNwb25zZSIEoOcYBBJ0Cg9MaXN0UHJvamVjdGlvbnMSLC5jYWxsYm9hcmQuY29udHJvbC52MS5MaXN0UHJvamVjdGlvbnNSZXF1ZXN0Gi0uY2FsbGJvYXJkLmNvbnRyb2wudjEuTGlzdFByb2plY3Rpb25zUmVzcG9uc2UiBKDnGAQSegoRUmVidWlsZFByb2plY3Rpb24SLi5jYWxsYm9hcmQuY29udHJvbC52MS5SZWJ1aWxkUHJvamVjdGlvblJlcXVlc3QaLy5jYWxsYm9hcmQuY29udHJvbC52MS5SZWJ1aWxkUHJvamVjdGlvblJlc3BvbnNlIgSg5xgFEmsKDFBydW5lSW5kZXhlcxIpLmNhbGxib2FyZC5jb250cm9sLnYxLlBydW5lSW5kZXhlc1JlcXVlc3QaKi5jYWxsYm9hcmQuY29udHJvbC52MS5QcnVuZUluZGV4ZXNSZXNwb25zZSIEoOcYBRJrCgxQcnVuZVNvdXJjZXMSKS5jYWxsYm9hcmQuY29udHJvbC52MS5QcnVuZVNvdXJjZXNSZXF1ZXN0GiouY2FsbGJvYXJkLmNvbnRyb2wudjEuUHJ1bmVTb3VyY2VzUmVzcG9uc2UiBKDnGAVCGwoXaW8uY2FsbGJvYXJkLmNvbnRyb2wudjFQAWIGcHJvdG8z",
+  "CiJjYWxsYm9hcmQvY29udHJvbC92MS9xdWVyaWVzLnByb3RvEhRjYWxsYm9hcmQuY29udHJvbC52MRolY2FsbGJvYXJkL29wdGlvbnMvdjEvcGVybWlzc2lvbi5wcm90bxocY2FsbGJvYXJkL3R5cGUvdjEvdHlwZS5wcm90byIyChJMaXN0SW5kZXhlc1JlcXVlc3QSDgoGc3lzdGVtGAEgASgJEgwKBHR5cGUYAiABKAkivQEKE0xpc3RJbmRleGVzUmVzcG9uc2USMgoHaW5kZXhlcxgBIAMoCzIhLmNhbGxib2FyZC5jb250cm9sLnYxLkluZGV4U3RhdHVzEjIKB3F1ZXJpZXMYAiADKAsyIS5jYWxsYm9hcmQuY29udHJvbC52MS5RdWVyeVN0YXR1cxI+CgxkZWNsYXJhdGlvbnMYAyADKAsyKC5jYWxsYm9hcmQuY29udHJvbC52MS5EZWNsYXJhdGlvbnNTdGF0dXMiRQoSRGVjbGFyYXRpb25zU3RhdHVzEgwKBHR5cGUYASABKAkSDwoHdmVyc2lvbhgCIAEoCRIQCghjaGFuZ2luZxgDIAEoCCKHAQoLSW5kZXhTdGF0dXMSDAoEdHlwZRgBIAEoCRI2CgpkZWZpbml0aW9uGAIgASgLMiIuY2FsbGJvYXJkLnR5cGUudjEuSW5kZXhEZWZpbml0aW9uEjIKBWJ1aWxkGAMgASgLMiMuY2FsbGJvYXJkLmNvbnRyb2wudjEuQnVpbGRQcm9ncmVzcyJTCgtRdWVyeVN0YXR1cxIMCgR0eXBlGAEgASgJEjYKCmRlZmluaXRpb24YAiABKAsyIi5jYWxsYm9hcmQudHlwZS52MS5RdWVyeURlZmluaXRpb24iYQoNQnVpbGRQcm9ncmVzcxITCgthY3RvcnNfZG9uZRgBIAEoBBIUCgxhY3RvcnNfdG90YWwYAiABKAQSFgoOc2hhcmRzX3dhaXRpbmcYAyABKA0SDQoFZXJyb3IYBCABKAkiNgoWTGlzdFByb2plY3Rpb25zUmVxdWVzdBIOCgZzeXN0ZW0YASABKAkSDAoEdHlwZRgCIAEoCSJWChdMaXN0UHJvamVjdGlvbnNSZXNwb25zZRI7Cgtwcm9qZWN0aW9ucxgBIAMoCzImLmNhbGxib2FyZC5jb250cm9sLnYxLlByb2plY3Rpb25TdGF0dXMimgIKEFByb2plY3Rpb25TdGF0dXMSDAoEdHlwZRgBIAEoCRISCgpnZW5lcmF0aW9uGAIgASgEEjUKCGNsZWFyaW5nGAMgASgLMiMuY2FsbGJvYXJkLmNvbnRyb2wudjEuQnVpbGRQcm9ncmVzcxIzCgdzb3VyY2VzGAQgAygLMiIuY2FsbGJvYXJkLmNvbnRyb2wudjEuU291cmNlU3RhdHVzEhUKDW5lZWRzX3JlYnVpbGQYBSABKAgSFQoNcmVidWlsZF9jYXVzZRgGIAEoCRISCgpyZWJ1aWxkaW5nGAcgASgIEjYKCXN3aXRjaGluZxgIIAEoCzIjLmNhbGxib2FyZC5jb250cm9sLnYxLkJ1aWxkUHJvZ3Jlc3Mi5wEKDFNvdXJjZVN0YXR1cxI3CgpkZWZpbml0aW9uGAEgASgLMiMuY2FsbGJvYXJkLnR5cGUudjEuU291cmNlRGVmaW5pdGlvbhIyCgVidWlsZBgCIAEoCzIjLmNhbGxib2FyZC5jb250cm9sLnYxLkJ1aWxkUHJvZ3Jlc3MSDwoHcGVuZGluZxgDIAEoBBIOCgZsYWdfbXMYBCABKAQSFAoMZGVhZF9sZXR0ZXJzGAUgASgEEhEKCXRydW5jYXRlZBgGIAEoCBIPCgdwcm9ibGVtGAcgASgJEg8KB2ZhaWx1cmUYCCABKAkiRwoYUmVidWlsZFByb2plY3Rpb25SZXF1ZXN0Eg4KBnN5c3RlbRgBIAEoCRIMCgR0eXBlGAIgASgJEg0KBWZvcmNlGAMgASgIIi8KGVJlYnVpbGRQcm9qZWN0aW9uUmVzcG9uc2USEgoKZ2VuZXJhdGlvbhgBIAEoBCI3ChdBY2NlcHRQcm9qZWN0aW9uUmVxdWVzdBIOCgZzeXN0ZW0YASABKAkSDAoEdHlwZRgCIAEoCSIaChhBY2NlcHRQcm9qZWN0aW9uUmVzcG9uc2UijgEKFFByZXZpZXdEZXBsb3lSZXF1ZXN0Eg4KBnN5c3RlbRgBIAEoCRI6CgpkZWZpbml0aW9uGAIgASgLMiYuY2FsbGJvYXJkLnR5cGUudjEuQWN0b3JUeXBlRGVmaW5pdGlvbhIWCg5kZXNjcmlwdG9yX3NldBgDIAEoDBISCgpwYWdlX3Rva2VuGAQgASgJIoIBChVQcmV2aWV3RGVwbG95UmVzcG9uc2USMwoHY2hhbmdlcxgBIAMoCzIiLmNhbGxib2FyZC5jb250cm9sLnYxLkRlcGxveUNoYW5nZRIbChNsb2dfZW50cmllc19kZWxldGVkGAIgASgEEhcKD25leHRfcGFnZV90b2tlbhgDIAEoCSJcCgxEZXBsb3lDaGFuZ2USDwoHc3ViamVjdBgBIAEoCRIMCgRuYW1lGAIgASgJEg4KBmVmZmVjdBgDIAEoCRIOCgZiZWZvcmUYBCABKAkSDQoFYWZ0ZXIYBSABKAkiMwoTUHJ1bmVJbmRleGVzUmVxdWVzdBIOCgZzeXN0ZW0YASABKAkSDAoEdHlwZRgCIAEoCSIWChRQcnVuZUluZGV4ZXNSZXNwb25zZSIzChNQcnVuZVNvdXJjZXNSZXF1ZXN0Eg4KBnN5c3RlbRgBIAEoCRIMCgR0eXBlGAIgASgJIhYKFFBydW5lU291cmNlc1Jlc3BvbnNlMq8GCg5RdWVyaWVzU2VydmljZRJoCgtMaXN0SW5kZXhlcxIoLmNhbGxib2FyZC5jb250cm9sLnYxLkxpc3RJbmRleGVzUmVxdWVzdBopLmNhbGxib2FyZC5jb250cm9sLnYxLkxpc3RJbmRleGVzUmVzcG9uc2UiBKDnGAQSdAoPTGlzdFByb2plY3Rpb25zEiwuY2FsbGJvYXJkLmNvbnRyb2wudjEuTGlzdFByb2plY3Rpb25zUmVxdWVzdBotLmNhbGxib2FyZC5jb250cm9sLnYxLkxpc3RQcm9qZWN0aW9uc1Jlc3BvbnNlIgSg5xgEEnoKEVJlYnVpbGRQcm9qZWN0aW9uEi4uY2FsbGJvYXJkLmNvbnRyb2wudjEuUmVidWlsZFByb2plY3Rpb25SZXF1ZXN0Gi8uY2FsbGJvYXJkLmNvbnRyb2wudjEuUmVidWlsZFByb2plY3Rpb25SZXNwb25zZSIEoOcYBRJ3ChBBY2NlcHRQcm9qZWN0aW9uEi0uY2FsbGJvYXJkLmNvbnRyb2wudjEuQWNjZXB0UHJvamVjdGlvblJlcXVlc3QaLi5jYWxsYm9hcmQuY29udHJvbC52MS5BY2NlcHRQcm9qZWN0aW9uUmVzcG9uc2UiBKDnGAUSbgoNUHJldmlld0RlcGxveRIqLmNhbGxib2FyZC5jb250cm9sLnYxLlByZXZpZXdEZXBsb3lSZXF1ZXN0GisuY2FsbGJvYXJkLmNvbnRyb2wudjEuUHJldmlld0RlcGxveVJlc3BvbnNlIgSg5xgEEmsKDFBydW5lSW5kZXhlcxIpLmNhbGxib2FyZC5jb250cm9sLnYxLlBydW5lSW5kZXhlc1JlcXVlc3QaKi5jYWxsYm9hcmQuY29udHJvbC52MS5QcnVuZUluZGV4ZXNSZXNwb25zZSIEoOcYBRJrCgxQcnVuZVNvdXJjZXMSKS5jYWxsYm9hcmQuY29udHJvbC52MS5QcnVuZVNvdXJjZXNSZXF1ZXN0GiouY2FsbGJvYXJkLmNvbnRyb2wudjEuUHJ1bmVTb3VyY2VzUmVzcG9uc2UiBKDnGAVCGwoXaW8uY2FsbGJvYXJkLmNvbnRyb2wudjFQAWIGcHJvdG8z",
   [file_callboard_options_v1_permission, file_callboard_type_v1_type],
 );
 
@@ -34,11 +34,30 @@ export type ListIndexesResponse = Message<"callboard.control.v1.ListIndexesRespo
 
   /** The declared queries. */
   queries: QueryStatus[];
+
+  /** The host version whose declarations are in effect, for each type that has one. */
+  declarations: DeclarationsStatus[];
 };
 
 /** Describes the message callboard.control.v1.ListIndexesResponse. Use `create(ListIndexesResponseSchema)` to create one. */
 export const ListIndexesResponseSchema: GenMessage<ListIndexesResponse> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_queries, 1);
+
+/** The origin of a type's indexes, queries, sources and log settings. */
+export type DeclarationsStatus = Message<"callboard.control.v1.DeclarationsStatus"> & {
+  /** The type. */
+  type: string;
+
+  /** The host version whose declarations are in effect. Empty if its hosts have no version. */
+  version: string;
+
+  /** True if a change of the rollout or of the hosts is being applied at this moment. */
+  changing: boolean;
+};
+
+/** Describes the message callboard.control.v1.DeclarationsStatus. Use `create(DeclarationsStatusSchema)` to create one. */
+export const DeclarationsStatusSchema: GenMessage<DeclarationsStatus> = /*@__PURE__*/
+  messageDesc(file_callboard_control_v1_queries, 2);
 
 /** One index. */
 export type IndexStatus = Message<"callboard.control.v1.IndexStatus"> & {
@@ -54,7 +73,7 @@ export type IndexStatus = Message<"callboard.control.v1.IndexStatus"> & {
 
 /** Describes the message callboard.control.v1.IndexStatus. Use `create(IndexStatusSchema)` to create one. */
 export const IndexStatusSchema: GenMessage<IndexStatus> = /*@__PURE__*/
-  messageDesc(file_callboard_control_v1_queries, 2);
+  messageDesc(file_callboard_control_v1_queries, 3);
 
 /** One declared query. */
 export type QueryStatus = Message<"callboard.control.v1.QueryStatus"> & {
@@ -67,7 +86,7 @@ export type QueryStatus = Message<"callboard.control.v1.QueryStatus"> & {
 
 /** Describes the message callboard.control.v1.QueryStatus. Use `create(QueryStatusSchema)` to create one. */
 export const QueryStatusSchema: GenMessage<QueryStatus> = /*@__PURE__*/
-  messageDesc(file_callboard_control_v1_queries, 3);
+  messageDesc(file_callboard_control_v1_queries, 4);
 
 /** The progress of a scan over the actors of a type. */
 export type BuildProgress = Message<"callboard.control.v1.BuildProgress"> & {
@@ -86,7 +105,7 @@ export type BuildProgress = Message<"callboard.control.v1.BuildProgress"> & {
 
 /** Describes the message callboard.control.v1.BuildProgress. Use `create(BuildProgressSchema)` to create one. */
 export const BuildProgressSchema: GenMessage<BuildProgress> = /*@__PURE__*/
-  messageDesc(file_callboard_control_v1_queries, 4);
+  messageDesc(file_callboard_control_v1_queries, 5);
 
 /** The request for ListProjections. */
 export type ListProjectionsRequest = Message<"callboard.control.v1.ListProjectionsRequest"> & {
@@ -99,7 +118,7 @@ export type ListProjectionsRequest = Message<"callboard.control.v1.ListProjectio
 
 /** Describes the message callboard.control.v1.ListProjectionsRequest. Use `create(ListProjectionsRequestSchema)` to create one. */
 export const ListProjectionsRequestSchema: GenMessage<ListProjectionsRequest> = /*@__PURE__*/
-  messageDesc(file_callboard_control_v1_queries, 5);
+  messageDesc(file_callboard_control_v1_queries, 6);
 
 /** The projections, ordered by type. */
 export type ListProjectionsResponse = Message<"callboard.control.v1.ListProjectionsResponse"> & {
@@ -109,9 +128,12 @@ export type ListProjectionsResponse = Message<"callboard.control.v1.ListProjecti
 
 /** Describes the message callboard.control.v1.ListProjectionsResponse. Use `create(ListProjectionsResponseSchema)` to create one. */
 export const ListProjectionsResponseSchema: GenMessage<ListProjectionsResponse> = /*@__PURE__*/
-  messageDesc(file_callboard_control_v1_queries, 6);
+  messageDesc(file_callboard_control_v1_queries, 7);
 
-/** One projection. It is up to date if `clearing` is unset, and no source has `build`, `pending` or `dead_letters`. */
+/**
+ * One projection. It is up to date if `needs_rebuild` and `rebuilding` are false, and no source has `build`, `pending` or
+ * `dead_letters`.
+ */
 export type ProjectionStatus = Message<"callboard.control.v1.ProjectionStatus"> & {
   /** The projection's type. */
   type: string;
@@ -119,19 +141,28 @@ export type ProjectionStatus = Message<"callboard.control.v1.ProjectionStatus"> 
   /** A number that increases with each rebuild. */
   generation: bigint;
 
-  /** The progress of a rebuild's first step, which deletes the projection's actors. */
+  /** The progress of deleting the projection's actors. A rebuild has this step only while a node runs an earlier release. */
   clearing?: BuildProgress | undefined;
 
   /** The sources in effect. */
   sources: SourceStatus[];
 
-  /** True if the hosts declare other sources than those in effect. A rebuild applies the declared sources. */
+  /** True if the projection may differ from its sources, or if the hosts declare other sources than those in effect. */
   needsRebuild: boolean;
+
+  /** The reason for `needs_rebuild`. */
+  rebuildCause: string;
+
+  /** True during a rebuild. */
+  rebuilding: boolean;
+
+  /** The progress of a rebuild's last step, which switches each actor to the new generation. */
+  switching?: BuildProgress | undefined;
 };
 
 /** Describes the message callboard.control.v1.ProjectionStatus. Use `create(ProjectionStatusSchema)` to create one. */
 export const ProjectionStatusSchema: GenMessage<ProjectionStatus> = /*@__PURE__*/
-  messageDesc(file_callboard_control_v1_queries, 7);
+  messageDesc(file_callboard_control_v1_queries, 8);
 
 /** One source of a projection. */
 export type SourceStatus = Message<"callboard.control.v1.SourceStatus"> & {
@@ -155,11 +186,14 @@ export type SourceStatus = Message<"callboard.control.v1.SourceStatus"> & {
 
   /** The reason why the source sends no changes, such as a type that is not registered. Usually empty. */
   problem: string;
+
+  /** The error that keeps a pending change from being applied. The change is retried. Usually empty. */
+  failure: string;
 };
 
 /** Describes the message callboard.control.v1.SourceStatus. Use `create(SourceStatusSchema)` to create one. */
 export const SourceStatusSchema: GenMessage<SourceStatus> = /*@__PURE__*/
-  messageDesc(file_callboard_control_v1_queries, 8);
+  messageDesc(file_callboard_control_v1_queries, 9);
 
 /** The request for RebuildProjection. */
 export type RebuildProjectionRequest = Message<"callboard.control.v1.RebuildProjectionRequest"> & {
@@ -175,7 +209,7 @@ export type RebuildProjectionRequest = Message<"callboard.control.v1.RebuildProj
 
 /** Describes the message callboard.control.v1.RebuildProjectionRequest. Use `create(RebuildProjectionRequestSchema)` to create one. */
 export const RebuildProjectionRequestSchema: GenMessage<RebuildProjectionRequest> = /*@__PURE__*/
-  messageDesc(file_callboard_control_v1_queries, 9);
+  messageDesc(file_callboard_control_v1_queries, 10);
 
 /** Confirms that the rebuild has started. */
 export type RebuildProjectionResponse = Message<"callboard.control.v1.RebuildProjectionResponse"> & {
@@ -185,7 +219,85 @@ export type RebuildProjectionResponse = Message<"callboard.control.v1.RebuildPro
 
 /** Describes the message callboard.control.v1.RebuildProjectionResponse. Use `create(RebuildProjectionResponseSchema)` to create one. */
 export const RebuildProjectionResponseSchema: GenMessage<RebuildProjectionResponse> = /*@__PURE__*/
-  messageDesc(file_callboard_control_v1_queries, 10);
+  messageDesc(file_callboard_control_v1_queries, 11);
+
+/** The request for AcceptProjection. */
+export type AcceptProjectionRequest = Message<"callboard.control.v1.AcceptProjectionRequest"> & {
+  /** The system; empty means `default`. */
+  system: string;
+
+  /** The projection's type. */
+  type: string;
+};
+
+/** Describes the message callboard.control.v1.AcceptProjectionRequest. Use `create(AcceptProjectionRequestSchema)` to create one. */
+export const AcceptProjectionRequestSchema: GenMessage<AcceptProjectionRequest> = /*@__PURE__*/
+  messageDesc(file_callboard_control_v1_queries, 12);
+
+/** Confirms that the mark was removed. */
+export type AcceptProjectionResponse = Message<"callboard.control.v1.AcceptProjectionResponse"> & {
+};
+
+/** Describes the message callboard.control.v1.AcceptProjectionResponse. Use `create(AcceptProjectionResponseSchema)` to create one. */
+export const AcceptProjectionResponseSchema: GenMessage<AcceptProjectionResponse> = /*@__PURE__*/
+  messageDesc(file_callboard_control_v1_queries, 13);
+
+/** The request for PreviewDeploy. */
+export type PreviewDeployRequest = Message<"callboard.control.v1.PreviewDeployRequest"> & {
+  /** The system; empty means `default`. */
+  system: string;
+
+  /** The type as the new host declares it. The type must be registered. */
+  definition?: ActorTypeDefinition | undefined;
+
+  /** The host's serialised google.protobuf.FileDescriptorSet; empty if it has none. */
+  descriptorSet: Uint8Array;
+
+  /** The `next_page_token` of the previous response, to continue counting log entries. */
+  pageToken: string;
+};
+
+/** Describes the message callboard.control.v1.PreviewDeployRequest. Use `create(PreviewDeployRequestSchema)` to create one. */
+export const PreviewDeployRequestSchema: GenMessage<PreviewDeployRequest> = /*@__PURE__*/
+  messageDesc(file_callboard_control_v1_queries, 14);
+
+/** The effects of a deploy. */
+export type PreviewDeployResponse = Message<"callboard.control.v1.PreviewDeployResponse"> & {
+  /** The changes. Every page has all of them. */
+  changes: DeployChange[];
+
+  /** The number of log entries that the new retention would delete, among the actors of this page. */
+  logEntriesDeleted: bigint;
+
+  /** Set if more actors must be counted. */
+  nextPageToken: string;
+};
+
+/** Describes the message callboard.control.v1.PreviewDeployResponse. Use `create(PreviewDeployResponseSchema)` to create one. */
+export const PreviewDeployResponseSchema: GenMessage<PreviewDeployResponse> = /*@__PURE__*/
+  messageDesc(file_callboard_control_v1_queries, 15);
+
+/** One effect of a deploy. */
+export type DeployChange = Message<"callboard.control.v1.DeployChange"> & {
+  /** What changes: `index`, `query`, `source`, `projection` or `log`. */
+  subject: string;
+
+  /** The name of the index, the query or the source type. Otherwise the type's name. */
+  name: string;
+
+  /** What happens: `build`, `add`, `change`, `remove` or `rebuild`. */
+  effect: string;
+
+  /** The declaration in effect; empty if there is none. */
+  before: string;
+
+  /** The new declaration; empty if there is none. */
+  after: string;
+};
+
+/** Describes the message callboard.control.v1.DeployChange. Use `create(DeployChangeSchema)` to create one. */
+export const DeployChangeSchema: GenMessage<DeployChange> = /*@__PURE__*/
+  messageDesc(file_callboard_control_v1_queries, 16);
 
 /** The request for PruneIndexes. */
 export type PruneIndexesRequest = Message<"callboard.control.v1.PruneIndexesRequest"> & {
@@ -198,7 +310,7 @@ export type PruneIndexesRequest = Message<"callboard.control.v1.PruneIndexesRequ
 
 /** Describes the message callboard.control.v1.PruneIndexesRequest. Use `create(PruneIndexesRequestSchema)` to create one. */
 export const PruneIndexesRequestSchema: GenMessage<PruneIndexesRequest> = /*@__PURE__*/
-  messageDesc(file_callboard_control_v1_queries, 11);
+  messageDesc(file_callboard_control_v1_queries, 17);
 
 /** Confirms the removal. */
 export type PruneIndexesResponse = Message<"callboard.control.v1.PruneIndexesResponse"> & {
@@ -206,7 +318,7 @@ export type PruneIndexesResponse = Message<"callboard.control.v1.PruneIndexesRes
 
 /** Describes the message callboard.control.v1.PruneIndexesResponse. Use `create(PruneIndexesResponseSchema)` to create one. */
 export const PruneIndexesResponseSchema: GenMessage<PruneIndexesResponse> = /*@__PURE__*/
-  messageDesc(file_callboard_control_v1_queries, 12);
+  messageDesc(file_callboard_control_v1_queries, 18);
 
 /** The request for PruneSources. */
 export type PruneSourcesRequest = Message<"callboard.control.v1.PruneSourcesRequest"> & {
@@ -219,7 +331,7 @@ export type PruneSourcesRequest = Message<"callboard.control.v1.PruneSourcesRequ
 
 /** Describes the message callboard.control.v1.PruneSourcesRequest. Use `create(PruneSourcesRequestSchema)` to create one. */
 export const PruneSourcesRequestSchema: GenMessage<PruneSourcesRequest> = /*@__PURE__*/
-  messageDesc(file_callboard_control_v1_queries, 13);
+  messageDesc(file_callboard_control_v1_queries, 19);
 
 /** Confirms the removal. */
 export type PruneSourcesResponse = Message<"callboard.control.v1.PruneSourcesResponse"> & {
@@ -227,7 +339,7 @@ export type PruneSourcesResponse = Message<"callboard.control.v1.PruneSourcesRes
 
 /** Describes the message callboard.control.v1.PruneSourcesResponse. Use `create(PruneSourcesResponseSchema)` to create one. */
 export const PruneSourcesResponseSchema: GenMessage<PruneSourcesResponse> = /*@__PURE__*/
-  messageDesc(file_callboard_control_v1_queries, 14);
+  messageDesc(file_callboard_control_v1_queries, 20);
 
 /** Manages the indexes, queries and projections that hosts have declared. Any node can serve these methods. */
 export const QueriesService: GenService<{
@@ -243,13 +355,31 @@ export const QueriesService: GenService<{
     input: typeof ListProjectionsRequestSchema;
     output: typeof ListProjectionsResponseSchema;
   };
-  /** Starts to delete all actors of a projection, and to send it the current state of every source actor. */
+  /**
+   * Starts to fill a new generation of a projection with the current state of every source actor. The new generation then
+   * replaces all actors of the projection.
+   */
   rebuildProjection: {
     methodKind: "unary";
     input: typeof RebuildProjectionRequestSchema;
     output: typeof RebuildProjectionResponseSchema;
   };
-  /** Removes the indexes and queries that no connected host declares. Otherwise they are removed after a minute. */
+  /** Removes the mark "needs rebuild" that a skipped change, a purge or a recovery has left, and keeps the data as it is. */
+  acceptProjection: {
+    methodKind: "unary";
+    input: typeof AcceptProjectionRequestSchema;
+    output: typeof AcceptProjectionResponseSchema;
+  };
+  /** Reports what would change if a host's declarations took effect. It changes nothing. */
+  previewDeploy: {
+    methodKind: "unary";
+    input: typeof PreviewDeployRequestSchema;
+    output: typeof PreviewDeployResponseSchema;
+  };
+  /**
+   * Applies the changes that otherwise wait for a minute: a rollback, the removal of indexes and queries that no connected
+   * host declares, and a shorter retention of logs.
+   */
   pruneIndexes: {
     methodKind: "unary";
     input: typeof PruneIndexesRequestSchema;

@@ -30,7 +30,10 @@ public final class QueriesServiceMethods {
           .setResponseMarshaller(ProtoUtils.marshaller(ListProjectionsResponse.getDefaultInstance()))
           .build();
 
-  /** Starts to delete all actors of a projection, and to send it the current state of every source actor. */
+  /**
+   * Starts to fill a new generation of a projection with the current state of every source actor. The new generation then
+   * replaces all actors of the projection.
+   */
   public static final MethodDescriptor<RebuildProjectionRequest, RebuildProjectionResponse> REBUILD_PROJECTION =
       MethodDescriptor.<RebuildProjectionRequest, RebuildProjectionResponse>newBuilder()
           .setType(MethodDescriptor.MethodType.UNARY)
@@ -39,7 +42,28 @@ public final class QueriesServiceMethods {
           .setResponseMarshaller(ProtoUtils.marshaller(RebuildProjectionResponse.getDefaultInstance()))
           .build();
 
-  /** Removes the indexes and queries that no connected host declares. Otherwise they are removed after a minute. */
+  /** Removes the mark "needs rebuild" that a skipped change, a purge or a recovery has left, and keeps the data as it is. */
+  public static final MethodDescriptor<AcceptProjectionRequest, AcceptProjectionResponse> ACCEPT_PROJECTION =
+      MethodDescriptor.<AcceptProjectionRequest, AcceptProjectionResponse>newBuilder()
+          .setType(MethodDescriptor.MethodType.UNARY)
+          .setFullMethodName("callboard.control.v1.QueriesService/AcceptProjection")
+          .setRequestMarshaller(ProtoUtils.marshaller(AcceptProjectionRequest.getDefaultInstance()))
+          .setResponseMarshaller(ProtoUtils.marshaller(AcceptProjectionResponse.getDefaultInstance()))
+          .build();
+
+  /** Reports what would change if a host's declarations took effect. It changes nothing. */
+  public static final MethodDescriptor<PreviewDeployRequest, PreviewDeployResponse> PREVIEW_DEPLOY =
+      MethodDescriptor.<PreviewDeployRequest, PreviewDeployResponse>newBuilder()
+          .setType(MethodDescriptor.MethodType.UNARY)
+          .setFullMethodName("callboard.control.v1.QueriesService/PreviewDeploy")
+          .setRequestMarshaller(ProtoUtils.marshaller(PreviewDeployRequest.getDefaultInstance()))
+          .setResponseMarshaller(ProtoUtils.marshaller(PreviewDeployResponse.getDefaultInstance()))
+          .build();
+
+  /**
+   * Applies the changes that otherwise wait for a minute: a rollback, the removal of indexes and queries that no connected
+   * host declares, and a shorter retention of logs.
+   */
   public static final MethodDescriptor<PruneIndexesRequest, PruneIndexesResponse> PRUNE_INDEXES =
       MethodDescriptor.<PruneIndexesRequest, PruneIndexesResponse>newBuilder()
           .setType(MethodDescriptor.MethodType.UNARY)

@@ -35,7 +35,7 @@ class ActorFilter(_enum.IntEnum, metaclass=_EnumType):
     ACTOR_FILTER_BUSY = 1
     """Actors with queued or running calls."""
     ACTOR_FILTER_STUCK = 2
-    """Actors that have queued or running calls, but have not completed a call for five seconds."""
+    """Actors that have queued or running calls, but have not completed a call for five seconds, or whose tells are stuck."""
     ACTOR_FILTER_FAILING = 3
     """In-memory actors that are blocked by an error (see Actor.trouble)."""
 ACTOR_FILTER_UNSPECIFIED: _typing.Final = ActorFilter.ACTOR_FILTER_UNSPECIFIED
@@ -507,7 +507,7 @@ class Actor(_message.Message):
     condition: _builtins.int
     """The actor's current activity."""
     stuck: _builtins.bool
-    """True if the actor has queued or running calls and has completed none for five seconds."""
+    """True if the actor has queued or running calls and has completed none for five seconds, or its tells are stuck."""
     @_builtins.property
     def running(self) -> HeldCall:
         """The running call, if any."""
@@ -518,8 +518,8 @@ class Actor(_message.Message):
         ...
     @_builtins.property
     def pending(self) -> _containers.RepeatedCompositeFieldContainer[_callboard_control_v1_insight_pb2.PendingCall]:
-        """The actor's first 100 undelivered named timers, tells and broadcasts, ordered by due time. Only GetActor sets this
-        field, and only for durable types.
+        """The actor's first 100 undelivered named timers, tells and broadcasts, ordered by due time. Only GetActor and a list
+        of stuck actors set this field.
         """
         ...
     more_pending: _builtins.bool

@@ -136,6 +136,8 @@ class TypeActivity(_message.Message):
     ACTIONS_FIELD_NUMBER: _typing.Literal[9]
     RUNNING_FIELD_NUMBER: _typing.Literal[10]
     WAITING_FIELD_NUMBER: _typing.Literal[11]
+    WAITING_TELLS_FIELD_NUMBER: _typing.Literal[12]
+    OLDEST_TELL_AGE_MS_FIELD_NUMBER: _typing.Literal[13]
     system: _builtins.str
     """The type's system."""
     type: _builtins.str
@@ -145,7 +147,9 @@ class TypeActivity(_message.Message):
     busy: _builtins.int
     """Actors with queued or running calls."""
     stuck: _builtins.int
-    """Actors that have queued or running calls, but have not completed a call for five seconds."""
+    """Actors that have queued or running calls, but have not completed a call for five seconds. Also counts actors whose
+    tells have waited for five seconds without progress.
+    """
     mailbox_calls: _builtins.int
     """The number of queued and running calls."""
     stored_calls: _builtins.int
@@ -160,6 +164,10 @@ class TypeActivity(_message.Message):
     """Actors whose turn is running on a host."""
     waiting: _builtins.int
     """Actors that could start a turn if a host had capacity."""
+    waiting_tells: _builtins.int
+    """The tells, timers and broadcasts of this type's actors that are due and not delivered yet, in memory or in the store."""
+    oldest_tell_age_ms: _builtins.int
+    """How long the oldest of them has been due, in milliseconds."""
     def __init__(
         self,
         *,
@@ -174,6 +182,8 @@ class TypeActivity(_message.Message):
         actions: _abc.Iterable[ActionActivity] | None = ...,
         running: _builtins.int | None = ...,
         waiting: _builtins.int | None = ...,
+        waiting_tells: _builtins.int | None = ...,
+        oldest_tell_age_ms: _builtins.int | None = ...,
     ) -> None: ...
 
 
@@ -539,6 +549,9 @@ class PendingCall(_message.Message):
     REQUEST_ID_FIELD_NUMBER: _typing.Literal[5]
     DUE_AT_MS_FIELD_NUMBER: _typing.Literal[6]
     CREATED_AT_MS_FIELD_NUMBER: _typing.Literal[7]
+    QUEUED_FIELD_NUMBER: _typing.Literal[8]
+    QUEUED_SINCE_MS_FIELD_NUMBER: _typing.Literal[9]
+    FAILURE_FIELD_NUMBER: _typing.Literal[10]
     timer: _builtins.str
     """The name of the timer; empty for a tell or a broadcast."""
     @_builtins.property
@@ -555,6 +568,14 @@ class PendingCall(_message.Message):
     """When the call is due, in Unix milliseconds; 0 means immediately."""
     created_at_ms: _builtins.int
     """When the turn that created the call ended, in Unix milliseconds."""
+    queued: _builtins.int
+    """The number of due calls to this target, of which this call is the first. Only a list of stuck actors sets this field
+    and the next two. It has one entry per target; a last entry without a target or channel sums up all further targets.
+    """
+    queued_since_ms: _builtins.int
+    """When the oldest of those calls became due, in Unix milliseconds."""
+    failure: _builtins.str
+    """The error reason of the call's last attempt, such as NO_HOST. Empty if none is known."""
     def __init__(
         self,
         *,
@@ -565,5 +586,8 @@ class PendingCall(_message.Message):
         request_id: _builtins.str | None = ...,
         due_at_ms: _builtins.int | None = ...,
         created_at_ms: _builtins.int | None = ...,
+        queued: _builtins.int | None = ...,
+        queued_since_ms: _builtins.int | None = ...,
+        failure: _builtins.str | None = ...,
     ) -> None: ...
     def HasField(self, field_name: _typing.Literal["target"]) -> _builtins.bool: ...
