@@ -69,7 +69,8 @@ def test_a_store_of_a_release_can_be_indexed(app, archive):
             check=True,
         )
     client = app.start(**(ENCRYPTED if archive.endswith("encrypted") else {}))
-    app.run_host("-c", HOST)
+    # Some archives have a rollout that gives all actors to v2 and v3.
+    app.run_host("-c", HOST, version="v2")
     ranked = "FROM Counter WHERE _state > 0 ORDER BY _state DESC"
     assert client.keys(ranked) == ["a", "Zoë 🎭", "b"]
     client.send("/Counter/b/add", 100)
