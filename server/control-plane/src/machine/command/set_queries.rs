@@ -117,7 +117,7 @@ impl SetQueries {
         Ok(())
     }
 
-    /// Returns the command for each type that restarts its builds after a restore. Backups have no index entries, and restored
+    /// Returns a command per type that restarts its builds after a restore. Backups have no index entries, and restored
     /// metadata may be older than the store. Repeating a build is harmless.
     ///
     /// `damage` marks every projection. Set it unless the metadata and the store come from the same moment.
