@@ -176,7 +176,7 @@ fn a_standalone_node_reports_a_cluster_of_one() {
     assert_eq!(status["leaseHeld"], true, "{status}");
     assert_eq!(fleet::nodes(&status).len(), 1);
     let output = node.callboard(&["cluster", "drain", "9"]);
-    assert_eq!(output.status.code(), Some(1), "{output:?}");
+    assert_eq!(output.status.code(), Some(3), "{output:?}");
     assert!(String::from_utf8_lossy(&output.stderr).contains("no node 9"), "{output:?}");
     let folder = tempfile::tempdir().expect("a folder");
     let file = folder.path().join("backup");

@@ -41,7 +41,11 @@ impl NodeRef {
         let status = connection.call(cluster.get_cluster_status(GetClusterStatusRequest {}));
         match self {
             Self::Id(id) => {
-                let nodes = status.await?.nodes;
+                let nodes = match status.await {
+                    // The permission to change a node does not include the permission to list the nodes.
+                    Err(failure) if failure.exit() == Exit::Denied => return Ok(*id),
+                    status => status?.nodes,
+                };
                 let found = nodes.iter().map(|node| node.node_id).find(|known| known == id);
                 found.ok_or_else(|| unknown(format!("the cluster has no node {id}"), &nodes))
             }
