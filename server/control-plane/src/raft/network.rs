@@ -28,6 +28,9 @@ use crate::peers::{Peers, RaftClient};
 /// The minimum timeout for an append, so that a brief stall of the peer's disk does not cause all entries to be sent
 /// again.
 const APPEND_TIMEOUT_MIN: Duration = Duration::from_millis(500);
+/// The time that each byte adds to an append's timeout. A large append that times out is sent again in full, so a fixed
+/// timeout would keep it from ever reaching a slow peer.
+const APPEND_TIME_PER_BYTE: Duration = Duration::from_micros(2);
 /// For how long a leadership transfer is sent to the successor, and the pause between the attempts.
 const TRANSFER_DELIVERY_TIMEOUT: Duration = Duration::from_secs(5);
 const TRANSFER_RETRY_PAUSE: Duration = Duration::from_millis(50);
@@ -131,9 +134,10 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         option: RPCOption,
     ) -> Result<raft::AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
         let mut client = self.client()?;
-        let body = codec::encode(&request).into();
-        let request = AppendEntriesRequest { envelope: self.envelope(), body };
-        let timeout = option.hard_ttl().max(APPEND_TIMEOUT_MIN);
+        let body = codec::encode(&request);
+        let transfer = APPEND_TIME_PER_BYTE * u32::try_from(body.len()).unwrap_or(u32::MAX);
+        let timeout = option.hard_ttl().max(APPEND_TIMEOUT_MIN) + transfer;
+        let request = AppendEntriesRequest { envelope: self.envelope(), body: body.into() };
         let answer = await_response(timeout, client.append_entries(request)).await?;
         Ok(codec::decode(&answer.body).map_err(decode_error)?)
     }

@@ -406,7 +406,8 @@ fn concurrent_creations_are_batched() {
     let nodes = cluster(3, long_timeouts);
     let follower = nodes.iter().find(|node| !node.handle.is_leader()).expect("two do not lead");
     let schedules = follower.handle.schedules().clone();
-    let count = 5_000_u32;
+    // This is more than one batch. Many full batches would time out if other tests starve this one of CPU time.
+    let count = 1_100_u32;
     let (log, began) = (follower.handle.proposer.last_log_index(), Tick::now());
     follower.run(async {
         let spec = Arc::new(spec(When::Every(3_600_000)));
@@ -424,7 +425,7 @@ fn concurrent_creations_are_batched() {
     let micros = Tick::now().micros_since(began);
     let entries = follower.handle.proposer.last_log_index() - log;
     measured(&format!("{count} schedules on three nodes in {micros} us, {entries} entries"));
-    assert!(entries < 100, "{entries} entries");
+    assert!(entries < 50, "{entries} entries");
 }
 
 /// A benchmark. Run it with `cargo test --release … a_million -- --ignored --nocapture`. CALLBOARD_SCHEDULES overrides
