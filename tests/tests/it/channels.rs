@@ -15,6 +15,7 @@ use std::{
 };
 
 use callboard_proto::{
+    control::v1::{PurgeActorsRequest, data_service_client::DataServiceClient},
     gateway::v1::{
         PublishRequest, PublishResponse, gateway_service_client::GatewayServiceClient,
         publish_request::Message,
@@ -129,6 +130,35 @@ async fn every_stored_actor_gets_each_message_once_on_any_node() {
     totals(&mesh, "Counter", &keys, 111).await;
     let state = mesh.caller(2).await.state(actor("Counter", "never-called")).await.expect("read");
     assert!(!state.exists, "an actor without a state gets nothing");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_message_that_is_being_delivered_does_not_bring_back_a_purged_actor() {
+    let mesh = Mesh::start(1).await;
+    let subscriber = subscriber_type("Counter", Durability::Durable, Deliver::Every);
+    let subscriber = Definition { shards: 1, ..subscriber };
+    let mut host = mesh.host(1, subscriber.clone()).await;
+    let caller = mesh.caller(1).await;
+    for key in ["kept", "purged"] {
+        let (created, ()) = tokio::join!(caller.invoke(call("Counter", key, "add", "0")), async {
+            let turn = host.turn().await;
+            host.reply(&turn, "0", Some("0")).await;
+        });
+        created.expect("created");
+    }
+    publish(&mesh, 1, news("1")).await.expect("published");
+    // The first turn shows that the scan has read both keys.
+    host.turn().await;
+    host.close().await;
+    let actors = vec![actor("Counter", "purged")];
+    let mut data = DataServiceClient::new(mesh.channel(1).await);
+    data.purge_actors(PurgeActorsRequest { actors }).await.expect("purged");
+
+    hosts(&mesh, 1, &subscriber).await;
+    // A shard starts its second message only after every actor has received the first.
+    publish(&mesh, 1, news("10")).await.expect("published");
+    totals(&mesh, "Counter", &["kept".to_owned()], 11).await;
+    assert!(!caller.state(actor("Counter", "purged")).await.expect("read").exists);
 }
 
 #[tokio::test]

@@ -1,6 +1,6 @@
 //! Applies an import, a purge or a step of a projection's build to one actor.
 
-use callboard_types::{CallError, Durability, ErrorKind, Tick};
+use callboard_types::{CallError, Durability, ErrorKind, Kind, Tick};
 
 use super::{
     Activation, Effect, Env, QueuedCall, TurnCompletion, Work, completion::payload_of,
@@ -8,7 +8,7 @@ use super::{
 };
 use crate::{
     activation::operate::{AdminOperation, ImportOutcome, PastState, octets},
-    call::Reply,
+    call::{Reply, ReplyTo},
     derived::RebuildStep,
 };
 
@@ -161,6 +161,22 @@ impl Activation {
         } else {
             self.settle(env, item, Err(cancelled_by_operator()), (false, Vec::new()), fx);
         }
+        true
+    }
+
+    /// Ends the first call in the mailbox if it is a channel message for a deleted actor. The broadcast chose its actors
+    /// before the deletion, and must not create this one again. Returns false if there is no such call.
+    pub(super) fn drop_broadcast(&mut self, env: Env<'_>, fx: &mut Vec<Effect>) -> bool {
+        // The only actor of a NAMED type receives messages whether it exists or not.
+        if !self.state.is_deleted() || env.definition.kind == Kind::Named {
+            return false;
+        }
+        let is_broadcast = |item: &mut QueuedCall| matches!(item.call.reply_to, ReplyTo::Scan(_));
+        let Some(item) = self.busy.as_mut().and_then(|it| it.mailbox.pop_front_if(is_broadcast))
+        else {
+            return false;
+        };
+        self.settle(env, item, Ok(Reply::default()), (false, Vec::new()), fx);
         true
     }
 

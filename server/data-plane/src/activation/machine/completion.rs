@@ -360,7 +360,7 @@ impl Activation {
             && let Some(work) = busy.mailbox.front().map(|item| item.work)
         {
             match work {
-                _ if self.drop_purged(env, fx) => continue,
+                _ if self.drop_purged(env, fx) || self.drop_broadcast(env, fx) => continue,
                 Work::Read if !self.init.is_pending() => {}
                 Work::Admin(operation) if self.run_admin_operation(env, operation, fx) => continue,
                 Work::Turn { .. } if self.drop_replaced_timer(env, fx) => continue,
