@@ -153,7 +153,7 @@ impl CompiledQueries {
         plan: impl Fn(&Arc<Table>) -> Result<T, CallError>,
     ) -> Result<T, CallError> {
         if let Some(own) = self.own_indexes(name).filter(|_| name == QUERY_ACTION) {
-            let compile = || Ok(Arc::new(self.table_for(Some(own))?.typed_only_by(own)));
+            let compile = || self.typed_table(Some(own)).map(Arc::new);
             match plan(self.ad_hoc_active.get_or_init(compile).as_ref().map_err(Clone::clone)?) {
                 Err(error) if error.kind != ErrorKind::IndexNotReady => {}
                 planned => return planned,
@@ -170,13 +170,7 @@ impl CompiledQueries {
     fn compile(&self, name: &str) -> Option<Result<&(Query, Arc<Table>), CallError>> {
         let (compiled, declared) = self.declared.get(name).zip(self.metadata.queries.get(name))?;
         let compile = || {
-            let own = self.own_indexes(name);
-            let table = self.table_for(own)?;
-            // The indexes of a canary must not change what another release's query means.
-            let table = match own {
-                Some(own) => table.typed_only_by(own),
-                None => table,
-            };
+            let table = self.typed_table(self.own_indexes(name))?;
             Ok((table.declare(name, declared)?, Arc::new(table)))
         };
         Some(compiled.get_or_init(compile).as_ref().map_err(Clone::clone))
@@ -190,6 +184,15 @@ impl CompiledQueries {
             && !previous.is_empty()
             && self.metadata.are_ready(previous);
         Some(if waits { previous } else { &origin.indexes })
+    }
+
+    /// Lets only `own` give fields their types, so that a canary's indexes do not change what another release's query means.
+    fn typed_table(&self, own: Option<&[u64]>) -> Result<Table, CallError> {
+        let table = self.table_for(own)?;
+        Ok(match own {
+            Some(own) => table.typed_only_by(own),
+            None => table,
+        })
     }
 
     /// Orders the indexes so that a field takes its type from `own`, and otherwise from a ready index.

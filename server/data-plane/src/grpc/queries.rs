@@ -328,8 +328,7 @@ impl QueriesService for QueryAdmin {
                 return Err(CallError::new(ErrorKind::InvalidArgument, text));
             }
             if queries.projection.feeds.is_empty() {
-                let text = format!("{name} is not a projection");
-                return Err(CallError::new(ErrorKind::UnknownType, text));
+                return Err(not_a_projection(name));
             }
             Ok(())
         });
@@ -366,12 +365,15 @@ impl QueriesService for QueryAdmin {
         let (auth, request) = (AuthContext::of(&request), request.into_inner());
         let of = self.one_type(&auth, &request.system, &request.r#type)?;
         if of.queries.projection.generation == 0 {
-            let text = format!("{} is not a projection", of.view.name);
-            return Err(to_status(&CallError::new(ErrorKind::UnknownType, text)));
+            return Err(to_status(&not_a_projection(&of.view.name)));
         }
         self.reconciler.prune_sources(&of.view).await.map_err(|error| to_status(&error))?;
         Ok(Response::new(PruneSourcesResponse {}))
     }
+}
+
+fn not_a_projection(name: &str) -> CallError {
+    CallError::new(ErrorKind::UnknownType, format!("{name} is not a projection"))
 }
 
 /// Returns the reason why a projection, or a projection among its sources, needs a rebuild.
