@@ -69,7 +69,8 @@ def audit_log(operator_namespace):
     user = f"system:serviceaccount:{operator_namespace}:callboard-operator"
     lines = (FOLDER / "logs/audit.log").read_text().split("\n")[:-1]
     requests = [json.loads(line) for line in lines if user in line]
-    return [it for it in requests if it["objectRef"]["resource"] != "leases"]
+    # A request for API discovery names no object.
+    return [it for it in requests if "objectRef" in it and it["objectRef"]["resource"] != "leases"]
 
 
 class Namespace:
