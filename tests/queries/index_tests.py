@@ -2,6 +2,8 @@
 
 import contextlib
 import sqlite3
+import subprocess
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
@@ -99,6 +101,26 @@ def test_a_missing_index_a_spent_budget_and_a_bad_cursor_are_never_silent(app):
     client.run("indexes", "prune", "Lot")
     with pytest.raises(CallError, match="INVALID_CURSOR"):
         client.page(f"SELECT * {OPEN}", cursor=cursor)
+
+
+def test_a_node_runs_as_many_queries_at_once_as_its_setting_allows(app):
+    url, _ = app.use_database("postgres")
+    client = app.start(LIMITS__CONCURRENT_QUERIES="8")
+    app.host(Lot=LOT)
+    client.call("Lot/a/set", status="open", price=1)
+    client.run("indexes", "list", "--wait")
+    psql = app.spawn("psql", "-qAt", url, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
+
+    def ask(sql):
+        print(sql, file=psql.stdin, flush=True)
+        return int(psql.stdout.readline())
+
+    ask("BEGIN; LOCK TABLE index_entry; SELECT 1;")
+    with ThreadPoolExecutor(12) as pool:
+        pages = [pool.submit(client.query_once, "Lot:open") for _ in range(12)]
+        eventually(lambda: ask("SELECT COUNT(*) FROM pg_locks WHERE NOT granted;") == 8)
+        ask("COMMIT; SELECT 1;")
+        assert [len(page.result()["rows"]) for page in pages] == [1] * 12
 
 
 def test_an_encrypted_store_has_only_the_fields_marked_plaintext(app):
