@@ -7,7 +7,7 @@ import sys
 import pytest
 
 from deployment import HOST, CallError
-from processes import eventually, kill_tree, run
+from processes import eventually, kill_tree, request, run
 
 BY_SELLER = {"sources": [{"type": "Lot", "key": "seller", "fields": ["price"]}]}
 
@@ -61,6 +61,8 @@ def test_a_projection_shows_the_mark_of_its_source(app):
     client.run("purge", "--type", "Seller", "--key", "ada", "--yes")
     assert client.query_once("Copy:all")["incomplete"] == "needs rebuild"
     assert "Seller" in status(client, "Copy")["rebuildCause"]
+    marked = b'callboard_projection_needs_rebuild{system="default",type="Copy"} 1'
+    eventually(lambda: marked in request(f"http://{app.nodes[0].admin}/metrics")[1])
     client.run("projections", "rebuild", "Seller", "--yes")
     assert totals(client) == totals(client, "Copy") == {"ada": 1}
     assert "incomplete" not in client.query_once("Copy:all")

@@ -64,9 +64,10 @@ pub const QUERY_SCANNED_TOTAL: &str = "callboard_query_scanned_total";
 pub const LIVE_SUBSCRIBERS: &str = "callboard_live_subscribers";
 /// Unfinished builds of indexes and projections that this node runs.
 pub const BUILDS: &str = "callboard_builds";
-/// The age of the oldest change that a projection has not processed, by `system` and `type`. One node reports it.
+/// The age of the oldest change that a projection has not processed, by `system` and `type`. Use the maximum of
+/// all nodes, because only one measures it. It is NaN while that node cannot read the database.
 pub const PROJECTION_LAG_SECONDS: &str = "callboard_projection_lag_seconds";
-/// 1 if a projection needs a rebuild, and otherwise 0, by `system` and `type`. One node reports it.
+/// 1 if a projection needs a rebuild, and otherwise 0, by `system` and `type`. Use the maximum of all nodes.
 pub const PROJECTION_NEEDS_REBUILD: &str = "callboard_projection_needs_rebuild";
 
 /// Accepted calls that wait in the store until memory is available.

@@ -7,6 +7,8 @@ use callboard_types::{
     queries::{Incomplete, Projection},
 };
 
+use super::TypeRuntime;
+
 /// Returns the names of these types, and of all types whose changes reach them, directly or not.
 pub(crate) fn with_sources<'a>(
     view: &'a ClusterView,
@@ -33,6 +35,16 @@ pub(crate) fn inherited_mark<'a>(
     let marks =
         names.filter_map(|name| Some((projection(view, system, name)?.incomplete()?, name)));
     marks.max_by_key(|(mark, _)| *mark == Incomplete::NeedsRebuild)
+}
+
+/// Returns the reason why a projection, or a projection among its sources, needs a rebuild.
+pub(crate) fn rebuild_cause(view: &ClusterView, of: &TypeRuntime) -> Option<String> {
+    let projection = &of.queries.projection;
+    projection.rebuild_cause().map(str::to_owned).or_else(|| {
+        let (mark, name) = inherited_mark(view, &of.view.system, projection)?;
+        (mark == Incomplete::NeedsRebuild)
+            .then(|| format!("its data comes from {name}; rebuild or accept that projection first"))
+    })
 }
 
 fn projection<'a>(view: &'a ClusterView, system: &str, name: &str) -> Option<&'a Projection> {

@@ -21,7 +21,7 @@ use callboard_statestore::StateStore;
 use callboard_transport::{auth::AuthContext, status::to_status};
 use callboard_types::{
     CallError, ErrorKind, Millis, Target, TypeView, limits,
-    queries::{Build, DeclaredQuery, Feed, Incomplete},
+    queries::{Build, DeclaredQuery, Feed},
 };
 use tonic::{Request, Response, Status};
 
@@ -272,7 +272,7 @@ impl QueriesService for QueryAdmin {
                 sources.push(self.source_status(&auth, &of, feed).await?);
             }
             if !sources.is_empty() || !projection.declared.is_empty() {
-                let cause = rebuild_cause(&self.router.catalog(), &of);
+                let cause = upstream::rebuild_cause(&self.router.catalog().view, &of);
                 projections.push(ProjectionStatus {
                     r#type: of.view.name.to_string(),
                     generation: projection.generation,
@@ -374,14 +374,4 @@ impl QueriesService for QueryAdmin {
 
 fn not_a_projection(name: &str) -> CallError {
     CallError::new(ErrorKind::UnknownType, format!("{name} is not a projection"))
-}
-
-/// Returns the reason why a projection, or a projection among its sources, needs a rebuild.
-fn rebuild_cause(catalog: &Catalog, of: &TypeRuntime) -> Option<String> {
-    let projection = &of.queries.projection;
-    projection.rebuild_cause().map(str::to_owned).or_else(|| {
-        let (mark, name) = upstream::inherited_mark(&catalog.view, &of.view.system, projection)?;
-        (mark == Incomplete::NeedsRebuild)
-            .then(|| format!("its data comes from {name}; rebuild or accept that projection first"))
-    })
 }

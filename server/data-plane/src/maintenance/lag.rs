@@ -12,7 +12,7 @@ use tokio::time::{sleep, timeout};
 use super::{Maintenance, cleanup::coordinated};
 use crate::{
     activation::changes::generation_of_id,
-    catalog::TypeRuntime,
+    catalog::{TypeRuntime, upstream},
     deliveries::{CallItem, Item, dead_letter::DeadLetterBody},
     derived::SKIPPED_CHANGE,
     metrics::{PROJECTION_LAG_SECONDS, PROJECTION_NEEDS_REBUILD},
@@ -150,10 +150,12 @@ pub(super) async fn report(node: &Maintenance) {
                 [("system", of.view.system.to_string()), ("type", of.view.name.to_string())];
             let lag = gauge!(PROJECTION_LAG_SECONDS, &labels);
             let needs_rebuild = gauge!(PROJECTION_NEEDS_REBUILD, &labels);
-            needs_rebuild.set(u8::from(of.queries.projection.rebuild_cause().is_some()));
-            // The store's own metrics report its failures.
-            if let Ok(age_ms) = inspect(node, &of).await {
-                lag.set(Duration::from_millis(age_ms));
+            let cause = upstream::rebuild_cause(&node.router.catalog().view, &of);
+            needs_rebuild.set(u8::from(cause.is_some()));
+            match inspect(node, &of).await {
+                Ok(age_ms) => lag.set(Duration::from_millis(age_ms)),
+                // The store's own metrics report its failures.
+                Err(_) => lag.set(f64::NAN),
             }
             reported.push((of.view.id, [lag, needs_rebuild]));
         }
