@@ -45,7 +45,7 @@ pub use callboard_control_plane::Error as ControlError;
 pub use error::Error;
 pub(crate) use membership::{base_options, encryption_keys, open_store};
 pub(crate) use secrets::Secrets;
-pub(crate) use store_monitor::{CHECK_INTERVAL as STORE_CHECK_INTERVAL, StoreMonitor};
+pub(crate) use store_monitor::{STORE_LEASE_MS, StoreMonitor};
 
 use client_drain::ClientDrain;
 use listeners::{Addresses, Listeners};

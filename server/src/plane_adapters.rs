@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use callboard_control_plane::Handle;
+use callboard_control_plane::{Handle, store_probe::StoreProbe as _};
 use callboard_data_plane::ports::{Directory, Hosting, Schedules};
 use callboard_types::{
     CallError, ClusterView, DueCursor, Epoch, Lease, Millis, Occurrence, OccurrenceResult, ShardId,
@@ -35,6 +35,18 @@ impl Directory for ControlDirectory {
 
     fn lease(&self) -> Lease {
         self.0.lease()
+    }
+
+    fn store_lease(&self) -> Lease {
+        self.1.lease()
+    }
+
+    fn was_store_restored(&self) -> bool {
+        self.1.was_restored()
+    }
+
+    fn store_failure(&self) -> Option<String> {
+        self.1.health().failure
     }
 
     fn released(&self, shards: Vec<(ShardId, Epoch)>) {

@@ -161,10 +161,10 @@ async fn rebuild(
     create_control_plane(config, Metadata::Separate(backup), cluster_id, successor, store).await
 }
 
-/// Gives running nodes of the old cluster time to see the store's new id. Until then, they answer reads from memory.
+/// Waits until no node of the old cluster answers reads from memory, even if it cannot see the store's new id.
 pub(crate) async fn wait_for_old_nodes(config: &Config) {
     if config.store.is_shared() {
-        tokio::time::sleep(2 * node::STORE_CHECK_INTERVAL).await;
+        tokio::time::sleep(std::time::Duration::from_millis(node::STORE_LEASE_MS)).await;
     }
 }
 

@@ -9,6 +9,7 @@ import socket
 import subprocess
 import sys
 import time
+import urllib.error
 import urllib.request
 import uuid
 from pathlib import Path
@@ -102,7 +103,12 @@ class Client:
         asked = urllib.request.Request(
             url, headers=self.headers | {"Accept": "application/x-ndjson"}
         )
-        with OPENER.open(asked, timeout=TIMEOUT) as lines:
+        try:
+            lines = OPENER.open(asked, timeout=TIMEOUT)
+        except urllib.error.HTTPError as refusal:
+            with refusal:
+                raise CallError(json.load(refusal)) from None
+        with lines:
             for message in (json.loads(line) for line in lines if line.strip()):
                 if "error" in message:
                     raise CallError(message["error"])

@@ -22,6 +22,7 @@ use tokio::sync::watch;
 use xxhash_rust::xxh3::xxh3_128;
 
 use crate::{
+    Options,
     machine::{
         Command,
         command::CreateSystem,
@@ -37,6 +38,7 @@ use crate::{
         },
     },
     propose::Proposer,
+    store_probe::StoreProbe,
 };
 
 pub(crate) use batch::Batcher;
@@ -63,6 +65,7 @@ pub struct Schedules {
     dispatched: DispatchedOccurrences,
     /// The maximum number of schedules per system, unless the system has a lower quota.
     limit: u64,
+    store: Option<Arc<dyn StoreProbe>>,
 }
 
 /// A page of schedules.
@@ -75,8 +78,20 @@ pub struct Page {
 }
 
 impl Schedules {
-    pub(crate) fn new(node: NodeId, proposer: Proposer, batcher: Batcher, limit: u64) -> Self {
-        Self { node, proposer, batcher, dispatched: DispatchedOccurrences::default(), limit }
+    pub(crate) fn new(
+        node: NodeId,
+        proposer: Proposer,
+        batcher: Batcher,
+        options: &Options,
+    ) -> Self {
+        Self {
+            node,
+            proposer,
+            batcher,
+            dispatched: DispatchedOccurrences::default(),
+            limit: options.schedules_per_system,
+            store: options.store.clone(),
+        }
     }
 
     /// Returns the maximum number of schedules for a system.
@@ -525,6 +540,12 @@ impl Schedules {
     }
 
     async fn change(&self, change: Change) -> ChangeResult {
+        // A cluster that a recovery has replaced would acknowledge a call that it can never make.
+        if self.store.as_ref().is_some_and(|store| !store.is_leased()) {
+            let text = "the node cannot use its database, so schedules and delayed calls cannot be changed; nothing was \
+                done. `callboard cluster status` shows why";
+            return Err(CallError::new(ErrorKind::StoreUnavailable, text));
+        }
         self.batcher.change(change).await
     }
 }

@@ -219,12 +219,8 @@ impl ControlPlane {
         let reports = Reports::default();
         let (batcher, batches) = Batcher::new(proposer.clone());
         tasks.spawn("schedules", OnError::Log, OnShutdown::Abort, batches.run());
-        let schedules = Schedules::new(
-            NodeId(identity.node_id),
-            proposer.clone(),
-            batcher,
-            options.schedules_per_system,
-        );
+        let schedules =
+            Schedules::new(NodeId(identity.node_id), proposer.clone(), batcher, &options);
         let handle = Handle {
             node: NodeId(identity.node_id),
             proposer: proposer.clone(),

@@ -17,6 +17,9 @@ pub trait StoreProbe: fmt::Debug + Send + Sync {
     /// Returns the store's current condition.
     fn health(&self) -> StoreHealth;
 
+    /// Returns true if the store is known to belong to this cluster. Otherwise a recovery may have replaced the cluster.
+    fn is_leased(&self) -> bool;
+
     /// Returns this node's *mark*, a counter that it keeps advancing in the database.
     fn mark(&self) -> u64;
 

@@ -20,6 +20,22 @@ pub trait Directory: std::fmt::Debug + Send + Sync + 'static {
     /// such as the result of a read, is sent only if the lease is valid at that moment.
     fn lease(&self) -> Lease;
 
+    /// Returns the time for which the store is known to belong to this cluster. After it, a recovery may have given the
+    /// store to another cluster, so calls to durable actors wait. The default suits a store that no other process can use.
+    fn store_lease(&self) -> Lease {
+        Lease::unlimited()
+    }
+
+    /// Returns true if the store was ever found restored to an earlier point.
+    fn was_store_restored(&self) -> bool {
+        false
+    }
+
+    /// Returns why the store lease is not being renewed, if that is known.
+    fn store_failure(&self) -> Option<String> {
+        None
+    }
+
     /// Reports that this node has released shards that are moving: no turn of these epochs is running or will ever be
     /// committed. Never blocks. The report is resent until a leader receives it.
     fn released(&self, shards: Vec<(ShardId, Epoch)>);

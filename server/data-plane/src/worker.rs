@@ -156,7 +156,8 @@ impl Worker {
         let (deliveries, delivery_results) =
             DeliveryRunner::new(parts.broadcasts, Arc::clone(&parts.directory), memory);
         let cx = Context {
-            round: Round::new(parts.lease),
+            round: Round::new(parts.lease, parts.directory.store_lease()),
+            directory: Arc::clone(&parts.directory),
             shards: Shards::new(parts.number, parts.node, parts.workers),
             out: SendBuffer::new(parts.number, parts.writes, parts.reads, parts.forwards),
             budget: parts.budget,

@@ -3,6 +3,9 @@
 //!
 //! One write answers all three questions. The node advances its *mark*, a counter in the database, and keeps the last
 //! value in its data directory. `restored` handles a database whose mark has gone back.
+//!
+//! Each successful check also renews the *store lease*. Without it, the node serves no durable actor and accepts no
+//! change to a schedule.
 
 pub(super) mod mark_file;
 mod restored;
@@ -21,7 +24,7 @@ use callboard_control_plane::{
 use callboard_data_plane::plane::Handle as DataHandle;
 use callboard_statestore::Error as StoreError;
 use callboard_statestore_sql::{MarkRecord, SqlStore};
-use callboard_types::{CallError, ErrorKind, Millis, NodeId, Tick};
+use callboard_types::{CallError, ErrorKind, Lease, Millis, NodeId, Tick};
 use futures::future::BoxFuture;
 use tokio::sync::watch;
 use tokio_util::task::AbortOnDropHandle;
@@ -31,13 +34,16 @@ use crate::Config;
 use mark_file::{MarkFile, Saved};
 
 /// The pause between two checks.
-pub(crate) const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The pause after a failed check.
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
 /// The number of consecutive failed checks after which the store counts as unavailable.
 const FAILURES_UNTIL_DOWN: u32 = 3;
 /// How long checks may go without success before the store counts as unavailable, in milliseconds.
 const UNRESPONSIVE_AFTER_MS: u64 = 5_000;
+/// How long the store lease lasts from the start of a successful check, in milliseconds. It ends when the next check is
+/// overdue, so calls start to wait when the health report shows the outage.
+pub(crate) const STORE_LEASE_MS: u64 = CHECK_INTERVAL.as_secs() * 1_000 + UNRESPONSIVE_AFTER_MS;
 /// How long other work waits for the mark to advance.
 const MARK_TIMEOUT: Duration = Duration::from_millis(500);
 /// How long the health report mentions a restore, in milliseconds.
@@ -47,8 +53,9 @@ const RESTORE_SHOWN_MS: i64 = 24 * 3_600_000;
 #[derive(Debug)]
 pub(crate) struct StoreMonitor {
     store: Arc<SqlStore>,
-    /// False for SQLite, which no other process can change. An idle node then writes nothing.
+    /// False for SQLite, which no other cluster can use. An idle node then only reads its mark.
     is_shared: bool,
+    lease: Lease,
     /// Set once the node is a member of a cluster.
     file: OnceLock<MarkFile>,
     state: Mutex<State>,
@@ -71,6 +78,7 @@ impl StoreMonitor {
         Arc::new(Self {
             store: Arc::clone(store),
             is_shared: config.store.is_shared(),
+            lease: Lease::lapsed(),
             file: OnceLock::new(),
             state: Mutex::default(),
         })
@@ -89,10 +97,34 @@ impl StoreMonitor {
         let saved = if is_new { Saved::default() } else { saved };
         self.file.get_or_init(|| file);
         self.state().restored_at = saved.restored_at;
-        Ok(retry_while_unavailable(|| self.store.track_marks(cluster, node, saved.mark)).await?)
+        let began = Tick::now();
+        retry_while_unavailable(|| self.store.track_marks(cluster, node, saved.mark)).await?;
+        self.update_lease(began);
+        Ok(())
     }
 
-    /// Checks the store until a restore or a recovery has given it to another cluster. Then raises `alarm`.
+    /// Returns the store lease.
+    pub(crate) fn lease(&self) -> Lease {
+        self.lease.clone()
+    }
+
+    /// Returns true if the database has ever recorded a restore.
+    pub(crate) fn was_restored(&self) -> bool {
+        self.state().restored_at.is_some()
+    }
+
+    /// Renews the store lease after a check that started at `began`, or ends the lease if the database was restored.
+    fn update_lease(&self, began: Tick) {
+        if self.store.is_rolled_back() {
+            self.lease.revoke();
+        } else if self.is_shared {
+            self.lease.extend_to(began.plus_millis(STORE_LEASE_MS));
+        } else {
+            self.lease.extend_to(Tick::NEVER);
+        }
+    }
+
+    /// Checks the store until it fails permanently or belongs to a successor of this cluster. Then raises `alarm`.
     pub(super) fn spawn(
         self: &Arc<Self>,
         control: &ControlHandle,
@@ -112,16 +144,14 @@ impl StoreMonitor {
         let mut has_served = !self.store.is_rolled_back();
         let mut is_restore_logged = false;
         loop {
-            let is_due =
-                self.is_shared || self.store.has_unmarked_writes() || self.store.is_rolled_back();
-            if !is_due {
-                self.record(Ok(()));
-                tokio::time::sleep(CHECK_INTERVAL).await;
-                continue;
-            }
             self.state().checking_since.get_or_insert_with(Tick::now);
             let ours = self.file.get().map_or("", MarkFile::cluster);
-            let checked = match self.advance().await {
+            let checked = match self.check().await {
+                // On a shared database, the checks have their own connection, whose errors do not fail the store.
+                Err(StoreError::Fatal(why)) if !self.is_shared => {
+                    alarm.send_replace(Some(why));
+                    return;
+                }
                 Err(error) => Err(cause(error)),
                 Ok(MarkRecord { cluster: None, .. }) => Err(store_probe::unnamed_store(ours)),
                 Ok(MarkRecord { cluster: Some(stored), .. }) if stored != ours => {
@@ -158,7 +188,7 @@ impl StoreMonitor {
     pub(crate) async fn mark_writes(&self) -> Result<(), CallError> {
         if self.store.has_unmarked_writes() {
             // After a failure, the next periodic check advances the mark.
-            let _best_effort = tokio::time::timeout(MARK_TIMEOUT, self.advance()).await;
+            let _best_effort = tokio::time::timeout(MARK_TIMEOUT, self.check()).await;
         }
         if !self.store.is_rolled_back() {
             return Ok(());
@@ -172,10 +202,19 @@ impl StoreMonitor {
         self.state().data_failure = cause;
     }
 
-    async fn advance(&self) -> Result<MarkRecord, StoreError> {
-        let record = self.store.advance_mark().await?;
-        let is_ours = self.file.get().map(MarkFile::cluster) == record.cluster.as_deref();
-        if is_ours && !self.store.is_rolled_back() {
+    async fn check(&self) -> Result<MarkRecord, StoreError> {
+        let began = Tick::now();
+        let advances = self.is_shared || self.store.has_unmarked_writes();
+        let record = match advances {
+            true => self.store.advance_mark().await?,
+            false => self.store.check_mark().await?,
+        };
+        if self.file.get().map(MarkFile::cluster) != record.cluster.as_deref() {
+            self.lease.revoke();
+            return Ok(record);
+        }
+        self.update_lease(began);
+        if advances && !self.store.is_rolled_back() {
             self.save(&record).await;
         }
         Ok(record)
@@ -232,6 +271,10 @@ impl StoreProbe for StoreMonitor {
             is_rolled_back,
             restored_at: state.restored_at.filter(|at| Millis::now() < at.plus(RESTORE_SHOWN_MS)),
         }
+    }
+
+    fn is_leased(&self) -> bool {
+        self.lease.is_valid_at(Tick::now())
     }
 
     fn mark(&self) -> u64 {

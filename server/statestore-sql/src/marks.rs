@@ -4,8 +4,8 @@
 //! last value that it committed. If the row holds less, the database has lost acknowledged commits. The store then refuses
 //! every request until the node has discarded what it derived from them, and calls [`SqlStore::resume`].
 //!
-//! A shared database is also checked by each new connection, each snapshot, and each write other than a commit. Commits
-//! are protected by their fence rows.
+//! Each snapshot checks the mark too. On a shared database, so does each new connection, and each write other than a commit.
+//! Commits are protected by their fence rows.
 
 use std::sync::{
     OnceLock,
@@ -63,6 +63,8 @@ impl MarkRecord {
 pub(crate) enum MarkStep {
     /// Reads the mark of any node.
     Read(NodeId),
+    /// Reads this node's mark, and notices if it has gone back.
+    Check,
     /// Advances this node's mark, unless the database is not the expected one.
     Advance,
     /// Accepts a restored database, and records the time.
@@ -149,6 +151,11 @@ impl Marks {
         record: &mut MarkRecord,
     ) -> Vec<(String, String)> {
         match step {
+            MarkStep::Check => {
+                // The caller finds the result in the record and in `is_rolled_back`.
+                let _verified = self.verify(known, record);
+                Vec::new()
+            }
             MarkStep::Advance if self.verify(known, record).is_ok() => {
                 record.mark += 1;
                 vec![(self.own_row(), record.mark.to_string())]
@@ -219,6 +226,15 @@ impl SqlStore {
             self.marks.known.fetch_max(record.mark, Ordering::AcqRel);
         }
         Ok(record)
+    }
+
+    /// Like [`advance_mark`](Self::advance_mark), but writes nothing.
+    ///
+    /// # Errors
+    /// Fails if the store cannot be read.
+    #[boxed]
+    pub async fn check_mark(&self) -> Result<MarkRecord, Error> {
+        self.mark_step(MarkStep::Check).await
     }
 
     /// Returns the highest mark of this node that the database has committed.

@@ -4,12 +4,15 @@ use std::fmt::Write as _;
 
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use bytes::Bytes;
-use callboard_statestore::{LogEntry, LogRead};
-use callboard_types::{CallError, ErrorKind, Millis, limits, queries::LogSettings};
+use callboard_statestore::{LogEntry, LogRead, StateStore};
+use callboard_types::{ActorId, CallError, ErrorKind, Millis, limits, queries::LogSettings};
 use serde::{Deserialize, Serialize};
 use serde_json::{json, value::RawValue};
 
-use crate::{activation::log::decode_entry, call::Payload, catalog::TypeRuntime, transcode};
+use crate::{
+    activation::log::decode_entry, call::Payload, catalog::TypeRuntime, store::read_error,
+    transcode,
+};
 
 /// The part of a log that a caller requests. For each number, 0 means the same as no value.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
@@ -69,6 +72,29 @@ pub(crate) fn oldest_kept(settings: LogSettings, now: Millis) -> Millis {
         0 => Millis(0),
         age => Millis(now.0.saturating_sub_unsigned(age).max(0)),
     }
+}
+
+/// Fails if the log ends before a follower's position. After a restore, the follower would miss the entries that get
+/// the lost positions.
+pub(super) async fn check_position(
+    store: &dyn StateStore,
+    id: &ActorId,
+    position: u64,
+) -> Result<(), CallError> {
+    if position == 0 {
+        return Ok(());
+    }
+    let newest =
+        LogRead { after: 0, before: u64::MAX, not_before: Millis(0), newest_first: true, limit: 1 };
+    let (entries, _) = store.read_log(id, newest).await.map_err(|error| read_error(&error))?;
+    let Some(last) = entries.first().map(|it| it.position).filter(|last| *last < position) else {
+        return Ok(());
+    };
+    let text = format!(
+        "cannot follow the log after position {position}, because it ends at position {last}. The database was \
+         restored to an earlier point, so later entries were lost; read the log again from its start"
+    );
+    Err(CallError::new(ErrorKind::InvalidArgument, text))
 }
 
 /// Encodes as many entries as fit into a page. Also returns the position of the last one.

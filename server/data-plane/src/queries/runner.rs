@@ -135,6 +135,7 @@ impl Runner {
             LOG_ACTION => Some(Stage::Following),
             _ => Some(Stage::Refreshing),
         };
+        let is_live = live.is_some();
         let mut ignore = drop;
         let on_topics: OnTopics<'_> = match live {
             Some(on_topics) => on_topics,
@@ -144,7 +145,7 @@ impl Runner {
         let result = loop {
             let permit = OptionFuture::from(queue.map(|stage| self.permit(stage, read))).await;
             let result = match read.is_log() {
-                true => self.read_log(read, on_topics).await,
+                true => self.read_log(read, is_live, on_topics).await,
                 false => self.query(read, audience, may_scan, on_topics).await,
             };
             drop(permit);
@@ -176,6 +177,7 @@ impl Runner {
     async fn read_log(
         &self,
         read: &Read,
+        is_followed: bool,
         on_topics: OnTopics<'_>,
     ) -> Result<ReadResult, CallError> {
         let (of, mut id) = (self.type_of(read)?, read.target.clone());
@@ -188,6 +190,10 @@ impl Runner {
         on_topics(vec![Topic::of_type(&id.system, &id.actor_type).of_key(&id.key)]);
         let (entries, more) =
             self.store.read_log(&id, range).await.map_err(|error| read_error(&error))?;
+        // Without a restore, a follower may wait for a position that the log has not reached yet.
+        if is_followed && entries.is_empty() && self.metadata.directory.was_store_restored() {
+            log::check_position(&*self.store, &id, range.after).await?;
+        }
         self.router.budget().admit()?;
         let (payload, last_position) =
             off_thread(move || log::encode_page(&of, &entries, more)).await?;

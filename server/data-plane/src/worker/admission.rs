@@ -4,7 +4,7 @@
 //!
 //! - The call's shard is being claimed.
 //! - Earlier calls to the actor are still being read from the store.
-//! - Commits are failing. A database failover takes only seconds, so waiting is better than failing.
+//! - The store is unusable. A database failover takes only seconds, so waiting is better than failing.
 //!
 //! A parked call does not run, so a caller that times out knows that nothing was applied.
 
@@ -111,7 +111,7 @@ impl Admission {
         // Parked calls go first, so that this call does not overtake them.
         self.end_outage(executor);
         if routed.actor_type.definition.durability == Durability::Durable
-            && (self.in_outage || executor.cx.out.store_is_down())
+            && (self.in_outage || executor.cx.store_is_unusable())
         {
             return self.on_call_in_outage(&mut executor.cx, routed);
         }
@@ -187,7 +187,7 @@ impl Admission {
     fn expire_parked(&mut self, cx: &mut Context) {
         let limit = cx.round.now.plus_millis(if self.in_outage { NOTICE_MS } else { 0 });
         for routed in self.parked.take_if(|routed| routed.call.deadline <= limit) {
-            let error = match self.in_outage || cx.out.store_is_down() {
+            let error = match self.in_outage || cx.store_is_unusable() {
                 true => store_unavailable(cx),
                 false => parked_too_long(cx, routed.shard_key()),
             };
@@ -234,7 +234,7 @@ impl Admission {
 
     /// Readmits the parked calls if the store has recovered.
     fn end_outage(&mut self, executor: &mut Executor) {
-        if self.in_outage && !executor.cx.out.store_is_down() {
+        if self.in_outage && !executor.cx.store_is_unusable() {
             self.in_outage = false;
             for shard in self.parked.shards() {
                 self.readmit(executor, shard);
@@ -391,9 +391,12 @@ fn is_claimed(cx: &Context, shard: TypeShard) -> bool {
 }
 
 fn store_unavailable(cx: &Context) -> CallError {
+    let cause = match cx.out.store_is_down() {
+        true => cx.out.store_failure(),
+        false => cx.directory.store_failure().unwrap_or_else(|| "it does not respond".to_owned()),
+    };
     let text = format!(
-        "the state store cannot be written at the moment ({}); the call was not run. Retry it with the same request id",
-        cx.out.store_failure()
+        "the state store cannot be written at the moment ({cause}); the call was not run. Retry it with the same request id"
     );
     CallError::new(ErrorKind::StoreUnavailable, text)
 }

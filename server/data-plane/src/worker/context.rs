@@ -16,6 +16,7 @@ use crate::{
     budget::Budget,
     call::ReplyTo,
     metrics::WorkerMetrics,
+    ports::Directory,
     priority::Arrivals,
     workers::{Message, RoutedCall},
 };
@@ -30,12 +31,18 @@ pub(super) struct Context {
     pub(super) metrics: WorkerMetrics,
     pub(super) arrivals: Arrivals,
     pub(super) turn_reads: mpsc::Sender<TurnCall>,
+    pub(super) directory: Arc<dyn Directory>,
 }
 
 impl Context {
     /// Checks the lease against the current time, for output that is about to leave the node.
     pub(super) fn lease_is_valid(&self) -> bool {
         self.round.lease_is_valid(self.shards.view_version())
+    }
+
+    /// Returns true if commits are failing, or if the state in memory may no longer be that of the store.
+    pub(super) fn store_is_unusable(&self) -> bool {
+        self.out.store_is_down() || !self.round.store_leased
     }
 
     /// If the lease has expired, replaces each buffered reply that is not backed by a commit with an error. Such a

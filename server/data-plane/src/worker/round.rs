@@ -15,13 +15,16 @@ pub(super) struct Round {
     pub(super) offset_ms: u64,
     /// Whether the node held its lease at the start of the round.
     pub(super) leased: bool,
+    /// Whether the store was known to belong to this cluster at the start of the round.
+    pub(super) store_leased: bool,
     /// Whether the node is shutting down and rejects new calls.
     pub(super) draining: bool,
     lease: Lease,
+    store_lease: Lease,
 }
 
 impl Round {
-    pub(super) fn new(lease: Lease) -> Self {
+    pub(super) fn new(lease: Lease, store_lease: Lease) -> Self {
         let (now, wall) = (Tick::now(), lease.clock().now());
         Self {
             now,
@@ -29,8 +32,10 @@ impl Round {
             latest: wall,
             offset_ms: 0,
             leased: lease.is_valid_for(now, 0),
+            store_leased: store_lease.is_valid_at(now),
             draining: false,
             lease,
+            store_lease,
         }
     }
 
@@ -42,6 +47,7 @@ impl Round {
     pub(super) fn refresh(&mut self, view_version: u64) -> bool {
         let was_leased = self.leased;
         self.leased = self.lease.is_valid_for(self.now, view_version);
+        self.store_leased = self.store_lease.is_valid_at(self.now);
         // Read the cluster time after the lease, because a node that holds a lease has also received the cluster time.
         self.wall = self.lease.clock().at_after(self.now, self.wall);
         self.latest = self.lease.clock().latest_at(self.now).max(self.wall);

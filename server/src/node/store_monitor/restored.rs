@@ -9,7 +9,7 @@ use callboard_control_plane::Handle as ControlHandle;
 use callboard_data_plane::plane::Handle as DataHandle;
 use callboard_statestore::ShardClaim;
 use callboard_statestore_sql::MarkRecord;
-use callboard_types::{Millis, NodeId};
+use callboard_types::{Millis, NodeId, Tick};
 
 use super::{CHECK_INTERVAL, StoreMonitor, cause};
 
@@ -55,7 +55,10 @@ impl StoreMonitor {
         data.gateway.router().catalog_reader().wait_for(version).await;
         let later = seen.map_or(Millis(0), |seen| seen.plus(1));
         let at = handled_at.unwrap_or_else(|| Millis::now().max(later));
-        self.save(&self.store.resume(at).await.map_err(cause)?).await;
+        let began = Tick::now();
+        let resumed = self.store.resume(at).await.map_err(cause)?;
+        self.update_lease(began);
+        self.save(&resumed).await;
         tracing::info!("the node uses the restored database");
         Ok(())
     }

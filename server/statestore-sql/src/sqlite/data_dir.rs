@@ -3,6 +3,7 @@
 use std::{
     fs::{self, File, OpenOptions, TryLockError},
     io::{self, Write},
+    os::unix::fs::MetadataExt as _,
     path::{Path, PathBuf},
 };
 
@@ -70,6 +71,41 @@ impl DataDir {
     /// Returns the path of the directory.
     pub(crate) fn path(&self) -> &Path {
         &self.path
+    }
+}
+
+/// The database file that the store has opened.
+///
+/// In WAL mode, SQLite keeps committing to a file that was deleted or replaced. Those commits are lost at the next start.
+#[derive(Clone, Debug)]
+pub(crate) struct DatabaseFile {
+    path: PathBuf,
+    inode: u64,
+}
+
+impl DatabaseFile {
+    pub(crate) fn of(data_dir: &DataDir) -> Result<Self, Error> {
+        let path = data_dir.database();
+        let metadata = fs::metadata(&path).map_err(|error| {
+            Error::Refused(format!("{} cannot be read: {error}", path.display()))
+        })?;
+        Ok(Self { path, inode: metadata.ino() })
+    }
+
+    /// Fails permanently if the path no longer leads to this file.
+    pub(crate) fn check_in_place(&self) -> Result<(), Error> {
+        let is_in_place = match fs::metadata(&self.path) {
+            Ok(found) => found.ino() == self.inode,
+            Err(error) => error.kind() != io::ErrorKind::NotFound,
+        };
+        if is_in_place {
+            return Ok(());
+        }
+        Err(Error::Fatal(format!(
+            "{} was moved, deleted or replaced while the node was running. If you moved it, move it back. To use \
+             another file, first delete {DATABASE}-wal and {DATABASE}-shm, which belong to the old one",
+            self.path.display()
+        )))
     }
 }
 

@@ -13,19 +13,23 @@ use super::{
     checkpoint::ReadGate,
     connect,
     connection::StoreConnection,
-    data_dir::DataDir,
+    data_dir::{DataDir, DatabaseFile},
     sql::{Shape, queries},
+    writer::read_mark,
 };
 use crate::{
     budget::Budget,
     columns,
     counter::signed,
+    marks::Marks,
     queries::{QueryConnection, QueryRequest, ScanBy, ScanRange, Total, ranges},
 };
 
 pub(super) struct QueryReader {
     data_dir: Arc<DataDir>,
     options: Arc<SqliteOptions>,
+    marks: Arc<Marks>,
+    file: DatabaseFile,
     gate: ReadGate,
     connection: Option<StoreConnection>,
 }
@@ -34,11 +38,15 @@ impl QueryReader {
     pub(super) fn new(
         data_dir: &Arc<DataDir>,
         options: &Arc<SqliteOptions>,
+        marks: &Arc<Marks>,
+        file: DatabaseFile,
         gate: ReadGate,
     ) -> Self {
         Self {
             data_dir: Arc::clone(data_dir),
             options: Arc::clone(options),
+            marks: Arc::clone(marks),
+            file,
             gate,
             connection: None,
         }
@@ -53,13 +61,18 @@ impl QueryConnection for QueryReader {
         self.gate.wait().await;
         let (data_dir, options) = (Arc::clone(&self.data_dir), Arc::clone(&self.options));
         let open = self.connection.take();
+        let marks = Arc::clone(&self.marks);
+        let file = self.file.clone();
         let begun = spawn_blocking(move || {
+            file.check_in_place()?;
             // Every commit invalidates a reader's cache, so a large cache would gain little.
             let connect = || connect::connection(&data_dir, &options, options.cache_kib / 8);
             let connection = open.map_or_else(connect, Ok)?;
             connection.execute("BEGIN", ())?;
+            let known = marks.known();
             // SQLite takes the snapshot at the first read.
-            connection.counter("SELECT epoch FROM writer_epoch", ()).map(|_| connection)
+            let record = read_mark(&connection, &marks.own_row())?;
+            marks.verify(known, &record).map(|()| connection)
         });
         let failed =
             |error| Error::Unavailable(format!("a read transaction did not start: {error}"));

@@ -23,7 +23,7 @@ use crate::{
         checkpoint::Checkpointer,
         classify, connect,
         connection::StoreConnection,
-        data_dir::DataDir,
+        data_dir::{DataDir, DatabaseFile},
         query_reader::QueryReader,
         reader::Reader,
         writer::{Database, Writer},
@@ -114,14 +114,17 @@ async fn open(options: &SqliteOptions) -> Result<(Threads, SqlStore), Error> {
         read_queues.push(queue);
         running.push(spawn(&format!("store-reader-{number}"), move || reader.run(requests))?);
     }
+    let marks = Arc::default();
+    let file = DatabaseFile::of(&data_dir)?;
     let (queries, query_pool) = Pool::start(options.concurrent_queries + EXTRA_CONNECTIONS, {
         let (data_dir, options) = (Arc::clone(&data_dir), Arc::new(options.clone()));
         let gate = checkpoints.read_gates();
-        move || QueryReader::new(&data_dir, &options, gate())
+        let marks = Arc::clone(&marks);
+        let file = file.clone();
+        move || QueryReader::new(&data_dir, &options, &marks, file.clone(), gate())
     });
     let (jobs, requests) = mpsc::channel(QUEUE_CAPACITY);
-    let marks = Arc::default();
-    let writer = Writer::new(database, checkpoints, Arc::clone(&health), Arc::clone(&marks));
+    let writer = Writer::new(database, checkpoints, Arc::clone(&health), Arc::clone(&marks), file);
     running.push(spawn("store-writer", move || writer.run(requests))?);
     let (ended, has_ended) = watch::channel(false);
     let threads = Threads { running, query_pool, data_dir, ended };

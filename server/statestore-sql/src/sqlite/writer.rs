@@ -19,6 +19,7 @@ use crate::{
     sqlite::{
         checkpoint::Checkpoints,
         connection::{StoreConnection, take_log_frames},
+        data_dir::DatabaseFile,
     },
 };
 
@@ -28,7 +29,7 @@ mod index;
 mod log;
 mod shrink;
 
-pub(crate) use database::{Database, cluster_id};
+pub(crate) use database::{Database, cluster_id, read_mark};
 use shrink::Shrinker;
 
 /// Wakes the writer's thread. The thread waits for a request, a checkpoint and a deadline at once, which `blocking_recv`
@@ -48,6 +49,7 @@ pub(crate) struct Writer {
     shrinker: Shrinker,
     health: Arc<Health>,
     marks: Arc<Marks>,
+    file: DatabaseFile,
 }
 
 impl Writer {
@@ -56,8 +58,9 @@ impl Writer {
         checkpoints: Checkpoints,
         health: Arc<Health>,
         marks: Arc<Marks>,
+        file: DatabaseFile,
     ) -> Self {
-        Self { database, checkpoints, shrinker: Shrinker::new(Tick::now()), health, marks }
+        Self { database, checkpoints, shrinker: Shrinker::new(Tick::now()), health, marks, file }
     }
 
     /// Runs requests until the store is closed or all senders are dropped, and returns the connection.
@@ -115,7 +118,8 @@ impl Writer {
             }
             WriteRequest::Mark(step, reply) => {
                 let marks = Arc::clone(&self.marks);
-                self.respond(reply, |db| db.mark(&marks, &step));
+                let in_place = self.file.check_in_place();
+                self.respond(reply, |db| in_place.and_then(|()| db.mark(&marks, &step)));
             }
             WriteRequest::ForgetShards(system, actor_type, reply) => {
                 self.respond(reply, |db| db.forget_shards(&system, &actor_type));

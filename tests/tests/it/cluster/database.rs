@@ -260,6 +260,24 @@ async fn old_nodes_exit_after_a_recovery_and_do_not_start_again() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_old_node_that_cannot_reach_the_database_serves_nothing_after_a_recovery() {
+    let server = tokio::task::block_in_place(Postgres::shared);
+    let pooler = server.pooler("session");
+    let database = server.database();
+    let old = Fleet::stopped_on(1, database.replace(server.host(), pooler.host())).started().await;
+    let _hosts = Hosts::start(&old.gateways()).await;
+    add(&old, "add", "5").await;
+    drop(pooler);
+
+    let output = Fleet::stopped_on(1, database).run_as(0, &["cluster", "recover"]);
+    assert!(output.status.success(), "{output:?}");
+    let operator = Operator::at(&old.gateways()[0]);
+    operator.fails("--timeout 2s invoke Counter/c0 total", 4, &["no database host"]).await;
+    let schedule = "--timeout 2s schedule create hourly Counter/c0 add --every 1h";
+    operator.fails(schedule, 4, &["cannot use its database"]).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn three_nodes_with_queries_and_a_backup_fit_into_the_default_pool_of_pgbouncer() {
     let server = tokio::task::block_in_place(Postgres::shared);
     let pooler = server.pooler("session");

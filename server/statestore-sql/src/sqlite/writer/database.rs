@@ -41,6 +41,12 @@ pub(crate) fn cluster_id(connection: &StoreConnection) -> Result<Option<String>,
     connection.prepare(CLUSTER)?.row((), |row| row.text(0).map(ToOwned::to_owned))
 }
 
+/// Reads the cluster's rows and the mark in the row with this name.
+pub(crate) fn read_mark(connection: &StoreConnection, row: &str) -> Result<MarkRecord, Error> {
+    let rows = connection.prepare(MARK)?.rows([row], |row| name_and_value(row))?;
+    MarkRecord::decode(rows.into_iter().map(Ok))
+}
+
 /// The writer's connection and its cached copy of the database's metadata.
 #[derive(Debug)]
 pub(crate) struct Database {
@@ -82,8 +88,8 @@ impl Database {
             if stored != self.epoch {
                 return Err(Error::Fatal(format!(
                     "another process opened the data directory (the database has writer epoch {stored}, but this \
-                     process has epoch {}). Either the directory's LOCK file was removed, or the file system does \
-                     not support locks",
+                     process has epoch {}). Either the database was replaced, the directory's LOCK file was \
+                     removed, or the file system does not support locks",
                     self.epoch
                 )));
             }
@@ -191,9 +197,7 @@ impl Database {
 
     pub(super) fn mark(&self, marks: &Marks, step: &MarkStep) -> Result<MarkRecord, Error> {
         self.write(|connection| {
-            let row = [marks.row_for(step)];
-            let rows = connection.prepare(MARK)?.rows(row, |row| name_and_value(row))?;
-            let mut record = MarkRecord::decode(rows.into_iter().map(Ok))?;
+            let mut record = read_mark(connection, &marks.row_for(step))?;
             for row in marks.apply(step, marks.known(), &mut record) {
                 connection.execute(SET_META, row)?;
             }
