@@ -5,7 +5,7 @@
 //! every request until the node has discarded what it derived from them, and calls [`SqlStore::resume`].
 //!
 //! Each snapshot checks the mark too. On a shared database, so does each new connection, and each write other than a commit.
-//! Commits are protected by their fence rows.
+//! Commits are protected by their fence rows, and check the mark only if the database may have been replaced.
 
 use std::sync::{
     OnceLock,
@@ -83,6 +83,8 @@ pub(crate) struct Marks {
     is_rolled_back: AtomicBool,
     /// True if a write has finished since the mark last advanced.
     has_written: AtomicBool,
+    /// True if a write or a check has failed since the mark last advanced.
+    is_in_doubt: AtomicBool,
 }
 
 impl Marks {
@@ -112,6 +114,15 @@ impl Marks {
         self.has_written.store(true, Ordering::Relaxed);
     }
 
+    /// Records a failure that a replacement of the database would also cause.
+    pub(crate) fn doubt(&self) {
+        self.is_in_doubt.store(true, Ordering::Relaxed);
+    }
+
+    pub(crate) fn is_in_doubt(&self) -> bool {
+        self.is_in_doubt.load(Ordering::Relaxed)
+    }
+
     /// Fails from the detection of a restore until the node resumes.
     pub(crate) fn check_open(&self) -> Result<(), Error> {
         if !self.is_rolled_back.load(Ordering::Acquire) {
@@ -124,7 +135,7 @@ impl Marks {
 
     /// Fails unless `record` is from this cluster's database and has at least the mark `known`.
     pub(crate) fn verify(&self, known: u64, record: &MarkRecord) -> Result<(), Error> {
-        self.verify_cluster(record)?;
+        self.verify_cluster(record).inspect_err(|_| self.doubt())?;
         if record.mark < known {
             self.is_rolled_back.store(true, Ordering::Release);
         }
@@ -157,6 +168,7 @@ impl Marks {
                 Vec::new()
             }
             MarkStep::Advance if self.verify(known, record).is_ok() => {
+                self.is_in_doubt.store(false, Ordering::Relaxed);
                 record.mark += 1;
                 vec![(self.own_row(), record.mark.to_string())]
             }

@@ -110,7 +110,7 @@ impl Loader {
         if stored != loaded {
             return Err(failed(format!(
                 "the database has {stored} rows, but the restore wrote {loaded} rows, so another process is \
-                 writing to the database"
+                 writing to the database; stop the old nodes, and restore again"
             )));
         }
         self.pool.close().await.map_err(failed)

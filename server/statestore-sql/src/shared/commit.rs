@@ -47,15 +47,17 @@ impl Writer {
         if batch.is_empty() {
             return Ok(all);
         }
-        match self.commit_single_statement(batch, &all).await {
+        let committed = match self.commit_single_statement(batch, &all).await {
             Ok(true) => Ok(all),
             Ok(false) => self.commit_stepwise(batch, &all).await,
-            Err(failure) => {
-                // The retry must run stepwise, in case the single statement is the cause, for example by taking too long.
-                self.link.server.fence_versions().forget(batch);
-                Err(failure)
-            }
+            Err(failure) => Err(failure),
+        };
+        if committed.is_err() {
+            // The retry must run stepwise. The single statement may be the cause, for example by taking too long. And a
+            // stepwise attempt may have cached the fence versions of a database that then failed the check of the mark.
+            self.link.server.fence_versions().forget(batch);
         }
+        committed
     }
 
     /// Tries to commit all items in one round trip. Returns false if nothing was written and the batch must run stepwise.
@@ -171,7 +173,8 @@ impl Writer {
         let shards: BTreeSet<&ShardId> = shards.iter().collect();
         let fences = lock(&mut self.link, Statement::FencesShared, &shards).await?;
         // A restore changes the versions of the fence rows, so the first commit after it is never a single statement.
-        if self.link.has_single_statement_commit() {
+        // Where every commit is stepwise, the check would slow all of them down, so it runs only after a sign of trouble.
+        if self.link.has_single_statement_commit() || self.link.server.marks.is_in_doubt() {
             self.link.verify_mark().await?;
         }
         Ok(fences.check_batch(batch))

@@ -145,6 +145,7 @@ impl Writer {
     fn respond<T>(&self, reply: Reply<T>, done: Result<T, Error>) {
         if let Err(error) = &done {
             self.health.record_error(error);
+            self.link.server.marks.doubt();
         }
         let _gone = reply.send(done);
     }

@@ -35,6 +35,7 @@ mod outage;
 mod postgres;
 mod proxy;
 mod queries;
+mod replaced;
 mod single_statement;
 mod time_limits;
 mod tls;
