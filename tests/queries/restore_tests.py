@@ -12,9 +12,11 @@ BY_SELLER = {"sources": [{"type": "Lot", "key": "seller", "fields": ["price"]}]}
 
 
 def copy_database(source, target):
-    with contextlib.closing(sqlite3.connect(source, timeout=TIMEOUT)) as reader:
-        with contextlib.closing(sqlite3.connect(target, timeout=TIMEOUT)) as writer:
-            reader.backup(writer)
+    with (
+        contextlib.closing(sqlite3.connect(source, timeout=TIMEOUT)) as reader,
+        contextlib.closing(sqlite3.connect(target, timeout=TIMEOUT)) as writer,
+    ):
+        reader.backup(writer)
 
 
 def stored_mark(app):
@@ -78,3 +80,15 @@ def test_a_node_exits_if_its_file_is_gone(app, capfd, change):
         store.unlink()
     assert app.nodes[0].process.wait(TIMEOUT) == 1
     assert "moved, deleted or replaced" in capfd.readouterr().err
+
+
+def test_a_node_whose_write_ahead_log_is_deleted_exits_and_keeps_its_data(app):
+    client = app.start()
+    app.host(Lot={})
+    client.call("Lot/a/set", price=1)
+    node = app.nodes[0]
+    for name in ("store.db-wal", "store.db-shm"):
+        (node.data / name).unlink()
+    assert node.process.wait(TIMEOUT) == 1
+    app.launch(node)
+    assert client.states("Lot") == {"a": {"price": 1}}

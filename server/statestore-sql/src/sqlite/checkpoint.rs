@@ -15,6 +15,8 @@ use std::{
         mpsc::{Receiver, SyncSender, TryRecvError, sync_channel},
     },
     task::Waker,
+    thread,
+    time::Duration,
 };
 
 use callboard_statestore::Error;
@@ -41,6 +43,9 @@ const REMAINDER_FRAMES: u64 = 256;
 const FRAME_HEADER_BYTES: u64 = 24;
 /// The offset of SQLite's lock-byte page in the database file.
 const LOCK_PAGE_OFFSET: u64 = 1 << 30;
+/// How long [`save_log`] waits for reads, in milliseconds, and the pause between its attempts.
+const SAVE_TIMEOUT_MS: u64 = 60_000;
+const SAVE_RETRY_PAUSE: Duration = Duration::from_millis(20);
 
 /// How many frames of the log are in the database file, and how many are not.
 #[derive(Clone, Copy, Debug, Default)]
@@ -55,6 +60,23 @@ fn checkpoint(connection: &StoreConnection, mode: &'static str) -> Result<Progre
         Ok(Progress { copied, remaining: frames.saturating_sub(copied) })
     });
     progress.map(Option::unwrap_or_default)
+}
+
+/// Copies the whole log into the database file, which saves the commits of a log that was deleted. Waits for reads that
+/// still need the old pages.
+pub(crate) fn save_log(writer: &StoreConnection) -> Result<(), Error> {
+    let deadline = Tick::now().plus_millis(SAVE_TIMEOUT_MS);
+    while Tick::now() < deadline {
+        // The first column is 1 while the background thread runs its own checkpoint.
+        let is_complete = writer
+            .prepare(PASSIVE)?
+            .row((), |row| Ok(row.number(0)? == 0 && row.number(1)? == row.number(2)?))?;
+        if is_complete == Some(true) {
+            return Ok(());
+        }
+        thread::park_timeout(SAVE_RETRY_PAUSE);
+    }
+    Err(Error::Unavailable("a long read still needs the old pages of the database file".into()))
 }
 
 /// The result of a checkpoint's background part.

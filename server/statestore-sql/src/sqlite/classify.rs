@@ -98,7 +98,7 @@ fn sqlite(extended: i32, text: String) -> Error {
         code::CANTOPEN => Error::Unavailable(format!("a file cannot be opened: {text}")),
         code::IOERR => Error::Fatal(format!("reading or writing failed: {text}")),
         code::CORRUPT | code::NOTADB => {
-            Error::Fatal(format!("the database file is damaged: {text}"))
+            Error::Fatal(format!("the database file is damaged ({text}); restore it from a backup"))
         }
         code::ERROR if text.contains("within a transaction") => {
             Error::Fatal(format!("an earlier transaction could not be ended: {text}"))

@@ -65,7 +65,15 @@ impl DataDir {
 
     /// Returns the path of the write-ahead log.
     pub(crate) fn log(&self) -> PathBuf {
-        self.path.join("store.db-wal")
+        self.beside_database("-wal")
+    }
+
+    /// SQLite keeps its other files beside the target of a symbolic link.
+    fn beside_database(&self, suffix: &str) -> PathBuf {
+        let database = fs::canonicalize(self.database()).unwrap_or_else(|_| self.database());
+        let mut path = database.into_os_string();
+        path.push(suffix);
+        path.into()
     }
 
     /// Returns the path of the directory.
@@ -74,38 +82,37 @@ impl DataDir {
     }
 }
 
-/// The database file that the store has opened.
+/// The files that the store has opened: the database, its write-ahead log, and the log's index.
 ///
 /// In WAL mode, SQLite keeps committing to a file that was deleted or replaced. Those commits are lost at the next start.
 #[derive(Clone, Debug)]
-pub(crate) struct DatabaseFile {
-    path: PathBuf,
-    inode: u64,
-}
+pub(crate) struct OpenFiles(Vec<(PathBuf, u64)>);
 
-impl DatabaseFile {
+impl OpenFiles {
+    /// Call this while a connection is open, because the log exists only then.
     pub(crate) fn of(data_dir: &DataDir) -> Result<Self, Error> {
-        let path = data_dir.database();
-        let metadata = fs::metadata(&path).map_err(|error| {
-            Error::Refused(format!("{} cannot be read: {error}", path.display()))
-        })?;
-        Ok(Self { path, inode: metadata.ino() })
+        let with_inode = |path: PathBuf| match fs::metadata(&path) {
+            Ok(metadata) => Ok((path, metadata.ino())),
+            Err(error) => {
+                Err(Error::Refused(format!("{} cannot be read: {error}", path.display())))
+            }
+        };
+        let paths = [data_dir.database(), data_dir.log(), data_dir.beside_database("-shm")];
+        paths.into_iter().map(with_inode).collect::<Result<_, _>>().map(Self)
     }
 
-    /// Fails permanently if the path no longer leads to this file.
-    pub(crate) fn check_in_place(&self) -> Result<(), Error> {
-        let is_in_place = match fs::metadata(&self.path) {
-            Ok(found) => found.ino() == self.inode,
-            Err(error) => error.kind() != io::ErrorKind::NotFound,
+    /// Fails with a message for the operator if a path no longer leads to its file.
+    pub(crate) fn check_in_place(&self) -> Result<(), String> {
+        let is_gone = |(path, inode): &&(PathBuf, u64)| match fs::metadata(path) {
+            Ok(found) => found.ino() != *inode,
+            Err(error) => error.kind() == io::ErrorKind::NotFound,
         };
-        if is_in_place {
-            return Ok(());
-        }
-        Err(Error::Fatal(format!(
-            "{} was moved, deleted or replaced while the node was running. If you moved it, move it back. To use \
-             another file, first delete {DATABASE}-wal and {DATABASE}-shm, which belong to the old one",
-            self.path.display()
-        )))
+        let Some((path, _)) = self.0.iter().find(is_gone) else { return Ok(()) };
+        Err(format!(
+            "{} was moved, deleted or replaced while the node was running. If you moved {DATABASE}, move it back. To \
+             use another database file, first delete {DATABASE}-wal and {DATABASE}-shm, which belong to the old one",
+            path.display()
+        ))
     }
 }
 

@@ -13,7 +13,7 @@ use super::{
     checkpoint::ReadGate,
     connect,
     connection::StoreConnection,
-    data_dir::{DataDir, DatabaseFile},
+    data_dir::{DataDir, OpenFiles},
     sql::{Shape, queries},
     writer::read_mark,
 };
@@ -29,7 +29,7 @@ pub(super) struct QueryReader {
     data_dir: Arc<DataDir>,
     options: Arc<SqliteOptions>,
     marks: Arc<Marks>,
-    file: DatabaseFile,
+    files: OpenFiles,
     gate: ReadGate,
     connection: Option<StoreConnection>,
 }
@@ -39,14 +39,14 @@ impl QueryReader {
         data_dir: &Arc<DataDir>,
         options: &Arc<SqliteOptions>,
         marks: &Arc<Marks>,
-        file: DatabaseFile,
+        files: OpenFiles,
         gate: ReadGate,
     ) -> Self {
         Self {
             data_dir: Arc::clone(data_dir),
             options: Arc::clone(options),
             marks: Arc::clone(marks),
-            file,
+            files,
             gate,
             connection: None,
         }
@@ -62,9 +62,10 @@ impl QueryConnection for QueryReader {
         let (data_dir, options) = (Arc::clone(&self.data_dir), Arc::clone(&self.options));
         let open = self.connection.take();
         let marks = Arc::clone(&self.marks);
-        let file = self.file.clone();
+        let files = self.files.clone();
         let begun = spawn_blocking(move || {
-            file.check_in_place()?;
+            // The writer's next check fails the store.
+            files.check_in_place().map_err(Error::Unavailable)?;
             // Every commit invalidates a reader's cache, so a large cache would gain little.
             let connect = || connect::connection(&data_dir, &options, options.cache_kib / 8);
             let connection = open.map_or_else(connect, Ok)?;

@@ -23,7 +23,7 @@ use crate::{
         checkpoint::Checkpointer,
         classify, connect,
         connection::StoreConnection,
-        data_dir::{DataDir, DatabaseFile},
+        data_dir::{DataDir, OpenFiles},
         query_reader::QueryReader,
         reader::Reader,
         writer::{Database, Writer},
@@ -115,16 +115,16 @@ async fn open(options: &SqliteOptions) -> Result<(Threads, SqlStore), Error> {
         running.push(spawn(&format!("store-reader-{number}"), move || reader.run(requests))?);
     }
     let marks = Arc::default();
-    let file = DatabaseFile::of(&data_dir)?;
+    let files = OpenFiles::of(&data_dir)?;
     let (queries, query_pool) = Pool::start(options.concurrent_queries + EXTRA_CONNECTIONS, {
         let (data_dir, options) = (Arc::clone(&data_dir), Arc::new(options.clone()));
         let gate = checkpoints.read_gates();
         let marks = Arc::clone(&marks);
-        let file = file.clone();
-        move || QueryReader::new(&data_dir, &options, &marks, file.clone(), gate())
+        let files = files.clone();
+        move || QueryReader::new(&data_dir, &options, &marks, files.clone(), gate())
     });
     let (jobs, requests) = mpsc::channel(QUEUE_CAPACITY);
-    let writer = Writer::new(database, checkpoints, Arc::clone(&health), Arc::clone(&marks), file);
+    let writer = Writer::new(database, checkpoints, Arc::clone(&health), Arc::clone(&marks), files);
     running.push(spawn("store-writer", move || writer.run(requests))?);
     let (ended, has_ended) = watch::channel(false);
     let threads = Threads { running, query_pool, data_dir, ended };

@@ -17,9 +17,9 @@ use crate::{
     metric_names,
     requests::{Reply, WriteRequest},
     sqlite::{
-        checkpoint::Checkpoints,
+        checkpoint::{Checkpoints, save_log},
         connection::{StoreConnection, take_log_frames},
-        data_dir::DatabaseFile,
+        data_dir::OpenFiles,
     },
 };
 
@@ -49,7 +49,7 @@ pub(crate) struct Writer {
     shrinker: Shrinker,
     health: Arc<Health>,
     marks: Arc<Marks>,
-    file: DatabaseFile,
+    files: OpenFiles,
 }
 
 impl Writer {
@@ -58,9 +58,9 @@ impl Writer {
         checkpoints: Checkpoints,
         health: Arc<Health>,
         marks: Arc<Marks>,
-        file: DatabaseFile,
+        files: OpenFiles,
     ) -> Self {
-        Self { database, checkpoints, shrinker: Shrinker::new(Tick::now()), health, marks, file }
+        Self { database, checkpoints, shrinker: Shrinker::new(Tick::now()), health, marks, files }
     }
 
     /// Runs requests until the store is closed or all senders are dropped, and returns the connection.
@@ -118,7 +118,7 @@ impl Writer {
             }
             WriteRequest::Mark(step, reply) => {
                 let marks = Arc::clone(&self.marks);
-                let in_place = self.file.check_in_place();
+                let in_place = self.check_files();
                 self.respond(reply, |db| in_place.and_then(|()| db.mark(&marks, &step)));
             }
             WriteRequest::ForgetShards(system, actor_type, reply) => {
@@ -146,6 +146,16 @@ impl Writer {
             }),
             WriteRequest::Close => {}
         }
+    }
+
+    /// Fails permanently if a file is gone. The node then exits without a checkpoint, so the log is saved first.
+    fn check_files(&self) -> Result<(), Error> {
+        self.health.check()?;
+        let Err(why) = self.files.check_in_place() else { return Ok(()) };
+        Err(Error::Fatal(match save_log(&self.database.connection) {
+            Ok(()) => why,
+            Err(error) => format!("{why}. The latest commits may be lost: {error}"),
+        }))
     }
 
     /// Does a request's work and sends the result. If the caller has stopped waiting, the result is dropped, but the work is
