@@ -265,7 +265,5 @@ fn died(error: &Error) -> Failure {
         format!("the node stopped after a fatal error: {error}"),
     )
     .retry(Retry::Safe)
-    .advice(
-        "restart the node, unless the error names another step; all acknowledged calls are stored",
-    )
+    .advice("restart the node, unless the error names another step")
 }

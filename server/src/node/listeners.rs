@@ -5,9 +5,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 
 use callboard_transport::{accept, peer::PeerIdentity};
 
-use super::{
-    Background, Error, Secrets, certificates::Certificates, config_error, peers, reload, startup,
-};
+use super::{Background, Error, Secrets, certificates::Certificates, config_error, peers, reload};
 use crate::Config;
 
 /// The bound ports of a node.
@@ -69,7 +67,6 @@ impl Listeners {
         }
         let Some(secrets) = self.secrets.take() else { return Ok(None) };
         let identity = secrets.identity();
-        startup::report("waiting for a node of the cluster to accept the join token");
         secrets.start(background).await?;
         Ok(Some(identity))
     }

@@ -9,6 +9,7 @@ use super::{
     Background, config_error, join_token,
     peer_certificates::PeerCertificates,
     reload::{Reloadable, reload_periodically},
+    startup,
 };
 use crate::{Config, config::Error};
 
@@ -58,6 +59,7 @@ impl Secrets {
             background.spawn(reload_periodically(certificates));
         }
         if let Some(token) = self.join_token.take() {
+            startup::report("waiting for a node of the cluster to accept the join token");
             Box::pin(join_token::redeem(&self.config, &self.identity, &token)).await?;
             self.reload().map_err(|error| config_error(&error))?;
         }
