@@ -370,6 +370,7 @@ impl Deliveries {
             (Item::Call(call), Err(error)) if call.is_final_error(error) => DeliveryResult::Dead,
             _ => result::classify(outcome),
         };
+        let bytes = row.bytes;
         let since = row.item.created_at().max(row.due_at);
         let too_old = since.plus(limits::DELIVERY_AGE_MAX_MS) < now.real_wall();
         let within_timeout = now.tick < first_tried.plus_millis(UNKNOWN_TARGET_TIMEOUT_MS);
@@ -393,7 +394,7 @@ impl Deliveries {
         };
         let found = self.queues.get_mut(queue);
         if again && !planted::is(Bug::RowDeletedEarly) {
-            let longest = backoff::longest_ms(outcome, self.pauses.len());
+            let longest = backoff::longest_ms(outcome, bytes, self.pauses.len());
             let pause =
                 asked_pause.unwrap_or_else(|| backoff::pause_ms(found.attempts, longest, ticket));
             let at = now.tick.plus_millis(pause);

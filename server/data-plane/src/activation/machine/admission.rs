@@ -60,19 +60,19 @@ impl Activation {
         }
         let durable = env.definition.durability == Durability::Durable;
         let keeps_outcome = durable && work.mutates();
-        let (hash, mut fingerprint, mut ask_for) = (id_hash(&call.request_id), 0, None);
+        let hash = id_hash(&call.request_id);
+        let mut ask_for = None;
         if keeps_outcome {
-            fingerprint = fingerprint_of(&call);
             if !replayed && let Err(error) = check_age(env, call.created_at) {
                 return refuse(call.reply_to, error, fx);
             }
             if replayed && self.join_row(&call, hash, sequence) {
                 return Admission::Taken;
             }
-            let Some(unanswered) = self.join(call, hash, fingerprint, fx) else {
+            let Some(unanswered) = self.join(call, hash, fx) else {
                 return Admission::Taken;
             };
-            match self.reply_if_known(env, unanswered, fingerprint, fx) {
+            match self.reply_if_known(env, unanswered, fx) {
                 Some((unknown, ask)) => (call, ask_for) = (unknown, ask),
                 None => {
                     self.stale_rows.extend(replayed.then_some(sequence));
@@ -97,6 +97,8 @@ impl Activation {
             return refuse(call.reply_to, error, fx);
         }
         let checking = ask_for.is_some();
+        // Hash the argument only after the checks, because a sender retries a rejected call many times.
+        let fingerprint = if keeps_outcome { fingerprint_of(&call) } else { 0 };
         let mut item = QueuedCall {
             id_hash: hash,
             fingerprint,
@@ -187,13 +189,7 @@ impl Activation {
     }
 
     /// Joins a call with a duplicate that is in flight. Returns the call if there is no such duplicate.
-    fn join(
-        &mut self,
-        call: Call,
-        hash: u64,
-        fingerprint: u64,
-        fx: &mut Vec<Effect>,
-    ) -> Option<Call> {
+    fn join(&mut self, call: Call, hash: u64, fx: &mut Vec<Effect>) -> Option<Call> {
         let Some(busy) = self.busy.as_mut() else {
             return Some(call);
         };
@@ -203,7 +199,7 @@ impl Activation {
         let Some(item) = busy.items_mut().find(|item| same(item)) else {
             return Some(call);
         };
-        if item.fingerprint != fingerprint {
+        if item.fingerprint != fingerprint_of(&call) {
             refuse(call.reply_to, CallError::id_reused(&call.request_id), fx);
             return None;
         }
@@ -260,7 +256,6 @@ impl Activation {
         &mut self,
         env: Env<'_>,
         call: Call,
-        fingerprint: u64,
         fx: &mut Vec<Effect>,
     ) -> Option<(Call, Option<Millis>)> {
         if self.is_loading() {
@@ -271,11 +266,11 @@ impl Activation {
             OutcomeLookup::New => Some((call, None)),
             OutcomeLookup::AskStore(created_at) => Some((call, Some(created_at))),
             OutcomeLookup::Marked(mark) => {
-                reply_from_marker(mark, fingerprint, call, fx);
+                reply_from_marker(mark, call, fx);
                 None
             }
             OutcomeLookup::InMemory(found) => {
-                reply_from_outcome(&found, fingerprint, call, fx);
+                reply_from_outcome(&found, call, fx);
                 self.outcomes.renew(&found, env.wall);
                 None
             }
@@ -491,8 +486,8 @@ fn accept(
     }
 }
 
-fn reply_from_outcome(found: &StoredOutcome, fingerprint: u64, call: Call, fx: &mut Vec<Effect>) {
-    let outcome = if !is_outcome_of(found, fingerprint, &call) {
+fn reply_from_outcome(found: &StoredOutcome, call: Call, fx: &mut Vec<Effect>) {
+    let outcome = if !is_outcome_of(found, fingerprint_of(&call), &call) {
         Err(CallError::id_reused(&call.request_id))
     } else {
         match found.to_outcome() {
@@ -506,9 +501,9 @@ fn reply_from_outcome(found: &StoredOutcome, fingerprint: u64, call: Call, fx: &
 
 /// Replies to a call whose request id has a delivery marker. The sender only needs to know that the delivery ran. Other
 /// callers get the outcome from the store, if it is still retained.
-fn reply_from_marker(mark: DeliveryMarker, fingerprint: u64, call: Call, fx: &mut Vec<Effect>) {
+fn reply_from_marker(mark: DeliveryMarker, call: Call, fx: &mut Vec<Effect>) {
     let ran = StoredOutcome::from_marker(&call.request_id, mark);
-    reply_from_outcome(&ran, fingerprint, call, fx);
+    reply_from_outcome(&ran, call, fx);
 }
 
 pub(super) fn refuse(to: ReplyTo, error: CallError, fx: &mut Vec<Effect>) -> Admission {

@@ -9,11 +9,14 @@ const PAUSE_MS: (u64, u64) = (20, 5_000);
 const NO_HOST_PAUSE_MS: u64 = 250;
 /// With many waiting queues, that delay is this many milliseconds per queue, which limits the rate of attempts.
 const NO_HOST_PAUSE_PER_QUEUE_MS: u64 = 2;
+/// A large call adds one millisecond per queue for this many bytes, because each attempt may send it to another node.
+const NO_HOST_BYTES_PER_MS: u64 = 4_096;
 
-/// Returns the maximum delay after this outcome, while `paused` other queues wait for a retry.
-pub(super) fn longest_ms(outcome: &Outcome, paused: usize) -> u64 {
+/// Returns the maximum delay after this outcome for a call of `bytes`, while `paused` other queues wait for a retry.
+pub(super) fn longest_ms(outcome: &Outcome, bytes: usize, paused: usize) -> u64 {
     if lacks_host(outcome) {
-        (paused as u64 * NO_HOST_PAUSE_PER_QUEUE_MS).clamp(NO_HOST_PAUSE_MS, PAUSE_MS.1)
+        let per_queue = NO_HOST_PAUSE_PER_QUEUE_MS + bytes as u64 / NO_HOST_BYTES_PER_MS;
+        (paused as u64 * per_queue).clamp(NO_HOST_PAUSE_MS, PAUSE_MS.1)
     } else {
         PAUSE_MS.1
     }

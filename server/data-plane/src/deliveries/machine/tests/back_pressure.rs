@@ -95,3 +95,32 @@ fn a_backlog_that_does_not_fit_is_read_again_when_there_is_space_or_after_a_seco
     stage.ends().into_iter().for_each(|(ticket, ..)| stage.done(ticket));
     assert!(scans_after(&mut stage, 10));
 }
+
+#[test]
+fn large_calls_without_a_host_are_retried_at_a_few_megabytes_per_second() {
+    const BYTES: usize = 100_000;
+    let mut stage = Fixture::new();
+    let large = |n: usize| {
+        let mut item = call(&format!("t{n}"), &n.to_string());
+        if let Item::Call(call) = &mut item {
+            call.argument.data = vec![0; BYTES].into();
+        }
+        item
+    };
+    stage.fresh("a", Some(1), (0..100).map(large).collect());
+    let mut attempts_in = |seconds: usize| {
+        let mut attempts = 0;
+        for _ in 0..seconds * 100 {
+            for (ticket, _) in stage.sent() {
+                stage.answer(ticket, &error(ErrorKind::NoHost));
+                attempts += 1;
+            }
+            stage.advance(10);
+        }
+        attempts
+    };
+    // The first retries follow each other quickly, because most hosts return soon.
+    attempts_in(10);
+    let bytes_per_second = attempts_in(20) * BYTES / 20;
+    assert!((2_000_000..6_000_000).contains(&bytes_per_second), "{bytes_per_second}");
+}
