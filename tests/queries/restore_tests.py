@@ -92,3 +92,22 @@ def test_a_node_whose_write_ahead_log_is_deleted_exits_and_keeps_its_data(app):
     assert node.process.wait(TIMEOUT) == 1
     app.launch(node)
     assert client.states("Lot") == {"a": {"price": 1}}
+
+
+def test_a_node_reports_a_row_that_the_database_has_lost(app, capfd):
+    client = app.start()
+    app.host(Lot={})
+    client.call("Lot/a/set", price=1)
+    store = sqlite3.connect(app.nodes[0].data / "store.db", timeout=TIMEOUT)
+    with contextlib.closing(store), store:
+        assert store.execute("DELETE FROM actors").rowcount == 1
+    client.call("Lot/a/set", price=2)
+    logged = []
+
+    def reports():
+        logged.append(capfd.readouterr().err)
+        return [line for line in "".join(logged).splitlines() if "lost committed revisions" in line]
+
+    eventually(reports)
+    assert len(reports()) == 1
+    assert "default/Lot/a" in reports()[0]

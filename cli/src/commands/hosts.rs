@@ -9,7 +9,7 @@ use crate::{args::Global, failure::Failure};
 /// The subcommands of `callboard hosts`.
 #[derive(Subcommand)]
 pub(crate) enum HostsCommand {
-    /// List the host sessions on the connected node, oldest first
+    /// List the host sessions of all systems on the connected node, oldest first
     List {
         /// List the sessions on all nodes of the cluster
         #[arg(long)]

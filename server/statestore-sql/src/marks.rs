@@ -5,7 +5,8 @@
 //! every request until the node has discarded what it derived from them, and calls [`SqlStore::resume`].
 //!
 //! Each snapshot checks the mark too. On a shared database, so does each new connection, and each write other than a commit.
-//! Commits are protected by their fence rows, and check the mark only if the database may have been replaced.
+//! Commits are protected by their fence rows. A stepwise commit also checks the mark after a failure, and wherever stepwise
+//! commits are the exception.
 
 use std::sync::{
     OnceLock,

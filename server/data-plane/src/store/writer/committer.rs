@@ -52,6 +52,7 @@ impl Committer {
             match failures.watch(&*self.store, self.store.commit(batch.clone())).await {
                 Ok(results) => {
                     failures.finish();
+                    report_lost_commits(batch, &results);
                     return Some(results.into_iter().map(Some).collect());
                 }
                 Err(Error::Unavailable(why)) => {
@@ -138,6 +139,20 @@ impl Committer {
         self.shared.causes.store(Arc::new(Causes::of("the state store failed")));
         self.shared.down.store(u64::MAX, Ordering::Relaxed);
         self.fatal.send_replace(Some(error.to_string()));
+    }
+}
+
+/// Logs each actor whose row is older than a revision that the database had committed. Revisions never decrease, even if
+/// an actor is deleted, so the database has lost data.
+fn report_lost_commits(batch: &CommitBatch, results: &[CommitResult]) {
+    for (commit, result) in batch.actors.iter().zip(results) {
+        if let CommitResult::RevisionMismatch { stored } = result
+            && *stored < commit.previous
+        {
+            tracing::error!(actor = %commit.id, committed = commit.previous.0, stored = stored.0,
+                "the database has lost committed revisions of an actor, which continues from the stored revision; \
+                 check the database's log, and restore a backup");
+        }
     }
 }
 
