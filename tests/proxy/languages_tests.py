@@ -6,37 +6,19 @@ the next type of a route to add it to `told` with `note`, and calls that type's 
 
 import contextlib
 import http.client
-import os
 import random
 import socket
-import subprocess
 import threading
 from collections import Counter
 from itertools import pairwise
 
-from processes import CALLBOARD, ROOT, Node, eventually, kill_tree, run
+from language_hosts import SDK_LANGUAGES, build, hosts, wait_for_types
+from processes import Node, eventually
 
-LANGUAGES = ["typescript", "python", "java", "go", "rust", "elixir", "dotnet", "spawn"]
-PROXIES = {"elixir": ["0"], "dotnet": ["0"], "spawn": ["0", "--spawn", "--listen", "0"]}
+LANGUAGES = [*SDK_LANGUAGES, "spawn"]
 TYPES = [f"Relay{language.title()}" for language in LANGUAGES]
 CALLERS = 12
 CALLS_PER_PHASE = 100
-
-
-def script(language):
-    return ROOT / "tests/languages" / language / "run.sh"
-
-
-@contextlib.contextmanager
-def hosts(node):
-    """Starts all hosts, and kills them and their proxies with SIGKILL at the end."""
-    env = os.environ | {"CALLBOARD_SERVER": node.address, "PROXY_ACTOR_SYSTEM_NAME": "default"}
-    with contextlib.ExitStack() as stack:
-        for language in LANGUAGES:
-            proxy = [CALLBOARD, "proxy", *PROXIES[language], "--"] if language in PROXIES else []
-            command = [*proxy, script(language)]
-            stack.callback(kill_tree, subprocess.Popen(command, env=env, stdin=subprocess.DEVNULL))
-        yield
 
 
 class Caller:
@@ -81,8 +63,7 @@ class Caller:
 
 
 def test_every_total_is_exact_after_all_processes_are_killed(tmp_path, threads, request):
-    for language in LANGUAGES:
-        subprocess.run([script(language), "build"], check=True)
+    build(LANGUAGES)
     stop = threading.Event()
     request.addfinalizer(stop.set)
     # This socket never listens. It reserves the node's port across the restart.
@@ -102,16 +83,15 @@ def test_every_total_is_exact_after_all_processes_are_killed(tmp_path, threads, 
         eventually(reached)
 
     with Node(tmp_path, port=port) as node:
-        with hosts(node):
-            listing = ["--server", node.address, "types", "list"]
-            eventually(lambda: set(TYPES) <= set(run(*listing).stdout.split()))
+        with hosts(node, LANGUAGES):
+            wait_for_types(node, TYPES)
             callers = [Caller(node, f"k{number}") for number in range(CALLERS)]
             running = [threads.submit(caller.run, stop) for caller in callers]
             wait_for_calls()
-        with hosts(node):
+        with hosts(node, LANGUAGES):
             wait_for_calls()
             node.kill()
-    with Node(tmp_path, port=port) as node, hosts(node):
+    with Node(tmp_path, port=port) as node, hosts(node, LANGUAGES):
         wait_for_calls()
         stop.set()
         for future in running:

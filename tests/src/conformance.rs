@@ -37,6 +37,7 @@ mod handshake;
 mod lifecycle;
 mod nested;
 mod routes;
+mod second_version;
 mod settings;
 mod streams;
 mod strict_limit;
@@ -116,6 +117,7 @@ pub fn all() -> Vec<Scenario> {
         typed::SCENARIOS,
         values::SCENARIOS,
         versions::SCENARIOS,
+        second_version::SCENARIOS,
         blame::SCENARIOS,
         alive::SCENARIOS,
         streams::SCENARIOS,

@@ -15,6 +15,7 @@ use super::{
     fixture::Fixture,
     gateway,
     program::HOST_VERSION,
+    second_version::SECOND,
     server::Outgoing,
     session::{reply, run, turn},
     settings,
@@ -25,8 +26,8 @@ use super::{
 const EXIT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The actor types that a host program may register.
-const TYPES: [&str; 5] =
-    ["Conformance", "ConformanceMoved", "ConformancePool", "ConformanceStream", "ConformanceTyped"];
+const TYPES: [&str; 6] =
+    ["Conformance", MOVED, "ConformancePool", SECOND, "ConformanceStream", "ConformanceTyped"];
 
 /// The actions of the type Conformance, sorted by name, each with its read-only flag.
 pub(super) const ACTIONS: [(&str, bool); 18] = [

@@ -48,6 +48,8 @@ pub struct Session {
     pub number: usize,
     /// The value to send in Welcome.
     pub strict_limit: bool,
+    /// The minor version of the protocol to send in Welcome.
+    pub protocol_minor: u32,
     inbound: Streaming<ConnectRequest>,
     outbound: Option<mpsc::Sender<Result<Outgoing, Status>>>,
     waiting: VecDeque<host_frame::Frame>,
@@ -66,6 +68,7 @@ impl Session {
         Session {
             number,
             strict_limit: false,
+            protocol_minor: 0,
             inbound,
             outbound: Some(outbound),
             waiting: VecDeque::new(),
@@ -184,7 +187,7 @@ impl Session {
             session_id: 100 + self.number as u64,
             node_id,
             protocol_major: 1,
-            protocol_minor: 0,
+            protocol_minor: self.protocol_minor,
             strict_limit: self.strict_limit,
             server_version: "0.0.0-conformance".to_owned(),
             nodes,
