@@ -15,7 +15,7 @@ use std::{
 use bytes::Bytes;
 use http::{
     HeaderValue, Method, Request, Uri,
-    header::{ACCEPT, CONTENT_TYPE, USER_AGENT},
+    header::{ACCEPT, ACCEPT_ENCODING, CONTENT_TYPE, USER_AGENT},
 };
 use http_body_util::{BodyExt as _, Full, LengthLimitError, Limited};
 use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
@@ -29,11 +29,11 @@ use tokio_rustls::rustls::{
     pki_types::{CertificateDer, pem::PemObject as _},
 };
 
-use crate::{Error, Secret};
+use crate::{Error, Secret, compression};
 pub use address::HttpUrl;
 pub(crate) use fault::Fault;
 
-/// The largest response, in bytes.
+/// The largest response, in bytes. It applies before and after decompression.
 const RESPONSE_BYTES_MAX: usize = 16 << 20;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long an unused connection stays open. Node and uvicorn close theirs after five seconds, and a request that is
@@ -46,6 +46,7 @@ pub(crate) struct Endpoint {
     pub(crate) url: HttpUrl,
     uri: Uri,
     content_type: HeaderValue,
+    accept_encoding: HeaderValue,
     secret: Option<Secret>,
     client: Client<HttpsConnector<HttpConnector>, Full<Bytes>>,
     has_answered: AtomicBool,
@@ -83,8 +84,11 @@ impl Endpoint {
             .pool_idle_timeout(IDLE_TIMEOUT)
             .build(connector.enable_http1().wrap_connector(tcp));
         let content_type = HeaderValue::from_static(content_type);
+        // On loopback, compression would cost time and save nothing.
+        let encodings = if url.is_loopback() { "identity" } else { "gzip, deflate" };
+        let accept_encoding = HeaderValue::from_static(encodings);
         let (has_answered, check) = Default::default();
-        Ok(Self { url, uri, content_type, secret, client, has_answered, check })
+        Ok(Self { url, uri, content_type, accept_encoding, secret, client, has_answered, check })
     }
 
     pub(crate) async fn get(&self) -> Result<Bytes, Fault> {
@@ -137,6 +141,7 @@ impl Endpoint {
         head.uri = self.uri.clone();
         head.headers.insert(USER_AGENT, HeaderValue::from_static(AGENT));
         head.headers.insert(ACCEPT, self.content_type.clone());
+        head.headers.insert(ACCEPT_ENCODING, self.accept_encoding.clone());
         if let Some(secret) = &self.secret {
             secret.sign(&mut head.headers, &body);
         }
@@ -146,7 +151,8 @@ impl Endpoint {
             return Err(Fault::of_status(head.status, &head.headers));
         }
         match Limited::new(body, RESPONSE_BYTES_MAX).collect().await {
-            Ok(body) => Ok(body.to_bytes()),
+            Ok(body) => compression::expand(&head.headers, body.to_bytes(), RESPONSE_BYTES_MAX)
+                .map_err(|error| Fault::BadResponse(format!("responded with a body that {error}"))),
             Err(error) if error.is::<LengthLimitError>() => Err(Fault::BadResponse(format!(
                 "responded with more than {RESPONSE_BYTES_MAX} bytes"
             ))),

@@ -1,6 +1,7 @@
 //! Callboard's own dialect: the endpoint answers GET with a manifest, and POST with the result of a turn.
 
 mod callbacks;
+mod empty;
 mod failure;
 mod manifest;
 mod redeploy;
@@ -142,6 +143,7 @@ impl Routes for JsonProxy {
 
 /// Parses one of the protocol's documents. An error names the field.
 fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, String> {
+    let body = if empty::is_empty_list(body) { b"{}" } else { body };
     // serde would read an array as the fields in their order.
     if body.trim_ascii_start().starts_with(b"[") {
         return Err("expected a JSON object".to_owned());

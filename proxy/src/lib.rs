@@ -6,12 +6,14 @@
 //! | Module | Job |
 //! |---|---|
 //! | `endpoint` | Sends one HTTP request, and classifies its failure |
+//! | `compression` | Expands gzip and deflate bodies |
 //! | `exchange` | Sends one turn: the concurrency limit, the timeout and retries |
 //! | `hosting` | Keeps the endpoint's types registered with the nodes |
 //! | `monitor` | Checks the endpoint, and withdraws its types while it is down |
 //! | `listener` | Serves the endpoint's requests to the proxy, and health checks |
 //! | `health` | Serves probes on a separate port, which may face the network |
 
+mod compression;
 mod endpoint;
 mod errors;
 mod exchange;

@@ -12,6 +12,8 @@ use serde_json::json;
 use tokio::{net::TcpListener, time::timeout};
 use tokio_util::sync::CancellationToken;
 
+use crate::compression;
+
 /// The idle timeout exceeds the limits of common clients, so that the client closes first.
 const LIMITS: Limits = Limits { connections: 16_384, idle_timeout: Duration::from_secs(620) };
 /// The largest request body, in bytes.
@@ -59,9 +61,11 @@ async fn route(routes: Arc<impl Routes>, request: Request) -> Response {
 
 /// Reads a request's whole body, or returns why it cannot.
 pub(crate) async fn read_body(request: Request) -> Result<Bytes, String> {
-    let body = Limited::new(request.into_body(), REQUEST_BYTES_MAX).collect();
+    let (head, body) = request.into_parts();
+    let body = Limited::new(body, REQUEST_BYTES_MAX).collect();
     match timeout(BODY_TIMEOUT, body).await {
-        Ok(Ok(body)) => Ok(body.to_bytes()),
+        Ok(Ok(body)) => compression::expand(&head.headers, body.to_bytes(), REQUEST_BYTES_MAX)
+            .map_err(|error| format!("the request body {error}")),
         Ok(Err(error)) if error.is::<LengthLimitError>() => {
             Err(format!("the request body has more than {REQUEST_BYTES_MAX} bytes"))
         }

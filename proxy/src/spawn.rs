@@ -173,10 +173,11 @@ async fn decode<M: Message + Default>(request: Request, name: &str) -> Result<M,
     })
 }
 
-/// Reads the query parameter `revision`. 0 means the current revision.
+/// Reads the query parameter `revision`. 0 means the current revision, and so does a negative number.
 fn revision(query: &str) -> Result<u64, CallError> {
     let text = query.split('&').find_map(|pair| pair.strip_prefix("revision=")).unwrap_or("0");
-    text.parse().map_err(|_| invalid_request(format!("the revision {text:?} is not a number")))
+    let invalid = |_| invalid_request(format!("the revision {text:?} is not a number"));
+    Ok(text.parse::<i64>().map_err(invalid)?.try_into().unwrap_or_default())
 }
 
 fn accepted() -> Option<wire::RequestStatus> {

@@ -34,6 +34,7 @@ class Endpoint:
         self.settings = {}
         self.types = ["T"]
         self.manifest_reads = 0
+        self.encode = response
         self.secret = None
         self.tls = None
         self.connections = []
@@ -86,10 +87,10 @@ class Handler(BaseHTTPRequestHandler):
     def answer(self, body, compute):
         result = compute() if self.is_signed(body) else response(b"", "401 Unauthorized")
         self.close_connection = isinstance(result, bytes)
+        if not self.close_connection:
+            result = self.server.endpoint.encode(json.dumps(result).encode())
         with contextlib.suppress(OSError):
-            self.wfile.write(
-                result if self.close_connection else response(json.dumps(result).encode())
-            )
+            self.wfile.write(result)
 
     def is_signed(self, body):
         if not (secret := self.server.endpoint.secret):

@@ -1,5 +1,6 @@
 """Endpoints that misbehave, and settings that are wrong."""
 
+import gzip
 import ssl
 import threading
 
@@ -10,6 +11,7 @@ from processes import TIMEOUT, Proxy, eventually, request, run
 
 SECRET = "a-secret-of-sixteen-bytes"
 CHANGE = b'{"state": 99, "tells": [{"type": "T", "key": "k", "action": "add", "argument": 9}]}'
+GZIP = "Content-Encoding: gzip\r\n"
 FAULTS = {
     "closed the connection": ("ENDPOINT_UNAVAILABLE", response(CHANGE, length=500)),
     "503": ("ENDPOINT_UNAVAILABLE", response(CHANGE, "503 Service Unavailable")),
@@ -19,9 +21,20 @@ FAULTS = {
     "HTML": ("ENDPOINT_BAD_RESPONSE", response(b"\n<!doctype html><title>Sign in</title>")),
     "empty body": ("ENDPOINT_BAD_RESPONSE", response(b"")),
     "more than 16777216 bytes": ("ENDPOINT_BAD_RESPONSE", response(CHANGE + b" " * (16 << 20))),
+    "expands to more than 16777216 bytes": (
+        "ENDPOINT_BAD_RESPONSE",
+        response(gzip.compress(CHANGE + b" " * (16 << 20)), headers=GZIP),
+    ),
+    "not valid gzip": ("ENDPOINT_BAD_RESPONSE", response(gzip.compress(CHANGE)[:-4], headers=GZIP)),
+    'Encoding "br"': (
+        "ENDPOINT_BAD_RESPONSE",
+        response(CHANGE, headers="Content-Encoding: br\r\n"),
+    ),
+    "tags: invalid type": ("ENDPOINT_BAD_RESPONSE", {"state": 99, "tags": ["a"]}),
+    "tells: invalid type": ("ENDPOINT_BAD_RESPONSE", {"state": 99, "tells": {"type": "T"}}),
     "EOF": ("ENDPOINT_BAD_RESPONSE", response(CHANGE[:-1])),
     "`tell`": ("ENDPOINT_BAD_RESPONSE", {"state": 99, "tell": []}),
-    "JSON object": ("ENDPOINT_BAD_RESPONSE", response(b"[]")),
+    "JSON object": ("ENDPOINT_BAD_RESPONSE", response(b"[99]")),
     "timers[0].delay_ms": ("ENDPOINT_BAD_RESPONSE", {"timers": [{"name": "t", "delay_ms": 0.5}]}),
     "error.code": ("ENDPOINT_BAD_RESPONSE", {"error": {"code": 404}}),
 }

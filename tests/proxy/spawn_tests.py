@@ -85,6 +85,25 @@ def test_a_revision_applies_only_to_an_actor_that_is_not_in_memory(node, app):
         assert app.invoke("a", "add", 1000) == expected
 
 
+def test_an_unknown_revision_gives_the_latest_state_or_a_new_actor(node, app):
+    app.register()
+    app.invoke("old", "add", 5, ref="Cart")
+    deactivate(node, "Cart/old")
+    for name, revision, expected in [("old", 99, 6), ("new", 2, 1), ("negative", -1, 1)]:
+        app.spawn(name, "Cart", f"?revision={revision}")
+        assert app.invoke(name, "add", 1) == expected
+
+
+@pytest.mark.parametrize("field", [3, 4], ids=["pipe", "forward"])
+def test_a_missing_next_actor_is_named_instead_of_the_called_one(app, field):
+    app.actions["pay"] = lambda _: result(1, workflow={field: {1: "Printer", 2: "print"}})
+    app.register()
+    status, message = failure(app.invoke, "Till", "pay")
+    assert status == ERROR and '"Printer"' in message and "Till" not in message
+    status, message = failure(app.invoke, "Printer", "print")
+    assert status == ACTOR_NOT_FOUND and 'no actor "Printer"' in message
+
+
 def test_idle_spawned_actors_keep_their_timers_and_subscriptions(node, app):
     meter = app.actor("Meter", UNNAMED, timers={1: 300, 2: {1: "add"}})
     meter[3][4] = {1: {1: 10}}  # deactivate after 10 ms

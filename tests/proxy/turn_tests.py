@@ -193,6 +193,12 @@ def test_a_redeployed_endpoint_can_use_its_new_actions_at_once(node, endpoint, s
     endpoint.types = ["T", "U"]
     call = {"index": 0, "type": "U", "key": "k", "action": "add", "argument": 5}
     assert node.call("T/a/call", call) == 5
+    endpoint.types = ["T", "U", "V"]
+    node.call("T/a/result", {"tells": [{"type": "V", "key": "k", "action": "add", "argument": 6}]})
+    eventually(lambda: node.state("V/k") == 6)
+    endpoint.actions["pass"] = lambda _: {"forward": deploy("forwarded")}
+    node.call("T/a/result", {"timers": [{"name": "t", "action": "pass", "delay_ms": 3_600_000}]})
+    assert node.call("T/a/pass", 7) == 7
 
 
 def test_only_unknown_names_cause_a_read_of_the_manifest(node, endpoint, start_proxy):

@@ -19,7 +19,7 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::{sync::watch, time::timeout};
 
-use super::{failure::Failure, redeploy::Names, result::target, value::Value};
+use super::{empty, failure::Failure, redeploy::Names, result::target, value::Value};
 use crate::{
     errors::{INTERNAL, invalid_request, rejection},
     exchange::Exchange,
@@ -46,6 +46,7 @@ pub(super) struct Call {
     #[serde(default, deserialize_with = "Value::present")]
     argument: Option<Value>,
     timeout_ms: Option<u32>,
+    #[serde(default, deserialize_with = "empty::object")]
     metadata: Option<HashMap<String, String>>,
     /// An idempotency key, for a call that a later turn may repeat.
     request_id: Option<String>,

@@ -7,6 +7,7 @@ use callboard_proto::types::v1::{CallError, Retry};
 use prost_types::Any;
 use serde::{Deserialize, Serialize};
 
+use super::empty;
 use crate::errors::{FAILED_PRECONDITION, INTERNAL, INVALID_ARGUMENT, NOT_FOUND};
 
 /// The error of a turn or of a nested call.
@@ -20,7 +21,9 @@ pub(super) struct Failure {
     /// A gRPC status code, from 1 to 16.
     code: Option<i32>,
     message: Option<String>,
+    #[serde(default, deserialize_with = "empty::object")]
     metadata: Option<HashMap<String, String>>,
+    #[serde(default, deserialize_with = "empty::list")]
     details: Option<Vec<Detail>>,
     /// True if the call should be retried.
     retry: Option<bool>,

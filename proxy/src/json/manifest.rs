@@ -3,7 +3,7 @@
 use callboard_proto::types::v1 as proto;
 use serde::Deserialize;
 
-use super::value::Value;
+use super::{empty, value::Value};
 
 /// The endpoint's response to GET.
 #[derive(Deserialize)]
@@ -27,11 +27,17 @@ pub(super) struct ActorType {
     state_version: Option<u32>,
     /// The JSON Schema of the state, for the OpenAPI document.
     state_schema: Option<Value>,
+    #[serde(default, deserialize_with = "empty::list")]
     timers: Option<Vec<IntervalTimer>>,
+    #[serde(default, deserialize_with = "empty::list")]
     subscriptions: Option<Vec<Subscription>>,
+    #[serde(default, deserialize_with = "empty::list")]
     indexes: Option<Vec<Index>>,
+    #[serde(default, deserialize_with = "empty::list")]
     queries: Option<Vec<Query>>,
+    #[serde(default, deserialize_with = "empty::list")]
     sources: Option<Vec<Source>>,
+    #[serde(default, deserialize_with = "empty::object")]
     log: Option<LogSettings>,
     idle_timeout_ms: Option<u64>,
     turn_timeout_ms: Option<u64>,
@@ -77,6 +83,7 @@ struct Action {
     internal: Option<bool>,
     speculation_off: Option<bool>,
     turn_timeout_ms: Option<u64>,
+    #[serde(default, deserialize_with = "empty::object")]
     retry: Option<RetryPolicy>,
     /// The JSON Schema of the argument, for the OpenAPI document.
     argument_schema: Option<Value>,
@@ -93,6 +100,7 @@ struct RetryPolicy {
     pause_ms: Option<u64>,
     pause_max_ms: Option<u64>,
     /// The reasons of the declared errors to retry.
+    #[serde(default, deserialize_with = "empty::list")]
     reasons: Option<Vec<String>>,
 }
 
@@ -154,8 +162,10 @@ struct Source {
     /// The field that holds the key of the receiving actor. The default is the source actor's key.
     key: Option<String>,
     /// The top-level fields that a change includes. The default is all fields.
+    #[serde(default, deserialize_with = "empty::list")]
     fields: Option<Vec<String>>,
     /// If set, the projection receives every successful turn of these actions and nothing else.
+    #[serde(default, deserialize_with = "empty::list")]
     source_actions: Option<Vec<String>>,
     /// True if the action receives the new state instead of a change.
     state_only: Option<bool>,
@@ -290,5 +300,8 @@ fn sorted<T: Into<U>, U>(mut items: Vec<T>, name: fn(&T) -> &str) -> Vec<U> {
 }
 
 fn schema_text(schema: Option<Value>) -> String {
-    schema.map(|schema| schema.text().to_owned()).unwrap_or_default()
+    match schema.as_ref().map_or("", Value::text) {
+        text if empty::is_empty_list(text.as_bytes()) => "{}".to_owned(),
+        text => text.to_owned(),
+    }
 }

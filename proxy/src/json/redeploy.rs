@@ -130,10 +130,15 @@ impl Names {
         {
             self.prepare_call(exchange, target, &call.action).await;
         }
-        // The nodes keep a one-way call until its action is registered, so the turn need not wait.
-        let mut tells = workflow.effects.iter();
-        if tells.any(|it| it.target.as_ref().is_some_and(|to| self.lacks(to, &it.action))) {
-            self.discoveries.endpoint.request_check();
+        for tell in &workflow.effects {
+            let Some(target) = &tell.target else { continue };
+            if self.lacks(target, &tell.action) {
+                // The nodes keep a one-way call until its action is registered, so the turn need not wait.
+                self.discoveries.endpoint.request_check();
+            } else {
+                // A one-way call to an unknown type would become a dead letter.
+                self.prepare_call(exchange, target, &tell.action).await;
+            }
         }
     }
 

@@ -9,7 +9,7 @@ use callboard_proto::{
 };
 use serde::Deserialize;
 
-use super::{failure::Failure, value::Value};
+use super::{empty, failure::Failure, value::Value};
 use crate::payload::JSON;
 
 type Metadata = Option<HashMap<String, String>>;
@@ -21,8 +21,10 @@ type Metadata = Option<HashMap<String, String>>;
 pub(super) struct TurnResult {
     #[serde(default, deserialize_with = "Value::present")]
     reply: Option<Value>,
+    #[serde(default, deserialize_with = "empty::object")]
     reply_metadata: Metadata,
     /// If set, the turn changes nothing.
+    #[serde(default, deserialize_with = "empty::object")]
     error: Option<Failure>,
     /// The new state. Omit it to keep the state.
     #[serde(default, deserialize_with = "Value::present")]
@@ -30,11 +32,16 @@ pub(super) struct TurnResult {
     /// The version of `state`. Required with `state` if the type or the stored state has a version.
     state_version: Option<u32>,
     /// All tags after the turn. Omit it to keep them.
+    #[serde(default, deserialize_with = "empty::object")]
     tags: Metadata,
+    #[serde(default, deserialize_with = "empty::list")]
     tells: Option<Vec<Tell>>,
+    #[serde(default, deserialize_with = "empty::list")]
     broadcasts: Option<Vec<Broadcast>>,
+    #[serde(default, deserialize_with = "empty::list")]
     timers: Option<Vec<Timer>>,
     /// The entries to append to the actor's log.
+    #[serde(default, deserialize_with = "empty::list")]
     log: Option<Vec<Value>>,
     /// The action that receives `reply` as its argument, and replies to the caller.
     pipe: Option<NextCall>,
@@ -58,6 +65,7 @@ struct Tell {
     argument: Option<Value>,
     delay_ms: Option<u64>,
     due_at_ms: Option<i64>,
+    #[serde(default, deserialize_with = "empty::object")]
     metadata: Metadata,
 }
 
@@ -68,6 +76,7 @@ struct Broadcast {
     channel: String,
     #[serde(default, deserialize_with = "Value::present")]
     message: Option<Value>,
+    #[serde(default, deserialize_with = "empty::object")]
     metadata: Metadata,
 }
 
@@ -83,6 +92,7 @@ struct Timer {
     argument: Option<Value>,
     delay_ms: Option<u64>,
     due_at_ms: Option<i64>,
+    #[serde(default, deserialize_with = "empty::object")]
     metadata: Metadata,
 }
 

@@ -1,6 +1,8 @@
 //! Users' JSON values. They pass through the proxy as text, so that numbers keep all their digits.
 
-use callboard_proto::{json::Json, types::v1::Payload};
+use std::iter;
+
+use callboard_proto::types::v1::Payload;
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::value::RawValue;
 
@@ -32,12 +34,37 @@ impl Value {
         self.0.get()
     }
 
-    /// Returns true if the values differ only in white space, escapes or the order of fields.
+    /// Returns true if the values differ only in white space or escapes. The order of fields is part of a value,
+    /// because an object may stand for an ordered map. So are the digits of a number, which may be a decimal.
     pub(super) fn equals(&self, other: &Self) -> bool {
-        let canonical = |value: &Self| Json::parse(value.text()).ok().map(|json| json.to_string());
-        self.text() == other.text()
-            || canonical(self).is_some_and(|own| Some(own) == canonical(other))
+        if self.text() == other.text() {
+            return true;
+        }
+        let mut others = tokens(other.text());
+        tokens(self.text()).all(|own| others.next().is_some_and(|other| is_same_token(own, other)))
+            && others.next().is_none()
     }
+}
+
+/// Splits valid JSON into its quoted strings and its other characters, without the white space between them.
+fn tokens(text: &str) -> impl Iterator<Item = &[u8]> {
+    let mut rest = text.as_bytes();
+    iter::from_fn(move || {
+        rest = rest.trim_ascii_start();
+        let mut length = 1;
+        if *rest.first()? == b'"' {
+            while *rest.get(length)? != b'"' {
+                length += if rest[length] == b'\\' { 2 } else { 1 };
+            }
+            length += 1;
+        }
+        rest.split_off(..length)
+    })
+}
+
+fn is_same_token(first: &[u8], second: &[u8]) -> bool {
+    let unescaped = |token| serde_json::from_slice::<String>(token).ok();
+    first == second || unescaped(first).is_some_and(|text| Some(text) == unescaped(second))
 }
 
 impl From<Value> for Payload {

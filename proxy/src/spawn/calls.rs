@@ -134,13 +134,16 @@ impl Calls<'_> {
     }
 
     /// Restores an actor unless it is in memory. Spawn applies a revision only at activation, and its SDKs repeat the
-    /// request for every reference to the actor.
+    /// request for every reference to the actor. As in Spawn, an unknown revision leaves the actor as it is.
     async fn restore(&self, actor: &ActorId, revision: u64) -> Result<(), CallError> {
         let request = GetActorRequest { actor: Some(actor.clone()), ..GetActorRequest::default() };
         let get =
             |channel, request| async { ActorsServiceClient::new(channel).get_actor(request).await };
-        if self.client.rpc(request, get).await?.actor.is_some_and(|actor| actor.active) {
-            return Ok(());
+        match self.client.rpc(request, get).await {
+            Ok(found) if found.actor.as_ref().is_some_and(|actor| actor.active) => return Ok(()),
+            // A deleted actor may still have revisions.
+            Err(error) if error.reason() != "UNKNOWN_ACTOR" => return Err(error.into()),
+            _ => {}
         }
         let request =
             RestoreActorRequest { actor: Some(actor.clone()), at: Some(At::Revision(revision)) };
@@ -148,7 +151,17 @@ impl Calls<'_> {
             ActorsServiceClient::new(channel).restore_actor(request).await
         };
         let options = raw::RpcOptions { at_most_once: true, timeout: None };
-        Ok(self.client.rpc_with(options, request, restore).await.map(drop)?)
+        match self.client.rpc_with(options, request, restore).await {
+            Err(error) if error.reason() == "UNKNOWN_REVISION" => {
+                tracing::warn!(
+                    actor = format!("{}/{}", actor.r#type, actor.key),
+                    revision,
+                    "the requested revision is not kept; the actor starts from its latest state"
+                );
+                Ok(())
+            }
+            restored => Ok(restored.map(drop)?),
+        }
     }
 
     async fn activate(&self, actor: &ActorId) -> Result<(), CallError> {
@@ -225,12 +238,26 @@ pub(super) fn is_reserved(name: &str) -> bool {
     name.starts_with("callboard-")
 }
 
-/// Restates the error for an unknown type in Spawn's terms.
+/// Restates the error for an unknown type in Spawn's terms. The type may be one that `actor` passed the call to.
 fn not_found(mut error: CallError, actor: &ActorId) -> CallError {
-    if is_unknown(&error) {
+    if !is_unknown(&error) {
+        return error;
+    }
+    // The node names the unknown type only in its message.
+    let names = |what: &str, name: &str| error.message.contains(&format!("{what} {name:?}"));
+    let is_about_actor = names("system", &actor.system)
+        && (error.reason == "UNKNOWN_SYSTEM" || names("type", &actor.r#type));
+    if is_about_actor {
         error.message = format!(
             "no actor {:?} is registered or spawned in the system {:?}",
             actor.r#type, actor.system
+        );
+    } else {
+        // ACTOR_NOT_FOUND would tell the application that its call has not run.
+        error.from_actor = true;
+        error.message = format!(
+            "the action has run, but it pipes to, forwards to or calls an actor that is not registered or spawned: {}",
+            error.message
         );
     }
     error
