@@ -3,6 +3,7 @@ import type { Call, CallTo, Ctx, ReadCtx, TurnFacts } from "@callboard/sdk";
 import { ActorError, Code, defineActor, isCallboardError, jsonAction, serve, to } from "@callboard/sdk";
 
 import { Moved } from "./moved.js";
+import { second } from "./second.js";
 import { streams } from "./streams.js";
 import { typed } from "./typed.js";
 
@@ -199,7 +200,7 @@ function aborted(signal: AbortSignal): Promise<never> {
 }
 
 /** The types that an HTTP host can serve. */
-export const jsonActors = [conformance, pool, typed];
+export const jsonActors = [conformance, pool, typed, second];
 
 /** Runs the host until a signal stops it. */
 export async function runHost(): Promise<void> {

@@ -86,7 +86,7 @@ function bindWith(
   method: (method: string, name: string) => Method,
 ): Binding {
   checkSettings(def);
-  const state = stateFormat(def);
+  const state = stateFormat({ ...def, initial });
   const actions = new Map<string, BoundAction>();
   for (const [name, action] of Object.entries(def.actions)) {
     actions.set(action.name, { def: action, settings: settingsOf(def, name), run: method(name, action.name) });

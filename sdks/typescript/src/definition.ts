@@ -145,6 +145,11 @@ export interface ActorSettings<Names extends string = string> extends Declaratio
    * must be between 10 minutes (the default) and 7 days.
    */
   readonly outcomes?: Duration;
+  /**
+   * If true, a top-level field that a stored JSON state lacks gets its value from the initial state, so that stored
+   * actors behave like new ones. A turn may then not delete such a field.
+   */
+  readonly fillMissing?: boolean;
   /** The version of the state's format. Increase it when older states need to go through `migrate`. */
   readonly stateVersion?: number;
   /**

@@ -172,7 +172,8 @@ export function errorToWire(thrown: unknown, fromActor = true): CallError {
       retryAfterMs: thrown.fromActor ? thrown.retryAfterMs : 0,
       fromActor,
       crashed: fromActor && isCrash(thrown),
-      metadata: { ...thrown.metadata },
+      // JavaScript callers can pass any value, and a value that is not a string must not hide the error.
+      metadata: Object.fromEntries(Object.entries(thrown.metadata).map(([name, value]) => [name, String(value)])),
       details: [...thrown.details],
     });
   }

@@ -32,8 +32,10 @@ export function checkState(read: ReadState, binding: Binding): void {
   }
 }
 
-function unreadInJson({ form, value }: ReadState, binding: Binding): string[] {
+function unreadInJson({ form, value, filled = [] }: ReadState, binding: Binding): string[] {
   const stored = readJson(form as string);
+  // A filled field may be the new name of a stored field.
+  filled.forEach((name) => delete (stored as Record<string, unknown>)[name]);
   const { schemas, codec } = binding.def.settings ?? {};
   const declaresFields = schemas?.state !== undefined || (codec !== undefined && "~standard" in codec);
   const initial = declaresFields ? undefined : jsonOf(binding.initial, binding);

@@ -1,33 +1,18 @@
 /** Encodes and decodes actor state, including state versions, migrations and fields that another code version wrote. */
-import type { DescMessage, Message } from "@bufbuild/protobuf";
-import { clone, create, fromBinary, isMessage, toBinary, toJson } from "@bufbuild/protobuf";
+import type { DescMessage } from "@bufbuild/protobuf";
+import { clone, create, isMessage } from "@bufbuild/protobuf";
 
-import type { Codec, ValueCodec } from "./codec.js";
-import {
-  decodeLoosely,
-  encodeBy,
-  isNoValue,
-  JSON_TYPE,
-  jsonCodec,
-  jsonText,
-  mediaType,
-  messageBytes,
-  payload,
-  PROTOBUF_TYPE,
-  protobufCodec,
-} from "./codec.js";
+import type { Codec } from "./codec.js";
+import { decodeLoosely, isNoValue, JSON_TYPE, jsonCodec, mediaType, messageBytes, payload, PROTOBUF_TYPE, protobufCodec } from "./codec.js";
 import { stateUnreadable } from "./errors.js";
 import type { ActorDef, ActorSettings } from "./definition.js";
 import type { Payload } from "./gen/callboard/type/v1/type_pb.js";
-import { carryUnknown } from "./json/unknown-fields.js";
 import type { IdentityTree } from "./json/identity-tree.js";
-import { partsOf } from "./json/identity-tree.js";
 import { copyPlain } from "./json/plain.js";
-import { readJson } from "./json/read.js";
-import { writeJson } from "./json/write.js";
 import { ProtoCompatibility } from "./proto-compatibility.js";
 import { stateCodec } from "./schema.js";
-import { carryUnknownFields } from "./unknown-fields.js";
+import type { Encoding } from "./state-encodings.js";
+import { JsonEncoding, ProtobufEncoding } from "./state-encodings.js";
 
 /** A decoded state. `Encoding` is its encoded representation: JSON text or protobuf bytes. */
 export interface ReadState<Encoding = unknown> {
@@ -40,6 +25,8 @@ export interface ReadState<Encoding = unknown> {
    * codec.
    */
   readonly parts?: IdentityTree | undefined;
+  /** The fields that the stored state lacked, and that `fillMissing` has added. */
+  readonly filled?: readonly string[] | undefined;
 }
 
 /** An encoded state, ready to commit. */
@@ -70,38 +57,16 @@ export interface StateFormat {
   show(value: unknown): unknown;
 }
 
-/** An encoding of states: text for JSON, or bytes for protobuf. */
-interface Encoding<Written> {
-  readonly contentType: string;
-  readonly typeUrl: string;
-  /** The protobuf message type; undefined for JSON. */
-  readonly schema?: DescMessage;
-  /** Returns the encoded state in a payload. Throws if the payload has another type. */
-  open(stored: Payload): Written;
-  read(written: Written): unknown;
-  /** Encodes a value. Returns undefined for "no value". */
-  write(value: unknown): Written | undefined;
-  /** Encodes the result of `migrate`, which has not passed through the codec. */
-  writeMigrated(made: unknown): Written | undefined;
-  /** Returns the object identities that `carry` needs, if any. */
-  partsOf?(value: unknown): IdentityTree | undefined;
-  /** Adds the stored state's unknown fields to the new state. Also returns the paths at which such fields were lost. */
-  carry(now: Written, before: ReadState<Written>, value: unknown): { readonly written: Written; readonly lost?: readonly string[] };
-  bytes(written: Written): Uint8Array;
-  /** Converts an encoded state to plain JSON. */
-  show(written: Written): unknown;
-}
-
 /**
  * Returns the format of a type's states.
  *
  * @param unversioned The version to assume if the type sets no `stateVersion`.
  */
-export function stateFormat(def: Pick<ActorDef, "state" | "settings">, unversioned = 0): StateFormat {
+export function stateFormat(def: Pick<ActorDef, "state" | "settings"> & { readonly initial?: () => unknown }, unversioned = 0): StateFormat {
   const settings = def.settings ?? {};
   const codec = settings.schemas?.state === undefined ? settings.codec : stateCodec(settings.schemas.state);
   return def.state === undefined
-    ? new VersionedFormat(new JsonEncoding(codec), settings, unversioned)
+    ? new VersionedFormat(new JsonEncoding(codec, settings.fillMissing === true ? def.initial : undefined), settings, unversioned)
     : new VersionedFormat(new ProtobufEncoding(def.state), settings, unversioned);
 }
 
@@ -187,9 +152,11 @@ class VersionedFormat<Written extends string | Uint8Array> implements StateForma
     if (version > this.#version) {
       throw new Error(`it has version ${version}, but this code supports only states up to version ${this.#version}`);
     }
-    const form = version < this.#version ? this.#migrated(stored, version) : this.#form.open(stored);
+    const current = version < this.#version ? this.#migrated(stored, version) : this.#form.open(stored);
+    const filled = this.#form.fill?.(current);
+    const form = filled?.text ?? current;
     const value = this.#form.read(form);
-    return { value, form, parts: this.#form.partsOf?.(value) };
+    return { value, form, parts: this.#form.partsOf?.(value), filled: filled?.names };
   }
 
   write(value: unknown, before: ReadState<Written> | undefined): WrittenState | undefined {
@@ -197,17 +164,13 @@ class VersionedFormat<Written extends string | Uint8Array> implements StateForma
     if (now === undefined) {
       return before === undefined ? undefined : { payload: undefined };
     }
+    // Filled fields are stored even without a change, because `initial` may return other values the next time.
+    if (before !== undefined && before.filled === undefined && this.#isUnchanged(now, before.form)) {
+      return undefined;
+    }
+    this.#form.requireFilled?.(now);
     if (before === undefined) {
       return { payload: this.#payload(now) };
-    }
-    if (isSame(now, before.form)) {
-      return undefined;
-    }
-    // Compare with the re-encoded old state too: another SDK may format the same state differently, for example with
-    // spaces.
-    const known = this.#form.write(this.#form.read(before.form));
-    if (isSame(now, known)) {
-      return undefined;
     }
     const { written, lost = [] } = this.#form.carry(now, before, value);
     return { payload: this.#payload(written), ...(lost.length > 0 && { lost }) };
@@ -220,6 +183,12 @@ class VersionedFormat<Written extends string | Uint8Array> implements StateForma
     } catch {
       return undefined;
     }
+  }
+
+  #isUnchanged(now: Written, before: Written): boolean {
+    // Compare with the re-encoded old state too: another SDK may format the same state differently, for example with
+    // spaces.
+    return isSame(now, before) || isSame(now, this.#form.write(this.#form.read(before)));
   }
 
   #migrated(stored: Payload, version: number): Written {
@@ -281,95 +250,4 @@ function versionOf({ contentType }: Payload): number {
 /** Returns the input of `migrate`: the stored JSON, a message of the current type, or otherwise the raw bytes. */
 function rawOf<Written>(stored: Payload, form: Encoding<Written>): unknown {
   return form.typeUrl !== "" && stored.typeUrl === form.typeUrl ? form.read(form.open(stored)) : decodeLoosely(stored);
-}
-
-class JsonEncoding implements Encoding<string> {
-  readonly contentType = JSON_TYPE;
-  readonly typeUrl = "";
-  readonly #own: ValueCodec<unknown> | undefined;
-
-  constructor(own: ValueCodec<unknown> | undefined) {
-    this.#own = own;
-  }
-
-  open(stored: Payload): string {
-    return jsonText(stored);
-  }
-
-  read(text: string): unknown {
-    const json = readJson(text);
-    return this.#own === undefined ? json : this.#own.decode(json);
-  }
-
-  write(value: unknown): string | undefined {
-    return this.#own === undefined ? writeJson(value, "state") : encodeBy(this.#own, value, "state");
-  }
-
-  writeMigrated(made: unknown): string | undefined {
-    return writeJson(made, "state");
-  }
-
-  partsOf(value: unknown): IdentityTree | undefined {
-    return this.#own === undefined ? undefined : partsOf(value);
-  }
-
-  carry(now: string, { form, parts }: ReadState<string>, value: unknown): { written: string; lost?: readonly string[] } {
-    if (this.#own === undefined) {
-      return { written: now };
-    }
-    const written = readJson(now);
-    const known = readJson(this.write(this.read(form)) ?? "null");
-    const lost = carryUnknown({ read: readJson(form), known, written, was: parts, is: value }, "state");
-    return { written: writeJson(written, "state") as string, lost };
-  }
-
-  bytes(text: string): Uint8Array {
-    return Buffer.from(text);
-  }
-
-  show(text: string): unknown {
-    return JSON.parse(text);
-  }
-}
-
-class ProtobufEncoding implements Encoding<Uint8Array> {
-  readonly contentType = PROTOBUF_TYPE;
-  readonly typeUrl: string;
-  readonly schema: DescMessage;
-
-  constructor(schema: DescMessage) {
-    this.typeUrl = schema.typeName;
-    this.schema = schema;
-  }
-
-  open(stored: Payload): Uint8Array {
-    return messageBytes(this.schema, stored);
-  }
-
-  read(bytes: Uint8Array): Message {
-    return fromBinary(this.schema, bytes);
-  }
-
-  write(value: unknown): Uint8Array {
-    return toBinary(this.schema, create(this.schema, value as never));
-  }
-
-  writeMigrated(made: unknown): Uint8Array {
-    // Pass bytes through: `create` would turn them into an empty message and lose the state.
-    return made instanceof Uint8Array ? made : this.write(made);
-  }
-
-  carry(now: Uint8Array, before: ReadState<Uint8Array>): { written: Uint8Array } {
-    const written = this.read(now);
-    carryUnknownFields(this.schema, this.read(before.form), written);
-    return { written: toBinary(this.schema, written) };
-  }
-
-  bytes(bytes: Uint8Array): Uint8Array {
-    return bytes;
-  }
-
-  show(bytes: Uint8Array): unknown {
-    return toJson(this.schema, this.read(bytes));
-  }
 }

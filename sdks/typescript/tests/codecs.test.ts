@@ -166,3 +166,60 @@ test("a channel can have a codec", () => {
   const news = defineChannel("news", codecs.object<{ at: Date }>({ at: codecs.date }));
   assert.deepEqual(news.message.decode(news.message.encode({ at: new Date(3) })), { at: new Date(3) });
 });
+
+test("a map with numeric keys keeps its order, and a turn that only reorders it is stored", async () => {
+  const recent = defineActor({
+    type: "Recent",
+    codec: codecs.list(codecs.map({ keys: codecs.number })),
+    initial: () => [new Map<number, unknown>(), new Map<number, unknown>()],
+    actions: {
+      use({ state: [, ids] }, id: number) {
+        ids?.delete(id);
+        ids?.set(id, { "quoted \"1\":": [{ 2: "}", 1: "," }] });
+      },
+    },
+  });
+  const kit = TestKit.of(recent, "r");
+  for (const id of [30, 2, 100, 30]) {
+    await kit.use(id);
+  }
+  assert.deepEqual([...(kit.state?.[1]?.keys() ?? [])], [2, 100, 30]);
+});
+
+test("an object keeps the order of its numeric keys until its keys change", () => {
+  const text = '[1,{"b":{"10":1,"x":[{"9":1,"8":9007199254740993}],"2":3}}]';
+  const value = exactJson.parse(text) as [number, { b: Record<string, unknown> }];
+  assert.equal(exactJson.stringify(value), text);
+  delete value[1].b["x"];
+  assert.equal(exactJson.stringify(value), '[1,{"b":{"2":3,"10":1}}]');
+});
+
+test("a timestamp keeps the digits that a Date cannot hold, until the Date changes", () => {
+  const date = codecs.date.decode("2026-12-18T10:30:00.754421917+01:00");
+  assert.equal(codecs.date.encode(date), "2026-12-18T09:30:00.754421917Z");
+  date.setUTCHours(11);
+  assert.equal(codecs.date.encode(date), "2026-12-18T11:30:00.754Z");
+});
+
+test("a value that JavaScript would silently convert is rejected", () => {
+  assert.throws(() => codecs.date.decode("2026-02-29T09:30:00Z"), /is not a valid timestamp/);
+  assert.equal(codecs.date.decode("2028-02-29T23:30:00-05:00").toISOString(), "2028-03-01T04:30:00.000Z");
+  for (const json of [null, true, " ", [], "9007199254740993", 9007199254740993n]) {
+    assert.throws(() => codecs.number.decode(json), /is not a number/);
+  }
+});
+
+test("fillMissing stores the added fields once, and refuses to lose one", async () => {
+  let made = 0;
+  const card = defineActor({
+    type: "Card",
+    initial: (): { owner: string; serial?: number } => ({ owner: "", serial: (made += 1) }),
+    fillMissing: true,
+    actions: { serial: (ctx) => ctx.state.serial, forget: (ctx) => void delete ctx.state.serial },
+  });
+  const kit = TestKit.of(card, "c", { stored: { state: { owner: "ada" } } });
+  const serial = await kit.serial();
+  assert.equal(typeof serial, "number");
+  await assert.rejects(kit.forget(), /state\.serial is missing.*set it to null/);
+  assert.deepEqual(kit.state, { owner: "ada", serial });
+});

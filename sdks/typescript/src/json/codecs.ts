@@ -2,6 +2,8 @@
 import type { ValueCodec } from "../codec.js";
 import { messageOf } from "../errors.js";
 import { ExactNumber } from "./exact-number.js";
+import { orderedKeys, setKeyOrder } from "./key-order.js";
+import { formatTimestamp, parseTimestamp } from "./timestamp.js";
 
 type JsonObject = Readonly<Record<string, unknown>>;
 
@@ -15,7 +17,7 @@ interface MapCodecs<K, V> {
 
 /**
  * Encodes a `Map` as an object: `codecs.map({ keys: codecs.number, values: codecs.date })`. Keys that are not strings
- * need a codec. After decoding, integer keys come first, in ascending order.
+ * need a codec. The map keeps its order.
  */
 function mapCodec<K extends string = string, V = unknown>(how?: MapCodecs<K, V>): ValueCodec<Map<K, V>>;
 function mapCodec<K, V = unknown>(how: MapCodecs<K, V> & { readonly keys: ValueCodec<K> }): ValueCodec<Map<K, V>>;
@@ -31,38 +33,43 @@ function mapCodec<K, V>({ keys, values }: MapCodecs<K, V> = {}): ValueCodec<Map<
       if (members.size < map.size) {
         throw new TypeError("Two keys of the map encode to the same string.");
       }
-      return Object.fromEntries(members);
+      const object = Object.fromEntries(members);
+      setKeyOrder(object, [...members.keys()]);
+      return object;
     },
-    decode: (json) =>
-      new Map(
-        Object.entries(objectOf(json)).map(([key, value]) =>
+    decode(json) {
+      const object = objectOf(json);
+      return new Map(
+        orderedKeys(object).map((key) =>
           withPath(`.${key}`, () => [
             (keys === undefined ? key : keys.decode(key)) as K,
-            (values === undefined ? value : values.decode(value)) as V,
+            (values === undefined ? object[key] : values.decode(object[key])) as V,
           ]),
         ),
-      ),
+      );
+    },
   };
 }
 
 /** Ready-made codecs, for `codec`, `perAction` and `defineChannel`. */
 export const codecs = {
-  /** Encodes a `Date` as an ISO 8601 string, such as `"2026-12-18T09:30:00.123Z"`. */
+  /**
+   * Encodes a `Date` as an ISO 8601 string, such as `"2026-12-18T09:30:00.123Z"`. A decoded `Date` is encoded again with
+   * any digits beyond milliseconds.
+   */
   date: {
     encode(date: Date): string {
       if (typeof (date as Partial<Date> | null | undefined)?.toISOString !== "function") {
         return invalid(date, "a Date");
       }
-      return Number.isNaN(date.valueOf()) ? invalid(date, "a valid timestamp") : date.toISOString();
+      return Number.isNaN(date.valueOf()) ? invalid(date, "a valid timestamp") : formatTimestamp(date);
     },
     decode(json: unknown): Date {
-      const date = new Date(typeof json === "string" ? json : Number.NaN);
-      if (Number.isNaN(date.getTime())) {
-        return invalid(json, "a valid timestamp");
+      const date = typeof json === "string" ? parseTimestamp(json) : "invalid";
+      if (date === "no time zone") {
+        return invalid(json, 'a valid timestamp: it has no time zone; append "Z" or an offset such as "+01:00"');
       }
-      return ZONED.test(json as string)
-        ? date
-        : invalid(json, 'a valid timestamp: it has no time zone; append "Z" or an offset such as "+01:00"');
+      return date === "invalid" ? invalid(json, "a valid timestamp") : date;
     },
   },
   /** Encodes a `Uint8Array` as base64. */
@@ -93,8 +100,12 @@ export const codecs = {
   number: {
     encode: (value: number) => value,
     decode(json: unknown): number {
-      const value = Number(json === "" ? Number.NaN : json);
-      return Number.isFinite(value) ? value : invalid(json, "a number");
+      const text = typeof json === "object" && !(json instanceof ExactNumber) ? "" : String(json).trim();
+      const value = text === "" ? Number.NaN : Number(text);
+      if (/^-?\d+$/.test(text) && String(value) !== text && !Number.isSafeInteger(value)) {
+        return invalid(json, "a number that JavaScript can hold exactly: use codecs.bigint");
+      }
+      return Number.isFinite(value) ? (typeof json === "number" ? json : value) : invalid(json, "a number");
     },
   },
   /** Encodes an array whose elements need a codec. */
@@ -156,10 +167,6 @@ function keyText(key: unknown, hasCodec: boolean): string {
     : invalid(key, "a string, and other map keys need a codec: use codecs.map({ keys: codecs.number })");
 }
 
-/**
- * Matches timestamps that do not depend on the local time zone: a date alone (UTC in ISO 8601), or a time with a zone.
- */
-const ZONED = /^\d{4}(?:-\d{2}){0,2}$|:\d{2}.*(?:Z|UTC?|GMT|[ECMP][SD]T|[+-]\d{2}(?::?\d{2})?$)/i;
 const BASE64 = /^[\w+/-]*={0,2}$/;
 
 function invalid(json: unknown, what: string): never {

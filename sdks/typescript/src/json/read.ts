@@ -5,6 +5,7 @@
 import { randomUUID } from "node:crypto";
 
 import { ExactNumber } from "./exact-number.js";
+import { recordKeyOrders } from "./key-order.js";
 
 /**
  * Matches a number with 16 or more digits, or with a three-digit exponent. Most JSON has no such number and takes the
@@ -21,6 +22,12 @@ const TOKEN = /"[^"\\]*(?:\\.[^"\\]*)*"|-?\d+(?:\.\d+)?(?:[eE][+-]?\d+)?/gs;
  * @throws SyntaxError if the text is not valid JSON.
  */
 export function readJson(text: string): unknown {
+  const value = parseExactly(text);
+  recordKeyOrders(text, value);
+  return value;
+}
+
+function parseExactly(text: string): unknown {
   if (!MAYBE_INEXACT.test(text)) {
     return JSON.parse(text) as unknown;
   }

@@ -3,6 +3,7 @@
  * suggested alternative. sdks/JSON.md specifies the encoding that all SDKs share.
  */
 import { ExactNumber } from "./exact-number.js";
+import { orderedKeys, recordedKeyOrder } from "./key-order.js";
 import { isPlain } from "./plain.js";
 
 /** How deep objects and arrays may be nested. */
@@ -98,7 +99,9 @@ class JsonValidator {
       if (!isPlain(value)) {
         this.#refuse(...describe(value));
       }
-      for (const key of Object.keys(value)) {
+      const keys = Object.keys(value);
+      this.native &&= recordedKeyOrder(value, keys) === undefined;
+      for (const key of keys) {
         const member = (value as Record<string, unknown>)[key];
         if (member !== undefined) {
           this.#path.push(key);
@@ -179,8 +182,9 @@ function render(value: unknown): string {
     return `[${value.map(render).join(",")}]`;
   }
   if (typeof value === "object" && value !== null) {
-    const members = Object.entries(value).filter(([, member]) => member !== undefined);
-    return `{${members.map(([key, member]) => `${JSON.stringify(key)}:${render(member)}`).join(",")}}`;
+    const fields = value as Record<string, unknown>;
+    const keys = orderedKeys(value).filter((key) => fields[key] !== undefined);
+    return `{${keys.map((key) => `${JSON.stringify(key)}:${render(fields[key])}`).join(",")}}`;
   }
   return JSON.stringify(value);
 }

@@ -49,7 +49,7 @@ export function withMissingFields(error: unknown, read: ReadState | undefined, b
 }
 
 /** The advice for a missing field. */
-export const ADVICE = "initial() only applies to new actors, so make the field optional or add it in migrate";
+export const ADVICE = "initial() only applies to new actors, so set fillMissing: true, make the field optional, or add it in migrate";
 
 function isObject(value: unknown): value is object {
   return typeof value === "object" && value !== null && !Array.isArray(value);

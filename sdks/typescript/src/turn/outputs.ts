@@ -138,7 +138,7 @@ export class TurnOutputs {
       target: checkedAddress(call.target),
       action: call.action,
       payload: call.action.input.encode(call.argument) as Payload | undefined,
-      delayMs: delay === undefined ? 0 : toMillis(delay),
+      delayMs: delay === undefined ? 0 : delayMillis(delay),
       dueAtMs: at === undefined ? 0 : unixMillis(at),
       metadata: withTrace(options.metadata, this.#trace()),
     };
@@ -184,6 +184,15 @@ function checkLogLimit(what: string, size: number, limit: number): void {
     const metadata = { limit: String(limit), size: String(size) };
     throw new CallboardError(Code.INVALID_ARGUMENT, "PAYLOAD_TOO_LARGE", message, { metadata });
   }
+}
+
+/** The node checks its own limit, but a larger number could not even be sent to it. */
+function delayMillis(delay: Duration): number {
+  const millis = toMillis(delay);
+  if (!Number.isSafeInteger(millis)) {
+    throw new RangeError(`The delay ${delay} is too long. For "never", make no call.`);
+  }
+  return millis;
 }
 
 /** A date as Unix milliseconds. @internal */
