@@ -11,6 +11,7 @@ from datetime import datetime, timedelta, timezone
 from typing import Any
 
 from moved import ConformanceMoved
+from second import ConformanceSecond
 from streams import ConformanceStream
 from typed import ConformanceTyped
 
@@ -217,6 +218,7 @@ class ConformancePool(JsonActor[dict[str, Any]], pooled=Pooled(1, 4)):
 
 if __name__ == "__main__":
     logging.basicConfig(level=logging.INFO)
-    actors = (Conformance, ConformancePool, ConformanceTyped, ConformanceMoved, ConformanceStream)
+    typed = (ConformanceTyped, ConformanceMoved, ConformanceSecond)
+    actors = (Conformance, ConformancePool, ConformanceStream, *typed)
     sidecar = os.environ.get("CALLBOARD_CONFORMANCE_MODE") == "sidecar"
     run(serve(*actors, mode="sidecar" if sidecar else "cluster"))

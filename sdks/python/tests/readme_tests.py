@@ -18,7 +18,7 @@ from callboard import ActorError, Code
 from callboard.protocol.callboard.gateway.v1.gateway_pb2 import InvokeRequest, InvokeResponse
 from callboard.testing import TestKit
 from fake_node import FakeNode
-from real_node import TIMEOUT, real_node
+from real_node import TIMEOUT, binary, real_node
 
 README = Path(__file__).parents[1] / "README.md"
 MARKED = re.compile(r"<!-- test: (\S+) -->\n```python\n(.*?)```", re.DOTALL)
@@ -32,6 +32,7 @@ def programs(tmp_path: Path) -> Path:
         "greeter.py",
         "caller.py",
         "test_greeter.py",
+        "test_on_a_node.py",
         "invoices.py",
         "jobs.py",
         "lots.py",
@@ -46,10 +47,11 @@ def programs(tmp_path: Path) -> Path:
     return tmp_path
 
 
-def the_test_of_the_readme_passes(programs: Path) -> None:
-    command = [sys.executable, "-m", "pytest", "-q", "test_greeter.py"]
+def the_tests_of_the_readme_pass(programs: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("CALLBOARD", str(binary()))
+    command = [sys.executable, "-m", "pytest", "-q", "test_greeter.py", "test_on_a_node.py"]
     done = subprocess.run(command, cwd=programs, capture_output=True, text=True, check=False)
-    assert done.returncode == 0 and "1 passed" in done.stdout, done.stdout
+    assert done.returncode == 0 and "3 passed" in done.stdout, done.stdout
 
 
 def all_programs_of_the_readme_pass_mypy(programs: Path) -> None:

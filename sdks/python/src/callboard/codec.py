@@ -104,11 +104,13 @@ class JsonCodec(Generic[T]):
         self._read = self._converter.read
 
     def encode(self, value: T) -> bytes:
-        data = jsonvalue.dumps(value, secrets=True)
+        return self._with_checked_unions(value, jsonvalue.dumps(value, secrets=True))
+
+    def _with_checked_unions(self, value: T, data: bytes) -> bytes:
         if self._records_in_unions:
             try:
                 back = self._read(jsonvalue.loads(data))
-            except Exception:  # Let the host reject the value with the usual error.
+            except Exception:  # Let the receiver reject the value with the usual error.
                 return data
             unionchecks.check(value, back, self._records_in_unions)
         return data
@@ -143,7 +145,7 @@ class ReplyCodec(JsonCodec[T]):
     """The JSON codec for an action's reply, based on its return annotation."""
 
     def encode(self, value: T) -> bytes:
-        return jsonvalue.dumps_reply(value, self.value_type)
+        return self._with_checked_unions(value, jsonvalue.dumps_reply(value, self.value_type))
 
 
 def fill_payload(payload: Payload, codec: Codec[T], value: T) -> None:

@@ -136,7 +136,7 @@ class CallError(Exception):
         error.from_actor = self.from_actor
         error.crashed = self.crashed
         for key, value in self.metadata.items():
-            error.metadata[key] = value
+            error.metadata[str(key)] = str(value)  # a number must not hide the error
         for item in self.details:
             if isinstance(item, any_pb2.Any):
                 error.details.add().CopyFrom(item)

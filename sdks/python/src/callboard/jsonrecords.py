@@ -108,12 +108,38 @@ def _reject_undeclared(value: Any, kind: type[Any], members: dict[str, Converter
     own = getattr(value, "__dict__", members)
     if len(own) <= len(members):
         return
-    for name in own:
-        if name not in members and not name.startswith("_") and not hasattr(kind, name):
-            raise UnfitError(
-                f"{kind.__name__} has no field {name}, so its value would be lost; declare it, or "
-                "start its name with _ if it does not need to be stored"
-            ).within(f".{name}")
+    for name in _undeclared(value, members):
+        raise _lost(kind, name)
+
+
+def fields_to_send(value: Any) -> dict[str, Any]:
+    """Returns the fields of a dataclass in a reply, an argument, a message or a log entry. Rejects
+    any other attribute, unless the receiver's constructor would restore it.
+    """
+    fields = {one.name: getattr(value, one.name) for one in dataclasses.fields(value)}
+    for name in _undeclared(value, fields):
+        try:
+            restored = getattr(dataclasses.replace(value), name)
+        except Exception:
+            raise _lost(type(value), name) from None
+        if difference(getattr(value, name), restored) is not None:
+            raise _lost(type(value), name)
+    return fields
+
+
+def _undeclared(value: Any, fields: dict[str, Any]) -> list[str]:
+    return [
+        name
+        for name in getattr(value, "__dict__", ())
+        if name not in fields and not name.startswith("_") and not hasattr(type(value), name)
+    ]
+
+
+def _lost(kind: type[Any], name: str) -> UnfitError:
+    return UnfitError(
+        f"{kind.__name__} has no field {name}, so its value would be lost; declare it, or "
+        "start its name with _ if it does not need to be stored"
+    ).within(f".{name}")
 
 
 #: The placeholder that Pydantic writes for a secret.

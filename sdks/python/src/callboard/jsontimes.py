@@ -6,14 +6,35 @@ import re
 from datetime import datetime, time, timedelta, timezone
 
 _FRACTION = re.compile(r"\.(\d+)")
+_BEYOND_MICROSECONDS = re.compile(r"\.\d{6}(\d*[1-9])")
 _DURATION = re.compile(
-    r"([+-])?P(?:([+-]?\d+)D)?(?:T(?:([+-]?\d+)H)?(?:([+-]?\d+)M)?(?:([+-]?\d+)(?:\.(\d{1,9}))?S)?)?"
+    r"([+-])?P(?:([+-]?\d+)W)?(?:([+-]?\d+)D)?"
+    r"(?:T(?:([+-]?\d+)H)?(?:([+-]?\d+)M)?(?:([+-]?\d+)(?:\.(\d{1,9}))?S)?)?"
 )
 
 
+class _ZoneName(str):
+    """The name of a parsed datetime's time zone, which also holds the digits beyond microseconds.
+
+    A datetime has no room for them, and libraries such as sqlite3 reject subclasses of datetime.
+    Time zones compare equal regardless of their names.
+    """
+
+    #: The datetime to which the digits belong. One that is derived from it shares its time zone.
+    owner: datetime
+    digits: str
+
+
 def format_datetime(value: datetime) -> str:
-    """Formats a datetime as Java and JavaScript do: Z for UTC, and 0, 3 or 6 fraction digits."""
-    text = value.isoformat(timespec="auto" if value.microsecond % 1000 else _timespec(value))
+    """Formats a datetime as Java and JavaScript do: Z for UTC, and 0, 3 or 6 fraction digits. A
+    parsed datetime keeps any further digits.
+    """
+    name = value.tzname() if type(value.tzinfo) is timezone else None
+    if isinstance(name, _ZoneName) and name.owner == value:
+        whole, _, rest = value.isoformat(timespec="microseconds").partition(".")
+        text = f"{whole}.{rest[:6]}{name.digits}{rest[6:]}"
+    else:
+        text = value.isoformat(timespec="auto" if value.microsecond % 1000 else _timespec(value))
     return text[:-6] + "Z" if text.endswith("+00:00") else text
 
 
@@ -22,8 +43,16 @@ def _timespec(value: datetime) -> str:
 
 
 def parse_datetime(text: str) -> datetime:
-    """Parses a datetime. Digits beyond microseconds are dropped."""
-    return datetime.fromisoformat(_micros(text))
+    """Parses a datetime. Digits beyond microseconds are kept only if it has a time zone."""
+    value = datetime.fromisoformat(_micros(text))
+    extra = _BEYOND_MICROSECONDS.search(text)
+    offset = value.utcoffset()
+    if extra is None or offset is None:
+        return value
+    name = _ZoneName(value.tzname())
+    name.owner = value
+    name.digits = extra[1]
+    return value.replace(tzinfo=timezone(offset, name))
 
 
 def same_instant(one: object, other: object) -> bool:
@@ -71,12 +100,15 @@ def parse_duration(value: object) -> timedelta:
         return timedelta(seconds=value)
     found = _DURATION.fullmatch(value) if isinstance(value, str) else None
     if found is None or not any(found.groups()[1:]):
-        raise ValueError("use ISO 8601, such as PT1H30M")
-    sign, days, hours, minutes, seconds, fraction = found.groups()
+        raise ValueError("use ISO 8601 without years or months, such as PT1H30M")
+    sign, weeks, days, hours, minutes, seconds, fraction = found.groups()
+    if (fraction or "")[6:].strip("0"):
+        raise ValueError("a timedelta cannot hold nanoseconds; round the value, or declare a str")
     micros = int((fraction or "").ljust(6, "0")[:6])
     if seconds and seconds.startswith("-"):
         micros = -micros
     whole = timedelta(
+        weeks=int(weeks or 0),
         days=int(days or 0),
         hours=int(hours or 0),
         minutes=int(minutes or 0),

@@ -192,10 +192,8 @@ def _reply(value: Any, kind: Any) -> Any:
             pass  # does not match the annotation; try its parts individually
     if dataclasses.is_dataclass(value) and not isinstance(value, type):
         hints = typing.get_type_hints(type(value), include_extras=True)
-        names = [one.name for one in dataclasses.fields(value)]
-        return {
-            name: _within(f".{name}", _reply, getattr(value, name), hints[name]) for name in names
-        }
+        fields = jsonrecords.fields_to_send(value).items()
+        return {name: _within(f".{name}", _reply, item, hints[name]) for name, item in fields}
     if registered(value) is not None or hasattr(value, "model_dump"):
         return plain(value)
     if isinstance(value, Mapping) and all(type(name) is str for name in value):
@@ -219,8 +217,7 @@ def plain(value: Any, secrets: bool = False) -> Any:
         kind = next(one for one in _BY_TYPE if isinstance(value, one))
         return converter_for(kind).write(value)
     if dataclasses.is_dataclass(value) and not isinstance(value, type):
-        fields = {one.name: getattr(value, one.name) for one in dataclasses.fields(value)}
-        return _members(fields, secrets)
+        return _members(jsonrecords.fields_to_send(value), secrets)
     if hasattr(value, "model_dump") or hasattr(value, "__get_pydantic_core_schema__"):
         return _model(value, secrets)
     if isinstance(value, Mapping):

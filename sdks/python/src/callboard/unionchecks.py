@@ -1,4 +1,4 @@
-"""Detects dataclasses and models in an argument that would be decoded as the wrong class.
+"""Detects records in an argument or a reply that would be decoded as the wrong class.
 
 JSON has no class names. If `Book` and `Dvd` have the same fields, a `Dvd` that is passed as
 `Book | Dvd` is decoded as a `Book`.

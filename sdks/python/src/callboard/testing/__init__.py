@@ -1,12 +1,13 @@
-"""An in-process test kit that runs actors without a node.
+"""Test kits. `TestNode` runs actors on a real node, and `TestKit` runs them without a node.
 
-Turns run through the same code as on a host, and every state, argument and reply is encoded and
-decoded. Time advances only when the test advances it.
+In `TestKit`, turns run through the same code as on a host, and every state, argument and reply is
+encoded and decoded. Time advances only when the test advances it.
 """
 
 from .clock import START, VirtualClock
 from .kit import TestKit
 from .model import Broadcast, Effect, Fault, NextCall, PendingTimer
+from .node import TestNode
 from .replay import Difference, Played
 
 __all__ = [
@@ -19,5 +20,6 @@ __all__ = [
     "PendingTimer",
     "Played",
     "TestKit",
+    "TestNode",
     "VirtualClock",
 ]

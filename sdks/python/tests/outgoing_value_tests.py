@@ -1,0 +1,86 @@
+"""Replies, arguments, messages and log entries are checked like states."""
+
+from __future__ import annotations
+
+import copy
+import math
+import pickle
+from collections.abc import Callable
+from dataclasses import dataclass
+from datetime import datetime, timedelta, timezone
+from typing import Any
+
+import pytest
+from pydantic import BaseModel
+
+from callboard.codec import JsonCodec, ReplyCodec, any_payload, message_payload
+from callboard.jsontimes import format_datetime, parse_datetime
+
+
+@dataclass
+class Book:
+    title: str
+
+
+@dataclass
+class Dvd:
+    title: str
+
+
+@dataclass
+class Slug:
+    title: str
+
+    def __post_init__(self) -> None:
+        self.slug = self.title.lower()
+
+
+class Reading(BaseModel):
+    value: float
+
+
+#: The encoders of an argument, a reply with and without a type, a log entry and a channel message.
+ENCODERS: list[Callable[[Any], Any]] = [
+    JsonCodec[Any]().encode,
+    ReplyCodec[Any](list[Book]).encode,
+    ReplyCodec[Any]().encode,
+    any_payload,
+    message_payload,
+]
+
+
+@pytest.mark.parametrize("encode", ENCODERS)
+def an_attribute_that_would_be_lost_is_refused_with_its_path(encode: Callable[[Any], Any]) -> None:
+    book: Any = Book("Emma")
+    book.price = 5
+    with pytest.raises(TypeError, match=r"\[0\]\.price.*Book has no field price"):
+        encode([book])
+
+
+@pytest.mark.parametrize("encode", ENCODERS)
+def an_attribute_that_the_constructor_restores_is_accepted(encode: Callable[[Any], Any]) -> None:
+    written = encode([Slug("Emma")])
+    assert getattr(written, "data", written) == b'[{"title":"Emma"}]'
+
+
+@pytest.mark.parametrize("encode", ENCODERS)
+def a_nan_in_a_model_is_refused(encode: Callable[[Any], Any]) -> None:
+    with pytest.raises(TypeError, match=r"\[0\]\.value"):
+        encode([Reading(value=math.nan)])
+
+
+def a_reply_that_would_arrive_as_another_record_of_its_union_is_refused() -> None:
+    codec = ReplyCodec[Any](Book | Dvd)
+    assert codec.encode(Book("Emma")) == b'{"title":"Emma"}'
+    with pytest.raises(TypeError, match="would arrive as Book"):
+        codec.encode(Dvd("Emma"))
+
+
+def a_timestamp_keeps_its_nanoseconds_until_it_is_changed() -> None:
+    text = "2026-12-18T09:30:00.000000917Z"
+    read = parse_datetime(text)
+    assert type(read) is datetime
+    assert (read.tzinfo, read.tzname()) == (timezone.utc, "UTC")
+    for same in (read, copy.deepcopy(read), pickle.loads(pickle.dumps(read))):
+        assert format_datetime(same) == text
+    assert format_datetime(read + timedelta(hours=1)) == "2026-12-18T10:30:00Z"
