@@ -85,7 +85,7 @@ final class HostProgram {
   static Host.Builder builder() {
     Host.Builder host =
         Host.builder().actor(conformance()).actor(pool()).actor(TypedActor.actor()).actor(MovedActor.actor());
-    host.actor(StreamActor.actor());
+    host.actor(StreamActor.actor()).actor(SecondActor.actor());
     if ("sidecar".equals(System.getenv("CALLBOARD_CONFORMANCE_MODE"))) {
       host.mode(HostMode.SIDECAR);
     }

@@ -2,6 +2,7 @@ package io.callboard.sdk;
 
 import com.google.protobuf.Descriptors.FileDescriptor;
 import io.callboard.sdk.internal.StreamingAdapter;
+import io.callboard.sdk.internal.json.JsonCodec;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.Collection;
@@ -264,10 +265,10 @@ public final class ActorDefinition<A, S> {
    */
   public static final class Builder<A, S> {
     private final String name;
-    private final Codec<S> state;
     private final Map<String, Binding<A, S, ?, ?>> bindings = new LinkedHashMap<>();
     private final List<String> repeated = new ArrayList<>();
     private final Map<String, String> comments = new LinkedHashMap<>();
+    private Codec<S> state;
     private Function<A, S> initial = actor -> null;
     private Kind kind = Kind.UNNAMED;
     private Durability durability = Durability.DURABLE;
@@ -295,6 +296,14 @@ public final class ActorDefinition<A, S> {
     public Builder<A, S> initial(Function<A, S> initial) {
       this.initial = initial;
       return this;
+    }
+
+    /** Fills missing fields from the initial state, whose function must not need an actor object. */
+    void fillMissing() {
+      if (!(state instanceof JsonCodec<S> json)) {
+        throw new IllegalStateException("actor type " + name + ": fillMissing needs a state with a JSON codec from Codecs");
+      }
+      state = json.fillingFrom(() -> initial.apply(null));
     }
 
     /**

@@ -133,6 +133,18 @@ public final class JsonActor<S> implements Actor<S> {
     }
 
     /**
+     * Gives the fields that a stored state lacks their values from the initial state, so that stored actors behave like
+     * new ones. Without this setting, such a field is null, 0 or false.
+     *
+     * @return this builder
+     * @throws IllegalStateException if the state is not JSON
+     */
+    public Builder<S> fillMissing() {
+      definition.fillMissing();
+      return this;
+    }
+
+    /**
      * Sets initialization code that runs each time an actor is activated, before any action.
      *
      * @param init the initialization code

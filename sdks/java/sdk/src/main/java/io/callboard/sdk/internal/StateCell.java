@@ -33,6 +33,8 @@ public final class StateCell<S> {
   private Payload baseline;
   private S value;
   private boolean decoded;
+  /** True if fields were added from the initial state. They must be stored, because it may differ the next time. */
+  private boolean hasUnsavedFields;
 
   /** A turn's new state, which was encoded and verified to be decodable. */
   private record NewState<S>(Payload currentBytes, Payload baseline, S value) {}
@@ -72,7 +74,9 @@ public final class StateCell<S> {
   void load() throws Exception {
     if (!decoded && exists()) {
       if (currentBytes == null) {
-        currentBytes = currentBytes();
+        Payload migrated = currentBytes();
+        currentBytes = codec instanceof JsonCodec<S> json ? json.fill(migrated) : migrated;
+        hasUnsavedFields = currentBytes != migrated;
       }
       value = codec.decode(currentBytes);
       decoded = true;
@@ -163,7 +167,8 @@ public final class StateCell<S> {
       }
       return null;
     }
-    if (exists() && !codec.mutable() && next.equals(value)) {
+    boolean isSaved = exists() && !hasUnsavedFields;
+    if (isSaved && !codec.mutable() && next.equals(value)) {
       return null;
     }
     Payload written;
@@ -172,11 +177,11 @@ public final class StateCell<S> {
     } catch (InvalidValueException refusal) {
       throw refusal.named("state");
     }
-    if (exists() && (written.equals(currentBytes) || written.equals(baseline()))) {
+    if (isSaved && (written.equals(currentBytes) || written.equals(baseline()))) {
       return null;
     }
     Payload full = exists() ? withUnknownFields(next, written) : written;
-    if (full.equals(currentBytes)) {
+    if (isSaved && full.equals(currentBytes)) {
       return null;
     }
     S back = readBack(next, codec instanceof JsonCodec<S> ? written : full);
@@ -231,6 +236,7 @@ public final class StateCell<S> {
   void commit(S next, Payload encoded) {
     if (encoded != null) {
       bytes = encoded;
+      hasUnsavedFields = false;
       currentBytes = newState.currentBytes();
       baseline = newState.baseline();
       value = newState.value();

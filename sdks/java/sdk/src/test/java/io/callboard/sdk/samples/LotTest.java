@@ -11,6 +11,7 @@ import io.callboard.sdk.CallException;
 import io.callboard.sdk.JsonActor;
 import io.callboard.sdk.testkit.TestCall;
 import io.callboard.sdk.testkit.TestKit;
+import io.callboard.sdk.testkit.TestNode;
 import java.time.Duration;
 import org.junit.jupiter.api.Test;
 
@@ -54,6 +55,16 @@ class LotTest {
     assertTrue(kit.state().open());
     kit.clock().advance(Duration.ofSeconds(1));
     assertFalse(kit.state().open());
+  }
+
+  @Test
+  void aLotClosesOnARealNode() {
+    try (TestNode node = TestNode.start(LOT)) {
+      node.client().call(ActorId.of("Lot", "vase"), BID, 10L);
+      assertTrue(node.state(LOT, "vase").open());
+      node.advance(Duration.ofSeconds(30));
+      assertFalse(node.state(LOT, "vase").open());
+    }
   }
 
   @Test

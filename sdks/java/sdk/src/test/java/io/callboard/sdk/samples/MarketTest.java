@@ -6,8 +6,6 @@ import io.callboard.sdk.Action;
 import io.callboard.sdk.ActorId;
 import io.callboard.sdk.Change;
 import io.callboard.sdk.Client;
-import io.callboard.sdk.Codecs;
-import io.callboard.sdk.Host;
 import io.callboard.sdk.JsonActor;
 import io.callboard.sdk.LogPage;
 import io.callboard.sdk.LogRange;
@@ -16,11 +14,10 @@ import io.callboard.sdk.Page;
 import io.callboard.sdk.Query;
 import io.callboard.sdk.Row;
 import io.callboard.sdk.Source;
-import io.callboard.sdk.StoredState;
 import io.callboard.sdk.support.RealNode;
+import io.callboard.sdk.testkit.TestNode;
 import java.util.List;
 import java.util.Map;
-import java.util.Optional;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
 
@@ -65,21 +62,26 @@ class MarketTest {
           .build();
 
   @Test
-  void theProjectionFollowsAnItemToAnotherSeller() throws Exception {
-    try (RealNode node = new RealNode(Host.builder().actor(ITEM).actor(STOCK_VALUE))) {
-      node.client.call(ActorId.of("Item", "vase"), OFFER, new Item("ann", 40));
-      node.client.call(ActorId.of("Item", "car"), OFFER, new Item("ann", 900));
-      awaitValue(node.client, "ann", 940);
-      node.client.call(ActorId.of("Item", "vase"), OFFER, new Item("bob", 50));
-      awaitValue(node.client, "ann", 900);
-      awaitValue(node.client, "bob", 50);
-      read(node.client);
+  void theProjectionFollowsAnItemToAnotherSeller() {
+    try (TestNode node = TestNode.start(ITEM, STOCK_VALUE)) {
+      node.client().call(ActorId.of("Item", "vase"), OFFER, new Item("ann", 40));
+      node.client().call(ActorId.of("Item", "car"), OFFER, new Item("ann", 900));
+      node.client().call(ActorId.of("Item", "vase"), OFFER, new Item("bob", 50));
+      node.settle();
+      assertEquals(900, node.state(STOCK_VALUE, "ann"));
+      assertEquals(50, node.state(STOCK_VALUE, "bob"));
+      assertEquals("vase", node.client().query(AFFORDABLE, new Budget(100)).rows().get(0).key());
     }
   }
 
-  private static void awaitValue(Client client, String seller, long value) throws InterruptedException {
-    ActorId actor = ActorId.of("StockValue", seller);
-    RealNode.until(() -> client.getState(actor, Codecs.json(Long.class)).map(StoredState::state), Optional.of(value)::equals);
+  @Test
+  void theQueryAndTheLogShowTheOffers() {
+    try (TestNode node = TestNode.start(ITEM)) {
+      node.client().call(ActorId.of("Item", "vase"), OFFER, new Item("ann", 40));
+      node.client().call(ActorId.of("Item", "car"), OFFER, new Item("ann", 900));
+      node.client().call(ActorId.of("Item", "vase"), OFFER, new Item("bob", 50));
+      read(node.client());
+    }
   }
 
   private static void read(Client client) {

@@ -12,9 +12,9 @@ import com.fasterxml.jackson.databind.ser.BeanSerializerModifier;
 import com.fasterxml.jackson.databind.ser.ContextualSerializer;
 import com.fasterxml.jackson.databind.type.MapType;
 import java.io.IOException;
-import java.util.LinkedHashMap;
 import java.util.Map;
 import java.util.SortedMap;
+import java.util.Spliterator;
 import java.util.TreeMap;
 
 /**
@@ -62,8 +62,13 @@ final class DeterministicMapSerializer extends JsonSerializer<Object> implements
     return maps.isEmpty(provider, value);
   }
 
+  /** Asks the keys, because wrappers such as {@code Collections.unmodifiableMap} hide the map's class. */
+  private static boolean isOrdered(Map<?, ?> map) {
+    return map instanceof SortedMap || map.keySet().spliterator().hasCharacteristics(Spliterator.ORDERED);
+  }
+
   private static Object ordered(Object value) {
-    if (!(value instanceof Map<?, ?> map) || map.size() < 2 || map instanceof LinkedHashMap || map instanceof SortedMap) {
+    if (!(value instanceof Map<?, ?> map) || map.size() < 2 || isOrdered(map)) {
       return value;
     }
     try {

@@ -66,6 +66,7 @@ public final class ExactJson {
         // Register the Jackson modules on the application's class path automatically.
         .findAndAddModules()
         .addModule(exact)
+        .addHandler(new WeekDurations())
         // Allow unknown fields, because another version of the code may have written the state. The
         // codec preserves them.
         .disable(DeserializationFeature.FAIL_ON_UNKNOWN_PROPERTIES)

@@ -20,6 +20,7 @@ import java.io.IOException;
 import java.io.UncheckedIOException;
 import java.util.Set;
 import java.util.TreeSet;
+import java.util.function.Supplier;
 
 /**
  * The JSON codec for one type. It refuses to encode a value that would not decode to an equal value.
@@ -36,6 +37,8 @@ public final class JsonCodec<T> implements Codec<T> {
   private final ObjectWriter writer;
   private final boolean nothing;
   private final boolean mutable;
+  /** Null unless this is the codec of a state whose missing fields are filled. */
+  private final MissingFields missingFields;
 
   /**
    * Creates the codec.
@@ -44,6 +47,11 @@ public final class JsonCodec<T> implements Codec<T> {
    * @param type the type of the values
    */
   public JsonCodec(ObjectMapper mapper, JavaType type) {
+    this(mapper, type, null);
+  }
+
+  private JsonCodec(ObjectMapper mapper, JavaType type, MissingFields missingFields) {
+    this.missingFields = missingFields;
     this.mapper = mapper;
     this.type = type;
     ObjectMapper reads = mapper == ExactJson.MAPPER ? mapper : UnknownFieldIntrospector.of(mapper);
@@ -67,6 +75,27 @@ public final class JsonCodec<T> implements Codec<T> {
     } catch (IOException e) {
       throw new IllegalArgumentException(type + " cannot be written as JSON: " + e.getMessage(), e);
     }
+  }
+
+  /**
+   * Returns a codec for a state, whose {@link #fill} takes values from the initial state.
+   *
+   * @param initial creates the initial state
+   * @return the codec
+   */
+  public JsonCodec<T> fillingFrom(Supplier<T> initial) {
+    return new JsonCodec<>(mapper, type, new MissingFields(mapper, type, () -> write(initial.get())));
+  }
+
+  /**
+   * Adds the fields that a stored state lacks, if the codec comes from {@link #fillingFrom}.
+   *
+   * @param stored a state without a version parameter
+   * @return the same object if no field was added
+   * @throws IOException if the state is not valid JSON
+   */
+  public Payload fill(Payload stored) throws IOException {
+    return missingFields == null || !stored.getContentType().equals(JSON) ? stored : missingFields.fill(stored);
   }
 
   /**
