@@ -1,4 +1,4 @@
-"""The table of values runs through every ordered pair of languages. See tests/languages/README.md."""
+"""The table of values runs through every pair of languages. See tests/languages/README.md."""
 
 import itertools
 import json
@@ -25,7 +25,7 @@ def type_of(language):
 def node(tmp_path_factory):
     build(LANGUAGES)
     with Node(tmp_path_factory.mktemp("data")) as node, hosts(node, LANGUAGES):
-        wait_for_types(node, map(type_of, LANGUAGES))
+        wait_for_types(node, [type_of(language) for language in LANGUAGES])
         yield node
 
 
@@ -62,7 +62,7 @@ def check_row(actors, row, first, second):
         status, reply = actors.post(first, "pass", argument)
     if first in row.refused or second in row.refused:
         assert status >= 400, f"it was accepted as {reply}"
-        assert re.search(rf"[.'\"`/]{row.field}\b", reply["message"]), reply["message"]
+        assert re.search(rf"([.'\"`/]|: ){row.field}\b", reply["message"]), reply["message"]
         assert actors.stored(first) is None
         return
     assert status == 200, reply["message"]

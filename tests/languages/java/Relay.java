@@ -42,7 +42,7 @@ public final class Relay {
           .build();
 
   public static void main(String[] args) throws Exception {
-    Host.builder().actor(ACTOR).start().awaitShutdown();
+    Host.builder().actor(ACTOR).actor(Values.ACTOR).start().awaitShutdown();
   }
 
   private Relay() {}

@@ -4,6 +4,7 @@ import asyncio
 from dataclasses import dataclass
 
 from callboard import Context, JsonActor, action, serve
+from values import ValuesPython
 
 
 @dataclass
@@ -34,4 +35,4 @@ class RelayPython(JsonActor[State]):
         ctx.state.told += argument["amount"]
 
 
-asyncio.run(serve(RelayPython))
+asyncio.run(serve(RelayPython, ValuesPython))

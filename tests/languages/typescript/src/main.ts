@@ -1,6 +1,8 @@
 // The TypeScript host of tests/proxy/languages_tests.py.
 import { defineActor, jsonAction, serve, to } from "@callboard/sdk";
 
+import { values } from "./values.js";
+
 interface Pass {
   amount: number;
   route: string[];
@@ -25,4 +27,4 @@ const relay = defineActor({
   },
 });
 
-await serve({ actors: [relay] });
+await serve({ actors: [relay, values] });
