@@ -4,7 +4,7 @@ defmodule Conformance do
   @spec main() :: :ok
   def main do
     {:ok, _apps} = Application.ensure_all_started(:callboard)
-    actors = [Conformance.Plain, Conformance.Pool, Conformance.Typed]
+    actors = [Conformance.Plain, Conformance.Pool, Conformance.Typed, Conformance.Second]
     {:ok, _pid} = Callboard.Endpoint.start_link(actors: actors)
     Process.sleep(:infinity)
   end

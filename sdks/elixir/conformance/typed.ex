@@ -47,8 +47,8 @@ defmodule Conformance.Typed do
     calls: [
       :edit,
       :usual,
-      :spoil,
       :leave,
+      spoil: [reply: :any],
       look: [read_only: true],
       meddle: [read_only: true],
       differ: [read_only: true, argument: Usual],

@@ -8,14 +8,15 @@ defmodule Callboard do
   Define actors with `Callboard.Actor`, and serve them with `Callboard.Endpoint`.
   """
 
-  alias Callboard.{Client, Context, Error, Gateway, Log, Query, Request, Scope, Subscription}
+  alias Callboard.{Client, Context, Error, Gateway, Log, Query, Request, Schedule, Scope}
+  alias Callboard.Subscription
 
   @typedoc "A type, as its module or name, and a key. Named actors and pools have no key."
   @type actor :: {module() | String.t(), key :: String.t()} | module() | String.t()
   @typedoc "An action, with or without an argument."
   @type request :: {atom() | String.t(), argument :: term()} | atom() | String.t()
   @type result :: {:ok, term()} | {:error, Error.t()}
-  @typedoc "The parameters of a query. Unlike an argument, a parameter can be a `DateTime` or `Date`."
+  @typedoc "The parameters of a query. A parameter can have the same values as an argument."
   @type parameters :: map() | keyword()
   @typedoc """
   A page of a query. `:partial` means that the scan budget ended the page early, or that a
@@ -43,10 +44,12 @@ defmodule Callboard do
   Calls an action and waits for its reply. Retries use one idempotency key, so a durable actor
   applies the call once. Inside an action, this is a nested call, unless you pass `:client`.
 
-    * `:timeout` - for all attempts together, by default 30,000 ms.
+    * `:timeout` - for all attempts together, by default 30,000 ms. It can be a `Duration`, and is
+      at most 24 hours, which is also the meaning of `:infinity`.
     * `:idempotency_key` - by default a new UUIDv7.
-    * `:as` - the `t:Callboard.Struct.type/0` of the reply, by default `:any`.
-    * `:metadata` - strings that the action finds in its context.
+    * `:as` - the `t:Callboard.Struct.type/0` of the reply. The default is the action's `:reply`
+      if you address the actor by its module, and otherwise `:any`.
+    * `:metadata` - entries that the action finds in its context, as strings.
     * `:system`, `:client` - see `Callboard.Client`.
 
   Raises `Callboard.ValueError` if the argument cannot be written as JSON.
@@ -54,6 +57,7 @@ defmodule Callboard do
   @spec call(actor(), request(), keyword()) :: result()
   def call(actor, request, opts \\ []) do
     call = Request.new(actor, request)
+    opts = Request.with_reply_type(opts, actor, request)
 
     case scope(opts) do
       %Context{} = ctx ->
@@ -76,16 +80,32 @@ defmodule Callboard do
 
   @doc """
   Makes a one-way call. Unlike `GenServer.cast/2`, it waits until a node has accepted the call,
-  and can fail. It takes the options of `call/3` except `:as`.
+  and can fail. It takes the options of `call/3` except `:as`, and these:
+
+    * `:delay` - milliseconds or a `Duration`, at most 100 years.
+    * `:at` - the earliest time of the call, as a `DateTime`.
   """
   @spec cast(actor(), request(), keyword()) :: :ok | {:error, Error.t()}
   def cast(actor, request, opts \\ []) do
     client = client!(opts, "return the effect {:cast, actor, request}")
     call = Request.new(actor, request)
-    with {:ok, _} <- Gateway.invoke(client, call, [{"prefer", "respond-async"}], opts), do: :ok
+
+    result =
+      if Keyword.take(opts, [:delay, :at]) == [],
+        do: Gateway.invoke(client, call, [{"prefer", "respond-async"}], opts),
+        else: Schedule.create(client, call, opts)
+
+    with {:ok, _receipt} <- result, do: :ok
   end
 
-  @doc "Publishes a message to a channel. It takes the options of `cast/3`."
+  @doc "Like `cast/3` with `:delay` or `:at`, but returns the schedule that will make the call."
+  @spec schedule(actor(), request(), keyword()) :: {:ok, name :: String.t()} | {:error, Error.t()}
+  def schedule(actor, request, opts) do
+    client = client!(opts, "return the effect {:cast, actor, request, opts}")
+    Schedule.create(client, Request.new(actor, request), opts)
+  end
+
+  @doc "Publishes a message to a channel. It takes the options of `call/3` except `:as`."
   @spec publish(String.t(), term(), keyword()) :: :ok | {:error, Error.t()}
   def publish(channel, message, opts \\ []) when is_binary(channel) do
     client = client!(opts, "return the effect {:broadcast, channel, message}")

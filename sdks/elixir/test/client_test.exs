@@ -56,7 +56,8 @@ defmodule Callboard.ClientTest do
           [idempotency_key: ""],
           [idempotency_key: ~s("a)],
           [idempotency_key: ~s(a")],
-          [timeout: :infinity],
+          [timeout: 0],
+          [delay: 1],
           [typo: 1]
         ],
         do: assert_raise(ArgumentError, fn -> call(a, {:add, 1}, opts) end)

@@ -65,6 +65,63 @@ defmodule Callboard.JSONTest do
     assert_raise ValueError, ~r/key twice/, fn -> write(%{"a" => 1, a: 2}, :message) end
   end
 
+  test "a message may have atoms, pairs and the usual structs" do
+    time = ~U[2026-01-01 10:00:00Z]
+    berlin = %{time | time_zone: "Europe/Berlin", zone_abbr: "CET", utc_offset: 3600}
+
+    for {value, text} <- [
+          {:ok, ~s("ok")},
+          {time, ~s("2026-01-01T10:00:00Z")},
+          {berlin, ~s("2026-01-01T10:00:00+01:00")},
+          {[~D[2026-01-01], ~T[10:00:00]], ~s(["2026-01-01","10:00:00"])},
+          {~N[2026-01-01 10:00:00], ~s("2026-01-01T10:00:00")},
+          {Duration.new!(minute: 5), ~s("PT5M")},
+          {MapSet.new([:b, :a]), ~s(["a","b"])},
+          {[z: 1, a: %{7 => nil}], ~s({"z":1,"a":{"7":null}})},
+          {%Derived{shown: 1, hidden: self()}, ~s({"shown":1})}
+        ],
+        do: assert(write(value, :message) == text)
+
+    for value <- [{:ok, 1}, [{1, 2}], [{:a, 1}, 2], [a: 1, a: 2], 1..2, %Derived{shown: self()}],
+        do: assert_raise(ValueError, ~r/^state\.a/, fn -> write(%{a: value}, :message) end)
+  end
+
+  test "a duration is written with its whole value, in any unit" do
+    for {units, text} <- [
+          {[microsecond: {1_500_000, 6}], "PT1.500000S"},
+          {[microsecond: {-2_000_000, 6}], "-PT2S"},
+          {[microsecond: {123_456, 3}], "PT0.123456S"},
+          {[second: 1, microsecond: {-5, 6}], "PT0.999995S"},
+          {[minute: 90, microsecond: {0, 6}], "PT90M"},
+          {[week: 2, hour: 36], "P2WT36H"}
+        ],
+        do: assert(write(Duration.new!(units), :duration) == ~s("#{text}"))
+  end
+
+  test "the forms of other languages are read" do
+    for text <- ["2026-01-01T01:00:00+01:00[Europe/Berlin]", "2026-01-01t00:00:00-00:00"],
+        do: assert(read(~s("#{text}"), :datetime) == ~U[2026-01-01 00:00:00Z])
+
+    assert read("[4.9E-324,0.10000000000000001]", {:list, :float}) == [5.0e-324, 0.1]
+
+    for {type, text} <- [
+          float: "1e-400",
+          naive_datetime: ~s("2026-01-01T00:00:00Z")
+        ],
+        do: assert_raise(ValueError, fn -> read(text, type) end)
+  end
+
+  test "an ordered map keeps its order" do
+    type = {:ordered_map, :integer, :integer}
+
+    for keys <- [[], [1, 2], [2, 1], Enum.to_list(10..60), Enum.to_list(60..10//-1)] do
+      pairs = Enum.map(keys, &{&1, 0})
+      assert read(write(pairs, type), type) == pairs
+    end
+
+    assert_raise ValueError, ~r/key twice/, fn -> write([{1, 1}, {1, 2}], type) end
+  end
+
   test "unknown fields are kept, and input creates no atoms" do
     line = read(~s({"sku":"a","zz_unseen":1.10}), Line)
     assert write(%{line | sku: "b"}, Line) == ~s({"count":1,"sku":"b","zz_unseen":1.10})

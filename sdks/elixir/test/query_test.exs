@@ -104,6 +104,13 @@ defmodule Callboard.QueryTest do
         do: assert({:ok, %{rows: [%{"key" => "low"}]}} = query(Lot, name, max: max))
   end
 
+  test "a parameter can be an atom" do
+    put("dealer", a: 1)
+
+    assert {:ok, %{rows: [%{state: %Lot{price: 1}}]}} =
+             query(Lot, :below, [seller: :dealer, max: 5], as: {:row, Lot})
+  end
+
   test "an ad-hoc query scans only if it is allowed to", %{seller: seller} do
     put(seller, a: -7, b: -8)
     text = "SELECT SUM(price) FROM Lot WHERE price IN :prices"

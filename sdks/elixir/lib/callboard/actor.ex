@@ -13,14 +13,14 @@ defmodule Callboard.Actor do
 
   ## Options
 
-  Times are in milliseconds.
+  Times are in milliseconds, or are a `Duration`.
 
     * `:name` (required) - the name under which the states are stored.
     * `:state` - the state of a new actor: a JSON value or a `Callboard.Struct`.
     * `:calls`, `:casts` - the actions of `c:handle_call/3` and `c:handle_cast/3`. An action can
-      have the options `:argument` (a `t:Callboard.Struct.type/0`), `:read_only`, `:internal`,
-      `:turn_timeout`, `:speculation_off` and `:retry` (with `:attempts_max`, `:pause`,
-      `:pause_max` and `:reasons`).
+      have the options `:argument` and `:reply` (each a `t:Callboard.Struct.type/0`),
+      `:read_only`, `:internal`, `:turn_timeout`, `:speculation_off` and `:retry` (with
+      `:attempts_max`, `:pause`, `:pause_max` and `:reasons`).
     * `:kind` - `:keyed` (default), `:named` or `:pooled`.
     * `:durability` - `:durable` (default), `:snapshot` or `:volatile`.
     * `:state_version` - see `c:migrate/2`.
@@ -40,7 +40,8 @@ defmodule Callboard.Actor do
 
   @typedoc """
   A side effect, which is committed together with the state. Casts and timers take the options
-  `:delay` (milliseconds) or `:at` (a `DateTime`), and `:metadata`. Broadcasts take `:metadata`.
+  `:delay` (milliseconds or a `Duration`) or `:at` (a `DateTime`), and `:metadata`. Broadcasts
+  take `:metadata`.
   """
   @type effect ::
           {:cast, Callboard.actor(), Callboard.request()}
@@ -53,7 +54,8 @@ defmodule Callboard.Actor do
           | {:append_log, entry :: term()}
           | {:pipe, Callboard.actor(), Callboard.request()}
           | {:forward, Callboard.actor(), action :: String.t() | atom()}
-          | {:tags | :reply_metadata, %{optional(String.t()) => String.t()}}
+          | {:tags, %{optional(String.t()) => String.t()}}
+          | {:reply_metadata, %{optional(String.t() | atom()) => String.t() | atom() | number()}}
           | :checkpoint
           | :deactivate
           | :delete

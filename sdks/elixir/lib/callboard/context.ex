@@ -10,7 +10,7 @@ defmodule Callboard.Context do
     * `:epoch`, `:revision` - together, a fencing token for writes to external systems.
   """
 
-  alias Callboard.{Error, HTTP, JSON, Request}
+  alias Callboard.{Error, HTTP, JSON, Milliseconds, Request}
 
   @copied ~w(tags metadata request_id attempt idempotency_key epoch revision)a
   @heartbeat_timeout 5_000
@@ -47,13 +47,19 @@ defmodule Callboard.Context do
           Callboard.result()
         ]
   def call_many(ctx, calls, opts \\ []) do
+    calls = Enum.to_list(calls)
+
+    options =
+      List.to_tuple(for {to, request} <- calls, do: Request.with_reply_type(opts, to, request))
+
     calls
     |> Enum.map(fn {actor, request} -> number(ctx, Request.new(actor, request), opts) end)
     |> Task.async_stream(&send_call(ctx, &1),
       max_concurrency: @concurrent_calls,
       timeout: :infinity
     )
-    |> Enum.map(fn {:ok, response} -> result(response, ctx, opts) end)
+    |> Stream.with_index()
+    |> Enum.map(fn {{:ok, response}, i} -> result(response, ctx, elem(options, i)) end)
   end
 
   @doc false
@@ -80,7 +86,7 @@ defmodule Callboard.Context do
       }
     }
     |> struct!(actor(turn["actor"]))
-    |> struct!(for field <- @copied, do: {field, turn[Atom.to_string(field)]})
+    |> struct!(for field <- @copied, do: {field, JSON.load!(turn[Atom.to_string(field)], "turn")})
   end
 
   defp actor(json), do: %{system: json["system"], type: json["type"], key: json["key"]}
@@ -92,14 +98,15 @@ defmodule Callboard.Context do
         raise(ArgumentError, "a task cannot make nested calls; use Callboard.Context.call_many/3")
 
     opts = Keyword.validate!(opts, [:timeout, :idempotency_key, :metadata, :system, :as])
-    metadata = Request.strings(opts[:metadata], "metadata")
+    metadata = Request.metadata(opts[:metadata], "metadata")
+    timeout = opts[:timeout] && Milliseconds.timeout!(opts[:timeout])
     index = Process.get({__MODULE__, :index, first}, first)
     Process.put({__MODULE__, :index, first}, index + 1)
 
     Map.merge(call, %{
       index: index,
       system: opts[:system],
-      timeout_ms: opts[:timeout],
+      timeout_ms: timeout,
       request_id: opts[:idempotency_key],
       metadata: metadata
     })

@@ -2,7 +2,7 @@ defmodule Callboard.Definition do
   @moduledoc false
   # The validated options of an actor module, and its entry in the manifest.
 
-  alias Callboard.JSON
+  alias Callboard.{JSON, Milliseconds}
 
   @times ~w(idle_timeout turn_timeout snapshot_interval outcomes history_age pause pause_max
             max_age)a
@@ -54,6 +54,15 @@ defmodule Callboard.Definition do
   @spec keyed?(module()) :: boolean()
   def keyed?(module), do: options(module)[:kind] in [nil, :keyed]
 
+  @spec reply_type(module() | String.t(), String.t()) :: Callboard.Struct.type() | nil
+  def reply_type(name, _action) when is_binary(name), do: nil
+
+  def reply_type(module, action) do
+    Enum.find_value(with_options(options(module)[:calls]), fn {name, opts} ->
+      if opts[:reply] && to_string(name) == action, do: opts[:reply]
+    end)
+  end
+
   @doc "Builds a map by name, and rejects duplicates."
   @spec index([map()], String.t()) :: %{optional(String.t()) => map()}
   def index(items, noun) do
@@ -81,8 +90,9 @@ defmodule Callboard.Definition do
     for {name, opts} <- with_options(declared) do
       exports?(module, callback, 3) or raise ArgumentError, "#{name} needs #{callback}/3"
       {argument, opts} = Keyword.pop(opts, :argument, :any)
+      {reply, opts} = Keyword.pop(opts, :reply, :message)
       manifest = manifest([name: name] ++ opts, @action_settings)
-      %{name: name, callback: callback, argument: argument, manifest: manifest}
+      %{name: name, callback: callback, argument: argument, reply: reply, manifest: manifest}
     end
   end
 
@@ -126,8 +136,10 @@ defmodule Callboard.Definition do
     manifest([type: name(type)] ++ opts, ~w(type action key fields source_actions state_only)a)
   end
 
-  defp milliseconds(_name, ms) when is_integer(ms) and ms >= 0, do: ms
-  defp milliseconds(name, _other), do: raise(ArgumentError, ":#{name} must be in milliseconds")
+  defp milliseconds(name, time) do
+    ms = Milliseconds.of!(time, name)
+    if ms >= 0, do: ms, else: raise(ArgumentError, ":#{name} must not be negative")
+  end
 
   defp with_options(items), do: Enum.map(items || [], &if(is_tuple(&1), do: &1, else: {&1, []}))
 

@@ -2,7 +2,7 @@ defmodule Callboard.Effects do
   @moduledoc false
   # Adds the side effects that an action returned to the turn's result.
 
-  alias Callboard.{JSON, Request}
+  alias Callboard.{JSON, Milliseconds, Request}
 
   @spec put(map(), [Callboard.Actor.effect()]) :: map()
   def put(result, effects), do: List.foldr(effects, result, &add/2)
@@ -43,8 +43,10 @@ defmodule Callboard.Effects do
   end
 
   # The list is folded from its end, so the last of these wins.
-  defp add({kind, pairs}, result) when kind in [:tags, :reply_metadata],
-    do: Map.put_new(result, kind, Request.strings(pairs, to_string(kind)))
+  defp add({:tags, pairs}, result), do: Map.put_new(result, :tags, Request.strings(pairs, "tags"))
+
+  defp add({:reply_metadata, pairs}, result),
+    do: Map.put_new(result, :reply_metadata, Request.metadata(pairs, "reply_metadata"))
 
   defp add(flag, result) when flag in [:checkpoint, :deactivate, :delete],
     do: Map.put(result, flag, true)
@@ -54,14 +56,11 @@ defmodule Callboard.Effects do
 
   defp prepend(result, list, fields, opts, allowed) do
     opts = Keyword.validate!(opts, [:metadata | allowed])
-    if opts[:delay] && opts[:at], do: raise(ArgumentError, "pass either :delay or :at, not both")
-    entry = Enum.into(opts, fields, &option/1)
+    {due, opts} = Keyword.split(opts, [:delay, :at])
+    entry = Enum.into(opts, Map.merge(fields, Milliseconds.due!(due)), &option/1)
     Map.update(result, list, [entry], &[entry | &1])
   end
 
-  defp option({:delay, ms}) when is_integer(ms), do: {:delay_ms, max(ms, 0)}
-  defp option({:at, %DateTime{} = time}), do: {:due_at_ms, DateTime.to_unix(time, :millisecond)}
-  defp option({:metadata, pairs}), do: {:metadata, Request.strings(pairs, "metadata")}
+  defp option({:metadata, pairs}), do: {:metadata, Request.metadata(pairs, "metadata")}
   defp option({:system, name}), do: {:system, name}
-  defp option(_time), do: raise(ArgumentError, ":delay must be an integer, and :at a DateTime")
 end

@@ -16,7 +16,7 @@ defmodule Callboard.Endpoint do
   """
 
   use GenServer
-  alias Callboard.{Endpoint.Connection, Env, Handler, HTTP}
+  alias Callboard.{Endpoint.Connection, Env, Handler, HTTP, Milliseconds}
 
   @limits [max_body: 32 * 1024 * 1024, max_connections: 8_192, shutdown: 30_000]
 
@@ -47,6 +47,7 @@ defmodule Callboard.Endpoint do
     config =
       for {key, default} <- @limits, into: %{handler: handler}, do: {key, opts[key] || default}
 
+    config = Map.update!(config, :shutdown, &shutdown/1)
     GenServer.start_link(__MODULE__, {ip, port, config}, Keyword.take(opts, [:name]))
   end
 
@@ -111,6 +112,9 @@ defmodule Callboard.Endpoint do
       state
     end
   end
+
+  defp shutdown(time) when time in [0, :infinity], do: time
+  defp shutdown(time), do: Milliseconds.timeout!(max(Milliseconds.of!(time, :shutdown), 1))
 
   defp resolve(address) do
     with {:ok, %URI{host: host, port: port}} when port in 0..65_535 <- URI.new("//#{address}"),

@@ -3,11 +3,14 @@ defmodule Callboard.Error do
   The error of a call. An action returns it as `{:error, error}`, or raises it.
 
   Match on `:reason`, a stable identifier such as `"OUT_OF_STOCK"`. `:code` is the gRPC status.
-  `:kind` is `:declared` for an action's own error, `:exception` for its crash, and `:platform`
-  for an error of Callboard.
+  `:kind` is `:declared` for an action's own error, `:exception` for its crash or timeout, and
+  `:platform` for an error of Callboard.
   `:details` is opaque, and lets an action pass on the error of a nested call unchanged.
   """
 
+  alias Callboard.{JSON, Milliseconds}
+
+  @max_retry_after 2 ** 32 - 1
   @codes ~w(cancelled unknown invalid_argument deadline_exceeded not_found already_exists
             permission_denied resource_exhausted failed_precondition aborted out_of_range
             unimplemented internal unavailable data_loss unauthenticated)a
@@ -29,15 +32,16 @@ defmodule Callboard.Error do
           message: String.t(),
           code: atom(),
           kind: :declared | :exception | :platform,
-          metadata: %{optional(String.t()) => String.t()},
+          metadata: %{optional(String.t() | atom()) => term()},
           details: [map()],
           retry: boolean(),
-          retry_after: non_neg_integer()
+          retry_after: timeout() | Duration.t()
         }
 
   @doc """
   Builds an action's error. The options are `:code`, `:metadata`, `retry: true` to request a
-  retry, and `:retry_after` in milliseconds.
+  retry, and `:retry_after` in milliseconds or as a `Duration`. The caller receives the values of
+  `:metadata` as strings.
   """
   @spec new(String.t(), String.t(), keyword()) :: t()
   def new(reason, message, opts \\ []) when is_binary(reason) and is_binary(message) do
@@ -61,10 +65,22 @@ defmodule Callboard.Error do
       @numbers[error.code] ||
         raise ArgumentError, "the code #{inspect(error.code)} is not in #{inspect(@codes)}"
 
-    error
-    |> Map.take([:reason, :message, :metadata, :details, :retry])
-    |> Map.merge(%{kind: to_string(error.kind), code: code, retry_after_ms: error.retry_after})
-    |> Callboard.JSON.dump!("error")
+    # A part that the protocol cannot carry is converted, so that it does not hide the error.
+    metadata = for {k, v} <- error.metadata || [], v != nil, into: %{}, do: {text(k), text(v)}
+
+    JSON.dump!(
+      %{
+        reason: text(error.reason || "ACTION_ERROR"),
+        message: text(error.message || ""),
+        kind: error.kind,
+        code: code,
+        metadata: metadata,
+        details: error.details,
+        retry: error.retry not in [nil, false],
+        retry_after_ms: retry_after(error.retry_after)
+      },
+      "error"
+    )
   end
 
   @doc false
@@ -75,8 +91,8 @@ defmodule Callboard.Error do
       message: json["message"],
       code: Map.get(@names, json["code"], :unknown),
       kind: Map.get(@kinds, json["kind"], :platform),
-      metadata: json["metadata"] || %{},
-      details: json["details"] || [],
+      metadata: JSON.load!(json["metadata"] || %{}, "metadata"),
+      details: JSON.load!(json["details"] || [], "details"),
       retry: json["retry"] == true,
       retry_after: json["retry_after_ms"] || 0
     }
@@ -86,7 +102,8 @@ defmodule Callboard.Error do
   @spec from_status(map()) :: t()
   def from_status(status) do
     info = detail(status, "ErrorInfo")
-    {flags, metadata} = Map.split(info["metadata"] || %{}, ["retry", "from_actor"])
+    metadata = JSON.load!(info["metadata"] || %{}, "metadata")
+    {flags, metadata} = Map.split(metadata, ["retry", "from_actor", "crashed"])
     code = Map.get(@names, status["code"], :unknown)
     {seconds, _unit} = Float.parse(detail(status, "RetryInfo")["retryDelay"] || "0s")
 
@@ -94,16 +111,34 @@ defmodule Callboard.Error do
       reason: info["reason"] || String.upcase(to_string(code)),
       message: status["message"],
       code: code,
-      kind: kind(flags["from_actor"], info["reason"], code),
+      kind: kind(flags, info, status["details"]),
       metadata: metadata,
       retry: flags["retry"] in ["RETRY_SAFE", "RETRY_SAME_ID"],
       retry_after: round(seconds * 1000)
     }
   end
 
-  defp kind("true", "ACTION_ERROR", :internal), do: :exception
-  defp kind("true", _reason, _code), do: :declared
-  defp kind(_from_actor, _reason, _code), do: :platform
+  defp kind(%{"from_actor" => "true", "crashed" => "true"}, _info, _details), do: :exception
+  defp kind(%{"from_actor" => "true"}, _info, _details), do: :declared
+  # The node omits the ErrorInfo only if an action's own error has details but no reason.
+  defp kind(_flags, info, [_ | _]) when info == %{}, do: :declared
+  defp kind(_flags, _info, _details), do: :platform
+
+  defp text(value) when is_binary(value), do: String.replace_invalid(value)
+
+  defp text(value) do
+    json = JSON.dump!(value, "metadata")
+    if is_binary(json), do: json, else: JSON.encode(json)
+  rescue
+    Callboard.ValueError -> inspect(value)
+  end
+
+  defp retry_after(nil), do: 0
+  defp retry_after(:infinity), do: @max_retry_after
+  defp retry_after(ms) when is_float(ms), do: retry_after(ceil(ms))
+
+  defp retry_after(time),
+    do: time |> Milliseconds.of!(:retry_after) |> max(0) |> min(@max_retry_after)
 
   defp detail(status, name) do
     type = "type.googleapis.com/google.rpc." <> name

@@ -2,7 +2,7 @@ defmodule Callboard.Gateway do
   @moduledoc false
   # The requests and responses of a node's HTTP/JSON API.
 
-  alias Callboard.{Client, Error, HTTP, JSON, Request, Retry}
+  alias Callboard.{Client, Error, HTTP, JSON, Milliseconds, Request, Retry}
 
   @default_timeout 30_000
   # The node's own error at the deadline says more than a local timeout.
@@ -15,6 +15,7 @@ defmodule Callboard.Gateway do
   @reserved_prefixes ~w(access-control- callboard- connect- grpc- proxy- sec-)
 
   @type request :: {method :: String.t(), path :: String.t(), body :: binary()}
+  @type reader :: (HTTP.response(), HTTP.origin() -> Callboard.result())
 
   @spec invoke(Client.t(), map(), list(), keyword()) :: Callboard.result()
   def invoke(client, call, headers, opts) do
@@ -29,10 +30,11 @@ defmodule Callboard.Gateway do
     request(client, {"POST", path, JSON.encode(JSON.dump!(message, "message"))}, opts)
   end
 
-  @spec request(Client.t(), request(), keyword(), list()) :: Callboard.result()
-  def request(client, request, opts, headers \\ [])
+  @doc "Sends a request with retries. `read` converts the response of each attempt."
+  @spec request(Client.t(), request(), keyword(), list(), reader()) :: Callboard.result()
+  def request(client, request, opts, headers \\ [], read \\ &result/2)
 
-  def request(_client, {_method, _path, body}, _opts, _headers)
+  def request(_client, {_method, _path, body}, _opts, _headers, _read)
       when byte_size(body) > @max_body_bytes do
     message =
       "the value has #{byte_size(body)} bytes, but a request is limited to #{@max_body_bytes}"
@@ -40,19 +42,19 @@ defmodule Callboard.Gateway do
     {:error, Error.platform(:invalid_argument, "PAYLOAD_TOO_LARGE", message)}
   end
 
-  def request(client, {method, path, body}, opts, headers) do
+  def request(client, {method, path, body}, opts, headers, read) do
     opts = Keyword.validate!(opts, [:client, :system, :timeout, :idempotency_key, :metadata])
-    key = idempotency_key(opts[:idempotency_key] || uuid7())
+    key = {"idempotency-key", idempotency_key!(opts)}
 
     headers =
-      [key | headers] ++ Enum.map(Request.strings(opts[:metadata], "metadata"), &metadata/1)
+      [key | headers] ++ Enum.map(Request.metadata(opts[:metadata], "metadata"), &metadata/1)
 
     deadline = deadline(opts)
 
     Retry.run(client, deadline, fn origin ->
       timeout = {"callboard-timeout", "#{max(HTTP.remaining(deadline), 1)}ms"}
       request = {method, path, [timeout | authorization(client)] ++ headers, body}
-      origin |> HTTP.request(request, deadline + @response_grace) |> result(origin)
+      origin |> HTTP.request(request, deadline + @response_grace) |> read.(origin)
     end)
   end
 
@@ -65,12 +67,14 @@ defmodule Callboard.Gateway do
   def escape(segment), do: URI.encode(segment, &(URI.char_unreserved?(&1) and &1 != ?.))
 
   @spec deadline(keyword()) :: HTTP.deadline()
-  def deadline(opts) do
-    case Keyword.get(opts, :timeout, @default_timeout) do
-      ms when is_integer(ms) and ms > 0 -> HTTP.deadline(ms)
-      other -> raise ArgumentError, ":timeout must be a positive integer, got: #{inspect(other)}"
-    end
-  end
+  def deadline(opts), do: HTTP.deadline(timeout!(opts))
+
+  @spec timeout!(keyword()) :: pos_integer()
+  def timeout!(opts), do: Milliseconds.timeout!(Keyword.get(opts, :timeout, @default_timeout))
+
+  @doc "Returns the validated option, or a new key."
+  @spec idempotency_key!(keyword()) :: String.t()
+  def idempotency_key!(opts), do: elem(idempotency_key(opts[:idempotency_key] || uuid7()), 1)
 
   @spec authorization(Client.t()) :: list()
   def authorization(%{token: nil}), do: []

@@ -3,7 +3,7 @@ defmodule Callboard.JSON do
   # Converts between text, JSON trees and users' values. A parsed tree holds every non-integer as
   # a Callboard.Number, because only the declared type decides whether it becomes a float.
 
-  alias Callboard.JSON.{Dump, Load}
+  alias Callboard.JSON.{Dump, Load, Object}
   alias Callboard.Number
 
   @typedoc "`:object` reads one of the node's documents, whose names are in camel case, as a map."
@@ -17,8 +17,7 @@ defmodule Callboard.JSON do
 
   @spec parse(binary()) :: {:ok, term()} | :error
   def parse(text) do
-    # The last of two equal keys wins, as in the node.
-    object = fn pairs, acc -> {Map.new(Enum.reverse(pairs)), acc} end
+    object = fn pairs, acc -> {Object.new(Enum.reverse(pairs)), acc} end
 
     case :json.decode(text, nil, %{null: nil, float: &%Number{text: &1}, object_finish: object}) do
       {tree, nil, ""} -> {:ok, tree}
@@ -33,6 +32,13 @@ defmodule Callboard.JSON do
 
   defp encode(nil, _encoder), do: "null"
   defp encode(%Number{text: text}, _encoder), do: text
+
+  defp encode(%{} = object, encoder) do
+    if Object.ordered?(object),
+      do: :json.encode_key_value_list(Object.pairs(object), encoder),
+      else: :json.encode_map(object, encoder)
+  end
+
   defp encode(value, encoder), do: :json.encode_value(value, encoder)
 
   @doc "Converts a value to a tree. `name` starts the path in an error."

@@ -4,6 +4,8 @@ defmodule Callboard.Number do
   It is written back with all its digits.
   """
 
+  @float_digits 17
+
   @enforce_keys [:text]
   defstruct [:text]
 
@@ -25,6 +27,23 @@ defmodule Callboard.Number do
     end
   rescue
     # Float.parse/1 raises for some numbers beyond the range of a float.
+    ArgumentError -> :error
+  end
+
+  # Some languages write more digits than identify a float, such as 4.9E-324 for 5.0e-324.
+  @doc false
+  @spec to_nearest_float(t()) :: {:ok, float()} | :error
+  def to_nearest_float(%__MODULE__{text: text} = number) do
+    with :error <- to_float(number),
+         digits when byte_size(digits) in 1..@float_digits <- digits(text),
+         {float, ""} <- Float.parse(text),
+         ^digits <- digits(:erlang.float_to_binary(float, scientific: byte_size(digits) - 1)) do
+      {:ok, float}
+    else
+      {:ok, float} -> {:ok, float}
+      _inexact -> :error
+    end
+  rescue
     ArgumentError -> :error
   end
 

@@ -93,13 +93,8 @@ defmodule Callboard.Query do
      index: :any}
   end
 
-  defp dump(parameters) when is_struct(parameters), do: JSON.dump!(parameters, "parameters")
+  defp dump(parameters) when is_struct(parameters),
+    do: JSON.Object.fields(JSON.dump!(parameters, "parameters"))
 
-  defp dump(parameters),
-    do:
-      JSON.dump!(Map.new(parameters, fn {name, value} -> {name, plain(value)} end), "parameters")
-
-  defp plain(%module{} = time) when module in [DateTime, Date], do: module.to_iso8601(time)
-  defp plain(values) when is_list(values), do: Enum.map(values, &plain/1)
-  defp plain(value), do: value
+  defp dump(parameters), do: JSON.dump!(Map.new(parameters), "parameters")
 end

@@ -17,6 +17,18 @@ defmodule Callboard.Request do
   @spec strings(Enumerable.t() | nil, String.t()) :: %{optional(String.t()) => String.t()}
   def strings(pairs, name), do: JSON.dump!(Map.new(pairs || []), name, {:map, :message, :string})
 
+  @doc "Like `strings/2`, but converts numbers and atoms, because metadata is not read back."
+  @spec metadata(Enumerable.t() | nil, String.t()) :: %{optional(String.t()) => String.t()}
+  def metadata(pairs, name),
+    do: strings(Enum.map(pairs || [], fn {key, value} -> {key, text(value)} end), name)
+
+  @doc "Adds the reply type that the action declares, unless the options have one."
+  @spec with_reply_type(keyword(), Callboard.actor(), Callboard.request()) :: keyword()
+  def with_reply_type(opts, actor, request) do
+    type = Definition.reply_type(name(actor), to_string(name(request)))
+    if type, do: Keyword.put_new(opts, :as, {:optional, type}), else: opts
+  end
+
   @doc "Converts the options in `names` to JSON fields, and also returns the remaining options."
   @spec take_fields(keyword(), [atom()]) :: {map(), keyword()}
   def take_fields(opts, names) do
@@ -32,6 +44,14 @@ defmodule Callboard.Request do
     error in Callboard.ValueError ->
       {:error, Error.platform(:internal, "BAD_RESPONSE", "the call ran, but #{error.message}")}
   end
+
+  defp text(value) when is_number(value) or (is_atom(value) and value != nil),
+    do: to_string(value)
+
+  defp text(value), do: value
+
+  defp name({name, _key_or_argument}), do: name
+  defp name(name), do: name
 
   defp target({type, key}) when is_binary(key) and key != "",
     do: %{type: Definition.name(type), key: JSON.dump!(key, "key", :string)}

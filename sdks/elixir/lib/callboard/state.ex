@@ -1,27 +1,37 @@
 defmodule Callboard.State do
   @moduledoc false
-  # Reads and migrates the state of a turn, and decides whether to write it.
+  # Reads the state of a turn, and decides whether to write it.
 
   alias Callboard.{Definition, JSON}
+  alias Callboard.State.{AddedFields, Migration, StoredText}
 
-  @spec read!(Definition.t(), map(), :keep | :reject) :: term()
+  # `:json` is the tree that `:value` was read from. `:saved?` is false if the next turn would
+  # read another value, such as a new actor's random id.
+  defstruct [:value, :json, saved?: false]
+
+  @type t :: %__MODULE__{value: term(), json: term(), saved?: boolean()}
+
+  @spec read!(Definition.t(), map(), :keep | :reject) :: t()
   def read!(type, %{"state" => json} = turn, unknown) do
-    json
-    |> migrate(type, turn["state_version"] || 0)
-    |> JSON.load!("state", type.state_type, unknown)
+    stored = Migration.run!(json, type, turn["state_version"] || 0)
+    filled = AddedFields.fill(stored, type.initial)
+    json = if filled === stored, do: stored, else: AddedFields.fill(stored, initial(type))
+    value = JSON.load!(json, "state", type.state_type, unknown)
+    %__MODULE__{value: value, json: json, saved?: json === filled}
   end
 
-  # The option is evaluated again, because it may contain the time or a random id.
-  def read!(type, _turn, _unknown), do: type.module.__callboard_actor__()[:state]
+  def read!(type, _turn, _unknown), do: %__MODULE__{value: initial(type)}
 
   @doc "Returns the fields of the result that store `new`."
-  @spec write!(Definition.t(), map(), term(), term()) :: map()
-  def write!(%{pooled?: true}, _turn, same, same), do: %{}
-  def write!(%{pooled?: true}, _turn, _old, _new), do: raise("a pool cannot change its state")
-  def write!(_type, %{"state" => _stored}, same, same), do: %{}
+  @spec write!(Definition.t(), t(), term()) :: map()
+  def write!(%{pooled?: true}, %{value: same}, same), do: %{}
+  def write!(%{pooled?: true}, _old, _new), do: raise("a pool cannot change its state")
+  def write!(_type, %{value: same, saved?: true}, same), do: %{}
 
-  def write!(type, _turn, old, new) do
-    json = JSON.dump!(keep_unknown(old, new), "state", type.state_type)
+  def write!(type, old, new) do
+    new = keep_unknown(old.value, new)
+    json = JSON.dump!(new, "state", type.state_type)
+    json = StoredText.restore(type.state_type, {old.json, old.value}, {json, new})
     %{state: json, state_version: type.version}
   end
 
@@ -34,24 +44,12 @@ defmodule Callboard.State do
 
   def changed_path(_old, _new), do: "state"
 
+  # The option is evaluated again, because it may contain the time or a random id.
+  defp initial(type), do: type.module.__callboard_actor__()[:state]
+
   # An action may build its state from scratch instead of updating it.
   defp keep_unknown(%module{__unknown__: unknown}, %module{} = new),
     do: %{new | __unknown__: unknown}
 
   defp keep_unknown(_old, new), do: new
-
-  defp migrate(json, %{version: version}, version), do: json
-
-  defp migrate(_json, type, stored) when stored > type.version,
-    do: raise("it has version #{stored}, but this host has version #{type.version}")
-
-  defp migrate(json, type, stored) do
-    function_exported?(type.module, :migrate, 2) or
-      raise "it has version #{stored}, and #{inspect(type.module)} has no migrate/2"
-
-    case type.module.migrate(stored, JSON.load!(json, "state")) do
-      {:ok, migrated} -> JSON.dump!(migrated, "state")
-      _other -> raise "migrate/2 did not return {:ok, state} for version #{stored}"
-    end
-  end
 end

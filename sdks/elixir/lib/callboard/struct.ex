@@ -9,8 +9,9 @@ defmodule Callboard.Struct do
           lines: [type: {:list, Line}, default: []]
       end
 
-  A field is required unless it has a default or its type allows `nil`. Stored fields that the
-  struct does not declare are kept in `:__unknown__`, and are written back.
+  A field is required unless it has a default or its type allows `nil`. An `:ordered_map` is a
+  list of `{key, value}` pairs. Stored fields that the struct does not declare are kept in
+  `:__unknown__`, and are written back.
   """
 
   @typedoc """
@@ -29,12 +30,13 @@ defmodule Callboard.Struct do
           | :decimal
           | :bytes
           | :datetime
+          | :naive_datetime
           | :date
           | :time
           | :duration
           | {:enum, [atom()]}
           | {:optional | :list | :set | :row | :change, type()}
-          | {:map, key :: type(), value :: type()}
+          | {:map | :ordered_map, key :: type(), value :: type()}
           | module()
 
   defmacro __using__(fields) do

@@ -12,7 +12,7 @@ defmodule Callboard.Test do
   """
 
   use GenServer, restart: :temporary
-  alias Callboard.{Client, Definition, Endpoint, Env, Gateway, HTTP, JSON, Scope}
+  alias Callboard.{Client, Definition, Endpoint, Env, Gateway, HTTP, JSON, Milliseconds, Scope}
 
   @start_timeout 60_000
   @advance_timeout 250_000
@@ -37,9 +37,9 @@ defmodule Callboard.Test do
   Moves the node's clock forward, and waits for the timers and casts that become due.
   With 0 milliseconds, it only waits for pending side effects.
   """
-  @spec advance(GenServer.server(), non_neg_integer()) :: :ok
-  def advance(kit, ms) do
-    request = {"POST", "/clock/advance", [], JSON.encode(%{ms: ms})}
+  @spec advance(GenServer.server(), non_neg_integer() | Duration.t()) :: :ok
+  def advance(kit, time) do
+    request = {"POST", "/clock/advance", [], JSON.encode(%{ms: Milliseconds.of!(time, :time)})}
 
     case HTTP.request(GenServer.call(kit, :admin), request, HTTP.deadline(@advance_timeout)) do
       {:ok, 200, _headers, _body} -> :ok

@@ -60,12 +60,12 @@ defmodule Callboard.Turn do
     with {:ok, old} <- read_state(type, turn, :keep),
          {:ok, argument} <- read_argument(action, turn),
          {:ok, reply, new, effects} <-
-           invoke(type.module, action.callback, [{action.name, argument}, ctx, old]) do
+           invoke(type.module, action, [{action.name, argument}, ctx, old.value]) do
       result = Effects.put(reply, effects)
 
       if turn["read_only"],
-        do: read_only(result, turn, old, new),
-        else: Map.merge(result, State.write!(type, turn, old, new))
+        do: read_only(result, turn, old.value, new),
+        else: Map.merge(result, State.write!(type, old, new))
     end
   end
 
@@ -89,8 +89,8 @@ defmodule Callboard.Turn do
     error in Callboard.ValueError -> invalid_argument(error.message)
   end
 
-  defp invoke(module, callback, arguments) do
-    returned(apply(module, callback, arguments))
+  defp invoke(module, %{callback: callback} = action, arguments) do
+    returned(apply(module, callback, arguments), action.reply)
   rescue
     error in Error ->
       failure(error)
@@ -101,15 +101,18 @@ defmodule Callboard.Turn do
         else: reraise(error, __STACKTRACE__)
   end
 
-  defp returned({:reply, reply, state}), do: returned({:reply, reply, state, []})
-  defp returned({:noreply, state}), do: {:ok, %{}, state, []}
-  defp returned({:noreply, state, effects}) when is_list(effects), do: {:ok, %{}, state, effects}
-  defp returned({:error, %Error{} = error}), do: failure(error)
+  defp returned({:reply, reply, state}, type), do: returned({:reply, reply, state, []}, type)
+  defp returned({:noreply, state}, _type), do: {:ok, %{}, state, []}
 
-  defp returned({:reply, reply, state, effects}) when is_list(effects),
-    do: {:ok, %{reply: JSON.dump!(reply, "reply")}, state, effects}
+  defp returned({:noreply, state, effects}, _type) when is_list(effects),
+    do: {:ok, %{}, state, effects}
 
-  defp returned(_other) do
+  defp returned({:error, %Error{} = error}, _type), do: failure(error)
+
+  defp returned({:reply, reply, state, effects}, type) when is_list(effects),
+    do: {:ok, %{reply: JSON.dump!(reply, "reply", type)}, state, effects}
+
+  defp returned(_other, _type) do
     raise "an action must return {:reply, reply, state} or {:noreply, state}, " <>
             "each with an optional list of effects, or {:error, %Callboard.Error{}}"
   end

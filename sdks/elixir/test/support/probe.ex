@@ -7,6 +7,8 @@ defmodule Probe do
       :run,
       :echo,
       add: [argument: :integer],
+      toggle: [argument: {:enum, [:on, :off]}, reply: {:enum, [:on, :off]}],
+      slow: [turn_timeout: 200],
       get: [read_only: true],
       brief: [turn_timeout: 4_000]
     ]
@@ -21,6 +23,8 @@ defmodule Probe do
   @impl true
   def handle_call({:add, n}, _ctx, total), do: {:reply, total + n, total + n}
   def handle_call({:get, nil}, _ctx, total), do: {:reply, total, total}
+  def handle_call({:toggle, :on}, _ctx, total), do: {:reply, :off, total}
+  def handle_call({:slow, nil}, _ctx, _total), do: Process.sleep(:infinity)
   def handle_call({:echo, value}, ctx, total), do: {:reply, [ctx.key, value], total}
 
   def handle_call({action, id}, ctx, total) when action in [:run, :brief],

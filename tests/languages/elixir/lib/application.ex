@@ -4,7 +4,7 @@ defmodule Relay.Application do
 
   @impl true
   def start(_type, _args) do
-    children = [{Callboard.Endpoint, actors: [Relay]}]
+    children = [{Callboard.Endpoint, actors: [Relay, Values]}]
     Supervisor.start_link(children, strategy: :one_for_one)
   end
 end

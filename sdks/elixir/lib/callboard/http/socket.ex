@@ -6,6 +6,7 @@ defmodule Callboard.HTTP.Socket do
 
   @max_line_bytes 65_536
   @max_headers 200
+  @json_content {"content-type", "application/json"}
 
   defstruct [:raw, transport: :gen_tcp, buffer: "", deadline: :infinity]
 
@@ -20,7 +21,8 @@ defmodule Callboard.HTTP.Socket do
 
   @spec write(t(), iodata(), [{String.t(), String.t()}], binary()) :: :ok | {:error, term()}
   def write(socket, first_line, headers, body) do
-    content = [{"content-type", "application/json"}, {"content-length", "#{byte_size(body)}"}]
+    {type, headers} = List.keytake(headers, "content-type", 0) || {@json_content, headers}
+    content = [type, {"content-length", "#{byte_size(body)}"}]
     lines = for {name, value} <- headers ++ content, do: [name, ": ", value, "\r\n"]
     socket.transport.send(socket.raw, [first_line, "\r\n", lines, "\r\n", body])
   end

@@ -4,7 +4,7 @@ defmodule Callboard.JSON.Load do
 
   import Callboard.JSON.Scalar, only: [is_scalar: 1]
   import Callboard.ValueError, only: [raise_at: 2]
-  alias Callboard.{JSON.Scalar, Number, Struct}
+  alias Callboard.{JSON.Object, JSON.Scalar, Number, Struct}
 
   @spec load(Callboard.JSON.type(), term(), list(), :keep | :reject) :: term()
   def load(:any, json, _path, _unknown), do: untyped(json)
@@ -26,13 +26,20 @@ defmodule Callboard.JSON.Load do
     do: MapSet.new(load({:list, type}, json, path, unknown))
 
   def load({:map, keys, values}, json, path, unknown) when is_non_struct_map(json) do
-    map =
-      Map.new(json, fn {name, value} ->
-        path = [name | path]
-        {load(keys, key(keys, name), path, unknown), load(values, value, path, unknown)}
-      end)
+    fields = Object.fields(json)
+    map = Map.new(fields, &entry(keys, values, &1, path, unknown))
+    if map_size(map) == map_size(fields), do: map, else: raise_at(path, "has a key twice")
+  end
 
-    if map_size(map) == map_size(json), do: map, else: raise_at(path, "has a key twice")
+  # A sender without a declared type cannot tell an empty list of pairs from an empty list.
+  def load({:ordered_map, _keys, _values}, [], _path, _unknown), do: []
+
+  def load({:ordered_map, keys, values}, json, path, unknown) when is_non_struct_map(json) do
+    pairs = Enum.map(Object.pairs(json), &entry(keys, values, &1, path, unknown))
+
+    if map_size(Map.new(pairs)) == length(pairs),
+      do: pairs,
+      else: raise_at(path, "has a key twice")
   end
 
   def load({:row, type}, json, path, unknown) do
@@ -65,10 +72,17 @@ defmodule Callboard.JSON.Load do
     cond do
       match?({:list, _type}, module) -> raise_at(path, "must be an array")
       not is_non_struct_map(json) -> raise_at(path, "must be an object (#{inspect(module)})")
-      Struct.typed?(module) -> load_struct(module, json, path, unknown)
+      Struct.typed?(module) -> load_struct(module, Object.fields(json), path, unknown)
       true -> raise_at(path, "has the unknown type #{inspect(module)}")
     end
   end
+
+  @doc "Converts a JSON name to a map's key."
+  @spec key(Struct.type(), String.t(), list()) :: term()
+  def key(type, name, path), do: load(type, key_json(type, name), path, :keep)
+
+  defp entry(keys, values, {name, value}, path, unknown),
+    do: {key(keys, name, [name | path]), load(values, value, [name | path], unknown)}
 
   defp load_struct(module, json, path, unknown) do
     {fields, rest} =
@@ -86,14 +100,14 @@ defmodule Callboard.JSON.Load do
     struct!(module, [{:__unknown__, rest} | fields])
   end
 
-  defp key(type, name) when type in [:integer, :float, :boolean] do
+  defp key_json(type, name) when type in [:integer, :float, :boolean] do
     case Callboard.JSON.parse(name) do
       {:ok, json} -> json
       :error -> name
     end
   end
 
-  defp key(_type, name), do: name
+  defp key_json(_type, name), do: name
 
   defp untyped(%Number{} = number) do
     case Number.to_float(number) do
@@ -103,6 +117,9 @@ defmodule Callboard.JSON.Load do
   end
 
   defp untyped(json) when is_list(json), do: Enum.map(json, &untyped/1)
-  defp untyped(json) when is_map(json), do: Map.new(json, fn {k, v} -> {k, untyped(v)} end)
+
+  defp untyped(json) when is_map(json),
+    do: Map.new(Object.fields(json), fn {k, v} -> {k, untyped(v)} end)
+
   defp untyped(json), do: json
 end
