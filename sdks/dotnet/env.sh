@@ -9,6 +9,19 @@ export DOTNET_CLI_TELEMETRY_OPTOUT=1 DOTNET_NOLOGO=1 DOTNET_LTTNG=0 DOTNET_Enabl
 
 dotnet_sdk=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 
+# Prints a `dotnet` program that has the ASP.NET Core runtime, which the pinned SDK lacks.
+dotnet_web() {
+  local version=10.0.0 folder
+  if [[ $(dotnet --list-runtimes) == *"Microsoft.AspNetCore.App 10."* ]]; then
+    command -v dotnet
+    return
+  fi
+  folder=${CARGO_TARGET_DIR:-$dotnet_sdk/../../target}/tools/aspnetcore-$version
+  [ -d "$folder/lib/dotnet/shared/Microsoft.AspNetCore.App" ] ||
+    micromamba create -y -q -p "$folder" -c conda-forge "dotnet-aspnetcore=$version" >&2
+  echo "$folder/lib/dotnet/dotnet"
+}
+
 # dotnet_release build|pack ARGUMENT...: several suites share the SDK's output folder, so their builds take turns.
 dotnet_release() {
   local lock=(env)

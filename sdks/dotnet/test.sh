@@ -31,6 +31,7 @@ step_sdk() {
   local code=0 result name
   dotnet_release build "$dotnet_sdk/Callboard.slnx"
   dotnet "$dotnet_sdk/tests/bin/Release/net10.0/Tests.dll" | tee log || code=$?
+  "$(dotnet_web)" "$dotnet_sdk/hosting-tests/bin/Release/net10.0/HostingTests.dll" | tee -a log || code=$?
   while read -r result name; do
     check "dotnet: $name" test "$result" = ok || code=1
   done < <(grep -E '^(ok|FAILED) ' log)
@@ -42,7 +43,7 @@ step_format() { dotnet format "$dotnet_sdk/Callboard.slnx" --verify-no-changes; 
 # Builds the guide's test and its host as one program, because each build takes several seconds.
 step_guide() {
   use_package
-  for file in nuget.config install.sh Stock.cs Cart.cs Inventory.cs; do guide $file >$file; done
+  for file in nuget.config install.sh Stock.cs Cart.cs Order.cs Inventory.cs; do guide $file >$file; done
   bash -eu install.sh
   { guide Test.txt; guide Program.cs; } >Program.cs
   dotnet build --verbosity quiet -warnaserror -p:RunAnalyzers=false
@@ -56,21 +57,44 @@ step_guide() {
   test -f stopped
 }
 
-# Installs from a git repository. The guide's ASP.NET Core program is only compiled, because the toolchain lacks that runtime.
+# Installs from a git repository.
 step_git() {
-  mkdir repository web
+  mkdir repository app
   git -C "$root" ls-files -z --cached --others --exclude-standard sdks/dotnet | tar -cC "$root" --null -T - | tar -xC repository
   git -C repository init -q
   git -C repository add .
   git -C repository -c user.name=Test -c user.email=test@example.com commit -qm 'Add the SDK'
   export REPOSITORY=file://$PWD/repository
-  cd web
+  cd app
   cp "$dotnet_sdk"/{nuget.config,Directory.Build.props} .
-  echo '<Project Sdk="Microsoft.NET.Sdk.Web" />' >Web.csproj
+  echo '<Project Sdk="Microsoft.NET.Sdk" />' >App.csproj
   for file in git.sh Stock.cs; do guide $file >$file; done
-  guide Web.txt >Program.cs
   bash -eu git.sh
   dotnet build --verbosity quiet -p:RunAnalyzers=false
+}
+
+# Runs the guide's ASP.NET Core program on a test node. A request must reach an actor, and SIGTERM must end the program with code 0.
+step_web() {
+  local runtime url=
+  use_package
+  for file in nuget.config Stock.cs Cart.cs; do guide $file >$file; done
+  guide Web.txt >Program.cs
+  mkdir vendor && cp "$PACKAGES"/Callboard.*.nupkg vendor
+  dotnet new web --name Web --output template --no-restore --no-update-check
+  mv template/Web.csproj . && rm -r template
+  dotnet add package Callboard.Hosting
+  dotnet build --verbosity quiet -warnaserror -p:RunAnalyzers=false
+  runtime=$(dotnet_web)
+  : >log
+  "$runtime" bin/Debug/net10.0/Web.dll --environment Test --urls http://127.0.0.1:0 >>log &
+  trap 'kill $! 2>/dev/null || true' EXIT
+  for _ in {1..600}; do
+    url=$(sed -n 's/.*Now listening on: //p' log)
+    [ -z "$url" ] || break
+    kill -0 $! && sleep 0.2
+  done
+  curl -fsS --noproxy '*' "$url/stock/tea" | grep -x '{"available":10}'
+  kill -TERM $! && wait $!
 }
 
 # Fills in the template, and runs the first commands of its README.
@@ -86,7 +110,7 @@ step_template() {
   test -f src/bin/Debug/net10.0/MyShop.dll
 }
 
-[ $# -gt 0 ] || set -- sdk guide template git format
+[ $# -gt 0 ] || set -- sdk guide web template git format
 failed=0
 # A step must not run as a condition, because bash would then ignore `set -e` inside it.
 set +e

@@ -3,7 +3,7 @@ using System.Text.Json.Nodes;
 using System.Text.Json.Serialization;
 using Callboard;
 
-await new ActorHost().Add<Conformance>().Add<ConformancePool>().Add<ConformanceTyped>().RunAsync();
+await new ActorHost().Add<Conformance>().Add<ConformancePool>().Add<ConformanceTyped>().Add<ConformanceSecond>().RunAsync();
 
 internal sealed record Sum(long Total = 0);
 internal sealed record Addition(long Amount);

@@ -21,6 +21,21 @@ public abstract class Actor
         }
     }
 
+    /// <summary>Runs a function whose side effects must not become part of the turn.</summary>
+    private protected T WithoutSideEffects<T>(Turn turn, Func<T> function)
+    {
+        var context = Context;
+        _context = new(turn with { ReadOnly = false }, context.Callbacks);
+        try
+        {
+            return function();
+        }
+        finally
+        {
+            _context = context;
+        }
+    }
+
     internal virtual StoredState? Load(Turn turn, int version) => null;
 }
 
@@ -30,9 +45,12 @@ public abstract class Actor<TState> : Actor
     /// <summary>The state. Changes are committed when the action returns, and discarded when it throws.</summary>
     protected TState State { get; set; } = default!;
 
-    /// <summary>Creates the state of a new actor. By default, every member has its default value.</summary>
+    /// <summary>
+    /// Creates the state of a new actor. By default, every member has its declared default value.
+    /// A stored state that lacks a member also receives its value from here, unless the member declares a default itself.
+    /// </summary>
     protected virtual TState InitialState() => typeof(TState).IsValueType || typeof(TState).GetConstructor([]) is not null
-        ? Activator.CreateInstance<TState>()
+        ? DeclaredDefaults.New<TState>()
         : JsonCodec.Read<TState>(JsonElement.Parse("{}"), "the default state (override InitialState)");
 
     /// <summary>Converts a state of a lower version to the current <see cref="ActorAttribute.StateVersion"/>.</summary>
@@ -45,7 +63,7 @@ public abstract class Actor<TState> : Actor
         {
             throw new JsonException($"The state has version {turn.StateVersion}, but this host supports only version {version}.");
         }
-        var stored = new StoredState(typeof(TState), () => State);
+        var stored = new StoredState(typeof(TState), () => State, () => WithoutSideEffects(turn, InitialState));
         var json = turn.State;
         if (turn.StateVersion < version && json.ValueKind is not (JsonValueKind.Undefined or JsonValueKind.Null))
         {

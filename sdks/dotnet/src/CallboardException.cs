@@ -36,8 +36,11 @@ public class CallboardException : Exception
 
     /// <summary>The error as it was received, so that an action can propagate it unchanged.</summary>
     internal Failure? Origin { get; set; }
+
+    /// <summary>Whether the call reached a host, so that the node is not at fault.</summary>
+    internal bool IsFromHost => Origin is { Kind: not FailureKind.Platform };
 }
 
-/// <summary>An action's error. Throw it to reject a call and discard the turn's changes.</summary>
+/// <summary>An action's own error or uncaught exception. Throw it to reject a call and discard the turn's changes.</summary>
 public class ActorException(string reason, string message, ErrorCode code = ErrorCode.FailedPrecondition)
     : CallboardException(reason, message, code);

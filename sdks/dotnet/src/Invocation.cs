@@ -4,8 +4,11 @@ using System.Reflection;
 namespace Callboard;
 
 /// <summary>The name of an action and its encoded argument.</summary>
-internal readonly record struct Invocation(string Action, JsonElement Argument)
+internal readonly record struct Invocation(string Action, JsonElement Argument, bool IsExplicitNull = false)
 {
+    /// <summary>The metadata entry that distinguishes null from an omitted argument, which the HTTP API also delivers as null.</summary>
+    public const string ExplicitNullEntry = "explicit-null";
+
     public static Invocation Of(string action, object? argument)
     {
         ArgumentException.ThrowIfNullOrEmpty(action);
@@ -19,10 +22,17 @@ internal readonly record struct Invocation(string Action, JsonElement Argument)
             throw new ArgumentException("The expression must be one call of an action, such as cart => cart.Add(item).", nameof(call));
         }
         var action = ActionMethod.Of(body.Method);
-        return new(action.Name, action.Parameter is { } parameter
-            ? JsonCodec.Write(Evaluate(body.Arguments[parameter.Position]), parameter.ParameterType, "argument")
-            : default);
+        if (action.Parameter is not { } parameter)
+        {
+            return new(action.Name, default(JsonElement));
+        }
+        var argument = JsonCodec.Write(Evaluate(body.Arguments[parameter.Position]), parameter.ParameterType, "argument");
+        return new(action.Name, argument, argument.ValueKind == JsonValueKind.Null && DeclaredDefaults.Of(parameter) is not null);
     }
+
+    /// <summary>Returns the metadata for a call that does not come from an actor.</summary>
+    public Metadata? Mark(Metadata? metadata) =>
+        IsExplicitNull ? new Dictionary<string, string>(metadata?.AsEnumerable() ?? []) { [ExplicitNullEntry] = "true" } : metadata;
 
     private static object? Evaluate(Expression argument) => argument switch
     {

@@ -91,7 +91,7 @@ internal static class EndpointTests
 
     public static async Task AnUnreadableReplyIsReportedWithItsPath()
     {
-        var response = await AnswerNestedCallAsync(200, """{"reply":{"back":"-PT1H","period":"PT-1H"}}""");
+        var response = await AnswerNestedCallAsync(200, """{"reply":{"back":"-PT1H","period":"P1M"}}""");
         Contains("The call completed, but its reply is unreadable. Cannot read reply.period: ", Encoding.UTF8.GetString(response.Body.Span));
     }
 

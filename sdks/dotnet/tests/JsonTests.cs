@@ -3,6 +3,7 @@ using System.Numerics;
 using System.Text;
 using System.Text.Json.Nodes;
 using System.Text.Json.Serialization;
+using static Callboard.Tests.Editing;
 
 namespace Callboard.Tests;
 
@@ -55,43 +56,32 @@ internal static class JsonTests
         await Edit<double>("1e999", it => it, "finite");
         await Edit<TimeSpan>("'P1M'", it => it, "months");
         await Edit<DateTimeOffset>("'2026-12-18T09:30:00'", it => it, "offset");
-        await Edit<DateTimeOffset>("'2026-12-18T09:30:00.123456789Z'", it => it, "100 ns");
         await Edit<Line>("{}", it => it, "missing required");
-        await Edit<Point>("{'x':1,'y':2}", it => it, "STATE_UNREADABLE");
     }
 
-    public static async Task UnknownFieldsFollowCopies()
+    public static async Task TheTimesOfOtherSdksAreRead()
     {
-        const string Lines = "[{'name':'a','new':1},{'name':'b','new':2}]";
-        await Edit<Line[]>(Lines, it => [it[1] with { Count = 5 }], "[{'name':'b','count':5,'new':2}]");
-        await Edit<Line[]>(Lines, it => [it[1], new("c")], "[{'name':'b','count':0,'new':2},{'name':'c','count':0}]");
-        await Edit<Line[]>(Lines, it => [it[0] with { Name = "c" }, it[1]], "state[0] replaces an element with unknown fields");
-        await Edit<ImmutableDictionary<int, Line>>("{'1':{'name':'a','new':1}}", it => it.SetItem(1, it[1] with { Name = "c" }), "'c','count':0,'new':1");
-        await Edit<Line[]>(Lines, it => it, "stored fields Line.new", "$check");
+        foreach (var (text, ms) in new[]
+        {
+            ("P2W", 1_209_600_000L), ("P1W1DT1H", 694_800_000), ("PT36H", 129_600_000), ("-PT1M0.5S", -60_500), ("PT-1M-0.5S", -60_500),
+            ("PT1M-1S", 59_000), ("PT0,250000000S", 250),
+        })
+        {
+            await Edit<TimeSpan[]>($"['{text}']", it => it[0] == TimeSpan.FromMilliseconds(ms) ? [] : it, "'state':[]");
+        }
+        foreach (var text in new[] { "P", "PT", "PTS", "P1Y", "PT0.000000001S", "P99999999999D", "01:00:00" })
+        {
+            await Edit<TimeSpan[]>($"['{text}']", it => it, "state[0]: Expected a duration");
+        }
+        foreach (var text in new[] { "9999-12-31T23:59:59.999999999Z", "9999-12-31t22:59:59.99999999-01:00[Atlantic/Azores]" })
+        {
+            await Edit<DateTimeOffset[]>($"['{text}']", it => it[0] == DateTimeOffset.MaxValue ? [] : it, "'state':[]");
+        }
+        await Edit<TimeOnly[]>("['09:30','09:30:00.123456789']", it => it, "Cannot read state[1]");
     }
 
-    public static async Task ASharedObjectDoesNotLeakUnknownFieldsToOtherActors()
-    {
-        var shared = new Line("empty");
-        await Edit<Line>("{'name':'a','first':1}", _ => shared, "'count':0,'first':1}");
-        await Edit<Line>("{'name':'b'}", _ => shared, "'count':0}");
-    }
-
-    private static Task Store<T>(T value, string expected) => Edit<T>("null", _ => value, expected);
-
-    private static async Task Edit<T>(string stored, Func<T, T> edit, string expected, string action = "run")
-    {
-        var endpoint = new ActorHost { Secret = EndpointTests.Secret, Log = _ => { } }.Add(() => new Editor<T>(edit)).CreateEndpoint();
-        var response = await EndpointTests.PostAsync(endpoint, EndpointTests.Turn(action, stored.Replace('\'', '"')));
-        Contains(expected, Encoding.UTF8.GetString(response.Body.Span).Replace('"', '\''));
-    }
-
-    [Actor(Name = "T")]
-    private sealed class Editor<T>(Func<T, T> edit) : Actor<T>
-    {
-        [Action]
-        public void Run() => State = edit(State);
-    }
+    public static Task ATurnThatOnlyReordersAMapIsStored() =>
+        Edit<OrderedDictionary<string, int>>("{'a':1,'b':2}", it => new(it.Reverse()), "'state':{'b':2,'a':1}");
 
     [JsonDerivedType(typeof(Circle), "circle")]
     private abstract record Shape;

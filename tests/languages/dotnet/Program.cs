@@ -1,6 +1,6 @@
 using Callboard;
 
-await new ActorHost().Add<RelayDotnet>().RunAsync();
+await new ActorHost().Add<RelayDotnet>().Add<ValuesDotnet>().RunAsync();
 
 internal sealed record Totals(long Total = 0, long Told = 0);
 internal sealed record Transfer(long Amount, string[] Route);

@@ -1,6 +1,3 @@
-using System.Linq.Expressions;
-using System.Runtime.CompilerServices;
-
 namespace Callboard;
 
 /// <summary>Calls and queries actors, and uses channels. It is thread-safe, so one client per process is enough.</summary>
@@ -54,17 +51,30 @@ public sealed class CallboardClient(ClientOptions options) : IDisposable
     }
 
     internal Task<JsonElement> InvokeAsync(ActorId id, Invocation call, CallOptions? options, bool oneWay, CancellationToken cancellationToken) =>
-        PostAsync(PathOf(id.System, id.Type, id.Key, call.Action), call.Argument, options, oneWay, cancellationToken);
+        PostAsync(PathOf(id.System, id.Type, id.Key, call.Action), call.Argument, Marked(call, options), oneWay, cancellationToken);
+
+    internal async Task<string> ScheduleAsync(ActorId id, Invocation call, CallOptions options, CancellationToken cancellationToken)
+    {
+        // The path is not sent, but building it checks the names as for any other call.
+        _ = PathOf(id.System, id.Type, id.Key, call.Action);
+        options = Marked(call, options)!;
+        var headers = new Dictionary<string, string> { ["idempotency-key"] = Headers(options, oneWay: false)["idempotency-key"] };
+        var timeout = Times.Timeout(options.Timeout ?? _timeout);
+        var request = GrpcWeb.DelayedCall(id, call, options with { IdempotencyKey = headers["idempotency-key"], Timeout = timeout });
+        return GrpcWeb.ScheduleName(await ExchangeAsync(GrpcWeb.InvokePath, request, headers, timeout, cancellationToken).ConfigureAwait(false));
+    }
 
     internal Task<JsonElement> ReadAsync(string path, byte[]? body, TimeSpan? timeout, CancellationToken cancellationToken) =>
         SendAsync(path, body, [], timeout, cancellationToken);
 
-    internal LiveStream Live(Func<string> path, byte[]? body, TimeSpan? timeout) => new(_gateway, path, body, timeout ?? _timeout, _disposed.Token);
+    internal LiveStream Live(Func<string> path, byte[]? body, TimeSpan? timeout) =>
+        new(_gateway, path, body, Times.Timeout(timeout ?? _timeout), _disposed.Token);
 
     internal static string PathOf(params string?[] segments) => "/v1/" + string.Join('/', segments.OfType<string>().Select(Escape));
 
     private async Task<JsonElement> PostAsync(string path, JsonElement json, CallOptions? options, bool oneWay, CancellationToken cancellationToken)
     {
+        options?.RejectDelay();
         var body = json.ValueKind == JsonValueKind.Undefined ? [] : Protocol.Encode(json);
         return await SendAsync(path, body, Headers(options, oneWay), options?.Timeout, cancellationToken).ConfigureAwait(false);
     }
@@ -72,18 +82,27 @@ public sealed class CallboardClient(ClientOptions options) : IDisposable
     private async Task<JsonElement> SendAsync(
         string path, byte[]? body, Dictionary<string, string> headers, TimeSpan? timeout, CancellationToken cancellationToken)
     {
+        var reply = await ExchangeAsync(path, body, headers, timeout, cancellationToken).ConfigureAwait(false);
+        return reply.Length == 0 ? default : JsonElement.Parse(reply);
+    }
+
+    private async Task<byte[]> ExchangeAsync(
+        string path, byte[]? body, Dictionary<string, string> headers, TimeSpan? timeout, CancellationToken cancellationToken)
+    {
         if (body?.Length > RequestBytesMax)
         {
             throw new CallboardException("PAYLOAD_TOO_LARGE", $"The request has {body.Length} bytes; the limit is {RequestBytesMax}.", ErrorCode.InvalidArgument);
         }
         using var response = await _gateway.SendAsync(path, body, headers, timeout, streams: false, cancellationToken).ConfigureAwait(false);
-        var reply = await response.Content.ReadAsByteArrayAsync(cancellationToken).ConfigureAwait(false);
-        return reply.Length == 0 ? default : JsonElement.Parse(reply);
+        return await response.Content.ReadAsByteArrayAsync(cancellationToken).ConfigureAwait(false);
     }
+
+    private static CallOptions? Marked(Invocation call, CallOptions? options) =>
+        call.IsExplicitNull ? (options ?? new()) with { Metadata = call.Mark(options?.Metadata) } : options;
 
     private static Dictionary<string, string> Headers(CallOptions? options, bool oneWay)
     {
-        var headers = options?.Metadata?.ToDictionary() ?? [];
+        var headers = JsonCodec.ValidEntries(options?.Metadata, "metadata") ?? [];
         if (headers.Keys.FirstOrDefault(name => name.Any(char.IsUpper) || ReservedNames.Contains(name)
             || ReservedPrefixes.Any(prefix => name.StartsWith(prefix, StringComparison.Ordinal))) is { } invalid)
         {
@@ -104,45 +123,4 @@ public sealed class CallboardClient(ClientOptions options) : IDisposable
     private static string Escape(string name) => name.Length > 0
         ? Uri.EscapeDataString(JsonCodec.ValidText(name, "A name")!).Replace(".", "%2E")
         : throw new ArgumentException("A key, or the name of a system, type or channel, cannot be empty.");
-}
-
-/// <summary>A reference that a client uses to call an actor.</summary>
-public sealed class ClientRef<T> : ActorRef<T>
-{
-    private readonly CallboardClient _client;
-
-    internal ClientRef(CallboardClient client, ActorId id) : base(id) => _client = client;
-
-    /// <summary>Makes a one-way call. Completes when the node has accepted it.</summary>
-    public Task SendAsync(Expression<Action<T>> call, CallOptions? options = null, CancellationToken cancellationToken = default) =>
-        _client.InvokeAsync(Id, Invocation.Of(call), options, oneWay: true, cancellationToken);
-
-    /// <summary>Makes a one-way call by name. Completes when the node has accepted it.</summary>
-    public Task SendAsync(string action, object? argument = null, CallOptions? options = null, CancellationToken cancellationToken = default) =>
-        _client.InvokeAsync(Id, Invocation.Of(action, argument), options, oneWay: true, cancellationToken);
-
-    /// <summary>Returns the log's entries after a position, and waits for new ones. A reconnection repeats and skips nothing.</summary>
-    public async IAsyncEnumerable<ActorLogEntry<TEntry>> FollowLogAsync<TEntry>(
-        long after = 0, [EnumeratorCancellation] CancellationToken cancellationToken = default)
-    {
-        await foreach (var page in _client.Live(() => LogPath(after), null, null).ReadAsync(cancellationToken).ConfigureAwait(false))
-        {
-            foreach (var entry in JsonCodec.Read<LogPage<TEntry>>(page, "page").Entries)
-            {
-                after = entry.Position;
-                yield return entry;
-            }
-        }
-    }
-
-    private protected override Task<JsonElement> RequestLogAsync(LogReadOptions options, CancellationToken cancellationToken)
-    {
-        var path = $"{LogPath(options.After)}&before={options.Before}&limit={options.Limit}{(options.NewestFirst ? "&newestFirst=true" : "")}";
-        return _client.ReadAsync(path, null, null, cancellationToken);
-    }
-
-    private string LogPath(long after) => $"{CallboardClient.PathOf(Id.System, Id.Type, Id.Key)}/:log?after={after}";
-
-    private protected override Task<JsonElement> InvokeAsync(Invocation call, CallOptions? options, CancellationToken cancellationToken) =>
-        _client.InvokeAsync(Id, call, options, oneWay: false, cancellationToken);
 }

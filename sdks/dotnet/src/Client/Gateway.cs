@@ -28,8 +28,7 @@ internal sealed class Gateway(ClientOptions options) : IDisposable
     public async Task<HttpResponseMessage> SendAsync(
         string path, byte[]? body, Metadata headers, TimeSpan? timeout, bool streams, CancellationToken cancellationToken)
     {
-        var (limit, clock) = (timeout ?? options.Timeout, Stopwatch.StartNew());
-        ArgumentOutOfRangeException.ThrowIfLessThanOrEqual(limit, TimeSpan.Zero, nameof(timeout));
+        var (limit, clock) = (Times.Timeout(timeout ?? options.Timeout), Stopwatch.StartNew());
         using var deadline = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken);
         deadline.CancelAfter(limit + DeadlineGrace);
         var mayHaveRun = false;
@@ -49,7 +48,7 @@ internal sealed class Gateway(ClientOptions options) : IDisposable
                 var pause = error.RetryAfter + TimeSpan.FromMilliseconds(Random.Shared.Next(pauseMs / 2, pauseMs));
                 if (!error.Retryable || clock.Elapsed + pause >= limit || clock.Elapsed + pause >= RetryWindow)
                 {
-                    error.EarlierAttemptMayHaveRun = mayHaveRun && error is not ActorException;
+                    error.EarlierAttemptMayHaveRun = mayHaveRun && !error.IsFromHost;
                     throw;
                 }
                 mayHaveRun |= error.IdempotencyKey is not null && HasUnknownOutcome(error);
@@ -73,7 +72,7 @@ internal sealed class Gateway(ClientOptions options) : IDisposable
     private void FailOver(string origin, CallboardException error)
     {
         var node = Volatile.Read(ref _current);
-        if (_origins[node] == origin && error is not (ActorException or { Reason: "INDEX_NOT_READY" })
+        if (_origins[node] == origin && error is not ({ IsFromHost: true } or { Reason: "INDEX_NOT_READY" })
             && (error.Code == ErrorCode.Unavailable || error.InnerException is not null))
         {
             Interlocked.CompareExchange(ref _current, (node + 1) % _origins.Length, node);
@@ -82,7 +81,7 @@ internal sealed class Gateway(ClientOptions options) : IDisposable
 
     public void Dispose() => _http.Dispose();
 
-    private static bool HasUnknownOutcome(CallboardException error) => error is not ActorException
+    private static bool HasUnknownOutcome(CallboardException error) => !error.IsFromHost
         && error.Reason is "CONNECTION_LOST" or "BAD_RESPONSE" or "CANCELLED" or "DEADLINE_EXCEEDED" or "INTERNAL"
             or "LEASE_LOST" or "OUTCOME_UNKNOWN" or "STORE_UNAVAILABLE";
 
@@ -90,12 +89,13 @@ internal sealed class Gateway(ClientOptions options) : IDisposable
     {
         // The segments are already escaped. Canonicalization would treat the key ".." as a parent directory.
         var uri = new Uri(url, new UriCreationOptions { DangerousDisablePathAndQueryCanonicalization = true });
+        var contentType = uri.AbsolutePath == GrpcWeb.InvokePath ? GrpcWeb.ContentType : "application/json";
         var request = new HttpRequestMessage(body is null ? HttpMethod.Get : HttpMethod.Post, uri)
         {
             Version = HttpVersion.Version20,
             VersionPolicy = uri.Scheme == "https" ? HttpVersionPolicy.RequestVersionOrLower : HttpVersionPolicy.RequestVersionExact,
-            Content = body is null ? null : new ByteArrayContent(body) { Headers = { ContentType = new("application/json") } },
-            Headers = { { "callboard-timeout", $"{Protocol.Milliseconds(remaining)}ms" } },
+            Content = body is null ? null : new ByteArrayContent(body) { Headers = { ContentType = new(contentType) } },
+            Headers = { { "callboard-timeout", $"{Times.Milliseconds(remaining)}ms" } },
         };
         foreach (var (name, value) in headers)
         {
@@ -123,6 +123,10 @@ internal sealed class Gateway(ClientOptions options) : IDisposable
             var response = await _http.SendAsync(request, completion, deadline).ConfigureAwait(false);
             if (response.IsSuccessStatusCode)
             {
+                if (request.RequestUri.AbsolutePath == GrpcWeb.InvokePath)
+                {
+                    GrpcWeb.ThrowIfFailed(response.Headers, await response.Content.ReadAsByteArrayAsync(deadline).ConfigureAwait(false), node);
+                }
                 return response;
             }
             using (response)

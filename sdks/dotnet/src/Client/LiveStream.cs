@@ -55,7 +55,7 @@ internal sealed class LiveStream(Gateway gateway, Func<string> path, byte[]? bod
 
     private async IAsyncEnumerable<JsonElement> ConnectAsync([EnumeratorCancellation] CancellationToken stop)
     {
-        var remaining = TimeSpan.FromMilliseconds(Math.Max(1, Protocol.Milliseconds(timeout - _waiting.Elapsed)));
+        var remaining = TimeSpan.FromMilliseconds(Math.Max(1, Times.Milliseconds(timeout - _waiting.Elapsed)));
         using var response = await gateway.SendAsync(path(), body, Headers, remaining, streams: true, stop).ConfigureAwait(false);
         var events = SseParser.Create(await response.Content.ReadAsStreamAsync(stop).ConfigureAwait(false));
         await foreach (var item in events.EnumerateAsync(stop).ConfigureAwait(false))

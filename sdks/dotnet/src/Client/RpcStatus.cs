@@ -23,18 +23,23 @@ internal sealed record RpcStatus(int Code, string? Message, JsonElement[]? Detai
         return new("BAD_RESPONSE", message, temporary ? ErrorCode.Unavailable : ErrorCode.Unknown) { Retryable = temporary };
     }
 
-    private Failure ToFailure()
+    /// <summary>Builds a failure from the parts of a status. <paramref name="reason"/> is null if it has no ErrorInfo.</summary>
+    public static Failure ToFailure(int code, string message, string? reason, Dictionary<string, string> metadata, long retryAfterMs)
     {
-        var info = Find("ErrorInfo");
-        var metadata = info?.Metadata ?? [];
         metadata.Remove("from_actor", out var fromActor);
         metadata.Remove("crashed", out var crashed);
         metadata.Remove("retry", out var retry);
-        _ = decimal.TryParse(Find("RetryInfo")?.RetryDelay?.TrimEnd('s'), CultureInfo.InvariantCulture, out var seconds);
         // Only an action's own error can lack an ErrorInfo.
-        var kind = info is not null && fromActor != "true" ? FailureKind.Platform
+        var kind = reason is not null && fromActor != "true" ? FailureKind.Platform
             : crashed == "true" ? FailureKind.Exception : FailureKind.Declared;
-        return new(kind, info?.Reason ?? "", Message ?? "", Code, metadata, retry is "RETRY_SAFE" or "RETRY_SAME_ID", (long)(seconds * 1000));
+        return new(kind, reason ?? "", message, code, metadata, retry is "RETRY_SAFE" or "RETRY_SAME_ID", retryAfterMs);
+    }
+
+    private Failure ToFailure()
+    {
+        var info = Find("ErrorInfo");
+        _ = decimal.TryParse(Find("RetryInfo")?.RetryDelay?.TrimEnd('s'), CultureInfo.InvariantCulture, out var seconds);
+        return ToFailure(Code, Message ?? "", info is null ? null : info.Reason ?? "", info?.Metadata ?? [], (long)(seconds * 1000));
     }
 
     private Detail? Find(string name) => Details?

@@ -10,6 +10,7 @@ internal sealed class ActionMethod
     private static readonly ConcurrentDictionary<MethodInfo, ActionMethod> Cache = new();
 
     private readonly ParameterInfo[] _parameters;
+    private readonly MethodInfo? _asTask;
     private readonly PropertyInfo? _taskResult;
     private readonly bool _requiresArgument;
 
@@ -27,12 +28,16 @@ internal sealed class ActionMethod
         {
             throw Invalid("it must take at most one argument by value, and not be generic. Combine several arguments in a record");
         }
-        var returned = method.ReturnType;
+        var declared = method.ReturnType;
+        var isValueTask = (declared.IsGenericType ? declared.GetGenericTypeDefinition() : declared) is var kind
+            && (kind == typeof(ValueTask) || kind == typeof(ValueTask<>));
+        _asTask = isValueTask ? declared.GetMethod(nameof(ValueTask.AsTask)) : null;
+        var returned = _asTask?.ReturnType ?? declared;
         var isTask = returned.IsAssignableTo(typeof(Task));
         if (!isTask && (method.IsDefined(typeof(AsyncStateMachineAttribute))
             || (returned.GetMethod("GetAwaiter") ?? returned.GetMethod("GetAsyncEnumerator")) is not null))
         {
-            throw Invalid("an asynchronous action must return Task or Task<T>");
+            throw Invalid("an asynchronous action must return Task, Task<T>, ValueTask or ValueTask<T>");
         }
         _taskResult = isTask ? returned.GetProperty("Result") : null;
         ReplyType = isTask || returned == typeof(void) ? _taskResult?.PropertyType : returned;
@@ -48,14 +53,17 @@ internal sealed class ActionMethod
 
     public static ActionMethod Of(MethodInfo method) => Cache.GetOrAdd(method, it => new(it));
 
-    public object? ReadArgument(JsonElement json)
+    public object? ReadArgument(Turn turn)
     {
-        if (Parameter is null || (Parameter.HasDefaultValue
-            && (json.ValueKind == JsonValueKind.Undefined || (json.ValueKind == JsonValueKind.Null && _requiresArgument))))
+        if (Parameter is null)
         {
-            return Parameter?.DefaultValue;
+            return null;
         }
-        var argument = JsonCodec.Read(json, Parameter.ParameterType, "argument");
+        if (Parameter.HasDefaultValue && (turn.OmitsArgument || (_requiresArgument && turn.Argument.ValueKind == JsonValueKind.Null)))
+        {
+            return DeclaredDefaults.Of(Parameter);
+        }
+        var argument = JsonCodec.Read(turn.Argument, Parameter.ParameterType, "argument");
         return argument is null && _requiresArgument ? throw new JsonException($"The action {Name} requires an argument.") : argument;
     }
 
@@ -63,7 +71,7 @@ internal sealed class ActionMethod
     {
         var arguments = Array.ConvertAll(_parameters, it => it == Parameter ? argument : cancellationToken);
         var returned = Method.Invoke(actor, BindingFlags.DoNotWrapExceptions, null, arguments, null);
-        if (returned is not Task task)
+        if ((_asTask?.Invoke(returned, BindingFlags.DoNotWrapExceptions, null, null, null) ?? returned) is not Task task)
         {
             return returned;
         }

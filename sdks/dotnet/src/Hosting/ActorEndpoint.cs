@@ -31,7 +31,7 @@ public sealed class ActorEndpoint
     /// <param name="method">The HTTP method.</param>
     /// <param name="header">Returns the value of the header with a given lower-case name, or null.</param>
     /// <param name="body">The unmodified body.</param>
-    /// <param name="services">The request's scoped services. The default is <see cref="ActorHost.Services"/>.</param>
+    /// <param name="services">The request's scoped services. The default is a new scope of <see cref="ActorHost.Services"/>.</param>
     /// <param name="cancellationToken">Signals that the proxy has closed the connection.</param>
     public async Task<EndpointResponse> HandleAsync(
         string method, Func<string, string?> header, Stream body, IServiceProvider? services = null, CancellationToken cancellationToken = default)
@@ -74,7 +74,7 @@ public sealed class ActorEndpoint
         {
             return EndpointResponse.Refusal(400, $"The body is not a turn: {error.Message}");
         }
-        var runner = new TurnRunner(turn, services ?? _host.Services, _host.Log);
+        var runner = new TurnRunner(turn, _host, services);
         return await runner.RunAsync(_types.GetValueOrDefault(turn.Actor.Type), cancellationToken).ConfigureAwait(false);
     }
 }

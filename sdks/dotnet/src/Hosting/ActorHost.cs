@@ -5,7 +5,7 @@ namespace Callboard;
 /// <summary>A set of actor classes, which <c>callboard proxy</c> reaches over HTTP.</summary>
 public sealed class ActorHost
 {
-    /// <summary>Provides the arguments of the actors' constructors.</summary>
+    /// <summary>Provides the arguments of the actors' constructors. If it supports scopes, each turn has its own.</summary>
     public IServiceProvider? Services { get; init; }
 
     /// <summary>The secrets that sign requests, separated by commas. The default is CALLBOARD_ENDPOINT_SECRET.</summary>
@@ -18,19 +18,26 @@ public sealed class ActorHost
     public string? Version { get; init; } = Settings.FromEnvironment("CALLBOARD_HOST_VERSION");
 
     /// <summary>How long a stopping server waits for running turns before it cancels them.</summary>
-    public TimeSpan ShutdownTimeout { get; init; } = TimeSpan.FromSeconds(30);
+    public TimeSpan ShutdownTimeout
+    {
+        get;
+        init => field = value == TimeSpan.Zero ? value : Times.Timeout(value);
+    } = TimeSpan.FromSeconds(30);
 
     /// <summary>Receives one line per warning. The default writes to standard error.</summary>
     public Action<string> Log { get; init; } = Console.Error.WriteLine;
 
+    /// <summary>Receives the problems of turns instead of <see cref="Log"/>, for a structured logger.</summary>
+    internal Action<Turn, string, Exception?>? LogTurn { get; init; }
+
     internal Dictionary<string, ActorType> Types { get; } = [];
 
     /// <summary>Adds an actor class. Without a factory, its constructor's arguments come from <see cref="Services"/>.</summary>
-    public ActorHost Add<T>(Func<T>? factory = null) where T : Actor
-    {
-        var type = new ActorType(typeof(T), factory is null ? ActorType.Injector(typeof(T)) : _ => factory());
-        return Types.TryAdd(type.Name, type) ? this : throw new ArgumentException($"The host already has a type named {type.Name}.");
-    }
+    public ActorHost Add<T>(Func<T>? factory = null) where T : Actor =>
+        Add(new ActorType(typeof(T), factory is null ? ActorType.Injector(typeof(T)) : _ => factory()));
+
+    internal ActorHost Add(ActorType type) =>
+        Types.TryAdd(type.Name, type) ? this : throw new ArgumentException($"The host already has a type named {type.Name}.");
 
     /// <summary>Returns a handler for a web framework or a function runtime. It requires a <see cref="Secret"/>.</summary>
     public ActorEndpoint CreateEndpoint() => new ActorEndpoint(this, Secret) is { IsSigned: true } endpoint

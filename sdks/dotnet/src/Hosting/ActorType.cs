@@ -45,7 +45,7 @@ internal sealed class ActorType
             : throw new ArgumentException($"{type.Name} needs exactly one public constructor, or a factory.");
         var parameters = constructor.GetParameters();
         object? Resolve(IServiceProvider? services, ParameterInfo it) => services?.GetService(it.ParameterType) ?? (it.HasDefaultValue
-            ? it.DefaultValue
+            ? DeclaredDefaults.Of(it)
             : throw new InvalidOperationException($"{type.Name} needs a {it.ParameterType.Name}. Provide it in Services, or use a factory."));
         return services =>
             (Actor)constructor.Invoke(BindingFlags.DoNotWrapExceptions, null, Array.ConvertAll(parameters, it => Resolve(services, it)), null);
@@ -60,7 +60,7 @@ internal sealed class ActorType
             action.Name,
             Retry = action.Method.GetCustomAttribute<RetryAttribute>() is { } retry ? Merge(retry, new { }) : null,
         })),
-        Timers = Each<IntervalAttribute>((action, it) => new { action, IntervalMs = it.Milliseconds }),
+        Timers = Each<IntervalAttribute>((action, it) => new { action, IntervalMs = Positive(it.Milliseconds, $"The interval of {action}") }),
         Subscriptions = Each<SubscribeAttribute>((action, it) =>
             new { Action = action == DefaultReceiver ? null : action, it.Channel, Deliver = it.EveryActor ? "every" : null }),
         Indexes = UnlessEmpty(_type.GetCustomAttributes<ActorIndexAttribute>().Select(it => new { it.Name, it.Fields })),
@@ -77,14 +77,18 @@ internal sealed class ActorType
         Actions.Values.SelectMany(action => action.Method.GetCustomAttributes<T>().Select(it => describe(action.Name, it)));
 
     /// <summary>Adds the specified properties of an attribute. They are named like the manifest's fields.</summary>
-    private static JsonObject Merge<T>(T settings, object fields) where T : Attribute, new()
+    private JsonObject Merge<T>(T settings, object fields) where T : Attribute, new()
     {
         var json = JsonSerializer.SerializeToNode(fields, Protocol.Options)!.AsObject();
         foreach (var property in typeof(T).GetProperties().Where(it => !Equals(it.GetValue(settings), it.GetValue(new T()))))
         {
-            json[JsonNamingPolicy.SnakeCaseLower.ConvertName(property.Name)] =
-                JsonSerializer.SerializeToNode(property.GetValue(settings), Protocol.Options);
+            var value = property.GetValue(settings);
+            value = value is int or long ? Positive(Convert.ToInt64(value, null), property.Name) : value;
+            json[JsonNamingPolicy.SnakeCaseLower.ConvertName(property.Name)] = JsonSerializer.SerializeToNode(value, Protocol.Options);
         }
         return json;
     }
+
+    private long Positive(long value, string setting) =>
+        value > 0 ? value : throw new ArgumentException($"{setting} in {Name} is {value}, but must be positive. No setting can be infinite.");
 }

@@ -38,19 +38,23 @@ internal sealed class Callbacks : IDisposable
     /// <summary>Why a nested call got no result. The call may have been applied, so the turn must not commit.</summary>
     public string? LostCall { get; private set; }
 
-    public Task<JsonElement> CallAsync(ActorId target, Invocation call, CallOptions options, bool isRead = false) => PostAsync(CallPath, new
+    public Task<JsonElement> CallAsync(ActorId target, Invocation call, CallOptions options, bool isRead = false)
     {
-        // A nullable 0 is not omitted.
-        Index = (int?)Interlocked.Increment(ref isRead ? ref _reads : ref _calls) - 1,
-        target.System,
-        target.Type,
-        target.Key,
-        call.Action,
-        call.Argument,
-        TimeoutMs = Protocol.Milliseconds(options.Timeout),
-        options.Metadata,
-        RequestId = options.IdempotencyKey,
-    });
+        options.RejectDelay();
+        return PostAsync(CallPath, new
+        {
+            target.System,
+            target.Type,
+            target.Key,
+            call.Action,
+            call.Argument,
+            TimeoutMs = options.Timeout is { } timeout ? Times.Milliseconds(Times.Timeout(timeout)) : 0,
+            Metadata = JsonCodec.ValidEntries(options.Metadata, "metadata"),
+            RequestId = JsonCodec.ValidText(options.IdempotencyKey, "The idempotency key"),
+            // The index comes last, so that a rejected call leaves no gap. A nullable 0 is not omitted.
+            Index = (int?)Interlocked.Increment(ref isRead ? ref _reads : ref _calls) - 1,
+        });
+    }
 
     public async Task HeartbeatAsync()
     {

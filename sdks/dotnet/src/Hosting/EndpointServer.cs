@@ -45,10 +45,13 @@ public sealed class EndpointServer : IAsyncDisposable
     public Uri Url { get; }
 
     /// <summary>Stops accepting requests, and waits up to <see cref="ActorHost.ShutdownTimeout"/> for running turns.</summary>
-    public async ValueTask DisposeAsync()
+    public ValueTask DisposeAsync() => new(StopAsync(CancellationToken.None));
+
+    /// <summary>Like <see cref="DisposeAsync"/>, but the token also ends the wait.</summary>
+    internal async Task StopAsync(CancellationToken cancellationToken)
     {
         await _stopping.CancelAsync().ConfigureAwait(false);
-        await _serving.WaitAsync(_host.ShutdownTimeout).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        await _serving.WaitAsync(_host.ShutdownTimeout, cancellationToken).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
         await _aborted.CancelAsync().ConfigureAwait(false);
     }
 

@@ -19,15 +19,17 @@ internal static class Protocol
     };
 
     public static byte[] Encode(object message) => JsonSerializer.SerializeToUtf8Bytes(message, Options);
-
-    /// <summary>Rounds up, so that nothing runs early.</summary>
-    public static long Milliseconds(TimeSpan? time) => Math.Max(0, (long)Math.Ceiling(time?.TotalMilliseconds ?? 0));
 }
 
 internal sealed record Turn(
     [property: JsonRequired] ActorId Actor, [property: JsonRequired] string Action, [property: JsonRequired] Metadata Tags,
     JsonElement Argument, JsonElement State, int StateVersion, Metadata Metadata, ActorId? Caller, bool ReadOnly, string RequestId,
-    string IdempotencyKey, int Attempt, long CreatedAtMs, uint TimeoutMs, long ClockOffsetMs, ulong Epoch, ulong Revision, string CallbackUrl);
+    string IdempotencyKey, int Attempt, long CreatedAtMs, uint TimeoutMs, long ClockOffsetMs, ulong Epoch, ulong Revision, string CallbackUrl)
+{
+    /// <summary>The HTTP API delivers an empty body as null, so a null from outside counts as omitted unless it is marked.</summary>
+    internal bool OmitsArgument => Argument.ValueKind == JsonValueKind.Undefined
+        || (Argument.ValueKind == JsonValueKind.Null && Caller is null && Metadata?.ContainsKey(Invocation.ExplicitNullEntry) != true);
+}
 
 internal sealed class TurnResult
 {
@@ -54,15 +56,23 @@ internal sealed record Failure(
     FailureKind Kind, string Reason, string Message, int Code = 0, Metadata? Metadata = null, bool Retry = false, long RetryAfterMs = 0,
     JsonElement Details = default, string? StackTrace = null)
 {
+    private const string CrashReason = "ACTION_ERROR";
+
+    /// <summary>A part of an error that the protocol cannot carry is corrected, so that it does not hide the error.</summary>
     public static Failure Of(Exception error) => error is CallboardException known
-        ? new(known.Origin?.Kind ?? (known is ActorException ? FailureKind.Declared : FailureKind.Platform), known.Reason, known.Message,
-            (int)known.Code, known.Metadata, known.Retryable, Protocol.Milliseconds(known.RetryAfter), known.Origin?.Details ?? default)
-        : new(FailureKind.Exception, "ACTION_ERROR", $"{error.GetType().Name}: {error.Message.ReplaceLineEndings(" ")}", StackTrace: error.ToString());
+        ? new(known.Origin?.Kind ?? (known is ActorException ? FailureKind.Declared : FailureKind.Platform), known.Reason ?? CrashReason,
+            known.Message, (int)(Enum.IsDefined(known.Code) ? known.Code : ErrorCode.Unknown), WithoutNulls(known.Metadata), known.Retryable,
+            Times.RetryAfterMs(known.RetryAfter), known.Origin?.Details ?? default)
+        : new(FailureKind.Exception, CrashReason, $"{error.GetType().Name}: {error.Message.ReplaceLineEndings(" ")}", StackTrace: error.ToString());
+
+    public static Metadata? WithoutNulls(IEnumerable<KeyValuePair<string, string>>? entries) => entries?.Where(it => it.Value is not null).ToDictionary();
 
     public CallboardException ToException()
     {
         var code = (ErrorCode)Code;
-        var error = Kind == FailureKind.Platform ? new CallboardException(Reason, Message, code) : new ActorException(Reason, Message, code);
+        // The node also attributes a turn's timeout, or the failure of its endpoint, to the action.
+        var isActionsOwn = Kind == FailureKind.Declared || (Kind == FailureKind.Exception && Reason == CrashReason);
+        var error = isActionsOwn ? new ActorException(Reason, Message, code) : new CallboardException(Reason, Message, code);
         error.Metadata = Metadata ?? error.Metadata;
         error.Retryable = Retry;
         error.RetryAfter = TimeSpan.FromMilliseconds(RetryAfterMs);

@@ -56,6 +56,9 @@ public sealed class TurnContext
 
     internal Callbacks Callbacks { get; }
 
+    /// <summary>A forward would turn such a null into an actor's explicit null. A pipe without a value keeps the argument omitted.</summary>
+    internal bool HasImplicitNull => _turn is { Argument.ValueKind: JsonValueKind.Null, OmitsArgument: true };
+
     /// <summary>Returns a typed reference to an actor, which is valid during this turn.</summary>
     public TurnRef<T> Actor<T>(string? key = null, string? system = null) => new(this, new(ActorType.NameOf(typeof(T)), key, system));
 
@@ -78,7 +81,12 @@ public sealed class TurnContext
 
     /// <summary>Publishes a message to a channel.</summary>
     public void Broadcast<T>(string channel, T message, Metadata? metadata = null) => Record(result =>
-        (result.Broadcasts ??= []).Add(new { channel, Message = JsonCodec.Write(message, typeof(T), "message"), Metadata = metadata?.ToDictionary() }));
+        (result.Broadcasts ??= []).Add(new
+        {
+            Channel = JsonCodec.ValidText(channel, "The channel's name"),
+            Message = JsonCodec.Write(message, typeof(T), "message"),
+            Metadata = JsonCodec.ValidEntries(metadata, "metadata"),
+        }));
 
     /// <summary>Sets or replaces a named timer, which calls one of this actor's actions after a delay.</summary>
     public void SetTimer<T>(string name, TimeSpan delay, Expression<Action<T>> call) => SetTimer(name, Invocation.Of(call), new() { Delay = delay });
@@ -86,8 +94,20 @@ public sealed class TurnContext
     /// <summary>Sets or replaces a named timer, which calls one of this actor's actions at a given time.</summary>
     public void SetTimer<T>(string name, DateTimeOffset at, Expression<Action<T>> call) => SetTimer(name, Invocation.Of(call), new() { At = at });
 
+    /// <summary>Sets or replaces a named timer, which calls an asynchronous action after a delay.</summary>
+    public void SetTimer<T>(string name, TimeSpan delay, Expression<Func<T, Task>> call) => SetTimer(name, Invocation.Of(call), new() { Delay = delay });
+
+    /// <summary>Sets or replaces a named timer, which calls an asynchronous action at a given time.</summary>
+    public void SetTimer<T>(string name, DateTimeOffset at, Expression<Func<T, Task>> call) => SetTimer(name, Invocation.Of(call), new() { At = at });
+
+    /// <summary>Sets or replaces a named timer, which calls an asynchronous action after a delay.</summary>
+    public void SetTimer<T>(string name, TimeSpan delay, Expression<Func<T, ValueTask>> call) => SetTimer(name, Invocation.Of(call), new() { Delay = delay });
+
+    /// <summary>Sets or replaces a named timer, which calls an asynchronous action at a given time.</summary>
+    public void SetTimer<T>(string name, DateTimeOffset at, Expression<Func<T, ValueTask>> call) => SetTimer(name, Invocation.Of(call), new() { At = at });
+
     /// <summary>Cancels a named timer, if it exists.</summary>
-    public void CancelTimer(string name) => Record(result => (result.Timers ??= []).Add(new { name, Cancel = true }));
+    public void CancelTimer(string name) => Record(result => (result.Timers ??= []).Add(new { Name = TimerName(name), Cancel = true }));
 
     /// <summary>Saves a snapshot actor after this turn.</summary>
     public void Checkpoint() => Record(result => result.Checkpoint = true);
@@ -125,5 +145,8 @@ public sealed class TurnContext
     }
 
     private void SetTimer(string name, Invocation call, TellOptions due) =>
-        Record(result => (result.Timers ??= []).Add(new { name, call.Action, call.Argument, due.DelayMs, due.DueAtMs }));
+        Record(result => (result.Timers ??= []).Add(
+            new { Name = TimerName(name), call.Action, call.Argument, due.DelayMs, due.DueAtMs, Metadata = call.Mark(null) }));
+
+    private static string? TimerName(string name) => JsonCodec.ValidText(name, "The timer's name");
 }

@@ -1,7 +1,7 @@
 namespace Callboard;
 
 /// <summary>Runs one turn, and converts every exception to the turn's error.</summary>
-internal sealed class TurnRunner(Turn turn, IServiceProvider? services, Action<string> log)
+internal sealed class TurnRunner(Turn turn, ActorHost host, IServiceProvider? requestServices)
 {
     private const string CheckAction = "$check";
     private const int ReportedFieldsMax = 10;
@@ -33,58 +33,71 @@ internal sealed class TurnRunner(Turn turn, IServiceProvider? services, Action<s
                 : Failure.Of(error);
             if (failure.StackTrace is not null)
             {
-                Log(failure.StackTrace);
+                Log("The action threw an exception.", error);
             }
-            return Protocol.Encode(new TurnResult { Error = failure, ReplyMetadata = context.ReplyMetadata.AsReadOnly() });
+            return Protocol.Encode(new TurnResult { Error = failure, ReplyMetadata = Failure.WithoutNulls(context.ReplyMetadata) });
         }
     }
 
     private async Task<TurnResult> ActivateAsync(ActorType type, TurnContext context)
     {
         var action = turn.Action == CheckAction ? null : type.Actions.GetValueOrDefault(turn.Action) ?? throw UnknownAction();
-        var actor = type.Create(services);
-        actor.Attach(context);
+        var scope = requestServices is null ? ServiceScope.Create(host.Services) : null;
+        Actor? actor = null;
         try
         {
-            var version = type.Settings.StateVersion;
-            var state = Decode("STATE_UNREADABLE", ErrorCode.Internal, () => actor.Load(turn, version));
-            if (action is null)
-            {
-                return Check(state);
-            }
-            var argument = Decode("INVALID_ARGUMENT_PAYLOAD", ErrorCode.InvalidArgument, () => action.ReadArgument(turn.Argument));
-            var reply = await action.InvokeAsync(actor, argument, context.CancellationToken).ConfigureAwait(false);
-            // An action that stopped early because of the token must not commit half of its work.
-            context.CancellationToken.ThrowIfCancellationRequested();
-            var result = context.End();
-            result.ReplyMetadata = context.ReplyMetadata.AsReadOnly();
-            if (action.ReplyType is not null && (result.Pipe ?? result.Forward) is null)
-            {
-                result.Reply = JsonCodec.Write(reply, action.ReplyType, "reply");
-            }
-            if (!turn.ReadOnly)
-            {
-                (result.State, result.StateVersion, result.Tags) = (state?.Write() ?? default, version, context.Tags);
-            }
-            else if (state?.ChangedPath() is { } path)
-            {
-                Log($"The read-only action changed {path}. The change was discarded.");
-            }
-            return result;
+            var created = type.Create(scope?.Services ?? requestServices ?? host.Services);
+            created.Attach(context);
+            return await RunActionAsync(actor = created, action, type.Settings.StateVersion, context).ConfigureAwait(false);
         }
         finally
         {
-            await DisposeAsync(actor).ConfigureAwait(false);
+            try
+            {
+                await DisposeAsync(actor).ConfigureAwait(false);
+            }
+            finally
+            {
+                await DisposeAsync(scope?.Handle).ConfigureAwait(false);
+            }
         }
     }
 
-    private static ValueTask DisposeAsync(Actor actor)
+    private async Task<TurnResult> RunActionAsync(Actor actor, ActionMethod? action, int version, TurnContext context)
     {
-        if (actor is IAsyncDisposable disposable)
+        var state = Decode("STATE_UNREADABLE", ErrorCode.Internal, () => actor.Load(turn, version));
+        if (action is null)
+        {
+            return Check(state);
+        }
+        var argument = Decode("INVALID_ARGUMENT_PAYLOAD", ErrorCode.InvalidArgument, () => action.ReadArgument(turn));
+        var reply = await action.InvokeAsync(actor, argument, context.CancellationToken).ConfigureAwait(false);
+        // An action that stopped early because of the token must not commit half of its work.
+        context.CancellationToken.ThrowIfCancellationRequested();
+        var result = context.End();
+        result.ReplyMetadata = JsonCodec.ValidEntries(context.ReplyMetadata, "replyMetadata");
+        if (action.ReplyType is not null && (result.Pipe ?? result.Forward) is null)
+        {
+            result.Reply = JsonCodec.Write(reply, action.ReplyType, "reply");
+        }
+        if (!turn.ReadOnly)
+        {
+            (result.State, result.StateVersion, result.Tags) = (state?.Write() ?? default, version, JsonCodec.ValidEntries(context.Tags, "tags"));
+        }
+        else if (state?.ChangedPath() is { } path)
+        {
+            Log($"The read-only action changed {path}. The change was discarded.");
+        }
+        return result;
+    }
+
+    private static ValueTask DisposeAsync(object? owned)
+    {
+        if (owned is IAsyncDisposable disposable)
         {
             return disposable.DisposeAsync();
         }
-        (actor as IDisposable)?.Dispose();
+        (owned as IDisposable)?.Dispose();
         return default;
     }
 
@@ -107,7 +120,15 @@ internal sealed class TurnRunner(Turn turn, IServiceProvider? services, Action<s
     private CallboardException UnknownAction() =>
         new("UNKNOWN_ACTION", $"This host has no action {turn.Action} of the type {turn.Actor.Type}.", ErrorCode.NotFound);
 
-    // JSON escapes the callers' text, so that it cannot forge log lines.
-    private void Log(string message) =>
-        log(JsonSerializer.Serialize(new { turn.Actor.Type, turn.Actor.Key, turn.Action, turn.Attempt, message }, Protocol.Options));
+    private void Log(string message, Exception? error = null)
+    {
+        if (host.LogTurn is { } structured)
+        {
+            structured(turn, message, error);
+            return;
+        }
+        // JSON escapes the callers' text, so that it cannot forge log lines.
+        var line = new { turn.Actor.Type, turn.Actor.Key, turn.Action, turn.Attempt, Message = error?.ToString() ?? message };
+        host.Log(JsonSerializer.Serialize(line, Protocol.Options));
+    }
 }

@@ -1,4 +1,5 @@
 using System.Reflection;
+using System.Runtime.InteropServices;
 using System.Text;
 using System.Text.Encodings.Web;
 using System.Text.Json.Serialization;
@@ -13,7 +14,7 @@ internal static class JsonCodec
 
     private static readonly JsonElement Null = JsonElement.Parse("null");
 
-    public static readonly JsonSerializerOptions Options = Freeze(new()
+    public static readonly JsonSerializerOptions Options = WithNumbers(new()
     {
         PropertyNamingPolicy = JsonNamingPolicy.CamelCase,
         IncludeFields = true,
@@ -22,12 +23,8 @@ internal static class JsonCodec
         AllowOutOfOrderMetadataProperties = true,
         AllowDuplicateProperties = false,
         Encoder = JavaScriptEncoder.UnsafeRelaxedJsonEscaping,
-        TypeInfoResolver = new DefaultJsonTypeInfoResolver { Modifiers = { RestoreAllProperties } },
-        Converters =
-        {
-            new JsonStringEnumConverter(), new DecimalConverter(), new BigIntegerConverter(), new FloatConverter<double>(),
-            new FloatConverter<float>(), new DurationConverter(), new TimestampConverter(),
-        },
+        TypeInfoResolver = new DefaultJsonTypeInfoResolver { Modifiers = { RestoreAllProperties, DeclaredDefaults.Apply, NumberHandling.Apply } },
+        Converters = { new EnumConverter(), new DurationConverter(), new TimestampConverter(), new NumberHandling.CollectionFactory() },
     });
 
     public static JsonSerializerOptions Freeze(JsonSerializerOptions options)
@@ -68,11 +65,26 @@ internal static class JsonCodec
         return json;
     }
 
+    /// <summary>Compares the text, so that the order of a map counts.</summary>
+    public static bool Same(JsonElement a, JsonElement b) =>
+        a.ValueKind == b.ValueKind && a.ValueKind != JsonValueKind.Undefined && JsonMarshal.GetRawUtf8Value(a).SequenceEqual(JsonMarshal.GetRawUtf8Value(b));
+
     /// <summary>Rejects unpaired surrogates. UTF-8 would replace them, and so make different names equal.</summary>
     public static string? ValidText(string? text, string name) =>
         text is null || Ascii.IsValid(text) || Encoding.UTF8.GetString(Encoding.UTF8.GetBytes(text)) == text
             ? text
             : throw new ArgumentException($"{name} contains an unpaired surrogate.");
+
+    /// <summary>Copies tags or metadata, and rejects an entry that would not arrive unchanged.</summary>
+    public static Dictionary<string, string>? ValidEntries(IEnumerable<KeyValuePair<string, string>>? entries, string name) => entries?.ToDictionary(
+        it => ValidText(it.Key, $"A name in {name}")!,
+        it => ValidText(it.Value, $"{name}.{it.Key}") ?? throw new ArgumentException($"{name}.{it.Key} is null. Remove the entry instead."));
+
+    private static JsonSerializerOptions WithNumbers(JsonSerializerOptions options)
+    {
+        Array.ForEach(NumberHandling.Converters(JsonNumberHandling.Strict), options.Converters.Add);
+        return Freeze(options);
+    }
 
     /// <summary>Chooses a readable type for a value without a declared type, such as a LINQ query or a case of a union.</summary>
     private static Type ContractOf(Type type)
@@ -92,7 +104,8 @@ internal static class JsonCodec
     /// <summary>By default, System.Text.Json writes get-only and private-set properties, but does not read them.</summary>
     private static void RestoreAllProperties(JsonTypeInfo type)
     {
-        foreach (var property in type.Properties.Where(it => it.Get is not null))
+        foreach (var property in type.Properties.Where(it =>
+            it.Get is not null && DeclaredDefaults.IgnoreCondition(it.AttributeProvider) != JsonIgnoreCondition.WhenReading))
         {
             property.Set ??= property.AttributeProvider switch
             {

@@ -12,9 +12,11 @@ namespace Callboard;
 internal sealed class RoundTrip(bool isState)
 {
     private const BindingFlags Declared = BindingFlags.Instance | BindingFlags.Public | BindingFlags.NonPublic | BindingFlags.DeclaredOnly;
-    private const string Changed = "would not be read back unchanged. Mark a non-public member with [JsonInclude] or [JsonIgnore]";
+    private const string Changed = "would not be read back unchanged. Mark a non-public member with [JsonInclude] or [JsonIgnore], "
+        + "and move a member of a collection class to an enclosing record";
 
-    private static readonly ConcurrentDictionary<Type, (string Step, FieldInfo Field)[]> Fields = new();
+    private static readonly string[] CollectionMembers = ["Count", "Length", "Capacity", "Comparer", "Keys", "Values", "IsReadOnly"];
+    private static readonly ConcurrentDictionary<Type, (string Step, FieldInfo Field, bool IsData)[]> Fields = new();
 
     private readonly List<object> _path = [];
 
@@ -23,8 +25,6 @@ internal sealed class RoundTrip(bool isState)
     {
         _path.Add(step);
         Require(_path.Count <= JsonCodec.DepthMax + 1, "is nested too deeply");
-        Require(value is not (double.NaN or > double.MaxValue or < double.MinValue or float.NaN or > float.MaxValue or < float.MinValue),
-            "is not a finite number");
         if (value is null || copy is null)
         {
             Require(value == copy || (value ?? copy) is JsonElement { ValueKind: JsonValueKind.Null }, Changed);
@@ -64,11 +64,14 @@ internal sealed class RoundTrip(bool isState)
         }
     }
 
-    private void CompareFields(object value, object copy)
+    private void CompareFields(object value, object copy, bool onlyData = false)
     {
-        foreach (var (step, field) in Fields.GetOrAdd(value.GetType(), type => [.. FieldsOf(type)]))
+        foreach (var (step, field, isData) in Fields.GetOrAdd(value.GetType(), type => [.. FieldsOf(type)]))
         {
-            Compare(step, field.GetValue(value), field.DeclaringType!.IsInstanceOfType(copy) ? field.GetValue(copy) : null);
+            if (isData || !onlyData)
+            {
+                Compare(step, field.GetValue(value), field.DeclaringType!.IsInstanceOfType(copy) ? field.GetValue(copy) : null);
+            }
         }
     }
 
@@ -76,11 +79,9 @@ internal sealed class RoundTrip(bool isState)
     private void CompareBehavior(object value, object copy)
     {
         Require(!copy.GetType().Name.EndsWith("Stack`1", StringComparison.Ordinal), "is a stack, which is read in reverse order. Use a List");
-        if (isState)
-        {
-            Require(Equals(ComparerOf(value), ComparerOf(copy)), "has a comparer, which JSON cannot store. Normalize the keys instead");
-            CompareFields(value, copy);
-        }
+        // A message's receiver builds its own collection, so only the data must arrive.
+        Require(!isState || Equals(ComparerOf(value), ComparerOf(copy)), "has a comparer, which JSON cannot store. Normalize the keys instead");
+        CompareFields(value, copy, onlyData: !isState);
     }
 
     private void CompareItems(IEnumerable items, IEnumerable copy)
@@ -109,15 +110,19 @@ internal sealed class RoundTrip(bool isState)
     {
         switch (value)
         {
+            case double.NaN or > double.MaxValue or < double.MinValue or float.NaN or > float.MaxValue or < float.MinValue:
+                throw Loss("is not a finite number");
             case JsonElement or JsonNode or decimal or BigInteger:
                 break;
             case string:
                 CompareTyped(value, json.ToString());
                 break;
             case IDictionary map when map.Keys.Cast<object>().All(key => key is string):
+                CompareFields(value, json, onlyData: true);
                 CompareItems(map, json.EnumerateObject().ToDictionary(it => it.Name, it => it.Value));
                 break;
             case IEnumerable items when json.ValueKind == JsonValueKind.Array:
+                CompareFields(value, json, onlyData: true);
                 CompareItems(items, json.EnumerateArray());
                 break;
             case var _ when !value.GetType().IsPrimitive:
@@ -137,7 +142,7 @@ internal sealed class RoundTrip(bool isState)
         return isDefault && property?.PropertyType.Name == typeof(IEqualityComparer<>).Name ? null : comparer;
     }
 
-    private static IEnumerable<(string, FieldInfo)> FieldsOf(Type? type)
+    private static IEnumerable<(string, FieldInfo, bool)> FieldsOf(Type? type)
     {
         for (; type is not null && !IsBuiltInCollection(type); type = type.BaseType)
         {
@@ -145,10 +150,12 @@ internal sealed class RoundTrip(bool isState)
             {
                 var name = field.Name.TrimStart('<').Split('>')[0];
                 var member = (MemberInfo?)type.GetProperty(name, Declared) ?? field;
-                if (member.GetCustomAttribute<JsonIgnoreAttribute>()?.Condition != JsonIgnoreCondition.Always
+                if (DeclaredDefaults.IgnoreCondition(member) is not (JsonIgnoreCondition.Always or JsonIgnoreCondition.WhenWriting or JsonIgnoreCondition.WhenReading)
                     && !member.IsDefined(typeof(JsonConverterAttribute)) && !member.IsDefined(typeof(JsonExtensionDataAttribute)))
                 {
-                    yield return ("." + JsonNamingPolicy.CamelCase.ConvertName(name), field);
+                    var step = member.GetCustomAttribute<JsonPropertyNameAttribute>()?.Name ?? JsonNamingPolicy.CamelCase.ConvertName(name);
+                    var isPublic = field.IsPublic || member is PropertyInfo { GetMethod.IsPublic: true };
+                    yield return ("." + step, field, isPublic && !CollectionMembers.Contains(name));
                 }
             }
         }

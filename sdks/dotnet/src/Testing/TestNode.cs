@@ -50,7 +50,7 @@ public sealed class TestNode : IAsyncDisposable
     public async Task AdvanceAsync(TimeSpan time, CancellationToken cancellationToken = default)
     {
         ArgumentOutOfRangeException.ThrowIfLessThan(time, TimeSpan.Zero);
-        var request = new { ms = Protocol.Milliseconds(time) };
+        var request = new { ms = Times.Milliseconds(time) };
         using var response = await _http.PostAsJsonAsync($"http://{_adminAddress}/clock/advance", request, cancellationToken).ConfigureAwait(false);
         if (!response.IsSuccessStatusCode)
         {

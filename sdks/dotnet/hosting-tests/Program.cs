@@ -1,0 +1,1 @@
+return await Callboard.Tests.Runner.RunAsync(args, null);
