@@ -139,7 +139,7 @@ func decodeReply[Out any](payload *Payload, err error) (Out, error) {
 	}
 	reply, err := decode[Out]("reply", payload)
 	if err != nil {
-		return *new(Out), sdkError(codes.Internal, "REPLY_UNREADABLE", "the action ran, but its reply cannot be read: %v", err)
+		return *new(Out), sdkError(codes.Internal, "REPLY_UNREADABLE", "the action ran, but its reply cannot be read: %w", err)
 	}
 	return reply, nil
 }

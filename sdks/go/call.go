@@ -54,7 +54,7 @@ func (c *Client) start(ctx context.Context, to ActorID, action string, in any, o
 	if mode == gatewayv1.InvokeMode_INVOKE_MODE_ASYNC {
 		allowed = sendOptions
 	}
-	out, err := c.prepare(to, action, in, opts, allowed)
+	out, err := c.prepare(ctx, to, action, in, opts, allowed)
 	if err != nil {
 		return nil, err
 	}

@@ -21,7 +21,7 @@ type Published struct {
 
 // Publish publishes a message to a channel. It is retried like a call.
 func (c *Client) Publish(ctx context.Context, channel string, message any, opts ...Option) (Published, error) {
-	out, err := c.prepare(ActorID{}, channel, message, opts, requestOptions)
+	out, err := c.prepare(ctx, ActorID{}, channel, message, opts, requestOptions)
 	if err != nil {
 		return Published{}, err
 	}

@@ -95,8 +95,8 @@ func (c *Client) attempt(ctx context.Context, rpc func(context.Context, *grpc.Cl
 	return c.observe(node, errorFromRPC(err))
 }
 
-// prepare encodes a call or message, and assigns its request id.
-func (c *Client) prepare(to ActorID, name string, value any, opts []Option, allowed []string) (*outgoing, error) {
+// prepare encodes a call or message, and adds its request id and the span in ctx.
+func (c *Client) prepare(ctx context.Context, to ActorID, name string, value any, opts []Option, allowed []string) (*outgoing, error) {
 	to.System = c.dialer.config.System
 	out, err := newOutgoing(to, name, value, opts, allowed)
 	if err != nil {
@@ -108,6 +108,7 @@ func (c *Client) prepare(to ActorID, name string, value any, opts []Option, allo
 	if out.requestID == "" {
 		out.requestID = newID()
 	}
+	out.addTraceContext(ctx)
 	return out, nil
 }
 

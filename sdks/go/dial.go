@@ -112,7 +112,7 @@ func (d *dialer) authorize(ctx context.Context) (_ context.Context, err error) {
 		token, err = bearer(token)
 	}
 	if err != nil {
-		return nil, sdkError(codes.Unauthenticated, "UNAUTHENTICATED", "Config.TokenFunc failed: %v", err)
+		return nil, sdkError(codes.Unauthenticated, "UNAUTHENTICATED", "Config.TokenFunc failed: %w", err)
 	}
 	// A token that the application put into ctx for another service must not take precedence.
 	headers, _ := metadata.FromOutgoingContext(ctx)

@@ -57,11 +57,7 @@ func (t *turn) prepare(to ActorID, name string, value any, opts []Option, allowe
 	if err := checkSize("argument", len(out.payload.GetData()), t.executor.limits.GetPayloadBytesMax()); err != nil {
 		return nil, err
 	}
-	for _, entry := range []string{"traceparent", "tracestate"} {
-		if inherited := t.frame.Metadata[entry]; inherited != "" && out.metadata[entry] == "" {
-			put(&out.metadata, entry, inherited)
-		}
-	}
+	t.propagateTrace(&out.options)
 	return out, nil
 }
 

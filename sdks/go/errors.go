@@ -47,11 +47,26 @@ type Error struct {
 	ReplyMetadata map[string]string // set by the action before it failed
 
 	classified bool // FromActor is authoritative, because the error comes from a node or the SDK
+	cause      error
 }
 
-// Errorf returns an error with which an action rejects a call.
+// Errorf returns an error with which an action rejects a call. As in [fmt.Errorf], the verb %w wraps a cause. The caller
+// receives the text of the cause.
 func Errorf(code codes.Code, reason, format string, args ...any) *Error {
-	return &Error{Code: code, Reason: reason, Message: fmt.Sprintf(format, args...)}
+	formatted := fmt.Errorf(format, args...)
+	e := &Error{Code: code, Reason: reason, Message: formatted.Error(), cause: errors.Unwrap(formatted)}
+	if _, wrapsSeveral := formatted.(interface{ Unwrap() []error }); wrapsSeveral {
+		e.cause = formatted
+	}
+	return e
+}
+
+// Unwrap returns the error's cause in this process, such as the cause of a cancelled context, or nil.
+func (e *Error) Unwrap() error {
+	if e == nil {
+		return nil
+	}
+	return e.cause
 }
 
 // WithRetry returns a copy of the error that requests a retry after the delay. 0 leaves the delay to the retry policy.
@@ -67,7 +82,7 @@ func (e *Error) Error() string { return e.Reason + ": " + e.Message }
 // Is matches an *Error with the same reason, [context.Canceled] and [context.DeadlineExceeded].
 func (e *Error) Is(target error) bool {
 	if other, ok := target.(*Error); ok {
-		return e.Reason == other.Reason
+		return other != nil && e.Reason == other.Reason
 	}
 	return target == context.Canceled && e.Code == codes.Canceled ||
 		target == context.DeadlineExceeded && e.Code == codes.DeadlineExceeded
@@ -93,8 +108,8 @@ func sdkError(code codes.Code, reason, format string, args ...any) *Error {
 	return e
 }
 
-func invalidCall(cause any) *Error {
-	return sdkError(codes.InvalidArgument, "INVALID_ARGUMENT", "%v; nothing was sent", cause)
+func invalidCall(cause error) *Error {
+	return sdkError(codes.InvalidArgument, "INVALID_ARGUMENT", "%w; nothing was sent", cause)
 }
 
 func connectionLost(cause any) *Error {
@@ -116,9 +131,11 @@ func deadlineExceeded(last *Error) *Error {
 // contextError returns the error for a call whose context has ended.
 func contextError(ctx context.Context, last *Error) *Error {
 	if ctx.Err() == context.DeadlineExceeded {
-		return deadlineExceeded(last)
+		e := deadlineExceeded(last)
+		e.cause = context.Cause(ctx)
+		return e
 	}
-	return sdkError(codes.Canceled, "CANCELLED", "the call was cancelled and may have run: %v", context.Cause(ctx))
+	return sdkError(codes.Canceled, "CANCELLED", "the call was cancelled and may have run: %w", context.Cause(ctx))
 }
 
 // checkSize returns an error if size exceeds a limit other than 0.

@@ -68,6 +68,10 @@ func NewHost(config Config, types ...AnyType) (*Host, error) {
 	if err != nil {
 		return nil, err
 	}
+	if len(r.unfillable) > 0 {
+		d.config.Logger.Warn("FillMissing does not apply to fields that are omitted when they are empty, so a stored state "+
+			"that lacks them has zero values; for a new field, remove omitempty or omitzero", "fields", r.unfillable)
+	}
 	return &Host{
 		config: d.config, dialer: d, registry: r, instanceID: newID(), ready: make(chan struct{}),
 		view: discovery.New(d.addresses, config.Sidecar), links: map[string]*link{},

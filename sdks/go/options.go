@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
+	"math"
 	"slices"
 	"time"
 	"unicode/utf8"
@@ -25,6 +26,7 @@ type options struct {
 	metadata          map[string]string
 	onReplyMetadata   func(map[string]string)
 	queryArgument     map[string]any
+	traced            bool // the metadata has the trace context of a span
 }
 
 // The options of each operation.
@@ -72,7 +74,12 @@ func After(d time.Duration) Option {
 // At sets the due time of a one-way call or timer. A time in the past means immediately.
 func At(t time.Time) Option {
 	roundedUp := t.Add(time.Millisecond - time.Nanosecond).UnixMilli()
-	return Option{"At", func(o *options) { o.delayMs, o.dueAtMs = 0, max(roundedUp, 0) }}
+	if t.Unix() >= math.MaxInt64/1000 { // the milliseconds have overflowed, and could be in the past
+		roundedUp = math.MaxInt64
+	} else if t.Unix() < 0 {
+		roundedUp = 0
+	}
+	return Option{"At", func(o *options) { o.delayMs, o.dueAtMs = 0, roundedUp }}
 }
 
 // InSystem addresses another system than that of the client or the calling actor.

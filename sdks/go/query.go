@@ -115,7 +115,7 @@ func encodeParameters(parameters any) (map[string]any, error) {
 	if _, isMessage := parameters.(proto.Message); isMessage {
 		return nil, errors.New("the parameters are a protobuf message; use the generated query, or pass a struct")
 	}
-	data, err := exactjson.Marshal("parameters", parameters)
+	data, err := exactjson.MarshalParameters("parameters", parameters)
 	if err != nil {
 		return nil, err
 	}

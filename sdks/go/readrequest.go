@@ -21,12 +21,12 @@ type readRequest struct {
 }
 
 func resultUnreadable(cause error) error {
-	return sdkError(codes.Internal, "REPLY_UNREADABLE", "the result cannot be read: %v", cause)
+	return sdkError(codes.Internal, "REPLY_UNREADABLE", "the result cannot be read: %w", cause)
 }
 
 // call uses a unary RPC, so that a large page does not delay the replies on the shared stream.
 func (r *readRequest) call(ctx context.Context, c *Client) (*Payload, error) {
-	out, err := c.prepare(r.target, r.name, r.argument, r.opts, readOptions)
+	out, err := c.prepare(ctx, r.target, r.name, r.argument, r.opts, readOptions)
 	if err != nil {
 		return nil, err
 	}
@@ -55,7 +55,7 @@ func (r *readRequest) watch(ctx context.Context, c *Client, yield func(*Payload)
 	var delays backoff.Backoff
 	var deadline time.Time
 	for established := false; ; {
-		out, err := c.prepare(r.target, r.name, r.argument, r.opts, readOptions)
+		out, err := c.prepare(ctx, r.target, r.name, r.argument, r.opts, readOptions)
 		if err != nil {
 			return err
 		}

@@ -5,14 +5,17 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"reflect"
 	"slices"
 
+	"go.opentelemetry.io/otel/trace"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protodesc"
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/reflect/protoregistry"
 	"google.golang.org/protobuf/types/descriptorpb"
 
+	"callboard.invalid/callboard/internal/exactjson"
 	"callboard.invalid/callboard/pb/hostv1"
 	"callboard.invalid/callboard/pb/typev1"
 )
@@ -24,13 +27,15 @@ type registry struct {
 	files       []*descriptorpb.FileDescriptorProto
 	hasInternal bool
 	withQueries []string // the types that need minorWithQueries
+	unfillable  []string // the fields with an initial value to which Type.FillMissing does not apply
+	tracer      trace.Tracer
 }
 
 func newRegistry(system string, types []AnyType) (r *registry, err error) {
 	if len(types) == 0 {
 		return nil, errors.New("a host needs at least one actor type")
 	}
-	r = &registry{frame: &hostv1.Register{RegisterId: 1, System: system}}
+	r = &registry{frame: &hostv1.Register{RegisterId: 1, System: system}, tracer: newTracer()}
 	for _, t := range types {
 		if err := t.register(r); err != nil {
 			return nil, err
@@ -83,6 +88,9 @@ func (t *Type[S]) register(r *registry) error {
 	}
 	r.frame.Types = append(r.frame.Types, definition)
 	codec := newStateCodec(t)
+	if codec.fillMissing {
+		r.unfillable = append(r.unfillable, exactjson.Unfillable(t.Name, reflect.ValueOf(codec.initial()))...)
+	}
 	put(&r.runners, t.Name, func(stored *Payload) runner {
 		return &typedRunner[S]{actions: actions, state: stateCell[S]{codec: codec, received: stored}}
 	})
@@ -98,6 +106,8 @@ func (t *Type[S]) validate(r *registry) error {
 		return errors.New("the state type must be the message's struct, not a pointer to it")
 	case t.Kind == Pooled && !isNone[S]():
 		return errors.New("a pool has no state; use callboard.None as its state type")
+	case t.FillMissing && descriptorOf[*S]() != nil:
+		return errors.New("FillMissing needs a JSON state, because protobuf cannot tell a missing field from zero")
 	case t.Migrate != nil && t.StateVersion == 0:
 		return errors.New("its Migrate would never run; set StateVersion")
 	case min(t.IdleTimeout, t.SnapshotInterval, t.TurnTimeout, t.Outcomes, t.HistoryAge) < 0, t.Log != nil && t.Log.MaxAge < 0:

@@ -18,6 +18,8 @@ const (
 	replyGrace = 500 * time.Millisecond
 	// clockSkewMax is how much earlier than the client a node may see a deadline expire.
 	clockSkewMax = 100 * time.Millisecond
+	// contextDelayMax is how long after its deadline a context may take to end.
+	contextDelayMax = 50 * time.Millisecond
 )
 
 // retrier decides whether and when one request is sent again.
@@ -97,6 +99,14 @@ func (r *retrier) withEarlierAttempts(failure *Error) *Error {
 func (r *retrier) final(failure *Error) error {
 	own := *failure
 	own.RequestID = r.requestID
+	// The node, or the client's own timer, may notice the context's deadline just before the context does.
+	if deadline, ok := r.ctx.Deadline(); ok && own.is("DEADLINE_EXCEEDED") && !time.Now().Before(deadline) {
+		select {
+		case <-r.ctx.Done():
+			own.cause = context.Cause(r.ctx)
+		case <-time.After(contextDelayMax):
+		}
+	}
 	return &own
 }
 

@@ -7,6 +7,7 @@ import (
 	"maps"
 	"runtime/debug"
 	"slices"
+	"strings"
 	"sync/atomic"
 
 	"google.golang.org/grpc/codes"
@@ -59,7 +60,7 @@ func (r *typedRunner[S]) run(t *turn) (*hostv1.TurnResult, error) {
 	switch {
 	case err != nil:
 	case !t.readOnly:
-		result.State, err = r.state.stage(ctx.State)
+		result.State, err = r.state.stage(ctx.State, t.Logger)
 	case action.readChecks.Load() < readChecksMax:
 		action.readChecks.Add(1)
 		if path := r.state.changedPath(ctx.State); path != "" {
@@ -127,6 +128,9 @@ func classify(err error) *Error {
 		return &Error{Code: codes.Internal, Reason: "ACTION_ERROR", Message: message, FromActor: true, Crashed: true}
 	}
 	e := *found
+	if err != error(found) { // keep the context that the action has wrapped around the error
+		e.Message = strings.Replace(fmt.Sprint(err), found.Error(), found.Message, 1)
+	}
 	switch {
 	case !e.classified || e.FromActor:
 		e.FromActor = true

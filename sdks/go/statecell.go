@@ -2,7 +2,9 @@ package callboard
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
+	"log/slog"
 
 	"google.golang.org/protobuf/proto"
 
@@ -14,7 +16,7 @@ import (
 type stateCell[S any] struct {
 	codec    *stateCodec[S]
 	received *Payload // from the node
-	isNew    bool     // the node has no state yet
+	unsaved  bool     // the state has values from Type.Initial that the node does not have yet
 	current  snapshot[S]
 	staged   snapshot[S] // the result of the running turn
 }
@@ -43,7 +45,7 @@ func (c *stateCell[S]) open(readOnly bool) (state *S, err error) {
 	return state, nil
 }
 
-// initialize encodes the initial state. A turn gets a decoded copy, in which maps are not nil.
+// initialize encodes the initial state. A turn gets a decoded copy, as it does of a stored state.
 func (c *stateCell[S]) initialize() error {
 	initial := c.codec.initial()
 	payload, err := c.codec.encode(initial)
@@ -53,7 +55,7 @@ func (c *stateCell[S]) initialize() error {
 	if err != nil {
 		return fmt.Errorf("the initial state cannot be stored: %w", err)
 	}
-	c.current, c.isNew = snapshot[S]{payload, payload.Data, initial}, true
+	c.current, c.unsaved = snapshot[S]{payload, payload.Data, initial}, true
 	return nil
 }
 
@@ -68,12 +70,19 @@ func (c *stateCell[S]) load(readOnly bool) (state *S, err error) {
 		if err != nil {
 			return nil, err
 		}
-		c.current.payload = payload
+		filled, err := c.codec.fill(payload)
+		if err != nil {
+			return nil, err
+		}
+		c.current.payload, c.unsaved = cmp.Or(filled, payload), filled != nil
 	}
 	if state, c.current.spare = c.current.spare, nil; state == nil {
 		if state, err = c.codec.decode(c.current.payload); err != nil {
 			return nil, err
 		}
+	}
+	if c.codec.allocateMaps(state) {
+		c.current.base = nil // with omitzero, an empty map has another encoding than nil
 	}
 	if c.current.base == nil && !readOnly {
 		base, err := c.codec.encode(state)
@@ -97,7 +106,7 @@ func (c *stateCell[S]) check() error {
 }
 
 // stage encodes the state after a turn. It returns nil if nothing needs to be stored.
-func (c *stateCell[S]) stage(state *S) (*Payload, error) {
+func (c *stateCell[S]) stage(state *S, logger func() *slog.Logger) (*Payload, error) {
 	if isNone[S]() {
 		return nil, nil
 	}
@@ -106,12 +115,14 @@ func (c *stateCell[S]) stage(state *S) (*Payload, error) {
 		return nil, err
 	}
 	next := snapshot[S]{payload: payload, base: payload.Data}
-	unchanged := bytes.Equal(next.base, c.current.base) && !c.isNew
+	unchanged := bytes.Equal(next.base, c.current.base) && !c.unsaved
 	if unchanged {
 		next.payload, payload = c.current.payload, nil
 	} else if c.codec.message == nil { // protobuf messages carry their own unknown fields
-		if payload.Data, err = exactjson.Merge("state", c.current.payload.Data, c.current.base, next.base); err != nil {
-			return nil, err
+		var uncertain string
+		if payload.Data, uncertain = exactjson.Merge("state", c.current.payload.Data, c.current.base, next.base); uncertain != "" {
+			logger().Warn("a list element was replaced or changed beyond recognition, so its fields that this code does not "+
+				"declare are dropped; to keep them, give its struct an id or a field of type callboard.UnknownFields", "path", uncertain)
 		}
 	}
 	// An unchanged encoding is checked too, because the turn may have changed something that the encoding omits.
@@ -125,7 +136,7 @@ func (c *stateCell[S]) stage(state *S) (*Payload, error) {
 // commit makes the staged state the state of the next turn.
 func (c *stateCell[S]) commit() {
 	if c.staged.payload != nil {
-		c.current, c.isNew = c.staged, false
+		c.current, c.unsaved = c.staged, false
 	}
 }
 

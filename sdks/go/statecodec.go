@@ -3,9 +3,11 @@ package callboard
 import (
 	"errors"
 	"fmt"
+	"reflect"
 	"strconv"
 	"strings"
 
+	"github.com/go-json-experiment/json/jsontext"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
@@ -37,12 +39,14 @@ type stateCodec[S any] struct {
 	initial            func() *S
 	migrate            func(StoredState) (any, error)
 	version            uint32
+	fillMissing        bool
 	message            protoreflect.MessageDescriptor // nil for JSON
 	media, contentType string
 }
 
 func newStateCodec[S any](t *Type[S]) *stateCodec[S] {
 	c := &stateCodec[S]{initial: t.Initial, migrate: t.Migrate, version: t.StateVersion, message: descriptorOf[*S](), media: mediaJSON}
+	c.fillMissing = t.FillMissing && c.message == nil
 	if c.initial == nil {
 		c.initial = func() *S { return new(S) }
 	}
@@ -85,6 +89,34 @@ func (c *stateCodec[S]) readBack(state *S, payload *Payload) (*S, error) {
 		return decoded, nil
 	}
 	return decoded, exactjson.Compare("state", state, decoded)
+}
+
+// allocateMaps makes the maps of a decoded state writable, and reports whether any was nil.
+func (c *stateCodec[S]) allocateMaps(state *S) bool {
+	return c.message == nil && exactjson.AllocateMaps(state)
+}
+
+// fill implements Type.FillMissing. It returns nil if the state lacks nothing.
+func (c *stateCodec[S]) fill(stored *Payload) (_ *Payload, err error) {
+	if !c.fillMissing || mediaType(stored) != mediaJSON {
+		return nil, nil
+	}
+	data := exactjson.FillMissing(reflect.TypeFor[S](), stored.Data, func() []byte {
+		var initial *Payload
+		initial, err = c.encode(c.initial())
+		return initial.GetData()
+	})
+	if err != nil {
+		return nil, fmt.Errorf("the initial state cannot be stored: %w", err)
+	}
+	if data == nil {
+		return nil, nil
+	}
+	// The added fields must not repair a truncated state.
+	if !jsontext.Value(stored.Data).IsValid() {
+		return nil, errors.New("it is not valid JSON")
+	}
+	return &Payload{ContentType: stored.ContentType, Data: data}, nil
 }
 
 // upgrade converts a stored state to the current version.

@@ -32,7 +32,7 @@ func (a StreamAction[In, Out]) Name() string { return a.name }
 // The timeout applies to the whole stream. The call is retried only until its first message arrives.
 func (a StreamAction[In, Out]) Call(ctx context.Context, c *Client, key string, in In, opts ...Option) iter.Seq2[Out, error] {
 	return func(yield func(Out, error) bool) {
-		out, err := c.prepare(ActorID{Type: a.actorType, Key: key}, a.name, in, opts, callOptions)
+		out, err := c.prepare(ctx, ActorID{Type: a.actorType, Key: key}, a.name, in, opts, callOptions)
 		if err == nil {
 			err = c.streamAction(ctx, out, func(payload *Payload) bool {
 				message, err := decodeReply[Out](payload, nil)

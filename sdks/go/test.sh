@@ -63,7 +63,7 @@ step_guide() {
   cp "$root"/sdk-gen/tests/editions/*.proto proto
   sed /go_package/d "$root/sdk-gen/tests/queries/lots.proto" >proto/lots.proto
   bash -eu generate.sh
-  cp "$sdk"/testdata/{matrix,lots}_test.go .
+  cp "$sdk"/testdata/{matrix,lots,sink}_test.go .
   diff /dev/null <(find gen -name '*_actor.pb.go' -exec gofmt -d {} + 2>&1)
   go vet ./...
   go_tests

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"go.opentelemetry.io/otel/trace"
 	"google.golang.org/grpc/codes"
 
 	"callboard.invalid/callboard/internal/batch"
@@ -40,7 +41,8 @@ type turn struct {
 	answered      bool      // the result was sent
 	renewed       time.Time // the start of the current timeout period
 	lastHeartbeat time.Time
-	failure       error // see failWith
+	failure       error      // see failWith
+	span          trace.Span // nil before the start and after the result
 
 	tags, replyMetadata map[string]string
 	workflow            *hostv1.Workflow
@@ -85,6 +87,7 @@ func (t *turn) start() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.started, t.renewed, t.tags = true, time.Now(), maps.Clone(t.run.tags)
+	t.startSpan()
 	if t.renewed.Sub(t.arrived) > sweepInterval {
 		t.executor.sendAlive(t.frame.TurnId) // the time in the queue does not count
 	}
@@ -136,7 +139,9 @@ func (t *turn) finish(result *hostv1.TurnResult, err error) {
 	if _, panicked := err.(panicError); t.Err() != nil && !panicked || err == batch.ErrClosed {
 		t.answerFailure(&hostv1.TurnResult{Outcome: &hostv1.TurnResult_Cancelled{Cancelled: new(hostv1.Cancelled)}})
 	} else {
-		t.answerFailure(failureResult(err, t.Logger))
+		result = failureResult(err, t.Logger)
+		t.recordCrash(err, result)
+		t.answerFailure(result)
 	}
 }
 
@@ -147,6 +152,7 @@ func (t *turn) answerFailure(result *hostv1.TurnResult) {
 		_ = t.answer(failureResult(err, t.Logger)) // fails only on a closed session
 	}
 	t.answered = true
+	t.endSpan(result)
 }
 
 // answer requires t.mu.
@@ -159,7 +165,9 @@ func (t *turn) answer(result *hostv1.TurnResult) error {
 	}
 	result.TurnId, result.ReplyMetadata = t.frame.TurnId, t.replyMetadata
 	err := t.executor.send(&hostv1.HostFrame{Frame: &hostv1.HostFrame_Result{Result: result}})
-	t.answered = err == nil
+	if t.answered = err == nil; t.answered {
+		t.endSpan(result)
+	}
 	return err
 }
 

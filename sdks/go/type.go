@@ -40,6 +40,9 @@ type Type[S any] struct {
 
 	// Initial returns the state of a new actor. The default is the zero value.
 	Initial func() *S
+	// FillMissing gives the fields that a stored JSON state lacks their values from Initial, also in nested structs.
+	// It does not apply to a field with omitempty or omitzero, whose absence means that it is zero.
+	FillMissing bool
 	// StateVersion is stored with each state. A host rejects states with a higher version.
 	StateVersion uint32
 	// Migrate converts a state with a lower version. It returns an *S or, for a JSON state, any value that encodes

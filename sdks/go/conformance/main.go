@@ -20,7 +20,7 @@ func main() {
 		err = runClient()
 	} else {
 		config := callboard.Config{Sidecar: os.Getenv("CALLBOARD_CONFORMANCE_MODE") == "sidecar"}
-		err = callboard.Serve(config, plainType, poolType, typedType, movedType, streamType)
+		err = callboard.Serve(config, plainType, poolType, typedType, movedType, secondType, streamType)
 	}
 	if err != nil {
 		log.Fatal(err)

@@ -4,6 +4,7 @@ package main
 
 import (
 	"context"
+	"encoding/json"
 	"log"
 	"net/http"
 	"testing"
@@ -12,5 +13,6 @@ import (
 	"callboard.invalid/callboard"
 	"callboard.invalid/callboard/callboardtest"
 	"callboard.invalid/callboard/pb/controlv1"
+	"go.opentelemetry.io/otel"
 	"google.golang.org/grpc/codes"
 )

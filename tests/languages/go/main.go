@@ -58,7 +58,7 @@ func main() {
 		callboard.Handle(noteOf(name), note),
 		callboard.Handle(callboard.NewAction[callboard.None, state](name, "get"), get, callboard.ReadOnly()),
 	}}
-	if err := callboard.Serve(callboard.Config{}, relay); err != nil {
+	if err := callboard.Serve(callboard.Config{}, relay, values); err != nil {
 		log.Fatal(err)
 	}
 }

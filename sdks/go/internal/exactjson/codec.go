@@ -4,14 +4,16 @@ package exactjson
 import (
 	stdjson "encoding/json"
 	"errors"
-	"fmt"
 	"reflect"
-	"strconv"
 	"strings"
 
 	"github.com/go-json-experiment/json"
 	"github.com/go-json-experiment/json/jsontext"
 	jsonv1 "github.com/go-json-experiment/json/v1"
+)
+
+var unmarshalers = json.JoinUnmarshalers(
+	json.UnmarshalFromFunc(readAny), json.UnmarshalFromFunc(readNumber), json.UnmarshalFromFunc(readDuration),
 )
 
 var options = json.JoinOptions(
@@ -21,35 +23,28 @@ var options = json.JoinOptions(
 	jsonv1.OmitEmptyWithLegacySemantics(true),
 	// As in encoding/json, "amount" fills an untagged field Amount, instead of leaving it at zero.
 	json.MatchCaseInsensitiveNames(true), jsonv1.MatchCaseSensitiveDelimiter(true),
+	// These two accept every struct and tag that encoding/json accepts. See explain.go for the errors.
+	jsonv1.StringifyWithLegacySemantics(true), jsonv1.ReportErrorsWithLegacySemantics(true),
 	json.WithMarshalers(json.JoinMarshalers(json.MarshalToFunc(writeNumber), json.MarshalToFunc(writeDuration))),
-	json.WithUnmarshalers(json.JoinUnmarshalers(
-		json.UnmarshalFromFunc(readAny), json.UnmarshalFromFunc(readNumber), json.UnmarshalFromFunc(readDuration),
-	)),
+	json.WithUnmarshalers(unmarshalers),
 )
 
-// pathError is a problem with one part of a value.
-type pathError struct{ path, problem string }
-
-func (e *pathError) Error() string { return e.path + ": " + e.problem }
-
-func problemf(format string, args ...any) *pathError {
-	return &pathError{problem: fmt.Sprintf(format, args...)}
-}
-
-// under prepends a step to the path. Paths are built only after a failure, while the recursion unwinds.
-func (e *pathError) under(format string, step any) *pathError {
-	e.path = fmt.Sprintf(format, step) + e.path
-	return e
-}
-
 // Marshal encodes a value. Paths in errors start with root.
-func Marshal(root string, value any) ([]byte, error) {
+func Marshal(root string, value any) ([]byte, error) { return marshal(root, value, completeness{}) }
+
+// MarshalParameters is like Marshal, but allows values such as a time.Time in an interface. The node reads the
+// parameters of a query with the types of the indexed fields.
+func MarshalParameters(root string, value any) ([]byte, error) {
+	return marshal(root, value, completeness{typedByReader: true})
+}
+
+func marshal(root string, value any, c completeness) ([]byte, error) {
 	data, err := json.Marshal(value, options)
 	if err != nil {
-		return nil, explain(root, err)
+		return nil, explainMarshal(root, value, err)
 	}
 	// The encoder has rejected cycles, so the check terminates.
-	if err := checkComplete(reflect.ValueOf(value)); err != nil {
+	if err := c.check(reflect.ValueOf(value)); err != nil {
 		return nil, err.under("%s", root)
 	}
 	return data, nil
@@ -57,39 +52,19 @@ func Marshal(root string, value any) ([]byte, error) {
 
 // Unmarshal decodes data into target, and ignores fields that target does not declare.
 func Unmarshal(root string, data []byte, target any) error {
-	return explain(root, json.Unmarshal(data, target, options))
+	return unmarshal(root, data, target, options)
 }
 
 // UnmarshalStrict is like Unmarshal, but rejects fields that target does not declare.
 func UnmarshalStrict(root string, data []byte, target any) error {
-	return explain(root, json.Unmarshal(data, target, options, json.RejectUnknownMembers(true)))
+	return unmarshal(root, data, target, json.JoinOptions(options, json.RejectUnknownMembers(true)))
 }
 
-func explain(root string, err error) error {
-	if err == nil {
-		return nil
+func unmarshal(root string, data []byte, target any, opts json.Options) error {
+	if err := json.Unmarshal(data, target, opts); err != nil {
+		return explainUnmarshal(root, data, target, opts, err)
 	}
-	var pointer jsontext.Pointer
-	problem := err.Error()
-	if semantic, ok := errors.AsType[*json.SemanticError](err); ok {
-		pointer = semantic.JSONPointer
-		problem = fmt.Sprintf("the value does not fit the Go type %v", semantic.GoType)
-		if errors.Is(err, json.ErrUnknownName) {
-			problem = "this code does not declare the field"
-		} else if semantic.Err != nil {
-			problem = fmt.Sprintf("%v (Go type %v)", semantic.Err, semantic.GoType)
-		}
-	} else if syntactic, ok := errors.AsType[*jsontext.SyntacticError](err); ok {
-		pointer, problem = syntactic.JSONPointer, fmt.Sprint(syntactic.Err)
-	}
-	for step := range pointer.Tokens() {
-		if _, err := strconv.Atoi(step); err == nil {
-			root += "[" + step + "]"
-		} else {
-			root += "." + step
-		}
-	}
-	return &pathError{root, problem}
+	return nil
 }
 
 func isNumber(text string) bool {
@@ -105,6 +80,11 @@ func writeNumber(enc *jsontext.Encoder, number stdjson.Number) error {
 	}
 	if !isNumber(string(number)) {
 		return errNumber
+	}
+	kind, written := enc.StackIndex(enc.StackDepth())
+	isKey := kind == '{' && written%2 == 0
+	if quoted, _ := json.GetOption(enc.Options(), json.StringifyNumbers); quoted || isKey {
+		return enc.WriteToken(jsontext.String(string(number)))
 	}
 	return enc.WriteValue(jsontext.Value(number))
 }

@@ -11,10 +11,11 @@ import (
 	"github.com/go-json-experiment/json/jsontext"
 )
 
-// Python writes days and one leading sign. Java writes a sign for each unit.
-var isoDuration = regexp.MustCompile(`^(-?)P(?:(-?\d{1,6})D)?(?:T(-?\d+H)?(-?\d+M)?(-?\d+(?:\.\d{1,9})?S)?)?$`)
+// Python writes days and one leading sign. Java writes a sign for each unit. Years and months have no fixed length.
+var isoDuration = regexp.MustCompile(
+	`^(-?)P(?:0Y)?(?:0M)?(?:(-?\d{1,6})W)?(?:(-?\d{1,6})D)?(?:T(-?\d+H)?(-?\d+M)?(-?\d+(?:\.\d{1,9}0*)?S)?)?$`)
 
-var errDuration = errors.New(`expected an ISO 8601 duration of at most 292 years, such as "PT1H30M"`)
+var errDuration = errors.New(`expected an ISO 8601 duration of at most 292 years and without months, such as "PT1H30M"`)
 
 func writeDuration(enc *jsontext.Encoder, d time.Duration) error {
 	text := "PT"
@@ -43,14 +44,15 @@ func readDuration(dec *jsontext.Decoder, d *time.Duration) error {
 	if match == nil || strings.Join(match[2:], "") == "" {
 		return errDuration
 	}
-	days, _ := strconv.Atoi(match[2]) // empty means 0
-	match[2] = strconv.Itoa(24*days) + "H"
+	weeks, _ := strconv.ParseInt(match[2], 10, 64) // empty means 0
+	days, _ := strconv.ParseInt(match[3], 10, 64)
+	match[3] = fmt.Sprintf("%dH", 24*(7*weeks+days))
 	*d = 0
-	for _, text := range match[2:] {
+	for _, text := range match[3:] {
 		if text == "" {
 			continue
 		}
-		part, err := time.ParseDuration(match[1] + strings.ToLower(text))
+		part, err := time.ParseDuration(strings.TrimPrefix(match[1]+strings.ToLower(text), "--"))
 		if overflows := (*d+part < *d) != (part < 0); err != nil || overflows {
 			return errDuration
 		}

@@ -93,33 +93,12 @@ func TestDurationsOfOtherLanguages(t *testing.T) {
 	const rejected = 0
 	for text, want := range map[string]time.Duration{
 		`"P1DT2H"`: 26 * time.Hour, `"PT-1H-30M"`: -90 * time.Minute, `"-PT0.5S"`: -time.Second / 2,
+		`"P2W"`: 336 * time.Hour, `"-P1W1DT1S"`: -192*time.Hour - time.Second, `"P-1DT1H"`: -23 * time.Hour,
 		`"P1M"`: rejected, `"PT"`: rejected, `5`: rejected, `"P100000DT2000000H"`: rejected, `"PT0.0000000001S"`: rejected,
 	} {
 		var got time.Duration
 		if err := Unmarshal("d", []byte(text), &got); (err != nil) != (want == rejected) || err == nil && got != want {
 			t.Errorf("%s: got %v, %v", text, got, err)
-		}
-	}
-}
-
-func TestUnknownFieldsStayWithTheirElement(t *testing.T) {
-	const stored, base = `[{"id":1,"n":1,"x":7}, {"id":2,"n":1,"x":8}]`, `[{"id":1,"n":1},{"id":2,"n":1}]`
-	const rejected = ""
-	for _, c := range [][5]string{
-		{"edited and sorted", stored, base, `[{"id":2,"n":5},{"id":1,"n":6}]`, `[{"id":2,"n":5,"x":8},{"id":1,"n":6,"x":7}]`},
-		{"inserted", stored, base, `[{"id":3,"n":1},{"id":1,"n":1},{"id":2,"n":1}]`, `[{"id":3,"n":1},{"id":1,"n":1,"x":7},{"id":2,"n":1,"x":8}]`},
-		{"removed and edited", stored, base, `[{"id":2,"n":2}]`, `[{"id":2,"n":2,"x":8}]`},
-		{"renamed or replaced", stored, base, `[{"id":3,"n":1},{"id":2,"n":1}]`, rejected},
-		{"one of two twins removed", `[{"a":1,"x":7},{"a":1,"x":8}]`, `[{"a":1},{"a":1}]`, `[{"a":1}]`, rejected},
-		{"replaced without unknown fields", `[ {"a": 1, "b": null} ]`, `[{"a":1}]`, `[{"a":2}]`, `[{"a":2}]`},
-		{"entity replaced", `{"p":{"id":1,"refunded":true}}`, `{"p":{"id":1}}`, `{"p":{"id":2}}`, `{"p":{"id":2}}`},
-		{"id is not first", `[{"n":1,"id":1,"x":1}]`, `[{"n":1,"id":1}]`, `[{"n":1,"id":2},{"n":2,"id":1}]`, `[{"n":1,"id":2},{"n":2,"id":1,"x":1}]`},
-		{"other letter case", `{"amount":1,"x":1}`, `{"Amount":1}`, `{"Amount":2}`, `{"amount":2,"x":1}`},
-		{"entry deleted", `{"a":{"x":1},"b":{"x":2}}`, `{"a":{},"b":{}}`, `{"b":{}}`, `{"b":{"x":2}}`},
-		{"untouched digits", `{"a":0.10000000000000000001}`, `{"a":0.1}`, `{"a":0.1,"b":1}`, `{"a":0.10000000000000000001,"b":1}`},
-	} {
-		if got, err := Merge("state", []byte(c[1]), []byte(c[2]), []byte(c[3])); string(got) != c[4] {
-			t.Errorf("%s: got %s, %v", c[0], got, err)
 		}
 	}
 }

@@ -1,0 +1,150 @@
+package exactjson
+
+import (
+	"bytes"
+	stdjson "encoding/json"
+	"reflect"
+	"slices"
+	"time"
+
+	"github.com/go-json-experiment/json"
+	"github.com/go-json-experiment/json/jsontext"
+)
+
+// completeness finds data that the encoder omits, or whose type a reader cannot know.
+type completeness struct {
+	typedByReader bool // the reader knows the types, even of values in interfaces
+}
+
+func (c completeness) check(v reflect.Value) *pathError {
+	if isScalar(v.Kind()) {
+		return nil
+	}
+	s := shapeOf(v.Type())
+	switch {
+	case s.ordered:
+		_, values := orderedParts(v)
+		return c.check(values)
+	case s.custom:
+		return c.checkCustom(v, s)
+	}
+	switch v.Kind() {
+	case reflect.Interface:
+		if held := reflect.Indirect(v.Elem()); !c.typedByReader && held.IsValid() && losesType(held.Type()) {
+			return problemf("a %v in an interface would be read back as another type; use a typed field", held.Type())
+		}
+		return c.check(v.Elem())
+	case reflect.Pointer:
+		return c.check(v.Elem())
+	case reflect.Struct:
+		return c.checkStruct(v, s)
+	case reflect.Slice, reflect.Array:
+		for i := 0; i < v.Len() && !isScalar(v.Type().Elem().Kind()); i++ {
+			if err := c.check(v.Index(i)); err != nil {
+				return err.under("[%d]", i)
+			}
+		}
+	case reflect.Map:
+		for entries := v.MapRange(); !isScalar(v.Type().Elem().Kind()) && entries.Next(); {
+			if err := c.check(entries.Value()); err != nil {
+				return err.under(".%v", entries.Key())
+			}
+		}
+	}
+	return nil
+}
+
+func (c completeness) checkStruct(v reflect.Value, s *shape) *pathError {
+	for _, m := range s.shadowed {
+		if value, err := v.FieldByIndexErr(m.index); err == nil && !isBlank(value) && !isWrittenByRival(v, s, m.name, value) {
+			return problemf("the field would be lost, because another field of %v has the same JSON name; "+
+				"rename one of them", v.Type()).under(".%s", m.name)
+		}
+	}
+	for _, f := range s.fields {
+		if !f.hidden {
+			if err := c.check(v.Field(f.index)); err != nil {
+				return err.under(".%s", f.name)
+			}
+		} else if !isBlank(v.Field(f.index)) {
+			return problemf("an unexported field would be lost; export it, or tag it `json:\"-\"`").under(".%s", f.name)
+		}
+	}
+	return nil
+}
+
+// isWrittenByRival reports whether the field that hides another has the same value, such as a repeated id.
+func isWrittenByRival(v reflect.Value, s *shape, name string, hidden reflect.Value) bool {
+	return slices.ContainsFunc(s.members, func(m member) bool {
+		rival, err := v.FieldByIndexErr(m.index)
+		return m.name == name && err == nil && rival.CanInterface() && hidden.CanInterface() &&
+			reflect.DeepEqual(hidden.Interface(), rival.Interface())
+	})
+}
+
+func isBlank(v reflect.Value) bool {
+	return v.IsZero() || (v.Kind() == reflect.Map || v.Kind() == reflect.Slice) && v.Len() == 0
+}
+
+// checkCustom trusts a type's own marshalling method, but not one that it inherits from an embedded field.
+func (c completeness) checkCustom(v reflect.Value, s *shape) *pathError {
+	if !v.CanInterface() {
+		return nil
+	}
+	if at, ok := reflect.TypeAssert[time.Time](v); ok {
+		if _, offset := at.Zone(); offset%60 != 0 {
+			return problemf("the time's offset from UTC has seconds, which RFC 3339 cannot express; call its method UTC")
+		}
+	}
+	return c.checkInherited(v, v, s)
+}
+
+// checkInherited checks v, which is the struct whole or an unexported struct that it embeds.
+func (c completeness) checkInherited(whole, v reflect.Value, s *shape) *pathError {
+	for i := 0; s.borrowed && i < len(s.fields); i++ {
+		declared, source := v.Type().Field(s.fields[i].index), v.Field(s.fields[i].index)
+		if !declared.Anonymous || !hasMarshaler(indirect(declared.Type)) {
+			continue
+		}
+		for _, f := range s.fields {
+			if f != s.fields[i] && !isBlank(v.Field(f.index)) && isWrittenAs(whole, source) {
+				return problemf("the field would be lost, because %v inherits the marshalling method of its embedded %v; "+
+					"give the embedded field a name", v.Type(), declared.Type).under(".%s", f.name)
+			}
+		}
+		err := c.check(source)
+		if inner := reflect.Indirect(source); !source.CanInterface() && inner.IsValid() {
+			err = c.checkInherited(whole, inner, shapeOf(inner.Type()))
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// isWrittenAs reports whether the encoding of the struct v depends only on its embedded field alone.
+func isWrittenAs(v, alone reflect.Value) (same bool) {
+	defer func() { _ = recover() }() // the struct's own method may depend on a cleared field
+	if !alone.CanInterface() {       // reflection cannot pass on an unexported field, so the others are cleared instead
+		alone = reflect.New(v.Type()).Elem()
+		alone.Set(v)
+		for _, value := range alone.Fields() {
+			if value.CanSet() {
+				value.SetZero()
+			}
+		}
+	}
+	whole, errWhole := json.Marshal(v.Interface(), options)
+	part, errPart := json.Marshal(alone.Interface(), options)
+	return errWhole == nil && errPart == nil && bytes.Equal(whole, part)
+}
+
+func isRaw(t reflect.Type) bool {
+	return t == reflect.TypeFor[stdjson.RawMessage]() || t == reflect.TypeFor[jsontext.Value]()
+}
+
+func losesType(t reflect.Type) bool {
+	s := shapeOf(t)
+	return t == reflect.TypeFor[[]byte]() || t == reflect.TypeFor[time.Duration]() || s.custom && !s.ordered && !isRaw(t)
+}
