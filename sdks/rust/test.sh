@@ -34,10 +34,17 @@ template() {
     cargo fmt --check && cargo test --quiet
 }
 
+# These tests need the guide's code, or crates that the workspace does not build.
+add_standalone_tests() {
+  cp "$root"/sdks/rust/standalone/*.rs src && cat "$root/sdks/rust/standalone/dependencies.toml" >>Cargo.toml &&
+    echo '#[cfg(test)] mod sink; #[cfg(test)] mod telemetry;' >>src/main.rs
+}
+
 guide() {
   guide_manifest >Cargo.toml && blocks proto >proto/stock.proto && blocks 'rust build.rs' >build.rs &&
     { echo '#![deny(warnings)] #![allow(dead_code)]' && blocks rust; } >src/main.rs &&
-    bash -ec "$(blocks sh)" && [ -f gen/stock.actor.rs ] && cargo test --quiet
+    bash -ec "$(blocks sh)" && [ -f gen/stock.actor.rs ] && add_standalone_tests &&
+    cargo test --quiet --features callboard-sdk/opentelemetry
 }
 
 matrix() {
@@ -58,7 +65,7 @@ from_git() {
 failed=0
 check "the example's generated code is up to date" "$root/sdks/rust/gen.sh" --check || failed=1
 check "the template passes its tests with the packaged SDK" template || failed=1
-check "the guide's code compiles and passes its tests" guide || failed=1
+check "the guide's code compiles, passes its tests, reaches a sink and creates spans" guide || failed=1
 check "the generated code of the proto matrix compiles and runs" matrix || failed=1
 check "the SDK installs from a git URL" from_git || failed=1
 exit "$failed"

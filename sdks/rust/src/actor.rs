@@ -16,8 +16,13 @@ use tonic::Extensions;
 use self::dispatch::Route;
 use crate::{
     ActionFn, ActionResult, Codec, Context, Deliver, Durability, Error, IntoAction, Json, Payload,
-    PayloadExt, Result, RetryPolicy, Source, StreamFn, action::Signature, codec::Encoder,
-    descriptors::Descriptors, raw::BoxFuture, state::StateCodec, time::millis,
+    PayloadExt, Result, RetryPolicy, Source, StreamFn,
+    action::Signature,
+    codec::Encoder,
+    descriptors::Descriptors,
+    raw::BoxFuture,
+    state::{StateCodec, restore_order},
+    time::millis,
 };
 
 /// An actor type with the state `S`. By default it is durable, and has one actor per key.
@@ -62,12 +67,12 @@ impl<S: JsonState> ActorType<S> {
         F: Fn(&mut BTreeMap<String, Json>, u32) -> ActionResult + Send + Sync + 'static,
     {
         self.state.set_migration(version, move |stored, from| {
-            let Json::Object(mut fields) = Json::parse(stored.json::<Box<RawValue>>()?.get())?
-            else {
+            let stored = stored.json::<Box<RawValue>>()?;
+            let Json::Object(mut fields) = Json::parse(stored.get())? else {
                 return Err("the state is not a JSON object".into());
             };
             edit(&mut fields, from)?;
-            Ok(serde_json::to_vec(&fields)?)
+            Ok(restore_order(stored.get().as_bytes(), &serde_json::to_vec(&fields)?)?)
         });
         self
     }

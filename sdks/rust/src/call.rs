@@ -11,7 +11,7 @@ use serde::{Serialize, de::DeserializeOwned};
 use crate::{
     ActorId, Codec, Error, Payload, Result,
     codec::{Decoder, Encoder},
-    time,
+    telemetry, time,
 };
 
 /// A call that has not been made yet: a target, an action, an argument and options. `R` is the type of the reply.
@@ -100,18 +100,18 @@ impl<R> Call<R> {
     }
 
     pub(crate) fn into_request(self, system: &str, mode: InvokeMode) -> Result<InvokeRequest> {
-        let (request, payload) = self.into_parts(system, mode)?;
+        let (request, payload) = self.traced().into_parts(system, mode)?;
         Ok(InvokeRequest { argument: payload.map(Argument::Payload), mode: mode.into(), ..request })
     }
 
     pub(crate) fn into_nested(self) -> Result<TurnCall> {
-        let (request, payload) = self.into_parts("", InvokeMode::Sync)?;
+        let (request, payload) = self.traced().into_parts("", InvokeMode::Sync)?;
         let InvokeRequest { actor: target, action, timeout_ms, metadata, request_id, .. } = request;
         Ok(TurnCall { target, action, payload, timeout_ms, metadata, request_id, ..<_>::default() })
     }
 
     pub(crate) fn into_effect(self, system: &str) -> Result<Effect> {
-        let (request, payload) = self.into_parts(system, InvokeMode::Async)?;
+        let (request, payload) = self.traced().into_parts(system, InvokeMode::Async)?;
         check_side_effect(request.timeout_ms, &request.request_id)?;
         let InvokeRequest { actor: target, action, delay_ms, due_at_ms, metadata, .. } = request;
         Ok(Effect { target, action, payload, delay_ms, due_at_ms, metadata })
@@ -127,6 +127,11 @@ impl<R> Call<R> {
             NextCall { target: request.actor, action: request.action },
             payload.unwrap_or_default(),
         ))
+    }
+
+    fn traced(mut self) -> Self {
+        telemetry::propagate(&mut self.request.metadata);
+        self
     }
 
     fn into_parts(

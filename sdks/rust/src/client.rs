@@ -20,6 +20,7 @@ use crate::{
     Payload, Query, Result,
     codec::{Decoder, Encoder, codec_error},
     raw::{self, BoxStream},
+    telemetry,
 };
 
 /// Calls actors from outside a turn. It connects on first use, and its clones share their connections.
@@ -148,7 +149,9 @@ impl Client {
 
     /// Publishes a message. Returns once its delivery to all exactly-once subscribers is guaranteed.
     pub async fn publish(&self, message: Message) -> Result<PublishResponse> {
-        let (system, request) = (self.system.to_string(), message.request);
+        let system = self.system.to_string();
+        let mut request = message.request;
+        telemetry::propagate(&mut request.metadata);
         let message = Some(publish_request::Message::Payload(message.payload?));
         self.raw.publish(PublishRequest { system, message, ..request }).await
     }

@@ -1,6 +1,6 @@
 //! Converts values to payloads and back, as JSON with serde or as protobuf with prost.
 
-mod finite;
+mod lossless;
 
 use serde::{Serialize, de::DeserializeOwned};
 
@@ -179,12 +179,9 @@ fn read_json<T: DeserializeOwned>(what: &str, data: &[u8]) -> Result<T> {
 }
 
 fn write_json<T: Serialize + ?Sized>(what: &str, value: &T) -> Result<Vec<u8>> {
-    let written = serde_json::to_string(value);
-    if written.as_ref().ok().is_none_or(|text| text.contains("null")) {
-        finite::check(value, || what.to_owned()).map_err(codec_error)?;
-    }
+    lossless::check(value, || what.to_owned()).map_err(codec_error)?;
     let unwritable = |error| codec_error(format!("{what} cannot be written as JSON: {error}"));
-    written.map(String::into_bytes).map_err(unwritable)
+    serde_json::to_vec(value).map_err(unwritable)
 }
 
 fn path(root: &str, error: Option<serde_path_to_error::Error<serde_json::Error>>) -> String {

@@ -15,6 +15,7 @@ use tonic::Extensions;
 use crate::{
     ActionError, ActionResult, ActorId, Call, Codec, Error, LogPage, LogRead, Message, Metadata,
     Payload, Query, Result, action::Exit, call::check_side_effect, codec::Encoder, raw::TurnHandle,
+    telemetry,
 };
 
 /// An actor's state and the operations of one turn.
@@ -140,7 +141,8 @@ impl<S> Context<S> {
 
     /// Publishes a message after the turn has committed.
     pub fn broadcast(&mut self, message: Message) {
-        let Message { request, payload } = message;
+        let Message { mut request, payload } = message;
+        telemetry::propagate(&mut request.metadata);
         let payload = check_side_effect(request.timeout_ms, &request.request_id).and(payload);
         let (channel, metadata) = (request.channel, request.metadata);
         self.record(payload.map(Some), |workflow, payload| {

@@ -6,6 +6,7 @@
 //! | run them | [`Host::builder`] |
 //! | call them | [`Client`], [`Call`] |
 //! | query them, and read their logs | [`Query`], [`LogRead`] |
+//! | share times, bytes and decimals with other languages | [`formats`] |
 //! | test them | [`testing::TestNode`] |
 //! | work with types that are known only at run time | [`raw`] |
 //!
@@ -32,12 +33,15 @@ mod connection;
 mod context;
 mod descriptors;
 mod error;
+pub mod formats;
 mod host;
 mod log;
 mod projection;
 mod query;
 pub mod raw;
 mod state;
+#[cfg(feature = "opentelemetry")]
+mod telemetry;
 pub mod testing;
 mod time;
 
@@ -63,3 +67,13 @@ pub use tonic::Code;
 
 /// Name-value pairs that accompany a call, a reply or a message.
 pub type Metadata = std::collections::HashMap<String, String>;
+
+/// Without the feature `opentelemetry`, calls and side effects only inherit the turn's `traceparent`.
+#[cfg(not(feature = "opentelemetry"))]
+mod telemetry {
+    pub(crate) fn propagate(_: &mut crate::Metadata) {}
+
+    pub(crate) fn in_span<F>(_: &crate::raw::TurnHandle, run: F) -> F {
+        run
+    }
+}

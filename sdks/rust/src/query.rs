@@ -7,7 +7,8 @@ use serde_json::value::RawValue;
 
 use crate::{
     Call, Error, Metadata, Payload, PayloadExt, Result,
-    codec::{Decoder, Encoder},
+    codec::{Decoder, Encoder, codec_error},
+    formats::{IsoDuration, Timestamp},
     raw::QUERY_ACTION,
 };
 
@@ -89,8 +90,26 @@ impl<R> Query<R> {
 }
 
 fn fields(parameters: &impl Serialize) -> Result<Fields> {
-    let fields = encode(parameters)?.json();
-    fields.map_err(|_| Error::invalid("the parameters of a query must be a struct, a map or ()"))
+    let not_object = |_| Error::invalid("the parameters of a query must be a struct, a map or ()");
+    let fields: Fields = encode(parameters)?.json().map_err(not_object)?;
+    fields.into_iter().map(|(name, value)| Ok((name, comparable(value)?))).collect()
+}
+
+/// Replaces serde's objects for a `SystemTime` or a `Duration` with the strings that the node can compare.
+fn comparable(value: Box<RawValue>) -> Result<Box<RawValue>> {
+    let text = value.get();
+    if text.starts_with(r#"{"nanos"#) || text.starts_with(r#"{"secs"#) {
+        if let Ok(time) = serde_json::from_str::<Timestamp>(text) {
+            return encode(&time)?.json();
+        }
+        if let Ok(duration) = serde_json::from_str::<IsoDuration>(text) {
+            return encode(&duration)?.json();
+        }
+    } else if text.starts_with(r#"[{"nanos"#) || text.starts_with(r#"[{"secs"#) {
+        let items = serde_json::from_str::<Vec<Box<RawValue>>>(text).map_err(codec_error)?;
+        return encode(&items.into_iter().map(comparable).collect::<Result<Vec<_>>>()?)?.json();
+    }
+    Ok(value)
 }
 
 fn encode(parameters: &impl Serialize) -> Result<Payload> {

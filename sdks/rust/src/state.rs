@@ -5,7 +5,10 @@
 
 mod json;
 mod lists;
+mod missing;
+mod order;
 mod protobuf;
+mod tree;
 
 use std::{
     fmt::Display,
@@ -15,6 +18,7 @@ use std::{
 use bytes::Bytes;
 use prost_reflect::MessageDescriptor;
 
+pub(crate) use self::order::restore_order;
 use crate::{ActionError, ActionResult, Code, Codec, Error, Payload, Result, action::Exit};
 
 type Migration = dyn Fn(&Payload, u32) -> ActionResult<Vec<u8>> + Send + Sync;
@@ -54,7 +58,12 @@ impl<S: Default> StateCodec<S> {
     pub(crate) fn load(&self, stored: Option<Payload>) -> ActionResult<(S, Option<Bytes>)> {
         let Some(stored) = stored else { return Ok((S::default(), None)) };
         let current = self.migrate(stored).map_err(unreadable)?;
-        let state = self.codec.decoder.decode_exactly("state", &current);
+        let decoder = self.codec.decoder;
+        let state = decoder.decode_exactly("state", &current).or_else(|error| {
+            missing::read_with_empty_maps(&current.data, error, |data| {
+                (decoder.read)("state", data)
+            })
+        });
         Ok((state.map_err(|error| unreadable(error.message()))?, Some(current.data)))
     }
 
@@ -85,7 +94,10 @@ impl<S: Default> StateCodec<S> {
             return Ok(None);
         }
         // A state that cannot be decoded, such as one that is nested too deeply, would block the actor permanently.
-        (self.codec.decoder.read)("the new state cannot be read back: state", &data)?;
+        let reread = (self.codec.decoder.read)("the new state cannot be read back: state", &data)?;
+        if self.descriptor.is_none() {
+            missing::check_omitted(&data, &self.write(&reread)?)?;
+        }
         if let Some(before) = baseline.0.as_ref().filter(|before| before.stored != before.known) {
             let restored = match &self.descriptor {
                 Some(message) => protobuf::restore(message, &before.stored, data),

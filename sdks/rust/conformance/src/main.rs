@@ -5,6 +5,7 @@
 mod client;
 mod management;
 mod plain;
+mod second;
 mod streams;
 mod typed;
 
@@ -29,6 +30,7 @@ fn main() -> ActionResult {
         .actor(plain::pool())
         .actor(typed::actor())
         .actor(typed::moved())
+        .actor(second::actor())
         .actor(streams::actor());
     Ok(Runtime::new()?.block_on(host.serve())?)
 }

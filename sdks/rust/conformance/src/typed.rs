@@ -3,13 +3,14 @@
 use std::{
     collections::{BTreeMap, HashMap, HashSet},
     sync::{Mutex, MutexGuard},
-    time::Duration,
+    time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
 use callboard::{
     ActionResult, ActorType, Code, Codec, Context, Error, Json, Metadata, PayloadExt, RetryPolicy,
+    formats,
 };
-use serde::{Deserialize, Deserializer, Serialize};
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json, value::to_raw_value};
 use tokio::time::{Instant, sleep};
 
@@ -52,7 +53,7 @@ enum Any {
     Json(Raw),
     Spoiled { list: (u8, u8, Box<Any>) },
     Float { price: f64 },
-    Time { price: std::time::SystemTime },
+    Time { price: SystemTime },
 }
 
 impl From<Raw> for Any {
@@ -61,19 +62,22 @@ impl From<Raw> for Any {
     }
 }
 
-/// The standard library has no dates, UUIDs, decimals or base64. Their crates define their encodings, not the SDK.
+/// The standard library has no dates, UUIDs or decimals, so strings stand for those.
 #[derive(Clone, Serialize, Deserialize)]
 struct Usual {
     whole: i64,
     real: f64,
-    #[serde(deserialize_with = "decimal")]
+    #[serde(with = "formats::decimal")]
     price: String,
-    at: String,
+    #[serde(with = "formats::timestamp")]
+    at: SystemTime,
     day: String,
     clock: String,
-    span: String,
+    #[serde(with = "formats::duration")]
+    span: Duration,
     id: String,
-    bytes: String,
+    #[serde(with = "formats::bytes")]
+    bytes: Vec<u8>,
     colour: Colour,
     marks: HashSet<String>,
     names: HashMap<i32, String>,
@@ -89,21 +93,17 @@ enum Colour {
     Blue,
 }
 
-fn decimal<'de, D: Deserializer<'de>>(from: D) -> Result<String, D::Error> {
-    Ok(Raw::deserialize(from)?.get().trim_matches('"').to_owned())
-}
-
 fn sample() -> Usual {
     Usual {
         whole: (1 << 53) + 1,
         real: 0.1,
         price: "12345678901234567890.125".into(),
-        at: "2026-12-18T09:30:00.123Z".into(),
+        at: UNIX_EPOCH + Duration::from_millis(1_797_586_200_123),
         day: "2026-12-18".into(),
         clock: "09:30:00".into(),
-        span: "PT1H30M".into(),
+        span: Duration::from_mins(90),
         id: "0193a0c4-0000-7000-8000-000000000001".into(),
-        bytes: "AP/+Pg==".into(),
+        bytes: vec![0, 255, 254, 62],
         colour: Colour::Red,
         marks: ["a", "b", "c", "d", "e"].map(String::from).into(),
         names: [(7, "seven".into())].into(),
@@ -226,7 +226,7 @@ async fn spoil(ctx: &mut Ctx, argument: Metadata) -> ActionResult<Option<Any>> {
     let value = match argument["value"].as_str() {
         "nan" => Any::Float { price: f64::NAN },
         // Serde cannot write a time before 1970.
-        _ => Any::Time { price: std::time::UNIX_EPOCH - Duration::from_secs(1) },
+        _ => Any::Time { price: UNIX_EPOCH - Duration::from_secs(1) },
     };
     let mut spoiled = Some(Any::Spoiled { list: (0, 1, Box::new(value)) });
     if argument["where"] == "state" {

@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use prost::Message;
 use prost_reflect::{DynamicMessage, MessageDescriptor, ReflectMessage, UnknownField, Value};
 
-use super::lists;
-use crate::{Json, Result, codec::codec_error};
+use super::{lists, tree::Tree};
+use crate::{Result, codec::codec_error};
 
 /// Adds the unknown fields of the stored state to the state after a turn.
 pub(super) fn restore(
@@ -87,7 +87,7 @@ fn copy_unknown(name: &str, before: &Value, after: &mut Value) -> Result<()> {
             let describe = |item| nested_unknown(item).iter().map(|it| format!("{it:?}")).collect();
             let unknown: Vec<String> = before.iter().map(describe).collect();
             let [old, new] = [before, after].map(|list| Vec::from_iter(list.iter().map(known)));
-            let origins = lists::origins(name, &old, &new, &unknown)?;
+            let origins = lists::origins(name, &old, &new, &unknown);
             after.iter_mut().zip(origins).try_for_each(|(item, origin)| {
                 origin.map_or(Ok(()), |index| copy_unknown(name, &before[index], item))
             })
@@ -100,22 +100,22 @@ fn copy_unknown(name: &str, before: &Value, after: &mut Value) -> Result<()> {
 fn is_replaced(before: &Value, after: &Value) -> bool {
     let id = |value: &Value| {
         let message = value.as_message().filter(|message| message.has_field_by_name("id"))?;
-        Some(lists::canonical(&known(&*message.get_field_by_name("id")?)))
+        Some(known(&*message.get_field_by_name("id")?).canonical())
     };
     id(before).is_some() && id(before) != id(after)
 }
 
 /// Describes the declared fields of a value, for comparing list elements. Only text becomes a JSON string.
-fn known(value: &Value) -> Json {
+fn known(value: &Value) -> Tree {
     match value {
-        Value::Message(message) => Json::Object(
+        Value::Message(message) => Tree::Object(
             message.fields().map(|(f, value)| (f.name().into(), known(value))).collect(),
         ),
         Value::Map(entries) => {
-            Json::Object(entries.iter().map(|(key, it)| (format!("{key:?}"), known(it))).collect())
+            Tree::Object(entries.iter().map(|(key, it)| (format!("{key:?}"), known(it))).collect())
         }
-        Value::List(items) => Json::Array(items.iter().map(known).collect()),
-        Value::String(text) => Json::String(text.clone()),
-        scalar => Json::Array(vec![Json::String(format!("{scalar:?}"))]),
+        Value::List(items) => Tree::Array(items.iter().map(known).collect()),
+        Value::String(text) => Tree::Text(text.clone()),
+        scalar => Tree::Literal(format!("{scalar:?}")),
     }
 }

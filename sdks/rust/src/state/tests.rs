@@ -1,12 +1,15 @@
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 use prost::Message;
 use prost_reflect::{DescriptorPool, DynamicMessage};
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
+use serde_json::{Value, json, value::RawValue};
 
 use super::*;
-use crate::JsonState;
+use crate::{
+    JsonState,
+    formats::{Decimal, IsoDuration},
+};
 
 /// Runs a turn that changes the state, and returns the stored bytes or the error's text.
 fn turn<S: Default>(
@@ -54,15 +57,24 @@ fn unknown_fields_follow_elements_that_are_edited_and_reordered() {
 }
 
 #[test]
-fn a_list_whose_elements_cannot_be_recognized_is_not_written() {
-    let stored = json!([line("tea", 1, "green"), line("tea", 1, "black")]);
-    let changes: [fn(&mut Vec<Line>); 2] =
-        [|lines| drop(lines.remove(0)), |lines| lines[0].count = 2];
-    for change in changes {
-        let error = edit(&stored, change).unwrap_err();
-        assert!(error.starts_with("STATE_UNREADABLE") && error.contains("no unique id"), "{error}");
+fn an_unknown_field_never_blocks_a_list_or_moves_to_another_element() {
+    fn new(product: &str, count: i32) -> Line {
+        Line { product: product.into(), count }
     }
-    assert_eq!(edit(&stored, Vec::<Line>::clear).unwrap(), json!([]));
+    let [tea, jam] = [line("tea", 1, "green"), line("jam", 2, "plum")];
+    let check = |stored: Value, change: fn(&mut Vec<Line>), expected: Value| {
+        assert_eq!(edit(&stored, change).unwrap(), expected);
+    };
+    let capped = |lines: &mut Vec<Line>| *lines = vec![lines[1].clone(), new("tea", 3)];
+    check(json!([tea, jam]), capped, json!([jam, new("tea", 3)]));
+    let newest_first = |lines: &mut Vec<Line>| *lines = vec![new("jam", 3), lines[0].clone()];
+    check(json!([tea, jam]), newest_first, json!([new("jam", 3), tea]));
+    check(json!([tea, jam]), |lines| lines[0] = new("oil", 1), json!([new("oil", 1), jam]));
+    check(json!([tea, jam]), |lines| lines.reverse(), json!([jam, tea]));
+    let black = line("tea", 1, "black");
+    check(json!([tea, jam, black]), |lines| drop(lines.remove(0)), json!([jam, black]));
+    check(json!([tea, black]), |lines| drop(lines.remove(0)), json!([new("tea", 1)]));
+    check(json!([tea, black]), Vec::clear, json!([]));
 }
 
 #[test]
@@ -145,6 +157,88 @@ fn a_state_that_cannot_be_read_back_is_rejected() {
 fn a_decoding_error_names_the_field_but_not_its_value() {
     let error = edit(&json!([{"product": "", "count": "secret"}]), Vec::<Line>::clear).unwrap_err();
     assert!(error.contains("state[0].count: expected i32") && !error.contains("secret"), "{error}");
+}
+
+/// Like `edit`, with the exact text of the states.
+fn edit_text<S: JsonState>(stored: &str, change: impl FnOnce(&mut S)) -> Result<String, String> {
+    let data = turn(&StateCodec::new(Codec::json()), stored.into(), change)?;
+    Ok(String::from_utf8(data.into()).unwrap())
+}
+
+#[test]
+fn the_order_of_maps_is_stored_beside_unknown_fields() {
+    #[derive(Default, Serialize, Deserialize)]
+    struct Board {
+        ordered: Option<Box<RawValue>>,
+        sorted: BTreeMap<String, i32>,
+    }
+    let stored = r#"{"ordered":{"b":1,"a":1,"c":1},"sorted":{"y":1,"x":1},"new":{"q":1,"p":1}}"#;
+    let reordered = r#"{"c":1,"b":1,"a":1}"#;
+    let after = edit_text(stored, |board: &mut Board| {
+        board.ordered = RawValue::from_string(reordered.into()).ok();
+    });
+    assert_eq!(after.unwrap(), stored.replace(r#"{"b":1,"a":1,"c":1}"#, reordered));
+}
+
+#[test]
+fn a_migration_keeps_the_order_of_the_maps_that_it_moves_or_edits() {
+    let stored = br#"{"old":{"b":1,"a":1},"same":[{"z":1,"y":1}],"scaled":{"d":1,"c":2}}"#;
+    let edited =
+        br#"{"in":{"new":{"a":1,"b":1}},"same":[{"x":1,"y":1,"z":1}],"to":{"c":20,"d":10}}"#;
+    let expected =
+        r#"{"same":[{"z":1,"y":1,"x":1}],"in":{"new":{"b":1,"a":1}},"to":{"d":10,"c":20}}"#;
+    assert_eq!(restore_order(stored, edited).unwrap(), expected.as_bytes());
+}
+
+#[test]
+fn untouched_values_keep_their_stored_form() {
+    #[derive(Default, Serialize, Deserialize)]
+    struct Forms {
+        price: Decimal,
+        spans: Vec<IsoDuration>,
+        set: BTreeSet<IsoDuration>,
+    }
+    let stored = r#"{"price":1.50,"spans":["P2W","P1D"],"set":[]}"#;
+    let after = edit_text(stored, |forms: &mut Forms| forms.spans[1].0 *= 2);
+    assert_eq!(after.unwrap(), stored.replace("P1D", "PT48H"));
+    let stored = r#"{"price":"1","spans":[],"set":["P2D","P1D"]}"#;
+    let after = edit_text(stored, |forms: &mut Forms| _ = forms.set.pop_last());
+    assert_eq!(after.unwrap(), r#"{"price":"1","spans":[],"set":["PT24H"]}"#);
+}
+
+#[test]
+fn a_missing_map_is_empty_and_another_missing_field_is_explained() {
+    #[derive(Default, Serialize, Deserialize)]
+    struct Shelf {
+        name: String,
+        counts: BTreeMap<String, i32>,
+        inner: Vec<Shelf>,
+    }
+    let shelves = |shelf: Value| json!(vec![shelf; 100]);
+    let stored = json!({"name": "}\"{", "inner": shelves(json!({"name": "", "inner": []}))});
+    let after = edit(&stored, |shelf: &mut Shelf| _ = shelf.inner[99].counts.insert("a".into(), 1));
+    assert_eq!(after.unwrap()["inner"][99]["counts"], json!({"a": 1}));
+    let error =
+        edit(&json!({"name": "", "inner": [{"name": ""}]}), |_: &mut Shelf| {}).unwrap_err();
+    assert!(error.contains("state.inner[0]: missing field `inner`"), "{error}");
+    assert!(error.contains("#[serde(default)]"), "{error}");
+}
+
+#[test]
+fn a_cleared_field_that_would_return_with_its_default_is_rejected() {
+    #[derive(Serialize, Deserialize)]
+    #[serde(default)]
+    struct Account {
+        #[serde(skip_serializing_if = "Option::is_none")]
+        credit: Option<i32>,
+    }
+    impl Default for Account {
+        fn default() -> Self {
+            Self { credit: Some(100) }
+        }
+    }
+    let error = edit(&json!({"credit": 1}), |account: &mut Account| account.credit = None);
+    assert!(error.unwrap_err().contains("state.credit is omitted"));
 }
 
 #[derive(Message)]

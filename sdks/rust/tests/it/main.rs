@@ -8,6 +8,7 @@ mod link;
 mod logs;
 mod queries;
 mod security;
+mod values;
 
 use callboard::{Action, ActionResult, ActorType, Context, Host, HostBuilder, testing::TestNode};
 

@@ -165,3 +165,19 @@ async fn a_projection_follows_changes_moves_and_deletions() -> Result<()> {
     }
     Ok(())
 }
+
+#[tokio::test]
+async fn a_system_time_is_a_parameter() -> Result<()> {
+    let node = start(lots()).await;
+    let lot = Lot { ends_at: "1970-01-01T00:00:01.5Z".into(), ..Lot::default() };
+    node.client().call(PUT.to("a", &lot)).await?;
+    for (millis, found) in [(1_500, 0), (1_501, 1)] {
+        let max = std::time::UNIX_EPOCH + Duration::from_millis(millis);
+        let declared = Query::<Lots>::json("Lot", "ends_before", &json!({"max": max}));
+        assert_eq!(node.client().query(declared).await?.rows.len(), found);
+        let list = BTreeMap::from([("times", [max])]);
+        let ad_hoc = Query::<Lots>::sql("SELECT * FROM Lot WHERE ends_at IN :times", &list);
+        assert_eq!(node.client().query(ad_hoc).await?.rows.len(), 1 - found);
+    }
+    Ok(())
+}

@@ -1,5 +1,7 @@
 //! The Rust host of the test across languages. It passes an amount along a route of actor types.
 
+mod values;
+
 use callboard::{ActionResult, ActorType, Call, Context, Host};
 use serde::{Deserialize, Serialize};
 
@@ -50,5 +52,5 @@ async fn main() -> callboard::Result<()> {
         .action("pass", pass)
         .action("note", note)
         .read_only("get", get);
-    Host::builder().actor(relay).serve().await
+    Host::builder().actor(relay).actor(values::actor()).serve().await
 }

@@ -30,6 +30,7 @@ use super::{
 use crate::{
     ActorId, Code, Error, Metadata, Payload,
     raw::{send_buffer::SendBuffer, system_name},
+    telemetry,
 };
 
 /// The host remembers between this many and twice as many completed turn ids, to ignore duplicate frames.
@@ -199,7 +200,7 @@ impl Executor {
                     false => (run.state.clone(), run.tags.clone()),
                 };
                 let input = TurnInput { handle: turn.clone(), state, tags };
-                let result = self.run_turn(definition, turn, input).await;
+                let result = telemetry::in_span(turn, self.run_turn(definition, turn, input)).await;
                 if !is_last {
                     run.state = result.state.clone().or(run.state);
                     run.tags = result.tags.clone().map_or(run.tags, |tags| tags.values);
