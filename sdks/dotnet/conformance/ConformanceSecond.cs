@@ -8,11 +8,12 @@ internal sealed record Journal(string Title, int Limit, Dictionary<string, int> 
 internal sealed class ConformanceSecond : Actor<Journal>
 {
     [Action]
-    public void Record(Entry entry)
+    public int Record(Entry entry)
     {
         State.Counts[entry.Name] = State.Counts.GetValueOrDefault(entry.Name) + 1;
         State = State with { Events = [.. State.Events.Append(entry).TakeLast(State.Limit)] };
         Context.SetTimer<ConformanceSecond>("reminder", TimeSpan.FromHours(1), journal => journal.Remind());
+        return State.Events.Count;
     }
 
     [Action]
