@@ -105,7 +105,10 @@ defmodule Callboard.CallTest do
     assert call!(a, read, metadata: entries)
   end
 
-  test "an event reaches a connector's sink", %{a: a, kit: kit} do
+  test "an event reaches a connector's sink", %{a: a} do
+    # The event may still be pending when the connector is killed, which would block a shared clock.
+    kit = start_supervised!({Test, actors: [Probe]})
+    Test.connect(kit)
     {:ok, listener} = :gen_tcp.listen(0, [ip: {127, 0, 0, 1}] ++ Socket.options())
     {:ok, port} = :inet.port(listener)
     server = ["--server", HTTP.authority(hd(Test.client(kit).origins))]
