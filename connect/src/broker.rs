@@ -22,7 +22,7 @@ mod sqs;
 #[cfg(feature = "http")]
 mod webhook;
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -30,8 +30,9 @@ use futures::future::BoxFuture;
 use serde_json::Value;
 
 use crate::{
+    definition::SourceSettings,
     error::{Error, Result},
-    event::{Event, Outgoing},
+    event::{Event, Mark, Outgoing},
     policy::Policy,
 };
 
@@ -47,6 +48,8 @@ pub(crate) struct Context<'a> {
     /// The connector's name.
     pub(crate) name: &'a str,
     pub(crate) policy: &'a Arc<Policy>,
+    /// True during `apply`. A stored definition keeps running, even if a later version would refuse it.
+    pub(crate) is_new: bool,
 }
 
 /// Connects to a broker when it is awaited. It fails if the credentials are wrong or the topic or queue is missing.
@@ -54,11 +57,8 @@ pub(crate) type Connect<T> = BoxFuture<'static, Result<Box<T>>>;
 
 /// A source whose settings, hosts and secrets are valid. Creating it uses no network.
 pub(crate) enum Source {
-    /// `name` is the name of the topic or stream.
-    Log {
-        name: String,
-        connect: Connect<dyn Log>,
-    },
+    /// The topics or streams, with their names.
+    Logs(Vec<(String, Connect<dyn Log>)>),
     Queue(Connect<dyn Queue>),
     Webhook(Box<dyn Webhook>),
 }
@@ -72,8 +72,29 @@ pub(crate) trait Log: Send + Sync {
     /// Returns the offset of the first event at or after a time, or `None` if there is none.
     async fn offset_at(&self, partition: u32, time_ms: i64) -> Result<Option<u64>>;
 
-    /// Starts reading at an offset between the partition's `start` and `end`, inclusive.
-    async fn read(&self, partition: &Partition, offset: u64) -> Result<Box<dyn LogReader>>;
+    /// Starts reading at an offset between the partition's `start` and `end`, inclusive. `mark` is that of the entry
+    /// before the offset, if it is known.
+    async fn read(
+        &self,
+        partition: &Partition,
+        offset: u64,
+        mark: Option<Mark>,
+    ) -> Result<Box<dyn LogReader>>;
+
+    /// Returns the offsets that a consumer group has committed. The inner error says why they cannot be taken over.
+    async fn group_offsets(&self, _group: &str) -> Result<Result<BTreeMap<u32, u64>, String>> {
+        Ok(Err("only Kafka has consumer groups".into()))
+    }
+
+    /// Returns the number of offsets from `offset` on that a reader would now report as lost.
+    async fn gaps(&self, _offset: u64) -> Result<u64> {
+        Ok(0)
+    }
+
+    /// Fails if a new source could never receive an event.
+    async fn check_new_source(&self) -> Result<()> {
+        Ok(())
+    }
 
     /// Returns true if the log is still the one that had `old_id`, although the broker now reports another id.
     async fn continues(&self, _old_id: &str) -> Result<bool> {
@@ -103,19 +124,31 @@ pub(crate) struct Partition {
 pub(crate) trait LogReader: Send {
     /// Returns as soon as there are events, and otherwise after about a second.
     ///
-    /// Fails instead of reading a log with another id, or skipping expired events without counting them.
+    /// Fails instead of reading a log with another id, or skipping deleted events without counting them. Fails with
+    /// [`Error::Truncated`] if the log no longer has the history that led to the reader's offset.
     async fn fetch(&mut self) -> Result<Fetched>;
 }
 
-/// Consecutive events of a partition.
+/// Consecutive entries of a partition.
 #[derive(Debug, Default)]
 pub(crate) struct Fetched {
-    /// The events with their offsets, which may have gaps.
-    pub(crate) events: Vec<(u64, Event)>,
-    /// The offset at which to continue. It also passes aborted, compacted and filtered records, so that lag reaches 0.
+    pub(crate) entries: Vec<Entry>,
+    /// Why the broker holds back further events, which do not count as lag.
+    pub(crate) withheld: Option<String>,
+}
+
+/// A step through a partition. The offsets may have gaps.
+#[derive(Debug, Default)]
+pub(crate) struct Entry {
+    /// The offset at which to continue after this entry.
     pub(crate) next: u64,
-    /// The number of offsets after the previous fetch that expired before they could be read.
-    pub(crate) expired: u64,
+    /// The event at the offset before `next`. An entry without one passes aborted, compacted and filtered records, so
+    /// that the lag reaches 0.
+    pub(crate) event: Option<Event>,
+    /// The mark of the offset before `next`.
+    pub(crate) mark: Option<Mark>,
+    /// The number of offsets since the previous entry whose events were deleted before they could be read.
+    pub(crate) lost: u64,
 }
 
 /// A broker that redelivers each message until it is acknowledged. No message is fetched before the first `receive`.
@@ -148,6 +181,11 @@ pub(crate) trait Queue: Send {
         true
     }
 
+    /// Returns why the last `receive` could not fetch, although the connection works.
+    fn obstacle(&self) -> Option<String> {
+        None
+    }
+
     /// Returns the number of messages that were dropped since the last call, because the connector read too slowly.
     fn take_missed(&mut self) -> u64 {
         0
@@ -163,8 +201,8 @@ pub(crate) trait Webhook: Send + Sync {
 /// The meaning of a request to a webhook.
 #[derive(Debug)]
 pub(crate) enum Received {
-    /// Events to store before the request is answered.
-    Events(Vec<Event>),
+    /// Events to store before the request is answered, and the body that counts against the memory limit for them.
+    Events(Vec<Event>, Bytes),
     /// The complete response to a handshake.
     Handshake(::http::Response<Bytes>),
     /// The request is not authentic or not valid. The sender receives the status and the text.
@@ -201,7 +239,12 @@ pub(crate) enum SendError {
 }
 
 /// Validates the broker section of a source.
-pub(crate) fn source(broker: &str, settings: &Value, cx: Context<'_>) -> Result<Source> {
+pub(crate) fn source(
+    broker: &str,
+    settings: &Value,
+    common: &SourceSettings,
+    cx: Context<'_>,
+) -> Result<Source> {
     match broker {
         #[cfg(feature = "kafka")]
         "kafka" => kafka::source(settings, cx),
@@ -216,7 +259,7 @@ pub(crate) fn source(broker: &str, settings: &Value, cx: Context<'_>) -> Result<
         #[cfg(feature = "pubsub")]
         "pubsub" => pubsub::source(settings, cx),
         #[cfg(feature = "http")]
-        "webhook" => webhook::source(settings, cx),
+        "webhook" => webhook::source(settings, common, cx),
         "http" => Err(Error::Definition("the section of an HTTP source is named `webhook`".into())),
         _ => Err(not_built()),
     }

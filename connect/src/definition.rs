@@ -1,16 +1,20 @@
 //! Splits a definition into its broker section and the settings that all brokers share, and validates both.
 
+mod mistakes;
+
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use callboard_connect_api::{Connector, Kind, Position, SYSTEM, Seek};
+use callboard_connect_api::{Connector, Kind, Logs, Position, SYSTEM, Seek};
 use serde::Deserialize;
 use serde_json::Value;
 
 use crate::{
+    actors::registry::Wanted,
     broker::{self, Connect, Context, Sink, Source},
     error::{Error, Result},
     policy::Policy,
-    routing::{Condition, Format, KeyFormat, Selector},
+    routing::{Condition, Format, HeaderNames, KeyFormat, KeySelectors, Selector},
+    schema_registry::{self, SchemaRegistry},
     settings::{self, Span},
 };
 
@@ -29,11 +33,15 @@ pub(crate) struct SourceSettings {
     pub(crate) actor_type: Option<String>,
     pub(crate) action: Option<String>,
     pub(crate) channel: Option<String>,
-    pub(crate) key: Selector,
+    pub(crate) key: KeySelectors,
     pub(crate) key_format: KeyFormat,
     pub(crate) format: Format,
     pub(crate) filter: Vec<Condition>,
     pub(crate) skip_tombstones: bool,
+    pub(crate) deliver_tombstones: bool,
+    pub(crate) headers: Option<HeaderNames>,
+    pub(crate) schema_registry: Option<schema_registry::Settings>,
+    pub(crate) renamed_from: Option<String>,
     pub(crate) id: Option<Selector>,
     pub(crate) deduplication: Option<Deduplication>,
     pub(crate) start: Option<Position>,
@@ -88,6 +96,15 @@ fn check_name(what: &str, name: &str, bytes_max: usize, punctuation: &str) -> Re
     ))
 }
 
+/// Replaces `tls: true` and `tls: false` with what they stand for.
+fn expand_tls(section: &mut serde_json::Map<String, Value>) {
+    match section.get("tls") {
+        Some(Value::Bool(true) | Value::Null) => section["tls"] = serde_json::json!({}),
+        Some(Value::Bool(false)) => drop(section.remove("tls")),
+        _ => {}
+    }
+}
+
 impl Definition {
     pub(crate) fn parse(kind: Kind, definition: &Value) -> Result<Self> {
         let mut fields = definition.as_object().cloned().unwrap_or_default();
@@ -105,10 +122,16 @@ impl Definition {
             Value::Null => serde_json::Map::new(),
             _ => return invalid(format!("{broker} must be a section with settings")),
         };
-        match section.get("tls") {
-            Some(Value::Bool(true) | Value::Null) => section["tls"] = serde_json::json!({}),
-            Some(Value::Bool(false)) => drop(section.remove("tls")),
-            _ => {}
+        expand_tls(&mut section);
+        if let Some(Value::Object(registry)) = fields.get_mut("schema_registry") {
+            expand_tls(registry);
+        }
+        if let Some(start) = fields.get_mut("start")
+            && let Some(group) = start["group"]
+                .as_str()
+                .filter(|_| start.as_object().is_some_and(|it| it.len() == 1))
+        {
+            *start = format!("group:{group}").into();
         }
         let system = fields.remove("system").unwrap_or_else(|| "default".into());
         let system = system.as_str().unwrap_or_default().to_owned();
@@ -141,7 +164,8 @@ impl Definition {
 
     /// Reads the current secrets, and prepares a source.
     pub(crate) fn source(&self, cx: Context<'_>) -> Result<Source> {
-        broker::source(self.broker, &self.section, cx).map_err(|error| self.in_section(&error))
+        broker::source(self.broker, &self.section, &self.settings, cx)
+            .map_err(|error| self.in_section(&error))
     }
 
     /// Reads the current secrets, and prepares a sink.
@@ -155,6 +179,11 @@ impl Definition {
 }
 
 impl SourceSettings {
+    /// Returns the parts of an event that the key, the id and the filter read.
+    pub(crate) fn selectors(&self) -> impl Iterator<Item = &Selector> {
+        self.filter.iter().map(|it| &it.selector).chain(&self.key.0).chain(&self.id)
+    }
+
     fn check(&self) -> Result<()> {
         let (what, name) = match (&self.actor_type, &self.action, &self.channel) {
             (Some(actor_type), Some(action), None) => {
@@ -185,7 +214,7 @@ impl SourceSettings {
         }
         if matches!(self.start, Some(Position::Offset(_))) {
             return invalid(
-                "start must be earliest, latest or a time; use `callboard connectors seek` for an offset",
+                "start must be earliest, latest, a time or {group: NAME}; use `callboard connectors seek` for an offset",
             );
         }
         Ok(())
@@ -198,29 +227,46 @@ pub(crate) fn validate(
     kind: Kind,
     definition: Value,
     policy: &Arc<Policy>,
-) -> Result<Connector> {
+) -> Result<Wanted> {
     check_name("the name", name, NAME_BYTES_MAX, "_-")?;
-    let (parsed, cx) = (Definition::parse(kind, &definition)?, Context { name, policy });
+    let parsed = Definition::parse(kind, &definition)?;
+    let cx = Context { name, policy, is_new: true };
     if kind != Kind::Source {
         drop(parsed.sink(cx)?);
     }
-    let log = match (kind != Kind::Sink).then(|| parsed.source(cx)).transpose()? {
-        Some(Source::Log { name, .. }) => Some(name),
+    let logs = match (kind != Kind::Sink).then(|| parsed.source(cx)).transpose()? {
+        Some(Source::Logs(logs)) => {
+            Some(Logs((0..).zip(logs.into_iter().map(|(name, _)| name)).collect()))
+        }
         _ => None,
     };
     let settings = &parsed.settings;
-    if log.is_none() && (settings.start.is_some() || settings.on_reset.is_some()) {
+    if logs.is_none() && (settings.start.is_some() || settings.on_reset.is_some()) {
         return invalid(
             "`start` and `on_reset` apply only to logs, such as Kafka topics; a queue has no positions",
         );
     }
-    if log.is_some() && (settings.id.is_some() || settings.deduplication.is_some()) {
+    if logs.is_some() && (settings.id.is_some() || settings.deduplication.is_some()) {
         return invalid(
             "`id` and `deduplication` do not apply to a log, whose events are identified by their offsets",
         );
     }
-    let start = Seek { serial: 0, to: settings.start.unwrap_or_default(), partition: None };
-    Ok(Connector {
+    if let Some(registry) = &settings.schema_registry {
+        if logs.is_none() {
+            return invalid(
+                "`schema_registry` applies only to logs, whose events can wait while it is unreachable",
+            );
+        }
+        SchemaRegistry::new(registry.clone(), policy)?;
+    }
+    if let Some(old) = &settings.renamed_from {
+        check_name("renamed_from", old, NAME_BYTES_MAX, "_-")?;
+    }
+    if kind == Kind::Source {
+        mistakes::check(name, &parsed, logs.as_ref()).map_err(Error::Definition)?;
+    }
+    let start = Seek { to: settings.start.clone().unwrap_or_default(), ..Seek::default() };
+    let mut connector = Connector {
         kind,
         uid: callboard::raw::request_id(),
         broker: parsed.broker.to_owned(),
@@ -228,9 +274,13 @@ pub(crate) fn validate(
         definition,
         generation: 0,
         paused: false,
-        seek: log.is_some().then_some(start),
-        log,
+        seek: logs.is_some().then_some(start),
+        log: None,
+        logs: None,
+        stored_as: None,
         seek_error: None,
         starts: BTreeMap::new(),
-    })
+    };
+    connector.set_logs(logs.unwrap_or_default());
+    Ok(Wanted { name: name.into(), connector, renamed_from: parsed.settings.renamed_from })
 }

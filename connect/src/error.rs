@@ -12,6 +12,12 @@ pub(crate) enum Error {
     /// A broker is unreachable, or has rejected the credentials or a request. The connector connects again.
     #[error("{0}")]
     Broker(String),
+    /// The broker limits the rate of requests. The connection works, so the request is repeated later.
+    #[error("{0}")]
+    Throttled(String),
+    /// The log no longer has the entries that were read. The text says how that shows.
+    #[error("the log was truncated: {0}")]
+    Truncated(String),
     /// A request to Callboard has failed.
     #[error("{0}")]
     Node(String),

@@ -1,13 +1,18 @@
 //! Events in the form that is common to all brokers.
 
-use std::collections::BTreeMap;
+use std::{borrow::Cow, collections::BTreeMap};
 
 use bytes::Bytes;
+use percent_encoding::{AsciiSet, CONTROLS, percent_decode, utf8_percent_encode};
 
 /// The header in which a sink sends an event's id, and the metadata entry in which an action receives it.
 pub(crate) const ID: &str = "event-id";
 /// The header for the message key, on brokers that have no keys of their own. It is also the metadata entry.
 pub(crate) const KEY: &str = "event-key";
+/// The header that says that [`KEY`] is percent-encoded, and its value.
+pub(crate) const KEY_ENCODING: &str = "event-key-encoding";
+const PERCENT: &str = "percent";
+const ESCAPED: &AsciiSet = &CONTROLS.add(b' ').add(b'%');
 
 /// An event that a broker has delivered.
 #[derive(Clone, PartialEq, prost::Message)]
@@ -53,6 +58,28 @@ impl Event {
         let found = self.headers.iter().rfind(|header| header.name.eq_ignore_ascii_case(name));
         found.map(|header| &header.value)
     }
+
+    /// Restores a key that [`Outgoing::key_headers`] has encoded.
+    pub(crate) fn decode_key_header(&mut self) {
+        if self.header(KEY_ENCODING).is_none_or(|it| it != PERCENT) {
+            return;
+        }
+        self.headers.retain(|it| !it.name.eq_ignore_ascii_case(KEY_ENCODING));
+        for header in self.headers.iter_mut().filter(|it| it.name.eq_ignore_ascii_case(KEY)) {
+            header.value = percent_decode(&header.value).collect();
+        }
+    }
+}
+
+/// Distinguishes an entry of a log from another one that gets its offset after a truncation.
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+pub(crate) struct Mark {
+    /// The Kafka leader epoch in which the entry was written.
+    #[prost(int32, optional, tag = "1")]
+    pub(crate) epoch: Option<i32>,
+    /// A value that the adapter derives from the entry. It is stored, so the derivation must never change.
+    #[prost(fixed64, optional, tag = "2")]
+    pub(crate) digest: Option<u64>,
 }
 
 /// An event that an actor has emitted. Its key and headers are users' text, and may contain any character.
@@ -69,4 +96,16 @@ pub(crate) struct Outgoing {
     /// The payload's media type. It is empty if the actor emitted no value.
     pub(crate) content_type: String,
     pub(crate) payload: Bytes,
+}
+
+impl Outgoing {
+    /// Returns the values of the headers [`KEY`] and [`KEY_ENCODING`]. An empty one is not sent.
+    ///
+    /// An actor cannot choose its key, so a key that a header cannot carry is encoded instead of rejected.
+    pub(crate) fn key_headers(&self, is_valid: fn(&str) -> bool) -> (Cow<'_, str>, &'static str) {
+        if is_valid(&self.key) {
+            return (Cow::Borrowed(&self.key), "");
+        }
+        (utf8_percent_encode(&self.key, ESCAPED).into(), PERCENT)
+    }
 }

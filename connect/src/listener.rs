@@ -16,7 +16,8 @@ use tokio::{
 /// The idle timeout exceeds the 60 seconds of common load balancers, so that they close first.
 pub(crate) const LIMITS: Limits =
     Limits { connections: 4_096, idle_timeout: Duration::from_secs(75) };
-const BODY_BYTES_MAX: usize = 4 << 20;
+/// The largest body, before and after decompression.
+pub(crate) const BODY_BYTES_MAX: usize = 4 << 20;
 /// The bytes of all bodies in memory. A signature can be checked only after the whole body has arrived.
 static BODY_BYTES: Semaphore = Semaphore::const_new(256 << 20);
 /// The time limit for a body.
@@ -34,9 +35,17 @@ impl AsRef<[u8]> for CountedBody {
     }
 }
 
+fn reserve(bytes: usize) -> Option<SemaphorePermit<'static>> {
+    BODY_BYTES.try_acquire_many(bytes.try_into().ok()?).ok()
+}
+
+/// Counts a decompressed body against the memory limit. Returns `None` if it does not fit.
+pub(crate) fn counted(data: Vec<u8>) -> Option<Bytes> {
+    Some(Bytes::from_owner(CountedBody { _permit: reserve(data.capacity())?, data }))
+}
+
 /// Reads a whole body, or returns the response that refuses it.
 pub(crate) async fn read_body(mut body: Incoming) -> Result<Bytes, Response<Bytes>> {
-    let reserve = |bytes: usize| BODY_BYTES.try_acquire_many(bytes.try_into().ok()?).ok();
     let read = async {
         let (mut data, mut permit) = (Vec::new(), reserve(0).ok_or_else(unavailable)?);
         while let Some(frame) = body.frame().await {

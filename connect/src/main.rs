@@ -21,6 +21,7 @@ mod policy;
 mod process;
 mod routes;
 mod routing;
+mod schema_registry;
 mod settings;
 mod sink;
 mod source;

@@ -62,12 +62,13 @@ pub(crate) fn render(process: &Process) -> prometheus::Result<String> {
         last_error
             .with_label_values(&[&name])
             .set(status.last_error.map_or(0.0, |it| it.at_ms as f64 / 1e3));
-        for (index, it) in status.partitions {
+        let logs = handle.monitor.logs();
+        for (id, it) in status.partitions {
             for (series, value) in
                 [(&lag, it.lag), (&pending, Some(it.pending)), (&stalled, Some(it.stalled_seconds))]
             {
                 if let Some(value) = value {
-                    series.with_label_values(&[&name, &index.to_string()]).set(value as f64);
+                    series.with_label_values(&[&name, &logs.label(id)]).set(value as f64);
                 }
             }
         }

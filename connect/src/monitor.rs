@@ -6,7 +6,9 @@ use std::{
     time::{Duration, UNIX_EPOCH},
 };
 
-use callboard_connect_api::{ConnectorStatus, Counts, LastError, PartitionStatus, State};
+use callboard_connect_api::{
+    Connector, ConnectorStatus, Counts, LastError, Logs, PartitionStatus, State,
+};
 use parking_lot::Mutex;
 use tokio::{sync::Notify, time::Instant};
 
@@ -18,6 +20,8 @@ const TEXT_BYTES_MAX: usize = 700;
 const RATE_SAMPLES: usize = 5;
 /// The minimum interval between logged errors, because a sender can cause any number of them.
 const LOG_INTERVAL: Duration = Duration::from_secs(1);
+/// How long a partition counts as running while its broker has events and delivers none.
+const SILENCE_MAX: Duration = Duration::from_secs(10);
 
 pub(crate) struct Monitor {
     name: String,
@@ -28,6 +32,7 @@ pub(crate) struct Monitor {
 #[derive(Default)]
 struct Data {
     status: ConnectorStatus,
+    logs: Logs,
     partitions: BTreeMap<u32, Partition>,
     errors: u64,
     logged_at: Option<Instant>,
@@ -41,6 +46,33 @@ struct Partition {
     cause: Option<String>,
     /// Since when the partition has had lag and no progress.
     stalled_since: Option<Instant>,
+    /// Since when the partition has also been trying to read.
+    silent_since: Option<Instant>,
+    /// Why the broker holds back events that do not count as lag.
+    withheld: Option<String>,
+}
+
+impl Partition {
+    /// Returns the status and its cause. A reader that receives none of the broker's events is not running.
+    fn observe(&mut self, now: Instant) -> (PartitionStatus, Option<String>) {
+        let mut status = self.status.clone();
+        let lag = status.lag.unwrap_or_default();
+        let is_behind = (lag > 0 || self.withheld.is_some()) && status.state != State::Paused;
+        let is_silent = is_behind && status.state == State::Running;
+        self.stalled_since = is_behind.then(|| self.stalled_since.unwrap_or(now));
+        self.silent_since = is_silent.then(|| self.silent_since.unwrap_or(now));
+        status.stalled_seconds = self.stalled_since.map_or(0, |since| (now - since).as_secs());
+        if self.silent_since.is_none_or(|since| now - since < SILENCE_MAX) {
+            return (status, self.cause.clone());
+        }
+        status.state = State::Waiting;
+        let unexplained = || {
+            format!(
+                "the broker has {lag} events, but delivers none; another consumer may hold them up"
+            )
+        };
+        (status, Some(self.withheld.clone().unwrap_or_else(unexplained)))
+    }
 }
 
 fn shortened(text: &str) -> String {
@@ -53,10 +85,11 @@ impl Monitor {
     }
 
     /// Starts a new generation of the connector. The counters continue.
-    pub(crate) fn restart(&self, generation: u64) {
+    pub(crate) fn restart(&self, connector: &Connector) {
         let mut data = self.data.lock();
         (data.status.generation, data.status.state, data.status.cause) =
-            (generation, State::Starting, None);
+            (connector.generation, State::Starting, None);
+        data.logs = connector.logs();
         data.partitions.clear();
     }
 
@@ -95,7 +128,15 @@ impl Monitor {
 
     /// Records that a partition has stored events.
     pub(crate) fn progress(&self, index: u32) {
-        self.with_partition(index, |it| it.stalled_since = None);
+        self.with_partition(index, |it| (it.stalled_since, it.silent_since) = (None, None));
+    }
+
+    pub(crate) fn set_withheld(&self, index: u32, cause: Option<String>) {
+        self.with_partition(index, |it| it.withheld = cause);
+    }
+
+    pub(crate) fn logs(&self) -> Logs {
+        self.data.lock().logs.clone()
     }
 
     fn with_partition(&self, index: u32, change: impl FnOnce(&mut Partition)) {
@@ -142,18 +183,11 @@ impl Monitor {
         let (mut data, now) = (self.data.lock(), Instant::now());
         let mut status = ConnectorStatus { rate: data.rate(now), ..data.status.clone() };
         for (index, partition) in &mut data.partitions {
-            let own = &partition.status;
+            let (own, cause) = partition.observe(now);
             if own.state > status.state {
-                (status.state, status.cause) = (own.state, partition.cause.clone());
+                (status.state, status.cause) = (own.state, cause);
             }
-            let is_behind = own.lag.unwrap_or_default() > 0 && own.state != State::Paused;
-            partition.stalled_since = is_behind.then(|| partition.stalled_since.unwrap_or(now));
-            let stalled_seconds =
-                partition.stalled_since.map_or(0, |since| (now - since).as_secs());
-            status.partitions.insert(
-                *index,
-                PartitionStatus { instance: instance.into(), stalled_seconds, ..*own },
-            );
+            status.partitions.insert(*index, PartitionStatus { instance: instance.into(), ..own });
         }
         sum_partitions(&mut status);
         status

@@ -17,6 +17,7 @@ use crate::{
     monitor::Monitor,
     policy::Policy,
     routing::Router,
+    schema_registry::SchemaRegistry,
     source::webhook::Endpoint,
 };
 
@@ -94,6 +95,8 @@ pub(crate) struct Handle {
     pub(crate) monitor: Monitor,
     /// The current router of a source, once its target is registered.
     pub(crate) router: watch::Sender<Option<Arc<Router>>>,
+    /// The schema registry of a source that has one.
+    pub(crate) schemas: watch::Sender<Option<Arc<SchemaRegistry>>>,
     /// The receiver of HTTP requests, while a webhook is running.
     pub(crate) endpoint: watch::Sender<Endpoint>,
 }
@@ -113,8 +116,12 @@ impl Directory {
 
     pub(crate) fn get_or_create(&self, name: &str, changed: &Arc<Notify>) -> Arc<Handle> {
         Arc::clone(self.0.lock().entry(name.to_owned()).or_insert_with(|| {
-            let (router, endpoint) = Default::default();
-            Arc::new(Handle { monitor: Monitor::new(name, Arc::clone(changed)), router, endpoint })
+            Arc::new(Handle {
+                monitor: Monitor::new(name, Arc::clone(changed)),
+                router: Default::default(),
+                schemas: Default::default(),
+                endpoint: Default::default(),
+            })
         }))
     }
 

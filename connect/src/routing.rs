@@ -1,7 +1,11 @@
 //! Turns an event into a call, a channel message or a rejection. This module does no I/O.
 
+mod avro;
+mod form;
+mod key;
 mod metadata;
 mod payload;
+mod schema;
 mod selector;
 #[cfg(test)]
 mod tests;
@@ -12,18 +16,21 @@ use callboard_proto::{
 };
 use prost_reflect::MessageDescriptor;
 
-use self::payload::Body;
 pub(crate) use self::{
-    metadata::{SOURCE, origin},
+    avro::AvroSchema,
+    key::{KeyFormat, KeySelectors},
+    metadata::{HeaderNames, origin},
     payload::{Format, JSON, PROTOBUF_TYPE},
-    selector::{Condition, KeyFormat, Selector},
+    schema::{Schema, Schemas},
+    selector::{Condition, Selector},
 };
+use self::{key::MessageKey, payload::Body, selector::Parts};
 use crate::{actors::cursor::Output, definition::SourceSettings, event::Event};
 
 /// The largest payload. With its metadata, it fits into the 1 MiB argument that carries it to the cursor.
 pub(crate) const PAYLOAD_BYTES_MAX: usize = (1 << 20) - (12 << 10);
 /// The longest actor key that nodes accept.
-const KEY_BYTES_MAX: usize = 512;
+pub(crate) const KEY_BYTES_MAX: usize = 512;
 /// The header and metadata entry that marks a message that has crossed a bridge.
 pub(crate) const BRIDGE: &str = "event-bridge";
 
@@ -53,6 +60,8 @@ impl Rejection {
 pub(crate) struct Router {
     /// The name of the source.
     pub(crate) source: String,
+    /// The start of the keys of its cursors.
+    pub(crate) stored_as: String,
     pub(crate) system: String,
     /// The generation of the source's definition.
     pub(crate) generation: u64,
@@ -66,33 +75,64 @@ pub(crate) struct Router {
 }
 
 impl Router {
-    /// Routes an event, or returns `None` if it is filtered out. Replaces its id if the source selects another one.
-    pub(crate) fn route(&self, event: &mut Event) -> Result<Option<Output>, Rejection> {
+    /// Returns the ids of the key's and the payload's schemas, if routing the event may need them.
+    pub(crate) fn schema_ids(&self, event: &Event) -> [Option<u32>; 2] {
         let settings = &self.settings;
+        let reads_key = !matches!(settings.key_format, KeyFormat::Integer | KeyFormat::Hex)
+            && settings.selectors().any(Selector::reads_key);
+        let reads_payload = matches!(settings.format, Format::Auto | Format::Avro);
+        [(reads_key, &event.key), (reads_payload, &event.payload)]
+            .map(|(is_read, data)| data.as_deref().filter(|_| is_read).and_then(schema::id))
+    }
+
+    /// Routes an event, or returns `None` if it is filtered out. Replaces its id if the source selects another one.
+    pub(crate) fn route(
+        &self,
+        event: &mut Event,
+        schemas: &Schemas,
+    ) -> Result<Option<Output>, Rejection> {
+        let settings = &self.settings;
+        event.decode_key_header();
+        let message_key = MessageKey::new(event, settings.key_format, schemas.key.as_ref());
         // Conditions on the envelope come first, because other kinds of events may have other formats.
-        let (on_body, on_envelope) =
-            (|it: &&Condition| it.reads_body(), |it: &&Condition| !it.reads_body());
-        if self.is_echo(event)
-            || (settings.skip_tombstones && event.payload.is_none())
-            || !settings.filter.iter().filter(on_envelope).all(|it| it.matches(event, None))
-        {
+        let envelope = Parts { event, key: &message_key, body: None };
+        if self.is_echo(event) || !self.matches(&envelope, |it| !it.reads_body())? {
             return Ok(None);
         }
-        let body = Body::decode(event, settings.format, self.input.as_ref());
+        let body =
+            Body::decode(event, settings.format, self.input.as_ref(), schemas.payload.as_ref());
+        let is_tombstone = body.as_ref().is_ok_and(|body| body.is_tombstone);
+        if is_tombstone && settings.skip_tombstones {
+            return Ok(None);
+        }
+        let parts = Parts { body: body.as_ref().ok(), ..envelope };
         // An unset protobuf number reads as 0, which would make all such events duplicates.
-        let id = settings.id.as_ref().filter(|id| id.exists(event, body.as_ref().ok()));
-        let id = id.and_then(|id| id.select(event, body.as_ref().ok()));
+        let id =
+            settings.id.as_ref().filter(|id| id.exists(&parts)).and_then(|id| id.select(&parts));
         if let Some(id) = id.filter(|id| !id.is_empty()) {
-            event.id = Some(String::from_utf8(id.to_vec()).unwrap_or_else(|_| selector::hex(&id)));
+            event.id = Some(String::from_utf8(id.to_vec()).unwrap_or_else(|_| key::hex(&id)));
         }
         let body = body?;
-        if !settings.filter.iter().filter(on_body).all(|it| it.matches(event, Some(&body))) {
+        if is_tombstone && !settings.deliver_tombstones {
+            let cause = "the record has no value; set skip_tombstones or deliver_tombstones".into();
+            return Err(Rejection { reason: "EVENT_IS_TOMBSTONE", cause });
+        }
+        let parts = Parts { event, key: &message_key, body: Some(&body) };
+        if !self.matches(&parts, Condition::reads_body)? {
             return Ok(None);
         }
         let payload = Some(body.argument()?);
-        let key = if self.is_keyed { self.key(event, &body)? } else { String::new() };
+        let key = if self.is_keyed {
+            settings.key.select(&parts, settings.key_format)?
+        } else {
+            String::new()
+        };
 
-        let metadata = metadata::of(&self.source, event, self.bridge.as_deref())?;
+        let mut metadata =
+            metadata::of(&self.source, event, self.bridge.as_deref(), settings.headers.as_ref())?;
+        if is_tombstone {
+            metadata.insert(metadata::TOMBSTONE.into(), "true".into());
+        }
         Ok(Some(match (settings.actor_type.clone(), settings.action.clone()) {
             (Some(r#type), Some(action)) => {
                 let target = Some(ActorId { system: String::new(), r#type, key });
@@ -117,13 +157,8 @@ impl Router {
                 "the action takes a {name}, so format must be auto, json or protobuf"
             ));
         }
-        let mut selectors = settings
-            .filter
-            .iter()
-            .map(|it| &it.selector)
-            .chain([&settings.key])
-            .chain(&settings.id);
-        let unknown = selectors
+        let unknown = settings
+            .selectors()
             .find(|it| matches!(it, Selector::Field(path) if !payload::has_path(input, path)));
         unknown.map_or(Ok(()), |selector| {
             Err(format!("{selector} does not exist in {name}, which the action takes"))
@@ -135,18 +170,23 @@ impl Router {
         self.bridge.as_ref().is_some_and(|own| event.header(BRIDGE).is_some_and(|id| id == own))
     }
 
-    fn key(&self, event: &Event, body: &Body) -> Result<String, Rejection> {
-        let selector = &self.settings.key;
-        let problem = |text: &str| Rejection::without_key(format!("{selector} {text}"));
-        let bytes = selector.select(event, Some(body)).filter(|key| !key.is_empty());
-        let bytes = bytes.ok_or_else(|| problem("is missing, empty or not a single value"))?;
-        let key = self.settings.key_format.decode(&bytes).map_err(problem)?;
-        if key.len() > KEY_BYTES_MAX {
-            return Err(problem(&format!(
-                "has {} bytes, but the limit is {KEY_BYTES_MAX}",
-                key.len()
-            )));
+    /// Tests the conditions that `applies` selects.
+    fn matches(
+        &self,
+        parts: &Parts<'_>,
+        applies: fn(&Condition) -> bool,
+    ) -> Result<bool, Rejection> {
+        let mut problem = None;
+        for condition in self.settings.filter.iter().filter(|it| applies(it)) {
+            match parts.key.undecodable(&condition.selector) {
+                // Such an event may be wanted, so it must not be dropped because of this condition.
+                Some(cause) => problem = Some(cause),
+                None if !condition.matches(parts) => return Ok(false),
+                None => {}
+            }
         }
-        Ok(key)
+        problem.map_or(Ok(true), |cause| {
+            Err(Rejection::not_decodable(format!("the message key {cause}")))
+        })
     }
 }

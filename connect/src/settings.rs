@@ -47,3 +47,18 @@ impl TryFrom<Value> for Addresses {
         if addresses.is_empty() { Err(EXPECTED) } else { Ok(Self(addresses)) }
     }
 }
+
+/// One name, or a list of names.
+#[derive(Clone, Debug, Deserialize)]
+#[serde(try_from = "Value")]
+pub(crate) struct Names(pub(crate) Vec<String>);
+
+impl TryFrom<Value> for Names {
+    type Error = &'static str;
+
+    fn try_from(value: Value) -> Result<Self, Self::Error> {
+        let items = value.as_array().map_or(std::slice::from_ref(&value), Vec::as_slice);
+        let names: Option<_> = items.iter().map(|it| it.as_str().map(str::to_owned)).collect();
+        names.map(Self).ok_or("expected a name or a list of names")
+    }
+}

@@ -32,6 +32,9 @@ use crate::{
 
 /// The second spelling is that of a proto method, through which typed actors emit protobuf.
 const ACTIONS: [&str; 2] = ["emit", "Emit"];
+/// The metadata entries that do not become headers, because the sink sets them itself.
+pub(crate) const RESERVED_METADATA: [&str; 5] =
+    [event::ID, event::KEY, event::KEY_ENCODING, "content-type", PROTOBUF_TYPE];
 /// The maximum number of events that one sink sends concurrently. A pool's size cannot change after its registration.
 const CONCURRENCY: u32 = 128;
 /// The events that may wait at each instance. Each one occupies a delivery slot of a node, which other actors need too.
@@ -136,8 +139,7 @@ pub(crate) fn outgoing(
     // An action may pass on the metadata that it received, which describes another event.
     metadata.retain(|name, _| {
         let name = name.to_ascii_lowercase();
-        !name.starts_with("callboard-")
-            && ![event::ID, event::KEY, "content-type", PROTOBUF_TYPE].contains(&&*name)
+        !name.starts_with("callboard-") && !RESERVED_METADATA.contains(&&*name)
     });
     let Payload { content_type, type_url, data: payload } = payload;
     let message_type = (!type_url.is_empty()).then(|| (PROTOBUF_TYPE.to_owned(), type_url));

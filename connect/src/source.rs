@@ -5,12 +5,17 @@ mod deduplicator;
 mod log;
 mod partition;
 mod position;
+mod progress;
 pub(crate) mod queue;
+mod seek;
 pub(crate) mod target;
 pub(crate) mod webhook;
 mod writer;
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::Arc,
+    time::{Duration, UNIX_EPOCH},
+};
 
 use self::target::Target;
 use crate::{broker::Source, definition::Definition, error::Result, task::Task};
@@ -25,15 +30,18 @@ pub(crate) async fn run(task: &Arc<Task>, definition: &Definition) -> Result<()>
         return Ok(());
     };
     match definition.source(task.context())? {
-        Source::Log { name, connect } => {
-            task.unless_stopped(Box::pin(log::run(target, &name, connect))).await.map(drop)
-        }
+        Source::Logs(logs) => task.unless_stopped(Box::pin(log::run(target, logs))).await.map(drop),
         Source::Queue(connect) if task.should_connect() => {
             Box::pin(queue::run(target, connect)).await
         }
         Source::Queue(_) => stand_by(task).await,
         Source::Webhook(_) => Box::pin(webhook::run(target, definition)).await,
     }
+}
+
+/// Returns the current time in Unix milliseconds.
+fn now_ms() -> i64 {
+    UNIX_EPOCH.elapsed().unwrap_or_default().as_millis().try_into().unwrap_or(i64::MAX)
 }
 
 /// Waits while another process reads the source.

@@ -39,7 +39,8 @@ pub(crate) struct Task {
 impl Task {
     pub(crate) fn new(process: &Arc<Process>, name: &str, connector: Connector) -> Self {
         let handle = process.directory.get_or_create(name, &process.changed);
-        handle.monitor.restart(connector.generation);
+        handle.monitor.restart(&connector);
+        handle.schemas.send_replace(None);
         handle.router.send_replace(None);
         handle.endpoint.send_replace(Endpoint::before_start(&connector));
         Self {
@@ -55,8 +56,15 @@ impl Task {
         &self.handle.monitor
     }
 
+    /// Returns the start of the keys of a source's cursors.
+    pub(crate) fn stored_as(&self) -> &str {
+        // A process that knows only format 1 drops `stored_as` when it writes the registry.
+        let renamed_from = self.connector.definition["renamed_from"].as_str();
+        self.connector.stored_as.as_deref().or(renamed_from).unwrap_or(&self.name)
+    }
+
     pub(crate) fn context(&self) -> Context<'_> {
-        Context { name: &self.name, policy: &self.process.policy }
+        Context { name: &self.name, policy: &self.process.policy, is_new: false }
     }
 
     /// Returns true while this process should read a source that has no partitions.

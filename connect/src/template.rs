@@ -2,7 +2,7 @@
 
 use serde::Deserialize;
 
-use crate::{broker::SendError, event::Outgoing};
+use crate::{broker::SendError, event::Outgoing, sink::RESERVED_METADATA};
 
 /// Text with the placeholders `{key}`, `{type}` and `{metadata.NAME}`.
 #[derive(Clone, Debug, Default, Deserialize)]
@@ -43,6 +43,23 @@ impl TryFrom<String> for Template {
 }
 
 impl Template {
+    /// Fails if a placeholder never has a value, so that every event would be rejected.
+    pub(crate) fn check(&self) -> Result<(), String> {
+        for part in &self.0 {
+            let Part::Metadata(name) = part else { continue };
+            let lower = name.to_ascii_lowercase();
+            if name.is_empty()
+                || lower.starts_with("callboard-")
+                || RESERVED_METADATA.contains(&&*lower)
+            {
+                return Err(format!(
+                    "{{metadata.{name}}} never has a value; use {{key}}, or an entry that the actor sets"
+                ));
+            }
+        }
+        Ok(())
+    }
+
     /// Fills in the placeholders. Separators, wildcards and spaces are percent-encoded, so a value stays one token.
     pub(crate) fn render(&self, event: &Outgoing) -> Result<String, SendError> {
         let mut text = String::new();

@@ -2,6 +2,7 @@
 
 mod display;
 mod file;
+mod scalars;
 mod service;
 
 use std::path::PathBuf;
@@ -53,6 +54,9 @@ pub(crate) struct ApplyArgs {
     /// Check the settings, hosts and secrets, and show what would change. Does not check brokers or actions
     #[arg(long)]
     dry_run: bool,
+    /// Also delete the connectors that the file lacks, in the systems of the file's connectors
+    #[arg(long)]
+    prune: bool,
     /// Return as soon as the definitions are stored
     #[arg(long)]
     no_wait: bool,
@@ -73,11 +77,15 @@ pub(crate) struct NameArgs {
 pub(crate) struct SeekArgs {
     #[command(flatten)]
     connector: NameArgs,
-    /// New position: earliest, latest, a time such as 2026-01-31T08:00:00Z, or an offset in one partition
+    /// New position: earliest, latest, a time such as 2026-01-31T08:00:00Z, group:NAME for the offsets of a Kafka
+    /// consumer group, or an offset in one partition
     position: Position,
     /// Move only this partition
     #[arg(long, value_name = "N")]
     partition: Option<u32>,
+    /// Move only this topic of a source that reads several
+    #[arg(long, value_name = "NAME")]
+    topic: Option<String>,
 }
 
 impl ConnectorsCommand {
@@ -104,8 +112,8 @@ impl ConnectorsCommand {
             Self::Pause(args) => args.change(global, "pause", &args.named()).await,
             Self::Resume(args) => args.change(global, "resume", &args.named()).await,
             Self::Delete(args) => args.change(global, "delete", &args.named()).await,
-            Self::Seek(SeekArgs { connector, position: to, partition }) => {
-                let request = SeekRequest { name: connector.name.clone(), to, partition };
+            Self::Seek(SeekArgs { connector, position: to, partition, topic }) => {
+                let request = SeekRequest { name: connector.name.clone(), to, partition, topic };
                 connector.change(global, "seek", &request).await
             }
         }
@@ -124,7 +132,8 @@ async fn read_all(global: &Global) -> Result<Vec<ConnectorOutput>, Failure> {
 
 impl ApplyArgs {
     async fn run(self, global: &Global) -> Result<(), Failure> {
-        let request = file::read(&self.path.or(self.file).unwrap_or_default(), &global.system)?;
+        let mut request = file::read(&self.path.or(self.file).unwrap_or_default(), &global.system)?;
+        request.prune = self.prune;
         let service = Service::connect(global).await?;
         let action = if self.dry_run { "check" } else { "apply" };
         let changes: Vec<Applied> = service.call(action, &request).await?;

@@ -3,13 +3,15 @@
 //! Two named actors in the system [`SYSTEM`] hold them. Tools change connectors by calling the actions of [`REGISTRY`].
 //! They read both actors with `GetState`, which also works while no connector process is running.
 
+mod logs;
 mod position;
 mod registry;
 mod status;
 
+pub use logs::Logs;
 pub use position::Position;
 pub use registry::{
-    Applied, Apply, Change, Connector, Kind, Named, Registry, Seek, SeekRequest, Start,
+    Applied, Apply, Change, Connector, Kind, Named, Registry, Seek, SeekRequest, Start, Storage,
 };
 pub use status::{ConnectorStatus, Counts, Instance, LastError, PartitionStatus, State, Status};
 

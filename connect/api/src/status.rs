@@ -45,7 +45,7 @@ pub enum State {
     Paused,
     /// Events are delivered as they arrive.
     Running,
-    /// The actors have no host or no capacity, so nothing is fetched.
+    /// Nothing is fetched, because the actors have no host or no capacity, or the broker withholds its events.
     Waiting,
     /// The connector is connecting.
     #[default]
@@ -86,7 +86,7 @@ pub struct ConnectorStatus {
     pub counts: Counts,
     /// The most recent error, even if the connector has recovered.
     pub last_error: Option<LastError>,
-    /// The partitions of a log. A queue has the single partition 0.
+    /// The partitions of a log, by [id](crate::Logs). A queue has the single partition 0.
     pub partitions: BTreeMap<u32, PartitionStatus>,
 }
 

@@ -63,7 +63,7 @@ impl Cursors {
         match turn.action.as_str() {
             "commit" if turn.caller.is_none() => commit(input).await,
             dead_letter::ACTION if from_cursor => {
-                let output = dead_letter::route_again(&self.0, &own.system, turn)?;
+                let output = dead_letter::route_again(&self.0, own, turn).await?;
                 Ok(TurnOutput { workflow: Some(workflow(output)), ..no_reply() })
             }
             "store" if from_cursor => Ok(TurnOutput { state: turn.payload.clone(), ..no_reply() }),

@@ -16,7 +16,7 @@ use super::{binary, cursor::Output};
 use crate::{
     event::Event,
     process::Directory,
-    routing::{self, JSON, PAYLOAD_BYTES_MAX, Rejection, Router},
+    routing::{self, JSON, PAYLOAD_BYTES_MAX, Rejection, Router, Schemas},
 };
 
 pub(crate) const ACTION: &str = "route";
@@ -110,22 +110,34 @@ fn is_json(data: &[u8]) -> bool {
 }
 
 /// Runs [`ACTION`].
-pub(super) fn route_again(
+pub(super) async fn route_again(
     directory: &Directory,
-    system: &str,
+    cursor: &ActorId,
     turn: &Turn,
 ) -> Result<Option<Output>, Error> {
     let entry = |name| turn.metadata.get(name).map_or("", String::as_str);
-    let router = directory.get(entry(routing::SOURCE)).and_then(|it| it.router.borrow().clone());
-    // This process may not have seen the definition that rejected the event yet.
+    // The source may have been renamed, and this process may not have seen the definition that rejected the event yet.
     let is_current = |it: &Router| {
-        it.system == system && entry(GENERATION).parse().is_ok_and(|then| it.generation >= then)
+        it.system == cursor.system
+            && cursor.key.split('/').next() == Some(&it.stored_as)
+            && entry(GENERATION).parse().is_ok_and(|then| it.generation >= then)
     };
+    let source = directory.all().into_values().find_map(|handle| {
+        let router = handle.router.borrow().clone().filter(|it| is_current(it))?;
+        Some((router, handle.schemas.borrow().clone()))
+    });
     let event =
         BASE64_STANDARD.decode(entry(ENVELOPE)).ok().and_then(|data| Event::decode(&*data).ok());
-    let Some((router, mut event)) = router.filter(|it| is_current(it)).zip(event) else {
+    let Some(((router, registry), mut event)) = source.zip(event) else {
         return Err(error(entry(REASON), entry(MESSAGE)));
     };
     event.payload = turn.payload.clone().filter(|it| !it.content_type.is_empty()).map(|it| it.data);
-    router.route(&mut event).map_err(|it| error(it.reason, describe(&router.source, &event, &it)))
+    let schemas = match registry {
+        Some(registry) => registry.schemas(&router, &event).await,
+        None => Ok(Schemas::default()),
+    };
+    let schemas = schemas.map_err(|cause| error(entry(REASON), cause.to_string()))?;
+    router
+        .route(&mut event, &schemas)
+        .map_err(|it| error(it.reason, describe(&router.source, &event, &it)))
 }

@@ -9,7 +9,7 @@ use callboard_connect_api::{Applied, Apply, Kind, Named, REGISTRY, Registry, STA
 use callboard_proto::types::v1::{self as pb, ActionDefinition};
 use tokio::sync::Notify;
 
-pub(crate) use self::machine::Resolved;
+pub(crate) use self::machine::{Resolved, Wanted};
 use super::{action, actor_type, json, json_argument, json_state, no_reply, status};
 use crate::{definition, policy::Policy};
 
@@ -51,7 +51,10 @@ impl Management {
             "get" => {
                 json(&(json_argument::<Option<u64>>(input)? != Some(version)).then_some(&registry))
             }
-            "apply" | "check" => json(&self.apply(&mut registry, json_argument(input)?)?),
+            "apply" | "check" => {
+                let now_ms = input.handle.turn().created_at_ms;
+                json(&self.apply(&mut registry, json_argument(input)?, now_ms)?)
+            }
             "pause" | "resume" => {
                 json(&machine::pause(&mut registry, &name()?, action == "pause")?)
             }
@@ -77,18 +80,24 @@ impl Management {
         Ok(output)
     }
 
-    fn apply(&self, registry: &mut Registry, request: Apply) -> callboard::Result<Vec<Applied>> {
-        let Apply { sources, sinks, bridges } = request;
-        let mut changes = Vec::new();
+    fn apply(
+        &self,
+        registry: &mut Registry,
+        request: Apply,
+        now_ms: i64,
+    ) -> callboard::Result<Vec<Applied>> {
+        let Apply { sources, sinks, bridges, prune } = request;
+        let mut wanted = Vec::new();
         for (kind, definitions) in
             [(Kind::Source, sources), (Kind::Sink, sinks), (Kind::Bridge, bridges)]
         {
             for (name, definition) in definitions {
-                let connector = definition::validate(&name, kind, definition, &self.policy)
-                    .map_err(|error| machine::invalid(format!("{kind} {name:?}: {error}")))?;
-                changes.push(machine::apply(registry, &name, connector)?);
+                let valid = definition::validate(&name, kind, definition, &self.policy);
+                wanted.push(
+                    valid.map_err(|error| machine::invalid(format!("{kind} {name:?}: {error}")))?,
+                );
             }
         }
-        Ok(changes)
+        machine::apply(registry, wanted, prune, now_ms)
     }
 }

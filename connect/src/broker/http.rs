@@ -47,6 +47,8 @@ struct Settings {
     standard_webhooks: Option<Signing>,
     cloudevents: Option<CloudEvents>,
     timeout: Option<Span>,
+    #[serde(default)]
+    reject_statuses: Vec<u16>,
     tls: Option<Tls>,
 }
 
@@ -70,6 +72,9 @@ pub(super) fn sink(section: &Value, cx: Context<'_>) -> Result<Connect<dyn Sink>
     let timeout = settings.timeout.map_or(DEFAULT_TIMEOUT, |span| span.0);
     if timeout > TIMEOUT_MAX {
         return Err(Error::Definition(format!("timeout: the maximum is {TIMEOUT_MAX:?}")));
+    }
+    if !settings.reject_statuses.iter().all(|status| (300..600).contains(status)) {
+        return Err(Error::Definition("reject_statuses must be from 300 to 599".into()));
     }
     let tls = settings.tls.clone().unwrap_or_default().client_config(cx.policy)?;
     let policy = cx.policy.clone();
@@ -131,7 +136,7 @@ impl Sink for HttpSink {
         {
             bytes += chunk.len();
         }
-        outcome(host, &response)
+        outcome(host, &response, &self.settings.reject_statuses)
     }
 
     /// Reads the secrets again, because a response of 401 does not make the sink reconnect.
@@ -147,14 +152,16 @@ impl Sink for HttpSink {
 }
 
 /// Classifies a response. Its body is not quoted, because it may repeat the URL or the credentials.
-fn outcome(host: &str, response: &Response) -> Result<(), SendError> {
+fn outcome(host: &str, response: &Response, rejected: &[u16]) -> Result<(), SendError> {
     let text = || format!("the HTTP endpoint {host} responded with {}", response.status());
     let advice = match response.status().as_u16() {
         200..=299 => return Ok(()),
+        status if rejected.contains(&status) => return Err(SendError::Rejected(text())),
         300..=399 => "; redirects are not followed, so set `url` to the final address",
         401 | 403 => "; check the credentials",
         404 => "; check `url`",
-        408 | 429 => "",
+        // A receiver answers 409 to an idempotency key whose first request is still running.
+        408 | 409 | 423 | 425 | 429 => "",
         400..=499 => return Err(SendError::Rejected(text())),
         _ => "",
     };

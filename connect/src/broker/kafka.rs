@@ -6,6 +6,7 @@ mod auth;
 mod batches;
 mod cluster;
 mod failure;
+mod history;
 mod log;
 mod reader;
 mod sink;
@@ -19,19 +20,22 @@ use self::{auth::Sasl, cluster::Cluster, log::KafkaLog, sink::KafkaSink};
 use super::{Connect, Context, Log, Sink, Source};
 use crate::{
     error::{Error, Result},
-    settings::{self, Addresses},
+    settings::{self, Addresses, Names},
     tls::Tls,
 };
 
 const DEFAULT_PORT: u16 = 9092;
 /// Kafka's limit for the name of a topic. It is also applied to groups.
 const NAME_BYTES_MAX: usize = 249;
+/// The maximum number of topics of one source. Each has a client of its own.
+const TOPICS_MAX: usize = 100;
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Settings {
     brokers: Addresses,
-    topic: String,
+    topic: Option<Names>,
+    topics: Option<Names>,
     tls: Option<Tls>,
     sasl: Option<Sasl>,
     lag_group: Option<LagGroup>,
@@ -47,20 +51,26 @@ enum LagGroup {
 
 pub(super) fn source(settings: &Value, cx: Context<'_>) -> Result<Source> {
     let settings: Settings = settings::parse(settings)?;
-    let cluster = settings.cluster(cx)?;
-    let group = match settings.lag_group {
+    let group = match &settings.lag_group {
         None | Some(LagGroup::Enabled(true)) => Some(client_id(cx)),
         Some(LagGroup::Enabled(false)) => None,
-        Some(LagGroup::Named(name)) if (1..=NAME_BYTES_MAX).contains(&name.len()) => Some(name),
+        Some(LagGroup::Named(name)) if (1..=NAME_BYTES_MAX).contains(&name.len()) => {
+            Some(name.clone())
+        }
         Some(LagGroup::Named(_)) => {
             return Err(Error::Definition(format!(
                 "lag_group must have 1 to {NAME_BYTES_MAX} bytes; write `false` to commit no offsets"
             )));
         }
     };
-    let connect =
-        async move { Ok(Box::new(KafkaLog { cluster: cluster.await?, group }) as Box<dyn Log>) };
-    Ok(Source::Log { name: settings.topic, connect: Box::pin(connect) })
+    let logs = settings.topics()?.iter().map(|topic| {
+        let cluster = settings.cluster(topic, cx)?;
+        let group = group.clone();
+        let connect: Connect<dyn Log> =
+            Box::pin(async move { Ok(Box::new(KafkaLog { cluster: cluster.await?, group }) as _) });
+        Ok((topic.clone(), connect))
+    });
+    logs.collect::<Result<_>>().map(Source::Logs)
 }
 
 pub(super) fn sink(settings: &Value, cx: Context<'_>) -> Result<Connect<dyn Sink>> {
@@ -68,7 +78,12 @@ pub(super) fn sink(settings: &Value, cx: Context<'_>) -> Result<Connect<dyn Sink
     if settings.lag_group.is_some() {
         return Err(Error::Definition("lag_group applies only to sources; remove it".into()));
     }
-    let cluster = settings.cluster(cx)?;
+    let [topic] = settings.topics()? else {
+        return Err(Error::Definition(
+            "a sink publishes to one topic; define a sink for each".into(),
+        ));
+    };
+    let cluster = settings.cluster(topic, cx)?;
     Ok(Box::pin(
         async move { Ok(Box::new(KafkaSink::new(cluster.await?).await?) as Box<dyn Sink>) },
     ))
@@ -79,12 +94,29 @@ fn client_id(cx: Context<'_>) -> String {
 }
 
 impl Settings {
+    fn topics(&self) -> Result<&[String]> {
+        let invalid = |text: String| Err(Error::Definition(text));
+        let ((Some(Names(topics)), None) | (None, Some(Names(topics)))) =
+            (&self.topic, &self.topics)
+        else {
+            return invalid("specify either `topic` or a list of `topics`".into());
+        };
+        if !(1..=TOPICS_MAX).contains(&topics.len()) {
+            return invalid(format!("topics must list 1 to {TOPICS_MAX} topics"));
+        }
+        match topics.iter().enumerate().find(|(index, topic)| topics[..*index].contains(topic)) {
+            Some((_, topic)) => invalid(format!("topics lists {topic:?} twice")),
+            None => Ok(topics),
+        }
+    }
+
     /// Validates the settings, and returns a future that connects.
     fn cluster(
         &self,
+        topic: &str,
         cx: Context<'_>,
     ) -> Result<impl Future<Output = Result<Arc<Cluster>>> + use<>> {
-        let topic = self.topic.clone();
+        let topic = topic.to_owned();
         let is_legal = |c: char| c.is_ascii_alphanumeric() || "._-".contains(c);
         if !(1..=NAME_BYTES_MAX).contains(&topic.len()) || !topic.chars().all(is_legal) {
             return Err(Error::Definition(format!(

@@ -1,10 +1,12 @@
 //! The settings of NATS sources and sinks, with and without JetStream.
 
 mod connection;
+mod consumer;
 mod message;
 mod reader;
 mod sink;
 mod stream;
+mod subject;
 mod subscription;
 
 use serde::{Deserialize, de::DeserializeOwned};
@@ -17,7 +19,7 @@ use self::{
     stream::Stream,
     subscription::Subscription,
 };
-use super::{Connect, Context, Sink, Source};
+use super::{Connect, Context, Log, Sink, Source};
 use crate::{
     error::{Error, Result},
     settings,
@@ -46,18 +48,18 @@ pub(super) fn jetstream_source(section: &Value, cx: Context<'_>) -> Result<Sourc
     let api = settings.api_prefix()?;
     settings.subject.as_deref().map(check_filter).transpose()?;
     let name = settings.stream.clone();
-    let connect = Box::pin(async move {
+    let connect: Connect<dyn Log> = Box::pin(async move {
         let stream = Stream::new(endpoint.connect().await?, api, settings.stream);
         Ok(Box::new(StreamLog::open(endpoint, stream, settings.subject).await?) as _)
     });
-    Ok(Source::Log { name, connect })
+    Ok(Source::Logs(vec![(name, connect)]))
 }
 
 pub(super) fn jetstream_sink(section: &Value, cx: Context<'_>) -> Result<Connect<dyn Sink>> {
     let (endpoint, settings) = parse::<StreamSettings>(section, cx)?;
     let api = settings.api_prefix()?;
     let missing = || Error::Definition("missing field `subject`".into());
-    let subject = template(settings.subject.ok_or_else(missing)?)?;
+    let subject = template(settings.subject.ok_or_else(missing)?, cx)?;
     Ok(Box::pin(async move {
         let stream = Stream::new(endpoint.connect().await?, api, settings.stream);
         stream.info().await?;
@@ -78,7 +80,7 @@ pub(super) fn core_source(section: &Value, cx: Context<'_>) -> Result<Source> {
 
 pub(super) fn core_sink(section: &Value, cx: Context<'_>) -> Result<Connect<dyn Sink>> {
     let (endpoint, settings) = parse::<CoreSettings>(section, cx)?;
-    let subject = template(settings.subject)?;
+    let subject = template(settings.subject, cx)?;
     Ok(Box::pin(async move { Ok(Box::new(CoreSink::open(endpoint, subject).await?) as _) }))
 }
 
@@ -112,9 +114,14 @@ fn check_filter(subject: &str) -> Result<()> {
     check_subject("subject", subject, &['{'])
 }
 
-fn template(subject: String) -> Result<Template> {
+fn template(subject: String, cx: Context<'_>) -> Result<Template> {
     check_subject("subject", &subject, &['*', '>'])?;
-    subject.try_into().map_err(|cause| Error::Definition(format!("subject: {cause}")))
+    let invalid = |cause| Error::Definition(format!("subject: {cause}"));
+    let template = Template::try_from(subject).map_err(invalid)?;
+    if cx.is_new {
+        template.check().map_err(invalid)?;
+    }
+    Ok(template)
 }
 
 fn check_subject(field: &str, text: &str, forbidden: &[char]) -> Result<()> {

@@ -28,6 +28,12 @@ const RECEIVE_WAIT: Duration = Duration::from_secs(1);
 const BACKLOG_MESSAGES: usize = 10;
 /// The longest poll, in seconds. It is the limit of SQS, and lets `suspend` end within the operation timeout.
 const WAIT_SECONDS_MAX: u64 = 20;
+/// The pause after a throttled request.
+const THROTTLED_PAUSE: Duration = Duration::from_millis(500);
+/// How often a throttled acknowledgement is sent. The attempts end within the operation timeout.
+const THROTTLED_ATTEMPTS_MAX: u32 = 20;
+/// How long the number of polls stays reduced after a throttled request.
+const THROTTLED_FOR: Duration = Duration::from_secs(5);
 
 /// The time between the health checks of a sink.
 pub(super) const SINK_CHECK_INTERVAL: Duration = Duration::from_secs(30);
@@ -41,6 +47,8 @@ pub(super) fn wait_time(setting: Option<Span>, default_seconds: u64) -> Result<D
 }
 
 /// The requests of one queue or subscription. Each list of receipts comes from one poll.
+///
+/// After [`Error::Throttled`], fewer requests are sent. Reconnecting would abandon the leased messages.
 #[async_trait]
 pub(super) trait Service: Send + Sync + 'static {
     /// The limit of parallel polls, and so of the prefetched responses.
@@ -98,6 +106,10 @@ pub(super) struct Polling<S> {
     service: Arc<S>,
     polls: JoinSet<Result<Batch>>,
     polls_wanted: usize,
+    /// When a request was last throttled.
+    throttled_at: Option<Instant>,
+    /// Why the last poll was refused, if it was throttled.
+    obstacle: Option<String>,
     /// The batches that have arrived, and have not been returned yet.
     fetched: Vec<Batch>,
     unacknowledged: Vec<Batch>,
@@ -114,6 +126,8 @@ impl<S: Service> Polling<S> {
             service: Arc::new(service),
             polls: JoinSet::new(),
             polls_wanted: 1,
+            throttled_at: None,
+            obstacle: None,
             fetched: Vec::new(),
             unacknowledged: Vec::new(),
             failure: Failure::default(),
@@ -125,7 +139,13 @@ impl<S: Service> Polling<S> {
     fn collect(&mut self, poll: Result<Result<Batch>, JoinError>) {
         match poll.unwrap_or_else(|error| Err(Error::Broker(format!("a poll failed: {error}")))) {
             Ok(batch) => {
+                self.obstacle = None;
                 self.polls_wanted = match batch.events.len() {
+                    BACKLOG_MESSAGES..
+                        if self.throttled_at.is_some_and(|it| it.elapsed() < THROTTLED_FOR) =>
+                    {
+                        self.polls_wanted
+                    }
                     BACKLOG_MESSAGES.. => S::POLLS_MAX.min(self.polls_wanted + 1),
                     _ => (self.polls_wanted - 1).max(1),
                 };
@@ -133,8 +153,17 @@ impl<S: Service> Polling<S> {
                     self.fetched.push(batch);
                 }
             }
+            Err(Error::Throttled(cause)) => {
+                self.obstacle = Some(cause);
+                self.slow_down();
+            }
             Err(error) => _ = self.failure.lock().get_or_insert(error),
         }
+    }
+
+    fn slow_down(&mut self) {
+        self.polls_wanted = self.polls_wanted.div_ceil(2);
+        self.throttled_at = Some(Instant::now());
     }
 
     fn take_events(&mut self) -> Result<Vec<Event>> {
@@ -151,20 +180,40 @@ impl<S: Service> Polling<S> {
 }
 
 async fn fetch(service: Arc<impl Service>, failure: Failure) -> Result<Batch> {
-    let (receipts, events): (Vec<_>, _) = service.poll().await?.into_iter().unzip();
+    let polled = service.poll().await;
+    if matches!(polled, Err(Error::Throttled(_))) {
+        sleep(THROTTLED_PAUSE).await;
+    }
+    let (receipts, events): (Vec<_>, _) = polled?.into_iter().unzip();
     let receipts = Arc::<[String]>::from(receipts);
     let (mut extender, leased) = (JoinSet::new(), receipts.clone());
     if !leased.is_empty() {
         extender.spawn(async move {
             loop {
                 sleep(service.extension_interval()).await;
-                if let Err(error) = service.extend(&leased).await {
-                    failure.lock().get_or_insert(error);
+                match service.extend(&leased).await {
+                    // The next extension comes before the lease ends.
+                    Ok(()) | Err(Error::Throttled(_)) => {}
+                    Err(error) => _ = failure.lock().get_or_insert(error),
                 }
             }
         });
     }
     Ok(Batch { events, receipts, _extender: extender })
+}
+
+/// Returns true if the request was throttled at first.
+async fn acknowledge(service: &impl Service, receipts: &[String]) -> Result<bool> {
+    let mut attempt = 1;
+    loop {
+        match service.acknowledge(receipts).await {
+            Err(Error::Throttled(_)) if attempt < THROTTLED_ATTEMPTS_MAX => {
+                sleep(THROTTLED_PAUSE).await
+            }
+            result => return result.map(|()| attempt > 1),
+        }
+        attempt += 1;
+    }
 }
 
 #[async_trait]
@@ -183,7 +232,12 @@ impl<S: Service> Queue for Polling<S> {
 
     async fn acknowledge(&mut self) -> Result<()> {
         let batches = self.unacknowledged.iter();
-        try_join_all(batches.map(|batch| self.service.acknowledge(&batch.receipts))).await?;
+        if try_join_all(batches.map(|batch| acknowledge(&*self.service, &batch.receipts)))
+            .await?
+            .contains(&true)
+        {
+            self.slow_down();
+        }
         self.unacknowledged.clear();
         Ok(())
     }
@@ -198,8 +252,15 @@ impl<S: Service> Queue for Polling<S> {
     async fn backlog(&mut self) -> Result<Option<u64>> {
         self.check()?;
         if self.checks.admit() {
-            self.backlog = self.service.backlog().await?;
+            match self.service.backlog().await {
+                Err(Error::Throttled(_)) => {}
+                backlog => self.backlog = backlog?,
+            }
         }
         Ok(self.backlog)
+    }
+
+    fn obstacle(&self) -> Option<String> {
+        self.obstacle.clone()
     }
 }

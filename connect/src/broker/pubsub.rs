@@ -156,7 +156,12 @@ impl Connection {
             Code::NotFound => "it does not exist; create it, or correct the name".into(),
             code => format!("{code:?}: {text}"),
         };
-        Error::Broker(format!("cannot {action} the Pub/Sub {kind} {name:?}: {cause}"))
+        let text = format!("cannot {action} the Pub/Sub {kind} {name:?}: {cause}");
+        if status.code() == Code::ResourceExhausted {
+            Error::Throttled(text)
+        } else {
+            Error::Broker(text)
+        }
     }
 }
 

@@ -53,6 +53,9 @@ pub(super) fn sink(section: &Value, cx: Context<'_>) -> Result<Connect<dyn Sink>
             "specify an `exchange`, or the name of a queue as `routing_key`".into(),
         ));
     }
+    if let Some(template) = settings.routing_key.as_ref().filter(|_| cx.is_new) {
+        template.check().map_err(|cause| Error::Definition(format!("routing_key: {cause}")))?;
+    }
     Ok(Box::pin(async move { Ok(Box::new(Publisher::open(&endpoint, settings).await?) as _) }))
 }
 

@@ -1,5 +1,6 @@
 //! Amazon SQS: the settings, the client and its errors.
 
+mod batcher;
 mod message;
 mod sink;
 mod source;
@@ -119,7 +120,16 @@ impl Connection {
         } else {
             format!("{code}: {message}")
         };
-        Error::Broker(format!("{action} failed on the SQS queue {:?}: {cause}", self.name))
+        let text = format!("{action} failed on the SQS queue {:?}: {cause}", self.name);
+        if has(&["Throttl", "OverLimit"]) || status == Some(429) {
+            Error::Throttled(text)
+        } else {
+            Error::Broker(text)
+        }
+    }
+
+    fn is_fifo(&self) -> bool {
+        self.name.ends_with(".fifo")
     }
 }
 

@@ -2,6 +2,8 @@
 
 mod auth;
 mod cloudevents;
+mod encoding;
+mod headers;
 pub(super) mod standard;
 
 use bytes::Bytes;
@@ -9,112 +11,114 @@ use callboard_http::signature;
 use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode, header};
 use serde_json::Value;
 
-use self::auth::Authenticator;
+pub(super) use self::headers::TRANSPORT_HEADERS;
+use self::{auth::Authenticator, headers::HeaderFilter};
 use super::{Context, Received, Source, Webhook};
 use crate::{
+    definition::SourceSettings,
     error::Result,
-    event::{self, Event, Header},
+    event::{self, Event},
+    routing::Format,
     settings,
 };
 
-/// The headers that describe the HTTP connection instead of the event.
-pub(super) const TRANSPORT_HEADERS: [&str; 12] = [
-    "accept-encoding",
-    "connection",
-    "content-encoding",
-    "content-length",
-    "expect",
-    "host",
-    "keep-alive",
-    "proxy-connection",
-    "te",
-    "trailer",
-    "transfer-encoding",
-    "upgrade",
-];
-/// Senders and proxies invent their own headers for credentials, so a name that contains one of these is not passed on.
-const CONFIDENTIAL: [&str; 17] = [
-    "access-key",
-    "api-key",
-    "api_key",
-    "apikey",
-    "assertion",
-    "authentication",
-    "authorization",
-    "cookie",
-    "credential",
-    "hmac",
-    "jwt",
-    "oidc",
-    "password",
-    "secret",
-    "signature",
-    "subscription-key",
-    "token",
-];
-/// These are confidential only as whole words, unlike in `author` and `assignee`.
-const CONFIDENTIAL_WORDS: [&str; 2] = ["auth", "sig"];
 const ID_HEADERS: [&str; 3] = [signature::ID, "idempotency-key", event::ID];
-/// The limit for the headers that are passed on. Every event of a batch has a copy of them.
-const HEADER_BYTES_MAX: usize = 16 << 10;
 
 type Refusal = (StatusCode, String);
 
 struct Endpoint {
     name: String,
     authenticator: Authenticator,
+    headers: HeaderFilter,
+    format: Format,
 }
 
-pub(super) fn source(section: &Value, cx: Context<'_>) -> Result<Source> {
+pub(super) fn source(section: &Value, common: &SourceSettings, cx: Context<'_>) -> Result<Source> {
     let authenticator = Authenticator::new(settings::parse(section)?, cx.policy)?;
-    Ok(Source::Webhook(Box::new(Endpoint { name: cx.name.into(), authenticator })))
+    let headers = HeaderFilter::new(common, authenticator.header());
+    if cx.is_new {
+        headers.check()?;
+    }
+    Ok(Source::Webhook(Box::new(Endpoint {
+        name: cx.name.into(),
+        authenticator,
+        headers,
+        format: common.format,
+    })))
 }
 
 impl Webhook for Endpoint {
     fn receive(&self, request: &Request<Bytes>) -> Received {
         match *request.method() {
-            Method::POST | Method::PUT => match self.events(request) {
-                Ok(events) => Received::Events(events),
-                Err((status, text)) => Received::Refused(status, text),
-            },
+            Method::POST | Method::PUT => self
+                .accept(request)
+                .unwrap_or_else(|(status, text)| Received::Refused(status, text)),
             _ => Received::Handshake(handshake(request)),
         }
     }
 }
 
 impl Endpoint {
-    fn events(&self, request: &Request<Bytes>) -> Result<Vec<Event>, Refusal> {
+    fn accept(&self, request: &Request<Bytes>) -> Result<Received, Refusal> {
         let headers = request.headers();
-        let signed_id = self.authenticator.verify(headers, request.body()).map_err(|cause| {
-            (StatusCode::UNAUTHORIZED, format!("the request's credentials are not valid: {cause}"))
-        })?;
-        if text(headers, "content-encoding").is_some_and(|it| !it.eq_ignore_ascii_case("identity"))
-        {
-            return Err((
-                StatusCode::UNSUPPORTED_MEDIA_TYPE,
-                "send the body without a Content-Encoding".into(),
-            ));
-        }
+        let expand = || encoding::expand(headers, request.body());
+        let (body, signed_id) = match self.authenticator.verify(headers, request.body()) {
+            Ok(signed_id) => (expand()?, signed_id),
+            // Some senders sign the body before they compress it.
+            Err(cause) => {
+                let is_possible = self.authenticator.covers_body()
+                    && headers.contains_key(header::CONTENT_ENCODING);
+                let body =
+                    is_possible.then(expand).transpose().or_else(|refusal| match refusal.0 {
+                        StatusCode::SERVICE_UNAVAILABLE => Err(refusal),
+                        _ => Ok(None),
+                    })?;
+                body.and_then(|body| {
+                    self.authenticator.verify(headers, &body).ok().map(|id| (body, id))
+                })
+                .ok_or_else(|| {
+                    (
+                        StatusCode::UNAUTHORIZED,
+                        format!("the request's credentials are not valid: {cause}"),
+                    )
+                })?
+            }
+        };
+        let signed_id = signed_id.or_else(|| self.authenticator.id_in_body(&body));
+        Ok(Received::Events(self.events(headers, &body, signed_id)?, body))
+    }
+
+    fn events(
+        &self,
+        headers: &HeaderMap,
+        body: &Bytes,
+        signed_id: Option<String>,
+    ) -> Result<Vec<Event>, Refusal> {
         let mut event = Event {
             id: ID_HEADERS.iter().find_map(|name| text(headers, name)).map(str::to_owned),
             subject: self.name.clone(),
-            headers: self.public_headers(headers)?,
-            payload: Some(request.body().clone()),
+            headers: self.headers.apply(headers)?,
+            payload: Some(body.clone()),
             ..Event::default()
         };
         let invalid =
             |cause| (StatusCode::BAD_REQUEST, format!("the CloudEvent is not valid: {cause}"));
         // A signed id takes precedence, because a replayed request can change the other headers.
         match media_type(text(headers, "content-type").unwrap_or_default()).as_str() {
-            "application/cloudevents+json" => cloudevents::structured(&event, request.body())
+            "application/cloudevents+json" => cloudevents::structured(&event, body)
                 .map(|event| vec![Event { id: signed_id.or(event.id), ..event }])
                 .map_err(invalid),
             "application/cloudevents-batch+json" => {
-                cloudevents::batch(&event, request.body()).map_err(invalid)
+                cloudevents::batch(&event, body).map_err(invalid)
             }
             other if other.starts_with("application/cloudevents") => Err((
                 StatusCode::UNSUPPORTED_MEDIA_TYPE,
                 "send CloudEvents as JSON or in binary mode".into(),
+            )),
+            // A dead letter would use up the event's id, so that a corrected request would be a duplicate.
+            "multipart/form-data" if !matches!(self.format, Format::Text | Format::Bytes) => Err((
+                StatusCode::UNSUPPORTED_MEDIA_TYPE,
+                "send the form as application/x-www-form-urlencoded, or send JSON".into(),
             )),
             _ => {
                 if headers.contains_key("ce-specversion") {
@@ -124,25 +128,6 @@ impl Endpoint {
                 Ok(vec![Event { id: signed_id.or(event.id), ..event }])
             }
         }
-    }
-
-    fn public_headers(&self, headers: &HeaderMap) -> Result<Vec<Header>, Refusal> {
-        let is_public = |name: &str| {
-            !TRANSPORT_HEADERS.contains(&name)
-                && !CONFIDENTIAL.iter().any(|part| name.contains(part))
-                && !name.split(['-', '_']).any(|word| CONFIDENTIAL_WORDS.contains(&word))
-                && self.authenticator.header() != Some(name)
-        };
-        let public = headers.iter().filter(|(name, _)| is_public(name.as_str()));
-        let public: Vec<_> = public
-            .map(|(name, value)| Header::new(name.as_str(), value.as_bytes().to_vec()))
-            .collect();
-        if public.iter().map(|it| it.name.len() + it.value.len()).sum::<usize>() > HEADER_BYTES_MAX
-        {
-            let text = format!("the headers are larger than {HEADER_BYTES_MAX} bytes");
-            return Err((StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE, text));
-        }
-        Ok(public)
     }
 }
 

@@ -2,17 +2,62 @@
 
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use callboard::Metadata;
+use serde::Deserialize;
 
 use super::{BRIDGE, Rejection};
-use crate::event::{Event, ID, KEY};
+use crate::{
+    event::{Event, ID, KEY},
+    settings::Names,
+};
 
 /// The entry with the name of the source.
-pub(crate) const SOURCE: &str = "event-source";
+const SOURCE: &str = "event-source";
 const SUBJECT: &str = "event-subject";
 const TIME: &str = "event-time";
+pub(super) const TOMBSTONE: &str = "event-tombstone";
+/// The headers that are kept without being listed, so that a trace continues.
+const TRACE_HEADERS: [&str; 2] = ["traceparent", "tracestate"];
 // Nodes accept 64 entries and 8 KiB. The rest is for the principal and the trace context, which they add.
 const ENTRIES_MAX: usize = 61;
 const BYTES_MAX: usize = 7 << 10;
+
+/// The headers that become metadata, in lower case. A final `*` stands for any text.
+#[derive(Clone, Debug, Deserialize)]
+#[serde(try_from = "Names")]
+pub(crate) struct HeaderNames(Vec<String>);
+
+impl TryFrom<Names> for HeaderNames {
+    type Error = String;
+
+    fn try_from(Names(names): Names) -> Result<Self, String> {
+        match names
+            .iter()
+            .find(|it| it.is_empty() || it.strip_suffix('*').unwrap_or(it).contains(['*', ',']))
+        {
+            Some(name) => {
+                Err(format!("{name:?} is not a header name, or the start of one with a final *"))
+            }
+            None => Ok(Self(names.iter().map(|it| it.to_ascii_lowercase()).collect())),
+        }
+    }
+}
+
+impl HeaderNames {
+    /// Returns true if the list has exactly this name, which is in lower case.
+    pub(crate) fn names(&self, name: &str) -> bool {
+        self.0.iter().any(|it| it == name)
+    }
+
+    pub(crate) fn keeps(&self, name: &str) -> bool {
+        self.names(name)
+            || TRACE_HEADERS.contains(&name)
+            || self
+                .0
+                .iter()
+                .filter_map(|it| it.strip_suffix('*'))
+                .any(|start| name.starts_with(start))
+    }
+}
 
 /// Returns an entry. A value that is not text is encoded as base64, and marked with gRPC's suffix.
 fn entry(name: String, value: &[u8]) -> (String, String) {
@@ -35,13 +80,22 @@ pub(crate) fn origin(source: &str, event: &Event) -> Metadata {
     entries.into_iter().flatten().collect()
 }
 
-pub(super) fn of(source: &str, event: &Event, bridge: Option<&str>) -> Result<Metadata, Rejection> {
+pub(super) fn of(
+    source: &str,
+    event: &Event,
+    bridge: Option<&str>,
+    kept: Option<&HeaderNames>,
+) -> Result<Metadata, Rejection> {
     let mut metadata = origin(source, event);
     for header in &event.headers {
-        let (mut name, value) = entry(header.name.to_ascii_lowercase(), &header.value);
+        let name = header.name.to_ascii_lowercase();
+        if kept.is_some_and(|kept| !kept.keeps(&name)) {
+            continue;
+        }
+        let (mut name, value) = entry(name, &header.value);
         // A producer must not be able to set the entries that an action trusts.
         if name.starts_with("callboard-")
-            || [SOURCE, ID, KEY, SUBJECT, TIME].contains(&name.trim_end_matches("-bin"))
+            || [SOURCE, ID, KEY, SUBJECT, TIME, TOMBSTONE].contains(&name.trim_end_matches("-bin"))
         {
             if metadata.get(&name) == Some(&value) {
                 continue;
@@ -60,7 +114,8 @@ pub(super) fn of(source: &str, event: &Event, bridge: Option<&str>) -> Result<Me
     let bytes: usize = metadata.iter().map(|(name, value)| name.len() + value.len()).sum();
     if metadata.len() > ENTRIES_MAX || bytes > BYTES_MAX {
         return Err(Rejection::too_large(format!(
-            "the headers need {} metadata entries and {bytes} bytes, but the limits are {ENTRIES_MAX} and {BYTES_MAX}",
+            "the headers need {} metadata entries and {bytes} bytes, but the limits are {ENTRIES_MAX} and {BYTES_MAX}; \
+             list the needed ones in `headers`",
             metadata.len()
         )));
     }

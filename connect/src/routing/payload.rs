@@ -8,8 +8,9 @@ use prost_reflect::{
     DynamicMessage, FieldDescriptor, MessageDescriptor, ReflectMessage as _, Value,
 };
 use serde::Deserialize;
+use serde_json::value::RawValue;
 
-use super::{PAYLOAD_BYTES_MAX, Rejection};
+use super::{PAYLOAD_BYTES_MAX, Rejection, Schema, form, schema};
 use crate::event::Event;
 
 pub(crate) const JSON: &str = "application/json";
@@ -18,14 +19,12 @@ const PROTOBUF: &str = "application/protobuf";
 pub(crate) const PROTOBUF_TYPE: &str = "protobuf-type";
 /// The longest message name that nodes accept.
 const TYPE_BYTES_MAX: usize = 512;
-/// Confluent's serializers write a zero byte and a schema id first. Neither JSON nor protobuf can start with zero.
-const SCHEMA_ID_BYTES: usize = 5;
 
 /// The format of a source's payloads.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Format {
-    /// JSON, or the action's protobuf message.
+    /// JSON, a form, the action's protobuf message, or the format that the schema registry names.
     #[default]
     Auto,
     Json,
@@ -34,6 +33,19 @@ pub(crate) enum Format {
     Text,
     /// Any data, which the action receives as a base64 string. The SDKs decode it for an argument of a bytes type.
     Bytes,
+    /// Avro with the id of its schema, which the action receives as JSON.
+    Avro,
+    /// JSON from Kafka Connect's `JsonConverter`. The envelope with the schema is removed if there is one.
+    ConnectJson,
+    /// An HTML form, which the action receives as an object.
+    Form,
+}
+
+/// The envelope of Kafka Connect's `JsonConverter`.
+#[derive(Deserialize)]
+struct Envelope<'a> {
+    #[serde(borrow)]
+    payload: &'a RawValue,
 }
 
 /// A payload with its decoded value.
@@ -44,6 +56,7 @@ pub(super) struct Body {
     message: Option<DynamicMessage>,
     /// Why the JSON is not the action's message. A filter may still exclude such an event.
     mismatch: Option<String>,
+    pub(super) is_tombstone: bool,
 }
 
 fn check_size(bytes: usize) -> Result<(), Rejection> {
@@ -55,13 +68,33 @@ fn check_size(bytes: usize) -> Result<(), Rejection> {
     )))
 }
 
-fn without_schema_id(data: &[u8]) -> Option<&[u8]> {
-    data.get(SCHEMA_ID_BYTES..).filter(|_| data[0] == 0)
+/// Returns the payload of Kafka Connect's envelope, if the value is one.
+pub(super) fn in_envelope(json: &Json) -> Option<&Json> {
+    let Json::Object(fields) = json else { return None };
+    let has_schema = matches!(fields.get("schema"), Some(Json::Object(_) | Json::Null));
+    fields.get("payload").filter(|_| has_schema && fields.len() == 2)
 }
 
-/// Also skips the list that says which message of the schema follows.
+pub(super) fn json_field<'a>(json: &'a Json, path: &[String]) -> Option<&'a Json> {
+    path.iter().try_fold(json, |value, name| match value {
+        Json::Object(fields) => fields.get(name),
+        Json::Array(items) => items.get(name.parse::<usize>().ok()?),
+        _ => None,
+    })
+}
+
+/// Returns a scalar as text. A number keeps all its digits.
+pub(super) fn json_scalar(json: &Json) -> Option<Bytes> {
+    match json {
+        Json::String(text) => Some(text.clone().into()),
+        Json::Number(_) | Json::Bool(_) => Some(json.to_string().into()),
+        Json::Null | Json::Array(_) | Json::Object(_) => None,
+    }
+}
+
+/// Skips the schema id, and the list that says which message of the schema follows.
 fn without_message_indexes(data: &[u8]) -> Option<&[u8]> {
-    let mut rest = without_schema_id(data)?;
+    let mut rest = schema::without_id(data)?;
     for _ in 0..decode_varint(&mut rest).ok()? / 2 {
         decode_varint(&mut rest).ok()?;
     }
@@ -73,29 +106,70 @@ impl Body {
         event: &Event,
         format: Format,
         input: Option<&MessageDescriptor>,
+        schema: Option<&Schema>,
     ) -> Result<Self, Rejection> {
-        let data = event.payload.as_ref().ok_or_else(|| Rejection {
-            reason: "EVENT_IS_TOMBSTONE",
-            cause: "the record has no value; to ignore such records, set skip_tombstones".into(),
-        })?;
+        let Some(data) = &event.payload else { return Ok(Self::tombstone(input)) };
         check_size(data.len())?;
         let named = event.header(PROTOBUF_TYPE).and_then(|name| str::from_utf8(name).ok());
         let named = named.filter(|name| name.len() <= TYPE_BYTES_MAX);
-        let string = |text: String| Self::json(&Json::String(text).to_string().into());
-        match format {
-            Format::Auto if input.is_some() || named.is_some() => match Self::json(data) {
+        let json = |text: String| Self::json(&text.into());
+        let string = |text: String| json(Json::String(text).to_string());
+        match (format, schema) {
+            (_, Some(Schema::Unusable(cause))) => Err(cause.to_string()),
+            (_, Some(Schema::Avro(schema))) => schema.to_json(data).and_then(json),
+            (Format::Avro, _) => {
+                Err("the payload does not start with the id of an Avro schema".into())
+            }
+            (_, Some(Schema::Json)) => {
+                Self::json(&data.slice_ref(schema::without_id(data).unwrap_or(data)))
+            }
+            (Format::Auto | Format::Json, _) if form::is_form(event, data) => {
+                form::to_json(data, true).and_then(json)
+            }
+            (Format::Auto, _) if input.is_some() || named.is_some() => match Self::json(data) {
                 Ok(body @ Self { json: Some(Json::Object(_)), .. }) => Ok(body),
                 _ => Self::protobuf(data, input, named),
             },
-            Format::Auto | Format::Json => Self::json(data),
-            Format::Protobuf => Self::protobuf(data, input, named),
-            Format::Bytes => string(BASE64_STANDARD.encode(data)),
-            Format::Text => String::from_utf8(data.to_vec())
+            (Format::Auto | Format::Json, _) => Self::json(data),
+            (Format::ConnectJson, _) => Self::json(data).and_then(|body| body.unwrapped(input)),
+            (Format::Form, _) => form::to_json(data, false).and_then(json),
+            (Format::Protobuf, _) => Self::protobuf(data, input, named),
+            (Format::Bytes, _) => string(BASE64_STANDARD.encode(data)),
+            (Format::Text, _) => String::from_utf8(data.to_vec())
                 .map_err(|error| format!("the payload is not UTF-8 text: {error}"))
                 .and_then(string),
         }
         .map(|body| body.converted(input))
         .map_err(Rejection::not_decodable)
+    }
+
+    /// The argument is null, or an empty protobuf message. It has no fields.
+    fn tombstone(input: Option<&MessageDescriptor>) -> Self {
+        let payload = match input {
+            Some(input) => Payload {
+                content_type: PROTOBUF.into(),
+                type_url: input.full_name().into(),
+                data: Bytes::new(),
+            },
+            None => {
+                Payload { content_type: JSON.into(), type_url: String::new(), data: "null".into() }
+            }
+        };
+        Self { payload, is_tombstone: true, ..Self::default() }
+    }
+
+    /// Removes Kafka Connect's envelope. The converter writes a tombstone as an envelope around null, or as no value.
+    fn unwrapped(self, input: Option<&MessageDescriptor>) -> Result<Self, String> {
+        match self.json.as_ref().and_then(in_envelope) {
+            None => Ok(self),
+            Some(Json::Null) => Ok(Self::tombstone(input)),
+            Some(_) => {
+                let data = &self.payload.data;
+                let Envelope { payload } = serde_json::from_slice(data)
+                    .map_err(|error| format!("the envelope is not valid: {error}"))?;
+                Self::json(&data.slice_ref(payload.get().as_bytes()))
+            }
+        }
     }
 
     /// Converts JSON for a protobuf action, so that a field has the same name and value in both forms.
@@ -119,11 +193,12 @@ impl Body {
         }
         let invalid = |error: &dyn std::fmt::Display| {
             format!(
-                "the payload is not JSON ({error}); for other data, set format to text or bytes"
+                "the payload is not JSON ({error}); for Avro, add schema_registry, and for other data, set format to \
+                 text or bytes"
             )
         };
         // Avro has the same prefix, and its bytes can look like a JSON number.
-        let framed = without_schema_id(data).filter(|rest| rest.starts_with(b"{"));
+        let framed = schema::without_id(data).filter(|rest| rest.starts_with(b"{"));
         let text = str::from_utf8(framed.unwrap_or(data)).map_err(|error| invalid(&error))?;
         let text = text.trim_start_matches('\u{feff}');
         let json = Some(Json::parse(text).map_err(|error| invalid(&error))?);
@@ -177,10 +252,13 @@ impl Body {
         if let Some(message) = &self.message {
             return message_field(message, path).and_then(|(field, value)| scalar(&field, value));
         }
-        match self.json_field(path)? {
-            Json::String(text) => Some(text.clone().into()),
-            value @ (Json::Number(_) | Json::Bool(_)) => Some(value.to_string().into()),
-            Json::Null | Json::Array(_) | Json::Object(_) => None,
+        json_scalar(self.json_field(path)?)
+    }
+
+    pub(super) fn is_boolean(&self, path: &[String]) -> bool {
+        match &self.message {
+            Some(message) => matches!(message_field(message, path), Some((_, Value::Bool(_)))),
+            None => matches!(self.json_field(path), Some(Json::Bool(_))),
         }
     }
 
@@ -191,9 +269,7 @@ impl Body {
                 let plain = |name: &str| name.replace('_', "").to_lowercase();
                 fields.iter().find(|(other, _)| plain(other) == plain(name)).map(|(_, value)| value)
             }
-            Json::Object(fields) => fields.get(name),
-            Json::Array(items) => items.get(name.parse::<usize>().ok()?),
-            _ => None,
+            _ => json_field(value, std::slice::from_ref(name)),
         })
     }
 }

@@ -6,22 +6,35 @@ use bytes::Bytes;
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::payload::Body;
-use crate::event::{self, Event};
+use super::{
+    key::MessageKey,
+    payload::{self, Body},
+};
+use crate::event::Event;
 
-const SELECTORS: &str = "message_key, subject, {header: NAME}, {field: PATH}, {subject_token: NUMBER from 1} or {constant: TEXT}";
+const SELECTORS: &str = "message_key, subject, {header: NAME}, {field: PATH}, {key_field: PATH}, \
+    {subject_token: NUMBER from 1} or {constant: TEXT}";
+
+/// What selectors read. The body is missing until it is decoded.
+#[derive(Clone, Copy)]
+pub(super) struct Parts<'a> {
+    pub(super) event: &'a Event,
+    pub(super) key: &'a MessageKey<'a>,
+    pub(super) body: Option<&'a Body>,
+}
 
 /// A part of an event.
-#[derive(Clone, Debug, Default, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(try_from = "Value")]
 pub(crate) enum Selector {
-    #[default]
     MessageKey,
     Subject,
     Header(String),
     SubjectToken(NonZeroUsize),
     /// The path of a field in the payload.
     Field(Vec<String>),
+    /// The path of a field in the message key.
+    KeyField(Vec<String>),
     Constant(String),
 }
 
@@ -65,9 +78,12 @@ impl TryFrom<Value> for Selector {
             "constant" => text.map(Self::Constant),
             "subject_token" => text.and_then(|text| text.parse().ok()).map(Self::SubjectToken),
             "field" => path(argument).filter(|path| !path.is_empty()).map(Self::Field),
+            "key_field" => path(argument).filter(|path| !path.is_empty()).map(Self::KeyField),
             _ => None,
         };
-        selector.ok_or_else(|| format!("expected {SELECTORS}"))
+        let advice =
+            if only.is_some() && argument.is_null() { "; put the word null in quotes" } else { "" };
+        selector.ok_or_else(|| format!("expected {SELECTORS}{advice}"))
     }
 }
 
@@ -79,23 +95,30 @@ impl fmt::Display for Selector {
             Self::Header(name) => write!(f, "the header {name:?}"),
             Self::SubjectToken(number) => write!(f, "token {number} of the subject"),
             Self::Field(path) => write!(f, "the field {:?}", path.join(".")),
+            Self::KeyField(path) => write!(f, "the message key's field {:?}", path.join(".")),
             Self::Constant(_) => f.write_str("the constant"),
         }
     }
 }
 
 impl Selector {
-    pub(super) fn exists(&self, event: &Event, body: Option<&Body>) -> bool {
+    pub(super) fn reads_key(&self) -> bool {
+        matches!(self, Self::MessageKey | Self::KeyField(_))
+    }
+
+    pub(super) fn exists(&self, parts: &Parts<'_>) -> bool {
         match self {
-            Self::Field(path) => body.is_some_and(|body| body.has(path)),
-            _ => self.select(event, body).is_some(),
+            Self::Field(path) => parts.body.is_some_and(|body| body.has(path)),
+            Self::KeyField(path) => parts.key.field(path).is_some_and(|it| !it.is_null()),
+            _ => self.select(parts).is_some(),
         }
     }
 
-    pub(super) fn select(&self, event: &Event, body: Option<&Body>) -> Option<Bytes> {
+    pub(super) fn select(&self, &Parts { event, key, body }: &Parts<'_>) -> Option<Bytes> {
         let copy = |text: &str| Bytes::copy_from_slice(text.as_bytes());
         match self {
-            Self::MessageKey => event.key.as_ref().or_else(|| event.header(event::KEY)).cloned(),
+            Self::MessageKey => key.value(),
+            Self::KeyField(path) => payload::json_scalar(key.field(path)?),
             Self::Subject => Some(copy(&event.subject)),
             Self::Header(name) => event.header(name).cloned(),
             Self::SubjectToken(number) => event.subject.split('.').nth(number.get() - 1).map(copy),
@@ -105,43 +128,11 @@ impl Selector {
     }
 }
 
-/// How the selected bytes become an actor key.
-#[derive(Clone, Copy, Debug, Default, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub(crate) enum KeyFormat {
-    #[default]
-    Text,
-    /// A big-endian number, as Kafka's `IntegerSerializer` and `LongSerializer` write it.
-    Integer,
-    Hex,
-}
-
-pub(super) fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-}
-
-impl KeyFormat {
-    /// The error completes a sentence about the selected part.
-    pub(super) fn decode(self, bytes: &[u8]) -> Result<String, &'static str> {
-        match self {
-            Self::Text => String::from_utf8(bytes.to_vec())
-                .ok()
-                .filter(|text| !text.contains('\0'))
-                .ok_or("is not text; for a binary key, set key_format to integer or hex"),
-            Self::Integer => (bytes.try_into().map(i64::from_be_bytes))
-                .or_else(|_| bytes.try_into().map(|short| i32::from_be_bytes(short).into()))
-                .map(|number| number.to_string())
-                .map_err(|_| "is not a binary integer of 4 or 8 bytes"),
-            Self::Hex => Ok(hex(bytes)),
-        }
-    }
-}
-
 /// One condition of a filter, such as `{header: type, equals: created}`.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(try_from = "serde_json::Map<String, Value>")]
 pub(crate) struct Condition {
-    pub(super) selector: Selector,
+    pub(crate) selector: Selector,
     test: Test,
 }
 
@@ -157,11 +148,16 @@ impl TryFrom<serde_json::Map<String, Value>> for Condition {
     type Error = &'static str;
 
     fn try_from(mut fields: serde_json::Map<String, Value>) -> Result<Self, Self::Error> {
-        const EXPECTED: &str = "a condition needs one of header, field, subject_token and part, and one of equals, \
+        const EXPECTED: &str = "a condition needs one of header, field, key_field, subject_token and part, and one of equals, \
             not_equals, prefix and exists; for example {header: type, equals: [created, paid]}";
         let names = ["equals", "not_equals", "prefix", "exists"];
         let (name, value) =
             names.into_iter().find_map(|name| fields.remove_entry(name)).ok_or(EXPECTED)?;
+        if value.is_null() || value.as_array().is_some_and(|values| values.contains(&Value::Null)) {
+            return Err(
+                "a condition cannot compare with null; write `exists: false`, or put the word in quotes",
+            );
+        }
         let test = match name.as_str() {
             "equals" => scalars(&value).map(Test::Equals),
             "not_equals" => scalars(&value).map(Test::NotEquals),
@@ -180,16 +176,43 @@ impl Condition {
         matches!(self.selector, Selector::Field(_))
     }
 
-    pub(super) fn matches(&self, event: &Event, body: Option<&Body>) -> bool {
-        let found = self.selector.select(event, body);
+    pub(super) fn matches(&self, parts: &Parts<'_>) -> bool {
+        let found = self.selector.select(parts);
+        let is_boolean = matches!(&self.selector, Selector::Field(path) if parts.body.is_some_and(|it| it.is_boolean(path)));
+        match &self.test {
+            Test::Exists(expected) => self.selector.exists(parts) == *expected,
+            _ => self.accepts(found.as_deref(), is_boolean),
+        }
+    }
+
+    /// A boolean has no spelling of its own, so it also equals YAML's `True` and `TRUE`.
+    fn accepts(&self, found: Option<&[u8]>, is_boolean: bool) -> bool {
+        let equals = if is_boolean { <[u8]>::eq_ignore_ascii_case } else { <[u8]>::eq };
         let any = |values: &[String], test: fn(&[u8], &[u8]) -> bool| {
-            found.as_ref().is_some_and(|found| values.iter().any(|it| test(found, it.as_bytes())))
+            found.is_some_and(|found| values.iter().any(|it| test(found, it.as_bytes())))
         };
         match &self.test {
-            Test::Equals(values) => any(values, <[u8]>::eq),
-            Test::NotEquals(values) => !any(values, <[u8]>::eq),
+            Test::Equals(values) => any(values, equals),
+            Test::NotEquals(values) => !any(values, equals),
             Test::Prefix(values) => any(values, <[u8]>::starts_with),
-            Test::Exists(expected) => self.selector.exists(event, body) == *expected,
+            Test::Exists(expected) => found.is_some() == *expected,
+        }
+    }
+
+    /// Returns true if no event can meet both this condition and the others.
+    pub(crate) fn contradicts(&self, all: &[Self]) -> bool {
+        let related = || all.iter().filter(|it| it.selector == self.selector);
+        let is_possible = |value: &String| {
+            let is_boolean = ["true", "false"].iter().any(|word| value.eq_ignore_ascii_case(word));
+            related().all(|it| it.accepts(Some(value.as_bytes()), is_boolean))
+        };
+        match &self.test {
+            Test::Exists(false) => {
+                related().any(|it| matches!(it.test, Test::Exists(true) | Test::Prefix(_)))
+            }
+            Test::Equals(values) => !values.iter().any(is_possible),
+            Test::Prefix(values) => values.is_empty(),
+            Test::Exists(true) | Test::NotEquals(_) => false,
         }
     }
 }

@@ -41,7 +41,7 @@ fn event(payload: impl AsRef<[u8]>) -> Event {
 
 /// Returns the call, or the reason for which there is none.
 fn route(router: &Router, mut event: Event) -> Result<Effect, &'static str> {
-    match router.route(&mut event).map_err(|rejection| rejection.reason)? {
+    match router.route(&mut event, &Schemas::default()).map_err(|rejection| rejection.reason)? {
         Some(Output::Call(call)) => Ok(call),
         _ => Err("filtered"),
     }
@@ -156,4 +156,72 @@ fn an_unset_protobuf_field_is_not_an_id() {
     let router = protobuf_router(json!({"id": {"field": "buyer.buyer_id"}}));
     let id = |payload| route(&router, event(payload)).unwrap().metadata["event-id"].clone();
     assert_eq!([id("\x0a\x02\x08\x05"), id("\x0a\x00")], ["5", "7"]);
+}
+
+#[test]
+fn the_first_part_with_a_value_gives_the_key() {
+    let fallbacks = json!([{"key_field": "id"}, {"field": "after.id"}, {"field": "before.id"}]);
+    let router =
+        router(json!({"key": fallbacks, "format": "connect_json", "deliver_tombstones": true}));
+    for (message_key, payload, expected) in [
+        (Some(r#"{"id": 1}"#), Some(r#"{"after": {"id": 2}}"#), "1"),
+        (Some(r#"{"schema": {}, "payload": {"id": 1}}"#), None, "1"),
+        (Some("\0\0\0\0\x07{\"id\": 1}"), Some(r#"{"schema": null, "payload": null}"#), "1"),
+        (Some("text"), Some(r#"{"schema": {}, "payload": {"after": {"id": 2}}}"#), "2"),
+        (None, Some(r#"{"after": null, "before": {"id": 3}}"#), "3"),
+        (Some(r#"{"id": [1]}"#), Some(r#"{"after": {"id": 2}}"#), "EVENT_WITHOUT_KEY"),
+        (None, None, "EVENT_WITHOUT_KEY"),
+    ] {
+        let event = Event {
+            key: message_key.map(Into::into),
+            payload: payload.map(Into::into),
+            ..event("")
+        };
+        assert_eq!(key(&router, event), expected, "{message_key:?} {payload:?}");
+    }
+}
+
+#[test]
+fn a_schema_id_is_removed_only_from_a_key_that_is_certainly_json() {
+    for (format, message_key, expected) in [
+        ("text", "\0\0\0\0\x07\"ada\"", "ada"),
+        ("text", "\0\0\0\0\x07{\"b\": 1, \"a\": 2}", r#"{"a":2,"b":1}"#),
+        ("text", "\0\0\0\0\x0742", "EVENT_WITHOUT_KEY"),
+        ("json", "\0\0\0\0\x0742", "42"),
+        ("text", "\"ada\"", "\"ada\""),
+        ("json", "\"ada\"", "ada"),
+    ] {
+        let event = Event { key: Some(message_key.into()), ..event("1") };
+        assert_eq!(key(&router(json!({"key_format": format})), event), expected, "{message_key:?}");
+    }
+}
+
+#[test]
+fn only_a_boolean_equals_other_spellings() {
+    let router = router(json!({"filter": [{"field": "a", "equals": "True"}]}));
+    let keys = [r#"{"a": true}"#, r#"{"a": "True"}"#, r#"{"a": "true"}"#]
+        .map(|it| key(&router, event(it)));
+    assert_eq!(keys, ["k", "k", "filtered"]);
+}
+
+#[test]
+fn avro_that_json_cannot_express_is_refused_with_its_path() {
+    let nested = |kind: Value| {
+        let schema = json!({"type": "record", "name": "R", "fields": [{"name": "a", "type": {"type": "array", "items": kind}}]});
+        AvroSchema::parse(1, &schema.to_string(), &[]).unwrap()
+    };
+    let time = json!({"type": "long", "logicalType": "timestamp-millis"});
+    for (kind, data, cause) in [
+        (json!("float"), &b"\x02\0\0\xc0\x7f\0"[..], "value.a.0 is NaN"),
+        (time, b"\x02\xfe\xff\xff\xff\xff\xff\xff\xff\xff\x01\0", "value.a.0 is not in the years"),
+        (json!("int"), b"\0\0", "1 bytes remain"),
+        (json!("null"), b"\xfe\xff\xff\xff\x07\0", "does not fit"),
+    ] {
+        let error = nested(kind).to_json(&[b"\0\0\0\0\x01", data].concat()).unwrap_err();
+        assert!(error.contains(cause), "{error}");
+    }
+    let list =
+        r#"{"type": "record", "name": "L", "fields": [{"name": "next", "type": ["null", "L"]}]}"#;
+    let deep = [&b"\0\0\0\0\x01"[..], &[2; 100_000], b"\0"].concat();
+    assert!(AvroSchema::parse(1, list, &[]).unwrap().to_json(&deep).is_err());
 }

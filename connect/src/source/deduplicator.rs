@@ -23,6 +23,7 @@ use crate::{
     },
     error::{Error, Result},
     event::Event,
+    routing::Schemas,
 };
 
 /// The number of segments that are read concurrently.
@@ -38,7 +39,7 @@ pub(super) struct Deduplicator {
 impl Deduplicator {
     /// Reads the stored ids. This also proves that the cursor can commit, before any message is fetched.
     pub(super) async fn load(target: Arc<Target>) -> Result<Self> {
-        let key = target.task.name.clone();
+        let key = target.task.stored_as().to_owned();
         let mut this = Self { writer: Writer::new(target, key, 0, 1), known: KnownIds::default() };
         this.commit(&[]).await?;
         Ok(this)
@@ -46,7 +47,10 @@ impl Deduplicator {
 
     pub(super) fn route(&self, events: Vec<Event>) -> Result<Vec<Item>> {
         let router = self.writer.target.router()?;
-        Ok(events.into_iter().flat_map(|event| self.writer.route(&router, event)).collect())
+        Ok(events
+            .into_iter()
+            .flat_map(|event| self.writer.route(&router, event, &Schemas::default()))
+            .collect())
     }
 
     /// Commits items in order, and removes them from the list. After a failure, the list has the remaining items.

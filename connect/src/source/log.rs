@@ -1,11 +1,12 @@
-//! Reads this process's share of a log's partitions, and converts positions to offsets.
+//! Reads this process's share of the partitions of a source's logs.
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use callboard_connect_api::{Position, REGISTRY, Seek, Start, State};
+use callboard_connect_api::{Logs, REGISTRY, State};
+use futures::future::{join_all, select_all, try_join_all};
 use tokio::{sync::watch, task::JoinSet, time::sleep};
 
-use super::{LAG_INTERVAL, partition::PartitionReader, target::Target, writer::Writer};
+use super::{LAG_INTERVAL, partition::PartitionReader, seek, target::Target};
 use crate::{
     actors::registry::Resolved,
     broker::{Connect, Log, Partition, in_time},
@@ -16,24 +17,54 @@ use crate::{
 /// The maximum number of partitions of one source. Each one takes space in the registry and in every status report.
 const PARTITIONS_MAX: usize = 2_048;
 
+/// A connected topic or stream.
+pub(super) struct OpenLog {
+    /// Its number among the source's [`Logs`].
+    pub(super) number: u32,
+    pub(super) name: String,
+    pub(super) log: Box<dyn Log>,
+    /// The partitions at the time of connecting.
+    pub(super) partitions: Vec<Partition>,
+}
+
+/// The current extents of the partitions of one log that this process reads.
+type Extents = BTreeMap<u32, watch::Sender<Partition>>;
+
 pub(super) async fn partitions(log: &dyn Log) -> Result<Vec<Partition>> {
     let partitions = in_time("list the partitions", log.partitions()).await?;
-    if (1..=PARTITIONS_MAX).contains(&partitions.len()) {
-        return Ok(partitions);
+    check_count(partitions.len()).map(|()| partitions)
+}
+
+fn check_count(partitions: usize) -> Result<()> {
+    if (1..=PARTITIONS_MAX).contains(&partitions) {
+        return Ok(());
     }
     Err(Error::Broker(format!(
-        "the log has {} partitions, but a source needs 1 to {PARTITIONS_MAX}",
-        partitions.len()
+        "the source has {partitions} partitions, but needs 1 to {PARTITIONS_MAX}"
     )))
 }
 
+async fn open(task: &Task, name: String, connect: Connect<dyn Log>) -> Result<Arc<OpenLog>> {
+    let number = task.connector.logs().number(&name).ok_or_else(|| {
+        Error::Definition(format!(
+            "an older callboard-connect has dropped the topic {name}; apply the source again"
+        ))
+    })?;
+    let log = in_time("connect", connect).await?;
+    Ok(Arc::new(OpenLog { number, name, partitions: partitions(&*log).await?, log }))
+}
+
 /// Returns when the partitions or this process's share have changed. The future may be dropped at any time.
-pub(super) async fn run(target: Arc<Target>, name: &str, connect: Connect<dyn Log>) -> Result<()> {
+pub(super) async fn run(target: Arc<Target>, logs: Vec<(String, Connect<dyn Log>)>) -> Result<()> {
     let task = &target.task;
-    let log: Arc<dyn Log> = in_time("connect", connect).await?.into();
-    let all = partitions(&*log).await?;
-    if let Some(seek) = task.connector.seek {
-        let starts = resolve(&*log, &all, seek).await?;
+    let logs = try_join_all(logs.into_iter().map(|(name, it)| open(task, name, it))).await?;
+    let count = logs.iter().map(|it| it.partitions.len()).sum();
+    check_count(count)?;
+    if let Some(registry) = target.schemas.as_ref().filter(|_| !task.connector.paused) {
+        registry.check().await?;
+    }
+    if let Some(seek) = &task.connector.seek {
+        let starts = seek::resolve(&task.connector, &logs, seek).await?;
         let answer =
             Resolved { name: task.name.clone(), generation: task.connector.generation, starts };
         task.process.cluster.manage::<bool>(REGISTRY, "resolve", &answer).await?;
@@ -44,51 +75,37 @@ pub(super) async fn run(target: Arc<Target>, name: &str, connect: Connect<dyn Lo
     }
     let mut shares = task.process.share.subscribe();
     let share = shares.borrow_and_update().clone();
-    let own = all.iter().filter(|partition| share.owns(&task.name, partition.index));
-    let extents: BTreeMap<_, _> =
-        own.map(|it| (it.index, watch::Sender::new(it.clone()))).collect();
-    task.monitor().assign(extents.keys().copied());
+    let own = logs.iter().map(|log| {
+        let own = log.partitions.iter().filter(|it| share.owns(&task.name, log.number + it.index));
+        (log, own.map(|it| (it.index, watch::Sender::new(it.clone()))).collect())
+    });
+    let own: Vec<(_, Extents)> = own.collect();
+    task.monitor().assign(
+        own.iter().flat_map(|(log, extents)| extents.keys().map(|it| Logs::id(log.number, *it))),
+    );
     let mut readers = JoinSet::new();
-    for (&index, extent) in &extents {
-        let writer = Writer::new(
-            Arc::clone(&target),
-            format!("{}/{name}/{index}", task.name),
-            index,
-            all.len(),
-        );
-        let origin = format!("{name}/{index}");
-        readers.spawn(
-            PartitionReader {
-                writer,
-                log: Arc::clone(&log),
-                index,
-                partitions: all.len(),
-                origin,
-                extent: extent.subscribe(),
-            }
-            .run(),
-        );
+    for (log, extents) in &own {
+        for extent in extents.values() {
+            readers.spawn(PartitionReader::new(&target, log, extent.subscribe(), count).run());
+        }
     }
+    let watchers =
+        own.iter().map(|(log, extents)| Box::pin(watch_extents(task, log, extents, count)));
     tokio::select! {
-        result = watch_extents(task, &*log, &extents, all.len()) => result,
-        () = report_offsets(task, &*log) => Ok(()),
+        (result, ..) = select_all(watchers) => result,
+        _ = join_all(logs.iter().map(|log| report_offsets(task, log))) => Ok(()),
         _ = shares.wait_for(|new| new.place(&task.name) != share.place(&task.name)) => Ok(()),
         Some(_) = readers.join_next() => Err(Error::Panic),
     }
 }
 
-/// Returns when the number of partitions has changed.
-async fn watch_extents(
-    task: &Task,
-    log: &dyn Log,
-    extents: &BTreeMap<u32, watch::Sender<Partition>>,
-    count: usize,
-) -> Result<()> {
+/// Returns when the number of the log's partitions has changed. `count` is the number for the whole source.
+async fn watch_extents(task: &Task, open: &OpenLog, extents: &Extents, count: usize) -> Result<()> {
     loop {
         sleep(LAG_INTERVAL).await;
         let is_reading =
             || task.monitor().status("").partitions.values().any(|it| it.state == State::Running);
-        let current = match partitions(log).await {
+        let current = match partitions(&*open.log).await {
             // One partition without a leader must not stop the others. Its own reader reports the failure.
             Err(Error::Broker(cause)) if count > 1 && is_reading() => {
                 task.monitor().error(&cause);
@@ -96,7 +113,7 @@ async fn watch_extents(
             }
             current => current?,
         };
-        if current.len() != count {
+        if current.len() != open.partitions.len() {
             return Ok(());
         }
         for partition in current {
@@ -107,48 +124,21 @@ async fn watch_extents(
     }
 }
 
-async fn report_offsets(task: &Task, log: &dyn Log) {
+async fn report_offsets(task: &Task, open: &OpenLog) {
     let mut reported = Vec::new();
     loop {
         sleep(LAG_INTERVAL).await;
-        let partitions = task.monitor().status("").partitions.into_iter();
-        let offsets: Vec<_> =
-            partitions.filter_map(|(index, it)| Some((index, it.offset?))).collect();
+        let offsets = task.monitor().status("").partitions.into_iter().filter_map(|(id, it)| {
+            let (log, index) = Logs::split(id);
+            Some((index, it.offset?)).filter(|_| log == open.number)
+        });
+        let offsets: Vec<_> = offsets.collect();
         if offsets != reported {
-            match in_time("report offsets", log.report(&offsets)).await {
+            match in_time("report offsets", open.log.report(&offsets)).await {
                 Ok(()) => reported = offsets,
                 // Only external lag monitors need these offsets, so the events continue.
                 Err(error) => task.monitor().error(&error.to_string()),
             }
         }
     }
-}
-
-/// Returns the offsets for a seek. The inner error means that the position does not exist.
-async fn resolve(
-    log: &dyn Log,
-    all: &[Partition],
-    seek: Seek,
-) -> Result<Result<BTreeMap<u32, Start>, String>> {
-    let selected: Vec<_> =
-        all.iter().filter(|it| seek.partition.is_none_or(|only| only == it.index)).collect();
-    if selected.is_empty() || (selected.len() > 1 && matches!(seek.to, Position::Offset(_))) {
-        return Ok(Err(format!("choose a partition from 0 to {} with --partition", all.len() - 1)));
-    }
-    let mut starts = BTreeMap::new();
-    for &Partition { index, ref log_id, start, end } in selected {
-        let offset = match seek.to {
-            Position::Earliest => start,
-            Position::Latest => end,
-            Position::Time(time) => in_time("find an offset", log.offset_at(index, time))
-                .await?
-                .map_or(end, |it| it.min(end)),
-            Position::Offset(offset) if (start..=end).contains(&offset) => offset,
-            Position::Offset(_) => {
-                return Ok(Err(format!("the offset must be between {start} and {end}")));
-            }
-        };
-        starts.insert(index, Start { serial: seek.serial, log_id: log_id.clone(), offset });
-    }
-    Ok(Ok(starts))
 }

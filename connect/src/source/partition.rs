@@ -1,27 +1,31 @@
 //! Reads one partition of a log on behalf of its cursor.
 
-use std::{collections::VecDeque, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
-use callboard_connect_api::Counts;
+use callboard_connect_api::{Counts, Logs, Position, State};
 use tokio::{
     sync::watch,
     time::{Instant, sleep},
 };
 
 use super::{
-    IDLE_INTERVAL, log,
+    IDLE_INTERVAL,
+    log::{self, OpenLog},
+    now_ms,
     position::{self, Plan},
-    writer::{Writer, batch_length},
+    progress::{Move, Progress},
+    target::Target,
+    writer::Writer,
 };
 use crate::{
     actors::{
         cursor::{Batch, Cursor, Item, Offset, Output},
         dead_letter,
     },
-    broker::{Fetched, Log, Partition, in_time},
+    broker::{Entry, Partition, in_time},
     error::{Error, Result},
     event::Event,
-    routing::Rejection,
+    routing::{Rejection, Schemas},
     task::{Backoff, Task},
 };
 
@@ -29,20 +33,47 @@ use crate::{
 const VERIFY_INTERVAL: Duration = Duration::from_secs(5);
 /// The addition to that interval for each partition. It limits an idle source to 40 reads per second.
 const VERIFY_INTERVAL_PER_PARTITION: Duration = Duration::from_millis(25);
+/// The minimum interval between dead letters about missed events. A steady loss would otherwise use them all up.
+const NOTICE_INTERVAL: Duration = Duration::from_mins(1);
 
 pub(super) struct PartitionReader {
-    pub(super) writer: Writer,
-    pub(super) log: Arc<dyn Log>,
-    pub(super) index: u32,
-    /// The number of partitions of the log.
-    pub(super) partitions: usize,
+    writer: Writer,
+    open: Arc<OpenLog>,
+    /// The partition's id in the status.
+    id: u32,
+    verify_interval: Duration,
     /// `LOG/PARTITION`, which is the start of each event's id.
-    pub(super) origin: String,
+    origin: String,
     /// The partition as the broker described it a few seconds ago.
-    pub(super) extent: watch::Receiver<Partition>,
+    extent: watch::Receiver<Partition>,
+    /// When missed events were last recorded in a dead letter.
+    noticed_at: Option<Instant>,
 }
 
 impl PartitionReader {
+    /// `partitions` is the number for the whole source.
+    pub(super) fn new(
+        target: &Arc<Target>,
+        open: &Arc<OpenLog>,
+        extent: watch::Receiver<Partition>,
+        partitions: usize,
+    ) -> Self {
+        let index = extent.borrow().index;
+        let id = Logs::id(open.number, index);
+        let origin = format!("{}/{index}", open.name);
+        let key = format!("{}/{origin}", target.task.stored_as());
+        let count = u32::try_from(partitions).unwrap_or(u32::MAX);
+        Self {
+            writer: Writer::new(Arc::clone(target), key, id, partitions),
+            open: Arc::clone(open),
+            id,
+            verify_interval: VERIFY_INTERVAL + VERIFY_INTERVAL_PER_PARTITION * count,
+            origin,
+            extent,
+            noticed_at: None,
+        }
+    }
+
     fn task(&self) -> &Task {
         &self.writer.target.task
     }
@@ -52,9 +83,7 @@ impl PartitionReader {
         let mut backoff = Backoff::default();
         loop {
             if let Err(error) = Box::pin(self.step()).await {
-                self.task()
-                    .monitor()
-                    .fail_partition(self.index, &format!("{}: {error}", self.origin));
+                self.task().monitor().fail_partition(self.id, &format!("{}: {error}", self.origin));
                 backoff.wait().await;
             }
         }
@@ -63,46 +92,70 @@ impl PartitionReader {
     /// Reads the cursor, and either moves it or reads events until it is out of date.
     async fn step(&mut self) -> Result<()> {
         let target = Arc::clone(&self.writer.target);
-        let (task, on_reset) = (&target.task, target.settings.on_reset.unwrap_or_default());
+        let number = self.open.number;
         let from = self.stored_offset().await?;
-        let start = task.connector.starts.get(&self.index);
+        let plan = |extent: &Partition| {
+            let start = position::start_of(&target.task.connector, number, extent);
+            position::plan(
+                from.as_ref(),
+                &start,
+                extent,
+                target.settings.on_reset.unwrap_or_default(),
+            )
+        };
         let mut extent = self.extent.borrow_and_update().clone();
-        if !matches!(
-            position::plan(from.as_ref(), start, &extent, on_reset),
-            Plan::Read(_) | Plan::Seek(_)
-        ) {
+        if !matches!(plan(&extent), Plan::Read(_) | Plan::Seek(_)) {
             // The cursor may be newer than the extent.
-            let current =
-                log::partitions(&*self.log).await?.into_iter().find(|it| it.index == self.index);
+            let current = log::partitions(&*self.open.log)
+                .await?
+                .into_iter()
+                .find(|it| it.index == extent.index);
             extent =
                 current.ok_or_else(|| Error::Broker("the partition no longer exists".into()))?;
         }
         if let Some(old) = from.clone().filter(|old| old.log_id != extent.log_id)
-            && in_time("identify the log", self.log.continues(&old.log_id)).await?
+            && in_time("identify the log", self.open.log.continues(&old.log_id)).await?
         {
             return self.move_cursor(from, Offset { log_id: extent.log_id, ..old }).await;
         }
-        match position::plan(from.as_ref(), start, &extent, on_reset) {
+        match plan(&extent) {
             Plan::Read(offset) => self.read(offset, &extent).await,
             Plan::Seek(to) => self.move_cursor(from, to).await,
-            Plan::Expired(to, missed) => self.skip_expired(from, to, missed).await.map(drop),
+            Plan::Expired(offset) => {
+                let mut progress = Progress::new(&offset);
+                let lost = extent.start - offset.next;
+                progress.push(&Entry { next: extent.start, lost, ..Entry::default() }, Vec::new());
+                self.commit(&offset, progress.take(&offset, 1)).await.map(drop)
+            }
             Plan::Reset(to) => {
-                task.monitor().error(&format!(
-                    "{}: the log was recreated, and is read from its start",
-                    self.origin
-                ));
+                let text =
+                    format!("{}: the log was recreated, and is read from its start", self.origin);
+                target.task.monitor().error(&text);
                 self.move_cursor(from, to).await
             }
+            Plan::Truncated(offset) => {
+                self.stop(offset, format!("it ended at offset {}", extent.end)).await
+            }
             Plan::Stop(change) => {
-                task.monitor().set_lag(self.index, None, None);
-                Err(Error::Broker(format!(
-                    "the log was {change}, so the stored offset {} is no longer valid; choose a new position with \
-                     `callboard connectors seek {} POSITION`",
-                    from.unwrap_or_default().next,
-                    task.name
-                )))
+                target.task.monitor().set_lag(self.id, None, None);
+                Err(self.explain_stop(&change, from.unwrap_or_default().next))
             }
         }
+    }
+
+    fn explain_stop(&self, change: &str, next: u64) -> Error {
+        let task = self.task();
+        let topic = task.connector.logs().topic(self.id).map(|it| format!(" --topic {it}"));
+        // A seek of all partitions would repeat or skip the events of the intact ones.
+        let is_partial = change != "recreated" && self.open.partitions.len() > 1;
+        let partition = is_partial.then(|| format!(" --partition {}", Logs::split(self.id).1));
+        Error::Broker(format!(
+            "the log was {change}, so the stored offset {next} is no longer valid; choose a new position with \
+             `callboard connectors seek {} POSITION{}{}`",
+            task.name,
+            topic.unwrap_or_default(),
+            partition.unwrap_or_default()
+        ))
     }
 
     async fn stored_offset(&self) -> Result<Option<Offset>> {
@@ -113,48 +166,57 @@ impl PartitionReader {
         self.writer.commit(&Batch { from, to: Some(to), ..Batch::default() }).await.map(drop)
     }
 
-    /// Moves the cursor past deleted events. A dead letter in the same commit keeps a record of the loss.
+    async fn stop(&mut self, offset: Offset, cause: String) -> Result<()> {
+        self.move_cursor(Some(offset.clone()), Offset { stop: Some(cause), ..offset }).await
+    }
+
+    /// Moves the cursor. A dead letter in the same commit keeps a record of missed events.
     /// Returns false if another process has moved the cursor.
-    async fn skip_expired(
+    async fn commit(
         &mut self,
-        from: Option<Offset>,
-        to: Offset,
-        missed: u64,
+        from: &Offset,
+        Move { mut items, to, missed }: Move,
     ) -> Result<bool> {
-        let (first, last) = (to.next - missed, to.next - 1);
-        let event = Event { id: Some(format!("{}/{first}", self.origin)), ..Event::default() };
-        let cause =
-            format!("the offsets {first} to {last} expired or were deleted before they were read");
-        let rejection = Rejection { reason: "EVENTS_EXPIRED", cause };
-        let call = dead_letter::notice(&self.writer.cursor, &self.task().name, &event, &rejection);
-        let items = vec![Item { id: Vec::new(), output: Some(Output::Call(call)) }];
-        let accepted = self
-            .writer
-            .commit(&Batch { items, from, to: Some(to), ..Batch::default() })
-            .await?
-            .accepted;
-        if accepted {
-            self.task().monitor().error(&dead_letter::describe(
-                &self.task().name,
-                &event,
-                &rejection,
-            ));
-            self.task().monitor().count(Counts { missed, ..Counts::default() });
+        let loss = (missed > 0).then(|| {
+            let event =
+                Event { id: Some(format!("{}/{}", self.origin, from.next)), ..Event::default() };
+            let cause = format!(
+                "{missed} of the offsets {} to {} expired or were deleted before they were read",
+                from.next,
+                to.next - 1
+            );
+            (event, Rejection { reason: "EVENTS_EXPIRED", cause })
+        });
+        let notice = loss
+            .as_ref()
+            .filter(|_| self.noticed_at.is_none_or(|it| it.elapsed() > NOTICE_INTERVAL));
+        if let Some((event, rejection)) = notice {
+            let call =
+                dead_letter::notice(&self.writer.cursor, &self.task().name, event, rejection);
+            items.push(Item { id: Vec::new(), output: Some(Output::Call(call)) });
         }
-        Ok(accepted)
+        let batch = Batch { items, from: Some(from.clone()), to: Some(to), ..Batch::default() };
+        if !self.writer.commit(&batch).await?.accepted {
+            return Ok(false);
+        }
+        self.noticed_at = notice.map(|_| Instant::now()).or(self.noticed_at);
+        let monitor = self.task().monitor();
+        if let Some((event, rejection)) = &loss {
+            monitor.error(&dead_letter::describe(&self.task().name, event, rejection));
+            monitor.count(Counts { missed, ..Counts::default() });
+        }
+        monitor.progress(self.id);
+        Ok(true)
     }
 
     /// Returns when the cursor must be compared with the partition again.
     async fn read(&mut self, mut offset: Offset, extent: &Partition) -> Result<()> {
         let mut reader = None;
-        // The routed events that wait for capacity, and the offset after them.
-        let (mut routed, mut fetched_to) = (VecDeque::new(), offset.next);
-        let partitions = u32::try_from(self.partitions).unwrap_or(u32::MAX);
-        let verify_interval = VERIFY_INTERVAL + VERIFY_INTERVAL_PER_PARTITION * partitions;
+        let mut progress = Progress::new(&offset);
         let mut verified_at = Instant::now();
-        while self.is_readable(&offset, fetched_to) {
+        while self.is_readable(&offset, progress.fetched_to) {
             // A restore moves the cursor back. Without new events, no rejected commit would reveal that.
-            if verified_at.elapsed() > verify_interval {
+            if verified_at.elapsed() > self.verify_interval {
                 if self.stored_offset().await?.as_ref() != Some(&offset) {
                     return Ok(());
                 }
@@ -166,78 +228,85 @@ impl PartitionReader {
                 sleep(IDLE_INTERVAL).await;
                 continue;
             }
-            if routed.is_empty() {
-                let reader = match &mut reader {
-                    Some(reader) => reader,
-                    None => reader.insert(
-                        in_time("start reading", self.log.read(extent, offset.next)).await?,
-                    ),
+            if progress.is_empty() {
+                let fetch = async {
+                    let reader = match &mut reader {
+                        Some(reader) => reader,
+                        None => reader
+                            .insert(self.open.log.read(extent, offset.next, offset.mark).await?),
+                    };
+                    reader.fetch().await
                 };
-                let fetched = in_time("fetch events", reader.fetch()).await?;
-                if fetched.expired > 0 {
-                    let from = Some(offset.clone());
-                    offset.next += fetched.expired;
-                    if !self.skip_expired(from, offset.clone(), fetched.expired).await? {
-                        return Ok(());
-                    }
-                }
-                fetched_to = self.route(fetched, offset.next, &mut routed)?;
-                if !routed.is_empty() && self.writer.target.obstacle().is_some() {
+                let fetched = match in_time("fetch events", fetch).await {
+                    // Everything that was fetched is committed, so the truncation concerns the cursor.
+                    Err(Error::Truncated(cause)) => return self.stop(offset, cause).await,
+                    fetched => fetched?,
+                };
+                self.task().monitor().set_withheld(self.id, fetched.withheld);
+                self.route(fetched.entries, &mut progress).await?;
+                if progress.has_items() && self.writer.target.obstacle().is_some() {
                     continue;
                 }
             }
-            let length = batch_length(routed.iter().take(free).map(|(_, item)| item));
-            let items = routed.drain(..length).map(|(_, item)| item).collect();
-            let to = Offset {
-                next: routed.front().map_or(fetched_to, |(next, _)| *next),
-                ..offset.clone()
-            };
-            if to != offset {
-                let batch =
-                    Batch { items, from: Some(offset), to: Some(to.clone()), ..Batch::default() };
-                if !self.writer.commit(&batch).await?.accepted {
+            let next = progress.take(&offset, free);
+            if next.to != offset {
+                let to = next.to.clone();
+                if !self.commit(&offset, next).await? {
                     // Another process is reading this partition, and will probably hand it over soon.
                     sleep(IDLE_INTERVAL).await;
                     return Ok(());
                 }
-                self.task().monitor().progress(self.index);
+                offset = to;
                 verified_at = Instant::now();
             }
-            self.writer.report();
-            offset = to;
+            let start = offset.not_before_ms.filter(|time| *time > now_ms());
+            let note =
+                start.map(|time| format!("events before {} are skipped", Position::Time(time)));
+            self.writer.report_or(State::Running, note.as_deref());
         }
         Ok(())
     }
 
-    /// Reports the lag. Returns false if a new extent shows that the next fetch cannot succeed.
+    /// Reports the lag. Returns false if a new extent suggests that the next fetch cannot succeed.
     fn is_readable(&mut self, offset: &Offset, fetched_to: u64) -> bool {
         let extent = self.extent.borrow_and_update();
         let lag = extent.end.max(fetched_to) - offset.next;
-        let is_lost =
-            extent.has_changed() && (extent.log_id != offset.log_id || extent.start > fetched_to);
+        // While events flow, the extent is usually older than the cursor. The reader itself then checks the log.
+        let is_short = extent.end < offset.next && self.writer.is_blocked();
+        let is_lost = extent.has_changed()
+            && (extent.log_id != offset.log_id || extent.start > fetched_to || is_short);
         drop(extent);
-        self.task().monitor().set_lag(self.index, Some(offset.next), Some(lag));
+        self.task().monitor().set_lag(self.id, Some(offset.next), Some(lag));
         !is_lost
     }
 
-    /// Routes fetched events from the offset `next`, and returns the offset after them.
-    fn route(
-        &self,
-        fetched: Fetched,
-        mut next: u64,
-        routed: &mut VecDeque<(u64, Item)>,
-    ) -> Result<u64> {
-        let router = self.writer.target.router()?;
-        for (offset, event) in fetched.events {
-            // A client may repeat events after it has reconnected.
-            if offset >= next {
-                next = offset + 1;
-                let event = Event { id: Some(format!("{}/{offset}", self.origin)), ..event };
-                routed.extend(
-                    self.writer.route(&router, event).into_iter().map(|item| (offset, item)),
-                );
+    /// Routes fetched entries. Fails before the first one if the schema of any is not available.
+    async fn route(&self, entries: Vec<Entry>, progress: &mut Progress) -> Result<()> {
+        let target = &self.writer.target;
+        let router = target.router()?;
+        let mut schemas = Vec::new();
+        if let Some(registry) = &target.schemas {
+            for event in entries.iter().filter_map(|it| it.event.as_ref()) {
+                schemas.push(registry.schemas(&router, event).await?);
             }
         }
-        Ok(next.max(fetched.next))
+        let mut schemas = schemas.into_iter();
+        let now = now_ms();
+        for mut entry in entries {
+            let Some(event) = entry.event.take() else {
+                progress.push(&entry, Vec::new());
+                continue;
+            };
+            let schemas: Schemas = schemas.next().unwrap_or_default();
+            let items = if progress.has_started(event.time_ms, now) {
+                let id = Some(format!("{}/{}", self.origin, entry.next - 1));
+                self.writer.route(&router, Event { id, ..event }, &schemas)
+            } else {
+                target.task.monitor().count(Counts { filtered: 1, ..Counts::default() });
+                Vec::new()
+            };
+            progress.push(&entry, items);
+        }
+        Ok(())
     }
 }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use callboard_connect_api::Counts;
+use callboard_connect_api::{Counts, State};
 use futures::FutureExt as _;
 use tokio::time::{Instant, sleep};
 
@@ -68,7 +68,10 @@ impl Consumer<'_> {
             self.is_fetching = true;
             let events = in_time("receive messages", self.queue.receive()).await?;
             // Only now is it certain that the broker lets this source consume.
-            self.store.writer.report();
+            match self.queue.obstacle() {
+                Some(cause) => self.store.writer.report_or(State::Waiting, Some(&cause)),
+                None => self.store.writer.report(),
+            }
             self.store_and_acknowledge(events).await?;
         }
         self.suspend().await?;

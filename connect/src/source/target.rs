@@ -13,6 +13,7 @@ use crate::{
     definition::SourceSettings,
     error::{Error, Result},
     routing::{Format, Router},
+    schema_registry::SchemaRegistry,
     task::Task,
 };
 
@@ -37,6 +38,7 @@ impl Obstacle {
 pub(crate) struct Target {
     pub(super) task: Arc<Task>,
     pub(super) settings: SourceSettings,
+    pub(super) schemas: Option<Arc<SchemaRegistry>>,
     obstacle: Arc<Mutex<Option<Obstacle>>>,
     _watcher: AbortOnDropHandle<()>,
 }
@@ -46,8 +48,15 @@ impl Target {
     pub(crate) async fn watch(task: &Arc<Task>, settings: &SourceSettings) -> Result<Arc<Self>> {
         let connector = &task.connector;
         task.process.host_cursors(&connector.system).await?;
+        let schemas = settings
+            .schema_registry
+            .clone()
+            .map(|it| SchemaRegistry::new(it, &task.process.policy));
+        let schemas = schemas.transpose()?.map(Arc::new);
+        task.handle.schemas.send_replace(schemas.clone());
         let router = Router {
             source: task.name.clone(),
+            stored_as: task.stored_as().into(),
             system: connector.system.clone(),
             generation: connector.generation,
             settings: settings.clone(),
@@ -72,6 +81,7 @@ impl Target {
         Ok(Arc::new(Self {
             task: Arc::clone(task),
             settings: settings.clone(),
+            schemas,
             obstacle,
             _watcher: watcher,
         }))

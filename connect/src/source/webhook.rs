@@ -103,14 +103,21 @@ pub(crate) async fn respond(handle: &Handle, request: &Request<Bytes>) -> Respon
         Received::Handshake(response) => response,
         Received::Refused(status, cause) => {
             handle.monitor.error(&format!("a request was refused with HTTP {status}: {cause}"));
-            text(status, &cause)
+            if status == StatusCode::SERVICE_UNAVAILABLE {
+                unavailable()
+            } else {
+                text(status, &cause)
+            }
         }
-        Received::Events(events) => {
+        Received::Events(events, _body) => {
             let (reply, stored) = oneshot::channel();
-            if sender.try_send(Submission { events, reply, _body: request.body().clone() }).is_ok()
+            if sender.try_send(Submission { events, reply, _body }).is_ok()
                 && timeout(COMMIT_TIMEOUT, stored).await == Ok(Ok(()))
             {
-                text(StatusCode::ACCEPTED, "accepted")
+                // Knative reads a body as a reply event, and counts the delivery as failed if it is none.
+                let mut response = Response::default();
+                *response.status_mut() = StatusCode::ACCEPTED;
+                response
             } else {
                 unavailable()
             }

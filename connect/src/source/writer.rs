@@ -19,7 +19,7 @@ use crate::{
     },
     error::Result,
     event::Event,
-    routing::Router,
+    routing::{Router, Schemas},
 };
 
 /// The largest batch. A turn may have 1,024 side effects and an argument of 1 MiB.
@@ -112,12 +112,20 @@ impl Writer {
         admitted
     }
 
+    /// Returns true if [`admit`](Self::admit) has found an obstacle.
+    pub(super) fn is_blocked(&self) -> bool {
+        self.obstacle.is_some()
+    }
+
     /// Reports the state that [`admit`](Self::admit) has found.
     pub(super) fn report(&self) {
-        let (state, cause) = self
-            .obstacle
-            .as_ref()
-            .map_or((State::Running, None), |it| (it.state, it.cause.as_deref()));
+        self.report_or(State::Running, None);
+    }
+
+    /// Like [`report`](Self::report), with the state to report if the actors are no obstacle.
+    pub(super) fn report_or(&self, state: State, cause: Option<&str>) {
+        let (state, cause) =
+            self.obstacle.as_ref().map_or((state, cause), |it| (it.state, it.cause.as_deref()));
         self.target.task.monitor().set_partition_state(self.partition, state, cause);
     }
 
@@ -163,8 +171,9 @@ impl Writer {
     }
 
     /// Returns the items for an event: none if it is filtered out, and several only for an oversized message of a queue.
-    pub(super) fn route(&self, router: &Router, mut event: Event) -> Vec<Item> {
-        let (routed, task) = (router.route(&mut event), &self.target.task);
+    pub(super) fn route(&self, router: &Router, mut event: Event, schemas: &Schemas) -> Vec<Item> {
+        let routed = router.route(&mut event, schemas);
+        let task = &self.target.task;
         let is_log = task.connector.log.is_some();
         let id = event.id.as_ref().filter(|id| !is_log && !id.is_empty()).cloned();
         let item = |id: Option<String>, output| Item {

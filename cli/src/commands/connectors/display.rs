@@ -2,7 +2,7 @@
 
 use std::io::{self, Write};
 
-use callboard_connect_api::{Applied, Change, Connector, Kind, State, Status};
+use callboard_connect_api::{Applied, Change, Connector, Kind, Logs, State, Status};
 use serde::Serialize;
 use serde_json::Value;
 
@@ -27,6 +27,7 @@ impl Printable for ChangeOutput<'_> {
             (Change::Created, _) => "created",
             (Change::Unchanged, _) => "unchanged",
             (Change::Deleted, _) => "deleted",
+            (Change::Renamed, _) => "renamed",
             (Change::Updated, "pause") => "paused",
             (Change::Updated, "resume") => "resumed",
             (Change::Updated, "seek") => "moved",
@@ -68,6 +69,9 @@ pub(super) struct ConnectorOutput {
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 struct PartitionOutput {
+    /// Only a source with several topics has this field.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    topic: Option<String>,
     partition: u32,
     instance: String,
     state: State,
@@ -84,8 +88,10 @@ fn or_dash(value: Option<impl ToString>) -> String {
 impl ConnectorOutput {
     pub(super) fn new(name: String, connector: Connector, all: Option<&Status>) -> Self {
         let status = all.and_then(|all| all.connectors.get(&name)).cloned().unwrap_or_default();
-        let partitions = status.partitions.into_iter().map(|(partition, it)| PartitionOutput {
-            partition,
+        let logs = connector.logs();
+        let partitions = status.partitions.into_iter().map(|(id, it)| PartitionOutput {
+            topic: logs.topic(id).map(Into::into),
+            partition: Logs::split(id).1,
             instance: it.instance,
             state: it.state,
             offset: it.offset,
@@ -169,7 +175,10 @@ impl Printable for ConnectorOutput {
                 ["PARTITION", "INSTANCE", "STATE", "OFFSET", "LAG", "PENDING", "STALLED"];
             let rows = self.partitions.iter().map(|it| {
                 vec![
-                    it.partition.to_string(),
+                    it.topic.as_ref().map_or_else(
+                        || it.partition.to_string(),
+                        |topic| format!("{topic}/{}", it.partition),
+                    ),
                     it.instance.clone(),
                     it.state.to_string(),
                     or_dash(it.offset),

@@ -6,6 +6,7 @@ use callboard_connect_api::Apply;
 use callboard_types::text;
 use serde_json::Value;
 
+use super::scalars;
 use crate::failure::Failure;
 
 /// Reads a file, or stdin for `-`. Definitions without a system get `system`.
@@ -25,8 +26,8 @@ pub(super) fn read(path: &Path, system: &str) -> Result<Apply, Failure> {
 
 /// Parses the text. An error does not quote the line, which may contain a password by mistake.
 fn documents(text: &str, is_toml: bool) -> Result<Vec<Value>, String> {
-    match text.parse::<toml::Table>() {
-        Ok(table) => Ok(vec![from_toml(table.into())]),
+    match toml::de::DeTable::parse(text) {
+        Ok(table) => Ok(vec![scalars::from_toml(table.into_inner(), text)]),
         Err(error) if is_toml => {
             let before = error.span().and_then(|span| text.get(..span.start)).unwrap_or_default();
             Err(format!(
@@ -35,27 +36,12 @@ fn documents(text: &str, is_toml: bool) -> Result<Vec<Value>, String> {
                 before.split('\n').count()
             ))
         }
-        Err(_) => {
-            // With YAML 1.1's booleans, a filter on the country NO would compare with false.
-            let options = serde_saphyr::options! { strict_booleans: true, with_snippet: false };
-            serde_saphyr::from_multiple_with_options(text, options).map_err(|error| {
-                format!(
-                    "not valid YAML: {}",
-                    error.render_with_formatter(&serde_saphyr::UserMessageFormatter)
-                )
-            })
-        }
-    }
-}
-
-fn from_toml(value: toml::Value) -> Value {
-    match value {
-        toml::Value::Datetime(time) => time.to_string().into(),
-        toml::Value::Array(items) => items.into_iter().map(from_toml).collect(),
-        toml::Value::Table(fields) => {
-            fields.into_iter().map(|(name, it)| (name, from_toml(it))).collect()
-        }
-        scalar => serde_json::to_value(scalar).unwrap_or_default(),
+        Err(_) => scalars::from_yaml(text).map_err(|error| {
+            format!(
+                "not valid YAML: {}",
+                error.render_with_formatter(&serde_saphyr::UserMessageFormatter)
+            )
+        }),
     }
 }
 
@@ -115,6 +101,35 @@ mod tests {
         ] {
             assert_eq!(parse(text).unwrap().sources["a"], expected, "{text}");
         }
+    }
+
+    #[test]
+    fn text_is_kept_as_it_was_typed() {
+        let both =
+            ["1.10", "1e3", "0x1F", "1_000", "+5", "-0", "2026-01-31", "2026-01-31 08:00:00.10z"];
+        let yaml =
+            ["0042", "no", "True", "~", ".inf", "1e999", "0o7", "18446744073709551616", "12:30"];
+        for typed in both.into_iter().chain(yaml) {
+            let expected = json!({"filter": [{"equals": [typed]}], "key": {"constant": typed},
+                "http": {"headers": {"tls": typed}}, "sqs": {"queue": typed}, "system": "shop"});
+            let text = "# é\r\nx-a: &a {queue: @}\nsources:\n  0042:\n    filter: [{equals: [@]}]\n    key:\n      constant: &b @ # c\n    \
+                http: {headers: {tls: *b}}\n    sqs: {<<: *a}";
+            assert_eq!(parse(&text.replace('@', typed)).unwrap().sources["0042"], expected);
+            let text = "[sources.a]\nfilter = [{equals = [@]}]\nkey.constant = @\nhttp.headers.tls = @\nsqs.queue = @";
+            if both.contains(&typed) {
+                assert_eq!(parse(&text.replace('@', typed)).unwrap().sources["a"], expected);
+            }
+        }
+    }
+
+    #[test]
+    fn numbers_and_booleans_are_read_where_a_setting_needs_them() {
+        let text = "sources: {a: {max_pending: 1_000, skip_tombstones: True, start: ~, channel: 7, \
+            kafka: {topic: true, lag_group: false, tls: }, filter: {field: 0, equals: [1.5, true]}}}";
+        let expected = json!({"max_pending": 1000, "skip_tombstones": true, "start": null, "channel": "7",
+            "kafka": {"topic": "true", "lag_group": false, "tls": null},
+            "filter": {"field": 0, "equals": [1.5, true]}, "system": "shop"});
+        assert_eq!(parse(text).unwrap().sources["a"], expected);
     }
 
     #[test]

@@ -121,6 +121,9 @@ impl<'a> Service<'a> {
                     Progress::Waiting(cause) => {
                         self.global.reporter().warn(&format!("{name} is waiting: {cause}"));
                     }
+                    Progress::Noted(note) => {
+                        self.global.reporter().note(&format!("{name}: {note}"))
+                    }
                     Progress::Failing(_) | Progress::Done => {}
                 }
                 break;
@@ -153,6 +156,8 @@ fn explain(failure: Failure) -> Failure {
 enum Progress {
     Pending,
     Done,
+    /// The connector runs, with a remark.
+    Noted(String),
     Waiting(String),
     Failing(String),
     SeekRejected(String),
@@ -178,6 +183,7 @@ impl Progress {
             State::Standby | State::Starting => Self::Pending,
             _ if connector.seek.is_some() => Self::Pending,
             State::Waiting => Self::Waiting(cause),
+            State::Running if !cause.is_empty() => Self::Noted(cause),
             State::Running | State::Paused => Self::Done,
         }
     }

@@ -8,6 +8,7 @@ use std::{collections::HashSet, ops::Range};
 use callboard_proto::host::v1::{Broadcast, Effect};
 
 use super::ids::{self, ENTRY_BYTES, IdHash, SEGMENT_IDS, Segment};
+use crate::event::Mark;
 
 /// The maximum number of segments that one turn deletes.
 const EXPIRED_MAX: u64 = 16;
@@ -38,6 +39,25 @@ pub(crate) struct Offset {
     /// The serial number of the last seek that was applied.
     #[prost(uint64, tag = "3")]
     pub(crate) seek: u64,
+    /// Identifies the entry before `next`, so that a reader notices if the log has lost it and reused its offset.
+    #[prost(message, optional, tag = "4")]
+    pub(crate) mark: Option<Mark>,
+    /// How the log was found to be truncated. Only a seek, or a new log, ends the stop.
+    #[prost(string, optional, tag = "5")]
+    pub(crate) stop: Option<String>,
+    /// The start time, in Unix milliseconds, until it has come and an event has reached it.
+    #[prost(int64, optional, tag = "6")]
+    pub(crate) not_before_ms: Option<i64>,
+    /// The number of offsets ahead whose events were already deleted when the position was chosen.
+    #[prost(uint64, tag = "7")]
+    pub(crate) gaps: u64,
+}
+
+impl Offset {
+    /// Returns the fields of format 1. During an upgrade, some senders know no others.
+    fn position(&self) -> (&str, u64, u64) {
+        (&self.log_id, self.next, self.seek)
+    }
 }
 
 /// The argument of `commit`.
@@ -116,12 +136,22 @@ impl Item {
 impl Cursor {
     pub(super) fn commit(&mut self, batch: Batch) -> Step {
         let mut step = Step::default();
-        if batch.from == self.offset && batch.next_segment == self.next_segment {
+        let is_current =
+            batch.from.as_ref().map(Offset::position) == self.offset.as_ref().map(Offset::position);
+        if is_current && batch.next_segment == self.next_segment && !self.is_stopped_for(&batch) {
             self.accept(batch, &mut step);
         }
         (step.reply.first_segment, step.reply.next_segment) =
             (self.first_segment, self.next_segment);
         step
+    }
+
+    fn is_stopped_for(&self, batch: &Batch) -> bool {
+        self.offset.as_ref().zip(batch.to.as_ref()).is_some_and(|(own, to)| {
+            own.stop.is_some()
+                && to.stop.is_none()
+                && (&own.log_id, own.seek) == (&to.log_id, to.seek)
+        })
     }
 
     fn accept(&mut self, batch: Batch, step: &mut Step) {
@@ -176,7 +206,7 @@ mod tests {
 
     #[test]
     fn a_reader_from_before_a_seek_cannot_commit_at_the_same_offset() {
-        let at = |next, seek| Some(Offset { log_id: "a".into(), next, seek });
+        let at = |next, seek| Some(Offset { log_id: "a".into(), next, seek, ..Offset::default() });
         let mut cursor = Cursor { offset: at(5, 1), ..Cursor::default() };
         let mut commit =
             |from| cursor.commit(Batch { from, to: at(6, 1), ..batch([1], 0) }).reply.accepted;
@@ -184,6 +214,20 @@ mod tests {
             [at(5, 0), None, at(5, 1), at(5, 1)].map(&mut commit),
             [false, false, true, false]
         );
+    }
+
+    #[test]
+    fn a_reader_of_format_1_can_commit_unless_the_cursor_is_stopped() {
+        let at = |next, seek| Offset { log_id: "a".into(), next, seek, ..Offset::default() };
+        for (stop, to, expected) in
+            [(None, at(6, 1), true), (Some("x"), at(6, 1), false), (Some("x"), at(0, 2), true)]
+        {
+            let stored =
+                Offset { mark: Some(Mark::default()), stop: stop.map(Into::into), ..at(5, 1) };
+            let mut cursor = Cursor { offset: Some(stored), ..Cursor::default() };
+            let step = cursor.commit(Batch { from: Some(at(5, 1)), to: Some(to), ..batch([1], 0) });
+            assert_eq!(step.reply.accepted, expected);
+        }
     }
 
     #[test]
@@ -208,7 +252,7 @@ mod tests {
     fn a_cursor_of_format_1_stays_readable() {
         let stored = b"\x0a\x07\x0a\x01a\x10\x05\x18\x01\x10\x02\x18\x03\x22\x10\
             \x6b\x86\xb2\x73\xff\x34\xfc\xe1\x9d\x6b\x80\x4e\0\0\0\x07";
-        let from = Some(Offset { log_id: "a".into(), next: 5, seek: 1 });
+        let from = Some(Offset { log_id: "a".into(), next: 5, seek: 1, ..Offset::default() });
         let step = Cursor::decode(&stored[..]).unwrap().commit(Batch {
             from,
             window_start: 7,

@@ -76,11 +76,13 @@ impl Target {
             set(&mut headers, name, encoded.as_deref().unwrap_or(value))
                 .map_err(SendError::Rejected)
         };
+        let (key, encoding) = event.key_headers(|key| header_value(key).is_some());
         let mut own = vec![
             ("idempotency-key", event.id.as_str()),
             (event::ID, &event.id),
             (signature::ID, &event.id),
-            (event::KEY, &event.key),
+            (event::KEY, &key),
+            (event::KEY_ENCODING, encoding),
             ("content-type", &event.content_type),
         ];
         if let Some(CloudEvents { source, r#type }) = &self.cloudevents {
@@ -113,15 +115,18 @@ impl Target {
     }
 }
 
+/// Returns `None` if HTTP would change the text.
+fn header_value(text: &str) -> Option<HeaderValue> {
+    HeaderValue::from_bytes(text.as_bytes()).ok().filter(|_| text.trim_ascii() == text)
+}
+
 fn set(headers: &mut HeaderMap, name: &str, value: &str) -> Result<(), String> {
     let problem = |cause: &str| format!("the HTTP header {name:?} {cause}");
     let name: HeaderName = name.parse().map_err(|_| problem("has an invalid name"))?;
     if TRANSPORT_HEADERS.contains(&name.as_str()) {
         return Err(problem("controls the connection, and cannot be set"));
     }
-    let parsed =
-        HeaderValue::from_bytes(value.as_bytes()).ok().filter(|_| value.trim_ascii() == value);
-    let value = parsed.ok_or_else(|| {
+    let value = header_value(value).ok_or_else(|| {
         problem("cannot contain a control character, or start or end with a space")
     })?;
     headers.try_insert(name, value).map(drop).map_err(|_| problem("exceeds the number of headers"))

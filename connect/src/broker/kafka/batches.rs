@@ -9,15 +9,16 @@ use krafka::{
 };
 use prost::Message as _;
 
+use super::history;
 use crate::{
-    broker::Fetched,
+    broker::Entry,
     event::{Event, Header},
 };
 
 /// After this many bytes of events, the remaining batches stay compressed until the next call.
 const DECODED_BYTES: usize = 512 << 10;
 /// The largest size of one batch after decompression.
-const BATCH_BYTES_MAX: usize = 128 << 20;
+pub(super) const BATCH_BYTES_MAX: usize = 128 << 20;
 /// The type of the control record that ends an aborted transaction. It follows a two-byte version in the key.
 const ABORT_MARKER: &[u8] = &[0, 0];
 
@@ -41,31 +42,43 @@ impl Batches {
         self.bytes.is_empty()
     }
 
-    /// Returns the next events, from the offset `from`. The first batch may start before it.
-    pub(super) fn decode(&mut self, topic: &str, from: u64) -> Result<Fetched, String> {
-        let (mut fetched, mut size) = (Fetched { next: from, ..Fetched::default() }, 0);
+    /// Returns the next entries, from the offset `from`. The first batch may start before it.
+    pub(super) fn decode(&mut self, topic: &str, from: u64) -> Result<Vec<Entry>, String> {
+        let mut entries = Vec::new();
+        let mut next = from;
+        let mut size = 0;
         while !self.is_empty() && size < DECODED_BYTES {
             let (header, records) = match self.next_batch() {
                 Ok(batch) => batch,
                 // The events before a damaged batch are delivered, and the next call fails.
-                Err(_) if fetched.next > from => break,
+                Err(_) if next > from => break,
                 Err(cause) => return Err(cause),
             };
             for record in records {
-                let offset = header.base_offset.saturating_add(record.offset_delta.into()) as u64;
-                if offset >= fetched.next {
-                    let event = event(topic, &header, record);
-                    size += size_of::<Event>() + event.encoded_len();
-                    fetched.events.push((offset, event));
+                let offset = offset(&header, &record);
+                if offset >= next {
+                    next = offset + 1;
+                    let mark = Some(history::mark(&header, Some(&record)));
+                    let event = (!header.attributes.is_control_batch)
+                        .then(|| event(topic, &header, record));
+                    size += size_of::<Entry>() + event.as_ref().map_or(0, Event::encoded_len);
+                    entries.push(Entry { next, event, mark, lost: 0 });
                 }
             }
             // A batch keeps its last offset when compaction removes its last records.
-            fetched.next = fetched.next.max(end(&header));
+            if end(&header) > next {
+                next = end(&header);
+                entries.push(Entry {
+                    next,
+                    mark: Some(history::mark(&header, None)),
+                    ..Entry::default()
+                });
+            }
             if !self.has_whole_batch() {
                 *self = Self::default();
             }
         }
-        Ok(fetched)
+        Ok(entries)
     }
 
     /// The broker cuts a response at the size limit, usually inside a batch.
@@ -76,7 +89,7 @@ impl Batches {
         }
     }
 
-    /// Removes one batch, and returns the records that a consumer may see.
+    /// Removes one batch, and returns its records unless they are aborted.
     fn next_batch(&mut self) -> Result<(RecordBatchHeader, Vec<Record>), String> {
         let header = RecordBatchHeader::peek(&self.bytes).map_err(|error| error.to_string())?;
         while let Some(started) = self.aborted.pop_if(|it| it.first_offset <= header.last_offset())
@@ -94,26 +107,33 @@ impl Batches {
             RecordBatch::decode_with_limit(&mut self.bytes, BATCH_BYTES_MAX).map_err(|error| {
                 format!("{error}; to skip it, seek the partition to {}", end(&header))
             })?;
-        if !is_control {
-            return Ok((header, batch.records));
-        }
-        if batch.records.first().and_then(|it| it.key.as_ref()?.get(2..4)) == Some(ABORT_MARKER) {
+        if is_control
+            && batch.records.first().and_then(|it| it.key.as_ref()?.get(2..4)) == Some(ABORT_MARKER)
+        {
             self.aborting.remove(&header.producer_id);
         }
-        Ok((header, Vec::new()))
+        Ok((header, batch.records))
     }
 }
 
-fn end(batch: &RecordBatchHeader) -> u64 {
+pub(super) fn end(batch: &RecordBatchHeader) -> u64 {
     batch.last_offset().saturating_add(1).try_into().unwrap_or_default()
 }
 
-fn event(topic: &str, batch: &RecordBatchHeader, record: Record) -> Event {
-    let time_ms = match batch.attributes.timestamp_type {
+pub(super) fn offset(batch: &RecordBatchHeader, record: &Record) -> u64 {
+    batch.base_offset.saturating_add(record.offset_delta.into()) as u64
+}
+
+pub(super) fn time_ms(batch: &RecordBatchHeader, record: &Record) -> i64 {
+    match batch.attributes.timestamp_type {
         // The broker writes its time only into the header of the batch.
         TimestampType::LogAppendTime => batch.max_timestamp,
         _ => batch.base_timestamp.saturating_add(record.timestamp_delta),
-    };
+    }
+}
+
+fn event(topic: &str, batch: &RecordBatchHeader, record: Record) -> Event {
+    let time_ms = time_ms(batch, &record);
     let headers = record.headers.into_iter().map(|header| {
         Header::new(String::from_utf8_lossy(&header.key), header.value.unwrap_or_default())
     });

@@ -6,13 +6,16 @@ use base64::{Engine as _, prelude::BASE64_URL_SAFE_NO_PAD};
 use krafka::{
     __private::network::{BrokerConnection, ConnectionConfig},
     BrokerInfo, Kafka, KrafkaError,
-    admin::{AdminClient, DescribeTopicsOptions},
+    admin::{AdminClient, DescribeTopicsOptions, ListOffsetsOptions, OffsetSpec, TopicPartition},
     consumer::{Consumer, IsolationLevel},
 };
 use parking_lot::Mutex;
 use tokio::{sync::Semaphore, time::Instant};
 
-use super::{auth::Auth, failure::explain};
+use super::{
+    auth::Auth,
+    failure::{explain, omitted},
+};
 use crate::{
     error::{Error, Result},
     policy::Policy,
@@ -155,6 +158,14 @@ impl Cluster {
             })?;
         }
         Ok(brokers)
+    }
+
+    /// Returns the offset after a partition's last replicated record. A new leader answers only once it knows that.
+    pub(super) async fn end(&self, partition: u32) -> krafka::Result<u64> {
+        let wanted =
+            [(TopicPartition::new(self.topic.clone(), partition as i32), OffsetSpec::Latest)];
+        let listed = self.admin.list_offsets(wanted, ListOffsetsOptions::default()).await?;
+        Ok(listed.into_values().next().ok_or_else(omitted)??.offset as u64)
     }
 
     /// `verb` completes the phrase "cannot ... the topic".

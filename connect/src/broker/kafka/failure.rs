@@ -37,7 +37,7 @@ fn meaning(code: ErrorCode) -> &'static str {
             "the credentials lack the permission; a source needs Read on the topic, and a sink needs Write"
         }
         ErrorCode::GroupAuthorizationFailed => {
-            "the credentials lack the permission Read on the group; grant it, or set `lag_group: false`"
+            "the credentials lack the permission Read on the group; grant it, or for a lag group set `lag_group: false`"
         }
         ErrorCode::UnknownMemberId => "other consumers use the group; choose another `lag_group`",
         ErrorCode::NotEnoughReplicas | ErrorCode::NotEnoughReplicasAfterAppend => {
@@ -49,4 +49,8 @@ fn meaning(code: ErrorCode) -> &'static str {
         ErrorCode::InvalidRecord => "a record is not valid; a compacted topic needs a key",
         _ => "the broker returned an error",
     }
+}
+
+pub(super) fn omitted() -> KrafkaError {
+    KrafkaError::illegal_state("the response omits a partition")
 }

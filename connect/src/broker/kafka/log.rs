@@ -1,21 +1,22 @@
 //! Looks up the offsets of a topic, and copies the source's position to a consumer group.
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
 use async_trait::async_trait;
-use krafka::{
-    KrafkaError,
-    admin::{AlterConsumerGroupOffsetsOptions, ListOffsetsOptions, OffsetSpec, TopicPartition},
+use krafka::admin::{
+    AlterConsumerGroupOffsetsOptions, ConsumerGroupMember, DescribeConsumerGroupsOptions,
+    ListConsumerGroupOffsetsOptions, ListOffsetsOptions, OffsetSpec, TopicPartition,
 };
 
 use super::{
     cluster::{Cluster, Layout},
-    failure::explain,
+    failure::{explain, omitted},
     reader::Reader,
 };
 use crate::{
     broker::{Log, LogReader, Partition},
     error::Result,
+    event::Mark,
 };
 
 pub(super) struct KafkaLog {
@@ -44,8 +45,46 @@ impl Log for KafkaLog {
         Ok(offset.map_err(|error| self.cluster.explain("find a time in", &error))?.try_into().ok())
     }
 
-    async fn read(&self, partition: &Partition, offset: u64) -> Result<Box<dyn LogReader>> {
-        Ok(Box::new(Reader::new(self.cluster.clone(), partition, offset)))
+    async fn read(
+        &self,
+        partition: &Partition,
+        offset: u64,
+        mark: Option<Mark>,
+    ) -> Result<Box<dyn LogReader>> {
+        Ok(Box::new(Reader::new(self.cluster.clone(), partition, offset, mark)))
+    }
+
+    async fn group_offsets(&self, group: &str) -> Result<Result<BTreeMap<u32, u64>, String>> {
+        let Cluster { admin, topic, .. } = &*self.cluster;
+        let failed =
+            |error| explain(&format!("read the offsets of the Kafka group {group:?}"), &error);
+        let described =
+            admin.describe_consumer_groups([group], DescribeConsumerGroupsOptions::default()).await;
+        // Members are listed first, so that the offsets include the last commit of a consumer that is just leaving.
+        let members = described
+            .and_then(|it| it.into_values().next().ok_or_else(omitted)?)
+            .map(|it| it.members);
+        if members.iter().flatten().any(|member| may_read(member, topic)) {
+            return Ok(Err(format!(
+                "the Kafka group {group:?} still has consumers, which would receive the same records; stop them"
+            )));
+        }
+        let options = ListConsumerGroupOffsetsOptions::default().require_stable(true).partitions(
+            self.cluster.layout().leaders.keys().map(|&index| self.key(index)).collect(),
+        );
+        let mut offsets = BTreeMap::new();
+        for (key, found) in
+            admin.list_consumer_group_offsets(group, options).await.map_err(failed)?
+        {
+            offsets
+                .extend(found.map_err(failed)?.offset.map(|it| (key.partition as u32, it as u64)));
+        }
+        if offsets.is_empty() {
+            return Ok(Err(format!(
+                "the Kafka group {group:?} has no offsets for the topic {topic:?}; check its name, or choose another position"
+            )));
+        }
+        members.map(|_| Ok(offsets)).map_err(failed)
     }
 
     /// Topics get their ids when the brokers are upgraded to Kafka 2.8.
@@ -82,6 +121,13 @@ impl KafkaLog {
     }
 }
 
-fn omitted() -> KrafkaError {
-    KrafkaError::illegal_state("the response omits a partition")
+/// Returns true unless the member is known to read only other topics.
+fn may_read(member: &ConsumerGroupMember, topic: &str) -> bool {
+    match (&member.subscribed_topic_names, &member.assignment) {
+        (Some(names), _) if names.iter().any(|it| it == topic) => true,
+        (_, Some(assigned)) if !assigned.is_empty() => {
+            assigned.iter().any(|it| it.topic_name == topic)
+        }
+        (names, _) => names.as_ref().is_none_or(Vec::is_empty),
+    }
 }

@@ -13,8 +13,8 @@ use krafka::{
     __private::{
         network::BrokerConnection,
         protocol::{
-            ApiKey, FetchPartitionRequest, FetchRequest, FetchResponse, FetchTopicRequest,
-            VersionedDecode as _, VersionedEncode as _,
+            ApiKey, FetchPartitionRequest, FetchPartitionResponse, FetchRequest, FetchResponse,
+            FetchTopicRequest, VersionedDecode as _, VersionedEncode as _,
         },
     },
     KrafkaError,
@@ -26,10 +26,12 @@ use super::{
     batches::Batches,
     cluster::{Cluster, Layout},
     failure::explain,
+    history,
 };
 use crate::{
-    broker::{Fetched, LogReader, Partition},
+    broker::{Entry, Fetched, LogReader, Partition},
     error::{Error, Result},
+    event::Mark,
 };
 
 /// The isolation level that hides open transactions, and lists the aborted ones.
@@ -50,39 +52,71 @@ pub(super) struct Reader {
     partition: u32,
     log_id: String,
     next: u64,
+    /// The mark of the offset before `next`.
+    mark: Option<Mark>,
     /// A broker handles one request of a connection at a time. On a shared connection, the long poll of an idle partition
     /// would delay the events of the others.
-    connection: Option<BrokerConnection>,
+    connection: Option<Connection>,
     batches: Batches,
+    withheld: Option<String>,
+}
+
+struct Connection {
+    broker: BrokerConnection,
+    /// The version of the fetch request.
+    version: i16,
+    /// The leader epoch in which this broker was found to have the history that was read.
+    verified_in: Option<i32>,
+}
+
+enum Polled {
+    Batches(Batches),
+    /// The text says how the truncation shows.
+    Truncated(String),
 }
 
 #[async_trait]
 impl LogReader for Reader {
     async fn fetch(&mut self) -> Result<Fetched> {
+        let known = self.mark;
         if self.batches.is_empty() {
-            self.batches = self.poll_leader().await?;
+            self.batches = Box::pin(self.poll_leader()).await?;
         }
         let Self { partition, next, .. } = *self;
         let topic = &self.cluster.topic;
-        let fetched = self.batches.decode(topic, next).map_err(|cause| {
+        let mut entries = self.batches.decode(topic, next).map_err(|cause| {
             Error::Broker(format!(
                 "cannot decode the batch at offset {next} of the Kafka partition {topic}-{partition}: {cause}"
             ))
         })?;
-        self.next = fetched.next;
-        Ok(fetched)
+        match entries.last() {
+            Some(last) => (self.next, self.mark) = (last.next, last.mark),
+            // A position from a seek gets its mark before the first event arrives.
+            None if self.mark != known => {
+                entries.push(Entry { next, mark: self.mark, ..Entry::default() })
+            }
+            None => {}
+        }
+        Ok(Fetched { entries, withheld: self.withheld.clone() })
     }
 }
 
 impl Reader {
-    pub(super) fn new(cluster: Arc<Cluster>, partition: &Partition, next: u64) -> Self {
+    pub(super) fn new(
+        cluster: Arc<Cluster>,
+        partition: &Partition,
+        next: u64,
+        mark: Option<Mark>,
+    ) -> Self {
         Self {
             cluster,
             partition: partition.index,
             log_id: partition.log_id.clone(),
             next,
+            mark,
             connection: None,
             batches: Batches::default(),
+            withheld: None,
         }
     }
 
@@ -92,12 +126,15 @@ impl Reader {
         loop {
             self.check_log_id(&layout)?;
             match self.poll(&layout).await {
-                Ok((batches, version)) => {
-                    if version < BY_TOPIC_ID && layout.topic_id.is_some() && !batches.is_empty() {
+                Ok(Polled::Batches(batches)) => {
+                    let is_by_name =
+                        self.connection.as_ref().is_some_and(|it| it.version < BY_TOPIC_ID);
+                    if is_by_name && layout.topic_id.is_some() && !batches.is_empty() {
                         self.check_log_id(&*self.cluster.refresh().await?)?;
                     }
                     return Ok(batches);
                 }
+                Ok(Polled::Truncated(cause)) => return Err(Error::Truncated(cause)),
                 Err(error) if error.is_retriable() && Instant::now() < deadline => {
                     sleep(RETRY_DELAY).await;
                 }
@@ -109,32 +146,97 @@ impl Reader {
         }
     }
 
-    /// Returns the response, and the version of the request.
-    async fn poll(&mut self, layout: &Layout) -> krafka::Result<(Batches, i16)> {
+    async fn poll(&mut self, layout: &Layout) -> krafka::Result<Polled> {
         let leader = layout.leaders.get(&self.partition).and_then(Option::as_ref);
         let leader = leader.ok_or_else(|| failure(ErrorCode::LeaderNotAvailable))?;
-        let request = self.request(layout, leader.epoch);
         // A connection also becomes unusable shortly before its SASL session expires.
-        let connection = match self.connection.take() {
-            Some(open) if open.is_usable() && open.address() == leader.address => open,
-            _ => self.cluster.dial(&leader.address).await?,
+        let mut connection = match self.connection.take() {
+            Some(open) if open.broker.is_usable() && open.broker.address() == leader.address => {
+                open
+            }
+            _ => self.connect(layout, &leader.address).await?,
         };
-        let newest = if layout.topic_id.is_some() { BY_TOPIC_ID } else { BY_TOPIC_ID - 1 };
-        let version = connection.negotiate_api_version(ApiKey::Fetch, newest, VERSION_MIN);
-        let version = version.ok_or_else(|| failure(ErrorCode::UnsupportedVersion))?;
-        let sent = connection
-            .send_request(ApiKey::Fetch, version, |body| request.encode_versioned(version, body));
-        let response = FetchResponse::decode_versioned(version, &mut sent.await?)?;
-        self.connection = Some(connection);
-        // The response is empty if the client has exceeded its quota. The connection then delays the next request.
-        let found =
-            response.responses.into_iter().flat_map(|it| it.partitions).next().unwrap_or_default();
-        if let Some(code) =
-            [response.error_code, found.error_code].into_iter().find(|it| !it.is_ok())
-        {
-            return Err(failure(code));
+        if connection.verified_in != Some(leader.epoch) {
+            if let Some(polled) = self.verify(&connection, layout, leader.epoch).await? {
+                self.connection = Some(connection);
+                return Ok(polled);
+            }
+            connection.verified_in = Some(leader.epoch);
         }
-        Ok((Batches::new(found.records.unwrap_or_default(), found.aborted_transactions), version))
+        let last_epoch = self.mark.and_then(|it| it.epoch);
+        let found =
+            connection.fetch(&self.request(layout, leader.epoch, self.next, last_epoch)).await?;
+        self.connection = Some(connection);
+        if let Some(diverging) = found.diverging_epoch.filter(|it| it.end_offset >= 0) {
+            let offset = diverging.end_offset;
+            return Ok(Polled::Truncated(format!(
+                "a new leader lacks the records from offset {offset}"
+            )));
+        }
+        let open = found.high_watermark - found.last_stable_offset;
+        self.withheld = (found.last_stable_offset >= 0 && open > 0).then(|| {
+            format!(
+                "an open transaction holds up {open} records from offset {} of the Kafka partition {}-{}",
+                found.last_stable_offset, self.cluster.topic, self.partition
+            )
+        });
+        Ok(Polled::Batches(Batches::new(
+            found.records.unwrap_or_default(),
+            found.aborted_transactions,
+        )))
+    }
+
+    async fn connect(&self, layout: &Layout, address: &str) -> krafka::Result<Connection> {
+        let broker = self.cluster.dial(address).await?;
+        let newest = if layout.topic_id.is_some() { BY_TOPIC_ID } else { BY_TOPIC_ID - 1 };
+        let version = broker.negotiate_api_version(ApiKey::Fetch, newest, VERSION_MIN);
+        let version = version.ok_or_else(|| failure(ErrorCode::UnsupportedVersion))?;
+        Ok(Connection { broker, version, verified_in: None })
+    }
+
+    /// Reads the offset before `next` again. Returns `None` if reading may continue.
+    async fn verify(
+        &mut self,
+        connection: &Connection,
+        layout: &Layout,
+        epoch: i32,
+    ) -> krafka::Result<Option<Polled>> {
+        let Some(last) = self.next.checked_sub(1) else { return Ok(None) };
+        let found = match connection.fetch(&self.request(layout, epoch, last, None)).await {
+            // The record has expired. If the log ends before it instead, the next fetch fails too.
+            Err(KrafkaError::Broker { code: ErrorCode::OffsetOutOfRange, .. }) => return Ok(None),
+            found => found?,
+        };
+        let records = found.records.unwrap_or_default();
+        if records.is_empty() && found.last_stable_offset < self.next as i64 {
+            // A new leader shows its last records only once its followers have them. A short log stays short.
+            let is_short = self.cluster.end(self.partition).await? < self.next;
+            let cause = format!("it ended before offset {}", self.next);
+            return Ok(Some(if is_short {
+                Polled::Truncated(cause)
+            } else {
+                Polled::Batches(Batches::default())
+            }));
+        }
+        let current = history::find_mark(records, last);
+        let Some(known) = self.mark else {
+            self.mark = current;
+            return Ok(None);
+        };
+        if known.epoch.is_some_and(|known| (0..known).contains(&epoch)) {
+            return Ok(Some(Polled::Truncated(format!("its leader epoch went back to {epoch}"))));
+        }
+        if current.is_none_or(|current| !history::differ(known, current)) {
+            return Ok(None);
+        }
+        // After an unclean election, the broker knows where the histories part.
+        let probe = connection.fetch(&self.request(layout, epoch, self.next, known.epoch)).await;
+        Ok(Some(Polled::Truncated(match probe.ok().and_then(|it| it.diverging_epoch) {
+            Some(it) if it.end_offset >= 0 => {
+                format!("a new leader lacks the records from offset {}", it.end_offset)
+            }
+            _ => format!("offset {last} has another record now"),
+        })))
     }
 
     fn check_log_id(&self, layout: &Layout) -> Result<()> {
@@ -144,11 +246,19 @@ impl Reader {
         Err(Error::Broker(format!("the Kafka topic {:?} was recreated", self.cluster.topic)))
     }
 
-    fn request(&self, layout: &Layout, leader_epoch: i32) -> FetchRequest {
+    /// With `last_epoch`, the broker checks that its log has that epoch up to the offset.
+    fn request(
+        &self,
+        layout: &Layout,
+        leader_epoch: i32,
+        offset: u64,
+        last_epoch: Option<i32>,
+    ) -> FetchRequest {
         let mut partition = FetchPartitionRequest::default();
         partition.partition = self.partition as i32;
         partition.current_leader_epoch = leader_epoch;
-        partition.fetch_offset = self.next as i64;
+        partition.fetch_offset = offset as i64;
+        partition.last_fetched_epoch = last_epoch.unwrap_or(-1);
         partition.partition_max_bytes = FETCH_BYTES;
         let mut topic = FetchTopicRequest::default();
         topic.topic.clone_from(&self.cluster.topic);
@@ -161,6 +271,22 @@ impl Reader {
         request.isolation_level = READ_COMMITTED;
         request.topics = vec![topic];
         request
+    }
+}
+
+impl Connection {
+    async fn fetch(&self, request: &FetchRequest) -> krafka::Result<FetchPartitionResponse> {
+        let sent = self.broker.send_request(ApiKey::Fetch, self.version, |body| {
+            request.encode_versioned(self.version, body)
+        });
+        let response = FetchResponse::decode_versioned(self.version, &mut sent.await?)?;
+        // The response is empty if the client has exceeded its quota. The connection then delays the next request.
+        let found =
+            response.responses.into_iter().flat_map(|it| it.partitions).next().unwrap_or_default();
+        match [response.error_code, found.error_code].into_iter().find(|it| !it.is_ok()) {
+            Some(code) => Err(failure(code)),
+            None => Ok(found),
+        }
     }
 }
 

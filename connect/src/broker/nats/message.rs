@@ -52,17 +52,19 @@ pub(super) fn subject(template: &Template, event: &Outgoing) -> Result<String, S
 pub(super) fn headers(event: &Outgoing) -> Result<HeaderMap, SendError> {
     let rejected =
         |name: &str, cause: &str| SendError::Rejected(format!("the NATS header {name:?} {cause}"));
-    let metadata = event.headers.iter().map(|(name, value)| (name.as_str(), value));
+    let metadata = event.headers.iter().map(|(name, value)| (name.as_str(), value.as_str()));
     // An actor that forwards an event's metadata must not forward its id.
     let metadata = metadata.filter(|(name, _)| !name.eq_ignore_ascii_case(MESSAGE_ID));
     if let Some((name, _)) = metadata.clone().find(|(name, _)| name.starts_with("Nats-")) {
         // For example, Nats-Rollup deletes the other messages of a stream.
         return Err(rejected(name, "is an instruction to the server, which metadata may not give"));
     }
+    let (key, encoding) = event.key_headers(is_valid);
     let own = [
-        (MESSAGE_ID, &event.id),
+        (MESSAGE_ID, event.id.as_str()),
         (event::ID, &event.id),
-        (event::KEY, &event.key),
+        (event::KEY, &key),
+        (event::KEY_ENCODING, encoding),
         ("Content-Type", &event.content_type),
     ];
     let mut headers = HeaderMap::new();
@@ -70,13 +72,18 @@ pub(super) fn headers(event: &Outgoing) -> Result<HeaderMap, SendError> {
         let parsed = name.parse::<HeaderName>().ok().filter(|_| !name.is_empty());
         let parsed = parsed
             .ok_or_else(|| rejected(name, "needs an ASCII name without spaces and colons"))?;
-        if value.contains(['\r', '\n']) || value.trim() != value {
+        if !is_valid(value) {
             return Err(rejected(
                 name,
                 "cannot contain a line break, or start or end with a space",
             ));
         }
-        headers.insert(parsed, value.as_str());
+        headers.insert(parsed, value);
     }
     Ok(headers)
+}
+
+/// Returns true if NATS passes a header's value on unchanged.
+fn is_valid(value: &str) -> bool {
+    !value.contains(['\r', '\n']) && value.trim() == value
 }

@@ -6,25 +6,20 @@ use std::{
 };
 
 use async_trait::async_trait;
-use futures::{FutureExt as _, StreamExt as _};
-use serde_json::json;
-use tokio::time::{Instant, timeout};
+use serde_json::{Value, json};
 
 use super::{
-    connection::{Connection, Endpoint, REQUEST_TIMEOUT, failed, lost},
-    message,
-    stream::{CONSUMER_LIFETIME, Stream},
+    connection::{Endpoint, lost},
+    consumer::Consumer,
+    stream::{self, Info, Record, Stream},
+    subject,
 };
 use crate::{
-    broker::{Fetched, Log, LogReader, Partition},
+    broker::{Entry, Fetched, Log, LogReader, Partition},
     error::{Error, Result},
-    event::Event,
+    event::Mark,
 };
 
-const PULL_MESSAGES_MAX: usize = 1000;
-/// A larger message is read with a request of its own.
-const PULL_BYTES_MAX: usize = 4 << 20;
-const PULL_WAIT: Duration = Duration::from_secs(1);
 /// The server keeps times as nanoseconds in 63 bits.
 const TIME_MS_MAX: i64 = i64::MAX / 1_000_000;
 
@@ -41,15 +36,22 @@ impl StreamLog {
         stream: Stream,
         filter: Option<String>,
     ) -> Result<Self> {
-        stream.extent().await?;
+        stream.readable().await?;
         Ok(Self { endpoint, stream: Arc::new(stream), filter })
+    }
+
+    /// Returns the sequence number at which a consumer with this configuration starts, and its number of messages.
+    async fn look_up(&self, config: Value) -> Result<(u64, u64)> {
+        let consumer = self.stream.create_consumer(config).await?;
+        self.stream.delete_consumer(&consumer.name);
+        Ok((consumer.delivered.stream_seq + 1, consumer.num_pending))
     }
 }
 
 #[async_trait]
 impl Log for StreamLog {
     async fn partitions(&self) -> Result<Vec<Partition>> {
-        Ok(vec![self.stream.extent().await?])
+        Ok(vec![self.stream.readable().await?.extent()])
     }
 
     async fn continues(&self, old_id: &str) -> Result<bool> {
@@ -59,24 +61,51 @@ impl Log for StreamLog {
     async fn offset_at(&self, _partition: u32, time_ms: i64) -> Result<Option<u64>> {
         let time = UNIX_EPOCH + Duration::from_millis(time_ms.clamp(0, TIME_MS_MAX).unsigned_abs());
         let time = humantime::format_rfc3339_millis(time).to_string();
-        let start = json!({"deliver_policy": "by_start_time", "opt_start_time": time});
-        let consumer = self.stream.create_consumer(start).await?;
-        self.stream.delete_consumer(&consumer.name);
-        Ok((consumer.num_pending > 0).then_some(consumer.delivered.stream_seq + 1))
+        let (first, count) = self
+            .look_up(json!({"deliver_policy": "by_start_time", "opt_start_time": time}))
+            .await?;
+        Ok((count > 0).then_some(first))
     }
 
-    async fn read(&self, partition: &Partition, offset: u64) -> Result<Box<dyn LogReader>> {
-        let log_id = partition.log_id.clone();
-        let mut reader = Reader {
+    async fn gaps(&self, offset: u64) -> Result<u64> {
+        let info = self.stream.readable().await?;
+        let Partition { start, end, .. } = info.extent();
+        if offset <= start || info.gaps() == 0 {
+            return Ok(info.gaps());
+        }
+        let (_, count) = self
+            .look_up(json!({"deliver_policy": "by_start_sequence", "opt_start_seq": offset}))
+            .await?;
+        Ok(end.saturating_sub(offset + count))
+    }
+
+    async fn check_new_source(&self) -> Result<()> {
+        let Some(filter) = &self.filter else { return Ok(()) };
+        let config = self.stream.info().await?.config;
+        if config.may_store(filter) || self.stream.next_message(1, Some(filter)).await?.is_some() {
+            return Ok(());
+        }
+        Err(Error::Definition(format!(
+            "the subject {filter:?} matches none of the subjects of the NATS stream {:?}: {}",
+            self.stream.name,
+            config.subjects.join(", ")
+        )))
+    }
+
+    async fn read(
+        &self,
+        partition: &Partition,
+        offset: u64,
+        mark: Option<Mark>,
+    ) -> Result<Box<dyn LogReader>> {
+        Ok(Box::new(Reader {
             log: self.clone(),
-            log_id,
+            log_id: partition.log_id.clone(),
             next: offset,
-            start: 0,
-            rest: None,
+            time_ns: mark.and_then(|mark| mark.digest),
+            server_filter: self.filter.clone(),
             consumer: None,
-        };
-        reader.consumer = Some(reader.create_consumer().await?);
-        Ok(Box::new(reader))
+        }))
     }
 }
 
@@ -84,181 +113,162 @@ struct Reader {
     log: StreamLog,
     log_id: String,
     next: u64,
-    /// The stream's start when a gap was last seen. Gaps before it have expired, and later ones are filtered or deleted.
-    start: u64,
-    /// The part of the last pull that has not been returned yet.
-    rest: Option<Fetched>,
+    /// When the message before `next` was stored.
+    time_ns: Option<u64>,
+    /// The filter, while the server applies it. In a stream with gaps, only a reader of all messages can tell the
+    /// deleted ones from those with other subjects.
+    server_filter: Option<String>,
     consumer: Option<Consumer>,
 }
 
 impl Reader {
-    async fn create_consumer(&self) -> Result<Consumer> {
-        let StreamLog { endpoint, stream, filter } = &self.log;
-        let connection = endpoint.connect().await?;
-        let config = json!({"deliver_policy": "by_start_sequence", "opt_start_seq": self.next, "filter_subject": filter});
-        let name = stream.create_consumer(config).await?.name;
-        let consumer = Consumer {
-            connection,
-            stream: stream.clone(),
-            name,
-            delivered: 0,
-            used: Instant::now(),
-        };
-        // A consumer is deleted with its stream, so this check covers all messages that it delivers.
-        self.extent().await?;
-        Ok(consumer)
-    }
-
-    async fn extent(&self) -> Result<Partition> {
-        let extent = self.log.stream.extent().await?;
-        if extent.log_id != self.log_id {
+    async fn info(&self) -> Result<Info> {
+        let info = self.log.stream.readable().await?;
+        let Partition { log_id, end, .. } = info.extent();
+        if log_id != self.log_id {
             return Err(Error::Broker(format!(
                 "the NATS stream {:?} was recreated",
                 self.log.stream.name
             )));
         }
-        Ok(extent)
-    }
-
-    /// Reads without the consumer. It passes filtered and deleted messages, and reads one that cannot be pulled.
-    async fn read_directly(&self) -> Result<Fetched> {
-        let end = self.extent().await?.end;
-        let mut fetched = Fetched { next: end.max(self.next), ..Fetched::default() };
-        if end > self.next
-            && let Some(found) =
-                self.log.stream.next_message(self.next, self.log.filter.as_deref()).await?
-        {
-            self.extent().await?;
-            fetched.next = found.0 + 1;
-            fetched.events.push(found);
+        if end < self.next {
+            return Err(Error::Truncated(format!("it ended at offset {end}")));
         }
-        Ok(fetched)
+        Ok(info)
     }
 
-    async fn pull(&mut self) -> Result<Fetched> {
-        // The consumer is put back only at the end, so a fetch that fails or is cancelled loses no message.
-        let mut consumer = match self.consumer.take() {
-            Some(consumer) if consumer.used.elapsed() < CONSUMER_LIFETIME / 2 => consumer,
-            _ => self.create_consumer().await?,
-        };
-        let mut events = Vec::new();
-        let mut keep = match consumer.pull(&mut events).await {
-            Err(error) if error != lost() && events.is_empty() => return Err(error),
-            result => result.is_ok(),
-        };
-        events.retain(|(offset, _)| *offset >= self.next);
-        let fetched = match events.last() {
-            Some((last, _)) => Fetched { next: last + 1, events, expired: 0 },
-            None => {
-                let fetched = self.read_directly().await?;
-                keep &= fetched.events.is_empty();
-                fetched
+    /// A consumer does not outlive its stream or its server, so the checks here cover all messages that it delivers.
+    async fn create_consumer(&mut self) -> Result<Consumer> {
+        let StreamLog { endpoint, stream, .. } = &self.log;
+        let consumer =
+            Consumer::create(endpoint, stream, self.next, self.server_filter.as_deref()).await?;
+        let last = self.next.saturating_sub(1);
+        if last < self.info().await?.extent().start {
+            return Ok(consumer);
+        }
+        let found = stream.next_message(last, None).await?.filter(|it| it.sequence == last);
+        let is_replaced = match (self.time_ns, &found) {
+            (None, _) => false,
+            (Some(known), Some(found)) => found.time_ns != known,
+            // The message was deleted. No earlier one may be younger than it was.
+            (Some(known), None) => {
+                let younger = self.log.offset_at(0, (known / 1_000_000 + 1).cast_signed()).await?;
+                match younger.filter(|first| *first < last) {
+                    Some(first) => stream
+                        .next_message(first, None)
+                        .await?
+                        .is_some_and(|it| it.sequence < last && it.time_ns > known),
+                    None => false,
+                }
             }
         };
-        if fetched.next - self.next > fetched.events.len() as u64 {
-            self.start = self.extent().await?.start;
+        if is_replaced {
+            return Err(Error::Truncated(format!("offset {last} has another message now")));
         }
-        self.consumer = keep.then_some(consumer);
-        Ok(fetched)
+        self.time_ns = self.time_ns.or(found.map(|it| it.time_ns));
+        Ok(consumer)
     }
+
+    /// Returns the next records. Without any, it may return a stream's description up to whose end there are none.
+    async fn pull(&mut self) -> Result<(Vec<Record>, Option<Info>)> {
+        // The consumer is put back only at the end, so a fetch that fails or is cancelled loses no message.
+        let mut consumer = match self.consumer.take() {
+            Some(consumer) if !consumer.is_expiring() => consumer,
+            _ => self.create_consumer().await?,
+        };
+        let mut records = Vec::new();
+        let is_intact = match consumer.pull(&mut records).await {
+            Err(error) if error != lost() && records.is_empty() => return Err(error),
+            result => result.is_ok(),
+        };
+        records.retain(|it| it.sequence >= self.next);
+        let mut passed = None;
+        if records.is_empty() {
+            // Reading without the consumer passes filtered and deleted messages, and reads one that cannot be pulled.
+            let info = self.info().await?;
+            if info.extent().end > self.next {
+                if let Some(found) =
+                    self.log.stream.next_message(self.next, self.server_filter.as_deref()).await?
+                {
+                    self.info().await?;
+                    return Ok((vec![found], None));
+                }
+                passed = Some(info);
+            }
+        }
+        self.consumer = is_intact.then_some(consumer);
+        Ok((records, passed))
+    }
+
+    /// Converts the record that follows the offset `next`. All skipped offsets count as lost.
+    fn entry(&self, Record { sequence, time_ns, event }: Record, next: u64) -> Entry {
+        let is_wanted = self.server_filter.is_some()
+            || self
+                .log
+                .filter
+                .as_ref()
+                .is_none_or(|filter| subject::overlap(filter, &event.subject));
+        Entry {
+            next: sequence + 1,
+            event: is_wanted.then_some(event),
+            mark: mark(Some(time_ns)),
+            lost: sequence - next,
+        }
+    }
+}
+
+fn mark(time_ns: Option<u64>) -> Option<Mark> {
+    time_ns.map(|time| Mark { epoch: None, digest: Some(time) })
 }
 
 #[async_trait]
 impl LogReader for Reader {
     async fn fetch(&mut self) -> Result<Fetched> {
-        let Fetched { mut events, mut next, .. } = match self.rest.take() {
-            Some(rest) => rest,
-            None => self.pull().await?,
-        };
-        // A result can report expired offsets only before its first event, so it ends at the next such gap.
-        let gap = events.windows(2).position(|pair| pair[0].0 + 1 < pair[1].0.min(self.start));
-        if let Some(index) = gap {
-            self.rest = Some(Fetched { events: events.split_off(index + 1), next, expired: 0 });
-            next = events[index].0 + 1;
+        let known = self.time_ns;
+        let (records, passed) = Box::pin(self.pull()).await?;
+        let mut entries = Vec::new();
+        let mut next = self.next;
+        for record in records {
+            let entry = self.entry(record, next);
+            next = entry.next;
+            entries.push(entry);
         }
-        let first = events.first().map_or(next, |(offset, _)| *offset);
-        let expired = first.min(self.start).saturating_sub(self.next);
-        self.next = next;
-        Ok(Fetched { events, next, expired })
-    }
-}
-
-struct Consumer {
-    /// The client disconnects when it receives a malformed header. With a connection of its own, only the pull fails.
-    connection: Connection,
-    stream: Arc<Stream>,
-    name: String,
-    delivered: u64,
-    used: Instant,
-}
-
-impl Consumer {
-    /// Pulls one batch. The events that were added before a failure are valid.
-    async fn pull(&mut self, events: &mut Vec<(u64, Event)>) -> Result<()> {
-        self.used = Instant::now();
-        self.connection.check()?;
-        let client = &self.connection.client;
-        let subject = self.stream.consumer_subject("MSG.NEXT", &self.name);
-        let inbox = client.new_inbox();
-        let mut replies = client.subscribe(inbox.clone()).await.map_err(failed)?;
-        // With both `no_wait` and `expires`, the server waits only for the first message.
-        let request = json!({"batch": PULL_MESSAGES_MAX, "max_bytes": PULL_BYTES_MAX, "no_wait": true, "expires": PULL_WAIT.as_nanos()});
-        let receive = async {
-            client
-                .publish_with_reply(subject.clone(), inbox, request.to_string().into())
-                .await
-                .map_err(failed)?;
-            while add(replies.next().await.ok_or_else(lost)?, &mut self.delivered, events)? {}
-            Ok(())
-        };
-        match self.connection.publishing(&subject, timeout(REQUEST_TIMEOUT, receive)).await {
-            Ok(result) => result.map_err(|_| failed("the consumer did not respond"))?,
-            Err(error) => {
-                while let Some(Some(message)) = replies.next().now_or_never() {
-                    add(message, &mut self.delivered, events)?;
-                }
-                Err(error)
+        if let Some(info) = passed {
+            let end = info.extent().end;
+            let mark = mark(stream::nanoseconds(&info.state.last_ts));
+            entries.push(Entry { next: end, event: None, mark, lost: end - next });
+        }
+        if entries.iter().any(|it| it.lost > 0) {
+            let info = self.info().await?;
+            if info.gaps() == 0 {
+                count_only_expired(&mut entries, self.next, info.extent().start);
+            } else if self.server_filter.take().is_some() {
+                self.consumer = None;
+                entries.clear();
             }
         }
-    }
-}
-
-impl Drop for Consumer {
-    fn drop(&mut self) {
-        self.stream.delete_consumer(&self.name);
-    }
-}
-
-/// Handles one response to a pull. Returns whether more will follow.
-fn add(
-    message: async_nats::Message,
-    delivered: &mut u64,
-    events: &mut Vec<(u64, Event)>,
-) -> Result<bool> {
-    // A publisher can set a status too, but only stored messages have a reply subject.
-    let Some(reply) = &message.reply else {
-        let status = message.status.map_or(0, |status| status.as_u16());
-        let text = message.description.unwrap_or_default();
-        return match (status, text.as_str()) {
-            (404 | 408, _) | (409, "Message Size Exceeds MaxBytes" | "Batch Completed") => {
-                Ok(false)
+        match entries.last() {
+            Some(last) => {
+                (self.next, self.time_ns) = (last.next, last.mark.and_then(|it| it.digest))
             }
-            _ => Err(failed(format!("the consumer responded with status {status} {text}"))),
-        };
-    };
-    let position = position(reply).filter(|[_, number, _]| *number == *delivered + 1);
-    let [offset, number, time_ns] =
-        position.ok_or_else(|| failed("the consumer skipped a message"))?;
-    *delivered = number;
-    let time_ms = (time_ns / 1_000_000).try_into().ok();
-    events.push((offset, Event { time_ms, ..message::to_event(message) }));
-    Ok(events.len() < PULL_MESSAGES_MAX)
+            // A position from a seek gets its mark before the first event arrives.
+            None if self.time_ns != known => {
+                entries.push(Entry {
+                    next: self.next,
+                    mark: mark(self.time_ns),
+                    ..Entry::default()
+                });
+            }
+            None => {}
+        }
+        Ok(Fetched { entries, withheld: None })
+    }
 }
 
-/// Reads the stream sequence, consumer sequence and time from a reply subject. Its long form adds a domain and an account.
-fn position(reply: &str) -> Option<[u64; 3]> {
-    let tokens = reply.split('.');
-    let before = if tokens.clone().count() == 9 { 5 } else { 7 };
-    let mut numbers = tokens.skip(before).map_while(|token| token.parse().ok());
-    Some([numbers.next()?, numbers.next()?, numbers.next()?])
+/// In a stream without gaps, only the offsets before its start were deleted. Other skipped ones have other subjects.
+fn count_only_expired(entries: &mut [Entry], mut next: u64, start: u64) {
+    for entry in entries {
+        entry.lost = entry.lost.min(start.saturating_sub(next));
+        next = entry.next;
+    }
 }

@@ -6,12 +6,15 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use async_nats::RequestErrorKind;
 use base64::{Engine as _, prelude::BASE64_STANDARD};
-use serde::{Deserialize, de::DeserializeOwned};
+use serde::{
+    Deserialize,
+    de::{DeserializeOwned, IgnoredAny},
+};
 use serde_json::{Value, json};
 
 use super::{
     connection::{Connection, failed},
-    message,
+    message, subject,
 };
 use crate::{
     broker::Partition,
@@ -19,8 +22,8 @@ use crate::{
     event::Event,
 };
 
-/// The server deletes a consumer that is unused for this time.
-pub(super) const CONSUMER_LIFETIME: Duration = Duration::from_secs(30);
+/// The server deletes a consumer that is unused for this time, unless the stream has a lower limit.
+const CONSUMER_LIFETIME: Duration = Duration::from_secs(30);
 const NO_MESSAGE_FOUND: u32 = 10037;
 const STREAM_NOT_FOUND: u32 = 10059;
 
@@ -42,10 +45,48 @@ pub(super) struct ApiError {
 pub(super) struct Info {
     pub(super) config: Config,
     created: String,
-    state: State,
+    pub(super) state: State,
+    cluster: Option<Cluster>,
+}
+
+#[derive(Deserialize)]
+struct Cluster {
+    leader: Option<String>,
+}
+
+/// A message of the stream.
+pub(super) struct Record {
+    pub(super) sequence: u64,
+    /// When the server stored it, in Unix nanoseconds. That is the digest of its mark.
+    pub(super) time_ns: u64,
+    pub(super) event: Event,
+}
+
+pub(super) fn nanoseconds(time: &str) -> Option<u64> {
+    humantime::parse_rfc3339(time).ok()?.duration_since(UNIX_EPOCH).ok()?.as_nanos().try_into().ok()
 }
 
 impl Info {
+    pub(super) fn extent(&self) -> Partition {
+        let end = self.state.last_seq + 1;
+        let start = if self.state.messages == 0 { end } else { self.state.first_seq };
+        Partition { index: 0, log_id: self.created.clone(), start, end }
+    }
+
+    /// Returns the number of deleted messages between the first and the last one.
+    pub(super) fn gaps(&self) -> u64 {
+        let Partition { start, end, .. } = self.extent();
+        let is_partial =
+            |it: &Mirror| it.filter_subject.is_some() || it.subject_transforms.is_some();
+        // A mirror with a filter keeps the sequence numbers of its origin, so its gaps are no loss.
+        if self.config.mirror.as_ref().is_some_and(is_partial)
+            && self.config.max_msgs_per_subject <= 0
+        {
+            return 0;
+        }
+        (end - start).saturating_sub(self.state.messages)
+    }
+
     /// Older servers can change a stream's creation time when they restart. A message from between the two times proves that
     /// the stream was not recreated.
     pub(super) fn continues(&self, old_created: &str) -> bool {
@@ -55,22 +96,61 @@ impl Info {
     }
 }
 
-#[derive(Deserialize)]
+#[derive(Default, Deserialize)]
+#[serde(default)]
 pub(super) struct Config {
-    pub(super) retention: String,
+    retention: String,
+    pub(super) subjects: Vec<String>,
+    max_msgs_per_subject: i64,
+    mirror: Option<Mirror>,
+    sources: Option<IgnoredAny>,
+    subject_transform: Option<IgnoredAny>,
+    consumer_limits: ConsumerConfig,
+}
+
+impl Config {
+    /// Returns false if no future message can match the filter.
+    pub(super) fn may_store(&self, filter: &str) -> bool {
+        self.mirror.is_some()
+            || self.sources.is_some()
+            || self.subject_transform.is_some()
+            || self.subjects.iter().any(|it| subject::overlap(it, filter))
+    }
 }
 
 #[derive(Deserialize)]
-struct State {
+struct Mirror {
+    filter_subject: Option<IgnoredAny>,
+    subject_transforms: Option<IgnoredAny>,
+}
+
+#[derive(Default, Deserialize)]
+pub(super) struct State {
     messages: u64,
     first_seq: u64,
     first_ts: String,
     last_seq: u64,
+    pub(super) last_ts: String,
+}
+
+/// The limits of a consumer, which it may inherit from the server or the stream. Times are in nanoseconds.
+#[derive(Default, Deserialize)]
+pub(super) struct ConsumerConfig {
+    pub(super) max_batch: Option<u64>,
+    pub(super) max_bytes: Option<u64>,
+    pub(super) max_expires: Option<u64>,
+    pub(super) inactive_threshold: Option<u64>,
+}
+
+/// Returns a value, or the limit if there is a lower one. The server writes 0 for no limit.
+pub(super) fn within(value: u64, limit: Option<u64>) -> u64 {
+    limit.filter(|limit| *limit > 0).map_or(value, |limit| limit.min(value))
 }
 
 #[derive(Deserialize)]
 pub(super) struct ConsumerInfo {
     pub(super) name: String,
+    pub(super) config: ConsumerConfig,
     pub(super) delivered: Delivered,
     pub(super) num_pending: u64,
 }
@@ -111,18 +191,24 @@ impl Stream {
         self.success(self.request(self.subject("STREAM.INFO"), "{}".into()).await?)
     }
 
-    pub(super) async fn extent(&self) -> Result<Partition> {
-        let Info { config, created, state } = self.info().await?;
-        if config.retention != "limits" {
+    /// Describes a stream that a source can read.
+    pub(super) async fn readable(&self) -> Result<Info> {
+        let info = self.info().await?;
+        if info.config.retention != "limits" {
             return Err(Error::Broker(format!(
                 "the NATS stream {:?} has {} retention, which deletes messages once they are read; use a stream \
                  with limits retention",
-                self.name, config.retention
+                self.name, info.config.retention
             )));
         }
-        let end = state.last_seq + 1;
-        let start = if state.messages == 0 { end } else { state.first_seq };
-        Ok(Partition { index: 0, log_id: created, start, end })
+        // Without a leader, any replica answers. One that is behind would look like a truncated stream.
+        if info.cluster.as_ref().is_some_and(|it| it.leader.as_ref().is_none_or(String::is_empty)) {
+            return Err(Error::Broker(format!(
+                "the NATS stream {:?} has no leader; check its servers",
+                self.name
+            )));
+        }
+        Ok(info)
     }
 
     /// Returns the first message at or after a sequence number that matches the filter.
@@ -130,7 +216,7 @@ impl Stream {
         &self,
         sequence: u64,
         filter: Option<&str>,
-    ) -> Result<Option<(u64, Event)>> {
+    ) -> Result<Option<Record>> {
         let body = json!({"seq": sequence, "next_by_subj": filter.unwrap_or(">")});
         let Found { message } = match self
             .request(self.subject("STREAM.MSG.GET"), body.to_string())
@@ -139,16 +225,16 @@ impl Stream {
             Response::Failure { error } if error.err_code == NO_MESSAGE_FOUND => return Ok(None),
             response => self.success(response)?,
         };
-        let time = humantime::parse_rfc3339(&message.time).ok();
+        let time_ns =
+            nanoseconds(&message.time).ok_or_else(|| failed("a message has no valid time"))?;
         let event = Event {
             subject: message.subject,
             headers: message::parse_headers(&BASE64_STANDARD.decode(message.hdrs).map_err(failed)?),
             payload: Some(BASE64_STANDARD.decode(message.data).map_err(failed)?.into()),
-            time_ms: time
-                .and_then(|time| time.duration_since(UNIX_EPOCH).ok()?.as_millis().try_into().ok()),
+            time_ms: (time_ns / 1_000_000).try_into().ok(),
             ..Event::default()
         };
-        Ok(Some((message.seq, event)))
+        Ok(Some(Record { sequence: message.seq, time_ns, event }))
     }
 
     /// Creates a temporary consumer without acknowledgements. `config` specifies its start and its filter.
@@ -159,7 +245,8 @@ impl Stream {
         config["ack_policy"] = json!("none");
         config["mem_storage"] = json!(true);
         config["num_replicas"] = json!(1);
-        config["inactive_threshold"] = json!(CONSUMER_LIFETIME.as_nanos());
+        let limit = self.info().await?.config.consumer_limits.inactive_threshold;
+        config["inactive_threshold"] = json!(within(CONSUMER_LIFETIME.as_nanos() as u64, limit));
         let body = json!({"stream_name": self.name, "config": config}).to_string();
         self.success(self.request(self.consumer_subject("CREATE", &name), body).await?)
     }
@@ -219,9 +306,11 @@ mod tests {
                 first_seq: 1,
                 last_seq: 1,
                 first_ts: format!("2026-0{month}-01T00:00:00.5Z"),
+                ..State::default()
             };
             let info = Info {
-                config: Config { retention: "limits".into() },
+                config: Config::default(),
+                cluster: None,
                 created: "2026-03-01T00:00:00Z".into(),
                 state,
             };

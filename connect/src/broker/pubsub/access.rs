@@ -22,6 +22,8 @@ use crate::{
 const SERVICE: &str = "https://pubsub.googleapis.com/";
 const SCOPE: &str = "https://www.googleapis.com/auth/pubsub";
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+/// A failed acknowledgement has a cause for each of its ids in a header.
+const HEADER_BYTES_MAX: u32 = 4 << 20;
 const KEY_FIELDS: [&str; 4] = ["client_email", "private_key", "private_key_id", "project_id"];
 
 /// A validated endpoint with its identity.
@@ -109,7 +111,10 @@ fn service_account_key(text: &str) -> Result<Value> {
 
 fn endpoint_of(url: &Url) -> Result<Endpoint> {
     let endpoint = Endpoint::from_shared(url.origin().ascii_serialization());
-    Ok(endpoint.map_err(|error| invalid(&with_causes(&error)))?.connect_timeout(CONNECT_TIMEOUT))
+    Ok(endpoint
+        .map_err(|error| invalid(&with_causes(&error)))?
+        .connect_timeout(CONNECT_TIMEOUT)
+        .http2_max_header_list_size(HEADER_BYTES_MAX))
 }
 
 fn tls_config(tls: &Tls, policy: &Policy) -> Result<ClientTlsConfig> {

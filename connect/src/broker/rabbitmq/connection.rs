@@ -72,6 +72,21 @@ impl Connection {
         }
     }
 
+    /// Tries a passive declaration on a channel of its own, which a refusal closes. RabbitMQ 4.2.6 and 4.3.0 allow it
+    /// only with the permission `configure`, which a connector does not otherwise need.
+    pub(super) async fn may_declare<T, F: Future<Output = lapin::Result<T>>>(
+        &self,
+        declare: impl FnOnce(lapin::Channel) -> F,
+    ) -> Result<bool> {
+        self.run(async {
+            match declare(self.client.create_channel().await?).await {
+                Err(error) if reply_code(&error) == Some(ACCESS_REFUSED) => Ok(false),
+                result => result.map(|_| true),
+            }
+        })
+        .await
+    }
+
     /// Waits until the broker blocks this connection, and returns the reason.
     pub(super) async fn blocked(&self) -> String {
         when_set(&self.blocked).await

@@ -2,6 +2,9 @@
 //!
 //! A second consumer would overtake the messages that a frozen process holds. Quorum queues ignore the `exclusive` flag of
 //! a consumer, so an empty exclusive queue serves as a lock. The broker deletes it when its connection ends.
+//!
+//! If the node with that connection crashes, the lock can stay until the node returns. A lock is therefore passed once
+//! the queue has had no consumer for a while, and every process checks that it is the only consumer.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -20,7 +23,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::{
     SourceSettings,
-    connection::{Connection, REPLY_SUCCESS, RESOURCE_LOCKED, reply_code},
+    connection::{Connection, NOT_FOUND, REPLY_SUCCESS, RESOURCE_LOCKED, reply_code},
     endpoint::Endpoint,
     properties,
 };
@@ -38,6 +41,8 @@ const CANCELLED: &str = "was deleted or is unavailable";
 const HANDOVER_MAX: Duration = Duration::from_secs(45);
 /// The time for the broker to remove the consumer of a connection that has ended.
 const CLEANUP_MAX: Duration = Duration::from_secs(5);
+/// How long a locked queue must be without a consumer before its lock is passed.
+const ABANDONED_AFTER: Duration = Duration::from_secs(5);
 const CLEANUP_POLL: Duration = Duration::from_millis(100);
 
 /// The sources whose queue has a message on which the client disconnects. They fetch one message at a time, so that the
@@ -52,8 +57,13 @@ pub(super) struct Consumer {
     prefetch: u16,
     /// The number of messages that are still to be fetched one at a time.
     fetch_singly: Option<usize>,
+    is_exclusive: bool,
+    /// False if the broker does not let this user read the queue's counts.
+    can_count: bool,
     /// When the wait for the lock began, or `None` if this process may consume.
     waiting_since: Option<Instant>,
+    /// Since when the locked queue has had no consumer.
+    unused_since: Option<Instant>,
     deliveries: Option<lapin::Consumer>,
     /// The delivery tag of the last returned message, until it is acknowledged.
     unacknowledged: Option<u64>,
@@ -65,7 +75,9 @@ impl Consumer {
         let channel = connection.run(connection.client.create_channel()).await?;
         let prefetch = settings.prefetch.map_or(DEFAULT_PREFETCH, Into::into);
         let fetch_singly = UNREADABLE.lock().contains(&name).then_some(prefetch.into());
-        let waiting_since = settings.exclusive.unwrap_or(true).then(Instant::now);
+        let is_exclusive = settings.exclusive.unwrap_or(true);
+        let can_count =
+            connection.may_declare(|channel| declare(channel, settings.queue.clone())).await?;
         let mut consumer = Self {
             name,
             connection,
@@ -73,30 +85,50 @@ impl Consumer {
             queue: settings.queue,
             prefetch,
             fetch_singly,
-            waiting_since,
+            is_exclusive,
+            can_count,
+            waiting_since: is_exclusive.then(Instant::now),
+            unused_since: None,
             deliveries: None,
             unacknowledged: None,
         };
-        consumer.counts().await?;
         consumer.may_consume().await?;
         Ok(consumer)
     }
 
-    async fn counts(&self) -> Result<lapin::Queue> {
-        let passive = QueueDeclareOptions { passive: true, ..Default::default() };
-        self.connection
-            .run(self.channel.queue_declare(self.queue.clone(), passive, FieldTable::default()))
-            .await
+    async fn counts(&self) -> Result<Option<lapin::Queue>> {
+        if !self.can_count {
+            // A request without an effect still checks the connection.
+            return self
+                .connection
+                .run(self.channel.basic_qos(self.window(), Default::default()))
+                .await
+                .map(|()| None);
+        }
+        self.connection.run(declare(self.channel.clone(), self.queue.clone())).await.map(Some)
+    }
+
+    async fn consumers(&self) -> Result<Option<u32>> {
+        Ok(self.counts().await?.map(|it| it.consumer_count()))
     }
 
     async fn may_consume(&mut self) -> Result<bool> {
-        let Some(since) = self.waiting_since else { return Ok(true) };
-        if !self.connection.run(self.try_lock()).await? {
-            return if since.elapsed() < HANDOVER_MAX { Ok(false) } else { Err(self.in_use()) };
+        if let Some(since) = self.waiting_since
+            && !self.connection.run(self.try_lock()).await?
+            && !self.is_lock_abandoned().await?
+        {
+            return match (since.elapsed() < HANDOVER_MAX, self.can_count) {
+                (true, _) => Ok(false),
+                (false, true) => Err(self.in_use()),
+                (false, false) => Err(self.problem(
+                    "is locked by another consumer, or by a node that is down; with the permission `configure` on the \
+                     queue, the source can tell which",
+                )),
+            };
         }
         // The broker may release the lock before it has put back the messages of the previous consumer.
         let locked = Instant::now();
-        while self.counts().await?.consumer_count() > 0 {
+        while self.is_exclusive && self.consumers().await? > Some(0) {
             if locked.elapsed() > CLEANUP_MAX {
                 return Err(self.in_use());
             }
@@ -104,6 +136,12 @@ impl Consumer {
         }
         self.waiting_since = None;
         Ok(true)
+    }
+
+    async fn is_lock_abandoned(&mut self) -> Result<bool> {
+        let is_unused = self.consumers().await? == Some(0);
+        self.unused_since = is_unused.then(|| self.unused_since.unwrap_or_else(Instant::now));
+        Ok(self.unused_since.is_some_and(|since| since.elapsed() > ABANDONED_AFTER))
     }
 
     async fn try_lock(&self) -> lapin::Result<bool> {
@@ -117,7 +155,10 @@ impl Consumer {
             .queue_declare(format!("callboard.lock.{hash}").into(), exclusive, classic)
             .await
         {
-            Err(error) if reply_code(&error) == Some(RESOURCE_LOCKED) => Ok(false),
+            // The second code means that the lock is on a node that is down.
+            Err(error) if matches!(reply_code(&error), Some(RESOURCE_LOCKED | NOT_FOUND)) => {
+                Ok(false)
+            }
             result => result.map(|_| true),
         }
     }
@@ -162,7 +203,7 @@ impl Consumer {
     async fn await_deliveries(&self, deliveries: &mut lapin::Consumer) -> Result<Vec<Delivery>> {
         let (mut held, start) = (Vec::new(), Instant::now());
         while held.len() < self.window().into() && start.elapsed() < SUSPEND_WAIT_MAX {
-            let was_empty = self.counts().await?.message_count() == 0;
+            let was_empty = self.counts().await?.is_none_or(|it| it.message_count() == 0);
             let batch = self.connection.run(next_batch(deliveries)).await?;
             match batch.ok_or_else(|| self.problem(CANCELLED))? {
                 batch if batch.is_empty() && was_empty => break,
@@ -185,6 +226,12 @@ impl Drop for Consumer {
             UNREADABLE.lock().insert(self.name.clone());
         }
     }
+}
+
+/// Returns the counts of a queue, and fails if it is missing.
+async fn declare(channel: Channel, queue: ShortString) -> lapin::Result<lapin::Queue> {
+    let passive = QueueDeclareOptions { passive: true, ..Default::default() };
+    channel.queue_declare(queue, passive, FieldTable::default()).await
 }
 
 fn argument(name: &str, value: AMQPValue) -> FieldTable {
@@ -216,6 +263,10 @@ impl Queue for Consumer {
         }
         if self.deliveries.is_none() && self.may_consume().await? {
             self.deliveries = Some(self.consume().await?);
+            // Another process may have passed the lock at the same time.
+            if self.is_exclusive && self.consumers().await? > Some(1) {
+                return Err(self.in_use());
+            }
         }
         let Some(deliveries) = &mut self.deliveries else {
             sleep(RECEIVE_WAIT).await;
@@ -242,7 +293,11 @@ impl Queue for Consumer {
     }
 
     async fn backlog(&mut self) -> Result<Option<u64>> {
-        Ok(Some(self.counts().await?.message_count().into()))
+        Ok(self.counts().await?.map(|it| it.message_count().into()))
+    }
+
+    fn obstacle(&self) -> Option<String> {
+        self.waiting_since.map(|_| self.problem("is locked by another consumer").to_string())
     }
 
     async fn close(&mut self) -> Result<()> {

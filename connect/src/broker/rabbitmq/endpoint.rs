@@ -56,7 +56,10 @@ pub(super) struct Endpoint {
 }
 
 impl Endpoint {
-    pub(super) fn new(settings: Settings, Context { name, policy }: Context<'_>) -> Result<Self> {
+    pub(super) fn new(
+        settings: Settings,
+        Context { name, policy, .. }: Context<'_>,
+    ) -> Result<Self> {
         let Settings { servers, vhost, username, password, tls } = settings;
         let asks_for_tls = servers.0.iter().any(|it| it.to_lowercase().starts_with("amqps://"));
         let tls = tls.or_else(|| asks_for_tls.then(Tls::default));

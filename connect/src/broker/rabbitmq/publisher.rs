@@ -33,6 +33,8 @@ pub(super) struct Publisher {
     routing_key: Template,
     /// The channel for health checks.
     control: Channel,
+    /// False if the exchange cannot be declared, as the default exchange never can.
+    can_declare: bool,
     idle: Mutex<Vec<Channel>>,
     permits: Semaphore,
 }
@@ -42,7 +44,12 @@ impl Publisher {
         let connection = endpoint.connect().await?;
         // Half of the broker's limit stays free for channels that are closing.
         let channels = (connection.client.configuration().channel_max() / 2).clamp(1, CHANNELS_MAX);
+        let can_declare = !settings.exchange.is_empty()
+            && connection
+                .may_declare(|channel| declare(channel, settings.exchange.clone()))
+                .await?;
         let publisher = Self {
+            can_declare,
             control: connection.run(connection.client.create_channel()).await?,
             connection,
             exchange: settings.exchange,
@@ -80,6 +87,12 @@ impl Publisher {
         self.idle.lock().push(channel);
         Ok(confirmation)
     }
+}
+
+/// Fails if the exchange is missing.
+async fn declare(channel: Channel, exchange: ShortString) -> lapin::Result<()> {
+    let passive = ExchangeDeclareOptions { passive: true, ..Default::default() };
+    channel.exchange_declare(exchange, ExchangeKind::Direct, passive, FieldTable::default()).await
 }
 
 #[async_trait]
@@ -122,19 +135,11 @@ impl Sink for Publisher {
 
     async fn check(&self) -> Result<()> {
         let request = async {
-            // The default exchange cannot be declared, so a request without an effect replaces the declaration.
-            if self.exchange.is_empty() {
+            // A request without an effect replaces the declaration.
+            if !self.can_declare {
                 return self.control.basic_qos(0, Default::default()).await;
             }
-            let passive = ExchangeDeclareOptions { passive: true, ..Default::default() };
-            self.control
-                .exchange_declare(
-                    self.exchange.clone(),
-                    ExchangeKind::Direct,
-                    passive,
-                    FieldTable::default(),
-                )
-                .await
+            declare(self.control.clone(), self.exchange.clone()).await
         };
         let unless_blocked = async {
             tokio::select! {

@@ -26,7 +26,7 @@ pub(super) fn identifier(text: &[u8]) -> String {
     format!("sha256:{}", BASE64_URL_SAFE_NO_PAD.encode(digest(&SHA256, text)))
 }
 
-pub(super) fn to_event(message: Message, queue: &str) -> Event {
+pub(super) fn to_event(message: Message, queue: &str, is_fifo: bool) -> Event {
     let mut system = message.attributes.unwrap_or_default();
     let headers = message.message_attributes.into_iter().flatten().map(|(name, value)| {
         let binary = value.binary_value.map(|blob| blob.into_inner());
@@ -41,7 +41,8 @@ pub(super) fn to_event(message: Message, queue: &str) -> Event {
     };
     event.headers.sort_by(|a, b| a.name.cmp(&b.name));
     event.key = system.remove(&MessageGroupId).map(|group| {
-        let original = event.header(event::KEY).filter(|key| identifier(key) == group);
+        // In a standard queue, the group names a tenant, and does not order its messages.
+        let original = event.header(event::KEY).filter(|key| !is_fifo || identifier(key) == group);
         original.cloned().unwrap_or_else(|| group.into())
     });
     let mut body = message.body.unwrap_or_default().into_bytes();

@@ -1,10 +1,15 @@
 //! Sends events to an SQS queue.
 
+use std::sync::Arc;
+
 use async_trait::async_trait;
-use aws_sdk_sqs::error::ProvideErrorMetadata as _;
 use serde_json::Value;
 
-use super::{Connection, Settings, invalid, message};
+use super::{
+    Connection, Settings,
+    batcher::{self, Batcher, Prepared},
+    invalid, message,
+};
 use crate::{
     broker::{
         Connect, Context, SendError, Sink,
@@ -20,19 +25,22 @@ pub(in crate::broker) fn sink(settings: &Value, cx: Context<'_>) -> Result<Conne
     if settings.wait_time.or(settings.visibility_timeout).is_some() {
         return Err(invalid("`wait_time` and `visibility_timeout` are settings of a source"));
     }
-    let sender = Sender {
-        queue: Connection::new(&settings, cx.policy)?,
-        base64: settings.base64.unwrap_or_default(),
-        checks: Throttle::new(SINK_CHECK_INTERVAL),
-    };
+    let queue = Arc::new(Connection::new(&settings, cx.policy)?);
     Ok(Box::pin(async move {
-        sender.queue.backlog().await?;
-        Ok(Box::new(sender) as _)
+        queue.backlog().await?;
+        Ok(Box::new(Sender {
+            batcher: queue.is_fifo().then(|| Batcher::start(Arc::clone(&queue))),
+            queue,
+            base64: settings.base64.unwrap_or_default(),
+            checks: Throttle::new(SINK_CHECK_INTERVAL),
+        }) as _)
     }))
 }
 
 struct Sender {
-    queue: Connection,
+    queue: Arc<Connection>,
+    /// Only a FIFO queue limits the rate of requests.
+    batcher: Option<Batcher>,
     base64: bool,
     checks: Throttle,
 }
@@ -40,27 +48,19 @@ struct Sender {
 #[async_trait]
 impl Sink for Sender {
     async fn send(&self, event: &Outgoing) -> Result<(), SendError> {
-        let Connection { client, url, name } = &self.queue;
-        let if_fifo =
-            |id: &str| name.ends_with(".fifo").then(|| message::identifier(id.as_bytes()));
+        let if_fifo = |id: &str| self.queue.is_fifo().then(|| message::identifier(id.as_bytes()));
         let group = if_fifo(&event.key);
-        let attributes = message::attributes(event, group.as_deref(), self.base64);
-        let request = (client.send_message().queue_url(url))
-            .message_body(message::body(&event.payload, self.base64).map_err(SendError::Rejected)?)
-            .set_message_attributes(Some(attributes.map_err(SendError::Rejected)?))
-            .set_message_group_id(group)
-            .set_message_deduplication_id(if_fifo(&event.id));
-        let Err(error) = Box::pin(request.send()).await else { return Ok(()) };
-        let text = self.queue.failure("SendMessage", &error).to_string();
-        let status = error.raw_response().map(|response| response.status().as_u16());
-        Err(match (error.code().unwrap_or_default(), status) {
-            ("InvalidMessageContents" | "InvalidParameterValue", _) | (_, Some(413)) => {
-                SendError::Rejected(text)
-            }
-            (code, _) if code.contains("Throttl") => SendError::Retry(text, None),
-            (_, Some(429 | 500..)) => SendError::Retry(text, None),
-            _ => SendError::Disconnected(text),
-        })
+        let message = Prepared {
+            body: message::body(&event.payload, self.base64).map_err(SendError::Rejected)?,
+            attributes: message::attributes(event, group.as_deref(), self.base64)
+                .map_err(SendError::Rejected)?,
+            deduplication_id: if_fifo(&event.id),
+            group,
+        };
+        match &self.batcher {
+            Some(batcher) => batcher.send(message).await,
+            None => batcher::send_alone(&self.queue, message).await,
+        }
     }
 
     async fn check(&self) -> Result<()> {

@@ -55,9 +55,7 @@ impl Service for Receiver {
     async fn poll(&self) -> Result<Vec<(String, Event)>> {
         let request = (self.queue.client.receive_message().queue_url(&self.queue.url))
             // With this id, the retry of a lost response returns the same messages instead of leaving their groups blocked.
-            .set_receive_request_attempt_id(
-                self.queue.name.ends_with(".fifo").then(callboard::raw::request_id),
-            )
+            .set_receive_request_attempt_id(self.queue.is_fifo().then(callboard::raw::request_id))
             .max_number_of_messages(BATCH_MAX)
             .wait_time_seconds(self.wait.as_secs() as i32)
             .visibility_timeout(self.visibility.as_secs() as i32)
@@ -67,7 +65,7 @@ impl Service for Receiver {
         let response = response.map_err(|error| self.queue.failure("ReceiveMessage", &error))?;
         let received = response.messages.into_iter().flatten().map(|mut message| {
             let receipt = message.receipt_handle.take().unwrap_or_default();
-            (receipt, message::to_event(message, &self.queue.name))
+            (receipt, message::to_event(message, &self.queue.name, self.queue.is_fifo()))
         });
         Ok(received.collect())
     }
@@ -108,7 +106,8 @@ impl Service for Receiver {
             tokio::time::sleep(RETRY_DELAY * attempt).await;
         }
         let name = &self.queue.name;
-        Err(Error::Broker(format!("DeleteMessage failed on the SQS queue {name:?}: {cause}")))
+        let text = format!("DeleteMessage failed on the SQS queue {name:?}: {cause}");
+        Err(if cause.contains("Throttl") { Error::Throttled(text) } else { Error::Broker(text) })
     }
 
     async fn backlog(&self) -> Result<Option<u64>> {

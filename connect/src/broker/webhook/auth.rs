@@ -134,12 +134,28 @@ impl Authenticator {
         }
     }
 
-    /// Returns the name of the signature header, if the definition specifies it.
+    /// Returns the name of the header with the signature or token.
     pub(super) fn header(&self) -> Option<&str> {
-        if let Self::Hmac { header, .. } = self { Some(header.as_str()) } else { None }
+        match self {
+            Self::Hmac { header, .. } => Some(header.as_str()),
+            Self::Stripe(..) => Some("stripe-signature"),
+            Self::Standard(..) => Some(signature::SIGNATURE),
+            Self::Bearer(_) => Some("authorization"),
+            Self::Unauthenticated => None,
+        }
     }
 
-    /// Authenticates a request. Returns the event's id if the signature covers one.
+    pub(super) fn covers_body(&self) -> bool {
+        !matches!(self, Self::Bearer(_) | Self::Unauthenticated)
+    }
+
+    /// Returns the event's id if the method has it in the body, which must be verified and decompressed.
+    pub(super) fn id_in_body(&self, body: &[u8]) -> Option<String> {
+        let Self::Stripe(..) = self else { return None };
+        serde_json::from_slice(body).ok().map(|StripeEvent { id }| id)
+    }
+
+    /// Authenticates a request. Returns the event's id if the signature covers a header with one.
     pub(super) fn verify(
         &self,
         headers: &HeaderMap,
@@ -168,8 +184,7 @@ impl Authenticator {
                 let time = fields.clone().find_map(|it| it.strip_prefix("t=")).unwrap_or_default();
                 let sent = fields.filter_map(|it| it.strip_prefix("v1="));
                 check_signature(keys, &[time], body, sent, Encoding::Hex)?;
-                check_time(time, *tolerance)?;
-                Ok(serde_json::from_slice(body).ok().map(|StripeEvent { id }| id))
+                check_time(time, *tolerance).map(|()| None)
             }
             Self::Hmac { keys, header, prefix, encoding } => {
                 let sent = required(header.as_str())?.strip_prefix(prefix.as_str());

@@ -1,0 +1,32 @@
+//! Compares subjects that may have wildcards.
+
+/// Returns true if some subject matches both patterns.
+pub(super) fn overlap(a: &str, b: &str) -> bool {
+    let mut others = b.split('.');
+    for token in a.split('.') {
+        match (token, others.next()) {
+            (">", Some(_)) | (_, Some(">")) => return true,
+            (token, Some(other)) if token == other || token == "*" || other == "*" => {}
+            _ => return false,
+        }
+    }
+    others.next().is_none()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn wildcards_match_as_on_the_server() {
+        for (a, b, expected) in [
+            ("a.*.c", "a.b.c", true),
+            ("a.>", "*.b.c", true),
+            ("a.>", "a", false),
+            ("a.*", "a.b.c", false),
+            ("a.b", "a.bc", false),
+        ] {
+            assert_eq!([overlap(a, b), overlap(b, a)], [expected; 2], "{a} {b}");
+        }
+    }
+}
