@@ -3,6 +3,7 @@
 import itertools
 import json
 import os
+import shutil
 import time
 
 from processes import eventually
@@ -191,3 +192,59 @@ class LogContract(Contract):
         app.wait_for_items("Ledger", "k0", 6)
         app.restore(app.folder / "backup")
         assert app.wait_for_items("Ledger", "k0", 6) == list(range(6))
+
+    def test_a_truncated_log_stops_the_source_until_a_seek(self, app, broker, topic):
+        """One source sees the short log. The other is absent until the log has grown again."""
+        sources = {it: broker.source(topic) | LEDGER | {"key": {"constant": it}} for it in "ab"}
+        broker.publish(topic, numbered(range(2)))
+        data, snapshot = broker.data(topic), app.folder / "snapshot"
+        broker.service.freeze()
+        shutil.copytree(data, snapshot)
+        broker.service.thaw()
+        broker.publish(topic, numbered(range(2, 5)))
+        app.apply(sources=sources)
+        for name in sources:
+            app.wait_for_items("Ledger", name, 5)
+        app.run("connectors", "delete", "b")
+
+        def assert_stopped(name):
+            eventually(lambda: "connectors seek" in (app.status(name).get("cause") or ""))
+            assert app.items("Ledger", name) == list(range(5))
+
+        broker.service.kill()
+        shutil.rmtree(data)
+        shutil.copytree(snapshot, data)
+        broker.service.start()
+        assert_stopped("a")
+        app.run("connectors", "delete", "a")
+        broker.publish(topic, numbered(range(10, 16)))
+        restart(app.connectors[0])
+        assert app.try_apply(sources=sources).stderr.count("truncated") == 2
+        for name in sources:
+            assert_stopped(name)
+            app.run("connectors", "seek", name, "earliest")
+            assert app.wait_for_items("Ledger", name, 13)[5:] == [0, 1, *range(10, 16)]
+
+    def test_a_future_start_time_is_honoured_and_can_be_moved(self, app, broker, topic):
+        source = broker.source(topic) | LEDGER
+        app.apply(sources={"in": source | {"start": "2200-01-01"}})
+        broker.publish(topic, numbered([0]))
+        eventually(lambda: app.status("in")["counts"]["filtered"] == 1)
+        start = int(time.time()) + 3
+        text = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(start))
+        app.apply(sources={"in": source | {"start": text}})
+        eventually(lambda: time.time() > start)
+        broker.publish(topic, numbered([1]))
+        assert app.wait_for_items("Ledger", "k0") == [1]
+
+    def test_a_renamed_source_continues_and_others_are_pruned(self, app, broker, topic):
+        source = broker.source(topic) | LEDGER
+        app.apply(sources={"old": source}, sinks={"out": broker.sink(topic)})
+        broker.publish(topic, numbered([0]))
+        app.wait_for_items("Ledger", "k0")
+        assert "renamed_from: old" in app.try_apply(None, "--prune", sources={"in": source}).stderr
+        result = app.try_apply(None, "--prune", sources={"in": source | {"renamed_from": "old"}})
+        assert (result.returncode, "renamed" in result.stdout) == (0, True)
+        assert app.run("connectors", "list", "-o", "name").split() == ["in"]
+        broker.publish(topic, numbered([1]))
+        assert app.wait_for_items("Ledger", "k0", 2) == [0, 1]

@@ -118,11 +118,11 @@ class Deployment:
     def key(self, *arguments):
         return self.run("keys", "create", *arguments, "-o", "name", "-q").strip()
 
-    def try_apply(self, token=None, **sections):
+    def try_apply(self, token=None, *options, **sections):
         """Applies `sources`, `sinks` and `bridges`. The command waits for the first connection."""
         file = self.folder / "connectors.yaml"
         file.write_text(json.dumps(sections))
-        return self.attempt("connectors", "apply", file, token=token)
+        return self.attempt("connectors", "apply", file, *options, token=token)
 
     def apply(self, **sections):
         result = self.try_apply(**sections)

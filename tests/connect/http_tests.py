@@ -2,10 +2,12 @@
 
 import base64
 import contextlib
+import gzip
 import hmac
 import json
 import ssl
 import time
+import urllib.parse
 import urllib.request
 from concurrent.futures import ThreadPoolExecutor
 from datetime import UTC, datetime, timedelta
@@ -201,10 +203,43 @@ def test_responses_tell_the_sender_what_to_do(app, broker):
         assert response.headers["WebHook-Allowed-Origin"] == "shop"
     assert request(url)[0] == 405
     assert post(app, b"1", {}, "missing") == 404
-    assert post(app, b"1", {"content-encoding": "gzip"}) == 415
+    assert post(app, b"1", {"content-encoding": "br"}) == 415
+    assert post(app, b"1", {"content-encoding": "gzip"}) == 400
+    assert post(app, gzip.compress(b" " * (5 << 20)), {"content-encoding": "gzip"}) == 413
+    assert request(url, b"1", {"event-key": "a"}) == (202, b"")
     assert post(app, b"1", {"note": "x" * 20_000}) == 431
     app.run("connectors", "pause", "in")
     assert post(app, b"1", {}) == 503
+
+
+def test_forms_and_gzip_arrive_as_json_with_the_listed_headers(app, broker):
+    app.add_connector(broker)
+    source = {"webhook": {"hmac": {"key": PASSWORD, "header": "Proof"}}} | INBOX
+    assert "`headers`" in app.try_apply(sources={"in": source | {"id": {"header": "Token"}}}).stderr
+    app.apply(sources={"in": source | {"headers": ["X-Shop-*", "Token"]}})
+    form, packed = {"content-type": "application/x-www-form-urlencoded"}, gzip.compress(b"[1]")
+    wrapped = urllib.parse.urlencode({"payload": '{"a": "é +"}'}).encode()
+    for body, covered, headers in [
+        (wrapped, wrapped, form),
+        (b"a=0042&b=1&b=x+y", b"a=0042&b=1&b=x+y", form),
+        (packed, packed, {"content-encoding": "gzip"}),
+        (packed, b"[1]", {"content-encoding": "gzip"}),
+    ]:
+        proof = hmac.digest(broker.secrets["password"].encode(), covered, "sha256").hex()
+        headers = headers | {"X-Shop-Id": "1", "Token": "2", "Other": "3"}
+        assert post(app, body, headers | {"Proof": "00"}) == 401
+        assert post(app, body, headers | {"Proof": proof}) == 202
+    assert payloads(app, "in", 4) == [{"a": "é +"}, {"a": "0042", "b": ["1", "x y"]}, [1], [1]]
+    metadata = app.items("Inbox", "in")[0]["metadata"]
+    assert [metadata.get(it) for it in ("x-shop-id", "token", "other")] == ["1", "2", None]
+
+
+def test_a_padded_key_is_encoded_instead_of_rejected(app, broker):
+    app.add_connector(broker)
+    app.apply(sinks={"out": broker.sink("out")})
+    app.emit("out", 1, key="C-17  ")
+    [message] = eventually(lambda: broker.consume("out"))
+    assert (message.key, message.headers["event-key-encoding"]) == ("C-17%20%20", "percent")
 
 
 def test_unsafe_definitions_are_refused(app, broker):
@@ -260,7 +295,7 @@ def test_a_sink_retries_or_rejects_by_status(app, broker):
     broker.create("moved")
     app.add_connector(broker)
     app.apply(sinks={"out": broker.sink("out", timeout="5s")})
-    retried = {"0", "307", "401", "403", "404", "408", "429", "500", "503"}
+    retried = {"0", "307", "401", "403", "404", "408", "409", "429", "500", "503"}
     for status in [*retried, "400", "422"]:
         metadata = {"respond": status, "respond-location": "/moved", "respond-retry-after": "4"}
         app.emit("out", 1, key=status, metadata=metadata)

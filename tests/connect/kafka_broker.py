@@ -191,6 +191,11 @@ class Kafka(Broker):
         self.admin.elect_leaders(ElectionType.PREFERRED, [TopicPartition(name, 0)]).result(TIMEOUT)
         eventually(lambda: self.partitions(name)[0].leader == preferred)
 
+    def data(self, name):
+        """The tests that use it write to one partition."""
+        segments = self.folder.glob(f"kafka-1/{name}-*/*.log")
+        return max(segments, key=lambda it: it.stat().st_size).parent
+
     def delete(self, name):
         results(self.admin.delete_topics([name]))
         eventually(lambda: not self.partitions(name))

@@ -65,6 +65,7 @@ class Records:
         app.apply(sources={"in": broker.source(topic) | LEDGER})
         expect(app, [0, 1, 2])
         app.wait_for("in", lag=0, pending=0)
+        assert "open transaction" in app.wait_for("in", state="waiting")["cause"]
         expect(app, [0, 1, 2])
         b.abort_transaction()
         expect(app, [0, 1, 2, 3])
@@ -131,6 +132,36 @@ class Positions:
         broker.publish(topic, numbered([3]))
         for actor, numbers in {"latest": [3], "time": [1, 2, 3], "after": [3]}.items():
             expect(app, numbers, actor)
+
+    def test_a_source_takes_over_from_a_stopped_consumer_group(self, app, broker, topic):
+        broker.publish(topic, numbered(range(5)))
+        sources = {"in": into(broker, topic, "k0", start={"group": topic})}
+        assert "has no offsets" in app.try_apply(sources=sources).stderr
+        settings = {"group.id": topic, "auto.offset.reset": "earliest", "enable.auto.commit": False}
+        app.connectors[0].kill()
+        with contextlib.closing(Consumer(broker.client | settings)) as consumer:
+            consumer.subscribe([topic])
+            consumer.commit(consumer.poll(TIMEOUT), asynchronous=False)
+            app.connectors[0].start()
+            eventually(lambda: "still has consumers" in str(app.status("in")))
+            consumer.commit(consumer.poll(TIMEOUT), asynchronous=False)
+        expect(app, [2, 3, 4])
+
+    def test_topics_are_added_and_moved_separately(self, app, broker, topic):
+        other = f"{topic}b"
+        broker.create(other, 1)
+        broker.publish(topic, numbered([0]))
+        broker.publish(other, numbered([1]))
+        source = into(broker, topic, "k0")
+        app.apply(sources={"in": source})
+        expect(app, [0])
+        source["kafka"]["topics"] = [other, source["kafka"].pop("topic")]
+        app.apply(sources={"in": source})
+        expect(app, [0, 1])
+        assert f"{other}/0" in app.run("connectors", "describe", "in")
+        assert "--topic" in app.attempt("connectors", "seek", "in", "0").stderr
+        app.run("connectors", "seek", "in", "0", "--topic", other)
+        expect(app, [0, 1, 1])
 
     def test_seek_moves_one_partition_or_all(self, app, broker, name):
         broker.create(name, 2)

@@ -5,9 +5,10 @@ import json
 
 import pytest
 
-pytest.register_assert_rewrite("kafka_security", "kafka_source")
+pytest.register_assert_rewrite("kafka_formats", "kafka_security", "kafka_source")
 
 import contract  # noqa: E402
+import kafka_formats  # noqa: E402
 import kafka_security  # noqa: E402
 import kafka_source  # noqa: E402
 from kafka_broker import Kafka, Server  # noqa: E402
@@ -42,6 +43,10 @@ class TestRecords(kafka_source.Records):
 
 
 class TestPositions(kafka_source.Positions):
+    pass
+
+
+class TestFormats(kafka_formats.Formats):
     pass
 
 

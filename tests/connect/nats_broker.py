@@ -85,6 +85,9 @@ class JetStream(Broker):
     def create(self, name, **config):
         self.run(self.streams.add_stream(name=name, subjects=[f"{name}.>"], **config))
 
+    def data(self, name):
+        return self.file.parent / "jetstream/jetstream/$G/streams" / name
+
     def delete(self, name):
         self.run(self.streams.delete_stream(name))
 

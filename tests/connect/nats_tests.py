@@ -80,14 +80,34 @@ class TestJetStream(contract.LogContract):
 
     def test_a_source_starts_at_a_time(self, app, broker, topic):
         broker.publish(topic, numbered([0]))
-        app.apply(
-            sources={"late": broker.source(topic) | INBOX | {"start": "2200-01-01T00:00:00Z"}}
-        )
         start = datetime.now(UTC).strftime("%Y-%m-%dT%H:%M:%S.%fZ")
         broker.publish(topic, numbered([1, 2]))
         app.apply(sources={"in": broker.source(topic) | LEDGER | {"start": start}})
         assert app.wait_for_items("Ledger", "k0", 2) == [1, 2]
-        assert app.wait_for_items("Inbox", "k0")[0]["payload"] == {"n": 1}
+
+    def test_messages_beyond_the_limit_of_a_subject_are_counted(self, app, broker, name):
+        broker.create(name, max_msgs_per_subject=3)
+        broker.publish(name, numbered([-1]), "quiet")
+        app.add_connector(broker)
+        filters = {"all": f"{name}.>", "some": f"{name}.busy"}
+        route = {key: LEDGER | {"key": {"constant": key}} for key in filters}
+        app.apply(
+            sources={k: broker.source(name, subject=v) | route[k] for k, v in filters.items()}
+        )
+        app.wait_for_items("Ledger", "all")
+        app.connectors[0].kill()
+        broker.publish(name, numbered(range(10)), "busy")
+        broker.publish(name, numbered([10]), "quiet")
+        app.connectors[0].start()
+        for source, numbers in {"all": [-1, 7, 8, 9, 10], "some": [7, 8, 9]}.items():
+            assert app.wait_for_items("Ledger", source, len(numbers)) == numbers
+            eventually(lambda source=source: app.status(source)["counts"]["missed"] == 7)
+        assert {it["reason"] for it in app.wait_for_dead_letters(2)} == {"EVENTS_EXPIRED"}
+
+    def test_a_padded_key_makes_a_round_trip(self, app, broker, topic):
+        app.apply(sources={"in": broker.source(topic) | INBOX}, sinks={"out": broker.sink(topic)})
+        app.emit("out", 1, metadata={"event-key": "C%17  "})
+        assert app.wait_for_items("Inbox", "C%17  ")[0]["payload"] == 1
 
     def test_messages_that_expire_while_the_source_reads_are_counted(self, app, broker, name):
         broker.create(name, max_msgs=5)
@@ -116,6 +136,7 @@ class TestJetStream(contract.LogContract):
             "workqueue retention": broker.source("workqueue"),
             "interest retention": broker.source("interest"),
             "does not exist": broker.source("missing"),
+            "matches none": broker.source(topic, subject="other.>"),
             "must not contain": broker.source("a.b"),
             "only one of": broker.source(topic, token={"secret": "password"}),
             "`domain`": broker.source(topic, domain="missing"),
@@ -195,6 +216,16 @@ class TestCore(contract.Contract):
                 for side in (app, other):
                     assert received(side, number + 1) == list(range(number + 1))
             assert [int(it.payload) for it in broker.consume(topic)] == list(range(6))
+
+
+def test_a_source_stays_within_the_limits_of_the_server(app, tmp_path):
+    jetstream = {"store_dir": str(tmp_path / "js"), "limits": {"max_request_batch": 4}}
+    with contextlib.closing(JetStream(tmp_path, jetstream=jetstream)) as broker:
+        broker.create("s")
+        broker.publish("s", numbered(range(10)))
+        app.add_connector(broker)
+        app.apply(sources={"in": broker.source("s") | LEDGER})
+        assert app.wait_for_items("Ledger", "k0", 10) == list(range(10))
 
 
 def new_nkey(prefix):

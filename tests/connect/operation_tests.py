@@ -89,6 +89,13 @@ def test_a_bad_definition_is_explained_and_nothing_is_stored(app, broker, topic)
         ({"acton": "add"}, "unknown field `acton`"),
         ({"channel": "news"}, "either `type` and `action`, or `channel`"),
         ({"key": "customer.id"}, "{field: PATH}"),
+        ({"format": "text", "key": {"field": "id"}}, "has no fields"),
+        ({"filter": [{"header": "a", "equals": it} for it in "xy"]}, "no event can meet"),
+        ({"filter": [{"header": "a", "equals": None}]}, "in quotes"),
+        ({"key": "subject", "key_format": "integer"}, "is text"),
+        ({"format": "avro"}, "schema_registry"),
+        ({"schema_registry": {"url": f"http://{app.addresses[0]}"}}, "--allow-host"),
+        ({"start": {"group": "billing"}}, "only Kafka"),
         ({"start": "yesterday"}, "earliest, latest"),
         ({"deduplication": {"window": "1h"}}, "offsets"),
     ):

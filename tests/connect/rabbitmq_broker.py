@@ -19,7 +19,8 @@ VHOST = "shop/eu"
 class RabbitMq(Broker):
     kind = "rabbitmq"
 
-    def __init__(self, folder):
+    def __init__(self, folder, first=None):
+        """With `first`, the server joins that server's cluster when it starts."""
         install = [ROOT / "tests/scripts/tools.sh", "rabbitmq"]
         programs = Path(subprocess.check_output(install, text=True).strip())
         self.scripts = programs.parent / "lib/rabbitmq/sbin"
@@ -33,16 +34,19 @@ class RabbitMq(Broker):
             "username": "app",
             "password": {"secret": "password"},
         }
+        if first:
+            self.secrets, epmd_port = first.secrets, int(first.env["ERL_EPMD_PORT"])
+        self.first = first
         self.configure(folder, *certificates.server)
         self.env = {
             "PATH": f"{programs}:{os.environ['PATH']}",
-            "HOME": str(folder),
+            "HOME": first.env["HOME"] if first else str(folder),
             "ERL_EPMD_ADDRESS": "127.0.0.1",
             "ERL_EPMD_PORT": str(epmd_port),
             "ERL_AFLAGS": "-kernel inet_dist_use_interface {127,0,0,1}",
             "ERL_CRASH_DUMP_SECONDS": "0",
             "RABBITMQ_DIST_PORT": str(free_port()),
-            "RABBITMQ_NODENAME": "test@localhost",
+            "RABBITMQ_NODENAME": f"n{self.port}@localhost",
             "RABBITMQ_CONFIG_FILE": str(folder / "rabbitmq.conf"),
             "RABBITMQ_CONF_ENV_FILE": str(folder / "env"),
             "RABBITMQ_ENABLED_PLUGINS_FILE": str(folder / "plugins"),
@@ -78,12 +82,19 @@ class RabbitMq(Broker):
             "default_user": "app",
             "default_pass": self.secrets["password"],
         }
+        if self.first:
+            nodes = [self.first.env["RABBITMQ_NODENAME"], f"n{self.port}@localhost"]
+            config["cluster_formation.peer_discovery_backend"] = "classic_config"
+            config |= {
+                f"cluster_formation.classic_config.nodes.{n}": it for n, it in enumerate(nodes)
+            }
         (folder / "rabbitmq.conf").write_text("".join(f"{k} = {v}\n" for k, v in config.items()))
         (folder / "plugins").write_text("[rabbitmq_auth_mechanism_ssl].")
         (folder / "env").touch()
 
     def start(self):
-        self.epmd.start()
+        if not self.first:
+            self.epmd.start()
         self.service.start()
         return self
 

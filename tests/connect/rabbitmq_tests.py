@@ -235,3 +235,22 @@ class TestRabbitMq(contract.Contract):
         for sink in sinks:
             app.emit(sink, 7, key=sink)
             assert app.wait_for_items("Inbox", sink)[0]["payload"] == 7
+
+
+def test_a_source_survives_the_crash_of_its_node(app, tmp_path_factory, name):
+    """The crashed node's lock stays until that node returns."""
+    with contextlib.ExitStack() as stack:
+        nodes = []
+        for _ in range(3):
+            node = RabbitMq(tmp_path_factory.mktemp("rabbitmq"), *nodes[:1])
+            nodes.append(stack.enter_context(contextlib.closing(node)).start())
+        nodes[1].create(name)
+        servers = [it.hosts[0] for it in nodes]
+        app.add_connector(nodes[0], f"--allow-host={','.join(servers)}")
+        app.apply(sources={"in": nodes[0].source(name, servers=servers) | LEDGER})
+        nodes[1].publish(name, numbered(range(300)))
+        app.wait_for_items("Ledger", "k0")
+        nodes[0].service.kill()
+        nodes[1].publish(name, numbered(range(300, 400)))
+        assert app.wait_for_items("Ledger", "k0", 400) == list(range(400))
+        app.wait_for("in", state="running", lag=0)

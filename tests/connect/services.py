@@ -119,3 +119,7 @@ class Broker:
     def consume(self, name):
         """Returns the messages that arrived since the last call, without waiting long."""
         raise NotImplementedError
+
+    def data(self, name):
+        """Returns a folder with the events of a log. An older copy of it truncates the log."""
+        raise NotImplementedError

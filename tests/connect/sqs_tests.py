@@ -113,6 +113,34 @@ class TestSqs(contract.Contract):
         assert {it["reason"] for it in letters} == {"EVENT_REJECTED"}
         assert [text for text in cases if not any(text in it["message"] for it in letters)] == []
 
+    def test_throttling_slows_a_source_down_without_an_error(self, app, broker, topic):
+        for action in ("ReceiveMessage", "DeleteMessageBatch"):
+            broker.gateway.faults[topic, action] = [(400, {"__type": "RequestThrottled"})] * 7
+        broker.publish(topic, numbered(range(30), 3))
+        app.apply(sources={"in": broker.source(topic) | LEDGER})
+        eventually(lambda: broker.size(topic) == 0)
+        status = app.wait_for("in", state="running", pending=0)
+        assert (status["last_error"], status["counts"]["duplicates"]) == (None, 0)
+
+    def test_a_sink_sends_waiting_events_in_batches(self, app, broker, topic):
+        app.apply(sinks={"out": broker.sink(topic)})
+        app.run("connectors", "pause", "out")
+        for number in range(40):
+            app.emit("out", number, key=f"k{number}")
+        app.run("connectors", "resume", "out")
+        eventually(lambda: broker.size(topic) == 40)
+        assert broker.gateway.counts[topic, "SendMessageBatch"] > 0
+
+    def test_the_tenant_of_a_fair_queue_is_not_the_key(self, app, broker, topic):
+        queue = topic + "standard"
+        broker.create(queue)
+        message = {"MessageId": "1", "ReceiptHandle": "r", "Body": '{"n": 1}'}
+        message["Attributes"] = {"MessageGroupId": "tenant"}
+        message["MessageAttributes"] = {"event-key": {"DataType": "String", "StringValue": "k0"}}
+        broker.gateway.faults[queue, "ReceiveMessage"] = [(200, {"Messages": [message]})]
+        app.apply(sources={"in": broker.source(queue) | LEDGER})
+        assert app.wait_for_items("Ledger", "k0") == [1]
+
     def test_mistakes_in_a_definition_are_explained(self, app, broker, topic):
         damaged = "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n"
         for text, settings in {
