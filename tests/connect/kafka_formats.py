@@ -1,4 +1,4 @@
-"""Tests of Avro with a real schema registry, and of the Debezium example. kafka_tests.py runs them."""
+"""Tests of Avro with a real registry, and of the Debezium example. kafka_tests.py runs them."""
 
 import datetime
 import fcntl
