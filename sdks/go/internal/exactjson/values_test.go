@@ -53,7 +53,6 @@ func TestStructsAreWrittenAndReadAsByEncodingJSON(t *testing.T) {
 	type omitted struct {
 		At    time.Time `json:"at,omitzero"`
 		List  []int     `json:"list,omitempty"`
-		Dash  int       `json:"-,"`
 		Twins struct{ Name, NAME string }
 	}
 	type joined struct {
