@@ -17,8 +17,9 @@ use super::schema;
 
 /// The memory that one decoded value may take. A few bytes can announce a huge array of nulls.
 const DECODED_BYTES_MAX: usize = 64 << 20;
-/// The maximum nesting. A union and a reference to a named type each count as a level.
-const DEPTH_MAX: usize = 100;
+/// The maximum nesting. A union and a reference to a named type each count as a level. In a debug build, 100 levels
+/// overflow the stack.
+const DEPTH_MAX: usize = 32;
 /// The maximum number of digits of a decimal, before or after the point.
 const DECIMAL_DIGITS_MAX: u64 = 20_000;
 const NANOSECONDS_PER_DAY: i128 = 86_400_000_000_000;
