@@ -16,13 +16,15 @@ use crate::{
     output,
 };
 
-/// The log filters for `-q`, no flag, `-v` and `-vv`.
-const LOG_LEVELS: [&str; 4] = ["error", "warn,openraft=error", "info,openraft=error", "debug"];
+/// The log filters for `-q`, no flag, `-v` and `-vv`. Openraft logs errors when it stops during a write.
+const LOG_LEVELS: [&str; 4] =
+    ["error,openraft=off", "warn,openraft=error", "info,openraft=error", "debug"];
 
 /// The arguments of `callboard dev`.
 #[derive(Args)]
 #[command(after_help = "Examples:\n  \
     callboard dev\n  \
+    callboard dev --watch -- python3 main.py\n  \
     callboard dev --ephemeral --port 0 -- node build/main.js\n  \
     callboard dev --proxy http://127.0.0.1:8080 -- python3 counter.py")]
 pub(crate) struct DevArgs {
@@ -42,8 +44,16 @@ pub(crate) struct DevArgs {
     #[arg(long, conflicts_with = "data")]
     ephemeral: bool,
 
+    /// Restart the command when a source file in the current directory changes. The actors keep their states
+    #[arg(long, requires = "command")]
+    watch: bool,
+
+    /// File or directory in which any change also restarts the command, repeatable
+    #[arg(long, value_name = "PATH", requires = "watch")]
+    watch_path: Vec<PathBuf>,
+
     /// Command to run alongside the node, usually a host. The command receives the node's address in CALLBOARD_SERVER.
-    /// The node stops when the command exits
+    /// Without --watch, the node stops when the command exits
     #[arg(last = true, value_name = "COMMAND")]
     command: Vec<OsString>,
 
@@ -93,7 +103,8 @@ impl DevArgs {
         let has_test_clock = ephemeral
             && loaded.config.store.url.is_empty()
             && loaded.config.cluster == ClusterConfig::default();
-        let dev = node::DevNode { command: &self.command, proxy, has_test_clock };
+        let watch = self.watch.then_some(self.watch_path.as_slice());
+        let dev = node::DevNode { command: &self.command, proxy, watch, has_test_clock };
         node::run(&loaded.config, global, node::Role::Dev(&dev), |ready| {
             if talk.level >= 0 {
                 output::print_stderr(&welcome(ready, ephemeral, has_tls));

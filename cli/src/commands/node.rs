@@ -1,8 +1,11 @@
 //! Runs a node in this process from startup to shutdown. Shared by `dev` and `serve`.
 
 pub(super) mod child;
+mod dev_host;
+mod process_group;
+mod sources;
 
-use std::{ffi::OsString, net::SocketAddr, path::PathBuf, process::ExitCode};
+use std::{net::SocketAddr, path::PathBuf, process::ExitCode};
 
 use callboard_server::{
     Config, Node,
@@ -16,13 +19,12 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use crate::{
     args::Global,
-    commands::{
-        config::environment,
-        proxy::{LocalHost, ProxyOptions},
-    },
+    commands::config::environment,
     failure::{Exit, Failure, Retry},
     output::{Format, Printable},
 };
+use dev_host::DevHost;
+pub(super) use dev_host::DevNode;
 
 /// The addresses and identity of a node that has started.
 #[derive(Serialize)]
@@ -65,33 +67,6 @@ pub(super) enum Role<'a> {
     Dev(&'a DevNode<'a>),
     /// A service, which does not exit on SIGHUP.
     Service,
-}
-
-/// What a development node has in addition to a service.
-#[derive(Default)]
-pub(super) struct DevNode<'a> {
-    /// The child command to run alongside the node, or empty for none.
-    pub(super) command: &'a [OsString],
-    /// The options and the endpoint of a proxy to run in the node's process.
-    pub(super) proxy: Option<(&'a ProxyOptions, Option<&'a str>)>,
-    /// True if tests may advance the node's clock.
-    pub(super) has_test_clock: bool,
-}
-
-impl DevNode<'_> {
-    async fn start_host(
-        &self,
-        global: &Global,
-        node: SocketAddr,
-        has_tls: bool,
-    ) -> Result<LocalHost, Failure> {
-        let server = format!("{}://{node}", if has_tls { "https" } else { "http" });
-        let global = Global { server, ..global.clone() };
-        let settings =
-            self.proxy.map(|(options, url)| options.settings(url, &global, self.command));
-        LocalHost::start(settings.transpose()?, self.command, child::node_variables(node, has_tls))
-            .await
-    }
 }
 
 /// Runs a node until it receives a signal, fails, or its child command exits. If the child command exits, returns the
@@ -147,7 +122,9 @@ pub(super) fn run(
             global.printer().one(&ready)?;
         }
         let has_tls = !config.listen.tls_cert.as_os_str().is_empty();
-        let mut host = dev.unwrap_or(&DevNode::default()).start_host(global, ready.address, has_tls).await?;
+        let no_host = DevNode::default();
+        let dev = dev.unwrap_or(&no_host);
+        let mut host = DevHost::start(dev, global, ready.address, has_tls, &ready.data).await?;
         tokio::select! {
             error = node.failed() => {
                 let Error::Removed(removal) = &error else { return Err(died(&error)) };

@@ -9,7 +9,7 @@ use callboard_server::{config::LogConfig, telemetry};
 use clap::Args;
 use serde::Serialize;
 
-use super::node::{Signals, interrupted};
+use super::node::{Signals, child::Child, interrupted};
 use crate::{
     args::Global,
     failure::Failure,
@@ -94,7 +94,9 @@ impl ProxyArgs {
         settings.sidecar = self.sidecar;
         settings.health_listen = self.health_listen;
         let variables = vec![("CALLBOARD_SERVER", Some(global.server.clone()))];
-        let mut host = LocalHost::start(Some(settings), &self.command, variables).await?;
+        let mut host =
+            LocalHost::start(Some(settings), &self.command, variables, Child::start_detached)
+                .await?;
         if let Some(address) = host.proxy_address().filter(|_| global.output != Format::Table) {
             global.printer().one(&Started { address, pid: std::process::id() })?;
         }

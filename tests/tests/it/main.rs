@@ -11,6 +11,7 @@ mod cli_node;
 mod cli_queries;
 mod cli_types;
 mod cli_values;
+mod cli_watch;
 mod cluster;
 mod data;
 mod dead_letters;

@@ -9,6 +9,7 @@ use std::{
 
 use tokio::process::Command;
 
+use super::process_group::{ProcessGroup, send_signal};
 use crate::failure::{Exit, Failure};
 
 /// Changes to a child's environment. `None` removes a variable.
@@ -29,7 +30,12 @@ pub(in crate::commands) struct Child {
     process: Option<tokio::process::Child>,
     /// True if the child leads a process group of its own, all of which receives the signals.
     is_detached: bool,
+    /// Set if no process of the child's group may outlive this value.
+    group: Option<ProcessGroup>,
 }
+
+/// One of the functions that start a [`Child`].
+pub(in crate::commands) type StartChild = fn(&[OsString], Variables) -> Result<Child, Failure>;
 
 // === impl Child ===
 
@@ -52,6 +58,14 @@ impl Child {
         Ok(child)
     }
 
+    /// Starts the command like [`start_detached`](Self::start_detached). Stopping it ends all of its processes within a
+    /// time limit, even after the command itself has exited.
+    pub(super) fn start_group(command: &[OsString], variables: Variables) -> Result<Self, Failure> {
+        let mut child = Self::start_detached(command, variables)?;
+        child.group = child.process.as_ref().map(ProcessGroup::of);
+        Ok(child)
+    }
+
     /// Starts the command with its stdout redirected to stderr, so that it does not mix with the CLI's data.
     pub(in crate::commands) fn start_quietly(
         command: &[OsString],
@@ -68,7 +82,7 @@ impl Child {
         configure: fn(&mut Command),
     ) -> Result<Self, Failure> {
         let Some((program, arguments)) = command.split_first() else {
-            return Ok(Self { process: None, is_detached: false });
+            return Ok(Self { process: None, is_detached: false, group: None });
         };
         let mut process = Command::new(program);
         for (name, value) in variables {
@@ -82,7 +96,7 @@ impl Child {
             let message = format!("cannot run {}: {error}", program.display());
             Failure::new(Exit::Other, "COMMAND", message)
         })?;
-        Ok(Self { process: Some(process), is_detached: false })
+        Ok(Self { process: Some(process), is_detached: false, group: None })
     }
 
     /// Waits for the child to exit and returns its exit code. Never completes if there is no child.
@@ -95,6 +109,9 @@ impl Child {
 
     /// Sends SIGTERM to the child and waits for it to exit.
     pub(in crate::commands) async fn stop(&mut self) {
+        if let (Some(group), Some(leader)) = (&mut self.group, &mut self.process) {
+            return group.stop(leader).await;
+        }
         self.signal(libc::SIGTERM);
         if let Some(process) = &mut self.process {
             // The process is our own child, so a wait error can be ignored.
@@ -106,11 +123,7 @@ impl Child {
         // A child has an id only until it is reaped, so the id cannot have been reused.
         let pid = self.process.as_ref().and_then(|process| i32::try_from(process.id()?).ok());
         let Some(pid) = pid else { return };
-        #[expect(unsafe_code, reason = "std offers no way to send a signal other than SIGKILL")]
-        // SAFETY: kill touches no memory.
-        unsafe {
-            libc::kill(if self.is_detached { -pid } else { pid }, signal);
-        }
+        send_signal(if self.is_detached { -pid } else { pid }, signal);
     }
 }
 

@@ -5,7 +5,7 @@ use std::{ffi::OsString, net::SocketAddr, process::ExitCode};
 use callboard_proxy::{Dialect, Error, Proxy, Settings};
 
 use crate::{
-    commands::node::child::{Child, Variables},
+    commands::node::child::{Child, StartChild, Variables},
     failure::{Exit, Failure},
 };
 
@@ -23,6 +23,7 @@ impl LocalHost {
         settings: Option<Settings>,
         command: &[OsString],
         mut variables: Variables,
+        start_child: StartChild,
     ) -> Result<Self, Failure> {
         let mut proxy = None;
         if let Some(settings) = settings {
@@ -40,8 +41,7 @@ impl LocalHost {
             });
             proxy = Some(started);
         }
-        let start = if proxy.is_some() { Child::start_detached } else { Child::start };
-        Ok(Self { proxy, child: start(command, variables)? })
+        Ok(Self { proxy, child: start_child(command, variables)? })
     }
 
     pub(in crate::commands) fn proxy_address(&self) -> Option<SocketAddr> {
