@@ -36,8 +36,8 @@ template() {
 
 # These tests need the guide's code, or crates that the workspace does not build.
 add_standalone_tests() {
-  cp "$root"/sdks/rust/standalone/*.rs src && cat "$root/sdks/rust/standalone/dependencies.toml" >>Cargo.toml &&
-    echo '#[cfg(test)] mod sink; #[cfg(test)] mod telemetry;' >>src/main.rs
+  local folder=$root/sdks/rust/standalone
+  cp "$folder"/{sink,telemetry}.rs src && cat "$folder/dependencies.toml" >>Cargo.toml && grep -v '^//!' "$folder/main.rs" >>src/main.rs
 }
 
 guide() {

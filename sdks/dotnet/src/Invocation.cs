@@ -4,15 +4,15 @@ using System.Reflection;
 namespace Callboard;
 
 /// <summary>The name of an action and its encoded argument.</summary>
-internal readonly record struct Invocation(string Action, JsonElement Argument, bool IsExplicitNull = false)
+internal readonly record struct Invocation(string Action, JsonElement Argument, bool OmitsArgument = false)
 {
-    /// <summary>The metadata entry that distinguishes null from an omitted argument, which the HTTP API also delivers as null.</summary>
-    public const string ExplicitNullEntry = "explicit-null";
+    /// <summary>The metadata entry that distinguishes an omitted argument from null, which the HTTP API delivers for an empty body.</summary>
+    public const string OmittedEntry = "argument-omitted";
 
     public static Invocation Of(string action, object? argument)
     {
         ArgumentException.ThrowIfNullOrEmpty(action);
-        return new(action, argument is null ? default : JsonCodec.Write(argument, typeof(object), "argument"));
+        return new(action, argument is null ? default : JsonCodec.Write(argument, typeof(object), "argument"), argument is null);
     }
 
     public static Invocation Of(LambdaExpression call)
@@ -26,13 +26,8 @@ internal readonly record struct Invocation(string Action, JsonElement Argument, 
         {
             return new(action.Name, default(JsonElement));
         }
-        var argument = JsonCodec.Write(Evaluate(body.Arguments[parameter.Position]), parameter.ParameterType, "argument");
-        return new(action.Name, argument, argument.ValueKind == JsonValueKind.Null && DeclaredDefaults.Of(parameter) is not null);
+        return new(action.Name, JsonCodec.Write(Evaluate(body.Arguments[parameter.Position]), parameter.ParameterType, "argument"));
     }
-
-    /// <summary>Returns the metadata for a call that does not come from an actor.</summary>
-    public Metadata? Mark(Metadata? metadata) =>
-        IsExplicitNull ? new Dictionary<string, string>(metadata?.AsEnumerable() ?? []) { [ExplicitNullEntry] = "true" } : metadata;
 
     private static object? Evaluate(Expression argument) => argument switch
     {

@@ -72,7 +72,7 @@ internal sealed class Feed : Actor<List<string>>
 
 internal static class CallTests
 {
-    public static async Task AnOptionalArgumentHasItsDefaultForEveryCaller()
+    public static async Task AnOmittedArgumentHasItsDefaultAndANullStaysNull()
     {
         await using var node = await TestNode.StartAsync(new ActorHost().Add<Feed>());
         var feed = node.Client.Actor<Feed>("optional");
@@ -81,8 +81,8 @@ internal static class CallTests
         Equal("Friday null", await feed.CallAsync(f => f.NestedAsync()));
         Equal("Friday", await feed.CallAsync(f => f.Forwarded()));
         using var http = new HttpClient(new SocketsHttpHandler { UseProxy = false });
-        using var response = await http.PostAsync($"http://{node.Address}/v1/default/Feed/curl/page", null);
-        Equal("Friday", JsonElement.Parse(await response.Content.ReadAsStringAsync()).GetString());
+        using var response = await http.PostAsync($"http://{node.Address}/v1/default/Feed/curl/page", new StringContent("null"));
+        Equal("null", JsonElement.Parse(await response.Content.ReadAsStringAsync()).GetString());
         await feed.CallAsync(f => f.LaterAsync());
         await node.AdvanceAsync(TimeSpan.FromMinutes(2));
         Equal("Friday null later Friday null", await feed.CallAsync(f => f.Seen()));

@@ -3,8 +3,8 @@
 //! A second consumer would overtake the messages that a frozen process holds. Quorum queues ignore the `exclusive` flag of
 //! a consumer, so an empty exclusive queue serves as a lock. The broker deletes it when its connection ends.
 //!
-//! If the node with that connection crashes, the lock can stay until the node returns. A lock is therefore passed once
-//! the queue has had no consumer for a while, and every process checks that it is the only consumer.
+//! If the node with that connection crashes, the lock can stay until the node returns. A lock is therefore ignored once
+//! its holder has taken none of the waiting messages for a while.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -41,13 +41,22 @@ const CANCELLED: &str = "was deleted or is unavailable";
 const HANDOVER_MAX: Duration = Duration::from_secs(45);
 /// The time for the broker to remove the consumer of a connection that has ended.
 const CLEANUP_MAX: Duration = Duration::from_secs(5);
-/// How long a locked queue must be without a consumer before its lock is passed.
-const ABANDONED_AFTER: Duration = Duration::from_secs(5);
+/// How long a stall must last before the lock is ignored. By then, the broker has disconnected a frozen process.
+const ABANDONED_AFTER: Duration = Duration::from_secs(20);
+const LOCKED: &str = "is locked by another consumer, or by a node that is down; with the permission `configure` on the \
+                      queue, the source can tell which";
 const CLEANUP_POLL: Duration = Duration::from_millis(100);
 
 /// The sources whose queue has a message on which the client disconnects. They fetch one message at a time, so that the
 /// following attempts do not use up the delivery limit of other messages.
 static UNREADABLE: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
+
+/// A period in which messages have waited in a locked queue, and their number has never fallen.
+#[derive(Clone, Copy)]
+struct Stall {
+    since: Instant,
+    ready: u32,
+}
 
 pub(super) struct Consumer {
     name: String,
@@ -57,13 +66,11 @@ pub(super) struct Consumer {
     prefetch: u16,
     /// The number of messages that are still to be fetched one at a time.
     fetch_singly: Option<usize>,
-    is_exclusive: bool,
     /// False if the broker does not let this user read the queue's counts.
     can_count: bool,
     /// When the wait for the lock began, or `None` if this process may consume.
     waiting_since: Option<Instant>,
-    /// Since when the locked queue has had no consumer.
-    unused_since: Option<Instant>,
+    stall: Option<Stall>,
     deliveries: Option<lapin::Consumer>,
     /// The delivery tag of the last returned message, until it is acknowledged.
     unacknowledged: Option<u64>,
@@ -85,10 +92,9 @@ impl Consumer {
             queue: settings.queue,
             prefetch,
             fetch_singly,
-            is_exclusive,
             can_count,
             waiting_since: is_exclusive.then(Instant::now),
-            unused_since: None,
+            stall: None,
             deliveries: None,
             unacknowledged: None,
         };
@@ -108,40 +114,46 @@ impl Consumer {
         self.connection.run(declare(self.channel.clone(), self.queue.clone())).await.map(Some)
     }
 
-    async fn consumers(&self) -> Result<Option<u32>> {
-        Ok(self.counts().await?.map(|it| it.consumer_count()))
-    }
-
     async fn may_consume(&mut self) -> Result<bool> {
-        if let Some(since) = self.waiting_since
-            && !self.connection.run(self.try_lock()).await?
-            && !self.is_lock_abandoned().await?
-        {
-            return match (since.elapsed() < HANDOVER_MAX, self.can_count) {
-                (true, _) => Ok(false),
-                (false, true) => Err(self.in_use()),
-                (false, false) => Err(self.problem(
-                    "is locked by another consumer, or by a node that is down; with the permission `configure` on the \
-                     queue, the source can tell which",
-                )),
-            };
-        }
-        // The broker may release the lock before it has put back the messages of the previous consumer.
-        let locked = Instant::now();
-        while self.is_exclusive && self.consumers().await? > Some(0) {
-            if locked.elapsed() > CLEANUP_MAX {
-                return Err(self.in_use());
+        let Some(since) = self.waiting_since else { return Ok(true) };
+        if self.connection.run(self.try_lock()).await? {
+            self.await_no_consumer().await?;
+        } else if !self.is_lock_abandoned().await? {
+            if since.elapsed() < HANDOVER_MAX || self.stall.is_some() {
+                return Ok(false);
             }
-            sleep(CLEANUP_POLL).await;
+            return Err(if self.can_count { self.in_use() } else { self.problem(LOCKED) });
         }
         self.waiting_since = None;
         Ok(true)
     }
 
+    /// The broker may release the lock before it has put back the messages of the previous consumer.
+    async fn await_no_consumer(&self) -> Result<()> {
+        let locked = Instant::now();
+        while self.counts().await?.is_some_and(|it| it.consumer_count() > 0) {
+            if locked.elapsed() > CLEANUP_MAX {
+                return Err(self.in_use());
+            }
+            sleep(CLEANUP_POLL).await;
+        }
+        Ok(())
+    }
+
+    /// The number of consumers does not help here, because a quorum queue also counts those of a node that is down.
     async fn is_lock_abandoned(&mut self) -> Result<bool> {
-        let is_unused = self.consumers().await? == Some(0);
-        self.unused_since = is_unused.then(|| self.unused_since.unwrap_or_else(Instant::now));
-        Ok(self.unused_since.is_some_and(|since| since.elapsed() > ABANDONED_AFTER))
+        let ready = self.counts().await?.map_or(0, |it| it.message_count());
+        let since = match self.stall {
+            Some(stall) if ready >= stall.ready => stall.since,
+            // The holder has taken a message, so the next check begins a new stall.
+            Some(_) => {
+                self.stall = None;
+                return Ok(false);
+            }
+            None => Instant::now(),
+        };
+        self.stall = (ready > 0).then_some(Stall { since, ready });
+        Ok(ready > 0 && since.elapsed() > ABANDONED_AFTER)
     }
 
     async fn try_lock(&self) -> lapin::Result<bool> {
@@ -263,10 +275,6 @@ impl Queue for Consumer {
         }
         if self.deliveries.is_none() && self.may_consume().await? {
             self.deliveries = Some(self.consume().await?);
-            // Another process may have passed the lock at the same time.
-            if self.is_exclusive && self.consumers().await? > Some(1) {
-                return Err(self.in_use());
-            }
         }
         let Some(deliveries) = &mut self.deliveries else {
             sleep(RECEIVE_WAIT).await;

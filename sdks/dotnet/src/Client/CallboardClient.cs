@@ -57,7 +57,6 @@ public sealed class CallboardClient(ClientOptions options) : IDisposable
     {
         // The path is not sent, but building it checks the names as for any other call.
         _ = PathOf(id.System, id.Type, id.Key, call.Action);
-        options = Marked(call, options)!;
         var headers = new Dictionary<string, string> { ["idempotency-key"] = Headers(options, oneWay: false)["idempotency-key"] };
         var timeout = Times.Timeout(options.Timeout ?? _timeout);
         var request = GrpcWeb.DelayedCall(id, call, options with { IdempotencyKey = headers["idempotency-key"], Timeout = timeout });
@@ -98,7 +97,9 @@ public sealed class CallboardClient(ClientOptions options) : IDisposable
     }
 
     private static CallOptions? Marked(Invocation call, CallOptions? options) =>
-        call.IsExplicitNull ? (options ?? new()) with { Metadata = call.Mark(options?.Metadata) } : options;
+        call.OmitsArgument
+            ? (options ?? new()) with { Metadata = new Dictionary<string, string>(options?.Metadata?.AsEnumerable() ?? []) { [Invocation.OmittedEntry] = "true" } }
+            : options;
 
     private static Dictionary<string, string> Headers(CallOptions? options, bool oneWay)
     {

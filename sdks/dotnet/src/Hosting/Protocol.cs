@@ -26,9 +26,9 @@ internal sealed record Turn(
     JsonElement Argument, JsonElement State, int StateVersion, Metadata Metadata, ActorId? Caller, bool ReadOnly, string RequestId,
     string IdempotencyKey, int Attempt, long CreatedAtMs, uint TimeoutMs, long ClockOffsetMs, ulong Epoch, ulong Revision, string CallbackUrl)
 {
-    /// <summary>The HTTP API delivers an empty body as null, so a null from outside counts as omitted unless it is marked.</summary>
+    /// <summary>The HTTP API delivers an empty body as null, so this SDK's client marks a call without an argument.</summary>
     internal bool OmitsArgument => Argument.ValueKind == JsonValueKind.Undefined
-        || (Argument.ValueKind == JsonValueKind.Null && Caller is null && Metadata?.ContainsKey(Invocation.ExplicitNullEntry) != true);
+        || (Argument.ValueKind == JsonValueKind.Null && Metadata?.ContainsKey(Invocation.OmittedEntry) == true);
 }
 
 internal sealed class TurnResult

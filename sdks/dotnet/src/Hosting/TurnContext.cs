@@ -146,7 +146,7 @@ public sealed class TurnContext
 
     private void SetTimer(string name, Invocation call, TellOptions due) =>
         Record(result => (result.Timers ??= []).Add(
-            new { Name = TimerName(name), call.Action, call.Argument, due.DelayMs, due.DueAtMs, Metadata = call.Mark(null) }));
+            new { Name = TimerName(name), call.Action, call.Argument, due.DelayMs, due.DueAtMs }));
 
     private static string? TimerName(string name) => JsonCodec.ValidText(name, "The timer's name");
 }
