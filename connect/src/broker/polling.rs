@@ -208,7 +208,7 @@ async fn acknowledge(service: &impl Service, receipts: &[String]) -> Result<bool
     loop {
         match service.acknowledge(receipts).await {
             Err(Error::Throttled(_)) if attempt < THROTTLED_ATTEMPTS_MAX => {
-                sleep(THROTTLED_PAUSE).await
+                sleep(THROTTLED_PAUSE).await;
             }
             result => return result.map(|()| attempt > 1),
         }

@@ -187,8 +187,8 @@ impl<'a> JsonWriter<'a> {
     }
 }
 
-fn quoted(text: impl ToString) -> String {
-    serde_json::Value::String(text.to_string()).to_string()
+fn quoted(text: impl std::fmt::Display) -> String {
+    serde_json::Value::String(format!("{text}")).to_string()
 }
 
 fn scalar(value: &Value, schema: &Schema) -> Result<String, &'static str> {

@@ -207,7 +207,7 @@ impl From<ActorType> for proto::ActorTypeDefinition {
             sources: sorted(from.sources.unwrap_or_default(), |source| &source.r#type),
             log: from.log.map(Into::into),
             state_version: from.state_version.unwrap_or_default(),
-            state_json_schema: schema_text(from.state_schema),
+            state_json_schema: schema_text(from.state_schema.as_ref()),
             timers: from.timers.into_iter().flatten().map(timer).collect(),
             subscriptions: from.subscriptions.into_iter().flatten().map(Into::into).collect(),
             idle_timeout_ms: from.idle_timeout_ms.unwrap_or_default(),
@@ -240,8 +240,8 @@ impl From<Action> for proto::ActionDefinition {
                 pause_max_ms: retry.pause_max_ms.unwrap_or_default(),
                 reasons: retry.reasons.unwrap_or_default(),
             }),
-            input_json_schema: schema_text(from.argument_schema),
-            output_json_schema: schema_text(from.reply_schema),
+            input_json_schema: schema_text(from.argument_schema.as_ref()),
+            output_json_schema: schema_text(from.reply_schema.as_ref()),
             ..Self::default()
         }
     }
@@ -299,8 +299,8 @@ fn sorted<T: Into<U>, U>(mut items: Vec<T>, name: fn(&T) -> &str) -> Vec<U> {
     items.into_iter().map(Into::into).collect()
 }
 
-fn schema_text(schema: Option<Value>) -> String {
-    match schema.as_ref().map_or("", Value::text) {
+fn schema_text(schema: Option<&Value>) -> String {
+    match schema.map_or("", Value::text) {
         text if empty::is_empty_list(text.as_bytes()) => "{}".to_owned(),
         text => text.to_owned(),
     }

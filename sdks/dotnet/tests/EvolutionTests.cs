@@ -22,7 +22,7 @@ internal static class EvolutionTests
         await Edit<Line[]>(Lines, it => it, "stored fields Line.new", "$check");
     }
 
-    public static async Task ANewElementDoesNotInheritTheFieldsOfTheOneThatItDisplaces()
+    public static async Task AnAddedElementDoesNotInheritTheFieldsOfTheOneThatItDisplaces()
     {
         await Edit<Line[]>(Lines, it => [it[1], new("a")], "[{'name':'b','count':0,'new':2},{'name':'a','count':0}]");
         await Edit<Line[]>(Lines, it => [new("c"), it[0]], "[{'name':'c','count':0},{'name':'a','count':0,'new':1}]");

@@ -32,9 +32,9 @@ struct Project {
 
 impl Project {
     fn start(flags: &[&str]) -> Self {
-        let folder = tempfile::tempdir().unwrap();
+        let folder = tempfile::tempdir().expect("a temporary folder can be made");
         for directory in ["src", "out", "node_modules", "config"] {
-            fs::create_dir(folder.path().join(directory)).unwrap();
+            fs::create_dir(folder.path().join(directory)).expect("the folder is writable");
         }
         let files = [
             ("run.sh", SCRIPT),
@@ -43,7 +43,7 @@ impl Project {
             (".gitignore", "out/\r\n"),
         ];
         for (name, text) in files {
-            fs::write(folder.path().join(name), text).unwrap();
+            fs::write(folder.path().join(name), text).expect("the folder is writable");
         }
         let mut process = Command::new(node::callboard())
             .args(["-o", "jsonl", "dev", "--port", "0", "--admin-port", "0", "--watch"])
@@ -54,23 +54,26 @@ impl Project {
             .stdout(Stdio::piped())
             .stderr(Stdio::piped())
             .spawn()
-            .unwrap();
-        let mut output = BufReader::new(process.stdout.take().unwrap()).lines();
-        let ready: Value = serde_json::from_str(&output.next().unwrap().unwrap()).unwrap();
-        let address = ready["address"].as_str().unwrap().to_owned();
+            .expect("the binary runs");
+        let mut output = BufReader::new(process.stdout.take().expect("stdout is a pipe")).lines();
+        let ready: Value = serde_json::from_str(
+            &output.next().expect("the node reports that it is ready").expect("the output is text"),
+        )
+        .expect("one JSON line");
+        let address = ready["address"].as_str().expect("an address").to_owned();
         Self { folder, process, output, address }
     }
 
     /// Saves a file as editors do, so that no scan sees a part of it.
     fn save(&self, name: &str, text: &str) {
         let temporary = self.folder.path().join(".saving");
-        fs::write(&temporary, text).unwrap();
-        fs::rename(temporary, self.folder.path().join(name)).unwrap();
+        fs::write(&temporary, text).expect("the folder is writable");
+        fs::rename(temporary, self.folder.path().join(name)).expect("the folder is writable");
     }
 
     /// Waits for the command's next start, which must have this version. Returns the id of its grandchild.
     fn started(&mut self, version: &str) -> String {
-        let line = self.output.next().unwrap().unwrap();
+        let line = self.output.next().expect("the command starts").expect("the output is text");
         let id = line.strip_prefix(&format!("started {version} "));
         id.unwrap_or_else(|| panic!("expected version {version}: {line}")).to_owned()
     }
@@ -80,14 +83,17 @@ impl Project {
         let mut invoke = Command::new(node::callboard());
         invoke.args(["-o", "jsonl", "--server", &self.address]);
         let output = node::succeeds(invoke.args(["invoke", "Counter/u1", "add", "-d", "{}"]));
-        serde_json::from_slice::<Value>(&output.stdout).unwrap()["reply"]["total"].clone()
+        serde_json::from_slice::<Value>(&output.stdout).expect("one JSON line")["reply"]["total"]
+            .clone()
     }
 
     /// Stops the node with a signal, and returns the lines of its standard error that name a changed file.
     fn stop(&mut self, signal: &str) -> Vec<String> {
         node::succeeds(Command::new("kill").args([signal, &self.process.id().to_string()]));
-        assert_eq!(self.process.wait().unwrap().code(), Some(0));
-        let lines = BufReader::new(self.process.stderr.take().unwrap()).lines().map(Result::unwrap);
+        assert_eq!(self.process.wait().expect("the node ends").code(), Some(0));
+        let lines = BufReader::new(self.process.stderr.take().expect("stderr is a pipe"))
+            .lines()
+            .map_while(Result::ok);
         lines.filter_map(|line| Some(line.split_once(" changed; ")?.0.to_owned())).collect()
     }
 }

@@ -122,7 +122,7 @@ impl<'a> Service<'a> {
                         self.global.reporter().warn(&format!("{name} is waiting: {cause}"));
                     }
                     Progress::Noted(note) => {
-                        self.global.reporter().note(&format!("{name}: {note}"))
+                        self.global.reporter().note(&format!("{name}: {note}"));
                     }
                     Progress::Failing(_) | Progress::Done => {}
                 }

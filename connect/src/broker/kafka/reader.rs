@@ -93,7 +93,7 @@ impl LogReader for Reader {
             Some(last) => (self.next, self.mark) = (last.next, last.mark),
             // A position from a seek gets its mark before the first event arrives.
             None if self.mark != known => {
-                entries.push(Entry { next, mark: self.mark, ..Entry::default() })
+                entries.push(Entry { next, mark: self.mark, ..Entry::default() });
             }
             None => {}
         }

@@ -249,7 +249,7 @@ impl LogReader for Reader {
         }
         match entries.last() {
             Some(last) => {
-                (self.next, self.time_ns) = (last.next, last.mark.and_then(|it| it.digest))
+                (self.next, self.time_ns) = (last.next, last.mark.and_then(|it| it.digest));
             }
             // A position from a seek gets its mark before the first event arrives.
             None if self.time_ns != known => {
