@@ -79,7 +79,7 @@ internal static class CallTests
         Equal("Friday", await feed.CallAsync<string>("page"));
         Equal("null", await feed.CallAsync(f => f.Page(null)));
         Equal("Friday null", await feed.CallAsync(f => f.NestedAsync()));
-        Equal("Friday", await feed.CallAsync(f => f.Forwarded()));
+        Equal("Friday", await feed.CallAsync<string>("forwarded"));
         using var http = new HttpClient(new SocketsHttpHandler { UseProxy = false });
         using var response = await http.PostAsync($"http://{node.Address}/v1/default/Feed/curl/page", new StringContent("null"));
         Equal("null", JsonElement.Parse(await response.Content.ReadAsStringAsync()).GetString());
