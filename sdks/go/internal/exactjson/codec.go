@@ -12,8 +12,12 @@ import (
 	jsonv1 "github.com/go-json-experiment/json/v1"
 )
 
-var unmarshalers = json.JoinUnmarshalers(
+var scalarUnmarshalers = json.JoinUnmarshalers(
 	json.UnmarshalFromFunc(readAny), json.UnmarshalFromFunc(readNumber), json.UnmarshalFromFunc(readDuration),
+)
+
+var unmarshalers = json.JoinUnmarshalers(
+	scalarUnmarshalers, json.UnmarshalFromFunc(readOwnOutput), json.UnmarshalFromFunc(readWithOwnMethod),
 )
 
 var options = json.JoinOptions(

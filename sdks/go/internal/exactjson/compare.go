@@ -65,7 +65,11 @@ func compare(a, b reflect.Value) *pathError {
 		return compareLists(a, b)
 	case reflect.Map:
 		for key, value := range a.Seq2() {
-			if err := compare(value, b.MapIndex(key)); err != nil {
+			other := b.MapIndex(key)
+			if !other.IsValid() && key.Type() == reflect.TypeFor[time.Time]() {
+				return problemf("the key would be read back with another location, so a lookup would miss it; call its method UTC").under(".%v", key)
+			}
+			if err := compare(value, other); err != nil {
 				return err.under(".%v", key)
 			}
 		}

@@ -9,7 +9,7 @@ import (
 const unmatched = -1
 
 // matching pairs the elements of a changed list with those of the original list. Go values have no identity, so an
-// element is recognised by its id, its whole content, its first field or its text fields.
+// element is recognised by its whole content, by one of the keys in elementkeys.go, or by its position.
 type matching struct {
 	base, changed [][]byte
 	origin        []int  // for each index of changed, an index of base
@@ -25,31 +25,17 @@ func match(stored, base, changed [][]byte) *matching {
 	m.pairUnique(func(element []byte) string { return parseObject(element).id() })
 	// A new element of a capped list may resemble the one that it has displaced.
 	if m.isWindow = m.slides(); !m.isWindow {
-		m.pairUnique(firstField)
-		m.pairUnique(textFields)
+		m.pairByKey(label)
+		certain := slices.Clone(m.used)
+		m.pairByKey(firstField)
+		m.pairByKey(textFields)
+		m.unlinkContradicted(certain)
+		m.pairEditedInPlace()
 	}
 	return m
 }
 
 func content(element []byte) string { return string(element) }
-
-func firstField(element []byte) string {
-	if o := parseObject(element); len(o.names) > 0 && o.id() == "" {
-		return o.names[0] + ":" + string(o.values[o.names[0]])
-	}
-	return ""
-}
-
-// textFields identifies an element whose first field is a quantity.
-func textFields(element []byte) (key string) {
-	o := parseObject(element)
-	for _, name := range o.names {
-		if value := o.values[name]; value.Kind() == '"' && len(value) > len(`""`) && o.id() == "" {
-			key += name + ":" + string(value)
-		}
-	}
-	return key
-}
 
 func (m *matching) link(from, to int) { m.origin[to], m.used[from] = from, true }
 
@@ -79,6 +65,56 @@ func (m *matching) pairUnique(key func([]byte) string) {
 		if targets := after[k]; len(sources) == 1 && (len(targets) == 1 || len(targets) > 1 && targets[0] == sources[0]) {
 			m.link(sources[0], targets[0])
 		}
+	}
+}
+
+// pairByKey ignores a key that several of the old elements share, such as a status, because it identifies none of them.
+func (m *matching) pairByKey(key func(object) string) {
+	if !slices.Contains(m.origin, unmatched) || !slices.Contains(m.used, false) {
+		return
+	}
+	count := map[string]int{}
+	for _, element := range m.base {
+		count[key(parseObject(element))]++
+	}
+	m.pairUnique(func(element []byte) string {
+		if k := key(parseObject(element)); count[k] == 1 {
+			return k
+		}
+		return ""
+	})
+}
+
+// unlinkContradicted undoes the match of a moved element that also has a value of the old element at its new position.
+// Either the element or only its key has moved, as when a status passes from one job to the next.
+func (m *matching) unlinkContradicted(certain []bool) {
+	for to, from := range m.origin {
+		if from == unmatched || from == to || certain[from] || to >= len(m.base) || certain[to] {
+			continue
+		}
+		now, origin, rival := parseObject(m.changed[to]), parseObject(m.base[from]), parseObject(m.base[to])
+		if slices.ContainsFunc(now.names, func(name string) bool {
+			value := now.values[name]
+			return !isEmpty(value) && bytes.Equal(value, rival.values[name]) && !bytes.Equal(value, origin.values[name])
+		}) {
+			m.origin[to], m.used[from] = unmatched, false
+		}
+	}
+}
+
+// pairEditedInPlace matches the only unmatched old element with its successor, if no element has moved.
+func (m *matching) pairEditedInPlace() {
+	at := slices.Index(m.used, false)
+	if at < 0 || at >= len(m.changed) || slices.Contains(m.used[at+1:], false) {
+		return
+	}
+	for to, from := range m.origin {
+		if from != unmatched && from != to {
+			return
+		}
+	}
+	if isSmallEdit(m.base[at], m.changed[at]) {
+		m.link(at, at)
 	}
 }
 
@@ -134,8 +170,18 @@ func (m *matching) slides() bool {
 
 // uncertain returns the indexes of the old elements that were either removed or changed beyond recognition.
 func (m *matching) uncertain() (indexes []int) {
-	if m.isWindow || !slices.Contains(m.origin, unmatched) {
+	if !slices.Contains(m.origin, unmatched) {
 		return nil
+	}
+	if m.isWindow { // an element may also have been edited and moved to the other end
+		before, after := m.groups(func(element []byte) string { return firstKey(parseObject(element)) })
+		for key, sources := range before {
+			if len(after[key]) > 0 {
+				indexes = append(indexes, sources...)
+			}
+		}
+		slices.Sort(indexes)
+		return indexes
 	}
 	for i, element := range m.base {
 		if !m.used[i] && parseObject(element).id() == "" {

@@ -78,7 +78,7 @@ func mergeObjects(stored, base, changed object) (_ jsontext.Value, doubt *pathEr
 func hasUnknown(stored, base jsontext.Value) bool {
 	switch {
 	case base == nil:
-		return !slices.Contains([]string{"null", "false", "0", `""`, "[]", "{}"}, string(stored))
+		return !isEmpty(stored)
 	case bytes.Equal(stored, base) || stored.Kind() != base.Kind():
 	case stored.Kind() == '{':
 		all, known := parseObject(stored), parseObject(base)

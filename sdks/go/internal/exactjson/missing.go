@@ -124,24 +124,29 @@ func allocateInValues(entries reflect.Value) (changed bool) {
 var typesWithMaps sync.Map
 
 func hasMaps(t reflect.Type) bool {
-	found, ok := typesWithMaps.Load(t)
+	return reaches(&typesWithMaps, t, func(t reflect.Type) bool { return t.Kind() == reflect.Map })
+}
+
+// reaches reports whether t or one of its parts is a wanted type. Each kind of search has its own cache.
+func reaches(cache *sync.Map, t reflect.Type, wanted func(reflect.Type) bool) bool {
+	found, ok := cache.Load(t)
 	if !ok {
-		found = reachesMap(t, map[reflect.Type]bool{})
-		typesWithMaps.Store(t, found)
+		found = search(t, wanted, map[reflect.Type]bool{})
+		cache.Store(t, found)
 	}
 	return found.(bool)
 }
 
-func reachesMap(t reflect.Type, seen map[reflect.Type]bool) bool {
-	if seen[t] {
-		return false
+func search(t reflect.Type, wanted func(reflect.Type) bool, seen map[reflect.Type]bool) bool {
+	if seen[t] || wanted(t) {
+		return !seen[t]
 	}
 	seen[t] = true
 	switch t.Kind() {
-	case reflect.Pointer, reflect.Slice, reflect.Array:
-		return reachesMap(t.Elem(), seen)
+	case reflect.Pointer, reflect.Slice, reflect.Array, reflect.Map:
+		return search(t.Elem(), wanted, seen)
 	case reflect.Struct:
-		return slices.ContainsFunc(shapeOf(t).fields, func(f field) bool { return !f.hidden && reachesMap(t.Field(f.index).Type, seen) })
+		return slices.ContainsFunc(shapeOf(t).fields, func(f field) bool { return !f.hidden && search(t.Field(f.index).Type, wanted, seen) })
 	}
-	return t.Kind() == reflect.Map
+	return false
 }

@@ -66,10 +66,15 @@ func (o object) encode() jsontext.Value {
 }
 
 // id returns the value of the field "id", or "" if it is missing or unset.
-func (o object) id() string {
-	for _, name := range o.names {
-		if strings.EqualFold(name, "id") && !slices.Contains([]string{"null", "0", `""`}, string(o.values[name])) {
-			return string(o.values[name])
+func (o object) id() string { return o.firstSet("id") }
+
+// firstSet returns the value of the first of the fields that is neither missing nor unset, or "".
+func (o object) firstSet(wanted ...string) string {
+	for _, field := range wanted {
+		for _, name := range o.names {
+			if strings.EqualFold(name, field) && !isEmpty(o.values[name]) {
+				return string(o.values[name])
+			}
 		}
 	}
 	return ""

@@ -192,3 +192,9 @@ func TestFillMissingAddsOnlyFieldsThatCannotHaveBeenCleared(t *testing.T) {
 		t.Errorf("got %v", got)
 	}
 }
+
+func TestTheErrorForALocalTimeAsAMapKeySaysWhatToDo(t *testing.T) {
+	if err := roundTrip(map[time.Time]int{time.Now(): 1}); err == nil || !strings.Contains(err.Error(), "method UTC") {
+		t.Errorf("got %v", err)
+	}
+}
