@@ -39,6 +39,12 @@ class Reading(BaseModel):
     value: float
 
 
+class Lease(BaseModel):
+    term: timedelta = timedelta(days=400)
+    note: str = "P1Y"
+    scans: list[bytes] = []
+
+
 #: The encoders of an argument, a reply with and without a type, a log entry and a channel message.
 ENCODERS: list[Callable[[Any], Any]] = [
     JsonCodec[Any]().encode,
@@ -67,6 +73,18 @@ def an_attribute_that_the_constructor_restores_is_accepted(encode: Callable[[Any
 def a_nan_in_a_model_is_refused(encode: Callable[[Any], Any]) -> None:
     with pytest.raises(TypeError, match=r"\[0\]\.value"):
         encode([Reading(value=math.nan)])
+
+
+@pytest.mark.parametrize("encode", ENCODERS)
+def a_long_duration_in_a_model_is_written_without_years(encode: Callable[[Any], Any]) -> None:
+    written = encode([Lease()])
+    assert getattr(written, "data", written) == b'[{"term":"PT9600H","note":"P1Y","scans":[]}]'
+
+
+@pytest.mark.parametrize("encode", ENCODERS)
+def a_model_with_binary_data_is_refused_with_the_path(encode: Callable[[Any], Any]) -> None:
+    with pytest.raises(TypeError, match=r"\[0\]\.scans\[1\].*ser_json_bytes"):
+        encode([Lease(scans=[b"text", b"\xff"])])
 
 
 def a_reply_that_would_arrive_as_another_record_of_its_union_is_refused() -> None:

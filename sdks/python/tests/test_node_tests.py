@@ -59,6 +59,12 @@ async def a_deploy_keeps_the_states() -> None:
         assert reply == {"cents": 5, "by_day": {"monday": 7}}
 
 
+async def a_state_is_read_with_the_class_of_its_actor() -> None:
+    async with TestNode(Account) as node:
+        await node.client.call("Account", "a", "add", 5)
+        assert (await node.client.get_state(Account, "a")).state == Balance(5)
+
+
 async def the_variables_that_point_to_another_cluster_are_ignored(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:

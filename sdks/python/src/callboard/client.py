@@ -44,6 +44,7 @@ from .protocol.callboard.gateway.v1.gateway_pb2 import (
     SubscribeRequest,
 )
 from .protocol.callboard.gateway.v1.gateway_rpc import GatewayService
+from .queries import ActorType, resolve
 from .ref import (
     CALL_OPTIONS,
     SEND_OPTIONS,
@@ -68,6 +69,8 @@ from .transport import Nodes, ServerStream, Transport, UnaryTransport
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack
+
+    from .actor import Actor
 
 S = TypeVar("S")
 Req = TypeVar("Req")
@@ -331,22 +334,27 @@ class Client(Insight, ClientQueries):
         self, definition: ActorDef[S], key: str, *, timeout: float | None = None
     ) -> Stored[S]: ...
 
+    @overload
     async def get_state(
-        self, definition: ActorDef[Any] | str, key: str, *, timeout: float | None = None
+        self, definition: type[Actor[S, Any]], key: str, *, timeout: float | None = None
+    ) -> Stored[S]: ...
+
+    async def get_state(
+        self, definition: ActorType, key: str, *, timeout: float | None = None
     ) -> Stored[Any]:
         """Reads the committed state of an actor, without activating it. Raises `CallError`.
 
-        Pass an actor class's `definition` to get the state as its actions see it. Pass a type name
-        to get the state as a JSON value. With a type name, a protobuf state is returned as a
+        Pass an actor class or its `definition` to get the state as its actions see it. Pass a type
+        name to get the state as a JSON value. With a type name, a protobuf state is returned as a
         message if its message class is imported in this process.
         """
         request = GetStateRequest()
-        name = definition if isinstance(definition, str) else definition.name
+        name, known = resolve(definition)
         fill_target(request.actor, self.actor_id(name, key))
         response: GetStateResponse = await self._unary(GatewayService.GET_STATE, request, timeout)
         state: Any = any_value(response.state)
-        if state is not None and not isinstance(definition, str):
-            state = definition.stored.decode(response.state)
+        if state is not None and known is not None:
+            state = known.stored.decode(response.state)
         return Stored(state, response.revision, dict(response.tags))
 
     async def spawn(

@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import dataclasses
 import enum
+import re
 import typing
 from collections import deque
 from collections.abc import Callable, Iterator
+from datetime import timedelta
 from typing import Any, Union
 
 from . import jsontext
@@ -14,7 +16,7 @@ from .errors import PayloadError, UnfitError
 from .generics import field_types
 from .jsonconverters import Converter, Resolver, expected, rejected, shown, type_mismatch
 from .jsontext import JsonNumber, in_order, member
-from .jsontimes import same_instant
+from .jsontimes import format_duration, same_instant
 
 
 def build(kind: Any, converter_for: Resolver) -> Converter | None:
@@ -144,6 +146,7 @@ def _lost(kind: type[Any], name: str) -> UnfitError:
 
 #: The placeholder that Pydantic writes for a secret.
 _MASK = "**********"
+_YEARS = re.compile(r"-?P\d+Y")
 
 
 def _pydantic(kind: Any) -> Converter:
@@ -198,22 +201,42 @@ def model(value: Any, adapter: Any = None) -> Any:
         plain = adapter.dump_python(value, mode="json", **options)
         if masked(plain):
             plain = _unmask(plain, _parts(value, dump))
-        plain = with_sets_in_order(plain, value, dump)
+        plain = normalized(plain, value, dump)
     except ValueError as error:
-        advice = ""
-        if "utf-8" in str(error):
-            advice = '; bytes need ConfigDict(ser_json_bytes="base64", val_json_bytes="base64")'
-        raise UnfitError(f"{type(value).__name__}: {error}{advice}") from error
+        raise unwritable(value, error) from error
     return plain
 
 
-def with_sets_in_order(plain: Any, value: Any, dump: Callable[[], Any]) -> Any:
-    """Sorts the items of each set in Pydantic's JSON output.
+def unwritable(value: Any, error: ValueError) -> UnfitError:
+    """Converts the error of Pydantic's encoder, which has no path."""
+    if not isinstance(error, UnicodeDecodeError) and "utf-8" not in str(error):
+        return UnfitError(f"{type(value).__name__}: {error}")
+    return UnfitError(
+        f"{type(value).__name__}: {error}; bytes need "
+        'ConfigDict(ser_json_bytes="base64", val_json_bytes="base64")'
+    ).within(next(_binary_paths(_opened(value), ""), ""))
+
+
+def _binary_paths(value: Any, path: str) -> Iterator[str]:
+    """Yields the paths of the bytes that are not UTF-8."""
+    if isinstance(value, bytes) and value.decode(errors="replace").encode() != value:
+        yield path
+    elif isinstance(value, dict):
+        for name, item in value.items():
+            yield from _binary_paths(item, path + member(str(name)))
+    elif isinstance(value, list):
+        for at, item in enumerate(value):
+            yield from _binary_paths(item, f"{path}[{at}]")
+
+
+def normalized(plain: Any, value: Any, dump: Callable[[], Any]) -> Any:
+    """Sorts the items of each set in Pydantic's JSON output, and rewrites durations with years.
 
     The order of a set differs between processes, but a retried call must have the same bytes in
-    every process. `dump` returns the Python-mode output, which shows which lists were sets.
+    every process. Pydantic writes 365 days as a year, which the SDKs refuse because years differ in
+    length. `dump` returns the Python-mode output, which shows the original types.
     """
-    return _in_order(plain, _parts(value, dump)) if _has_items(plain) else plain
+    return _normalize(plain, _parts(value, dump)) if _may_change(plain) else plain
 
 
 class _Unordered(list[Any]):
@@ -241,18 +264,26 @@ def _opened(value: Any) -> Any:
     return list(map(_opened, value)) if isinstance(value, (list, tuple, deque)) else value
 
 
-def _has_items(plain: Any) -> bool:
+def _has_years(plain: Any) -> bool:
+    return isinstance(plain, str) and _YEARS.match(plain) is not None
+
+
+def _may_change(plain: Any) -> bool:
     if isinstance(plain, dict):
-        return any(map(_has_items, plain.values()))
-    return isinstance(plain, list) and (len(plain) > 1 or any(map(_has_items, plain)))
+        return any(map(_may_change, plain.values()))
+    if isinstance(plain, list):
+        return len(plain) > 1 or any(map(_may_change, plain))
+    return _has_years(plain)
 
 
-def _in_order(plain: Any, value: Any) -> Any:
+def _normalize(plain: Any, value: Any) -> Any:
+    if isinstance(value, timedelta) and _has_years(plain):
+        return format_duration(value)
     if isinstance(plain, dict) and isinstance(value, dict):
-        return {name: _in_order(item, inner) for name, item, inner in _pair_fields(plain, value)}
+        return {name: _normalize(item, inner) for name, item, inner in _pair_fields(plain, value)}
     groups = (list, tuple, set, frozenset, deque)
     if isinstance(plain, list) and isinstance(value, groups) and len(plain) == len(value):
-        items = [_in_order(item, inner) for item, inner in zip(plain, value, strict=True)]
+        items = [_normalize(item, inner) for item, inner in zip(plain, value, strict=True)]
         return in_order(items) if isinstance(value, (set, frozenset, _Unordered)) else items
     return plain
 

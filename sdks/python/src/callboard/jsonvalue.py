@@ -234,13 +234,18 @@ def _model(value: Any, secrets: bool) -> Any:
     if hasattr(value, "__get_pydantic_core_schema__") and secrets:
         return jsonrecords.model(value)
     dump = getattr(value, "model_dump", None)
-    written = dump(mode="json") if dump is not None else jsonrecords.model(value)
-    if dump is not None and jsonrecords.masked(written):
+    if dump is None:
+        return jsonrecords.model(value)
+    try:
+        written = dump(mode="json")
+    except ValueError as error:
+        raise jsonrecords.unwritable(value, error) from error
+    if jsonrecords.masked(written):
         raise UnfitError(
             f"{type(value).__name__} contains a secret, which Pydantic would mask; omit it, or use "
             "its get_secret_value()"
         )
-    return written if dump is None else jsonrecords.with_sets_in_order(written, value, dump)
+    return jsonrecords.normalized(written, value, dump)
 
 
 def _members(value: Mapping[Any, Any], secrets: bool) -> dict[str, Any]:

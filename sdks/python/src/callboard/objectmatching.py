@@ -13,6 +13,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from . import jsontext
+from .storeddigits import Spellings
 
 #: The path from an object to a nested object. None represents any list index.
 Place = tuple[Any, ...]
@@ -35,7 +36,9 @@ class Record:
     known: dict[str, Any]
     #: The stored fields that this version of the code does not declare.
     unknown: dict[str, Any] = field(default_factory=dict)
-    #: True if the object has unknown fields at any depth.
+    #: The stored times that this host truncates, by field.
+    digits: dict[str, Spellings] = field(default_factory=dict)
+    #: True if the object has unknown fields or such times at any depth.
     carries: bool = False
 
 

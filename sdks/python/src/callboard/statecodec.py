@@ -93,7 +93,7 @@ class StateCodec(Generic[S]):
             unknown = UnknownFields.of(value, payload.data, self.encode(value))
         except UnfitError:
             return
-        if unknown is not None:
+        if unknown is not None and unknown.names():
             old = f"version {version}" if version else "no version"
             names = ", ".join(unknown.names())
             raise StateError(

@@ -4,6 +4,8 @@ While old and new hosts run side by side, a turn on an old host must not delete 
 host added. Unknown fields therefore stay with their object, even if it moves within the state. If a
 turn replaces the object with a modified copy, as `dataclasses.replace` does, the copy inherits the
 unknown fields. If it is unclear which object was copied, the fields are dropped.
+
+The nanoseconds of stored times follow their objects in the same way.
 """
 
 from __future__ import annotations
@@ -12,28 +14,34 @@ from collections import deque
 from collections.abc import Iterator, Mapping, Set
 from typing import Any
 
-from . import jsontext
+from . import jsontext, storeddigits
 from .objectmatching import Place, Record, match_records
 
 
 class UnknownFields:
     """The unknown fields of one state."""
 
-    def __init__(self, records: list[Record]) -> None:
+    def __init__(self, records: list[Record], digits: storeddigits.Spellings) -> None:
         #: All objects in the state, including those without unknown fields.
         self._records = records
+        #: The truncated times outside any object, in a state that is a time or a list.
+        self._digits = digits
 
     @staticmethod
     def of(value: Any, stored: bytes, seen: bytes) -> UnknownFields | None:
-        """Finds the fields that are in `stored` but not in `seen`, or returns None if there are
-        none. `value` is the decoded state, and `seen` is its encoding by this version.
+        """Finds the fields that are in `stored` but not in `seen`, and the truncated times.
+        Returns None if there are none. `value` is the decoded state, and `seen` is its encoding by
+        this version.
         """
-        records = list(_records(value, jsontext.loads(seen), jsontext.loads(stored), None, ()))
+        plain, raw = jsontext.loads(seen), jsontext.loads(stored)
+        records = list(_records(value, plain, raw, None, ()))
+        digits = storeddigits.find(plain, raw)
         for one in reversed(records):  # innermost first
-            one.carries = one.carries or bool(one.unknown)
+            one.carries = one.carries or bool(one.unknown or one.digits)
             if one.parent is not None:
                 one.parent.carries |= one.carries
-        return UnknownFields(records) if any(one.unknown for one in records) else None
+        found = digits or any(one.carries for one in records)
+        return UnknownFields(records, digits) if found else None
 
     def names(self) -> list[str]:
         """The names of the unknown fields, sorted."""
@@ -59,7 +67,10 @@ class UnknownFields:
             if id(one) in origins:
                 for name, item in origins[id(one)].unknown.items():
                     one.known.setdefault(name, item)
-        return jsontext.text(plain)
+                for name, digits in origins[id(one)].digits.items():
+                    if name in one.known:
+                        one.known[name] = storeddigits.restore(one.known[name], digits)
+        return jsontext.text(storeddigits.restore(plain, self._digits))
 
 
 def _by_place(records: list[Record]) -> dict[tuple[int, Place], list[Record]]:
@@ -80,6 +91,9 @@ def _records(
     if isinstance(plain, dict):
         stored = raw if isinstance(raw, dict) else {}
         record = Record(value, parent, place, plain, _extra_fields(value, plain, stored))
+        for name in plain.keys() & stored.keys():
+            if digits := storeddigits.find(plain[name], stored[name]):
+                record.digits[name] = digits
         yield record
         owners: Any = value.values() if isinstance(value, Mapping) else None
         if owners is None:
