@@ -108,6 +108,7 @@ step_template() {
   awk '/^```$/ { exit } inside { print } /^```sh/ { inside = 1 }' README.md >install.sh
   bash -eu install.sh
   test -f src/bin/Debug/net10.0/MyShop.dll
+  dotnet add src package Callboard.Hosting
 }
 
 [ $# -gt 0 ] || set -- sdk guide web template git format

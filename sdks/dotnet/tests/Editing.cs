@@ -13,9 +13,10 @@ internal static class Editing
     public static Task Reply<T>(T value, string expected) => Run(() => new Replier<T>(value), null, expected);
 
     /// <summary>A stored state of null means a new actor. Returns the turn's result.</summary>
-    public static async Task<string> Run<TActor>(Func<TActor> create, string? stored, string expected, string action = "run") where TActor : Actor
+    public static async Task<string> Run<TActor>(
+        Func<TActor> create, string? stored, string expected, string action = "run", Action<string>? log = null) where TActor : Actor
     {
-        var endpoint = new ActorHost { Secret = EndpointTests.Secret, Log = _ => { } }.Add(create).CreateEndpoint();
+        var endpoint = new ActorHost { Secret = EndpointTests.Secret, Log = log ?? (_ => { }) }.Add(create).CreateEndpoint();
         var turn = stored is null ? EndpointTests.Turn(action).Replace(",\"state\":null", "") : EndpointTests.Turn(action, stored.Replace('\'', '"'));
         var result = Encoding.UTF8.GetString((await EndpointTests.PostAsync(endpoint, turn)).Body.Span).Replace('"', '\'');
         Contains(expected, result);

@@ -15,7 +15,6 @@ internal static class EvolutionTests
     public static async Task UnknownFieldsFollowCopies()
     {
         await Edit<Line[]>(Lines, it => [it[1] with { Count = 5 }], "[{'name':'b','count':5,'new':2}]");
-        await Edit<Line[]>(Lines, it => [it[0] with { Name = "c" }, it[1]], "[{'name':'c','count':0,'new':1},{'name':'b','count':0,'new':2}]");
         await Edit<Pair[]>(Pairs, it => [it[1] with { Count = 9 }], "[{'id':2,'count':9,'new':2}]");
         await Edit<Pair[]>(Pairs, it => [it[1] with { }, it[0] with { }], "[{'id':2,'count':6,'new':2},{'id':1,'count':5,'new':1}]");
         await Edit<ImmutableDictionary<int, Line>>("{'1':{'name':'a','new':1}}", it => it.SetItem(1, it[1] with { Name = "c" }), "'c','count':0,'new':1");
@@ -34,8 +33,8 @@ internal static class EvolutionTests
     {
         await Edit<Point>("{'id':1,'new':[1.10]}", it => it with { Id = 2 }, "'state':{'id':2,'count':0,'new':[1.10]}");
         await Edit<Point[]>(Pairs, it => [it[1], it[0] with { Count = 5 }], "[{'id':2,'count':6,'new':2},{'id':1,'count':5,'new':1}]");
-        await Edit<Point[]>("[{'id':1,'new':1},{'id':1,'new':2}]", it => [it[0] with { Count = 1 }, it[1]],
-            "[{'id':1,'count':1,'new':1},{'id':1,'count':0,'new':2}]");
+        await Edit<Point[]>("[{'id':1,'new':1},{'id':1,'new':2}]", it => [new(2, 0), .. it],
+            "[{'id':2,'count':0},{'id':1,'count':0,'new':1},{'id':1,'count':0,'new':2}]");
         await Edit<Dictionary<int, Point?>>("{'1':{'id':1,'new':1}}", it => new(it) { [2] = null }, "{'1':{'id':1,'count':0,'new':1},'2':null}");
         await Edit<Point[]>(Pairs, it => it, "stored fields Point.new", "$check");
         await Edit<HashSet<Point>>("[{'id':1,'new':1},{'id':1,'new':2}]", it => it, "Cannot keep the unknown fields Point.new");

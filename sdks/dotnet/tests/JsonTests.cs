@@ -29,6 +29,15 @@ internal static class JsonTests
         await Edit<Shape>("{'radius':1,'new':1,'$type':'circle'}", it => (Circle)it with { Radius = 2 }, "{'$type':'circle','radius':2,'new':1}");
     }
 
+    public static async Task AMemberThatThrowsIsNamed()
+    {
+        await Store(new Dictionary<string, Tagged[]> { ["a"] = [new([]), new()] }, "Cannot write state.a[1].tags: ");
+        await Edit<Tagged>("{}", it => it, "Cannot write state.tags: ");
+        await Reply(new Average(0, 0), "Cannot write reply.mean: ");
+    }
+
+    public static Task AMemoryNeedsNoDeclaredType() => Reply<object>(new ReadOnlyMemory<float>([0.5f, 2]), "'reply':[0.5,2]");
+
     public static async Task LossyValuesAreRejectedWithTheirPath()
     {
         await Store(new Members().Hide(), "state._hidden would not");
@@ -114,5 +123,12 @@ internal static class JsonTests
             _hidden++;
             return this;
         }
+    }
+
+    private sealed record Tagged(ImmutableArray<string> Tags = default);
+
+    private sealed record Average(int Sum, int Count)
+    {
+        public int Mean => Sum / Count;
     }
 }

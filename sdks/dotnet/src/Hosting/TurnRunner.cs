@@ -83,6 +83,11 @@ internal sealed class TurnRunner(Turn turn, ActorHost host, IServiceProvider? re
         if (!turn.ReadOnly)
         {
             (result.State, result.StateVersion, result.Tags) = (state?.Write() ?? default, version, JsonCodec.ValidEntries(context.Tags, "tags"));
+            if (state?.DroppedNames is [_, ..] dropped)
+            {
+                Log($"The unknown fields {string.Join(", ", dropped.Take(ReportedFieldsMax))} were dropped, because the action replaced their object "
+                    + "with one that is not recognizable as a copy. To keep them, add a [JsonExtensionData] property.");
+            }
         }
         else if (state?.ChangedPath() is { } path)
         {

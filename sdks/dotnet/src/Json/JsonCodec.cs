@@ -52,17 +52,23 @@ internal static class JsonCodec
     public static JsonElement Write(object? value, Type type, string name, bool isState = false)
     {
         type = type == typeof(object) && value is not null && !isState ? ContractOf(value.GetType()) : type;
-        JsonElement json;
+        var json = Encode(value, type, name);
+        new RoundTrip(isState).Compare(name, value, Read(json, type, name));
+        return json;
+    }
+
+    /// <summary>Encodes a value without reading it back.</summary>
+    public static JsonElement Encode(object? value, Type type, string name)
+    {
         try
         {
-            json = JsonSerializer.SerializeToElement(value, type, Options);
+            return JsonSerializer.SerializeToElement(value, type, Options);
         }
         catch (Exception error)
         {
-            throw new JsonException($"Cannot write {name}{(error as JsonException)?.Path?.TrimStart('$')}: {error.Message}", error);
+            var path = error is JsonException known ? known.Path?.TrimStart('$') : FailurePath.Find(value, type);
+            throw new JsonException($"Cannot write {name}{path}: {error.Message}", error);
         }
-        new RoundTrip(isState).Compare(name, value, Read(json, type, name));
-        return json;
     }
 
     /// <summary>Compares the text, so that the order of a map counts.</summary>
@@ -97,6 +103,7 @@ internal static class JsonCodec
             }
         }
         return Options.GetTypeInfo(type) is { Kind: JsonTypeInfoKind.Enumerable, ElementType: { } element }
+            && type.IsAssignableTo(typeof(IEnumerable<>).MakeGenericType(element))
             ? typeof(IEnumerable<>).MakeGenericType(element)
             : type;
     }

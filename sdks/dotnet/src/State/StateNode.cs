@@ -22,6 +22,14 @@ internal sealed class StateNode(object value, JsonElement encoded)
     /// <summary>The objects and strings that a copy made by <c>with</c> shares with this value.</summary>
     public IEnumerable<object> References => Children.Values.Select(it => it.Value).Where(it => it is not (ValueType or ""));
 
+    /// <summary>The encoded member that identifies an object by convention, such as <c>Id</c> or <c>OrderId</c> in an <c>Order</c>.</summary>
+    public string? Id => Contract.Kind != JsonTypeInfoKind.Object ? null : Children
+        .Where(it => it.Value.Encoded.ValueKind != JsonValueKind.Undefined && IsIdName(((string)it.Key).Replace("_", "")))
+        .Select(it => it.Value.Encoded.GetRawText()).FirstOrDefault();
+
+    /// <summary>Returns this value and all its descendants.</summary>
+    public IEnumerable<StateNode> Tree() => Children.Values.SelectMany(child => child.Tree()).Prepend(this);
+
     /// <summary>Builds the tree of a value, and adds each object in it to <paramref name="objects"/>.</summary>
     public static StateNode Snapshot(object value, JsonElement encoded, Dictionary<object, StateNode> objects)
     {
@@ -40,6 +48,9 @@ internal sealed class StateNode(object value, JsonElement encoded)
         }
         return node;
     }
+
+    private bool IsIdName(string name) => name.Equals("id", StringComparison.OrdinalIgnoreCase) || name.Equals("uuid", StringComparison.OrdinalIgnoreCase)
+        || name.Equals(Contract.Type.Name + "id", StringComparison.OrdinalIgnoreCase);
 
     private IEnumerable<(object Key, object? Value, JsonElement Encoded)> Parts() => (Contract.Kind, value) switch
     {

@@ -12,6 +12,9 @@ internal sealed class StoredState(Type type, Func<object?> current, Func<object?
 
     public IEnumerable<string> UnknownNames => _unknown.Names;
 
+    /// <summary>The unknown fields that <see cref="Write"/> dropped, because it did not recognize the value that replaced their object.</summary>
+    public IReadOnlyList<string> DroppedNames { get; private set; } = [];
+
     public object? Read(JsonElement json)
     {
         _stored = json;
@@ -45,7 +48,9 @@ internal sealed class StoredState(Type type, Func<object?> current, Func<object?
         {
             return json;
         }
-        var root = lineage.Trace(state, json);
+        var root = lineage.Trace(state, json, Reread()!);
+        DroppedNames = [.. lineage.Displaced.SelectMany(it => it.Tree()).Where(lineage.IsGone)
+            .SelectMany(it => _unknown.NamesOf(it.Value).Concat(text.NamesOf(it)).Select(name => $"{it.Contract.Type.Name}.{name}")).Distinct()];
         json = _unknown.IsEmpty ? json : _unknown.Write(state, type, lineage);
         return text.IsEmpty ? json : text.Restore(json, root);
     }
@@ -65,9 +70,9 @@ internal sealed class StoredState(Type type, Func<object?> current, Func<object?
     }
 
     /// <summary>An added field whose default is the time or a random id must be stored, as it is for a new actor.</summary>
-    private bool HasVaryingDefault(JsonElement before) =>
-        !JsonCodec.Same(before, _stored)
-        && !JsonCodec.Same(before, Encode(JsonCodec.Read(AddedFields.Fill(_stored, type, initial), type, "state")));
+    private bool HasVaryingDefault(JsonElement before) => !JsonCodec.Same(before, _stored) && !JsonCodec.Same(before, Encode(Reread()));
 
-    private JsonElement Encode(object? state) => JsonSerializer.SerializeToElement(state, type, JsonCodec.Options);
+    private object? Reread() => JsonCodec.Read(AddedFields.Fill(_stored, type, initial), type, "state");
+
+    private JsonElement Encode(object? state) => JsonCodec.Encode(state, type, "state");
 }

@@ -20,6 +20,8 @@ internal sealed class StoredText
 
     public int StructCount => _structFields.Count;
 
+    public IEnumerable<string> NamesOf(StateNode owner) => _structFields.GetValueOrDefault(owner)?.Select(it => it.Name) ?? [];
+
     /// <summary>Puts the stored text back into the encoding of a state whose origins have been traced.</summary>
     public JsonElement Restore(JsonElement json, StateNode state)
     {

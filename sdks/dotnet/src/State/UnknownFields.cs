@@ -24,6 +24,8 @@ internal sealed class UnknownFields
 
     public IEnumerable<string> Names => _fields.SelectMany(it => it.Value.Keys.Select(name => $"{it.Key.GetType().Name}.{name}")).Distinct();
 
+    public IEnumerable<string> NamesOf(object owner) => _fields.GetValueOrDefault(owner)?.Keys.AsEnumerable() ?? [];
+
     public object? Read(JsonElement json, Type type) => Activate(() => JsonCodec.Read(json, type, "state", Options));
 
     /// <summary>Encodes the state with the unknown fields of its objects' origins.</summary>
