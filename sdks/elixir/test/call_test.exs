@@ -13,6 +13,12 @@ defmodule Callboard.CallTest do
 
   defp effects(list), do: run(fn _ctx, state -> {:noreply, state, list} end)
 
+  test "a timer with a bare delay is rejected with the expected options" do
+    assert_raise ArgumentError, ~r/keyword list with keys in \[:delay, :at/, fn ->
+      Callboard.Effects.put(%{}, [{:set_timer, :t, :get, 500}])
+    end
+  end
+
   test "atoms are replies and arguments", %{a: a, b: b} do
     assert call(a, run(fn _ctx, state -> {:reply, :ok, state} end)) == {:ok, "ok"}
     assert call(a, {:toggle, :on}) == {:ok, :off}

@@ -48,6 +48,16 @@ defmodule Callboard.JSONTest do
         do: assert_raise(ValueError, fn -> read(text, type) end)
   end
 
+  test "the error for a zoned timestamp names the zone as the cause" do
+    berlin = %{~U[2026-01-01 00:00:00Z] | time_zone: "Europe/Berlin", utc_offset: 3600}
+    assert_raise ValueError, ~r/is a DateTime in another zone/, fn -> write(berlin, :datetime) end
+  end
+
+  test "a message can have dates and times as keys" do
+    assert write(%{~D[2026-01-01] => 1}, :message) == ~s({"2026-01-01":1})
+    assert write(%{~U[2026-01-01 00:00:00Z] => 1}, :message) == ~s({"2026-01-01T00:00:00Z":1})
+  end
+
   test "a timestamp is read as UTC, and truncated to microseconds" do
     for time <- ["00:00:00.1234567Z", "01:00:00.123456999+01:00"],
         do: assert(read(~s("2026-01-01T#{time}"), :datetime) == ~U[2026-01-01 00:00:00.123456Z])

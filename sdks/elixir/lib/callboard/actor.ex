@@ -24,6 +24,9 @@ defmodule Callboard.Actor do
     * `:kind` - `:keyed` (default), `:named` or `:pooled`.
     * `:durability` - `:durable` (default), `:snapshot` or `:volatile`.
     * `:state_version` - see `c:migrate/2`.
+    * `:unknown_fields` - `:visible` (default) puts stored fields that a struct does not declare in
+      its `:__unknown__`. `:hidden` preserves them outside the struct, so that it equals a new one.
+    * `:fill_missing` - if `true`, a stored plain map receives the keys of `:state` that it lacks.
     * `:timers` - interval timers, such as `[tick: 5_000]`.
     * `:subscriptions` - such as `[{"prices", action: :reprice, deliver: :every}]`.
     * `:indexes` - such as `[by_status: "status, ends_at timestamp"]`.

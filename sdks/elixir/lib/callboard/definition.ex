@@ -2,7 +2,7 @@ defmodule Callboard.Definition do
   @moduledoc false
   # The validated options of an actor module, and its entry in the manifest.
 
-  alias Callboard.{JSON, Milliseconds}
+  alias Callboard.{JSON, Milliseconds, State.HiddenFields}
 
   @times ~w(idle_timeout turn_timeout snapshot_interval outcomes history_age pause pause_max
             max_age)a
@@ -10,6 +10,7 @@ defmodule Callboard.Definition do
                     turn_timeout snapshot_interval outcomes history_age history_revisions
                     mailbox_limit shards pool_min pool_max speculation_off indexes queries sources
                     log)a
+  @own_options ~w(state calls casts fill_missing unknown_fields)a
   @action_settings ~w(name read_only internal turn_timeout speculation_off retry)a
   @choices %{
     kind: [:keyed, :named, :pooled],
@@ -17,13 +18,14 @@ defmodule Callboard.Definition do
     deliver: [:active, :every]
   }
 
-  defstruct [:module, :name, :initial, :state_type, :version, :pooled?, :actions, :manifest]
+  defstruct ~w(module name initial state_type version pooled? fill_missing? hides_unknown? actions
+               manifest)a
 
   @type t :: %__MODULE__{}
 
   @spec new(module()) :: t()
   def new(module) do
-    {own, settings} = Keyword.split(options(module), [:state, :calls, :casts])
+    {own, settings} = Keyword.split(options(module), @own_options)
 
     actions =
       actions(module, :handle_call, own[:calls]) ++ actions(module, :handle_cast, own[:casts])
@@ -37,6 +39,8 @@ defmodule Callboard.Definition do
       state_type: state_type(own[:state]),
       version: settings[:state_version] || 0,
       pooled?: settings[:kind] == :pooled,
+      fill_missing?: fill_missing?(own[:fill_missing], own[:state]),
+      hides_unknown?: hides_unknown?(own[:unknown_fields]),
       actions: index(actions, "action"),
       manifest: settings |> manifest(@type_settings) |> Map.put(:actions, entries)
     })
@@ -82,6 +86,18 @@ defmodule Callboard.Definition do
     JSON.dump!(type.initial, "state", type.state_type)
     type
   end
+
+  defp fill_missing?(option, _state) when option in [nil, false], do: false
+  defp fill_missing?(true, state) when is_non_struct_map(state), do: true
+
+  defp fill_missing?(_option, _state),
+    do: raise(ArgumentError, ":fill_missing must be a boolean, and needs a plain map in :state")
+
+  defp hides_unknown?(option) when option in [nil, :visible], do: false
+  defp hides_unknown?(:hidden), do: HiddenFields.check_runtime!() == :ok
+
+  defp hides_unknown?(_option),
+    do: raise(ArgumentError, ":unknown_fields must be in [:visible, :hidden]")
 
   defp state_type(%module{__unknown__: _}), do: module
   defp state_type(_json), do: :any

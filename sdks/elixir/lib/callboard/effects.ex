@@ -54,6 +54,11 @@ defmodule Callboard.Effects do
   defp add(other, _result),
     do: raise(ArgumentError, "#{inspect(other, limit: 1)} is not a Callboard.Actor.effect()")
 
+  defp prepend(_result, _list, _fields, opts, allowed) when not is_list(opts) do
+    names = inspect(allowed ++ [:metadata])
+    raise ArgumentError, "the options of an effect must be a keyword list with keys in #{names}"
+  end
+
   defp prepend(result, list, fields, opts, allowed) do
     opts = Keyword.validate!(opts, [:metadata | allowed])
     {due, opts} = Keyword.split(opts, [:delay, :at])

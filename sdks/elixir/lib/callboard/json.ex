@@ -9,6 +9,9 @@ defmodule Callboard.JSON do
   @typedoc "`:object` reads one of the node's documents, whose names are in camel case, as a map."
   @type type :: Callboard.Struct.type() | {:object, keyword(type())} | {:list, type()}
 
+  @typedoc "What to do with undeclared fields. `:warn` keeps them, and warns about nested ones."
+  @type unknown :: :keep | :warn | :drop | :reject
+
   @spec camel_case(atom()) :: String.t()
   def camel_case(name) do
     [first | rest] = String.split(Atom.to_string(name), "_")
@@ -45,8 +48,12 @@ defmodule Callboard.JSON do
   @spec dump!(term(), String.t(), Callboard.Struct.type()) :: term()
   def dump!(value, name, type \\ :message), do: Dump.dump(type, value, [name])
 
-  @doc "Converts a tree to a value. `unknown` says what to do with undeclared fields."
-  @spec load!(term(), String.t(), type(), :keep | :reject) :: term()
-  def load!(tree, name, type \\ :any, unknown \\ :keep),
+  @doc "Makes `load!/3` drop undeclared fields in this process."
+  @spec drop_unknown_fields() :: term()
+  def drop_unknown_fields, do: Process.put(__MODULE__, :drop)
+
+  @doc "Converts a tree to a value."
+  @spec load!(term(), String.t(), type(), unknown()) :: term()
+  def load!(tree, name, type \\ :any, unknown \\ Process.get(__MODULE__, :keep)),
     do: Load.load(type, tree, [name], unknown)
 end

@@ -3,24 +3,30 @@ defmodule Callboard.State do
   # Reads the state of a turn, and decides whether to write it.
 
   alias Callboard.{Definition, JSON}
-  alias Callboard.State.{AddedFields, Migration, StoredText}
+  alias Callboard.State.{AddedFields, HiddenFields, Migration, StoredText}
 
   # `:json` is the tree that `:value` was read from. `:saved?` is false if the next turn would
-  # read another value, such as a new actor's random id.
-  defstruct [:value, :json, saved?: false]
+  # read another value, such as a new actor's random id. `:whole` is `:value` with the unknown
+  # fields that `:hidden` holds.
+  defstruct [:value, :whole, :json, :hidden, saved?: false]
 
-  @type t :: %__MODULE__{value: term(), json: term(), saved?: boolean()}
+  @type t :: %__MODULE__{}
 
   @spec read!(Definition.t(), map(), :keep | :reject) :: t()
   def read!(type, %{"state" => json} = turn, unknown) do
     stored = Migration.run!(json, type, turn["state_version"] || 0)
-    filled = AddedFields.fill(stored, type.initial)
-    json = if filled === stored, do: stored, else: AddedFields.fill(stored, initial(type))
-    value = JSON.load!(json, "state", type.state_type, unknown)
-    %__MODULE__{value: value, json: json, saved?: json === filled}
+    filled = fill(type, stored, type.initial)
+    json = if filled === stored, do: stored, else: fill(type, stored, initial(type))
+    unknown = if unknown == :keep and not type.hides_unknown?, do: :warn, else: unknown
+    whole = JSON.load!(json, "state", type.state_type, unknown)
+    {value, hidden} = if type.hides_unknown?, do: HiddenFields.hide(whole), else: {whole, nil}
+    %__MODULE__{value: value, whole: whole, json: json, hidden: hidden, saved?: json === filled}
   end
 
-  def read!(type, _turn, _unknown), do: %__MODULE__{value: initial(type)}
+  def read!(type, _turn, _unknown) do
+    value = initial(type)
+    %__MODULE__{value: value, whole: value}
+  end
 
   @doc "Returns the fields of the result that store `new`."
   @spec write!(Definition.t(), t(), term()) :: map()
@@ -29,9 +35,10 @@ defmodule Callboard.State do
   def write!(_type, %{value: same, saved?: true}, same), do: %{}
 
   def write!(type, old, new) do
-    new = keep_unknown(old.value, new)
+    if type.fill_missing?, do: AddedFields.require_keys!(new, type.initial)
+    new = keep_unknown(old.whole, HiddenFields.reveal(new, old.hidden))
     json = JSON.dump!(new, "state", type.state_type)
-    json = StoredText.restore(type.state_type, {old.json, old.value}, {json, new})
+    json = StoredText.restore(type.state_type, {old.json, old.whole}, {json, new})
     %{state: json, state_version: type.version}
   end
 
@@ -43,6 +50,9 @@ defmodule Callboard.State do
   end
 
   def changed_path(_old, _new), do: "state"
+
+  defp fill(%{fill_missing?: true}, json, initial), do: AddedFields.fill_keys(json, initial)
+  defp fill(_type, json, initial), do: AddedFields.fill(json, initial)
 
   # The option is evaluated again, because it may contain the time or a random id.
   defp initial(type), do: type.module.__callboard_actor__()[:state]

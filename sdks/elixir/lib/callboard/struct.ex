@@ -11,7 +11,8 @@ defmodule Callboard.Struct do
 
   A field is required unless it has a default or its type allows `nil`. An `:ordered_map` is a
   list of `{key, value}` pairs. Stored fields that the struct does not declare are kept in
-  `:__unknown__`, and are written back.
+  `:__unknown__`, and are written back. They make the struct unequal to one without them, unless the
+  actor sets `unknown_fields: :hidden`.
   """
 
   @typedoc """

@@ -56,6 +56,8 @@ defmodule Callboard.Turn do
     action = actions[name]
     ctx = Context.new(turn, owner)
     Scope.put(ctx)
+    # An argument or a reply must equal the state's structs, even if its sender has more fields.
+    if type.hides_unknown?, do: JSON.drop_unknown_fields()
 
     with {:ok, old} <- read_state(type, turn, :keep),
          {:ok, argument} <- read_argument(action, turn),

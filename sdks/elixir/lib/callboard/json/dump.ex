@@ -59,6 +59,11 @@ defmodule Callboard.JSON.Dump do
   @spec key(Struct.type() | :message, term(), list()) :: String.t()
   def key(:message, key, _path) when is_atom(key), do: Atom.to_string(key)
   def key(:message, key, _path) when is_integer(key), do: Integer.to_string(key)
+
+  def key(:message, %module{} = key, path)
+      when module == DateTime or is_map_key(@calendar, module),
+      do: untyped(:message, key, path)
+
   def key(type, key, path) when type in [:any, :message], do: key(:string, key, path)
 
   def key(type, key, path) do
@@ -126,6 +131,9 @@ defmodule Callboard.JSON.Dump do
     do: raise_at(path, "must be #{Scalar.describe(type)}, but is #{describe(value)}")
 
   # The message reaches the caller, so it does not show the state's data.
+  defp describe(%DateTime{time_zone: zone}) when zone != "Etc/UTC",
+    do: "a DateTime in another zone"
+
   defp describe(%module{}), do: "a #{inspect(module)} struct"
   defp describe(value) when is_atom(value), do: "the atom #{inspect(value)}"
   defp describe(value) when is_tuple(value), do: "a tuple"

@@ -4,9 +4,9 @@ defmodule Callboard.JSON.Load do
 
   import Callboard.JSON.Scalar, only: [is_scalar: 1]
   import Callboard.ValueError, only: [raise_at: 2]
-  alias Callboard.{JSON.Object, JSON.Scalar, Number, Struct}
+  alias Callboard.{JSON.Object, JSON.Scalar, Number, State.HiddenFields, Struct}
 
-  @spec load(Callboard.JSON.type(), term(), list(), :keep | :reject) :: term()
+  @spec load(Callboard.JSON.type(), term(), list(), Callboard.JSON.unknown()) :: term()
   def load(:any, json, _path, _unknown), do: untyped(json)
   def load({:optional, _type}, nil, _path, _unknown), do: nil
   def load({:optional, type}, json, path, unknown), do: load(type, json, path, unknown)
@@ -97,7 +97,9 @@ defmodule Callboard.JSON.Load do
     if unknown == :reject and rest != %{},
       do: raise_at([hd(Map.keys(rest)) | path], "is not a field of #{inspect(module)}")
 
-    struct!(module, [{:__unknown__, rest} | fields])
+    # Actions seldom compare the whole state, so only a nested struct is worth a warning.
+    if unknown == :warn and rest != %{} and tl(path) != [], do: HiddenFields.warn_visible(module)
+    struct!(module, if(unknown == :drop, do: fields, else: [{:__unknown__, rest} | fields]))
   end
 
   defp key_json(type, name) when type in [:integer, :float, :boolean] do
