@@ -67,7 +67,7 @@ def test_a_standby_operator_restores_deleted_objects_while_the_leader_is_frozen(
     old, leader = ns.nodes(), ns.leading_operator()
     frozen = ns.process(leader)
     os.kill(frozen, signal.SIGSTOP)
-    ns.kubectl("delete", "statefulset/shop", "deployment/cart", "service/shop", "secret/shop-node")
+    ns.delete("statefulset/shop", "deployment/cart", "service/shop", "secret/shop-node")
     eventually(lambda: ns.leading_operator() != leader)
     os.kill(frozen, signal.SIGCONT)
     eventually(lambda: ns.status(f"pod/{leader}")["containerStatuses"][0]["restartCount"])
@@ -79,7 +79,7 @@ def test_a_standby_operator_restores_deleted_objects_while_the_leader_is_frozen(
 
 def test_a_node_that_loses_its_volume_replaces_its_old_member(ns):
     old = ns.nodes()["shop-1"]
-    ns.kubectl("delete", "pvc/data-shop-1", "pod/shop-1")
+    ns.delete("pvc/data-shop-1", "pod/shop-1")
     ns.replaced({"shop-1": old})
     assert ns.cli("cluster", "status", "-o", "json").count('"name": "shop-') == 3
     assert_data_is_intact(ns)
@@ -107,7 +107,7 @@ def test_a_second_actor_system_on_the_database_is_told_whose_it_is(ns):
 
 
 def test_the_manual_recovers_a_cluster_that_has_lost_its_majority(ns):
-    ns.kubectl("delete", "pvc/data-shop-0", "pvc/data-shop-1", "pod/shop-0", "pod/shop-1")
+    ns.delete("pvc/data-shop-0", "pvc/data-shop-1", "pod/shop-0", "pod/shop-1")
     ns.wait(SHOP, "VolumeLost", "shop-0, shop-1")
     ns.follow_manual("Stop the nodes", "Keep the database", "Start the nodes")
     eventually(lambda: "Counter" in ns.cli("types", "list"))

@@ -107,6 +107,18 @@ class Namespace:
         found = json.loads(self.kubectl("get", *arguments, "--ignore-not-found", "-ojson") or "{}")
         return found.get("items", found)
 
+    def delete(self, *arguments):
+        """Deletes objects that a controller creates again. kubectl may wait for the new ones."""
+
+        def current():
+            found = self.get(*arguments)
+            items = found if isinstance(found, list) else [found]
+            return {it["metadata"]["uid"] for it in items if it}
+
+        old = current()
+        self.kubectl("delete", "--wait=false", *arguments)
+        eventually(lambda: not old & current())
+
     def uids(self, *arguments):
         return {it["metadata"]["name"]: it["metadata"]["uid"] for it in self.get(*arguments)}
 

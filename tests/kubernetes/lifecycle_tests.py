@@ -105,7 +105,7 @@ def test_a_bad_canary_is_rolled_back(ns, load):
     eventually(lambda: ns.hosts() == stable)
     assert load.check(expected_error="ACTION_ERROR") > 0
     # The spec still has the bad version, but the Deployment must come back with the stable one.
-    ns.kubectl("delete", "deployment/cart")
+    ns.delete("deployment/cart")
     eventually(lambda: not set(stable) & set(ns.hosts()))
     load.check()
 
@@ -131,7 +131,7 @@ def test_all_secrets_can_be_rotated_at_once(ns, postgres, load):
     certificate = ns.secret("shop-node")["tls.crt"]
     postgres.sql("ALTER USER shop PASSWORD 'rotated'")
     ns.apply(postgres.secret("shop", "rotated"))
-    ns.kubectl("delete", "secret", "shop-keys", "shop-tls", "cart-host")
+    ns.delete("secret", "shop-keys", "shop-tls", "cart-host")
     ns.replaced(old)
     eventually(lambda: not set(hosts) & set(ns.hosts()))
     eventually(lambda: ns.cli("keys", "list", "-o", "name").count("cart-host") == 1)

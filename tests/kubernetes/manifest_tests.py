@@ -223,7 +223,7 @@ def test_a_copy_of_a_volume_does_not_run_beside_the_original(ns):
 
 def lose_volume(ns: Namespace) -> None:
     cluster, key = ns.status("actorsystem/own")["clusterId"], ns.secret("cart-host")["keyName"]
-    ns.kubectl("delete", "pvc/data-own-0", "pod/own-0")
+    ns.delete("pvc/data-own-0", "pod/own-0")
     ns.wait("actorsystem/own", "VolumeLost", f"callboard.io/replace-cluster={cluster}")
     assert ns.condition("actorsystem/own", "Available")["status"] == "False"
     eventually(lambda: ns.get("pods", "-lcallboard.io/maintenance,callboard.io/actor-system=own"))
@@ -267,7 +267,7 @@ def test_a_reconciliation_that_hangs_ends_the_condition_ready(ns):
                 "webhooks": [hook | {"name": f"{it}.callboard.test"} for it in "abc"],
             }
         )
-        ns.kubectl("delete", "service/own", "service/own-nodes", "configmap/own-nodes")
+        ns.delete("service/own", "service/own-nodes", "configmap/own-nodes")
         ns.wait("actorsystem/own", "Timeout")
         assert not ns.condition("actorsystem/own", "Available")
         ns.kubectl("delete", "mutatingwebhookconfiguration", ns.name)
@@ -285,6 +285,7 @@ def test_a_size_that_was_refused_can_be_corrected(ns):
     ns.patch("actorsystem/small", storage={"size": "200Gi"})
     ns.wait("actorsystem/small", "Unschedulable")
     ns.patch("actorsystem/small", storage={"size": "1Gi"})
-    ns.wait("actorsystem/small", "ClaimPending", "kubectl delete pvc/data-small-0 pod/small-0")
-    ns.kubectl("delete", "pvc/data-small-0", "pod/small-0")
+    command = "kubectl delete pvc/data-small-0 pod/small-0 --wait=false"
+    ns.wait("actorsystem/small", "ClaimPending", command)
+    ns.delete("pvc/data-small-0", "pod/small-0")
     ns.ready("actorsystem/small")

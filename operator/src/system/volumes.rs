@@ -44,9 +44,10 @@ pub(super) async fn check_pending(cx: &Context, layout: &Layout<'_>, pods: &[Pod
         let name = format!("data-{}", pod.name);
         if api.get_opt(&name).await?.is_some_and(|claim| is_oversized_and_unused(&claim.data, size))
         {
+            // The StatefulSet creates both again at once, and kubectl may then wait for the new ones to disappear.
             let message = format!(
                 "claim {name} has no volume yet, and asks for more than spec.storage.size {size}; if this lasts, run \
-                 `kubectl delete pvc/{name} pod/{}`",
+                 `kubectl delete pvc/{name} pod/{} --wait=false`",
                 pod.name
             );
             return Err(Problem::new("ClaimPending", message));
