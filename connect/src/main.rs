@@ -54,8 +54,9 @@ type Outcome = Result<(), Box<dyn std::error::Error>>;
 #[tokio::main]
 async fn main() -> ExitCode {
     let options = Options::read();
+    // The RabbitMQ client logs an error for each attempt to take a lock. Connectors report their own failures.
     let log = tracing_subscriber::fmt()
-        .with_env_filter(format!("error,{}", options.log))
+        .with_env_filter(format!("error,lapin::channel=off,{}", options.log))
         .with_writer(std::io::stderr);
     if options.log_format == "json" {
         log.json().init();

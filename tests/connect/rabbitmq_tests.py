@@ -55,6 +55,18 @@ class TestRabbitMq(contract.Contract):
             broker.publish(queue, numbered([20]))
             assert app.wait_for_items("Ledger", kind, 21) == list(range(21))
 
+    def test_a_second_source_leaves_the_messages_of_a_paused_one(self, app, broker, topic):
+        app.apply(sources={"first": broker.source(topic) | LEDGER})
+        eventually(lambda: broker.state(topic).consumer_count)
+        app.run("connectors", "pause", "first")
+        eventually(lambda: not broker.state(topic).consumer_count)
+        broker.publish(topic, numbered(range(20)))
+        app.try_apply(sources={"second": broker.source(topic) | INBOX})
+        wait_for_error(app, "second", "has another consumer")
+        app.run("connectors", "delete", "second")
+        app.run("connectors", "resume", "first")
+        assert app.wait_for_items("Ledger", "k0", 20) == list(range(20))
+
     def test_pauses_and_a_missing_host_use_up_no_delivery(self, app, broker, name):
         """The queue drops a message that is handed back even once."""
         broker.create(name, delivery_limit=0)
@@ -237,12 +249,15 @@ class TestRabbitMq(contract.Contract):
             assert app.wait_for_items("Inbox", sink)[0]["payload"] == 7
 
 
-def test_a_source_survives_the_crash_of_its_node(app, tmp_path_factory, name):
-    """The crashed node's lock stays until that node returns."""
+@pytest.mark.parametrize("store", ["khepri", "mnesia"])
+def test_a_source_survives_the_crash_of_its_node(app, tmp_path_factory, name, store):
+    """The crashed node's consumer is still counted. With Khepri, its lock stays too."""
     with contextlib.ExitStack() as stack:
         nodes = []
         for _ in range(3):
             node = RabbitMq(tmp_path_factory.mktemp("rabbitmq"), *nodes[:1])
+            if store == "mnesia":
+                node.env["RABBITMQ_FEATURE_FLAGS"] = "-khepri_db"
             nodes.append(stack.enter_context(contextlib.closing(node)).start())
         nodes[1].create(name)
         servers = [it.hosts[0] for it in nodes]

@@ -3,10 +3,11 @@
 mod connection;
 mod consumer;
 mod endpoint;
+mod lock;
 mod properties;
 mod publisher;
 
-use std::num::NonZeroU16;
+use std::{num::NonZeroU16, sync::Arc};
 
 use lapin::types::ShortString;
 use serde::{Deserialize, de::DeserializeOwned};
@@ -42,7 +43,7 @@ pub(super) fn source(section: &Value, cx: Context<'_>) -> Result<Source> {
         return Err(Error::Definition("queue: the name must not be empty".into()));
     }
     Ok(Source::Queue(Box::pin(async move {
-        Ok(Box::new(Consumer::open(&endpoint, settings).await?) as _)
+        Ok(Box::new(Consumer::open(Arc::new(endpoint), settings).await?) as _)
     })))
 }
 

@@ -3,7 +3,11 @@
 use std::time::Duration;
 
 use futures::StreamExt as _;
-use lapin::{ErrorKind, Event};
+use lapin::{
+    Channel, ErrorKind, Event,
+    options::QueueDeclareOptions,
+    types::{AMQPValue, FieldTable, ShortString},
+};
 use tokio::sync::watch;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -76,7 +80,7 @@ impl Connection {
     /// only with the permission `configure`, which a connector does not otherwise need.
     pub(super) async fn may_declare<T, F: Future<Output = lapin::Result<T>>>(
         &self,
-        declare: impl FnOnce(lapin::Channel) -> F,
+        declare: impl FnOnce(Channel) -> F,
     ) -> Result<bool> {
         self.run(async {
             match declare(self.client.create_channel().await?).await {
@@ -100,6 +104,18 @@ impl Connection {
 async fn when_set<T: Clone>(value: &watch::Sender<Option<T>>) -> T {
     let found = value.subscribe().wait_for(Option::is_some).await.ok().and_then(|it| it.clone());
     found.expect("the sender is borrowed, so the wait ends only with a value")
+}
+
+/// Returns the counts of a queue, and fails if it is missing.
+pub(super) async fn inspect(channel: Channel, queue: ShortString) -> lapin::Result<lapin::Queue> {
+    let passive = QueueDeclareOptions { passive: true, ..Default::default() };
+    channel.queue_declare(queue, passive, FieldTable::default()).await
+}
+
+pub(super) fn argument(name: &str, value: AMQPValue) -> FieldTable {
+    let mut table = FieldTable::default();
+    table.insert(name.into(), value);
+    table
 }
 
 pub(super) fn reply_code(error: &lapin::Error) -> Option<u16> {

@@ -1,30 +1,23 @@
 //! Consumes a classic or quorum queue, as its only consumer.
-//!
-//! A second consumer would overtake the messages that a frozen process holds. Quorum queues ignore the `exclusive` flag of
-//! a consumer, so an empty exclusive queue serves as a lock. The broker deletes it when its connection ends.
-//!
-//! If the node with that connection crashes, the lock can stay until the node returns. A lock is therefore ignored once
-//! its holder has taken none of the waiting messages for a while.
 
-use std::{collections::BTreeSet, time::Duration};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
-use base64::{Engine as _, prelude::BASE64_URL_SAFE_NO_PAD};
 use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _};
 use lapin::{
     Channel,
     message::Delivery,
-    options::{BasicAckOptions, QueueDeclareOptions},
-    types::{AMQPValue, FieldTable, ShortString},
+    options::BasicAckOptions,
+    types::{AMQPValue, ShortString},
 };
 use parking_lot::Mutex;
-use ring::digest::{SHA256, digest};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::{
     SourceSettings,
-    connection::{Connection, NOT_FOUND, REPLY_SUCCESS, RESOURCE_LOCKED, reply_code},
+    connection::{Connection, REPLY_SUCCESS, argument, inspect},
     endpoint::Endpoint,
+    lock::{Lock, OtherConsumers, Verdict},
     properties,
 };
 use crate::{
@@ -37,25 +30,21 @@ const DEFAULT_PREFETCH: u16 = 256;
 const RECEIVE_WAIT: Duration = Duration::from_secs(1);
 const SUSPEND_WAIT_MAX: Duration = Duration::from_secs(3);
 const CANCELLED: &str = "was deleted or is unavailable";
-/// The broker releases the lock of a frozen process well within this time.
-const HANDOVER_MAX: Duration = Duration::from_secs(45);
 /// The time for the broker to remove the consumer of a connection that has ended.
 const CLEANUP_MAX: Duration = Duration::from_secs(5);
-/// How long a stall must last before the lock is ignored. By then, the broker has disconnected a frozen process.
-const ABANDONED_AFTER: Duration = Duration::from_secs(20);
-const LOCKED: &str = "is locked by another consumer, or by a node that is down; with the permission `configure` on the \
-                      queue, the source can tell which";
+const IN_USE: &str =
+    "has another consumer; stop it, or set `exclusive: false` if order does not matter";
+const WAITING: &str = "is held by another consumer, or by a broker node that is down";
 const CLEANUP_POLL: Duration = Duration::from_millis(100);
 
 /// The sources whose queue has a message on which the client disconnects. They fetch one message at a time, so that the
 /// following attempts do not use up the delivery limit of other messages.
 static UNREADABLE: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
 
-/// A period in which messages have waited in a locked queue, and their number has never fallen.
-#[derive(Clone, Copy)]
-struct Stall {
-    since: Instant,
-    ready: u32,
+/// What must end before this process may consume.
+enum Obstacle {
+    Lock(Lock),
+    Consumers(OtherConsumers),
 }
 
 pub(super) struct Consumer {
@@ -68,23 +57,23 @@ pub(super) struct Consumer {
     fetch_singly: Option<usize>,
     /// False if the broker does not let this user read the queue's counts.
     can_count: bool,
-    /// When the wait for the lock began, or `None` if this process may consume.
-    waiting_since: Option<Instant>,
-    stall: Option<Stall>,
+    obstacle: Option<Obstacle>,
     deliveries: Option<lapin::Consumer>,
     /// The delivery tag of the last returned message, until it is acknowledged.
     unacknowledged: Option<u64>,
 }
 
 impl Consumer {
-    pub(super) async fn open(endpoint: &Endpoint, settings: SourceSettings) -> Result<Self> {
-        let (name, connection) = (endpoint.client_name.clone(), endpoint.connect().await?);
+    pub(super) async fn open(endpoint: Arc<Endpoint>, settings: SourceSettings) -> Result<Self> {
+        let name = endpoint.client_name.clone();
+        let connection = endpoint.connect().await?;
         let channel = connection.run(connection.client.create_channel()).await?;
         let prefetch = settings.prefetch.map_or(DEFAULT_PREFETCH, Into::into);
         let fetch_singly = UNREADABLE.lock().contains(&name).then_some(prefetch.into());
         let is_exclusive = settings.exclusive.unwrap_or(true);
+        let lock = is_exclusive.then(|| Lock::new(endpoint, settings.queue.as_str()));
         let can_count =
-            connection.may_declare(|channel| declare(channel, settings.queue.clone())).await?;
+            connection.may_declare(|channel| inspect(channel, settings.queue.clone())).await?;
         let mut consumer = Self {
             name,
             connection,
@@ -93,8 +82,7 @@ impl Consumer {
             prefetch,
             fetch_singly,
             can_count,
-            waiting_since: is_exclusive.then(Instant::now),
-            stall: None,
+            obstacle: lock.map(Obstacle::Lock),
             deliveries: None,
             unacknowledged: None,
         };
@@ -111,74 +99,42 @@ impl Consumer {
                 .await
                 .map(|()| None);
         }
-        self.connection.run(declare(self.channel.clone(), self.queue.clone())).await.map(Some)
+        self.connection.run(inspect(self.channel.clone(), self.queue.clone())).await.map(Some)
     }
 
     async fn may_consume(&mut self) -> Result<bool> {
-        let Some(since) = self.waiting_since else { return Ok(true) };
-        if self.connection.run(self.try_lock()).await? {
-            self.await_no_consumer().await?;
-        } else if !self.is_lock_abandoned().await? {
-            if since.elapsed() < HANDOVER_MAX || self.stall.is_some() {
-                return Ok(false);
-            }
-            return Err(if self.can_count { self.in_use() } else { self.problem(LOCKED) });
+        if let Some(Obstacle::Lock(lock)) = &self.obstacle
+            && lock.try_acquire(&self.connection).await?
+        {
+            self.obstacle = Some(Obstacle::Consumers(OtherConsumers::default()));
         }
-        self.waiting_since = None;
+        let verdict = match &mut self.obstacle {
+            None => return Ok(true),
+            Some(Obstacle::Lock(lock)) => Some(lock.holder()?),
+            Some(Obstacle::Consumers(_)) => self.await_no_consumer().await?,
+        };
+        match verdict {
+            Some(Verdict::Wait) => return Ok(false),
+            Some(Verdict::InUse) => return Err(self.problem(IN_USE)),
+            Some(Verdict::Abandoned) | None => self.obstacle = None,
+        }
         Ok(true)
     }
 
-    /// The broker may release the lock before it has put back the messages of the previous consumer.
-    async fn await_no_consumer(&self) -> Result<()> {
-        let locked = Instant::now();
-        while self.counts().await?.is_some_and(|it| it.consumer_count() > 0) {
-            if locked.elapsed() > CLEANUP_MAX {
-                return Err(self.in_use());
+    /// The broker may release the lock before it has put back the messages of the previous consumer. Returns `None` once
+    /// the queue has no consumer.
+    async fn await_no_consumer(&mut self) -> Result<Option<Verdict>> {
+        let start = Instant::now();
+        while let Some(counts) = self.counts().await?.filter(|it| it.consumer_count() > 0)
+            && let Some(Obstacle::Consumers(others)) = &mut self.obstacle
+        {
+            others.observe(counts.message_count());
+            if start.elapsed() > CLEANUP_MAX {
+                return Ok(Some(others.verdict()));
             }
             sleep(CLEANUP_POLL).await;
         }
-        Ok(())
-    }
-
-    /// The number of consumers does not help here, because a quorum queue also counts those of a node that is down.
-    async fn is_lock_abandoned(&mut self) -> Result<bool> {
-        let ready = self.counts().await?.map_or(0, |it| it.message_count());
-        let since = match self.stall {
-            Some(stall) if ready >= stall.ready => stall.since,
-            // The holder has taken a message, so the next check begins a new stall.
-            Some(_) => {
-                self.stall = None;
-                return Ok(false);
-            }
-            None => Instant::now(),
-        };
-        self.stall = (ready > 0).then_some(Stall { since, ready });
-        Ok(ready > 0 && since.elapsed() > ABANDONED_AFTER)
-    }
-
-    async fn try_lock(&self) -> lapin::Result<bool> {
-        // The hash keeps the name within the length limit.
-        let hash = BASE64_URL_SAFE_NO_PAD.encode(digest(&SHA256, self.queue.as_str().as_bytes()));
-        let exclusive = QueueDeclareOptions { exclusive: true, ..Default::default() };
-        // The virtual host may have another default type, which cannot be exclusive.
-        let classic = argument("x-queue-type", AMQPValue::LongString("classic".into()));
-        let channel = self.connection.client.create_channel().await?;
-        match channel
-            .queue_declare(format!("callboard.lock.{hash}").into(), exclusive, classic)
-            .await
-        {
-            // The second code means that the lock is on a node that is down.
-            Err(error) if matches!(reply_code(&error), Some(RESOURCE_LOCKED | NOT_FOUND)) => {
-                Ok(false)
-            }
-            result => result.map(|_| true),
-        }
-    }
-
-    fn in_use(&self) -> Error {
-        self.problem(
-            "has another consumer; stop it, or set `exclusive: false` if order does not matter",
-        )
+        Ok(None)
     }
 
     fn problem(&self, text: &str) -> Error {
@@ -240,18 +196,6 @@ impl Drop for Consumer {
     }
 }
 
-/// Returns the counts of a queue, and fails if it is missing.
-async fn declare(channel: Channel, queue: ShortString) -> lapin::Result<lapin::Queue> {
-    let passive = QueueDeclareOptions { passive: true, ..Default::default() };
-    channel.queue_declare(queue, passive, FieldTable::default()).await
-}
-
-fn argument(name: &str, value: AMQPValue) -> FieldTable {
-    let mut table = FieldTable::default();
-    table.insert(name.into(), value);
-    table
-}
-
 /// Waits briefly for deliveries. Returns `None` if the broker has cancelled the consumer.
 async fn next_batch(deliveries: &mut lapin::Consumer) -> lapin::Result<Option<Vec<Delivery>>> {
     let mut batch = Vec::new();
@@ -305,7 +249,7 @@ impl Queue for Consumer {
     }
 
     fn obstacle(&self) -> Option<String> {
-        self.waiting_since.map(|_| self.problem("is locked by another consumer").to_string())
+        self.obstacle.as_ref().map(|_| self.problem(WAITING).to_string())
     }
 
     async fn close(&mut self) -> Result<()> {
