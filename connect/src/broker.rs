@@ -91,8 +91,8 @@ pub(crate) trait Log: Send + Sync {
         Ok(0)
     }
 
-    /// Fails if a new source could never receive an event.
-    async fn check_new_source(&self) -> Result<()> {
+    /// Fails if the source's filter could never match an event.
+    async fn check_filter(&self) -> Result<()> {
         Ok(())
     }
 
@@ -113,6 +113,8 @@ pub(crate) struct Partition {
     pub(crate) index: u32,
     /// Changes if the log is deleted and created again. [`Log::continues`] recognizes other changes.
     pub(crate) log_id: String,
+    /// The offset of the first event that the partition ever had.
+    pub(crate) first: u64,
     /// The offset of the oldest event, or `end` if the partition is empty.
     pub(crate) start: u64,
     /// The offset after the last event that can be read.

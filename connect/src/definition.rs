@@ -114,7 +114,7 @@ impl Definition {
             return invalid(format!(
                 "expected exactly one of the sections {}, but the settings are {:?}",
                 broker::NAMES.join(", "),
-                fields.keys().collect::<Vec<_>>()
+                fields.keys().filter(|name| *name != "system").collect::<Vec<_>>()
             ));
         };
         let mut section = match fields.remove(broker).unwrap_or_default() {

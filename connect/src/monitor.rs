@@ -184,7 +184,7 @@ impl Monitor {
         let mut status = ConnectorStatus { rate: data.rate(now), ..data.status.clone() };
         for (index, partition) in &mut data.partitions {
             let (own, cause) = partition.observe(now);
-            if own.state > status.state {
+            if own.state > status.state || (own.state == status.state && status.cause.is_none()) {
                 (status.state, status.cause) = (own.state, cause);
             }
             status.partitions.insert(*index, PartitionStatus { instance: instance.into(), ..own });

@@ -237,6 +237,15 @@ class LogContract(Contract):
         broker.publish(topic, numbered([1]))
         assert app.wait_for_items("Ledger", "k0") == [1]
 
+    def test_a_mistyped_start_time_does_not_outlive_its_source(self, app, broker, topic):
+        source = broker.source(topic) | LEDGER
+        app.apply(sources={"in": source | {"start": "2200-01-01"}})
+        broker.publish(topic, numbered([0]))
+        eventually(lambda: app.status("in")["counts"]["filtered"] == 1)
+        app.run("connectors", "delete", "in")
+        app.apply(sources={"in": source})
+        assert app.wait_for_items("Ledger", "k0") == [0]
+
     def test_a_renamed_source_continues_and_others_are_pruned(self, app, broker, topic):
         source = broker.source(topic) | LEDGER
         app.apply(sources={"old": source}, sinks={"out": broker.sink(topic)})

@@ -294,9 +294,9 @@ def test_a_sink_signs_cloudevents_and_ignores_proxies(app, broker):
 def test_a_sink_retries_or_rejects_by_status(app, broker):
     broker.create("moved")
     app.add_connector(broker)
-    app.apply(sinks={"out": broker.sink("out", timeout="5s")})
+    app.apply(sinks={"out": broker.sink("out", timeout="5s", reject_statuses=[501])})
     retried = {"0", "307", "401", "403", "404", "408", "409", "429", "500", "503"}
-    for status in [*retried, "400", "422"]:
+    for status in [*retried, "400", "422", "501"]:
         metadata = {"respond": status, "respond-location": "/moved", "respond-retry-after": "4"}
         app.emit("out", 1, key=status, metadata=metadata)
     for metadata in ({"host": "other"}, {"note": "a\r\nb: c"}):
@@ -306,7 +306,7 @@ def test_a_sink_retries_or_rejects_by_status(app, broker):
         return {it["headers"]["event-key"] for it in broker.requests("out") if it["status"] == 200}
 
     eventually(lambda: accepted() == retried)
-    assert [it["reason"] for it in app.wait_for_dead_letters(4)] == ["EVENT_REJECTED"] * 4
+    assert [it["reason"] for it in app.wait_for_dead_letters(5)] == ["EVENT_REJECTED"] * 5
     times = [it["time"] for it in broker.requests("out") if it["headers"]["event-key"] == "429"]
     assert times[1] - times[0] >= 3.9
     assert broker.requests("moved") == []

@@ -1,17 +1,23 @@
 """Tests of Avro with a real registry, and of the Debezium example. kafka_tests.py runs them."""
 
+import base64
+import contextlib
 import datetime
 import fcntl
+import http.server
 import io
 import json
+import ssl
 import subprocess
 import sys
 import tarfile
+import threading
 from decimal import Decimal
 
 import fastavro
 
 from contract import INBOX
+from kafka_broker import PASSWORD
 from processes import ROOT, TARGET, eventually, request
 from services import Message, free_port, is_listening
 
@@ -63,6 +69,31 @@ class Registry:
         return b"\0" + json.loads(reply)["id"].to_bytes(4)
 
 
+@contextlib.contextmanager
+def protected(registry, folder):
+    """Puts a reverse proxy with TLS and a password before the registry, and yields its address."""
+    login = "Basic " + base64.b64encode(f"connect:{PASSWORD}".encode()).decode()
+
+    class Handler(http.server.BaseHTTPRequestHandler):
+        def do_GET(self):
+            is_allowed = self.headers["authorization"] == login
+            status, body = request(registry.url + self.path) if is_allowed else (401, b"")
+            self.send_response_only(status)
+            self.send_header("content-length", str(len(body)))
+            self.end_headers()
+            self.wfile.write(body)
+
+    context = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
+    context.load_cert_chain(folder / "server.pem", folder / "server.key")
+    with http.server.ThreadingHTTPServer(("127.0.0.1", 0), Handler) as server:
+        server.socket = context.wrap_socket(server.socket, True, do_handshake_on_connect=False)
+        threading.Thread(target=server.serve_forever, daemon=True).start()
+        try:
+            yield f"127.0.0.1:{server.server_port}"
+        finally:
+            server.shutdown()
+
+
 def encode(schema, value):
     data = io.BytesIO()
     fastavro.schemaless_writer(data, schema, value)
@@ -112,6 +143,26 @@ class Formats:
             "raw": "/w==",
         }
         assert "no schema with the id 4096" in app.wait_for_dead_letters(1)[0]["message"]
+
+    def test_a_registry_with_tls_and_a_password(self, app, broker, name):
+        registry = Registry(app)
+        broker.create(name, 1)
+        schema = record("Order", n="long")
+        payload = registry.register("value", schema) + encode(schema, {"n": 7})
+        broker.publish(name, [Message("k0", payload)])
+        with protected(registry, broker.folder) as host:
+            app.add_connector(broker, "--allow-host", host)
+
+            def apply(username, ca):
+                section = {"url": f"https://{host}", "tls": {"ca": {"secret": ca}}}
+                section |= {"username": username, "password": {"secret": "password"}}
+                source = broker.source(name) | INBOX | {"schema_registry": section}
+                return app.try_apply(sources={"in": source})
+
+            assert "check the credentials" in apply("guest", "ca.pem").stderr
+            assert "certificate" in apply("connect", "other-ca.pem").stderr
+            assert apply("connect", "ca.pem").returncode == 0
+            assert app.wait_for_items("Inbox", "k0")[0]["payload"] == {"n": 7}
 
     def test_the_debezium_example_follows_a_row_until_its_deletion(self, app, broker):
         topic = "shop.public.customers"

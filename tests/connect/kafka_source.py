@@ -163,6 +163,22 @@ class Positions:
         app.run("connectors", "seek", "in", "0", "--topic", other)
         expect(app, [0, 1, 1])
 
+    def test_two_sources_are_merged_through_the_lag_group(self, app, broker, topic):
+        other = f"{topic}b"
+        broker.create(other, 1)
+        broker.publish(other, numbered([0]))
+        merged = into(broker, topic, "k0")
+        app.apply(sources={"in": merged, "old": into(broker, other, "k0")})
+        expect(app, [0])
+        merged["kafka"]["topics"] = [merged["kafka"].pop("topic"), other]
+        assert "pause old" in app.try_apply(None, "--prune", sources={"in": merged}).stderr
+        app.run("connectors", "pause", "old")
+        broker.publish(other, numbered([1]))
+        eventually(lambda: committed(broker, "callboard-old", other) == 1)
+        sources = {"in": merged | {"start": {"group": "callboard-old"}}}
+        assert app.try_apply(None, "--prune", sources=sources).returncode == 0
+        expect(app, [0, 1])
+
     def test_seek_moves_one_partition_or_all(self, app, broker, name):
         broker.create(name, 2)
         for index in range(2):
@@ -234,6 +250,37 @@ class Partitions:
         broker.publish(topic, numbered(range(3)), partition=1)
         app.connectors[0].thaw()
         expect(app, range(3))
+
+    def test_a_partition_that_was_added_while_the_source_was_deleted(self, app, broker, topic):
+        sources = {"in": into(broker, topic, "k0", start="latest")}
+        app.apply(sources=sources)
+        broker.publish(topic, numbered([0]))
+        expect(app, [0])
+        app.run("connectors", "delete", "in")
+        results(broker.admin.create_partitions([NewPartitions(topic, 2, [[1]])]))
+        broker.wait_for_partitions(topic, 2)
+        broker.publish(topic, numbered([1, 2]), partition=1)
+        app.apply(sources=sources)
+        expect(app, [0, 1, 2])
+
+    def test_the_added_partitions_of_a_recreated_topic_stop_too(self, app, broker, topic):
+        automatic = into(broker, topic, "auto", on_reset="earliest")
+        app.apply(sources={"in": into(broker, topic, "k0"), "auto": automatic})
+        broker.publish(topic, numbered([0]))
+        for actor in ("k0", "auto"):
+            expect(app, [0], actor)
+        app.connectors[0].freeze()
+        broker.delete(topic)
+        broker.create(topic, 2)
+        broker.publish(topic, numbered([1, 2, 3]), partition=1)
+        results(broker.admin.delete_records([TopicPartition(topic, 1, 2)]))
+        app.connectors[0].thaw()
+        expect(app, [0, 3], "auto")
+        eventually(lambda: app.status("auto")["counts"]["missed"] == 2)
+        eventually(lambda: partitions(app, "state") == {0: "failing", 1: "failing"})
+        expect(app, [0])
+        app.run("connectors", "seek", "in", "earliest")
+        expect(app, [0, 3])
 
     def test_two_instances_share_100_partitions(self, app, broker, name):
         broker.create(name, 100)

@@ -131,6 +131,33 @@ def test_source_and_sink_follow_a_new_leader(app, broker, second, name):
     assert app.dead_letters() == []
 
 
+def test_an_unclean_election_stops_the_source(app, broker, second, name):
+    """The log has grown past the cursor again before the source sees it."""
+    third = Server(broker.folder, 3, broker.controller)
+    with contextlib.ExitStack() as stack:
+        stack.callback(third.kill)
+        third.start()
+        broker.create(name, 1, {"unclean.leader.election.enable": "true"}, replicas=(2, 3))
+        hosts = [f"--allow-host={it.addresses['SASL']}" for it in (second, third)]
+        connector = app.add_connector(broker, *hosts)
+        app.apply(sources={"in": broker.source(name, lag_group=False) | contract.LEDGER})
+        broker.publish(name, contract.numbered(range(2)))
+        third.kill()
+        eventually(lambda: broker.partitions(name)[0].isrs == [2])
+        broker.publish(name, contract.numbered(range(2, 5)))
+        app.wait_for_items("Ledger", "k0", 5)
+        connector.freeze()
+        second.kill()
+        third.start()
+        eventually(lambda: broker.partitions(name)[0].leader == 3)
+        broker.publish(name, contract.numbered(range(10, 16)))
+        connector.thaw()
+        eventually(lambda: "lacks the records from offset 2" in str(app.status("in").get("cause")))
+        assert app.items("Ledger", "k0") == list(range(5))
+        app.run("connectors", "seek", "in", "2")
+        assert app.wait_for_items("Ledger", "k0", 11)[5:] == list(range(10, 16))
+
+
 def test_a_partition_without_a_leader_does_not_stop_the_others(app, broker, second, name):
     broker.create(name, 2, replicas=(1,), last=(2,))
     app.add_connector(broker, "--allow-host", second.addresses["SASL"])

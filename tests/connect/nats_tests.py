@@ -142,6 +142,9 @@ class TestJetStream(contract.LogContract):
             "`domain`": broker.source(topic, domain="missing"),
         }.items():
             assert text in failure(app, sources={"in": section | LEDGER})
+        app.apply(sources={"in": broker.source(topic) | LEDGER})
+        mistyped = broker.source(topic, subject="other.>") | LEDGER
+        assert "matches none" in failure(app, sources={"in": mistyped})
 
     def test_a_sink_rejects_what_nats_cannot_carry(self, app, broker, name):
         broker.create(name, max_msg_size=2000)

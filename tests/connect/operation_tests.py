@@ -81,6 +81,7 @@ def test_only_admins_define_connectors(app, broker, topic):
 
 def test_a_bad_definition_is_explained_and_nothing_is_stored(app, broker, topic):
     good = broker.source(topic) | LEDGER
+    elsewhere = {"part": "subject", "prefix": "b."}
     for bad, cause in (
         (broker.source(topic, password="hunter2"), "{secret: NAME}"),
         (broker.source(topic, servers=f"nats://a:hunter2@{broker.hosts[0]}"), "credentials"),
@@ -91,6 +92,10 @@ def test_a_bad_definition_is_explained_and_nothing_is_stored(app, broker, topic)
         ({"key": "customer.id"}, "{field: PATH}"),
         ({"format": "text", "key": {"field": "id"}}, "has no fields"),
         ({"filter": [{"header": "a", "equals": it} for it in "xy"]}, "no event can meet"),
+        ({"filter": [{"header": it, "prefix": it} for it in "aA"]}, "no event can meet"),
+        ({"filter": {"part": "subject", "equals": "orders.*"}}, "no wildcards"),
+        (broker.source(topic, subject="a.>") | {"filter": elsewhere}, "no event of a.>"),
+        ({"key": {"field": "$.items[*].id"}}, "single value"),
         ({"filter": [{"header": "a", "equals": None}]}, "in quotes"),
         ({"key": "subject", "key_format": "integer"}, "is text"),
         ({"format": "avro"}, "schema_registry"),

@@ -41,6 +41,10 @@ pub(crate) fn registration(system: &str) -> Registration {
     Registration { system: system.into(), types, ..Registration::default() }
 }
 
+pub(crate) fn id(system: &str, key: String) -> ActorId {
+    ActorId { system: system.into(), r#type: CURSOR.into(), key }
+}
+
 pub(crate) fn segment_of(cursor: &ActorId, number: u64) -> ActorId {
     let key = format!("{}/{}", cursor.key, number % SEGMENT_KEYS);
     ActorId { system: cursor.system.clone(), r#type: SEGMENT.into(), key }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use callboard_connect_api::{Logs, Position};
 
 use super::{Definition, SourceSettings};
-use crate::routing::{Format, KEY_BYTES_MAX, KeyFormat, Selector};
+use crate::routing::{Condition, Format, KEY_BYTES_MAX, KeyFormat, Selector};
 
 pub(super) fn check(
     name: &str,
@@ -21,13 +21,7 @@ pub(super) fn check(
             .map_err(|cause| format!("{selector} {cause}"))?;
     }
     check_key(settings)?;
-    if let Some(condition) = settings.filter.iter().find(|it| it.contradicts(&settings.filter)) {
-        return Err(format!(
-            "filter: no event can meet the conditions on {}; all conditions must hold, so list alternatives in one, \
-             as in equals: [a, b]",
-            condition.selector
-        ));
-    }
+    check_filter(&settings.filter, &subjects).map_err(|cause| format!("filter: {cause}"))?;
     let has_one_subject = matches!(definition.broker, "sqs" | "pubsub" | "webhook")
         || subjects.iter().any(|it| !it.contains(['*', '>']));
     let uses_avro = settings.format == Format::Avro || settings.key_format == KeyFormat::Avro;
@@ -70,6 +64,24 @@ fn subjects<'a>(definition: &'a Definition, logs: Option<&'a Logs>) -> Vec<&'a s
     }
 }
 
+fn check_filter(filter: &[Condition], subjects: &[&str]) -> Result<(), String> {
+    if let Some(condition) = filter.iter().find(|it| it.contradicts(filter)) {
+        return Err(format!(
+            "no event can meet the conditions on {}; all conditions must hold, so list alternatives in one, as in \
+             equals: [a, b]",
+            condition.selector
+        ));
+    }
+    if filter.iter().any(Condition::has_wildcard) {
+        return Err("a condition has no wildcards; use `prefix` or `subject_token`".into());
+    }
+    let is_excluded = |subject: &&str| filter.iter().any(|it| it.excludes_subject(subject));
+    if !subjects.is_empty() && subjects.iter().all(is_excluded) {
+        return Err(format!("no event of {} can meet the conditions", subjects.join(" or ")));
+    }
+    Ok(())
+}
+
 /// The error completes a sentence about the selector.
 fn check_selector(
     selector: &Selector,
@@ -85,6 +97,9 @@ fn check_selector(
         }
         (Selector::Field(path), Format::Form) if path.len() > 2 || path.get(1).is_some_and(|it| it.parse::<usize>().is_err()) => {
             Err("does not exist, because a form has no nested fields; for JSON in the field payload, remove `format`".into())
+        }
+        (Selector::Field(path) | Selector::KeyField(path), _) if path.iter().skip(1).any(|it| it == "*") => {
+            Err("has a wildcard, but must be a single value; name one item, as in items.0.id".into())
         }
         (Selector::KeyField(_), _) if matches!(settings.key_format, KeyFormat::Integer | KeyFormat::Hex) => {
             Err("cannot be read from a binary key; remove `key_format`".into())

@@ -3,11 +3,13 @@
 use std::collections::HashMap;
 
 use apache_avro::{
-    Schema,
+    AvroResult, Schema,
+    error::Details,
     reader::datum::GenericDatumReader,
     schema::{Name, ResolvedSchema},
     types::Value,
     util,
+    validator::{self, SchemaNameValidator, SchemaNamespaceValidator},
 };
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use bigdecimal::{BigDecimal, num_bigint::BigInt};
@@ -39,6 +41,10 @@ fn simplify(schema: &mut serde_json::Value) {
         serde_json::Value::Array(items) => items.iter_mut().for_each(simplify),
         serde_json::Value::Object(fields) => {
             fields.remove("default");
+            // An error is encoded like a record, and the library knows only records.
+            if fields.contains_key("fields") && fields.get("type").is_some_and(|it| it == "error") {
+                fields["type"] = "record".into();
+            }
             // The library would rewrite the text of a UUID.
             if fields.get("type").is_some_and(|it| it == "string") {
                 fields.remove("logicalType");
@@ -49,11 +55,29 @@ fn simplify(schema: &mut serde_json::Value) {
     }
 }
 
+/// Accepts all names. Registries do not enforce the specification's rules, and Debezium puts hyphens into namespaces.
+struct AnyName;
+
+impl SchemaNameValidator for AnyName {
+    fn validate(&self, name: &str) -> AvroResult<usize> {
+        Ok(name.rfind('.').map_or(0, |dot| dot + 1))
+    }
+}
+
+impl SchemaNamespaceValidator for AnyName {
+    fn validate(&self, _: &str) -> AvroResult<()> {
+        Ok(())
+    }
+}
+
 impl AvroSchema {
     /// Each of the `references` may use only earlier ones.
     pub(crate) fn parse(id: u32, text: &str, references: &[String]) -> Result<Self, String> {
         util::max_allocation_bytes(DECODED_BYTES_MAX);
         util::max_decode_recursion_depth(DEPTH_MAX);
+        // Like the limits, the validators can be set only once.
+        drop(validator::set_schema_name_validator(Box::new(AnyName)));
+        drop(validator::set_schema_namespace_validator(Box::new(AnyName)));
         let invalid =
             |error: &dyn std::fmt::Display| format!("the Avro schema {id} is not valid: {error}");
         let simplified = |text: &str| {
@@ -78,11 +102,20 @@ impl AvroSchema {
             format!("the data does not fit the Avro schema {}: {error}", self.id)
         };
         let mut rest = schema::without_id(data).unwrap_or(data);
+        // Confluent's serializers omit the length if the whole value is bytes.
+        if self.root == Schema::Bytes {
+            return Ok(quoted(BASE64_STANDARD.encode(rest)));
+        }
         let value = GenericDatumReader::builder(&self.root)
             .writer_schemata(self.references.iter().chain([&self.root]).collect())
             .and_then(|builder| builder.build())
             .and_then(|reader| reader.read_value(&mut rest))
-            .map_err(|error| invalid(&error))?;
+            .map_err(|error| match error.details() {
+                Details::DecodeRecursionLimit { .. } => {
+                    format!("the Avro value is nested more than {DEPTH_MAX} levels deep")
+                }
+                _ => invalid(&error),
+            })?;
         if !rest.is_empty() {
             return Err(invalid(&format!("{} bytes remain", rest.len())));
         }

@@ -68,7 +68,9 @@ impl<'a> MessageKey<'a> {
         if !self.is_encoded() {
             return self.bytes.clone();
         }
-        match self.json()?.as_ref().ok()? {
+        let json = self.json()?.as_ref().ok()?;
+        match payload::in_envelope(json).filter(|_| self.format == KeyFormat::Json).unwrap_or(json)
+        {
             Json::String(text) => Some(text.clone().into()),
             Json::Null => None,
             value => Some(value.to_string().into()),

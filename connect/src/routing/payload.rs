@@ -124,7 +124,7 @@ impl Body {
                 Self::json(&data.slice_ref(schema::without_id(data).unwrap_or(data)))
             }
             (Format::Auto | Format::Json, _) if form::is_form(event, data) => {
-                form::to_json(data, true).and_then(json)
+                form::to_json(event, data, true).and_then(json)
             }
             (Format::Auto, _) if input.is_some() || named.is_some() => match Self::json(data) {
                 Ok(body @ Self { json: Some(Json::Object(_)), .. }) => Ok(body),
@@ -132,7 +132,7 @@ impl Body {
             },
             (Format::Auto | Format::Json, _) => Self::json(data),
             (Format::ConnectJson, _) => Self::json(data).and_then(|body| body.unwrapped(input)),
-            (Format::Form, _) => form::to_json(data, false).and_then(json),
+            (Format::Form, _) => form::to_json(event, data, false).and_then(json),
             (Format::Protobuf, _) => Self::protobuf(data, input, named),
             (Format::Bytes, _) => string(BASE64_STANDARD.encode(data)),
             (Format::Text, _) => String::from_utf8(data.to_vec())

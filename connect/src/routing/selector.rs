@@ -81,8 +81,11 @@ impl TryFrom<Value> for Selector {
             "key_field" => path(argument).filter(|path| !path.is_empty()).map(Self::KeyField),
             _ => None,
         };
-        let advice =
-            if only.is_some() && argument.is_null() { "; put the word null in quotes" } else { "" };
+        let advice = match only {
+            Some((name, _)) if name.contains(':') => "; put a space after the colon",
+            Some((_, Value::Null)) => "; put the word null in quotes",
+            _ => "",
+        };
         selector.ok_or_else(|| format!("expected {SELECTORS}{advice}"))
     }
 }
@@ -201,7 +204,12 @@ impl Condition {
 
     /// Returns true if no event can meet both this condition and the others.
     pub(crate) fn contradicts(&self, all: &[Self]) -> bool {
-        let related = || all.iter().filter(|it| it.selector == self.selector);
+        let related = || {
+            all.iter().filter(|it| match (&it.selector, &self.selector) {
+                (Selector::Header(a), Selector::Header(b)) => a.eq_ignore_ascii_case(b),
+                (a, b) => a == b,
+            })
+        };
         let is_possible = |value: &String| {
             let is_boolean = ["true", "false"].iter().any(|word| value.eq_ignore_ascii_case(word));
             related().all(|it| it.accepts(Some(value.as_bytes()), is_boolean))
@@ -211,8 +219,38 @@ impl Condition {
                 related().any(|it| matches!(it.test, Test::Exists(true) | Test::Prefix(_)))
             }
             Test::Equals(values) => !values.iter().any(is_possible),
-            Test::Prefix(values) => values.is_empty(),
+            Test::Prefix(values) => {
+                !values.iter().any(|start| related().all(|it| it.accepts_some_with(start)))
+            }
             Test::Exists(true) | Test::NotEquals(_) => false,
         }
+    }
+
+    /// Returns false if no text that begins with `start` can meet the condition.
+    fn accepts_some_with(&self, start: &str) -> bool {
+        match &self.test {
+            Test::Equals(values) => values.iter().any(|it| it.starts_with(start)),
+            Test::Prefix(values) => {
+                values.iter().any(|it| it.starts_with(start) || start.starts_with(it))
+            }
+            Test::Exists(expected) => *expected,
+            Test::NotEquals(_) => true,
+        }
+    }
+
+    /// Returns true if the condition is on the subject, and no subject that matches the pattern can meet it.
+    pub(crate) fn excludes_subject(&self, pattern: &str) -> bool {
+        self.selector == Selector::Subject
+            && match pattern.split_once(['*', '>']) {
+                Some((start, _)) => !self.accepts_some_with(start),
+                None => !self.accepts(Some(pattern.as_bytes()), false),
+            }
+    }
+
+    /// Returns true if the condition expects wildcards to match a subject, although it compares text.
+    pub(crate) fn has_wildcard(&self) -> bool {
+        let (Test::Equals(values) | Test::Prefix(values)) = &self.test else { return false };
+        let is_pattern = |it: &String| it.split('.').any(|token| ["*", ">", "#"].contains(&token));
+        self.selector == Selector::Subject && values.iter().all(is_pattern)
     }
 }

@@ -190,6 +190,7 @@ fn a_schema_id_is_removed_only_from_a_key_that_is_certainly_json() {
         ("json", "\0\0\0\0\x0742", "42"),
         ("text", "\"ada\"", "\"ada\""),
         ("json", "\"ada\"", "ada"),
+        ("json", r#"{"schema": {}, "payload": {"b": 1, "a": 2}}"#, r#"{"a":2,"b":1}"#),
     ] {
         let event = Event { key: Some(message_key.into()), ..event("1") };
         assert_eq!(key(&router(json!({"key_format": format})), event), expected, "{message_key:?}");
@@ -223,5 +224,35 @@ fn avro_that_json_cannot_express_is_refused_with_its_path() {
     let list =
         r#"{"type": "record", "name": "L", "fields": [{"name": "next", "type": ["null", "L"]}]}"#;
     let deep = [&b"\0\0\0\0\x01"[..], &[2; 100_000], b"\0"].concat();
-    assert!(AvroSchema::parse(1, list, &[]).unwrap().to_json(&deep).is_err());
+    let error = AvroSchema::parse(1, list, &[]).unwrap().to_json(&deep).unwrap_err();
+    assert!(error.contains("nested more than"), "{error}");
+}
+
+#[test]
+fn avro_is_read_as_confluents_serializers_write_it() {
+    let inner = json!({"type": "record", "name": "In", "fields": [{"name": "n", "type": "int"}]});
+    let fields = json!([{"name": "a", "type": inner}, {"name": "b", "type": "my-db.shop.In"}]);
+    let named = json!({"type": "error", "name": "R", "namespace": "my-db.shop", "fields": fields});
+    for (schema, expected) in
+        [(json!("bytes"), r#""AgQ=""#), (named, r#"{"a":{"n":1},"b":{"n":2}}"#)]
+    {
+        let schema = AvroSchema::parse(1, &schema.to_string(), &[]).unwrap();
+        assert_eq!(schema.to_json(b"\0\0\0\0\x01\x02\x04").unwrap(), expected);
+    }
+}
+
+#[test]
+fn a_form_is_read_in_its_charset_and_other_text_is_no_form() {
+    let router = router(json!({"key": {"field": "a"}}));
+    for (parameters, payload, expected) in [
+        ("", "a=J%C3%B6rg+M", "Jörg M"),
+        ("; Charset=\"ISO-8859-1\"", "a=J%F6rg", "Jörg"),
+        ("", "a=J%F6rg", "EVENT_NOT_DECODABLE"),
+        ("", "\u{feff}{\"a\": \"b=c\"}", "b=c"),
+        ("", "<a b=\"c\"/>", "EVENT_NOT_DECODABLE"),
+    ] {
+        let content_type = format!("application/x-www-form-urlencoded{parameters}");
+        let headers = vec![Header::new("content-type", content_type)];
+        assert_eq!(key(&router, Event { headers, ..event(payload) }), expected, "{payload}");
+    }
 }

@@ -27,6 +27,17 @@ pub(super) struct OpenLog {
     pub(super) partitions: Vec<Partition>,
 }
 
+impl OpenLog {
+    /// Returns `LOG/PARTITION`, which is the start of each event's id.
+    pub(super) fn origin(&self, partition: u32) -> String {
+        format!("{}/{partition}", self.name)
+    }
+
+    pub(super) fn cursor_key(&self, task: &Task, partition: u32) -> String {
+        format!("{}/{}", task.stored_as(), self.origin(partition))
+    }
+}
+
 /// The current extents of the partitions of one log that this process reads.
 type Extents = BTreeMap<u32, watch::Sender<Partition>>;
 
@@ -60,11 +71,15 @@ pub(super) async fn run(target: Arc<Target>, logs: Vec<(String, Connect<dyn Log>
     let logs = try_join_all(logs.into_iter().map(|(name, it)| open(task, name, it))).await?;
     let count = logs.iter().map(|it| it.partitions.len()).sum();
     check_count(count)?;
-    if let Some(registry) = target.schemas.as_ref().filter(|_| !task.connector.paused) {
-        registry.check().await?;
+    if !task.connector.paused {
+        if let Some(registry) = &target.schemas {
+            registry.check().await?;
+        }
+        try_join_all(logs.iter().map(|it| in_time("check the filter", it.log.check_filter())))
+            .await?;
     }
     if let Some(seek) = &task.connector.seek {
-        let starts = seek::resolve(&task.connector, &logs, seek).await?;
+        let starts = seek::resolve(task, &logs, seek).await?;
         let answer =
             Resolved { name: task.name.clone(), generation: task.connector.generation, starts };
         task.process.cluster.manage::<bool>(REGISTRY, "resolve", &answer).await?;

@@ -42,7 +42,7 @@ pub(super) struct PartitionReader {
     /// The partition's id in the status.
     id: u32,
     verify_interval: Duration,
-    /// `LOG/PARTITION`, which is the start of each event's id.
+    /// See [`OpenLog::origin`].
     origin: String,
     /// The partition as the broker described it a few seconds ago.
     extent: watch::Receiver<Partition>,
@@ -60,8 +60,8 @@ impl PartitionReader {
     ) -> Self {
         let index = extent.borrow().index;
         let id = Logs::id(open.number, index);
-        let origin = format!("{}/{index}", open.name);
-        let key = format!("{}/{origin}", target.task.stored_as());
+        let origin = open.origin(index);
+        let key = open.cursor_key(&target.task, index);
         let count = u32::try_from(partitions).unwrap_or(u32::MAX);
         Self {
             writer: Writer::new(Arc::clone(target), key, id, partitions),
@@ -147,14 +147,19 @@ impl PartitionReader {
         let task = self.task();
         let topic = task.connector.logs().topic(self.id).map(|it| format!(" --topic {it}"));
         // A seek of all partitions would repeat or skip the events of the intact ones.
-        let is_partial = change != "recreated" && self.open.partitions.len() > 1;
-        let partition = is_partial.then(|| format!(" --partition {}", Logs::split(self.id).1));
+        let index = Logs::split(self.id).1;
+        let partition = match change {
+            _ if self.open.partitions.len() == 1 => "`".into(),
+            "recreated" => {
+                format!("`, and add `--partition {index}` if the other partitions are running")
+            }
+            _ => format!(" --partition {index}`"),
+        };
         Error::Broker(format!(
             "the log was {change}, so the stored offset {next} is no longer valid; choose a new position with \
-             `callboard connectors seek {} POSITION{}{}`",
+             `callboard connectors seek {} POSITION{}{partition}",
             task.name,
             topic.unwrap_or_default(),
-            partition.unwrap_or_default()
         ))
     }
 

@@ -12,7 +12,7 @@ pub(super) enum Plan {
     Seek(Offset),
     /// The broker has deleted the events from the cursor to the partition's start.
     Expired(Offset),
-    /// The log was recreated, and is read from its start.
+    /// The log was recreated, and is read from its first offset.
     Reset(Offset),
     /// The log ends before the cursor, which must record that before the log grows again.
     Truncated(Offset),
@@ -22,9 +22,11 @@ pub(super) enum Plan {
 
 /// Returns the position that a partition was last given.
 pub(super) fn start_of(connector: &Connector, log: u32, partition: &Partition) -> Start {
-    // A partition that was added later is read from its first offset, so that events that have expired are counted.
+    // A partition that was added later is read from its first offset, so that events that have expired are counted. It
+    // belongs to the log that was last chosen, so it also stops if that log was recreated.
+    let newest = connector.starts_of(log).max_by_key(|it| it.serial);
     connector.starts.get(&Logs::id(log, partition.index)).cloned().unwrap_or_else(|| Start {
-        log_id: partition.log_id.clone(),
+        log_id: newest.map_or(&partition.log_id, |it| &it.log_id).clone(),
         not_before_ms: connector.starts_of(log).map(|it| it.not_before_ms).min().flatten(),
         ..Start::default()
     })
@@ -36,7 +38,11 @@ pub(super) fn plan(
     partition: &Partition,
     on_reset: OnReset,
 ) -> Plan {
-    let Some(cursor) = cursor.filter(|cursor| cursor.seek >= start.serial) else {
+    // A cursor that still waits for its start time follows a change of `start`.
+    let is_rescheduled = |it: &Offset| {
+        it.seek == 0 && it.not_before_ms.is_some() && it.not_before_ms != start.not_before_ms
+    };
+    let Some(cursor) = cursor.filter(|it| it.seek >= start.serial && !is_rescheduled(it)) else {
         return Plan::Seek(Offset {
             log_id: start.log_id.clone(),
             next: start.offset,
@@ -51,7 +57,7 @@ pub(super) fn plan(
             OnReset::Stop => Plan::Stop("recreated".into()),
             OnReset::Earliest => Plan::Reset(Offset {
                 log_id: partition.log_id.clone(),
-                next: partition.start,
+                next: partition.first,
                 seek: cursor.seek,
                 not_before_ms: cursor.not_before_ms,
                 ..Offset::default()
@@ -73,7 +79,7 @@ mod tests {
 
     #[test]
     fn a_cursor_moves_only_for_a_new_seek_or_for_a_reported_cause() {
-        let partition = Partition { index: 0, log_id: "new".into(), start: 10, end: 20 };
+        let partition = Partition { index: 0, log_id: "new".into(), first: 1, start: 10, end: 20 };
         let at = |log_id: &str, next, seek| Offset {
             log_id: log_id.into(),
             next,
@@ -87,7 +93,7 @@ mod tests {
             (at("new", 20, 3), OnReset::Stop, Plan::Read(at("new", 20, 3))),
             (at("new", 4, 3), OnReset::Stop, Plan::Expired(at("new", 4, 3))),
             (at("old", 15, 3), OnReset::Stop, Plan::Stop("recreated".into())),
-            (at("old", 15, 3), OnReset::Earliest, Plan::Reset(at("new", 10, 3))),
+            (at("old", 15, 3), OnReset::Earliest, Plan::Reset(at("new", 1, 3))),
             (at("new", 21, 3), OnReset::Earliest, Plan::Truncated(at("new", 21, 3))),
             (stopped(3), OnReset::Earliest, Plan::Stop("truncated (why)".into())),
             (stopped(2), OnReset::Stop, Plan::Seek(at("new", 12, 3))),

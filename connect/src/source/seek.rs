@@ -4,20 +4,19 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use callboard_connect_api::{Connector, Logs, Position, Seek, Start};
 
-use super::{log::OpenLog, now_ms};
+use super::{log::OpenLog, now_ms, position};
 use crate::{
+    actors::cursor::{self, Cursor, Offset},
     broker::{Partition, in_time},
     error::{Error, Result},
+    task::Task,
 };
 
 /// The offsets by partition id, or why the position does not exist.
 type Starts = Result<BTreeMap<u32, Start>, String>;
 
-pub(super) async fn resolve(
-    connector: &Connector,
-    logs: &[Arc<OpenLog>],
-    seek: &Seek,
-) -> Result<Starts> {
+pub(super) async fn resolve(task: &Task, logs: &[Arc<OpenLog>], seek: &Seek) -> Result<Starts> {
+    let connector = &task.connector;
     let is_start = seek.serial == 0;
     let mut starts = BTreeMap::new();
     for open in logs {
@@ -25,19 +24,50 @@ pub(super) async fn resolve(
         if (is_start && has_started) || seek.topic.as_ref().is_some_and(|it| *it != open.name) {
             continue;
         }
-        if is_start {
-            in_time("check the log", open.log.check_new_source()).await?;
+        if is_start && let Some(found) = resume(task, open).await? {
+            starts.extend(found);
+            continue;
+        }
+        if seek.partition.is_some() {
+            starts.extend(current_starts(connector, open));
         }
         match resolve_log(open, seek).await? {
             Ok(found) => starts.extend(found),
             // Without its start position, the source would read from the first event. It tries again instead.
             Err(cause) if !has_started => {
-                return Err(Error::Broker(format!("cannot start: {cause}")));
+                return Err(Error::Broker(format!("cannot use the setting `start`: {cause}")));
             }
             Err(cause) => return Ok(Err(cause)),
         }
     }
     Ok(Ok(starts))
+}
+
+/// A partition without a position of its own follows the others, so it gets one before another is moved alone.
+fn current_starts(connector: &Connector, open: &OpenLog) -> impl Iterator<Item = (u32, Start)> {
+    let start = |it| position::start_of(connector, open.number, it);
+    open.partitions.iter().map(move |it| (Logs::id(open.number, it.index), start(it)))
+}
+
+/// Returns the positions of a log that this source has read before it was deleted, or before the log was removed from it.
+///
+/// `start` must not apply then. It would skip the events of the partitions that were added in the meantime.
+async fn resume(task: &Task, open: &OpenLog) -> Result<Option<BTreeMap<u32, Start>>> {
+    let mut cursors = Vec::new();
+    for partition in &open.partitions {
+        let id = cursor::id(&task.connector.system, open.cursor_key(task, partition.index));
+        cursors.push(task.process.cluster.state::<Cursor>(id).await?.offset);
+    }
+    let now = now_ms();
+    let has_started = |it: &&Offset| it.seek > 0 || it.not_before_ms.is_none_or(|time| time <= now);
+    let Some(known) = cursors.iter().flatten().find(has_started) else { return Ok(None) };
+    let added = Offset { next: 0, ..known.clone() };
+    let starts = open.partitions.iter().zip(&cursors).map(|(partition, cursor)| {
+        let Offset { log_id, next, not_before_ms, .. } = cursor.as_ref().unwrap_or(&added).clone();
+        let start = Start { log_id, offset: next, not_before_ms, ..Start::default() };
+        (Logs::id(open.number, partition.index), start)
+    });
+    Ok(Some(starts.collect()))
 }
 
 async fn resolve_log(open: &OpenLog, seek: &Seek) -> Result<Starts> {
@@ -59,7 +89,7 @@ async fn resolve_log(open: &OpenLog, seek: &Seek) -> Result<Starts> {
         return Ok(Err(format!("choose a partition from 0 to {last} with --partition")));
     }
     let mut starts = BTreeMap::new();
-    for Partition { index, log_id, start, end } in selected {
+    for Partition { index, log_id, start, end, .. } in selected {
         let offset = match seek.to {
             Position::Earliest => start,
             Position::Latest => end,

@@ -14,7 +14,7 @@ use super::{
 };
 use crate::{
     actors::{
-        cursor::{Batch, CURSOR, Committed, Item, Output, ids},
+        cursor::{self, Batch, Committed, Item, Output, ids},
         dead_letter,
     },
     error::Result,
@@ -65,11 +65,7 @@ impl Writer {
     /// Creates the writer for one of a source's `partitions`. `key` is the key of the cursor.
     pub(super) fn new(target: Arc<Target>, key: String, partition: u32, partitions: usize) -> Self {
         Self {
-            cursor: ActorId {
-                system: target.task.connector.system.clone(),
-                r#type: CURSOR.into(),
-                key,
-            },
+            cursor: cursor::id(&target.task.connector.system, key),
             capacity: Capacity::new(partitions, target.settings.max_pending),
             target,
             partition,
@@ -139,9 +135,12 @@ impl Writer {
             let waited = self.full_since.get_or_insert_with(Instant::now).elapsed();
             if waited > FULL_TIMEOUT {
                 let (pending, busiest) = (self.capacity.pending, &self.busiest);
-                let cause = format!(
-                    "the actors are slow or failing: {pending} events are pending, most for {busiest}"
-                );
+                let cause = match pending {
+                    0 => "the node is still loading the pending events".into(),
+                    _ => format!(
+                        "the actors are slow or failing: {pending} events are pending, most for {busiest}"
+                    ),
+                };
                 return Ok(Some(Obstacle::new(State::Waiting, cause)));
             }
             tokio::time::sleep((waited / 3).clamp(FULL_DELAY, IDLE_INTERVAL)).await;

@@ -1,6 +1,7 @@
 //! The changes to the registry of connectors. It uses no clock and no I/O.
 
 mod apply;
+mod handover;
 #[cfg(test)]
 mod tests;
 
@@ -8,7 +9,7 @@ use std::collections::BTreeMap;
 
 use callboard::{Code, Error, Result};
 use callboard_connect_api::{
-    Applied, Change, Connector, Position, Registry, Seek, SeekRequest, Start,
+    Applied, Change, Connector, Logs, Position, Registry, Seek, SeekRequest, Start,
 };
 use serde::{Deserialize, Serialize};
 
@@ -94,6 +95,15 @@ pub(super) fn seek(registry: &mut Registry, request: &SeekRequest) -> Result<App
     Ok(store(registry, &name, Connector { seek, ..connector }))
 }
 
+/// A recreated log may have fewer partitions. If the others return, the seek applies to them too.
+fn restart_vanished(starts: &mut BTreeMap<u32, Start>, resolved: &BTreeMap<u32, Start>) {
+    for (id, start) in starts {
+        if let Some(first) = resolved.get(&Logs::id(Logs::split(*id).0, 0)) {
+            *start = Start { offset: 0, gaps: None, ..first.clone() };
+        }
+    }
+}
+
 /// Stores the first answer to a seek, so that all processes agree on where `latest` was. Returns false for later answers.
 pub(super) fn resolve(registry: &mut Registry, answer: Resolved) -> Result<bool> {
     let found = registry.connectors.get_mut(&answer.name);
@@ -101,9 +111,15 @@ pub(super) fn resolve(registry: &mut Registry, answer: Resolved) -> Result<bool>
         return Ok(false);
     };
     registry.version += 1;
-    (connector.generation, connector.seek) = (registry.version, None);
+    connector.generation = registry.version;
+    let seek = connector.seek.take();
     match answer.starts {
-        Ok(starts) => connector.starts.extend(starts),
+        Ok(starts) => {
+            if seek.is_some_and(|it| it.partition.is_none()) {
+                restart_vanished(&mut connector.starts, &starts);
+            }
+            connector.starts.extend(starts);
+        }
         Err(cause) => connector.seek_error = Some(cause),
     }
     if registry.connectors.values().map(|it| it.starts.len()).sum::<usize>() > PARTITIONS_MAX {

@@ -32,7 +32,7 @@ impl Log for KafkaLog {
         let starts = self.offsets(&layout, OffsetSpec::Earliest).await.map_err(failed)?;
         let ends = self.offsets(&layout, OffsetSpec::Latest).await.map_err(failed)?;
         let extents = layout.leaders.keys().zip(starts).zip(ends).map(|((&index, start), end)| {
-            Partition { index, log_id: layout.log_id(), start, end: end.max(start) }
+            Partition { index, log_id: layout.log_id(), first: 0, start, end: end.max(start) }
         });
         Ok(extents.collect())
     }

@@ -79,7 +79,7 @@ impl Log for StreamLog {
         Ok(end.saturating_sub(offset + count))
     }
 
-    async fn check_new_source(&self) -> Result<()> {
+    async fn check_filter(&self) -> Result<()> {
         let Some(filter) = &self.filter else { return Ok(()) };
         let config = self.stream.info().await?.config;
         if config.may_store(filter) || self.stream.next_message(1, Some(filter)).await?.is_some() {

@@ -70,7 +70,9 @@ impl Info {
     pub(super) fn extent(&self) -> Partition {
         let end = self.state.last_seq + 1;
         let start = if self.state.messages == 0 { end } else { self.state.first_seq };
-        Partition { index: 0, log_id: self.created.clone(), start, end }
+        // A mirror keeps the sequence numbers of its origin.
+        let first = if self.config.mirror.is_some() { start } else { self.config.first_seq.max(1) };
+        Partition { index: 0, log_id: self.created.clone(), first: first.min(start), start, end }
     }
 
     /// Returns the number of deleted messages between the first and the last one.
@@ -102,6 +104,7 @@ pub(super) struct Config {
     retention: String,
     pub(super) subjects: Vec<String>,
     max_msgs_per_subject: i64,
+    first_seq: u64,
     mirror: Option<Mirror>,
     sources: Option<IgnoredAny>,
     subject_transform: Option<IgnoredAny>,

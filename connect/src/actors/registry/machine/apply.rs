@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 
 use callboard::Result;
-use callboard_connect_api::{Applied, Change, Connector, Kind, Logs, Registry, Seek, Storage};
+use callboard_connect_api::{Applied, Change, Connector, Kind, Logs, Registry, Storage};
 
-use super::{delete, invalid, store};
+use super::{delete, handover, invalid, store};
 
 /// The maximum number of connectors in a cluster.
 const CONNECTORS_MAX: usize = 500;
@@ -25,6 +25,7 @@ pub(crate) fn apply(
     prune: bool,
     now_ms: i64,
 ) -> Result<Vec<Applied>> {
+    let before = registry.clone();
     let names: BTreeSet<_> = wanted.iter().map(|it| it.name.clone()).collect();
     let systems: BTreeSet<_> = wanted.iter().map(|it| it.connector.system.clone()).collect();
     let mut renamed = BTreeSet::new();
@@ -36,7 +37,7 @@ pub(crate) fn apply(
         }
     }
     for it in wanted.iter().filter(|it| !registry.connectors.contains_key(&it.name)) {
-        check_is_new(registry, it, &names, prune)?;
+        check_is_no_former_name(registry, it, &names)?;
     }
     let pruned = (registry.connectors.iter())
         .filter(|(name, it)| prune && systems.contains(&it.system) && !names.contains(*name));
@@ -48,6 +49,7 @@ pub(crate) fn apply(
         let change = if renamed.contains(&applied.name) { Change::Renamed } else { applied.change };
         changes.push(Applied { change, ..applied });
     }
+    handover::check(&before, registry, prune)?;
     Ok(changes)
 }
 
@@ -66,6 +68,9 @@ fn rename(
     let problem = |text: &str| Err(invalid(format!("source {name:?}: renamed_from: {text}")));
     if registry.connectors.contains_key(name) {
         return match old {
+            Some(_) if names.contains(from) => problem(&format!(
+                "both {from} and {name} exist; to swap two names, first rename one source to a third name"
+            )),
             Some(_) => problem(&format!("both {from} and {name} exist; delete one of them first")),
             None => Ok(None),
         };
@@ -96,31 +101,35 @@ fn rename(
 /// Returns a stored source that the request lacks, and that delivers the same events to the same target as `new`.
 fn twin<'a>(registry: &'a Registry, new: &Wanted, names: &BTreeSet<String>) -> Option<&'a String> {
     let new = &new.connector;
-    let fields = [new.broker.as_str(), "type", "action", "channel", "filter"];
     let found = registry.connectors.iter().find(|(name, old)| {
         !names.contains(*name)
-            && (old.kind, new.kind, &old.system) == (Kind::Source, Kind::Source, &new.system)
-            && fields.iter().all(|field| old.definition[field] == new.definition[field])
+            && handover::have_same_target(old, new)
+            && handover::share_events(old, new)
+            && ["action", "filter"]
+                .iter()
+                .all(|field| old.definition[field] == new.definition[field])
     });
     found.map(|(name, _)| name)
 }
 
-/// Refuses to replace a source of a log by its twin, which would deliver the whole log again.
-fn check_is_new(
+/// Refuses a file from before a rename, which would create a second source for the same events.
+fn check_is_no_former_name(
     registry: &Registry,
     new: &Wanted,
     names: &BTreeSet<String>,
-    prune: bool,
 ) -> Result<()> {
-    let would_replay = prune && new.connector.log.is_some() && new.renamed_from.is_none();
-    match twin(registry, new, names).filter(|_| would_replay) {
-        Some(old) => Err(invalid(format!(
-            "source {:?} would replace {old} without its position; add `renamed_from: {old}`, or delete {old} first \
-             to start over",
-            new.name
-        ))),
-        None => Ok(()),
-    }
+    let name = &new.name;
+    let successor = registry.connectors.iter().find(|(other, it)| {
+        !names.contains(*other)
+            && registry.renames.get(*other).is_some_and(|it| it.renamed_from.as_ref() == Some(name))
+            && handover::have_same_target(it, &new.connector)
+            && handover::share_events(it, &new.connector)
+    });
+    let Some((successor, _)) = successor else { return Ok(()) };
+    Err(invalid(format!(
+        "source {name:?} was renamed to {successor}, and both would deliver the same events; to undo the rename, add \
+         `renamed_from: {successor}`"
+    )))
 }
 
 fn create_or_update(registry: &mut Registry, wanted: Wanted, now_ms: i64) -> Result<Applied> {
@@ -145,8 +154,11 @@ fn create_or_update(registry: &mut Registry, wanted: Wanted, now_ms: i64) -> Res
     if old.broker == updated.broker {
         let start = updated.seek.clone();
         keep_positions(&name, &old, &mut updated)?;
-        if is_rescheduled(&old, &updated, now_ms) {
-            updated.seek = start.map(|start| Seek { serial: registry.version + 1, ..start });
+        if old.definition["start"] != updated.definition["start"]
+            && updated.seek.as_ref().is_none_or(|seek| seek.serial == 0)
+            && forget_future_starts(&mut updated, now_ms)
+        {
+            updated.seek = start;
         }
     }
     Ok(store(registry, &name, updated))
@@ -179,9 +191,14 @@ fn keep_positions(name: &str, old: &Connector, new: &mut Connector) -> Result<()
     Ok(())
 }
 
-/// Returns true if `start` has changed while the source is still waiting for its former start time.
-fn is_rescheduled(old: &Connector, new: &Connector, now_ms: i64) -> bool {
-    old.definition["start"] != new.definition["start"]
-        && !new.starts.is_empty()
-        && new.starts.values().all(|it| it.not_before_ms.is_some_and(|time| time > now_ms))
+/// Removes the positions of the logs that still wait for their start time. Returns true if there were any.
+///
+/// A log that was moved by a seek has started, even if the seek was to a future time.
+fn forget_future_starts(connector: &mut Connector, now_ms: i64) -> bool {
+    let is_waiting = |log: &u32| {
+        connector.starts_of(*log).all(|it| it.serial == 0 && it.not_before_ms > Some(now_ms))
+    };
+    let waiting: Vec<_> = connector.logs().0.into_keys().filter(is_waiting).collect();
+    connector.starts.retain(|id, _| !waiting.contains(&Logs::split(*id).0));
+    !waiting.is_empty()
 }

@@ -1,6 +1,5 @@
 //! Tests of the changes to the registry.
 
-use callboard_connect_api::Logs;
 use serde_json::json;
 
 use super::*;
@@ -16,6 +15,7 @@ fn stored() -> Registry {
 
 fn source(name: &str, topics: &[&str], renamed_from: Option<&str>) -> Wanted {
     let mut connector = Connector {
+        uid: callboard::raw::request_id(),
         definition: json!({"kafka": topics}),
         paused: false,
         seek: Some(Seek::default()),
@@ -28,8 +28,12 @@ fn source(name: &str, topics: &[&str], renamed_from: Option<&str>) -> Wanted {
 
 /// Applies one definition, and returns its change or the error.
 fn change(registry: &mut Registry, wanted: Wanted, prune: bool) -> Result<Change, String> {
+    change_all(registry, vec![wanted], prune)
+}
+
+fn change_all(registry: &mut Registry, wanted: Vec<Wanted>, prune: bool) -> Result<Change, String> {
     let mut changed = registry.clone();
-    let changes = apply(&mut changed, vec![wanted], prune, 1_000).map_err(|it| it.to_string())?;
+    let changes = apply(&mut changed, wanted, prune, 1_000).map_err(|it| it.to_string())?;
     *registry = changed;
     Ok(changes.last().unwrap().change)
 }
@@ -116,17 +120,73 @@ fn cursors_follow_a_source_through_renames_and_deletions() {
 }
 
 #[test]
+fn a_file_from_before_a_rename_is_refused() {
+    let registry = &mut Registry::default();
+    change(registry, source("a", &["t"], None), false).unwrap();
+    change(registry, source("b", &["t"], Some("a")), false).unwrap();
+    let error = change(registry, source("a", &["t"], None), false).unwrap_err();
+    assert!(error.contains("renamed_from: b"), "{error}");
+    assert_eq!(change(registry, source("a", &["t"], Some("b")), false), Ok(Change::Renamed));
+}
+
+#[test]
+fn a_topic_does_not_pass_to_another_source_without_its_position() {
+    let registry = &mut Registry::default();
+    change(registry, source("a", &["t", "u"], None), false).unwrap();
+    change(registry, source("b", &["v"], None), false).unwrap();
+    let b = || source("b", &["v"], None);
+    for (wanted, prune, advice) in [
+        (vec![b(), source("c", &["t", "u", "w"], None)], true, "renamed_from: a"),
+        (vec![b(), source("c", &["t", "u", "w"], Some("typo"))], false, "no source"),
+        (vec![source("a", &["t", "u", "v"], None)], true, "pause b"),
+        (vec![source("a", &["t"], None), source("b", &["u", "v"], None)], false, "pause a"),
+        (vec![source("c", &["t"], Some("a")), source("d", &["u"], Some("a"))], false, "pause a"),
+    ] {
+        let error = change_all(registry, wanted, prune).unwrap_err();
+        assert!(error.contains(advice), "{error}");
+    }
+
+    let merged = || {
+        let mut merged = source("a", &["t", "u", "v"], None);
+        merged.connector.seek = Some(Seek { to: Position::Group("g".into()), ..Seek::default() });
+        merged
+    };
+    assert!(change(registry, merged(), true).is_err());
+    pause(registry, "b", true).unwrap();
+    assert_eq!(change(registry, merged(), true), Ok(Change::Updated));
+}
+
+#[test]
 fn a_start_time_can_be_changed_until_it_has_come() {
-    for (not_before_ms, is_moved) in [(Some(1_001), true), (Some(1_000), false), (None, false)] {
+    for (serial, not_before_ms, is_moved) in
+        [(0, Some(1_001), true), (0, Some(1_000), false), (0, None, false), (1, Some(1_001), false)]
+    {
         let registry = &mut Registry::default();
-        change(registry, source("in", &["t"], None), false).unwrap();
-        start_at(registry, "in", 0, Start { not_before_ms, ..Start::default() });
-        let mut later = source("in", &["t"], None);
+        change(registry, source("in", &["running", "t"], None), false).unwrap();
+        start_at(registry, "in", 0, Start::default());
+        start_at(
+            registry,
+            "in",
+            Logs::id(1, 0),
+            Start { serial, not_before_ms, ..Start::default() },
+        );
+        let mut later = source("in", &["running", "t"], None);
         later.connector.definition["start"] = "2200-01-01".into();
         change(registry, later, false).unwrap();
-        assert_eq!(
-            registry.connectors["in"].seek.as_ref().map(|it| it.serial > 0),
-            is_moved.then_some(true)
-        );
+        let stored = &registry.connectors["in"];
+        assert_eq!(stored.seek, is_moved.then(Seek::default));
+        assert_eq!([0, 1].map(|log| stored.starts_of(log).count()), [1, usize::from(!is_moved)]);
     }
+}
+
+#[test]
+fn a_seek_also_applies_to_partitions_that_a_recreated_topic_gets_back_later() {
+    let registry = &mut stored();
+    start_at(registry, "in", 1, Start { log_id: "t".into(), offset: 3, ..Start::default() });
+    let request =
+        SeekRequest { name: "in".into(), to: Position::Latest, partition: None, topic: None };
+    let serial = seek(registry, &request).unwrap().generation;
+    let new = |offset| Start { serial, log_id: "new".into(), offset, ..Start::default() };
+    start_at(registry, "in", 0, new(9));
+    assert_eq!(registry.connectors["in"].starts, [(0, new(9)), (1, new(0))].into());
 }
