@@ -90,7 +90,8 @@ story("a source shows its progress, and is paused, resumed and rewound", async (
   await page.getByLabel("Position").fill("yesterday");
   await confirm(page.locator("main"), "Seek");
   await sees(page.getByRole("alert"), "is not a position");
-  await page.getByLabel("Position").fill("earliest");
+  await page.getByLabel("Position").fill("1");
+  await page.getByLabel("Partition").selectOption("0");
   await confirm(page.locator("main"), "Seek");
   await shows(page, "Accepted", "4");
 });

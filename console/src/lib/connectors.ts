@@ -26,6 +26,7 @@ interface Definition {
   definition: unknown;
   paused: boolean;
   log: string | null;
+  logs?: Record<string, string>;
   seek_error: string | null;
 }
 

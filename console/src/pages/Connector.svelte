@@ -2,6 +2,7 @@
   import { changeConnector, type Connector, figure, pendingOf, readConnectors } from "../lib/connectors";
   import { millis, moment, NOTHING, rate } from "../lib/format";
   import { Operation, poll } from "../lib/live.svelte";
+  import { partitionOf } from "../lib/partitions";
   import { link, route } from "../lib/route.svelte";
   import Code from "../parts/Code.svelte";
   import Confirm from "../parts/Confirm.svelte";
@@ -21,7 +22,8 @@
   const partitions = $derived(Object.entries(status?.partitions ?? {}));
   const operation = new Operation(listed.refresh);
   let position = $state("");
-  let partition = $state<number | null>(null);
+  let selected = $state("");
+  const selection = $derived(selected ? partitionOf(selected, connector?.logs).selection : {});
 
   const request = (action: "pause" | "resume" | "seek", more = {}): Promise<void> =>
     operation.run(async (options) => {
@@ -73,26 +75,26 @@
       <label class="field"><span>Position</span><input bind:value={position} /></label>
       <label class="field">
         <span>Partition</span>
-        <select aria-label="Partition" bind:value={partition}>
-          <option value={null}>All</option>
-          {#each partitions as [index] (index)}<option value={Number(index)}>{index}</option>{/each}
+        <select aria-label="Partition" bind:value={selected}>
+          <option value="">All</option>
+          {#each partitions as [index] (index)}<option value={index}>{partitionOf(index, connector.logs).label}</option>{/each}
         </select>
       </label>
-      <Confirm label="Seek" run={() => request("seek", { to: position, partition })} />
+      <Confirm label="Seek" run={() => request("seek", { to: position, ...selection })} />
       <span class="dim">Enter earliest, latest, a time or an offset. A seek repeats or skips events.</span>
     </div>
   {/if}
   {#if partitions.length}
     <Panel title="Partitions">
       <Table
-        columns={[["Partition", 6], ["State", 6.5], ["Process"], ["Offset", 9, "num"], ["Lag", 6, "num"], ["Pending", 6, "num"], ["Stalled for", 7, "num"]]}
+        columns={[["Partition", connector.logs ? 16 : 6], ["State", 6.5], ["Process"], ["Offset", 9, "num"], ["Lag", 6, "num"], ["Pending", 6, "num"], ["Stalled for", 7, "num"]]}
         rows={partitions}
         key={([index]) => index}
         source={listed}
         empty=""
       >
         {#snippet cells([index, it])}
-          <td>{index}</td>
+          <td><Text text={partitionOf(index, connector.logs).label} /></td>
           <td><ConnectorState state={it.state} /></td>
           <td><Text text={it.instance} /></td>
           <td class="num">{it.offset ?? NOTHING}</td>
