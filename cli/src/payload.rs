@@ -15,25 +15,28 @@ pub(crate) const JSON: &str = "application/json";
 /// The maximum size of a JSON argument, in bytes. It leaves space in the message for the rest of the request.
 pub(crate) const SENT_BYTES_MAX: usize = limits::MESSAGE_BYTES_MAX - 256 * 1024;
 
-/// Reads the value of `-d`: inline JSON, `@FILE` for a file, or `-` for stdin.
-pub(crate) fn argument(data: Option<&str>) -> Result<Option<Json>, Failure> {
+/// Reads the value of `-d`: inline JSON, `@FILE` for a file, or `-` for stdin. Returns it as compact JSON.
+///
+/// Fields keep their order, because an object may stand for an ordered map.
+pub(crate) fn argument(data: Option<&str>) -> Result<Option<String>, Failure> {
     let Some(data) = data else { return Ok(None) };
-    let json = match (data, data.strip_prefix('@')) {
+    let text = match (data, data.strip_prefix('@')) {
         ("-", _) => {
             let mut bytes = Vec::new();
             io::stdin().read_to_end(&mut bytes)?;
-            parse_file("stdin", bytes)?
+            file_text("stdin", bytes)?
         }
         (_, Some(path)) => {
             let bytes = std::fs::read(path);
-            parse_file(
+            file_text(
                 path,
                 bytes.map_err(|error| Failure::usage(format!("cannot read {path}: {error}")))?,
             )?
         }
-        (data, None) => parse_inline(data)?,
+        (data, None) => parse_inline(data).map(|_| data.to_owned())?,
     };
-    let bytes = json.to_string().len();
+    let json = compact(&text);
+    let bytes = json.len();
     if bytes > SENT_BYTES_MAX {
         let text =
             format!("the JSON is {bytes} bytes, which exceeds the limit of {SENT_BYTES_MAX}");
@@ -44,14 +47,27 @@ pub(crate) fn argument(data: Option<&str>) -> Result<Option<Json>, Failure> {
     Ok(Some(json))
 }
 
-/// Parses JSON that was read from a file or stdin. `place` names the source in errors.
-fn parse_file(place: &str, bytes: Vec<u8>) -> Result<Json, Failure> {
+/// Removes the white space between the tokens of valid JSON.
+fn compact(json: &str) -> String {
+    let mut is_quoted = false;
+    let mut is_escaped = false;
+    let is_kept = |&it: &char| {
+        is_quoted ^= it == '"' && !is_escaped;
+        is_escaped = it == '\\' && !is_escaped;
+        is_quoted || !it.is_ascii_whitespace()
+    };
+    json.chars().filter(is_kept).collect()
+}
+
+/// Decodes and validates JSON that was read from a file or stdin. `place` names the source in errors.
+fn file_text(place: &str, bytes: Vec<u8>) -> Result<String, Failure> {
     let text = text::decode(bytes)
         .map_err(|error| Failure::usage(format!("{place} is not UTF-8 text: {error}")))?;
     if text.trim().is_empty() {
         return Err(Failure::usage(format!("{place} is empty; omit -d to send no argument")));
     }
-    Json::parse(&text).map_err(|error| Failure::usage(format!("{place} is not JSON: {error}")))
+    Json::parse(&text).map_err(|error| Failure::usage(format!("{place} is not JSON: {error}")))?;
+    Ok(text)
 }
 
 /// Parses JSON that was given on the command line.
@@ -63,8 +79,8 @@ pub(crate) fn parse_inline(text: &str) -> Result<Json, Failure> {
 }
 
 /// Encodes JSON as a text payload, which nodes of every version accept.
-pub(crate) fn json_payload(json: &Json) -> Payload {
-    let data = json.to_string().into_bytes().into();
+pub(crate) fn json_payload(json: String) -> Payload {
+    let data = json.into_bytes().into();
     Payload { content_type: JSON.into(), type_url: String::new(), data }
 }
 
@@ -125,7 +141,7 @@ mod tests {
         let mut file = tempfile::NamedTempFile::new().expect("a temporary file");
         file.write_all(bytes).expect("written");
         let data = format!("@{}", file.path().display());
-        argument(Some(&data)).map(|json| json.expect("given").to_string())
+        argument(Some(&data)).map(|json| json.expect("given"))
     }
 
     #[test]
@@ -140,6 +156,12 @@ mod tests {
         let failure = from_file(format!("\"{}\"", "x".repeat(4_000_000)).as_bytes());
         let failure = failure.expect_err("more than a message may have");
         assert!(failure.to_string().contains("4000002 bytes"), "{failure}");
+    }
+
+    #[test]
+    fn an_argument_keeps_the_order_of_its_fields() {
+        let sent = argument(Some(r#" { "z": "a \" b\\", "a": [1, 2.50] } "#)).expect("JSON");
+        assert_eq!(sent.as_deref(), Some(r#"{"z":"a \" b\\","a":[1,2.50]}"#));
     }
 
     #[test]

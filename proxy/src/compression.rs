@@ -41,7 +41,8 @@ pub(crate) fn expand(
 
 fn expand_once(encoding: &str, body: &[u8], bytes_max: usize) -> Result<Bytes, ExpandError> {
     let decoder: Box<dyn Read> = match encoding {
-        "gzip" | "x-gzip" => Box::new(MultiGzDecoder::new(body)),
+        // PHP may add a line break. Gzip ends with the size's highest byte, which is not white space below 144 MiB.
+        "gzip" | "x-gzip" => Box::new(MultiGzDecoder::new(body.trim_ascii_end())),
         "deflate" if has_zlib_header(body) => Box::new(ZlibDecoder::new(body)),
         // HTTP's "deflate" is the zlib format, but some servers omit its header.
         "deflate" => Box::new(DeflateDecoder::new(body)),

@@ -55,6 +55,18 @@ def test_compressed_manifests_results_and_callbacks_are_read(node, endpoint, sta
     assert node.call("T/a/ask") == 2
 
 
+def test_the_stray_bytes_and_whole_floats_of_php_are_accepted(node, endpoint, start_proxy):
+    bom = "\ufeff".encode()
+    endpoint.encode = lambda body: response(
+        gzip.compress(bom + b"\n" + bom + body) + b"\n", headers="Content-Encoding: gzip\r\n"
+    )
+    start_proxy().ready()
+    tell = {"type": "T", "key": "b", "action": "add", "argument": 1}
+    node.call("T/a/result", {"tells": [tell | {"delay_ms": 10.0}]})
+    eventually(lambda: node.state("T/b") == 1)
+    assert "delay_ms" in node.fail("T/a/result", {"tells": [tell | {"delay_ms": 0.5}]})[1]
+
+
 @pytest.mark.parametrize("empty", [[], {}], ids=["as in PHP", "as in Lua"])
 def test_an_empty_map_and_an_empty_list_may_have_either_form(node, endpoint, start_proxy, empty):
     call = {"type": "T", "key": "b", "action": "add", "argument": 1, "metadata": empty}

@@ -201,6 +201,14 @@ def test_a_redeployed_endpoint_can_use_its_new_actions_at_once(node, endpoint, s
     assert node.call("T/a/pass", 7) == 7
 
 
+def test_the_first_broadcast_reaches_a_new_subscription(node, endpoint, start_proxy):
+    start_proxy("--discovery-interval", "1h").ready()
+    assert node.call("T/b/add", 1) == 1
+    endpoint.settings = {"subscriptions": [{"channel": "c", "action": "add", "deliver": "every"}]}
+    node.call("T/a/result", {"broadcasts": [{"channel": "c", "message": 2}]})
+    eventually(lambda: node.state("T/b") == 3)
+
+
 def test_only_unknown_names_cause_a_read_of_the_manifest(node, endpoint, start_proxy):
     start_proxy("--discovery-interval", "1h").ready()
     timer = {"name": "due", "action": "add", "argument": 1, "delay_ms": 60_000}
@@ -252,7 +260,9 @@ def test_the_proxy_exits_with_its_command(node):
 
 def test_a_turn_appends_to_its_log_and_reads_earlier_entries(node, endpoint, start_proxy):
     def note(turn):
-        page = callback(turn, "call", index=10**6, type="T", key="k", action="$log")[1]["reply"]
+        # PHP writes an empty object as [].
+        call = {"type": "T", "key": "k", "action": "$log", "argument": []}
+        page = callback(turn, "call", index=10**6, **call)[1]["reply"]
         return {"log": turn["argument"], "reply": [entry["value"] for entry in page["entries"]]}
 
     endpoint.actions["note"] = note
@@ -282,6 +292,8 @@ def test_a_turn_runs_a_declared_query(node, endpoint, start_proxy):
     first = node.call("T/a/find", {"min": 2**60 + 1})
     second = node.call("T/a/find", {"min": 2**60 + 1, "cursor": first["nextCursor"]})
     assert [first["rows"], second["rows"]] == [[{"key": "b"}], [{"key": "a"}]]
+    # PHP writes an empty object as [].
+    assert node.fail("T/a/find", []) == node.fail("T/a/find", {})
 
 
 def test_an_invalid_query_ends_the_proxy_and_is_named(node, endpoint):

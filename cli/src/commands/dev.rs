@@ -105,16 +105,17 @@ impl DevArgs {
             && loaded.config.cluster == ClusterConfig::default();
         let watch = self.watch.then_some(self.watch_path.as_slice());
         let dev = node::DevNode { command: &self.command, proxy, watch, has_test_clock };
+        let has_host = !self.command.is_empty() || proxy.is_some();
         node::run(&loaded.config, global, node::Role::Dev(&dev), |ready| {
             if talk.level >= 0 {
-                output::print_stderr(&welcome(ready, ephemeral, has_tls));
+                output::print_stderr(&welcome(ready, ephemeral, has_tls, has_host));
             }
         })
     }
 }
 
 /// Returns the startup message, with the node's addresses and the next steps.
-fn welcome(ready: &Ready, ephemeral: bool, has_tls: bool) -> String {
+fn welcome(ready: &Ready, ephemeral: bool, has_tls: bool, has_host: bool) -> String {
     let Ready { address, admin_address, data, started_in_ms, .. } = ready;
     let data = if ephemeral { "temporary".into() } else { data.display().to_string() };
     let scheme = if has_tls { "https://" } else { "" };
@@ -122,6 +123,11 @@ fn welcome(ready: &Ready, ephemeral: bool, has_tls: bool) -> String {
     let server = match address.port() {
         7070 if !has_tls => String::new(),
         _ => format!("CALLBOARD_SERVER={scheme}{address} "),
+    };
+    let first_step = if has_host {
+        "Wait until your host has started."
+    } else {
+        "Start a host for your actors. It connects to CALLBOARD_SERVER, by default 127.0.0.1:7070."
     };
     format!(
         "Callboard {version} is ready after {started_in_ms} ms
@@ -132,11 +138,11 @@ fn welcome(ready: &Ready, ephemeral: bool, has_tls: bool) -> String {
   metrics  http://{admin_address}/metrics
   data     {data}
 
-Start a host for your actors. It connects to CALLBOARD_SERVER, by default 127.0.0.1:7070.
-Then call an actor and list the types:
+{first_step}
+Then list the types and call an actor:
 
-  {server}callboard invoke Incrementor/u1 Add -d '{{\"amount\": 1}}'
   {server}callboard types list
+  {server}callboard invoke TYPE/KEY ACTION -d JSON
 
 Ctrl-C stops the node. It is for development; `callboard serve` is for production.
 ",
@@ -159,11 +165,11 @@ mod tests {
             pid: 1,
             started_in_ms: 120,
         };
-        let text = welcome(&ready(5000), false, false);
+        let text = welcome(&ready(5000), false, false, false);
         assert!(text.contains("CALLBOARD_SERVER=127.0.0.1:5000 callboard invoke"), "{text}");
-        let text = welcome(&ready(7070), false, false);
-        assert!(text.contains("\n  callboard invoke"), "{text}");
-        let text = welcome(&ready(7070), false, true);
+        let text = welcome(&ready(7070), false, false, true);
+        assert!(text.contains("\n  callboard invoke") && !text.contains("Start a host"), "{text}");
+        let text = welcome(&ready(7070), false, true, false);
         assert!(text.contains("CALLBOARD_SERVER=https://127.0.0.1:7070 callboard"), "{text}");
     }
 }

@@ -166,7 +166,7 @@ impl InvokeArgs {
             age_ms: age_ms(&request_id),
             actor: Some(self.actor.in_system(&global.system)),
             action: self.action.clone(),
-            argument: argument.map(|json| Argument::JsonText(json.to_string())),
+            argument: argument.map(Argument::JsonText),
             created_at_ms: created_at_ms(&request_id),
             request_id,
             timeout_ms: milliseconds(global.timeout),

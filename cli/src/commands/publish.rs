@@ -74,7 +74,7 @@ impl PublishArgs {
             age_ms: age_ms(&request_id),
             system: global.system.clone(),
             channel: self.channel.clone(),
-            message: message.map(|json| Message::Payload(payload::json_payload(&json))),
+            message: message.map(|json| Message::Payload(payload::json_payload(json))),
             created_at_ms: created_at_ms(&request_id),
             request_id: request_id.clone(),
             metadata: self.metadata.into_iter().collect(),

@@ -129,7 +129,8 @@ impl QueryArgs {
     }
 
     fn argument(&self, sql: Option<&str>) -> Result<BTreeMap<String, Json>, Failure> {
-        let mut parameters = match payload::argument(self.data.as_deref())? {
+        let data = payload::argument(self.data.as_deref())?;
+        let mut parameters = match data.as_deref().map(payload::parse_inline).transpose()? {
             None => BTreeMap::new(),
             Some(Json::Object(fields)) => fields,
             Some(_) => {

@@ -15,7 +15,7 @@ use std::{
 
 use callboard::raw;
 use callboard_proto::{
-    host::v1::{Workflow, workflow::Next},
+    host::v1::{Broadcast, Workflow, workflow::Next},
     types::v1::{ActorId, ActorTypeDefinition},
 };
 use parking_lot::Mutex;
@@ -30,6 +30,8 @@ use crate::{
 const WAIT_TIMEOUT: Duration = Duration::from_secs(10);
 /// The most types of other hosts that are remembered. Further ones do not cause a read of the manifest.
 const OTHER_TYPES_MAX: usize = 1_024;
+/// The same for channels. It is lower, because an application may have a channel for each actor.
+const OTHER_CHANNELS_MAX: usize = 16;
 
 /// Lets turns wait for the monitor's next read of the manifest. Concurrent turns share one read.
 pub(super) struct Discoveries {
@@ -74,6 +76,10 @@ pub(super) struct Names {
     types: HashMap<String, TypeNames>,
     /// The types of other hosts. The manifest was read again after a turn had first called each of them.
     other_types: Mutex<HashSet<String>>,
+    /// The channels to which a type of the manifest subscribes.
+    channels: HashSet<String>,
+    /// The further channels. The manifest was read again after a turn had first published to each of them.
+    other_channels: Mutex<HashSet<String>>,
     discoveries: Arc<Discoveries>,
 }
 
@@ -90,6 +96,8 @@ impl Names {
         types: &[ActorTypeDefinition],
         discoveries: Arc<Discoveries>,
     ) -> Self {
+        let subscriptions = types.iter().flat_map(|it| &it.subscriptions);
+        let channels = subscriptions.map(|it| it.channel.clone()).collect();
         let types = types.iter().map(|it| {
             let actions = it.actions.iter().map(|action| action.name.clone());
             let queries = it.queries.iter().map(|query| query.name.clone());
@@ -104,6 +112,8 @@ impl Names {
             system: system.to_owned(),
             types: types.collect(),
             other_types: Mutex::default(),
+            channels,
+            other_channels: Mutex::default(),
             discoveries,
         }
     }
@@ -130,6 +140,7 @@ impl Names {
         {
             self.prepare_call(exchange, target, &call.action).await;
         }
+        self.prepare_broadcasts(exchange, &workflow.broadcasts).await;
         for tell in &workflow.effects {
             let Some(target) = &tell.target else { continue };
             if self.lacks(target, &tell.action) {
@@ -139,6 +150,23 @@ impl Names {
                 // A one-way call to an unknown type would become a dead letter.
                 self.prepare_call(exchange, target, &tell.action).await;
             }
+        }
+    }
+
+    /// A message would miss a subscription that is not registered yet.
+    async fn prepare_broadcasts(&self, exchange: &Exchange, broadcasts: &[Broadcast]) {
+        let mut channels = broadcasts.iter().map(|it| &it.channel);
+        let Some(new) = channels.find(|it| self.may_be_subscribed(it)) else { return };
+        self.discoveries.wait(exchange).await;
+        let checked = channels.chain([new]).take(OTHER_CHANNELS_MAX);
+        self.other_channels.lock().extend(checked.cloned());
+    }
+
+    /// Returns true for a channel that the manifest has not been checked for.
+    fn may_be_subscribed(&self, channel: &str) -> bool {
+        !self.channels.contains(channel) && {
+            let others = self.other_channels.lock();
+            others.len() < OTHER_CHANNELS_MAX && !others.contains(channel)
         }
     }
 

@@ -1,13 +1,14 @@
 //! The endpoint's response to a turn, and its conversion to the host protocol.
 
-use std::collections::HashMap;
+use std::{collections::HashMap, str::FromStr};
 
 use callboard::raw;
 use callboard_proto::{
     host::v1::{self as proto, workflow::Next},
     types::v1::{ActorId, CallError, Payload},
 };
-use serde::Deserialize;
+use serde::{Deserialize, Deserializer, de::Error as _};
+use serde_json::Number;
 
 use super::{empty, failure::Failure, value::Value};
 use crate::payload::JSON;
@@ -63,7 +64,9 @@ struct Tell {
     action: String,
     #[serde(default, deserialize_with = "Value::present")]
     argument: Option<Value>,
+    #[serde(default, deserialize_with = "whole_number")]
     delay_ms: Option<u64>,
+    #[serde(default, deserialize_with = "whole_number")]
     due_at_ms: Option<i64>,
     #[serde(default, deserialize_with = "empty::object")]
     metadata: Metadata,
@@ -90,7 +93,9 @@ struct Timer {
     action: Option<String>,
     #[serde(default, deserialize_with = "Value::present")]
     argument: Option<Value>,
+    #[serde(default, deserialize_with = "whole_number")]
     delay_ms: Option<u64>,
+    #[serde(default, deserialize_with = "whole_number")]
     due_at_ms: Option<i64>,
     #[serde(default, deserialize_with = "empty::object")]
     metadata: Metadata,
@@ -104,6 +109,15 @@ struct NextCall {
     r#type: String,
     key: Option<String>,
     action: String,
+}
+
+/// Also reads a number such as `1500.0`, which arithmetic gives in PHP, Python and Ruby.
+fn whole_number<'de, D: Deserializer<'de>, T: FromStr>(from: D) -> Result<Option<T>, D::Error> {
+    let Some(number) = Option::<Number>::deserialize(from)? else { return Ok(None) };
+    let parsed = number.to_string().trim_end_matches(".0").parse();
+    parsed.map(Some).map_err(|_| {
+        D::Error::custom(format!("{number} is not a valid number of whole milliseconds"))
+    })
 }
 
 /// The actor before the turn.

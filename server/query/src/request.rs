@@ -195,7 +195,9 @@ fn json_argument<'a>(content_type: &str, argument: &'a [u8]) -> Result<&'a str> 
 }
 
 fn object<'a>(what: &str, text: &'a str) -> Result<json::Fields<'a>> {
-    let fields = if text == "null" { Some(Vec::new()) } else { json::fields(text) };
+    // PHP writes an empty object as `[]`.
+    let is_empty = text == "null" || text.bytes().filter(|it| !it.is_ascii_whitespace()).eq(*b"[]");
+    let fields = if is_empty { Some(Vec::new()) } else { json::fields(text) };
     fields.ok_or_else(|| {
         invalid_argument(format!("{what} must be a JSON object, but is {}", excerpt(text)))
     })

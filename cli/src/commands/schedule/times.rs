@@ -153,7 +153,7 @@ impl Call {
         Ok(ScheduleSpec {
             target: Some(target),
             action: self.action.clone(),
-            argument: argument.map(|json| Argument::Payload(payload::json_payload(&json))),
+            argument: argument.map(|json| Argument::Payload(payload::json_payload(json))),
             metadata: self.metadata.iter().cloned().collect(),
             ..spec
         })

@@ -16,7 +16,8 @@ use crate::{
 
 /// The part of a log that a caller requests. For each number, 0 means the same as no value.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
-#[serde(deny_unknown_fields, rename_all = "camelCase")]
+// With `default`, serde also reads `[]`, which is how PHP writes an empty object.
+#[serde(default, deny_unknown_fields, rename_all = "camelCase")]
 pub(crate) struct LogRange {
     after: Option<u64>,
     before: Option<u64>,
