@@ -5,7 +5,7 @@ import contextlib
 import json
 import secrets
 import socket
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 
 import nkeys
 import pytest
@@ -80,7 +80,10 @@ class TestJetStream(contract.LogContract):
 
     def test_a_source_starts_at_a_time(self, app, broker, topic):
         broker.publish(topic, numbered([0]))
-        start = datetime.now(UTC).strftime("%Y-%m-%dT%H:%M:%S.%fZ")
+        # A start time is rounded down to a millisecond.
+        time = datetime.now(UTC) + timedelta(milliseconds=1)
+        eventually(lambda: datetime.now(UTC) > time)
+        start = time.strftime("%Y-%m-%dT%H:%M:%S.%fZ")
         broker.publish(topic, numbered([1, 2]))
         app.apply(sources={"in": broker.source(topic) | LEDGER | {"start": start}})
         assert app.wait_for_items("Ledger", "k0", 2) == [1, 2]

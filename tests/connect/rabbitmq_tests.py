@@ -1,6 +1,8 @@
 """RabbitMQ sources and sinks against a real server. Queues are quorum queues by default."""
 
+import base64
 import contextlib
+import hashlib
 import json
 import struct
 from datetime import UTC, datetime
@@ -55,16 +57,15 @@ class TestRabbitMq(contract.Contract):
             broker.publish(queue, numbered([20]))
             assert app.wait_for_items("Ledger", kind, 21) == list(range(21))
 
-    def test_a_second_source_leaves_the_messages_of_a_paused_one(self, app, broker, topic):
-        app.apply(sources={"first": broker.source(topic) | LEDGER})
-        eventually(lambda: broker.state(topic).consumer_count)
-        app.run("connectors", "pause", "first")
-        eventually(lambda: not broker.state(topic).consumer_count)
+    def test_the_lock_of_an_idle_holder_is_respected(self, app, broker, topic):
+        """A source that has no capacity holds its lock, and takes no message."""
+        digest = base64.urlsafe_b64encode(hashlib.sha256(topic.encode()).digest())
         broker.publish(topic, numbered(range(20)))
-        app.try_apply(sources={"second": broker.source(topic) | INBOX})
-        wait_for_error(app, "second", "has another consumer")
-        app.run("connectors", "delete", "second")
-        app.run("connectors", "resume", "first")
+        with broker.channel() as channel:
+            channel.queue_declare(f"callboard.lock.{digest.decode().rstrip('=')}", exclusive=True)
+            app.try_apply(sources={"in": broker.source(topic) | LEDGER})
+            wait_for_error(app, "in", "has another consumer")
+            assert broker.state(topic).message_count == 20
         assert app.wait_for_items("Ledger", "k0", 20) == list(range(20))
 
     def test_pauses_and_a_missing_host_use_up_no_delivery(self, app, broker, name):

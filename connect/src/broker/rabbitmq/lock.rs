@@ -28,7 +28,7 @@ const HANDOVER_MAX: Duration = Duration::from_secs(45);
 /// With the default `net_ticktime`, a cluster declares a silent node down within this time. Only then does a queue take back
 /// the messages of that node's consumers.
 const NODE_SILENCE_MAX: Duration = Duration::from_secs(75);
-const PROBE_INTERVAL: Duration = Duration::from_secs(1);
+const PROBE_INTERVAL: Duration = Duration::from_secs(2);
 /// By then, the broker has disconnected a frozen process.
 const IDLE_CONSUMER_MAX: Duration = Duration::from_secs(20);
 
@@ -90,8 +90,10 @@ impl Lock {
 ///
 /// An unanswered request would delay the closing of its connection, so the probe has its own.
 async fn probe(endpoint: Arc<Endpoint>, name: ShortString) -> Result<Verdict> {
-    let connection = endpoint.connect().await?;
     let start = Instant::now();
+    // An ordinary handover ends sooner, and needs no probe.
+    sleep(PROBE_INTERVAL).await;
+    let connection = endpoint.connect().await?;
     while start.elapsed() < HANDOVER_MAX {
         let channel = connection.run(connection.client.create_channel()).await?;
         let request = timeout(NODE_SILENCE_MAX, inspect(channel, name.clone()));
