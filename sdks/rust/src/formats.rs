@@ -23,7 +23,7 @@ mod decimal_text;
 mod iso_duration;
 mod rfc3339;
 
-use std::{marker::PhantomData, time::SystemTime};
+use std::{marker::PhantomData, str::FromStr, time::SystemTime};
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer, ser::Error as _};
 
@@ -91,7 +91,7 @@ impl<F, T: Format<F>> Field<F, Vec<()>> for Vec<T> {
 
 /// Defines a format's module for `#[serde(with)]`, and its wrapper.
 macro_rules! formats {
-    ($($(#[$doc:meta])+ $module:ident, $wrapper:ident<$usual:ty>;)+) => {$(
+    ($($(#[$doc:meta])+ $module:ident, $wrapper:ident<$usual:ty> $(: $derived:ident)?;)+) => {$(
         $(#[$doc])+
         pub mod $module {
             use serde::{Deserializer, Serializer};
@@ -118,7 +118,7 @@ macro_rules! formats {
         }
 
         #[doc = concat!("A value that is encoded as [`", stringify!($module), "`] describes.")]
-        #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash $(, $derived)?)]
         pub struct $wrapper<T = $usual>(pub T);
 
         impl<T: Format<$wrapper>> Serialize for $wrapper<T> {
@@ -137,14 +137,21 @@ macro_rules! formats {
 
 formats! {
     /// `SystemTime` or `chrono::DateTime<Utc>` as an RFC 3339 string, such as `"2026-12-18T09:30:00.123Z"`.
-    timestamp, Timestamp<SystemTime>;
+    timestamp, Timestamp<SystemTime>: Default;
     /// `Duration` as an ISO 8601 string, such as `"PT1H30M"`. Use `chrono::TimeDelta` if it may be negative.
-    duration, IsoDuration<std::time::Duration>;
+    duration, IsoDuration<std::time::Duration>: Default;
     /// `Vec<u8>`, `Bytes` or an array of bytes as a base64 string.
-    bytes, Base64<Vec<u8>>;
+    bytes, Base64<Vec<u8>>: Default;
     /// A decimal type with `FromStr` and `Display`, such as `BigDecimal`, as a string. It also reads a number with all
     /// its digits, and rejects a value that the type would round.
     decimal, Decimal<String>;
+}
+
+/// Zero. The default of a `String` is empty, which is not a decimal.
+impl<T: FromStr + Default> Default for Decimal<T> {
+    fn default() -> Self {
+        Self("0".parse().unwrap_or_default())
+    }
 }
 
 #[cfg(test)]

@@ -5,7 +5,10 @@ use std::{fmt, time::Duration};
 use chrono::TimeDelta;
 use serde::{
     Deserialize, Deserializer,
-    de::{Error, MapAccess, Visitor, value::MapAccessDeserializer},
+    de::{
+        Error, MapAccess, SeqAccess, Visitor,
+        value::{MapAccessDeserializer, SeqAccessDeserializer},
+    },
 };
 
 use super::{Format, IsoDuration};
@@ -117,6 +120,11 @@ impl<'de> Visitor<'de> for NanosVisitor {
 
     fn visit_str<E: Error>(self, text: &str) -> Result<i128, E> {
         parse(text).ok_or_else(|| E::custom(format_args!("expected {EXPECTED}")))
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(self, items: A) -> Result<i128, A::Error> {
+        let (seconds, nanos) = <(i64, u32)>::deserialize(SeqAccessDeserializer::new(items))?;
+        Ok(i128::from(seconds) * SECOND + i128::from(nanos))
     }
 
     fn visit_map<A: MapAccess<'de>>(self, fields: A) -> Result<i128, A::Error> {

@@ -94,3 +94,16 @@ fn the_modules_work_for_options_and_lists() {
         (r#"{"laps": ["PT1S", "P1M"]}"#, "value.laps[1]: expected an ISO 8601 duration"),
     ]);
 }
+
+#[test]
+fn the_form_that_chrono_writes_for_a_time_delta_is_read() {
+    check::<IsoDuration<TimeDelta>>(&[
+        ("[90,0]", r#""PT1M30S""#),
+        ("[-1,500000000]", r#""-PT0.5S""#),
+    ]);
+}
+
+#[test]
+fn the_default_decimal_is_zero() {
+    assert_eq!(serde_json::to_string(&<Decimal>::default()).unwrap(), r#""0""#);
+}
