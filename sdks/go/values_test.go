@@ -155,4 +155,10 @@ func TestQueryParametersInAMapMayHaveAnyUsualType(t *testing.T) {
 		ok(t, err)
 		equal(t, len(page.Rows), want)
 	}
+	for _, times := range []any{time.Hour, []any{new(time.Hour)}} {
+		_, err := among.Call(t.Context(), node.Client, parameters{"fee": 1, "times": times})
+		if err == nil || !strings.Contains(err.Error(), "parameters.times") || !strings.Contains(err.Error(), "compare a number") {
+			t.Errorf("the parameter %v gave the error %v", times, err)
+		}
+	}
 }

@@ -8,7 +8,7 @@ use serde_json::value::RawValue;
 use crate::{
     Call, Error, Metadata, Payload, PayloadExt, Result,
     codec::{Decoder, Encoder, codec_error},
-    formats::{IsoDuration, Timestamp},
+    formats::Timestamp,
     raw::QUERY_ACTION,
 };
 
@@ -92,22 +92,26 @@ impl<R> Query<R> {
 fn fields(parameters: &impl Serialize) -> Result<Fields> {
     let not_object = |_| Error::invalid("the parameters of a query must be a struct, a map or ()");
     let fields: Fields = encode(parameters)?.json().map_err(not_object)?;
-    fields.into_iter().map(|(name, value)| Ok((name, comparable(value)?))).collect()
+    fields.into_iter().map(|(name, value)| Ok((name.clone(), comparable(&name, value)?))).collect()
 }
 
-/// Replaces serde's objects for a `SystemTime` or a `Duration` with the strings that the node can compare.
-fn comparable(value: Box<RawValue>) -> Result<Box<RawValue>> {
+/// Replaces serde's object for a `SystemTime` with the string that the node can compare.
+fn comparable(name: &str, value: Box<RawValue>) -> Result<Box<RawValue>> {
     let text = value.get();
     if text.starts_with(r#"{"nanos"#) || text.starts_with(r#"{"secs"#) {
         if let Ok(time) = serde_json::from_str::<Timestamp>(text) {
             return encode(&time)?.json();
         }
-        if let Ok(duration) = serde_json::from_str::<IsoDuration>(text) {
-            return encode(&duration)?.json();
+        if serde_json::from_str::<Duration>(text).is_ok() {
+            return Err(Error::invalid(format!(
+                "the parameter {name} is a Duration, which a query would compare as text; store and compare a \
+                 number, such as milliseconds"
+            )));
         }
     } else if text.starts_with(r#"[{"nanos"#) || text.starts_with(r#"[{"secs"#) {
         let items = serde_json::from_str::<Vec<Box<RawValue>>>(text).map_err(codec_error)?;
-        return encode(&items.into_iter().map(comparable).collect::<Result<Vec<_>>>()?)?.json();
+        let items = items.into_iter().map(|item| comparable(name, item));
+        return encode(&items.collect::<Result<Vec<_>>>()?)?.json();
     }
     Ok(value)
 }
@@ -148,4 +152,20 @@ pub struct Row<S> {
     pub state_version: u32,
     /// The actor's tags.
     pub tags: Metadata,
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_duration_is_not_a_parameter() {
+        let took = Duration::from_hours(3);
+        for parameters in [json!({"took": took}), json!({"took": [took]})] {
+            let error = fields(&parameters).unwrap_err();
+            assert!(error.message().contains("took is a Duration"), "{error}");
+        }
+    }
 }

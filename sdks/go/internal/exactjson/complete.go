@@ -30,7 +30,11 @@ func (c completeness) check(v reflect.Value) *pathError {
 	}
 	switch v.Kind() {
 	case reflect.Interface:
-		if held := reflect.Indirect(v.Elem()); !c.typedByReader && held.IsValid() && losesType(held.Type()) {
+		held := reflect.Indirect(v.Elem())
+		if c.typedByReader && held.IsValid() && held.Type() == durationType {
+			return problemf("a query would compare a time.Duration as text; store and compare a number, such as milliseconds")
+		}
+		if !c.typedByReader && held.IsValid() && losesType(held.Type()) {
 			return problemf("a %v in an interface would be read back as another type; use a typed field", held.Type())
 		}
 		return c.check(v.Elem())
