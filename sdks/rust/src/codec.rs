@@ -4,7 +4,7 @@ mod lossless;
 
 use serde::{Serialize, de::DeserializeOwned};
 
-use crate::{Code, Error, Payload, Result};
+use crate::{Code, Error, Payload, Result, tree::Tree};
 
 const JSON: &str = "application/json";
 const PROTOBUF: &str = "application/protobuf";
@@ -179,9 +179,19 @@ fn read_json<T: DeserializeOwned>(what: &str, data: &[u8]) -> Result<T> {
 }
 
 fn write_json<T: Serialize + ?Sized>(what: &str, value: &T) -> Result<Vec<u8>> {
-    lossless::check(value, || what.to_owned()).map_err(codec_error)?;
-    let unwritable = |error| codec_error(format!("{what} cannot be written as JSON: {error}"));
-    serde_json::to_vec(value).map_err(unwritable)
+    let has_repeats = lossless::check(value, || what.to_owned()).map_err(codec_error)?;
+    let data = serde_json::to_vec(value).map_err(|error| {
+        let writer = &mut serde_json::Serializer::new(std::io::sink());
+        let located = serde_path_to_error::serialize(value, writer).err();
+        codec_error(format!("{} cannot be written as JSON: {error}", path(what, located)))
+    })?;
+    if !has_repeats {
+        return Ok(data);
+    }
+    let raw = serde_json::from_slice(&data).map_err(codec_error)?;
+    lossless::check_repeats(raw, what, 0).map_err(codec_error)?;
+    // Serde and other readers reject a repeated name, so the field is written once.
+    Ok(Tree::parse(&data)?.to_string().into_bytes())
 }
 
 fn path(root: &str, error: Option<serde_path_to_error::Error<serde_json::Error>>) -> String {
@@ -191,3 +201,6 @@ fn path(root: &str, error: Option<serde_path_to_error::Error<serde_json::Error>>
         Some(path) => format!("{root}.{path}"),
     }
 }
+
+#[cfg(test)]
+mod tests;

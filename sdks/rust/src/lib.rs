@@ -44,6 +44,7 @@ mod state;
 mod telemetry;
 pub mod testing;
 mod time;
+mod tree;
 
 pub use action::{Action, ActionError, ActionFn, ActionResult, IntoAction, StreamFn};
 pub use actor::{ActorType, JsonState};

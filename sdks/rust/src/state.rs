@@ -8,7 +8,6 @@ mod lists;
 mod missing;
 mod order;
 mod protobuf;
-mod tree;
 
 use std::{
     fmt::Display,

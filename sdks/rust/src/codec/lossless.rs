@@ -2,16 +2,18 @@
 //! fields that share their name with a flattened field or an enum's tag.
 
 use std::{
-    collections::{HashMap, hash_map::Entry},
+    collections::{HashMap, HashSet},
     fmt::{self, Display},
-    io::Cursor,
-    mem,
 };
 
-use serde::ser::{self, Error as _, Serialize};
+use serde::{
+    Deserializer,
+    de::{MapAccess, Visitor},
+    ser::{self, Error as _, Serialize},
+};
+use serde_json::value::RawValue;
 
-/// Longer values of two fields with one name count as different.
-const COMPARED_BYTES_MAX: usize = 256;
+use crate::tree::{DEPTH_MAX, Tree};
 
 /// A value that JSON cannot represent.
 #[derive(Debug)]
@@ -20,7 +22,8 @@ pub(super) struct Unwritable {
     problem: String,
 }
 
-type Result<T = ()> = std::result::Result<T, Unwritable>;
+/// The default result says whether an object in the value has two fields with one name.
+type Result<T = bool> = std::result::Result<T, Unwritable>;
 
 impl Display for Unwritable {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -42,42 +45,55 @@ pub(super) fn check<T: Serialize + ?Sized>(value: &T, segment: impl FnOnce() -> 
     checked.map_err(|error| Unwritable { path: segment() + &error.path, ..error })
 }
 
+/// Fails if two fields of one object have the same name and different values. A repeated id or tag loses nothing.
+pub(super) fn check_repeats(value: &RawValue, path: &str, depth: usize) -> Result<()> {
+    if depth == DEPTH_MAX {
+        return Ok(());
+    }
+    let items = serde_json::from_str::<Vec<&RawValue>>(value.get()).unwrap_or_default();
+    for (index, item) in items.into_iter().enumerate() {
+        check_repeats(item, &format!("{path}[{index}]"), depth + 1)?;
+    }
+    let parse = |value: &RawValue| Tree::parse(value.get().as_bytes()).ok();
+    let mut seen = HashMap::new();
+    for (name, inner) in value.deserialize_map(Entries).unwrap_or_default() {
+        let path = format!("{path}.{name}");
+        check_repeats(inner, &path, depth + 1)?;
+        if seen.insert(name, inner).is_some_and(|other| parse(other) != parse(inner)) {
+            let problem =
+                "two fields have this name, so a reader would lose one; rename one of them";
+            return Err(Unwritable { path, problem: problem.to_owned() });
+        }
+    }
+    Ok(())
+}
+
+/// Reads all entries of an object, including those with a repeated name.
+struct Entries;
+
+impl<'de> Visitor<'de> for Entries {
+    type Value = Vec<(String, &'de RawValue)>;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a JSON object")
+    }
+
+    fn visit_map<A: MapAccess<'de>>(
+        self,
+        mut entries: A,
+    ) -> std::result::Result<Self::Value, A::Error> {
+        std::iter::from_fn(|| entries.next_entry().transpose()).collect()
+    }
+}
+
 #[derive(Default)]
 struct Check {
     elements: usize,
     /// The name of a struct's first field, which is where serde writes an enum's tag.
     first_name: Option<&'static str>,
-    /// The entries so far, for a map of unknown length. Serde writes a struct with flattened fields as such a map.
-    entries: Option<HashMap<String, Option<Vec<u8>>>>,
-    /// The key whose value comes next, if `entries` is set.
-    key: String,
-}
-
-impl Check {
-    fn set_key<K: Serialize + ?Sized>(&mut self, key: &K) {
-        if self.entries.is_some() {
-            self.key = serde_json::to_string(key).unwrap_or_default();
-        }
-    }
-
-    /// Fails if the key has already had another value. A repeated id with the same value loses nothing.
-    fn add_entry<V: Serialize + ?Sized>(&mut self, value: &V) -> Result {
-        let Some(entries) = &mut self.entries else { return Ok(()) };
-        let mut buffer = Cursor::new([0; COMPARED_BYTES_MAX]);
-        let written = serde_json::to_writer(&mut buffer, value).ok();
-        let text = written.map(|()| buffer.get_ref()[..buffer.position() as usize].to_vec());
-        match entries.entry(mem::take(&mut self.key)) {
-            Entry::Vacant(entry) => _ = entry.insert(text),
-            Entry::Occupied(entry) if text.is_some() && *entry.get() == text => {}
-            Entry::Occupied(entry) => return Err(repeated(entry.key().trim_matches('"'))),
-        }
-        Ok(())
-    }
-}
-
-fn repeated(name: &str) -> Unwritable {
-    let problem = "two fields have this name, so a reader would lose one; rename one of them";
-    Unwritable { path: format!(".{name}"), problem: problem.to_owned() }
+    /// The keys so far, for a map of unknown length. Serde writes a struct with flattened fields as such a map.
+    keys: Option<HashSet<String>>,
+    has_repeats: bool,
 }
 
 /// Defines methods that ignore their arguments.
@@ -99,7 +115,7 @@ macro_rules! descend {
 }
 
 impl ser::Serializer for Check {
-    type Ok = ();
+    type Ok = bool;
     type Error = Unwritable;
     type SerializeSeq = Self;
     type SerializeTuple = Self;
@@ -115,16 +131,16 @@ impl ser::Serializer for Check {
 
     fn serialize_f64(self, value: f64) -> Result {
         match value.is_finite() {
-            true => Ok(()),
+            true => Ok(false),
             false => Err(Unwritable::custom(format!("it is {value}; use None or a string"))),
         }
     }
 
     fn serialize_map(self, length: Option<usize>) -> Result<Self> {
-        Ok(Self { entries: length.is_none().then(HashMap::new), ..Self::default() })
+        Ok(Self { keys: length.is_none().then(HashSet::new), ..Self::default() })
     }
 
-    accept! { () = ();
+    accept! { bool = false;
         serialize_i8(i8) serialize_i16(i16) serialize_i32(i32) serialize_i64(i64) serialize_i128(i128)
         serialize_u8(u8) serialize_u16(u16) serialize_u32(u32) serialize_u64(u64) serialize_u128(u128)
         serialize_bool(bool) serialize_char(char) serialize_str(&str) serialize_bytes(&[u8])
@@ -144,19 +160,21 @@ impl ser::Serializer for Check {
 macro_rules! containers {
     ($($container:ident::$method:ident($($name:ident)?))+) => {$(
         impl ser::$container for Check {
-            type Ok = ();
+            type Ok = bool;
             type Error = Unwritable;
-            accept! { () = (); end() }
 
-            fn $method<T: Serialize + ?Sized>(&mut self, $($name: &'static str,)? value: &T) -> Result {
+            fn $method<T: Serialize + ?Sized>(&mut self, $($name: &'static str,)? value: &T) -> Result<()> {
                 self.elements += 1;
-                $(if *self.first_name.get_or_insert($name) == $name && self.elements > 1 {
-                    return Err(repeated($name));
-                })?
-                check(value, || match None::<&str>$(.or(Some($name)))? {
+                $(self.has_repeats |= *self.first_name.get_or_insert($name) == $name && self.elements > 1;)?
+                self.has_repeats |= check(value, || match None::<&str>$(.or(Some($name)))? {
                     Some(name) => format!(".{name}"),
                     None => format!("[{}]", self.elements - 1),
-                })
+                })?;
+                Ok(())
+            }
+
+            fn end(self) -> Result {
+                Ok(self.has_repeats)
             }
         }
     )+};
@@ -169,27 +187,32 @@ containers! {
 }
 
 impl ser::SerializeMap for Check {
-    type Ok = ();
+    type Ok = bool;
     type Error = Unwritable;
-    accept! { () = (); end() }
 
-    fn serialize_key<K: Serialize + ?Sized>(&mut self, key: &K) -> Result {
-        self.set_key(key);
+    fn serialize_key<K: Serialize + ?Sized>(&mut self, key: &K) -> Result<()> {
+        if let Some(keys) = &mut self.keys {
+            self.has_repeats |= !keys.insert(serde_json::to_string(key).unwrap_or_default());
+        }
         Ok(())
     }
 
-    fn serialize_value<V: Serialize + ?Sized>(&mut self, value: &V) -> Result {
-        check(value, String::new)?;
-        self.add_entry(value)
+    fn serialize_value<V: Serialize + ?Sized>(&mut self, value: &V) -> Result<()> {
+        self.has_repeats |= check(value, String::new)?;
+        Ok(())
     }
 
-    fn serialize_entry<K, V>(&mut self, key: &K, value: &V) -> Result
+    fn serialize_entry<K, V>(&mut self, key: &K, value: &V) -> Result<()>
     where
         K: Serialize + ?Sized,
         V: Serialize + ?Sized,
     {
-        check(value, || format!("[{}]", serde_json::to_string(key).unwrap_or_default()))?;
-        self.set_key(key);
-        self.add_entry(value)
+        self.has_repeats |=
+            check(value, || format!("[{}]", serde_json::to_string(key).unwrap_or_default()))?;
+        self.serialize_key(key)
+    }
+
+    fn end(self) -> Result {
+        Ok(self.has_repeats)
     }
 }

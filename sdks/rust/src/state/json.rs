@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use indexmap::IndexMap;
 
-use super::{Encodings, lists, tree::Tree};
-use crate::{Result, codec::codec_error};
+use super::{Encodings, lists};
+use crate::{Result, codec::codec_error, tree::Tree};
 
 /// The maximum number of field names that are tested one by one. Each test decodes the whole state.
 const PROBES_MAX: usize = 64;

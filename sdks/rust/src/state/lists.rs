@@ -4,7 +4,7 @@
 
 use std::collections::{HashMap, HashSet, VecDeque};
 
-use super::tree::Tree;
+use crate::tree::Tree;
 
 /// Fields that identify an element: if the value differs, it is another element.
 const ID_FIELDS: [&str; 5] = ["id", "_id", "uuid", "key", "sku"];

@@ -2,8 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::tree::Tree;
-use crate::{Error, Result, codec::codec_error};
+use crate::{Error, Result, codec::codec_error, tree::Tree};
 
 /// The most maps that are added to one state. Each needs another attempt to decode the state.
 const ADDED_MAPS_MAX: usize = 64;

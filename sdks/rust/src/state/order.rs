@@ -2,8 +2,7 @@
 
 use std::collections::HashMap;
 
-use super::tree::Tree;
-use crate::Result;
+use crate::{Result, tree::Tree};
 
 /// Returns `migrated`, in which each object has the order of the object in `stored` that it came from.
 pub(crate) fn restore_order(stored: &[u8], migrated: &[u8]) -> Result<Vec<u8>> {

@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use prost::Message;
 use prost_reflect::{DynamicMessage, MessageDescriptor, ReflectMessage, UnknownField, Value};
 
-use super::{lists, tree::Tree};
-use crate::{Result, codec::codec_error};
+use super::lists;
+use crate::{Result, codec::codec_error, tree::Tree};
 
 /// Adds the unknown fields of the stored state to the state after a turn.
 pub(super) fn restore(

@@ -12,10 +12,26 @@ use serde_json::value::RawValue;
 use crate::{Result, codec::codec_error};
 
 /// Deeper values stay text, which bounds the recursion. Serde does not read deeper either.
-const DEPTH_MAX: usize = 128;
+pub(crate) const DEPTH_MAX: usize = 128;
+
+/// One segment of the path to a nested value.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Step {
+    Field(String),
+    Item(usize),
+}
+
+/// Returns the path as text without its list indexes, such as `.lines[].price`.
+pub(crate) fn pattern(path: &[Step]) -> String {
+    let text = |step: &Step| match step {
+        Step::Field(name) => format!(".{name}"),
+        Step::Item(_) => "[]".to_owned(),
+    };
+    path.iter().map(text).collect()
+}
 
 #[derive(Clone, Debug, PartialEq)]
-pub(super) enum Tree {
+pub(crate) enum Tree {
     /// The JSON text of a number, a boolean or null.
     Literal(String),
     Text(String),
@@ -25,7 +41,7 @@ pub(super) enum Tree {
 }
 
 impl Tree {
-    pub(super) fn parse(data: &[u8]) -> Result<Self> {
+    pub(crate) fn parse(data: &[u8]) -> Result<Self> {
         let data = data.strip_prefix("\u{feff}".as_bytes()).unwrap_or(data);
         serde_json::from_slice(data).and_then(|raw| Self::read(raw, 0)).map_err(codec_error)
     }
@@ -47,25 +63,56 @@ impl Tree {
         })
     }
 
-    pub(super) fn field(&self, name: &str) -> Option<&Self> {
+    pub(crate) fn field(&self, name: &str) -> Option<&Self> {
         if let Self::Object(fields) = self { fields.get(name) } else { None }
     }
 
-    pub(super) fn fields(&self) -> impl Iterator<Item = (&String, &Self)> {
+    pub(crate) fn fields(&self) -> impl Iterator<Item = (&String, &Self)> {
         let fields = if let Self::Object(fields) = self { Some(fields) } else { None };
         fields.into_iter().flatten()
     }
 
-    pub(super) fn items(&self) -> &[Self] {
+    pub(crate) fn items(&self) -> &[Self] {
         if let Self::Array(items) = self { items } else { &[] }
     }
 
-    pub(super) fn is_null(&self) -> bool {
+    pub(crate) fn at(&self, path: &[Step]) -> Option<&Self> {
+        path.iter().try_fold(self, |value, step| match step {
+            Step::Field(name) => value.field(name),
+            Step::Item(index) => value.items().get(*index),
+        })
+    }
+
+    pub(crate) fn at_mut(&mut self, path: &[Step]) -> Option<&mut Self> {
+        path.iter().try_fold(self, |value, step| match (value, step) {
+            (Self::Object(fields), Step::Field(name)) => fields.get_mut(name),
+            (Self::Array(items), Step::Item(index)) => items.get_mut(*index),
+            _ => None,
+        })
+    }
+
+    /// Replaces the value at the path, or adds it to its object.
+    pub(crate) fn set(&mut self, path: &[Step], value: Self) {
+        if let Some(old) = self.at_mut(path) {
+            *old = value;
+        } else if let Some((Step::Field(name), parent)) = path.split_last()
+            && let Some(Self::Object(fields)) = self.at_mut(parent)
+        {
+            fields.insert(name.clone(), value);
+        }
+    }
+
+    /// Returns a value that hardly any type accepts. If it has no effect in a field, the field is not read.
+    pub(crate) fn nonsense() -> Self {
+        Self::Literal(r#"[[{"?":[]}]]"#.to_owned())
+    }
+
+    pub(crate) fn is_null(&self) -> bool {
         matches!(self, Self::Literal(text) if text == "null")
     }
 
     /// Returns text that is equal for equal values, regardless of the order of their fields.
-    pub(super) fn canonical(&self) -> String {
+    pub(crate) fn canonical(&self) -> String {
         format!("{self:#}")
     }
 }
