@@ -1,6 +1,7 @@
 //! Converts values to payloads and back, as JSON with serde or as protobuf with prost.
 
 mod lossless;
+mod read_back;
 
 use serde::{Serialize, de::DeserializeOwned};
 
@@ -8,6 +9,9 @@ use crate::{Code, Error, Payload, Result, tree::Tree};
 
 const JSON: &str = "application/json";
 const PROTOBUF: &str = "application/protobuf";
+
+/// Serde's error and its path. It may quote a value, so it must not reach a caller.
+pub(crate) type Located = serde_path_to_error::Error<serde_json::Error>;
 
 /// The encoding of an argument, a reply or a state.
 #[derive(Debug)]
@@ -22,6 +26,8 @@ pub struct Codec<T> {
 pub(crate) struct Encoder<T: ?Sized> {
     pub(crate) message: &'static str,
     pub(crate) write: fn(&str, &T) -> Result<Vec<u8>>,
+    /// Fails if the written value would be read back as another one. Without `Deserialize`, it accepts everything.
+    pub(crate) read_back: fn(&str, &[u8]) -> Result<()>,
 }
 
 #[derive(Debug)]
@@ -48,20 +54,25 @@ always_copy!(Codec<T>, Encoder<T>, Decoder<T>);
 impl<T: Serialize + DeserializeOwned> Codec<T> {
     /// Encodes values as JSON. `()` is "no value".
     pub const fn json() -> Self {
-        Self { encoder: Encoder::JSON, decoder: Decoder::JSON }
+        let encoder = Encoder { read_back: read_back::check::<T>, ..Encoder::JSON };
+        Self { encoder, decoder: Decoder::JSON }
     }
 }
 
 impl<T: prost::Message + Default> Codec<T> {
     /// Encodes values as the protobuf message with this full name, such as `shop.v1.Cart`.
     pub const fn protobuf(message: &'static str) -> Self {
-        let encoder = Encoder { message, write: |_, value: &T| Ok(value.encode_to_vec()) };
+        let encoder = Encoder {
+            message,
+            write: |_, value: &T| Ok(value.encode_to_vec()),
+            read_back: |_, _| Ok(()),
+        };
         Self { encoder, decoder: Decoder { message, read: read_protobuf } }
     }
 }
 
 impl<T> Codec<T> {
-    /// Encodes a value. Fails if the format cannot represent it, such as NaN in JSON.
+    /// Encodes a value. Fails if the format cannot represent it, such as NaN in JSON, or if it would not be read back.
     pub fn encode(&self, value: &T) -> Result<Payload> {
         self.encoder.encode("value", value)
     }
@@ -73,14 +84,20 @@ impl<T> Codec<T> {
 }
 
 impl<T: Serialize + ?Sized> Encoder<T> {
-    pub(crate) const JSON: Self = Self { message: "", write: write_json };
+    pub(crate) const JSON: Self = Self { message: "", write: write_json, read_back: |_, _| Ok(()) };
 }
 
 impl<T: ?Sized> Encoder<T> {
     pub(crate) fn encode(&self, what: &str, value: &T) -> Result<Payload> {
-        let data = (self.write)(what, value)?;
+        let data = self.write_checked(what, value)?;
         let is_unit = size_of_val(value) == 0 && data == b"null";
         Ok(if is_unit { Payload::default() } else { self.payload(data) })
+    }
+
+    pub(crate) fn write_checked(&self, what: &str, value: &T) -> Result<Vec<u8>> {
+        let data = (self.write)(what, value)?;
+        (self.read_back)(what, &data)?;
+        Ok(data)
     }
 
     pub(crate) fn payload(&self, data: Vec<u8>) -> Payload {
@@ -169,13 +186,16 @@ fn read_protobuf<T: prost::Message + Default>(what: &str, data: &[u8]) -> Result
 fn read_json<T: DeserializeOwned>(what: &str, data: &[u8]) -> Result<T> {
     let data = data.strip_prefix("\u{feff}".as_bytes()).unwrap_or(data);
     serde_json::from_slice(data).map_err(|error| {
-        let reader = &mut serde_json::Deserializer::from_slice(data);
-        let located = serde_path_to_error::deserialize::<_, T>(reader).err();
+        let located = read_located::<T>(data).err();
         // Serde quotes the offending value. Callers receive this message, and must not see the contents of a state.
         let problem = error.to_string();
         let problem = problem.rfind(", expected ").map_or(&*problem, |at| &problem[at + 2..]);
         codec_error(format!("{}: {problem}", path(what, located)))
     })
+}
+
+fn read_located<T: DeserializeOwned>(data: &[u8]) -> Result<T, Located> {
+    serde_path_to_error::deserialize(&mut serde_json::Deserializer::from_slice(data))
 }
 
 fn write_json<T: Serialize + ?Sized>(what: &str, value: &T) -> Result<Vec<u8>> {
@@ -194,7 +214,7 @@ fn write_json<T: Serialize + ?Sized>(what: &str, value: &T) -> Result<Vec<u8>> {
     Ok(Tree::parse(&data)?.to_string().into_bytes())
 }
 
-fn path(root: &str, error: Option<serde_path_to_error::Error<serde_json::Error>>) -> String {
+fn path(root: &str, error: Option<Located>) -> String {
     match error.map(|error| error.path().to_string()).filter(|path| path != "." && path != "?") {
         None => root.to_owned(),
         Some(path) if path.starts_with('[') => format!("{root}{path}"),

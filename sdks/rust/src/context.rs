@@ -129,7 +129,7 @@ impl<S> Context<S> {
 
     fn append<T>(&mut self, encoder: Encoder<T>, entry: &T) {
         // An entry always has a value, so `()` is written as null.
-        let data = (encoder.write)("entry", entry);
+        let data = encoder.write_checked("entry", entry);
         self.record(data, |workflow, data| workflow.log.push(encoder.payload(data)));
     }
 

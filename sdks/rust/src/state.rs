@@ -93,9 +93,9 @@ impl<S: Default> StateCodec<S> {
             return Ok(None);
         }
         // A state that cannot be decoded, such as one that is nested too deeply, would block the actor permanently.
-        let reread = (self.codec.decoder.read)("the new state cannot be read back: state", &data)?;
-        if self.descriptor.is_none() {
-            missing::check_omitted(&data, &self.write(&reread)?)?;
+        match self.codec.encoder.message {
+            "" => (self.codec.encoder.read_back)("state", &data)?,
+            _ => drop((self.codec.decoder.read)("the state cannot be read back: state", &data)?),
         }
         if let Some(before) = baseline.0.as_ref().filter(|before| before.stored != before.known) {
             let restored = match &self.descriptor {

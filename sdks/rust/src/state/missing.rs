@@ -1,7 +1,5 @@
 //! Fields that a JSON state lacks: maps that a new version has added, and omitted fields that come back with a value.
 
-use std::collections::BTreeMap;
-
 use crate::{Error, Result, codec::codec_error, tree::Tree};
 
 /// The most maps that are added to one state. Each needs another attempt to decode the state.
@@ -78,34 +76,5 @@ fn add_map(value: &mut Tree, depth: usize, like: &Tree, name: &str) -> bool {
         Tree::Object(fields) => fields.values_mut().fold(false, add),
         Tree::Array(items) if depth > 0 => items.iter_mut().fold(false, add),
         _ => false,
-    }
-}
-
-/// Fails if decoding gives a value to a field that the state omits. `reread` is `written` after decoding and encoding.
-pub(super) fn check_omitted(written: &[u8], reread: &[u8]) -> Result<()> {
-    // The order of maps and sets may differ, but that does not change the length.
-    if written.len() == reread.len() {
-        return Ok(());
-    }
-    let mut counts = BTreeMap::new();
-    count_paths(&Tree::parse(reread)?, "state", 1, &mut counts);
-    count_paths(&Tree::parse(written)?, "state", -1, &mut counts);
-    match counts.into_iter().find(|(_, surplus)| *surplus > 0) {
-        None => Ok(()),
-        Some((path, _)) => Err(codec_error(format!(
-            "{path} is omitted, but would be read back with its default value; remove its skip_serializing_if"
-        ))),
-    }
-}
-
-/// Counts the fields at each path. List indexes are left out, because a set may have another order.
-fn count_paths(value: &Tree, path: &str, step: isize, counts: &mut BTreeMap<String, isize>) {
-    for (name, inner) in value.fields() {
-        let path = format!("{path}.{name}");
-        count_paths(inner, &path, step, counts);
-        *counts.entry(path).or_default() += step;
-    }
-    for item in value.items() {
-        count_paths(item, &format!("{path}[]"), step, counts);
     }
 }

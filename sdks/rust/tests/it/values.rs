@@ -1,9 +1,12 @@
 //! Values that must be rejected wherever they are sent.
 
-use std::time::{Duration, UNIX_EPOCH};
+use std::{
+    collections::BTreeMap,
+    time::{Duration, UNIX_EPOCH},
+};
 
-use callboard::{Call, Message, Page, Query, Result, Sender};
-use serde::Serialize;
+use callboard::{Call, Codec, Message, Page, Query, Result, Sender};
+use serde::{Deserialize, Serialize};
 
 use super::*;
 
@@ -61,6 +64,35 @@ async fn a_field_that_another_would_hide_is_rejected_everywhere() {
         assert!(error.message().contains(".id cannot be written as JSON: two fields"), "{error}");
     }
     client.publish(Message::json("c", &Receipt { id: 2, ..LOSSY })).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_value_that_its_codec_cannot_read_back_is_rejected_everywhere() {
+    // Serde cannot read numeric keys inside a tagged enum.
+    #[derive(Serialize, Deserialize)]
+    #[serde(tag = "type")]
+    enum Counts {
+        Day { by_hour: BTreeMap<u32, u32> },
+    }
+    const ECHO: Action<Counts, ()> = Action::json("Log", "echo");
+    const SEND: Action<String, Option<Counts>> = Action::json("Log", "send");
+    fn counts() -> Counts {
+        Counts::Day { by_hour: [(9, 1)].into() }
+    }
+    let send = async |ctx: &mut Ctx, how: String| {
+        match how.as_str() {
+            "argument" => ctx.tell(ECHO.to("k", &counts())),
+            "message" => ctx.broadcast(Message::new("c", Codec::json(), &counts())),
+            "entry" => ctx.append_log_with(Codec::json(), &counts()),
+            _ => return Ok(Some(counts())),
+        }
+        Ok(None)
+    };
+    let node = start(host(log().action(SEND, send))).await;
+    for how in ["argument", "message", "entry", "reply"] {
+        let error = node.client().call(call::<()>("send", &how)).await.unwrap_err();
+        assert!(error.message().contains(&format!("the {how} cannot be read back")), "{error}");
+    }
 }
 
 #[tokio::test]
