@@ -34,6 +34,8 @@ pub(crate) struct Encoder<T: ?Sized> {
 pub(crate) struct Decoder<T> {
     message: &'static str,
     pub(crate) read: fn(&str, &[u8]) -> Result<T>,
+    /// Returns where and why JSON cannot be read.
+    pub(crate) locate: fn(&[u8]) -> Option<Located>,
 }
 
 /// Implements `Copy` without the bounds on the type parameters that `derive` would add.
@@ -67,7 +69,7 @@ impl<T: prost::Message + Default> Codec<T> {
             write: |_, value: &T| Ok(value.encode_to_vec()),
             read_back: |_, _| Ok(()),
         };
-        Self { encoder, decoder: Decoder { message, read: read_protobuf } }
+        Self { encoder, decoder: Decoder { message, read: read_protobuf, locate: |_| None } }
     }
 }
 
@@ -107,7 +109,8 @@ impl<T: ?Sized> Encoder<T> {
 }
 
 impl<T: DeserializeOwned> Decoder<T> {
-    pub(crate) const JSON: Self = Self { message: "", read: read_json };
+    pub(crate) const JSON: Self =
+        Self { message: "", read: read_json, locate: |data| read_located::<T>(data).err() };
 }
 
 impl<T> Decoder<T> {

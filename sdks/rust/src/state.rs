@@ -58,11 +58,9 @@ impl<S: Default> StateCodec<S> {
         let Some(stored) = stored else { return Ok((S::default(), None)) };
         let current = self.migrate(stored).map_err(unreadable)?;
         let decoder = self.codec.decoder;
-        let state = decoder.decode_exactly("state", &current).or_else(|error| {
-            missing::read_with_empty_maps(&current.data, error, |data| {
-                (decoder.read)("state", data)
-            })
-        });
+        let state = decoder.decode_exactly("state", &current);
+        let state =
+            state.or_else(|error| missing::read_with_added_fields(decoder, &current.data, error));
         Ok((state.map_err(|error| unreadable(error.message()))?, Some(current.data)))
     }
 

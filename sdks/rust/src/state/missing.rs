@@ -1,80 +1,195 @@
-//! Fields that a JSON state lacks: maps that a new version has added, and omitted fields that come back with a value.
+//! Reads a JSON state that lacks a map or an `Option` that a new version has added.
+//!
+//! Serde names a missing field but not its type. This module learns about types from the errors that edited copies of the
+//! state cause.
 
-use crate::{Error, Result, codec::codec_error, tree::Tree};
+use std::collections::BTreeSet;
 
-/// The most maps that are added to one state. Each needs another attempt to decode the state.
-const ADDED_MAPS_MAX: usize = 64;
+use serde_path_to_error::Segment;
 
-/// Decodes a state that has failed with `error`, and reads the missing maps as empty.
-///
-/// Serde names a missing field but not its type, so this function tries whether an empty object fits.
-pub(super) fn read_with_empty_maps<S>(
+use crate::{
+    Error, Result,
+    codec::{Decoder, Located, codec_error},
+    tree::{Step, Tree},
+};
+
+/// The most fields that are added to one state. All elements of a collection usually count as one.
+const ADDED_FIELDS_MAX: usize = 64;
+/// A name that no field or variant has.
+const UNUSED_NAME: &str = "\0";
+
+/// Decodes a state that has failed with `error`. A missing map is empty, and a missing `Option` or `Value` is null.
+pub(super) fn read_with_added_fields<S>(
+    decoder: Decoder<S>,
     data: &[u8],
     error: Error,
-    read: impl Fn(&[u8]) -> Result<S>,
 ) -> Result<S> {
-    if missing_field(&error).is_none() {
+    if !error.message().contains("missing field `") {
         return Err(error);
     }
-    let mut state = Tree::parse(data)?;
-    let mut last = error;
-    for _ in 0..=ADDED_MAPS_MAX {
-        let text = state.to_string();
-        let error = match read(text.as_bytes()) {
-            Ok(state) => return Ok(state),
-            Err(error) => error,
+    let mut draft = Draft { state: Tree::parse(data)?, locate: decoder.locate };
+    for _ in 0..ADDED_FIELDS_MAX {
+        match draft.with_missing_field() {
+            Some(next) => draft = next,
+            None => break,
+        }
+    }
+    (decoder.read)("state", draft.state.to_string().as_bytes()).map_err(|error| {
+        if !error.message().contains("missing field `") {
+            return error;
+        }
+        codec_error(format!(
+            "{}; put #[serde(default)] on the field if it is new, or else convert it in a migration",
+            error.message()
+        ))
+    })
+}
+
+/// A state with the fields that have been added so far.
+#[derive(Clone)]
+struct Draft {
+    state: Tree,
+    locate: fn(&[u8]) -> Option<Located>,
+}
+
+/// One level of the path to the object that lacks a field.
+struct Level<'a> {
+    /// The step to the next level, or `None` if all elements have the same type.
+    step: Option<&'a Step>,
+    /// The name and value of the tag, if the next level is a variant of a tagged enum.
+    tag: Option<(String, Tree)>,
+}
+
+impl Draft {
+    /// Adds the first missing field. Returns `None` if no field is missing, or if its type has no empty value.
+    fn with_missing_field(&self) -> Option<Self> {
+        let error = self.error()?;
+        let name = missing_name(&error)?;
+        let path = error.path().iter().map(step).collect::<Option<Vec<_>>>()?;
+        // In a tagged enum or a flattened struct, serde reports the path of that outer value. A field that is added
+        // there has no effect, and the same error returns.
+        let object = self
+            .state
+            .at(&path)
+            .filter(|it| matches!(it, Tree::Object(_)) && it.field(&name).is_none())?;
+        let levels = self.levels(&path);
+        // With `flatten` or `tag`, objects at one path may have different types, which their fields tell apart.
+        let field = [&path[..], &[Step::Field(name.clone())]].concat();
+        let like = self.error_with(&field, Tree::nonsense()).is_none().then_some(object);
+        let with = |value: Tree| {
+            let mut next = self.clone();
+            add(&mut next.state, &levels, like, (&name, &value));
+            next
         };
-        let Some((name, end)) = missing_field(&error) else { break };
-        let object = text.get(..end).and_then(last_object);
-        let added = object.is_some_and(|(depth, like)| add_map(&mut state, depth, &like, name));
-        last = error;
-        if !added {
-            break;
-        }
-    }
-    Err(codec_error(format!(
-        "{}; put #[serde(default)] on the struct if the field is new, or else convert it in a migration",
-        last.message()
-    )))
-}
-
-/// Returns the name of the missing field, and the column at which its object ends.
-fn missing_field(error: &Error) -> Option<(&str, usize)> {
-    let (name, position) = error.message().rsplit_once("missing field `")?.1.rsplit_once('`')?;
-    Some((name, position.rsplit(' ').next()?.parse().unwrap_or_default()))
-}
-
-/// Returns the object at the end of the start of a document, and its depth.
-fn last_object(text: &str) -> Option<(usize, Tree)> {
-    let mut open = Vec::new();
-    let mut start = None;
-    let mut is_quoted = false;
-    let mut bytes = text.bytes().enumerate();
-    while let Some((at, byte)) = bytes.next() {
-        match byte {
-            b'\\' => drop(bytes.next()),
-            b'"' => is_quoted = !is_quoted,
-            b'{' | b'[' if !is_quoted => open.push(at),
-            b'}' | b']' if !is_quoted => start = open.pop(),
-            _ => {}
-        }
-    }
-    Some((open.len(), Tree::parse(&text.as_bytes()[start?..]).ok()?))
-}
-
-/// Adds the map to all objects at this depth that have the same fields as `like`, such as the elements of a list.
-fn add_map(value: &mut Tree, depth: usize, like: &Tree, name: &str) -> bool {
-    let add = |added, inner: &mut Tree| add_map(inner, depth - 1, like, name) | added;
-    match value {
-        Tree::Object(fields) if depth == 0 => {
-            let fits = !fields.contains_key(name) && fields.keys().eq(like.fields().map(|it| it.0));
-            if fits {
-                fields.insert(name.to_owned(), Tree::Object(Default::default()));
+        let with_null = with(Tree::Literal("null".to_owned()));
+        let problem = with_null.error().map(|error| error.inner().to_string()).unwrap_or_default();
+        match problem.strip_prefix("invalid type: null, expected ") {
+            Some(expected) => {
+                expected.starts_with("a map").then(|| with(Tree::Object(Default::default())))
             }
-            fits
+            None => {
+                (problem.is_empty() || problem.starts_with("missing field `")).then_some(with_null)
+            }
         }
-        Tree::Object(fields) => fields.values_mut().fold(false, add),
-        Tree::Array(items) if depth > 0 => items.iter_mut().fold(false, add),
-        _ => false,
+    }
+
+    /// Extends the path to all elements of the collections on it, which may have thousands of elements.
+    fn levels<'a>(&self, path: &'a [Step]) -> Vec<Level<'a>> {
+        let mut is_extended = false;
+        let levels = path.iter().enumerate().map(|(depth, step)| {
+            let is_collection = self.is_collection(&path[..depth]);
+            is_extended |= is_collection;
+            let tag = is_extended.then(|| self.tag(&path[..=depth])).flatten();
+            Level { step: (!is_collection).then_some(step), tag }
+        });
+        levels.collect()
+    }
+
+    /// True for a list or a map. The parts of a tuple or a struct may have different types.
+    fn is_collection(&self, path: &[Step]) -> bool {
+        if let Some(Tree::Array(_)) = self.state.at(path) {
+            let error = self.error_with(path, Tree::Array(Vec::new()));
+            return !error.is_some_and(|error| says(&error, "invalid length"));
+        }
+        // A struct ignores an unknown field or rejects its name, whereas a map tries to read it.
+        let error = self.error_with(path, only_field(UNUSED_NAME, Tree::nonsense()));
+        error.is_some_and(|error| {
+            error.path().iter().len() > path.len() && !says(&error, "unknown ")
+        })
+    }
+
+    /// Returns the tag of the value at the path. It is the first field that serde misses, and names a variant.
+    fn tag(&self, path: &[Step]) -> Option<(String, Tree)> {
+        let name = missing_name(&self.error_with(path, Tree::Object(Default::default()))?)?;
+        let mut value = self.state.at(path)?.clone();
+        let tag = value.field(&name)?.clone();
+        value.set(&[Step::Field(name.clone())], Tree::Text(UNUSED_NAME.to_owned()));
+        // With `#[serde(other)]`, the value becomes a variant that lacks nothing.
+        let error = self.error_with(path, value);
+        error.is_none_or(|error| says(&error, "unknown variant")).then_some((name, tag))
+    }
+
+    fn error(&self) -> Option<Located> {
+        (self.locate)(self.state.to_string().as_bytes())
+    }
+
+    /// Returns the error that this value causes at the path.
+    fn error_with(&self, path: &[Step], value: Tree) -> Option<Located> {
+        let mut copy = self.clone();
+        copy.state.set(path, value);
+        copy.error().filter(|error| is_below(error, path))
+    }
+}
+
+fn only_field(name: &str, value: Tree) -> Tree {
+    Tree::Object([(name.to_owned(), value)].into())
+}
+
+fn says(error: &Located, start: &str) -> bool {
+    error.inner().to_string().starts_with(start)
+}
+
+/// True if the error is about the value at the path or one of its parts.
+fn is_below(error: &Located, path: &[Step]) -> bool {
+    error.path().iter().take(path.len()).map_while(step).eq(path.iter().cloned())
+}
+
+fn missing_name(error: &Located) -> Option<String> {
+    let problem = error.inner().to_string();
+    Some(problem.strip_prefix("missing field `")?.rsplit_once('`')?.0.to_owned())
+}
+
+fn step(segment: &Segment) -> Option<Step> {
+    match segment {
+        Segment::Seq { index } => Some(Step::Item(*index)),
+        Segment::Map { key: name } | Segment::Enum { variant: name } => {
+            Some(Step::Field(name.clone()))
+        }
+        Segment::Unknown => None,
+    }
+}
+
+/// Adds the field to the objects at these levels. If `like` is set, they must have the same fields as it.
+fn add(value: &mut Tree, levels: &[Level<'_>], like: Option<&Tree>, field: (&str, &Tree)) {
+    let Some((level, deeper)) = levels.split_first() else {
+        let names =
+            |object: &Tree| BTreeSet::from_iter(object.fields().map(|(name, _)| name.clone()));
+        if like.is_none_or(|like| names(like) == names(value))
+            && let Tree::Object(fields) = value
+        {
+            fields.entry(field.0.to_owned()).or_insert_with(|| field.1.clone());
+        }
+        return;
+    };
+    let parts = match (level.step, value) {
+        (Some(step), value) => Vec::from_iter(value.at_mut(std::slice::from_ref(step))),
+        (None, Tree::Object(fields)) => fields.values_mut().collect(),
+        (None, Tree::Array(items)) => items.iter_mut().collect(),
+        (None, _) => Vec::new(),
+    };
+    for part in parts {
+        if level.tag.as_ref().is_none_or(|(name, tag)| part.field(name) == Some(tag)) {
+            add(part, deeper, like, field);
+        }
     }
 }

@@ -11,6 +11,8 @@ use crate::{
     formats::{Decimal, IsoDuration},
 };
 
+mod added;
+
 /// Runs a turn that changes the state, and returns the stored bytes or the error's text.
 fn turn<S: Default>(
     codec: &StateCodec<S>,
