@@ -146,11 +146,14 @@ impl Lost {
                 }
             }
             (Tree::Array(before), Tree::Array(after)) => {
-                let mut unknown = vec![String::new(); before.len()];
-                for (index, lost) in self.in_items.iter().filter(|(_, it)| !it.names().is_empty()) {
-                    unknown[*index] = format!("{lost:?}");
+                let mut extras = vec![String::new(); before.len()];
+                for (index, lost) in self.in_items.iter().filter(|(_, it)| it.has_values()) {
+                    extras[*index] = format!("{lost:?}");
                 }
-                let origins = lists::origins(name, before, after, &unknown);
+                let origins = lists::origins(before, after, &extras);
+                lists::warn_of_loss(name, [before, after], &origins, |index| {
+                    self.in_items.get(&index).is_some_and(|lost| !lost.names().is_empty())
+                });
                 for (item, origin) in after.iter_mut().zip(origins) {
                     if let Some((at, lost)) = origin.and_then(|at| self.in_items.get_key_value(&at))
                     {

@@ -2,7 +2,7 @@
 //!
 //! An element without a certain origin counts as new, so that it never gets the fields of another element.
 
-use std::collections::{HashMap, HashSet, VecDeque};
+use std::collections::{BTreeMap, HashMap, HashSet, VecDeque};
 
 use crate::tree::Tree;
 
@@ -12,10 +12,10 @@ const ID_FIELDS: [&str; 5] = ["id", "_id", "uuid", "key", "sku"];
 /// For each new element, the index of the old element that it came from.
 pub(super) type Origins = Vec<Option<usize>>;
 
-/// Matches the elements of the list in the field `name`. `unknown` has a fingerprint of the unknown fields of each old
-/// element, which is empty if there are none.
-pub(super) fn origins(name: &str, old: &[Tree], new: &[Tree], unknown: &[String]) -> Origins {
-    if let Some(origins) = ID_FIELDS.iter().find_map(|id| by_field(old, new, id)) {
+/// Matches the elements of a list. `extras` has a fingerprint of the stored data that each old element must get back,
+/// which is empty if there is none.
+pub(super) fn origins(old: &[Tree], new: &[Tree], extras: &[String]) -> Origins {
+    if let Some(origins) = by_id(old, new) {
         return origins;
     }
     let [old_texts, new_texts] =
@@ -24,22 +24,37 @@ pub(super) fn origins(name: &str, old: &[Tree], new: &[Tree], unknown: &[String]
     matching
         .pair_groups(&old_texts, &new_texts, |sources, targets| sources.len() == 1 && targets == 1);
     matching.pair_neighbours(&old_texts, &new_texts);
-    // If some of several equal elements are gone, it is unclear which. That matters if their unknown fields differ.
-    matching.pair_groups(&old_texts, &new_texts, |sources, targets| {
-        targets >= sources.len() || sources.iter().all(|at| unknown[*at] == unknown[sources[0]])
-    });
-    // A new element of a capped list may resemble the one that it has displaced.
-    if !matching.may_lose(unknown) || matching.slides() {
+    // The new element of a capped list may equal the one that it has displaced.
+    if old.len() == new.len() && matching.slides() {
         return matching.origins;
     }
-    matching.pair_edited(old, new);
-    if matching.may_lose(unknown) {
+    // If some of several equal elements are gone, it is unclear which. That matters if their extras differ.
+    matching.pair_groups(&old_texts, &new_texts, |sources, targets| {
+        targets >= sources.len() || sources.iter().all(|at| extras[*at] == extras[sources[0]])
+    });
+    if matching.origins.contains(&None) && !matching.slides() {
+        matching.pair_edited(old, new);
+    }
+    matching.origins
+}
+
+/// Warns if a new element without an origin could be an old one that has unknown fields.
+pub(super) fn warn_of_loss(
+    name: &str,
+    [old, new]: [&[Tree]; 2],
+    origins: &Origins,
+    has_unknown_fields: impl Fn(usize) -> bool,
+) {
+    if !origins.contains(&None) || by_id(old, new).is_some() {
+        return;
+    }
+    let kept = HashSet::<_>::from_iter(origins.iter().flatten());
+    if (0..old.len()).any(|index| !kept.contains(&index) && has_unknown_fields(index)) {
         tracing::warn!(
             "an element of the list {name:?} was replaced or changed beyond recognition, so its fields that this code \
              does not declare are dropped; to keep them, give it an id or a flattened map"
         );
     }
-    matching.origins
 }
 
 struct Matching {
@@ -91,34 +106,18 @@ impl Matching {
         }
     }
 
-    /// Matches edited elements by the text fields with unique values, if those agree, and then by all text fields. An
-    /// element without text is matched by its first field.
+    /// Matches edited elements whose text fields are all unchanged and occur only once in each list. A part of the text
+    /// is not enough, because a replacement may share a field such as a currency.
     fn pair_edited(&mut self, old: &[Tree], new: &[Tree]) {
-        let names = old.iter().take(1).flat_map(text_fields);
-        let candidates = Vec::from_iter(names.filter_map(|(name, _)| by_field(old, new, name)));
-        for to in 0..new.len() {
-            let mut found = candidates.iter().filter_map(|origins| origins[to]);
-            let agreed = found.next().filter(|first| found.all(|other| other == *first));
-            if let Some(from) = agreed.filter(|at| self.origins[to].is_none() && !self.used[*at]) {
+        let sources = by_unique_text(old);
+        for (text, to) in by_unique_text(new) {
+            if let Some(&from) = sources.get(&text)
+                && !self.used[from]
+                && self.origins[to].is_none()
+            {
                 self.link(from, to);
             }
         }
-        let key = |item: &Tree| match Vec::from_iter(text_fields(item)) {
-            texts if !texts.is_empty() => format!("{texts:?}"),
-            _ => {
-                item.fields().next().map_or_else(|| item.canonical(), |first| format!("{first:?}"))
-            }
-        };
-        let [old_keys, new_keys] = [old, new].map(|list| Vec::from_iter(list.iter().map(key)));
-        self.pair_groups(&old_keys, &new_keys, |sources, targets| {
-            sources.len() == 1 && targets == 1
-        });
-    }
-
-    /// True if an old element with unknown fields has no match, and a new element has none either.
-    fn may_lose(&self, unknown: &[String]) -> bool {
-        self.origins.contains(&None)
-            && self.used.iter().zip(unknown).any(|(used, fields)| !used && !fields.is_empty())
     }
 
     /// True if the matched elements are the end of one list and the start of the other.
@@ -131,8 +130,25 @@ impl Matching {
     }
 }
 
-fn text_fields(item: &Tree) -> impl Iterator<Item = (&String, &Tree)> {
-    item.fields().filter(|(_, value)| matches!(value, Tree::Text(_)))
+/// Returns the index of each element whose text fields no other element has.
+fn by_unique_text(list: &[Tree]) -> HashMap<String, usize> {
+    let mut indexes = HashMap::<_, Vec<_>>::new();
+    for (index, item) in list.iter().enumerate() {
+        let texts = item.fields().filter(|(_, value)| matches!(value, Tree::Text(_)));
+        let texts = BTreeMap::from_iter(texts);
+        if !texts.is_empty() {
+            indexes.entry(format!("{texts:?}")).or_default().push(index);
+        }
+    }
+    indexes
+        .into_iter()
+        .filter(|(_, all)| all.len() == 1)
+        .map(|(text, all)| (text, all[0]))
+        .collect()
+}
+
+fn by_id(old: &[Tree], new: &[Tree]) -> Option<Origins> {
+    ID_FIELDS.iter().find_map(|id| by_field(old, new, id))
 }
 
 /// Matches by one field, if its values are unique in both lists.

@@ -87,7 +87,8 @@ fn copy_unknown(name: &str, before: &Value, after: &mut Value) -> Result<()> {
             let describe = |item| nested_unknown(item).iter().map(|it| format!("{it:?}")).collect();
             let unknown: Vec<String> = before.iter().map(describe).collect();
             let [old, new] = [before, after].map(|list| Vec::from_iter(list.iter().map(known)));
-            let origins = lists::origins(name, &old, &new, &unknown);
+            let origins = lists::origins(&old, &new, &unknown);
+            lists::warn_of_loss(name, [&old, &new], &origins, |index| !unknown[index].is_empty());
             after.iter_mut().zip(origins).try_for_each(|(item, origin)| {
                 origin.map_or(Ok(()), |index| copy_unknown(name, &before[index], item))
             })

@@ -12,6 +12,7 @@ use crate::{
 };
 
 mod added;
+mod preserved;
 
 /// Runs a turn that changes the state, and returns the stored bytes or the error's text.
 fn turn<S: Default>(
