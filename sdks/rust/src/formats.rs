@@ -22,10 +22,13 @@ mod base64_text;
 mod decimal_text;
 mod iso_duration;
 mod rfc3339;
+mod spelling;
 
 use std::{marker::PhantomData, str::FromStr, time::SystemTime};
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer, ser::Error as _};
+
+pub(crate) use self::spelling::Meaning;
 
 /// A type that can be written in the format `F`, which is one of this module's wrappers.
 pub trait Format<F>: Sized {

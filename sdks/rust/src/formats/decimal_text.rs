@@ -36,8 +36,8 @@ impl<T: FromStr + Display> Format<Decimal> for T {
 }
 
 /// A decimal in a form that is equal for equal values.
-#[derive(Default, PartialEq)]
-struct Digits {
+#[derive(Default, PartialEq, Eq, Hash)]
+pub(crate) struct Digits {
     is_negative: bool,
     /// The digits without leading and trailing zeros.
     significant: String,
@@ -45,7 +45,7 @@ struct Digits {
 }
 
 impl Digits {
-    fn of(text: &str) -> Option<Self> {
+    pub(super) fn of(text: &str) -> Option<Self> {
         let (mantissa, exponent) = text.split_once(['e', 'E']).unwrap_or((text, "0"));
         let exponent = i64::from(exponent.parse::<i32>().ok()?);
         let unsigned = mantissa.strip_prefix(['-', '+']).unwrap_or(mantissa);

@@ -74,7 +74,7 @@ fn text(nanos: i128) -> String {
     text
 }
 
-fn parse(text: &str) -> Option<i128> {
+pub(super) fn parse(text: &str) -> Option<i128> {
     let (sign, text) = without_sign(text);
     let parts =
         text.strip_prefix('P').filter(|parts| !parts.is_empty() && !parts.ends_with('T'))?;

@@ -1,20 +1,24 @@
 //! Preserves the parts of a JSON state that decoding loses: unknown fields, the order of maps, and the stored form of
 //! values, such as the digits that a float cannot hold or the offset of a timestamp.
 
-use std::collections::{BTreeMap, BTreeSet};
+mod probes;
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use indexmap::IndexMap;
 
+use self::probes::Probes;
 use super::{Encodings, lists};
-use crate::{Result, codec::codec_error, tree::Tree};
-
-/// The maximum number of field names that are tested one by one. Each test decodes the whole state.
-const PROBES_MAX: usize = 64;
+use crate::{
+    Result,
+    codec::codec_error,
+    formats::Meaning,
+    tree::{Step, Tree, pattern},
+};
 
 /// Decodes a state with the user's type, and encodes it again.
 type Reencode<'a> = &'a dyn Fn(&[u8]) -> Result<Vec<u8>>;
-/// Field names with their nesting depth.
-type Names = BTreeSet<(usize, String)>;
+type Path = Vec<Step>;
 
 /// What a stored value has and its known encoding lacks.
 #[derive(Clone, Debug, Default)]
@@ -22,10 +26,14 @@ struct Lost {
     unknown: IndexMap<String, Tree>,
     /// The stored form of a string or number.
     exact: Option<Tree>,
+    /// True if `exact` is not another spelling of the known value. It is kept only if it is an unknown variant.
+    is_other_text: bool,
     /// The position of each stored field, if decoding has reordered them.
     order: Option<BTreeMap<String, usize>>,
     in_fields: BTreeMap<String, Lost>,
     in_items: BTreeMap<usize, Lost>,
+    /// The keys of `in_items` that are right only if decoding keeps the order of the list.
+    by_position: Vec<usize>,
 }
 
 /// Adds everything that decoding lost to the state after a turn.
@@ -35,6 +43,7 @@ pub(super) fn restore(
     reencode: Reencode<'_>,
 ) -> Result<Vec<u8>> {
     let Some((known, mut lost)) = analyze(before, reencode)? else { return Ok(after) };
+    forget_guesses_in_sets(&mut lost, &Probes::new(&known, reencode));
     let merge = |lost: &Lost| {
         let mut merged = Tree::parse(&after)?;
         lost.apply("state", &known, &mut merged);
@@ -49,7 +58,7 @@ pub(super) fn restore(
     lost.forget_forms();
     // An unknown field could have a meaning in its new place, for example in another variant of an enum.
     merge(&lost)?.ok_or_else(|| {
-        let names = Vec::from_iter(lost.names().into_iter().map(|(_, name)| name));
+        let names = Vec::from_iter(lost.names());
         codec_error(format!("its unknown fields {names:?} conflict with the change"))
     })
 }
@@ -58,8 +67,7 @@ pub(super) fn unknown_names(
     before: &Encodings,
     reencode: Reencode<'_>,
 ) -> Result<BTreeSet<String>> {
-    let names = analyze(before, reencode)?.map(|(_, lost)| lost.names());
-    Ok(names.into_iter().flatten().map(|(_, name)| name).collect())
+    Ok(analyze(before, reencode)?.map(|(_, lost)| lost.names()).unwrap_or_default())
 }
 
 /// Returns `.NAME` for the first top-level field that differs.
@@ -76,27 +84,45 @@ fn analyze(before: &Encodings, reencode: Reencode<'_>) -> Result<Option<(Tree, L
     let Some(mut lost) = Lost::between(&Tree::parse(&before.stored)?, &known) else {
         return Ok(None);
     };
-    // A field that was not written back may still have been read, as with `alias` or `skip_serializing_if`. A field is
-    // unknown only if a nonsensical value in it has no effect. This test also works in flattened and tagged types.
-    let (nonsense, expected) = (Tree::parse(br#"[[{"?":[]}]]"#)?, decoded(&before.known, reencode));
-    let is_ignored = |names: &Names| {
-        let (mut probe, mut state) = (lost.clone(), known.clone());
-        probe.retain(0, names, Some(&nonsense));
-        probe.forget_forms();
-        probe.apply("state", &known, &mut state);
-        decoded(state.to_string().as_bytes(), reencode) == expected
-    };
-    let mut names = lost.names();
-    if !names.is_empty() && !is_ignored(&names) {
-        if names.len() > PROBES_MAX {
-            let problem =
-                format!("over {PROBES_MAX} field names are unknown or spelled differently");
-            return Err(codec_error(problem + "; convert them in a migration"));
+    let probes = Probes::new(&known, reencode);
+    // A field that was not written back may still have been read, as with `alias` or `skip_serializing_if`.
+    let fields =
+        lost.paths(|it| it.unknown.keys().map(|name| vec![Step::Field(name.clone())]).collect());
+    for path in probes.read_fields(&fields)? {
+        if let Some((Step::Field(name), parent)) = path.split_last()
+            && let Some(parent) = lost.at_mut(parent)
+        {
+            parent.unknown.shift_remove(name);
         }
-        names.retain(|name| is_ignored(&[name.clone()].into()));
-        lost.retain(0, &names, None);
+    }
+    // An alias of a variant is rewritten, whereas a variant that `#[serde(other)]` has replaced is kept.
+    let texts = lost.paths(|it| Vec::from_iter(it.is_other_text.then(Path::new)));
+    for path in probes.read_texts(&texts) {
+        if let Some(text) = lost.at_mut(path) {
+            text.exact = None;
+        }
     }
     Ok(Some((known, lost)))
+}
+
+/// Drops the data of elements that were aligned by their position, if their list is a set.
+fn forget_guesses_in_sets(lost: &mut Lost, probes: &Probes<'_>) {
+    let lists = lost.paths(|list| {
+        let has_values = |index| list.in_items.get(index).is_some_and(Lost::has_values);
+        Vec::from_iter(list.by_position.iter().any(has_values).then(Path::new))
+    });
+    for path in probes.sets(&lists) {
+        let Some(set) = lost.at_mut(path) else { continue };
+        let dropped = set.by_position.iter().filter_map(|index| set.in_items.remove(index));
+        let names = BTreeSet::from_iter(dropped.flat_map(|lost| lost.names()));
+        if !names.is_empty() {
+            tracing::warn!(
+                "the elements of the set state{} cannot be matched with the stored ones, so their fields {names:?} \
+                 that this code does not declare are dropped; to keep them, give the elements an id",
+                pattern(path)
+            );
+        }
+    }
 }
 
 impl Lost {
@@ -104,23 +130,35 @@ impl Lost {
         let mut lost = Self::default();
         match (stored, known) {
             (Tree::Object(stored), Tree::Object(known)) => {
-                for (name, value) in stored {
+                let names = known_names(stored, known);
+                for (&name, value) in names.iter().zip(stored.values()) {
                     match known.get(name).map(|known| Self::between(value, known)) {
                         None => drop(lost.unknown.insert(name.clone(), value.clone())),
-                        Some(inner) => lost.in_fields.extend(inner.map(|it| (name.clone(), it))),
+                        Some(Some(inner)) => drop(lost.in_fields.insert(name.clone(), inner)),
+                        // If two stored keys have one meaning, a map keeps the later value.
+                        Some(None) => drop(lost.in_fields.remove(name)),
                     }
                 }
-                if !stored.keys().filter_map(|name| known.get_index_of(name)).is_sorted() {
-                    lost.order = Some(stored.keys().cloned().zip(0..).collect());
+                if !names.iter().filter_map(|name| known.get_index_of(*name)).is_sorted() {
+                    lost.order = Some(names.into_iter().cloned().zip(0..).collect());
                 }
             }
             (Tree::Array(stored), Tree::Array(known)) => {
-                let pairs = align(stored, known).into_iter().zip(known).enumerate();
+                let (origins, by_position) = align(stored, known);
+                let pairs = origins.into_iter().zip(known).enumerate();
                 lost.in_items.extend(pairs.filter_map(|(index, (origin, known))| {
                     Some((index, Self::between(&stored[origin?], known)?))
                 }));
+                lost.by_position = by_position;
             }
-            _ => lost.exact = is_other_form(stored, known).then(|| stored.clone()),
+            _ if stored == known => {}
+            _ if is_other_form(stored, known) => lost.exact = Some(stored.clone()),
+            // A field with `skip_deserializing` is empty, whatever was stored.
+            (Tree::Text(_), Tree::Text(text)) if !text.is_empty() => {
+                lost.exact = Some(stored.clone());
+                lost.is_other_text = true;
+            }
+            _ => {}
         }
         let parts = lost.unknown.len() + lost.in_fields.len() + lost.in_items.len();
         (parts > 0 || lost.exact.is_some() || lost.order.is_some()).then_some(lost)
@@ -181,33 +219,57 @@ impl Lost {
         self.in_fields.values_mut().chain(self.in_items.values_mut()).for_each(Self::forget_forms);
     }
 
-    fn names(&self) -> Names {
+    /// Returns the names of the unknown fields at any depth.
+    fn names(&self) -> BTreeSet<String> {
         let nested = self.in_fields.values().chain(self.in_items.values()).flat_map(Self::names);
-        let own = self.unknown.keys().map(|name| (0, name.clone()));
-        own.chain(nested.map(|(depth, name)| (depth + 1, name))).collect()
+        self.unknown.keys().cloned().chain(nested).collect()
     }
 
-    /// Keeps only the unknown fields with these names, and optionally replaces their values.
-    fn retain(&mut self, depth: usize, names: &Names, replacement: Option<&Tree>) {
-        self.unknown.retain(|name, _| names.contains(&(depth, name.clone())));
-        if let Some(replacement) = replacement {
-            self.unknown.values_mut().for_each(|value| value.clone_from(replacement));
+    /// Collects paths at any depth. `select` returns them relative to its argument.
+    fn paths(&self, select: fn(&Self) -> Vec<Path>) -> Vec<Path> {
+        let fields = self.in_fields.iter().map(|(name, lost)| (Step::Field(name.clone()), lost));
+        let items = self.in_items.iter().map(|(index, lost)| (Step::Item(*index), lost));
+        let mut paths = select(self);
+        for (step, lost) in fields.chain(items) {
+            paths.extend(
+                lost.paths(select).into_iter().map(|rest| [vec![step.clone()], rest].concat()),
+            );
         }
-        for nested in self.in_fields.values_mut().chain(self.in_items.values_mut()) {
-            nested.retain(depth + 1, names, replacement);
-        }
+        paths
     }
+
+    fn at_mut(&mut self, path: &[Step]) -> Option<&mut Self> {
+        path.iter().try_fold(self, |lost, step| match step {
+            Step::Field(name) => lost.in_fields.get_mut(name),
+            Step::Item(index) => lost.in_items.get_mut(index),
+        })
+    }
+}
+
+/// Returns the stored names in their known spelling. The keys of a map may be values such as timestamps.
+fn known_names<'a>(
+    stored: &'a IndexMap<String, Tree>,
+    known: &'a IndexMap<String, Tree>,
+) -> Vec<&'a String> {
+    let added = known.keys().filter(|name| !stored.contains_key(*name));
+    let spellings =
+        HashMap::<_, _>::from_iter(added.filter_map(|name| Some((Meaning::of(name)?, name))));
+    let respell = |name: &String| match known.contains_key(name) {
+        true => None,
+        false => spellings.get(&Meaning::of(name)?).copied(),
+    };
+    stored.keys().map(|name| respell(name).unwrap_or(name)).collect()
 }
 
 /// True if `known` is another way to write the string or number `stored`.
 fn is_other_form(stored: &Tree, known: &Tree) -> bool {
     match (stored, known) {
-        _ if stored == known => false,
         (Tree::Literal(exact), Tree::Literal(_)) => {
             float(known).is_some() && float(known) == exact.parse().ok()
         }
-        // A field with `skip_deserializing` is empty, whatever was stored.
-        (Tree::Text(_) | Tree::Literal(_), Tree::Text(text)) => !text.is_empty(),
+        (Tree::Text(exact) | Tree::Literal(exact), Tree::Text(text)) => {
+            Meaning::of(exact).is_some_and(|exact| Meaning::of(text) == Some(exact))
+        }
         (Tree::Text(exact), Tree::Literal(number)) => {
             exact.parse::<f64>().is_ok_and(|exact| number.parse() == Ok(exact))
         }
@@ -222,16 +284,21 @@ fn is_replaced(before: &Tree, after: &Tree) -> bool {
     old.as_ref().is_some_and(is_set) && old != new
 }
 
-/// Finds the stored element that each known element was decoded from. A set may have reordered them.
-fn align(stored: &[Tree], known: &[Tree]) -> lists::Origins {
+/// Finds the stored element that each known element was decoded from. A set may have reordered them, so this function
+/// also returns the indexes of the known elements that only their position identifies.
+fn align(stored: &[Tree], known: &[Tree]) -> (lists::Origins, Vec<usize>) {
     let all: Vec<_> = stored.iter().chain(known).collect();
     let mut keys = vec![String::new(); all.len()];
     append_keys(&all, stored.len(), &mut keys);
-    let origins = lists::pair(&keys[..stored.len()], &keys[stored.len()..]);
-    match origins.contains(&None) && stored.len() == known.len() {
-        true => (0..known.len()).map(Some).collect(),
-        false => origins,
+    let (stored_keys, known_keys) = keys.split_at(stored.len());
+    let origins = lists::pair(stored_keys, known_keys);
+    if origins.contains(&None) && stored.len() == known.len() {
+        return ((0..known.len()).map(Some).collect(), (0..known.len()).collect());
     }
+    let mut counts = HashMap::<_, usize>::new();
+    stored_keys.iter().for_each(|key| *counts.entry(key).or_default() += 1);
+    let is_shared = |index: &usize| counts.get(&known_keys[*index]).is_some_and(|count| *count > 1);
+    (origins, (0..known.len()).filter(is_shared).collect())
 }
 
 /// Extends each element's key with the values that all elements have, and that decoding has left unchanged.

@@ -105,3 +105,61 @@ fn an_equal_value_does_not_get_the_stored_form_of_a_removed_one() {
     let after = edit_logged(&stored, |times: &mut Vec<Timestamp>| _ = times.remove(0));
     assert_eq!(after, (Ok(json!(["2026-12-18T09:00:00Z"])), false));
 }
+
+#[derive(Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+struct Tag {
+    #[serde(alias = "name")]
+    title: String,
+}
+
+#[test]
+fn only_a_list_aligns_its_elements_by_position() {
+    let stored = json!([{"name": "b", "owner": "b"}, {"name": "a", "owner": "a"}]);
+    let set = edit_logged(&stored, |tags: &mut BTreeSet<Tag>| _ = tags.pop_last());
+    assert_eq!(set, (Ok(json!([{"title": "a"}])), true));
+    let expected = (Ok(json!([{"title": "a", "owner": "a"}, {"title": "b", "owner": "b"}])), false);
+    assert_eq!(edit_logged(&stored, |tags: &mut Vec<Tag>| tags.reverse()), expected);
+    assert_eq!(edit_logged(&stored, |tags: &mut [Tag; 2]| tags.reverse()), expected);
+}
+
+#[test]
+fn an_alias_in_one_struct_is_an_unknown_field_in_another() {
+    #[derive(Default, Serialize, Deserialize)]
+    struct Post {
+        tag: Tag,
+        line: Line,
+    }
+    let line = |count| json!({"product": "tea", "count": count, "name": "kept"});
+    let after = edit(&json!({"tag": {"name": "a"}, "line": line(1)}), |post: &mut Post| {
+        post.line.count = 2;
+    });
+    assert_eq!(after.unwrap(), json!({"tag": {"title": "a"}, "line": line(2)}));
+}
+
+#[test]
+fn an_aliased_variant_is_rewritten_and_an_unknown_one_is_kept() {
+    #[derive(Serialize, Deserialize)]
+    enum Status {
+        Open,
+        #[serde(alias = "Canceled")]
+        Cancelled,
+        #[serde(other)]
+        Unknown,
+    }
+    let after = edit(&json!(["Canceled", "Paid"]), |all: &mut Vec<Status>| all.push(Status::Open));
+    assert_eq!(after.unwrap(), json!(["Cancelled", "Paid", "Open"]));
+    let after = edit(&json!(["Paid", "Sent"]), |all: &mut Vec<Status>| _ = all.remove(0));
+    assert_eq!(after.unwrap(), json!(["Unknown"]));
+}
+
+#[test]
+fn map_keys_in_another_spelling_are_not_unknown_fields() {
+    let times = |fraction: &str| {
+        let entry = |year| (format!("{year}-01-01T00:00:00{fraction}Z"), line("tea", 1, "kept"));
+        Value::from_iter((2000..2100).map(entry))
+    };
+    let after = edit(&times(".000"), |all: &mut BTreeMap<Timestamp, Line>| _ = all.pop_last());
+    let mut expected = times("");
+    expected.as_object_mut().unwrap().remove("2099-01-01T00:00:00Z");
+    assert_eq!(after.unwrap(), expected);
+}
