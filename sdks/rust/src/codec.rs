@@ -5,6 +5,7 @@ mod read_back;
 
 use serde::{Serialize, de::DeserializeOwned};
 
+pub(crate) use self::read_back::Reader;
 use crate::{Code, Error, Payload, Result, tree::Tree};
 
 const JSON: &str = "application/json";
@@ -27,7 +28,7 @@ pub(crate) struct Encoder<T: ?Sized> {
     pub(crate) message: &'static str,
     pub(crate) write: fn(&str, &T) -> Result<Vec<u8>>,
     /// Fails if the written value would be read back as another one. Without `Deserialize`, it accepts everything.
-    pub(crate) read_back: fn(&str, &[u8]) -> Result<()>,
+    pub(crate) read_back: fn(&str, &[u8], Reader) -> Result<()>,
 }
 
 #[derive(Debug)]
@@ -67,14 +68,14 @@ impl<T: prost::Message + Default> Codec<T> {
         let encoder = Encoder {
             message,
             write: |_, value: &T| Ok(value.encode_to_vec()),
-            read_back: |_, _| Ok(()),
+            read_back: |_, _, _| Ok(()),
         };
         Self { encoder, decoder: Decoder { message, read: read_protobuf, locate: |_| None } }
     }
 }
 
 impl<T> Codec<T> {
-    /// Encodes a value. Fails if the format cannot represent it, such as NaN in JSON, or if it would not be read back.
+    /// Encodes a value. Fails if the format cannot represent it, such as NaN in JSON, or if it would be read back changed.
     pub fn encode(&self, value: &T) -> Result<Payload> {
         self.encoder.encode("value", value)
     }
@@ -86,19 +87,20 @@ impl<T> Codec<T> {
 }
 
 impl<T: Serialize + ?Sized> Encoder<T> {
-    pub(crate) const JSON: Self = Self { message: "", write: write_json, read_back: |_, _| Ok(()) };
+    pub(crate) const JSON: Self =
+        Self { message: "", write: write_json, read_back: |_, _, _| Ok(()) };
 }
 
 impl<T: ?Sized> Encoder<T> {
     pub(crate) fn encode(&self, what: &str, value: &T) -> Result<Payload> {
-        let data = self.write_checked(what, value)?;
+        let data = self.write_checked(what, value, Reader::Any)?;
         let is_unit = size_of_val(value) == 0 && data == b"null";
         Ok(if is_unit { Payload::default() } else { self.payload(data) })
     }
 
-    pub(crate) fn write_checked(&self, what: &str, value: &T) -> Result<Vec<u8>> {
+    pub(crate) fn write_checked(&self, what: &str, value: &T, reader: Reader) -> Result<Vec<u8>> {
         let data = (self.write)(what, value)?;
-        (self.read_back)(what, &data)?;
+        (self.read_back)(what, &data, reader)?;
         Ok(data)
     }
 

@@ -14,7 +14,11 @@ use tonic::Extensions;
 
 use crate::{
     ActionError, ActionResult, ActorId, Call, Codec, Error, LogPage, LogRead, Message, Metadata,
-    Payload, Query, Result, action::Exit, call::check_side_effect, codec::Encoder, raw::TurnHandle,
+    Payload, Query, Result,
+    action::Exit,
+    call::check_side_effect,
+    codec::{Encoder, Reader},
+    raw::TurnHandle,
     telemetry,
 };
 
@@ -129,7 +133,7 @@ impl<S> Context<S> {
 
     fn append<T>(&mut self, encoder: Encoder<T>, entry: &T) {
         // An entry always has a value, so `()` is written as null.
-        let data = encoder.write_checked("entry", entry);
+        let data = encoder.write_checked("entry", entry, Reader::SameType);
         self.record(data, |workflow, data| workflow.log.push(encoder.payload(data)));
     }
 

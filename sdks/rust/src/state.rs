@@ -18,7 +18,9 @@ use bytes::Bytes;
 use prost_reflect::MessageDescriptor;
 
 pub(crate) use self::order::restore_order;
-use crate::{ActionError, ActionResult, Code, Codec, Error, Payload, Result, action::Exit};
+use crate::{
+    ActionError, ActionResult, Code, Codec, Error, Payload, Result, action::Exit, codec::Reader,
+};
 
 type Migration = dyn Fn(&Payload, u32) -> ActionResult<Vec<u8>> + Send + Sync;
 
@@ -92,7 +94,7 @@ impl<S: Default> StateCodec<S> {
         }
         // A state that cannot be decoded, such as one that is nested too deeply, would block the actor permanently.
         match self.codec.encoder.message {
-            "" => (self.codec.encoder.read_back)("state", &data)?,
+            "" => (self.codec.encoder.read_back)("state", &data, Reader::SameType)?,
             _ => drop((self.codec.decoder.read)("the state cannot be read back: state", &data)?),
         }
         if let Some(before) = baseline.0.as_ref().filter(|before| before.stored != before.known) {

@@ -15,11 +15,31 @@ use crate::{
 /// The maximum number of differences that are tested one by one. Each test decodes the whole value.
 const PROBES_MAX: usize = 16;
 
-/// Fails if `data` cannot be decoded, if an omitted field gets a value, or if an untagged enum changes its variant.
-pub(super) fn check<T: Serialize + DeserializeOwned>(what: &str, data: &[u8]) -> Result<()> {
-    let reread = read_json::<T>(what, data).map_err(|error| {
-        codec_error(format!("the {what} cannot be read back: {}", error.message()))
-    })?;
+/// Who will decode a value.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Reader {
+    /// The value is stored, so its own type must be able to read it.
+    SameType,
+    /// The receiver may have another type, as for a reply that omits a password with `skip_serializing`.
+    Any,
+}
+
+/// Fails if an omitted field gets a value, if an untagged enum changes its variant, or if a stored value is unreadable.
+pub(super) fn check<T: Serialize + DeserializeOwned>(
+    what: &str,
+    data: &[u8],
+    reader: Reader,
+) -> Result<()> {
+    let reread = match read_json::<T>(what, data) {
+        Ok(value) => value,
+        Err(_) if reader == Reader::Any => return Ok(()),
+        Err(error) => {
+            return Err(codec_error(format!(
+                "the {what} cannot be read back: {}",
+                error.message()
+            )));
+        }
+    };
     let reread = write_json(what, &reread)?;
     if data == reread || byte_counts(data) == byte_counts(&reread) {
         return Ok(());

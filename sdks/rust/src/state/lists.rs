@@ -34,6 +34,7 @@ pub(super) fn origins(old: &[Tree], new: &[Tree], extras: &[String]) -> Origins 
     });
     if matching.origins.contains(&None) && !matching.slides() {
         matching.pair_edited(old, new);
+        matching.pair_in_place(old, new);
     }
     matching.origins
 }
@@ -120,6 +121,18 @@ impl Matching {
         }
     }
 
+    /// Matches an element that has kept its position and its first text field, which usually names it. That text must be
+    /// unique in both lists.
+    fn pair_in_place(&mut self, old: &[Tree], new: &[Tree]) {
+        let name = old.first().and_then(|it| text_fields(it).next());
+        let origins = name.and_then(|(name, _)| by_field(old, new, name)).unwrap_or_default();
+        for (index, origin) in origins.into_iter().enumerate() {
+            if origin == Some(index) && !self.used[index] && self.origins[index].is_none() {
+                self.link(index, index);
+            }
+        }
+    }
+
     /// True if the matched elements are the end of one list and the start of the other.
     fn slides(&self) -> bool {
         let mut pairs = self.origins.iter().enumerate();
@@ -130,12 +143,15 @@ impl Matching {
     }
 }
 
+fn text_fields(item: &Tree) -> impl Iterator<Item = (&String, &Tree)> {
+    item.fields().filter(|(_, value)| matches!(value, Tree::Text(_)))
+}
+
 /// Returns the index of each element whose text fields no other element has.
 fn by_unique_text(list: &[Tree]) -> HashMap<String, usize> {
     let mut indexes = HashMap::<_, Vec<_>>::new();
     for (index, item) in list.iter().enumerate() {
-        let texts = item.fields().filter(|(_, value)| matches!(value, Tree::Text(_)));
-        let texts = BTreeMap::from_iter(texts);
+        let texts = BTreeMap::from_iter(text_fields(item));
         if !texts.is_empty() {
             indexes.entry(format!("{texts:?}")).or_default().push(index);
         }

@@ -67,32 +67,27 @@ async fn a_field_that_another_would_hide_is_rejected_everywhere() {
 }
 
 #[tokio::test]
-async fn a_value_that_its_codec_cannot_read_back_is_rejected_everywhere() {
-    // Serde cannot read numeric keys inside a tagged enum.
+async fn a_value_that_its_type_cannot_read_may_be_sent_but_not_stored() {
     #[derive(Serialize, Deserialize)]
-    #[serde(tag = "type")]
-    enum Counts {
-        Day { by_hour: BTreeMap<u32, u32> },
+    struct User {
+        name: String,
+        #[serde(skip_serializing)]
+        password: String,
     }
-    const ECHO: Action<Counts, ()> = Action::json("Log", "echo");
-    const SEND: Action<String, Option<Counts>> = Action::json("Log", "send");
-    fn counts() -> Counts {
-        Counts::Day { by_hour: [(9, 1)].into() }
-    }
-    let send = async |ctx: &mut Ctx, how: String| {
-        match how.as_str() {
-            "argument" => ctx.tell(ECHO.to("k", &counts())),
-            "message" => ctx.broadcast(Message::new("c", Codec::json(), &counts())),
-            "entry" => ctx.append_log_with(Codec::json(), &counts()),
-            _ => return Ok(Some(counts())),
+    const SEND: Action<bool, User> = Action::json("Log", "send");
+    let send = async |ctx: &mut Ctx, is_logged: bool| {
+        let user = User { name: "ada".into(), password: "secret".into() };
+        if is_logged && !user.password.is_empty() {
+            ctx.append_log_with(Codec::json(), &user);
         }
-        Ok(None)
+        Ok(user)
     };
     let node = start(host(log().action(SEND, send))).await;
-    for how in ["argument", "message", "entry", "reply"] {
-        let error = node.client().call(call::<()>("send", &how)).await.unwrap_err();
-        assert!(error.message().contains(&format!("the {how} cannot be read back")), "{error}");
-    }
+    let client = node.client();
+    let reply = client.call(call::<BTreeMap<String, String>>("send", &false)).await.unwrap();
+    assert_eq!(reply, [("name".into(), "ada".into())].into());
+    let error = client.call(call::<()>("send", &true)).await.unwrap_err();
+    assert!(error.message().contains("the entry cannot be read back"), "{error}");
 }
 
 #[tokio::test]

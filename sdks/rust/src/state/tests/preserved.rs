@@ -64,6 +64,19 @@ fn a_replacement_that_shares_a_text_field_gets_no_unknown_fields() {
 }
 
 #[test]
+fn an_element_keeps_its_unknown_fields_when_its_status_changes() {
+    #[derive(Serialize, Deserialize)]
+    struct Task {
+        title: String,
+        status: String,
+    }
+    let task = |title, status| json!({"title": title, "status": status, "note": title});
+    let stored = json!([task("pack", "open"), task("ship", "open")]);
+    let after = edit_logged(&stored, |tasks: &mut Vec<Task>| tasks[1].status = "done".into());
+    assert_eq!(after, (Ok(json!([task("pack", "open"), task("ship", "done")])), false));
+}
+
+#[test]
 fn a_new_reading_gets_no_unknown_fields() {
     #[derive(Serialize, Deserialize)]
     struct Reading {
