@@ -91,7 +91,7 @@ story("a source shows its progress, and is paused, resumed and rewound", async (
   await confirm(page.locator("main"), "Seek");
   await sees(page.getByRole("alert"), "is not a position");
   await page.getByLabel("Position").fill("1");
-  await page.getByLabel("Partition").selectOption("0");
+  await page.getByLabel("Partition", { exact: true }).selectOption("0");
   await confirm(page.locator("main"), "Seek");
   await shows(page, "Accepted", "4");
 });
