@@ -17,7 +17,7 @@ use super::{
     SourceSettings,
     connection::{Connection, REPLY_SUCCESS, argument, inspect},
     endpoint::Endpoint,
-    lock::{Lock, OtherConsumers, Verdict},
+    lock::{Holder, Lock, OtherConsumers},
     properties,
 };
 use crate::{
@@ -108,29 +108,29 @@ impl Consumer {
         {
             self.obstacle = Some(Obstacle::Consumers(OtherConsumers::default()));
         }
-        let verdict = match &mut self.obstacle {
+        let holder = match &mut self.obstacle {
             None => return Ok(true),
             Some(Obstacle::Lock(lock)) => Some(lock.holder()?),
             Some(Obstacle::Consumers(_)) => self.await_no_consumer().await?,
         };
-        match verdict {
-            Some(Verdict::Wait) => return Ok(false),
-            Some(Verdict::InUse) => return Err(self.problem(IN_USE)),
-            Some(Verdict::Abandoned) | None => self.obstacle = None,
+        match holder {
+            Some(Holder::Unknown) => return Ok(false),
+            Some(Holder::Working) => return Err(self.problem(IN_USE)),
+            Some(Holder::Down) | None => self.obstacle = None,
         }
         Ok(true)
     }
 
     /// The broker may release the lock before it has put back the messages of the previous consumer. Returns `None` once
     /// the queue has no consumer.
-    async fn await_no_consumer(&mut self) -> Result<Option<Verdict>> {
+    async fn await_no_consumer(&mut self) -> Result<Option<Holder>> {
         let start = Instant::now();
         while let Some(counts) = self.counts().await?.filter(|it| it.consumer_count() > 0)
             && let Some(Obstacle::Consumers(others)) = &mut self.obstacle
         {
             others.observe(counts.message_count());
             if start.elapsed() > CLEANUP_MAX {
-                return Ok(Some(others.verdict()));
+                return Ok(Some(others.holder()));
             }
             sleep(CLEANUP_POLL).await;
         }

@@ -32,21 +32,21 @@ const PROBE_INTERVAL: Duration = Duration::from_secs(2);
 /// By then, the broker has disconnected a frozen process.
 const IDLE_CONSUMER_MAX: Duration = Duration::from_secs(20);
 
-/// What a source that waits for its queue should do.
+/// What a waiting source knows about the consumer that has its queue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Verdict {
-    Wait,
-    /// The other consumer works, and is not about to leave.
-    InUse,
-    /// The other consumer belongs to a node that is down.
-    Abandoned,
+pub(super) enum Holder {
+    Unknown,
+    /// It works, and is not about to leave.
+    Working,
+    /// It belongs to a node that is down.
+    Down,
 }
 
 /// A lock that this process does not hold yet.
 pub(super) struct Lock {
     endpoint: Arc<Endpoint>,
     name: ShortString,
-    probe: Option<AbortOnDropHandle<Result<Verdict>>>,
+    probe: Option<AbortOnDropHandle<Result<Holder>>>,
 }
 
 impl Lock {
@@ -75,21 +75,21 @@ impl Lock {
     }
 
     /// Returns what is known about the holder so far. The first call begins to find out.
-    pub(super) fn holder(&mut self) -> Result<Verdict> {
+    pub(super) fn holder(&mut self) -> Result<Holder> {
         let probe = self.probe.get_or_insert_with(|| {
             let probe = probe(Arc::clone(&self.endpoint), self.name.clone());
             AbortOnDropHandle::new(tokio::spawn(probe))
         });
-        let Some(finished) = probe.now_or_never() else { return Ok(Verdict::Wait) };
+        let Some(finished) = probe.now_or_never() else { return Ok(Holder::Unknown) };
         self.probe = None;
-        finished.unwrap_or(Ok(Verdict::Wait))
+        finished.unwrap_or(Ok(Holder::Unknown))
     }
 }
 
-/// Inspects the lock, which makes the broker ask the lock's node. A working node refuses at once, however slow the holder is.
+/// Inspects the lock, for which the broker asks its node. A working node refuses at once, however slow the holder is.
 ///
 /// An unanswered request would delay the closing of its connection, so the probe has its own.
-async fn probe(endpoint: Arc<Endpoint>, name: ShortString) -> Result<Verdict> {
+async fn probe(endpoint: Arc<Endpoint>, name: ShortString) -> Result<Holder> {
     let start = Instant::now();
     // An ordinary handover ends sooner, and needs no probe.
     sleep(PROBE_INTERVAL).await;
@@ -108,11 +108,11 @@ async fn probe(endpoint: Arc<Endpoint>, name: ShortString) -> Result<Verdict> {
             },
         });
         if connection.run(is_down).await? {
-            return Ok(Verdict::Abandoned);
+            return Ok(Holder::Down);
         }
         sleep(PROBE_INTERVAL).await;
     }
-    Ok(Verdict::InUse)
+    Ok(Holder::Working)
 }
 
 /// Watches the consumers that a queue counts although this process holds the lock.
@@ -135,11 +135,11 @@ impl OtherConsumers {
         }
     }
 
-    pub(super) fn verdict(&self) -> Verdict {
+    pub(super) fn holder(&self) -> Holder {
         match self.since.filter(|_| !self.have_taken_a_message) {
-            None => Verdict::InUse,
-            Some(since) if since.elapsed() < IDLE_CONSUMER_MAX => Verdict::Wait,
-            Some(_) => Verdict::Abandoned,
+            None => Holder::Working,
+            Some(since) if since.elapsed() < IDLE_CONSUMER_MAX => Holder::Unknown,
+            Some(_) => Holder::Down,
         }
     }
 }
