@@ -213,6 +213,7 @@ fn parameters() {
         (optional, json!({"p": null, "cursor": null}), false, "abcd"),
         (optional, json!({}), true, "abcd"),
         (optional, json!({}), false, "abcd"),
+        (optional, json!([]), false, "abcd"),
     ] {
         assert_eq!(store.declared(sql, &argument, is_text).unwrap(), keys, "{sql} {argument}");
     }
@@ -223,7 +224,7 @@ fn parameters() {
         (json!({"p": [1]}), "is a list"),
         (json!({"p": {"$ne": 1}}), "must be a string"),
         (json!({"p": 1, "pageSize": -1}), "pageSize"),
-        (json!([]), "JSON object"),
+        (json!([1]), "JSON object"),
     ] {
         fails(store.declared(optional, &argument, false), InvalidArgument, cause);
     }
