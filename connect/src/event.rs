@@ -109,3 +109,7 @@ impl Outgoing {
         (utf8_percent_encode(&self.key, ESCAPED).into(), PERCENT)
     }
 }
+
+pub(crate) fn without_bom(data: &[u8]) -> &[u8] {
+    data.strip_prefix("\u{feff}".as_bytes()).unwrap_or(data)
+}

@@ -7,13 +7,13 @@ use percent_encoding::percent_decode;
 use serde::de::IgnoredAny;
 use serde_json::Value;
 
-use crate::event::Event;
+use crate::event::{Event, without_bom};
 
 const MEDIA_TYPE: &[u8] = b"application/x-www-form-urlencoded";
 
 /// Returns true if an event says that it is a form, and looks like one. Tools such as curl send JSON and XML with that type.
 pub(super) fn is_form(event: &Event, data: &[u8]) -> bool {
-    let data = data.strip_prefix("\u{feff}".as_bytes()).unwrap_or(data);
+    let data = without_bom(data);
     let media_type =
         event.header("content-type").and_then(|it| it.split(|byte| *byte == b';').next());
     media_type.is_some_and(|it| it.trim_ascii().eq_ignore_ascii_case(MEDIA_TYPE))

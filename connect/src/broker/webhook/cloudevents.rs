@@ -8,7 +8,7 @@ use percent_encoding::percent_decode;
 use serde_json::value::RawValue;
 
 use super::{media_type, standard::BASE64};
-use crate::event::{Event, Header};
+use crate::event::{Event, Header, without_bom};
 
 const BATCH_EVENTS_MAX: usize = 1000;
 const ATTRIBUTES_MAX: usize = 100;
@@ -66,10 +66,6 @@ pub(super) fn structured(request: &Event, body: &[u8]) -> Result<Event, String> 
         fields.iter().map(|(name, value)| Header::new(format!("ce-{name}"), plain_text(value))),
     );
     apply_attributes(Event { headers, payload: Some(payload.into()), ..Event::default() })
-}
-
-fn without_bom(body: &[u8]) -> &[u8] {
-    body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(body)
 }
 
 /// Returns the content of a JSON string, and the JSON text of any other value.

@@ -103,8 +103,7 @@ fn twin<'a>(registry: &'a Registry, new: &Wanted, names: &BTreeSet<String>) -> O
     let new = &new.connector;
     let found = registry.connectors.iter().find(|(name, old)| {
         !names.contains(*name)
-            && handover::have_same_target(old, new)
-            && handover::share_events(old, new)
+            && handover::overlap(old, new)
             && ["action", "filter"]
                 .iter()
                 .all(|field| old.definition[field] == new.definition[field])
@@ -122,8 +121,7 @@ fn check_is_no_former_name(
     let successor = registry.connectors.iter().find(|(other, it)| {
         !names.contains(*other)
             && registry.renames.get(*other).is_some_and(|it| it.renamed_from.as_ref() == Some(name))
-            && handover::have_same_target(it, &new.connector)
-            && handover::share_events(it, &new.connector)
+            && handover::overlap(it, &new.connector)
     });
     let Some((successor, _)) = successor else { return Ok(()) };
     Err(invalid(format!(

@@ -6,16 +6,17 @@ use callboard_connect_api::{Connector, Kind, Position, Registry};
 use super::invalid;
 
 /// Returns true if two sources take events from the same kind of broker to the same type or channel.
-pub(super) fn have_same_target(a: &Connector, b: &Connector) -> bool {
+fn have_same_target(a: &Connector, b: &Connector) -> bool {
     [a.kind, b.kind] == [Kind::Source; 2]
         && (&a.system, &a.broker) == (&b.system, &b.broker)
         && ["type", "channel"].iter().all(|field| a.definition[field] == b.definition[field])
 }
 
-/// Returns true if two sources read the same queue, or at least one log with the same name.
-pub(super) fn share_events(a: &Connector, b: &Connector) -> bool {
-    a.definition[&a.broker] == b.definition[&b.broker]
-        || a.logs().0.values().any(|log| b.logs().number(log).is_some())
+/// Returns true if two sources with the same target read the same queue, or at least one log with the same name.
+pub(super) fn overlap(a: &Connector, b: &Connector) -> bool {
+    have_same_target(a, b)
+        && (a.definition[&a.broker] == b.definition[&b.broker]
+            || a.logs().0.values().any(|log| b.logs().number(log).is_some()))
 }
 
 /// Returns true if the source with this id reads the log. The id survives updates and renames.
