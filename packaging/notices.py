@@ -90,7 +90,7 @@ def main() -> None:
             texts.setdefault("".join(text.split()), (text, set()))[1].add(crate)
     parts = [
         PREAMBLE,
-        "The web console\n\n" + (ROOT / "console" / "NOTICE").read_text("utf-8").strip(),
+        "The web console\n\n" + (ROOT / "server/console/NOTICE").read_text("utf-8").strip(),
         "Rust crates\n\n" + "\n".join(listed),
         *(f"In {', '.join(sorted(users))}:\n\n{text}" for text, users in texts.values()),
     ]

@@ -1,9 +1,9 @@
 #!/usr/bin/env bash
-# Tests the web console (console/): its types, its built files, and its pages in Chromium against running nodes.
+# Tests the web console (server/console/): its types, its built files, and its pages in Chromium against running nodes.
 #
 #   tests/scripts/console.sh           tests the console that the binary embeds; screenshots go to target/console
-#   tests/scripts/console.sh build     rebuilds console/dist
-#   tests/scripts/console.sh disk      rebuilds console/dist, then tests those files instead of the embedded ones
+#   tests/scripts/console.sh build     rebuilds server/console/dist
+#   tests/scripts/console.sh disk      rebuilds server/console/dist, then tests those files instead of the embedded ones
 #   tests/scripts/console.sh picture   regenerates docs/console.png
 set -euo pipefail
 
@@ -16,8 +16,8 @@ tools=$root/tests/scripts/tools.sh
 mode=${1:-test}
 [[ $mode =~ ^(test|build|disk|picture)$ ]] || { sed -n '2,/^set/p' "$0" | grep '^#' | cut -c3-; exit 2; }
 
-"$tools" node console
-[ "$mode" = test ] || (cd console && node_modules/.bin/vite build --logLevel warn)
+"$tools" node server/console
+[ "$mode" = test ] || (cd server/console && node_modules/.bin/vite build --logLevel warn)
 [ "$mode" != build ] || exit 0
 
 [ "$mode" = test ] || export CALLBOARD_CONSOLE_FROM_DISK=1
@@ -31,10 +31,10 @@ tests/scripts/postgres.sh programs >/dev/null
 # The tests run the playground's code snippets, which need these tools.
 grpcurl=$("$tools" grpcurl)
 venv=$("$tools" venv python sdks/python)
-export PATH=$target/debug:$(dirname "$grpcurl"):$venv/bin:$root/console/node_modules/.bin:$PATH
+export PATH=$target/debug:$(dirname "$grpcurl"):$venv/bin:$root/server/console/node_modules/.bin:$PATH
 export CALLBOARD_CONSOLE_PICTURES=$target/console
 
-cd console
+cd server/console
 rm -rf build tests/gen "$CALLBOARD_CONSOLE_PICTURES"
 callboard gen -q --lang typescript -I tests --out tests/gen tests/stock.proto
 tsc -p tests

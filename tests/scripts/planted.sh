@@ -4,7 +4,7 @@
 #   tests/scripts/planted.sh [build|sim|rust|kill|chaos]...
 #
 # sim, rust and kill use the tests of the core suites with those names. chaos needs what tests/scripts/chaos.sh needs.
-# The simulation has its own bugs (sim/src/bugs.rs). The others are compiled in by the cargo feature `planted`
+# The simulation has its own bugs (tests/simulator/src/bugs.rs). The others are compiled in by the cargo feature `planted`
 # (server/types/src/planted.rs), and only into target/planted.
 set -uo pipefail
 

@@ -26,7 +26,7 @@ struct File {
 macro_rules! file {
     ($name:literal, $content_type:literal) => {
         LazyLock::new(|| {
-            let plain = include_bytes!(concat!("../../../console/dist/", $name));
+            let plain = include_bytes!(concat!("../../console/dist/", $name));
             File::new(concat!($content_type, "; charset=utf-8"), plain)
         })
     };

@@ -23,9 +23,9 @@ const AVOIDED: [(&str, &str); 13] = [
 /// The allowed uses, as (file, word). Most are public names, which must not change.
 const ALLOWED: [(&str, &str); 7] = [
     ("CONTRIBUTING.md", "whoever"),
-    ("bench/src/driver/table.rs", "verdict"),
+    ("tests/benchmarks/src/driver/table.rs", "verdict"),
     ("cli/src/commands/types/diff.rs", "verdict"),
-    ("console/tests/browser.ts", "patience"),
+    ("server/console/tests/browser.ts", "patience"),
     ("server/control-plane/src/service.rs", "steward"),
     ("server/statestore-sql/src/shared/commit_status.rs", "fate"),
     ("server/transport/src/accept.rs", "lane"),
