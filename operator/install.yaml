@@ -1237,12 +1237,12 @@ spec:
               app.kubernetes.io/name: callboard-operator
       containers:
         - name: operator
-          image: "callboard:0.1.0"
+          image: "callboard:0.2.0"
           imagePullPolicy: IfNotPresent
           command: [callboard-operator]
           args:
             - --identity=$(POD_NAME)
-            - "--image=callboard:0.1.0"
+            - "--image=callboard:0.2.0"
             - "--cluster-domain=cluster.local"
             - "--log=callboard_operator=info"
             - "--log-format=text"

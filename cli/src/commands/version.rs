@@ -12,14 +12,16 @@ struct Version {
     protocol: &'static str,
     /// The version of the time zone database that a node on this machine would use.
     time_zones: String,
+    /// The commit that the binary was built from, or "unknown".
+    commit: &'static str,
 }
 
 impl Printable for Version {
     const KIND: &'static str = "Version";
-    const COLUMNS: &'static [&'static str] = &["CALLBOARD", "PROTOCOL", "TIME ZONES"];
+    const COLUMNS: &'static [&'static str] = &["CALLBOARD", "PROTOCOL", "TIME ZONES", "COMMIT"];
 
     fn cells(&self) -> Vec<String> {
-        vec![self.version.into(), self.protocol.into(), self.time_zones.clone()]
+        vec![self.version.into(), self.protocol.into(), self.time_zones.clone(), self.commit.into()]
     }
 
     fn name(&self) -> String {
@@ -33,6 +35,7 @@ pub(super) fn run(global: &Global) -> Result<(), Failure> {
         version: env!("CARGO_PKG_VERSION"),
         protocol: "1.2",
         time_zones: callboard_server::time_zones(),
+        commit: env!("CALLBOARD_COMMIT"),
     };
     Ok(global.printer().one(&version)?)
 }
