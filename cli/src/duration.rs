@@ -42,7 +42,8 @@ pub(crate) fn interval(text: &str) -> Result<Interval, String> {
              or 1year 6months"
     };
     let packed: String = text.split_whitespace().collect();
-    let (mut rest, mut months) = (packed.as_str(), 0_u32);
+    let mut rest = packed.as_str();
+    let mut months = 0_u32;
     while !rest.is_empty() {
         let digits = rest.find(|one: char| !one.is_ascii_digit()).unwrap_or(rest.len());
         let (count, after) = rest.split_at(digits);

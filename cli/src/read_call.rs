@@ -84,7 +84,9 @@ impl Subscription<'_> {
         &mut self,
         argument: &impl Serialize,
     ) -> Result<T, Failure> {
-        let (global, begun, mut pause) = (self.call.global, Instant::now(), RETRY_PAUSE);
+        let global = self.call.global;
+        let begun = Instant::now();
+        let mut pause = RETRY_PAUSE;
         loop {
             let failure = match self.receive(argument).await {
                 Ok(message) => {

@@ -151,7 +151,8 @@ impl Security {
             })
         };
         let token = self.token.clone().filter(|token| !token.0.trim().is_empty());
-        let (ca, cert) = (path(&self.ca)?, path(&self.cert)?);
+        let ca = path(&self.ca)?;
+        let cert = path(&self.cert)?;
         Ok(SavedSecurity { ca, token, cert, cert_key: path(&self.cert_key)? })
     }
 

@@ -214,7 +214,8 @@ impl<'a> Iterator for Numbers<'a> {
 
     fn next(&mut self) -> Option<&'a str> {
         let bytes = self.0.as_bytes();
-        let (mut at, mut quoted) = (0, false);
+        let mut at = 0;
+        let mut quoted = false;
         loop {
             match bytes.get(at)? {
                 b'\\' if quoted => at += 1,

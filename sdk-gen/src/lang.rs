@@ -199,7 +199,8 @@ impl Options {
         let mut parameters = BTreeMap::new();
         for part in text.split(',').map(str::trim).filter(|part| !part.is_empty()) {
             let (name, value) = part.split_once('=').unwrap_or((part, "true"));
-            let (name, value) = (name.trim().to_owned(), value.trim().to_owned());
+            let name = name.trim().to_owned();
+            let value = value.trim().to_owned();
             if parameters.insert(name.clone(), value).is_some() {
                 return Err(Error::Usage(format!("parameter \"{name}\" is given twice")));
             }

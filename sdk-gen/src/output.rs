@@ -47,7 +47,8 @@ pub struct Report {
 
 impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (written, unchanged) = (self.written.len(), self.unchanged.len());
+        let written = self.written.len();
+        let unchanged = self.unchanged.len();
         write!(f, "{written} written, {unchanged} unchanged, {} removed", self.removed.len())?;
         if !self.missing.is_empty() {
             let missing = self.missing.join(" ");
@@ -293,7 +294,8 @@ mod tests {
 
     #[test]
     fn output_of_a_deleted_proto_is_removed_with_its_empty_directories() {
-        let (folder, protos) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        let folder = tempfile::tempdir().unwrap();
+        let protos = tempfile::tempdir().unwrap();
         add(protos.path(), "a/one.proto");
         let gone = add(protos.path(), "b/c/two.proto");
         let both = [file("a/one.ts", "1"), file("b/c/two.ts", "2")];
@@ -307,7 +309,8 @@ mod tests {
 
     #[test]
     fn output_of_runs_for_other_protos_is_kept() {
-        let (folder, protos) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        let folder = tempfile::tempdir().unwrap();
+        let protos = tempfile::tempdir().unwrap();
         let elsewhere = protos.path().join("elsewhere");
         add(protos.path(), "one.proto");
         let gone = add(protos.path(), "two.proto");

@@ -66,7 +66,8 @@ fn unusable_packages_and_names_are_rejected_with_their_cause() {
 #[test]
 fn the_import_path_is_derived_from_the_enclosing_module() {
     let folder = tempfile::tempdir().unwrap();
-    let (go, mut options) = (language("go").unwrap(), Options::default());
+    let go = language("go").unwrap();
+    let mut options = Options::default();
     let out = folder.path().join("cmd/../internal/gen");
     assert!(
         go.infer_parameters(&out, &mut options).unwrap_err().to_string().contains("go mod init")

@@ -118,7 +118,8 @@ impl Node {
     #[boxed]
     pub async fn start(config: &Config) -> Result<Self, Error> {
         telemetry::metrics();
-        let (stop, mut background) = (CancellationToken::new(), Background::default());
+        let stop = CancellationToken::new();
+        let mut background = Background::default();
         // Serve probes from the start. Otherwise a supervisor would kill a node that is waiting for its database.
         let mut observers = match Monitoring::listen(config, &stop, &mut background) {
             Ok(observers) => observers,
@@ -176,7 +177,8 @@ impl Node {
         }
         let (control, control_handle, state) =
             membership::join(config, opened, store, &store_monitor).await?;
-        let (cluster, node) = (control.cluster_id(), control_handle.node());
+        let cluster = control.cluster_id();
+        let node = control_handle.node();
 
         startup::report("setting up the gateway and authentication");
         if let Some(identity) = &identity {

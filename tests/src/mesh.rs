@@ -94,7 +94,8 @@ impl Mesh {
                 accept::listen(address, options, 1).expect("a free port")
             };
             let identity = identity(NodeId(number));
-            let (gateway, peers) = (listen(None), listen(Some(identity.tls())));
+            let gateway = listen(None);
+            let peers = listen(Some(identity.tls()));
             let ports = Ports { gateway, peers, identity };
             let gateway = ports.gateway.0.local_address();
             let peers = ports.peers.0.local_address();

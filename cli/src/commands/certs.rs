@@ -79,7 +79,9 @@ impl Printable for Certificates {
         for path in &self.written {
             writeln!(out, "wrote {}", path.display())?;
         }
-        let (ca, cert, key) = (self.ca.display(), self.cert.display(), self.key.display());
+        let ca = self.ca.display();
+        let cert = self.cert.display();
+        let key = self.key.display();
         if let Some(host) = self.hosts.last() {
             let host = if host.contains(':') { format!("[{host}]") } else { host.clone() };
             writeln!(out, "\nThe node's certificate is valid for {}.", self.hosts.join(", "))?;
@@ -90,7 +92,8 @@ impl Printable for Certificates {
         }
         for client in &self.clients {
             writeln!(out, "\nIn addition to the CA, configure the client with:")?;
-            let (cert, key) = (client.display(), client.with_extension("key"));
+            let cert = client.display();
+            let key = client.with_extension("key");
             writeln!(out, "  CALLBOARD_CERT={cert} CALLBOARD_CERT_KEY={}", key.display())?;
         }
         if !self.clients.is_empty() {

@@ -122,7 +122,8 @@ impl ConnectorsCommand {
 
 async fn read_all(global: &Global) -> Result<Vec<ConnectorOutput>, Failure> {
     let service = Service::connect(global).await?;
-    let (registry, status) = (service.registry().await?, service.status().await?);
+    let registry = service.registry().await?;
+    let status = service.status().await?;
     if status.is_none() {
         global.reporter().warn(NOT_RUNNING);
     }

@@ -102,7 +102,8 @@ impl ContextCommand {
                 // Reject invalid connection settings now, instead of at every later use.
                 global.security.route(&global.server)?;
                 let system = (global.system != "default").then(|| global.system.clone());
-                let (server, security) = (global.server.clone(), global.security.saved()?);
+                let server = global.server.clone();
+                let security = global.security.saved()?;
                 contexts.contexts.insert(name.clone(), Context { server, system, security });
                 if contexts.current.is_empty() {
                     contexts.current.clone_from(&name);

@@ -197,7 +197,8 @@ impl ListArgs {
             page_size: if self.limit == 0 { PAGE_DEFAULT } else { self.limit.min(PAGE_MAX) },
             page_token: self.after,
         };
-        let (mut client, mut letters) = (connection.dead_letters(), Vec::new());
+        let mut client = connection.dead_letters();
+        let mut letters = Vec::new();
         // With a filter, the node may return partial pages, so keep fetching until the limit is reached.
         loop {
             let page = connection.call(client.list_dead_letters(request.clone())).await?;

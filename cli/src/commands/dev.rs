@@ -97,8 +97,8 @@ impl DevArgs {
         config::warn(&loaded, global);
         config::set_log_filter(&mut loaded, global, LOG_LEVELS);
         let talk = global.reporter();
-        let (ephemeral, has_tls) =
-            (self.ephemeral, !loaded.config.listen.tls_cert.as_os_str().is_empty());
+        let ephemeral = self.ephemeral;
+        let has_tls = !loaded.config.listen.tls_cert.as_os_str().is_empty();
         // The environment can select a database or a cluster that outlives this node.
         let has_test_clock = ephemeral
             && loaded.config.store.url.is_empty()

@@ -95,7 +95,8 @@ pub(super) struct Build {
 impl IndexesCommand {
     /// Runs the subcommand.
     pub(super) async fn run(self, global: &Global) -> Result<(), Failure> {
-        let (connection, system) = (global.connect().await?, global.system.clone());
+        let connection = global.connect().await?;
+        let system = global.system.clone();
         match self {
             Self::List { actor_type, wait } => {
                 if actor_type.is_none() {

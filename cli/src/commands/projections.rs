@@ -49,7 +49,8 @@ pub(crate) enum ProjectionsCommand {
 impl ProjectionsCommand {
     /// Runs the subcommand.
     pub(super) async fn run(self, global: &Global) -> Result<(), Failure> {
-        let (connection, system) = (global.connect().await?, global.system.clone());
+        let connection = global.connect().await?;
+        let system = global.system.clone();
         let (action, name, note) = match self {
             Self::List(args) => return args.run(global, &connection).await,
             Self::Rebuild { actor_type, force, yes } => {

@@ -93,7 +93,9 @@ impl PublishArgs {
             };
             global.reporter().note(&text);
         }
-        let (channel, request_id, types) = (self.channel, answer.request_id, answer.types);
+        let channel = self.channel;
+        let request_id = answer.request_id;
+        let types = answer.types;
         Ok(global.printer().one(&Publication { channel, request_id, types })?)
     }
 }

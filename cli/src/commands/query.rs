@@ -160,7 +160,8 @@ impl QueryArgs {
         let global = query.call.global;
         let is_streamed = matches!(global.output, Format::Jsonl | Format::Name);
         let mut page = Page::new(query.actor_type);
-        let (mut collected, mut bytes) = (Vec::new(), 0);
+        let mut collected = Vec::new();
+        let mut bytes = 0;
         loop {
             let (reply, mark): (Fields, _) = query.call.get_with_mark(&query.argument).await?;
             let earlier_mark = page.incomplete.take();
@@ -193,8 +194,10 @@ impl QueryArgs {
 
     async fn print_changes(&self, query: Prepared<'_>) -> Result<(), Failure> {
         let global = query.call.global;
-        let (mut messages, mut page) = (query.call.subscribe(), Page::new(query.actor_type));
-        let (mut left, mut shown) = (self.count.unwrap_or(u64::MAX), None);
+        let mut messages = query.call.subscribe();
+        let mut page = Page::new(query.actor_type);
+        let mut left = self.count.unwrap_or(u64::MAX);
+        let mut shown = None;
         while left > 0 {
             page.update(&messages.next(&query.argument).await?, &query.names)?;
             // A reopened stream starts with the current page, even if it has not changed.

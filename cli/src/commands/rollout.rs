@@ -103,7 +103,8 @@ impl RolloutCommand {
             }
             Self::Pin { actors, to } => (Change::Pin(actors.pin(to)), actors.actor.actor_type),
             Self::Unpin(actors) => {
-                let (pin, name) = (actors.pin(String::new()), actors.actor.actor_type);
+                let pin = actors.pin(String::new());
+                let name = actors.actor.actor_type;
                 let pins = evolution::get(&connection, &global.system, &name).await?.pins;
                 if !pins.iter().any(|known| known.key == pin.key && known.prefix == pin.prefix) {
                     return Err(Failure::new(

@@ -66,7 +66,8 @@ impl ScheduleCommand {
 /// deployed later.
 async fn check_action(connection: &Connection, global: &Global, spec: &ScheduleSpec) {
     let Some(target) = &spec.target else { return };
-    let (name, action) = (&target.r#type, spec.action.as_str());
+    let name = &target.r#type;
+    let action = spec.action.as_str();
     let system = if target.system.is_empty() { &global.system } else { &target.system };
     let request =
         GetActorTypeRequest { system: system.clone(), r#type: name.clone(), ..Default::default() };

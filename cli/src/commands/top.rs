@@ -107,7 +107,8 @@ impl TopArgs {
         let is_screen = global.output == Format::Table && io::stdout().is_terminal();
         let count = self.count.unwrap_or(if is_screen { u64::MAX } else { 1 });
         let wipes = is_screen && count > 1;
-        let (mut printer, mut before) = (global.printer(), sample().await?);
+        let mut printer = global.printer();
+        let mut before = sample().await?;
         if before.0.types.is_empty() {
             connection.check_system(&global.system).await?;
         }
@@ -145,14 +146,14 @@ impl TopArgs {
 impl Activity {
     /// Computes the activity between two samples. Stuck types and failing actions come first, then the busiest.
     fn between(before: &GetActivityResponse, now: &GetActivityResponse, seconds: f64) -> Self {
-        let (earlier, none) =
-            (actions(before).collect::<HashMap<_, _>>(), ActionActivity::default());
+        let earlier = actions(before).collect::<HashMap<_, _>>();
+        let none = ActionActivity::default();
         let turns = |it: &ActionActivity| it.host.as_ref().map_or(0, |host| host.count);
         let failures = |it: &ActionActivity| it.failures.values().sum::<u64>();
         let action = |(name, action): ((&str, &str), &ActionActivity)| {
             let then = earlier.get(&name).copied().unwrap_or(&none);
-            let rate = |of: &dyn Fn(&ActionActivity) -> u64| {
-                of(action).saturating_sub(of(then)) as f64 / seconds
+            let rate = |type_stats: &dyn Fn(&ActionActivity) -> u64| {
+                type_stats(action).saturating_sub(type_stats(then)) as f64 / seconds
             };
             let times = |then: &Option<Timing>, timing: &Option<Timing>| {
                 Percentiles::between(then.as_ref(), timing.as_ref()?, &now.bounds_micros)
@@ -183,9 +184,9 @@ impl Activity {
 }
 
 fn actions(all: &GetActivityResponse) -> impl Iterator<Item = ((&str, &str), &ActionActivity)> {
-    all.types
-        .iter()
-        .flat_map(|of| of.actions.iter().map(|it| ((of.r#type.as_str(), it.action.as_str()), it)))
+    all.types.iter().flat_map(|type_stats| {
+        type_stats.actions.iter().map(|it| ((type_stats.r#type.as_str(), it.action.as_str()), it))
+    })
 }
 
 impl From<&TypeActivity> for Type {
@@ -214,7 +215,8 @@ impl Percentiles {
         let counts: Vec<u64> =
             now.buckets.iter().zip(earlier).map(|(now, then)| now.saturating_sub(then)).collect();
         let at = |share: f64| {
-            let (mut rank, mut lower) = (share * counts.iter().sum::<u64>() as f64, 0);
+            let mut rank = share * counts.iter().sum::<u64>() as f64;
+            let mut lower = 0;
             for (index, count) in counts.iter().map(|count| *count as f64).enumerate() {
                 let upper = bounds.get(index).copied().unwrap_or(lower);
                 if count > 0.0 && rank <= count {

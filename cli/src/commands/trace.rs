@@ -113,9 +113,11 @@ impl TraceArgs {
             return Err(Failure::usage("--for must be an hour at most"));
         }
         self.record.as_deref().map(new_file::check_free).transpose()?;
-        let (connection, talk) = (global.connect().await?, global.reporter());
+        let connection = global.connect().await?;
+        let talk = global.reporter();
         let request = self.request(&global.system);
-        let (actor_type, count) = (request.r#type.clone(), request.count);
+        let actor_type = request.r#type.clone();
+        let count = request.count;
         if let Some(known) = other_actions(&connection, &request).await {
             talk.warn(&format!("{actor_type} has no action {:?}; it has {known}", request.action));
         }
@@ -124,7 +126,9 @@ impl TraceArgs {
         let mut recording = self.record.as_deref().map(recording).transpose()?;
         let lasts = humantime::format_duration(self.lasts);
         talk.note(&format!("tracing {actor_type} for {lasts} or {count} turns; Ctrl-C ends it"));
-        let (mut printer, mut shown, mut dropped) = (global.printer(), 0, 0);
+        let mut printer = global.printer();
+        let mut shown = 0;
+        let mut dropped = 0;
         while let Some(message) = messages.message().await? {
             talk.warn_unresponsive_nodes(&message.silent_nodes);
             if message.dropped > 0 {

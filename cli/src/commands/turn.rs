@@ -116,7 +116,8 @@ impl Value {
         let data = BASE64_STANDARD.decode(self.data.as_deref().unwrap_or_default());
         let data =
             data.map_err(|error| format!("the data of a value is not valid base64: {error}"))?;
-        let (content_type, type_url) = (self.content_type.clone(), self.type_url.clone());
+        let content_type = self.content_type.clone();
+        let type_url = self.type_url.clone();
         Ok(Payload { content_type, type_url, data: data.into() })
     }
 
@@ -131,7 +132,8 @@ impl Value {
 
 impl From<control::EndedTurn> for Turn {
     fn from(turn: control::EndedTurn) -> Self {
-        let (id, stack_trace) = (turn.actor.unwrap_or_default(), turn.stack_trace);
+        let id = turn.actor.unwrap_or_default();
+        let stack_trace = turn.stack_trace;
         Self {
             system: id.system,
             r#type: id.r#type,

@@ -68,7 +68,8 @@ fn read_certificates(what: &str, path: &Path) -> Result<Vec<CertificateDer<'stat
 
 /// Loads the client's certificate and key, and puts the certificate chain in order.
 fn identity(certificate: &Path, key: &Path) -> Result<Identity, Failure> {
-    let (text, key_text) = (read(CERT, certificate)?, read(CERT_KEY, key)?);
+    let text = read(CERT, certificate)?;
+    let key_text = read(CERT_KEY, key)?;
     let chain = certificates::own_chain(&text, &key_text, Millis::now());
     let chain = chain.map_err(|fault| match fault.part {
         Part::Key => unusable(CERT_KEY, key, &fault.reason),

@@ -61,7 +61,8 @@ impl Listener {
     ) where
         F: Future<Output = Response> + Send + 'static,
     {
-        let (mut connections, graceful) = (JoinSet::new(), GracefulShutdown::new());
+        let mut connections = JoinSet::new();
+        let graceful = GracefulShutdown::new();
         loop {
             let accepted = tokio::select! {
                 () = stop.cancelled() => break,
@@ -74,7 +75,9 @@ impl Listener {
                 sleep(ACCEPT_RETRY_DELAY).await;
                 continue;
             };
-            let (route, tls, watcher) = (route.clone(), self.tls.clone(), graceful.watcher());
+            let route = route.clone();
+            let tls = self.tls.clone();
+            let watcher = graceful.watcher();
             connections.spawn(async move {
                 let stream = TokioIo::new(handshake(stream, tls).await?);
                 let service = service_fn(move |request| {

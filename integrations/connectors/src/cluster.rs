@@ -61,7 +61,8 @@ impl Cluster {
         argument: Payload,
         timeout_ms: u32,
     ) -> Result<Bytes> {
-        let (actor, argument) = (Some(actor), Some(Argument::Payload(argument)));
+        let actor = Some(actor);
+        let argument = Some(Argument::Payload(argument));
         let request = InvokeRequest {
             actor,
             action: action.into(),

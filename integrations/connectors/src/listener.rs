@@ -47,7 +47,8 @@ pub(crate) fn counted(data: Vec<u8>) -> Option<Bytes> {
 /// Reads a whole body, or returns the response that refuses it.
 pub(crate) async fn read_body(mut body: Incoming) -> Result<Bytes, Response<Bytes>> {
     let read = async {
-        let (mut data, mut permit) = (Vec::new(), reserve(0).ok_or_else(unavailable)?);
+        let mut data = Vec::new();
+        let mut permit = reserve(0).ok_or_else(unavailable)?;
         while let Some(frame) = body.frame().await {
             let Ok(frame) = frame else {
                 return Err(text(StatusCode::BAD_REQUEST, "the body is incomplete"));

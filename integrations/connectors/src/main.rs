@@ -81,8 +81,8 @@ async fn main() -> ExitCode {
 }
 
 async fn run(options: Options) -> Outcome {
-    let (mut terminate, mut interrupt) =
-        (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
+    let mut terminate = signal(SignalKind::terminate())?;
+    let mut interrupt = signal(SignalKind::interrupt())?;
     let stop = CancellationToken::new();
     let signals = async {
         for _ in 0..2 {
@@ -98,7 +98,8 @@ async fn run(options: Options) -> Outcome {
 
 async fn serve(options: Options, stop: &CancellationToken) -> Outcome {
     let (public, admin) = options.listeners().await?;
-    let (webhooks, health) = (public.socket.local_addr()?, admin.socket.local_addr()?);
+    let webhooks = public.socket.local_addr()?;
+    let health = admin.socket.local_addr()?;
     // A process that restarts under its old name gets its work back without waiting for a timeout.
     let default_name = format!("{}:{}", nix::unistd::gethostname()?.display(), health.port());
     let cluster = Cluster::new(options.connection())?;
@@ -116,7 +117,8 @@ async fn serve(options: Options, stop: &CancellationToken) -> Outcome {
         supervisor.run().await;
         Ok::<_, callboard::Error>(())
     };
-    let (for_public, for_admin) = (Arc::clone(&process), Arc::clone(&process));
+    let for_public = Arc::clone(&process);
+    let for_admin = Arc::clone(&process);
     let listen = futures::future::join(
         public.serve(stop, move |request| routes::public(Arc::clone(&for_public), request)),
         admin.serve(stop, move |request| routes::admin(Arc::clone(&for_admin), request)),

@@ -16,7 +16,8 @@ pub(crate) fn render(process: &Process) -> prometheus::Result<String> {
         let series = IntCounterVec::new(Opts::new(name, help), labels)?;
         registry.register(Box::new(series.clone())).map(|()| series)
     };
-    let (connector, partition) = (&["connector"], &["connector", "partition"]);
+    let connector = &["connector"];
+    let partition = &["connector", "partition"];
     let connected =
         gauge("callboard_connect_cluster_connected", "1 if the process can reach Callboard.", &[])?;
     let states =

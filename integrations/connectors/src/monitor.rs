@@ -151,7 +151,8 @@ impl Monitor {
 
     /// Records an error after which the connector continues.
     pub(crate) fn error(&self, text: &str) {
-        let (mut data, message) = (self.data.lock(), shortened(text));
+        let mut data = self.data.lock();
+        let message = shortened(text);
         if data.logged_at.is_none_or(|time| time.elapsed() >= LOG_INTERVAL) {
             data.logged_at = Some(Instant::now());
             tracing::warn!(connector = self.name, error = message, "connector error");
@@ -180,7 +181,8 @@ impl Monitor {
     }
 
     pub(crate) fn status(&self, instance: &str) -> ConnectorStatus {
-        let (mut data, now) = (self.data.lock(), Instant::now());
+        let mut data = self.data.lock();
+        let now = Instant::now();
         let mut status = ConnectorStatus { rate: data.rate(now), ..data.status.clone() };
         for (index, partition) in &mut data.partitions {
             let (own, cause) = partition.observe(now);

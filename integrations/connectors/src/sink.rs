@@ -202,7 +202,8 @@ impl Emitter {
     }
 
     async fn emit(&self, handle: &TurnHandle) -> callboard::Result<()> {
-        let (turn, monitor) = (handle.turn().clone(), self.task.monitor());
+        let turn = handle.turn().clone();
+        let monitor = self.task.monitor();
         let event =
             outgoing(turn.request_id, turn.caller, turn.payload.unwrap_or_default(), turn.metadata);
         // Heartbeats prevent a turn timeout, which would make the event a dead letter after three attempts.

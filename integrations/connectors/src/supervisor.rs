@@ -112,8 +112,10 @@ impl Supervisor {
 
     fn start(&self, name: &str, connector: &Connector) -> Running {
         let task = Task::new(&self.process, name, connector.clone());
-        let (stop, ended) = (task.stop.clone(), CancellationToken::new());
-        let (guard, changed) = (ended.clone().drop_guard(), Arc::clone(&self.process.changed));
+        let stop = task.stop.clone();
+        let ended = CancellationToken::new();
+        let guard = ended.clone().drop_guard();
+        let changed = Arc::clone(&self.process.changed);
         let task = tokio::spawn(async move {
             Arc::new(task).run().await;
             drop(guard);

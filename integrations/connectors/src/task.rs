@@ -95,7 +95,8 @@ impl Task {
     }
 
     pub(crate) async fn run(self: Arc<Self>) {
-        let (mut backoff, mut bridge) = (Backoff::default(), Bridge::default());
+        let mut backoff = Backoff::default();
+        let mut bridge = Bridge::default();
         while !self.stop.is_cancelled() {
             let attempt = AssertUnwindSafe(Box::pin(self.attempt(&mut bridge))).catch_unwind();
             let result = tokio::select! {

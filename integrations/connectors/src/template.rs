@@ -26,7 +26,8 @@ impl TryFrom<String> for Template {
                 "{text:?} may contain only the placeholders {{key}}, {{type}} and {{metadata.NAME}}"
             )
         };
-        let (mut parts, mut rest) = (Vec::new(), text.as_str());
+        let mut parts = Vec::new();
+        let mut rest = text.as_str();
         while let Some((before, after)) = rest.split_once('{') {
             let (name, after) = after.split_once('}').ok_or_else(invalid)?;
             parts.push(Part::Text(before.to_owned()));

@@ -13,7 +13,8 @@ pub(crate) const UNAVAILABLE: i32 = Code::Unavailable as i32;
 
 /// Returns a final error that did not come from an actor's code.
 pub(crate) fn rejection(code: i32, reason: &str, message: impl Into<String>) -> CallError {
-    let (reason, message) = (reason.to_owned(), message.into());
+    let reason = reason.to_owned();
+    let message = message.into();
     CallError { code, reason, message, retry: Retry::Never.into(), ..CallError::default() }
 }
 

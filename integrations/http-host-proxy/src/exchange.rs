@@ -82,7 +82,8 @@ impl Exchange {
     ) -> Result<Bytes, Fault> {
         let traceparent = self.handle.turn().metadata.get("traceparent").map(String::as_str);
         let mut response = pin!(async {
-            let (mut sends, mut unreachable_since) = (1, None);
+            let mut sends = 1;
+            let mut unreachable_since = None;
             // Give up before the timeout, whose error would hide the cause.
             let grace = OUTAGE_GRACE.min(self.timeout / 2);
             loop {

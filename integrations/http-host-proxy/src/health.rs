@@ -40,7 +40,8 @@ impl HealthServer {
         let state =
             Arc::new(State { is_ready: Box::new(is_ready), draining, drained, hook_answered });
         let closing = CancellationToken::new();
-        let (shared, stop) = (Arc::clone(&state), closing.clone());
+        let shared = Arc::clone(&state);
+        let stop = closing.clone();
         let task = tokio::spawn(async move {
             let listener = Listener { socket, tls: None, limits: LIMITS };
             listener.serve(&stop, move |request| Arc::clone(&shared).route(request)).await;

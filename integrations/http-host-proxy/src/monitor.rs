@@ -44,7 +44,8 @@ pub(crate) enum CheckError {
 
 /// Runs until the nodes reject the proxy.
 pub(crate) async fn run(dialect: Arc<impl Monitored>, interval: Duration) -> Error {
-    let (endpoint, hosting) = (dialect.endpoint(), &dialect.hostings()[0]);
+    let endpoint = dialect.endpoint();
+    let hosting = &dialect.hostings()[0];
     let mut outage: Option<Outage> = None;
     loop {
         match dialect.check().await {

@@ -68,14 +68,16 @@ impl SpawnProxy {
         let client = callboard::raw::Client::new(settings.connection.clone())?;
         let directory = Arc::new(Directory::new(client.clone()));
         let registrar = Registrar::new(settings, options, Arc::clone(&directory))?;
-        let (register_only, finished) = (options.register_only, CancellationToken::new());
+        let register_only = options.register_only;
+        let finished = CancellationToken::new();
         Ok(Self { client, directory, registrar, register_only, finished })
     }
 
     /// Returns the encoded response, or `None` if there is no such route. As in Spawn, the body of a POST names the
     /// actor, and the names in the path are ignored. SDKs do not escape them.
     async fn route(&self, request: Request) -> Result<Option<Vec<u8>>, CallError> {
-        let (method, uri) = (request.method().clone(), request.uri().clone());
+        let method = request.method().clone();
+        let uri = request.uri().clone();
         let Some(path) = uri.path().strip_prefix(API_PATH) else { return Ok(None) };
         let application = self.registrar.application();
         let calls =

@@ -199,7 +199,8 @@ impl Cluster {
             return Ok((client.clone(), index));
         }
         // Switching the key must keep the connection, because a new one may lead to a node with the other key.
-        let (tokens, preferred) = (link.tokens.clone(), Arc::clone(&link.preferred));
+        let tokens = link.tokens.clone();
+        let preferred = Arc::clone(&link.preferred);
         let token = move || tokens[preferred.load(Ordering::Relaxed) % tokens.len()].clone();
         let connection = Connection::new(&self.url).ca_pem(&link.ca).token_provider(token);
         let options =

@@ -147,7 +147,8 @@ async fn control<R: Reconciler>(
     let triggers = triggers
         .map(|(namespace, name)| ObjectRef::new_with(&name, R::KIND.resource()).within(&namespace));
     let run = |cached: Arc<DynamicObject>, cx: Arc<Context>| {
-        let (reconciler, telemetry) = (Arc::clone(&reconciler), Arc::clone(telemetry));
+        let reconciler = Arc::clone(&reconciler);
+        let telemetry = Arc::clone(telemetry);
         Box::pin(async move {
             let work = reconcile(&*reconciler, &cx, &telemetry, &cached);
             let result = tokio::time::timeout(RECONCILE_TIMEOUT, work).await;

@@ -51,7 +51,8 @@ impl Hosts {
     }
 
     fn monitor(&self, pass: &Pass<'_, HostStatus>, cluster: &Cluster) -> Arc<Monitor> {
-        let (key, mut monitors) = (key(pass.object), self.0.lock());
+        let key = key(pass.object);
+        let mut monitors = self.0.lock();
         if let Some(monitor) = monitors.get(&key).filter(|it| it.watches(cluster)) {
             return Arc::clone(monitor);
         }

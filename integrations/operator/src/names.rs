@@ -48,8 +48,8 @@ pub(crate) struct Owner {
 
 impl Owner {
     pub(crate) fn of(kind: Kind, object: &DynamicObject) -> Self {
-        let (namespace, uid) =
-            (object.namespace().unwrap_or_default(), object.uid().unwrap_or_default());
+        let namespace = object.namespace().unwrap_or_default();
+        let uid = object.uid().unwrap_or_default();
         Self { kind: format!("{kind:?}"), namespace, name: object.name_any(), uid }
     }
 

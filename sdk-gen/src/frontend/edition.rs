@@ -103,7 +103,8 @@ impl<'a> Rewriter<'a> {
     /// Splits the tokens into statements and rewrites each one. Invalid syntax is left for the parser to report.
     fn body(&mut self, tokens: &[Token<'_>]) -> Result<(), Diagnostic> {
         let mut blocks = Vec::new();
-        let (mut start, mut depth) = (0, 0_usize);
+        let mut start = 0;
+        let mut depth = 0_usize;
         for (index, (_, token)) in tokens.iter().enumerate() {
             let first = tokens[start].1;
             match *token {

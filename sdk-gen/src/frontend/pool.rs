@@ -157,12 +157,14 @@ fn each(message: &mut DynamicMessage, field: &str, change: &mut dyn FnMut(&mut D
 /// Appends [`MARK`] to field names that differ from an earlier one only in case or underscores. Exact duplicates are
 /// left unchanged, so that the library rejects them.
 fn disambiguate_fields(message: &mut DynamicMessage) {
-    let (mut names, mut seen) = (BTreeSet::new(), BTreeSet::new());
+    let mut names = BTreeSet::new();
+    let mut seen = BTreeSet::new();
     each(message, "field", &mut |field| {
         let text = |name: &str| {
             field.get_field_by_name(name).and_then(|value| value.as_str().map(str::to_owned))
         };
-        let (name, json_name) = (text("name").unwrap_or_default(), text("json_name"));
+        let name = text("name").unwrap_or_default();
+        let json_name = text("json_name");
         if !names.insert(name.clone()) {
             return;
         }

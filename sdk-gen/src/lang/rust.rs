@@ -77,7 +77,8 @@ fn output(file: &File, suffix: &str, body: impl FnOnce(&mut Printer)) -> OutputF
 /// Returns a file after all of its imports. The files that the SDK has built in are listed only if a field uses one of
 /// their messages, because prost then needs them.
 fn with_imports<'a>(model: &'a Model, target: &'a File) -> Vec<&'a File> {
-    let (mut imported, mut used) = (BTreeSet::from([&target.path]), BTreeSet::new());
+    let mut imported = BTreeSet::from([&target.path]);
+    let mut used = BTreeSet::new();
     let mut files = Vec::new();
     for file in model.files().iter().rev() {
         let wanted = if file.is_well_known() || file.is_callboard() { &used } else { &imported };

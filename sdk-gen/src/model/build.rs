@@ -71,7 +71,8 @@ fn in_import_order(pool: &DescriptorPool) -> Vec<FileDescriptor> {
     let mut files: Vec<FileDescriptor> = pool.files().collect();
     // Compilers list unrelated files in different orders; output must not depend on that.
     files.sort_by(|a, b| a.name().cmp(b.name()));
-    let (mut seen, mut order) = (BTreeSet::new(), Vec::new());
+    let mut seen = BTreeSet::new();
+    let mut order = Vec::new();
     for file in &files {
         visit(file, &mut seen, &mut order);
     }
@@ -221,7 +222,9 @@ impl Builder<'_> {
         let mut seen: BTreeMap<&str, &Field> = BTreeMap::new();
         for field in fields {
             if let Some(first) = seen.insert(&field.json_name, field) {
-                let (one, other, json) = (&first.name, &field.name, &field.json_name);
+                let one = &first.name;
+                let other = &field.name;
+                let json = &field.json_name;
                 self.diagnostics.push(Diagnostic::new(
                     &field.position,
                     format!("fields '{one}' and '{other}' are both \"{json}\" in JSON"),

@@ -211,7 +211,8 @@ fn translate_views(
             && let Some(Value::Message(options)) = method.get_field_by_name_mut("options")
             && take_extension(options, "spawn.actors.view").is_some()
         {
-            let (sql, rows_field) = (query.sql.clone(), query.rows_field.clone());
+            let sql = query.sql.clone();
+            let rows_field = query.rows_field.clone();
             let option = QueryOptions { sql, rows_field, page_size: query.page_size };
             // Set the option by number, because the user's copy of options.proto may be too old to declare it.
             let mut bytes = Vec::new();
@@ -249,8 +250,8 @@ fn normalize_names(field: &mut DynamicMessage) {
             .and_then(|v| v.as_str().map(str::to_owned))
             .unwrap_or_default()
     };
-    let (name, json_name) =
-        (original_name(&text("name")).to_owned(), original_name(&text("json_name")).to_owned());
+    let name = original_name(&text("name")).to_owned();
+    let json_name = original_name(&text("json_name")).to_owned();
     let is_extension = field.has_field_by_name("extendee");
     if is_extension || json_name == default_json_name(&name) {
         field.clear_field_by_name("json_name");

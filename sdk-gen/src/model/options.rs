@@ -158,7 +158,8 @@ fn own_settings(
 /// Checks the pool settings. A pooled type must have no state type, and its `pool_min` must not exceed its `pool_max`.
 /// Other kinds must not set either bound.
 fn check_pool(settings: &ActorSettings, position: &Position, diagnostics: &mut Vec<Diagnostic>) {
-    let (min, max) = (settings.pool_min, settings.pool_max);
+    let min = settings.pool_min;
+    let max = settings.pool_max;
     if settings.kind != ActorKind::Pooled {
         if (min, max) != (0, 0) {
             diagnostics.push(Diagnostic::new(

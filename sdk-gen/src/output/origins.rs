@@ -60,7 +60,8 @@ fn contains_proto(root: &Path, proto: &str) -> bool {
 
 /// Returns `path` relative to `folder`, so that a manifest is valid in every checkout.
 fn relative(folder: &Path, path: &Path) -> Option<String> {
-    let (folder, path) = (fs::canonicalize(folder).ok()?, fs::canonicalize(path).ok()?);
+    let folder = fs::canonicalize(folder).ok()?;
+    let path = fs::canonicalize(path).ok()?;
     let shared = folder.components().zip(path.components()).take_while(|(a, b)| a == b).count();
     let up = folder.components().skip(shared).map(|_| Some(".."));
     let down = path.components().skip(shared).map(|part| match part {

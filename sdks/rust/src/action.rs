@@ -89,7 +89,8 @@ impl<A, R> IntoAction<A, R> for Action<A, R> {
 
 impl<A: DeserializeOwned, R: Serialize> IntoAction<A, R> for &str {
     fn signature(self) -> Signature<A, R> {
-        let (argument, reply) = (Decoder::JSON, Encoder::JSON);
+        let argument = Decoder::JSON;
+        let reply = Encoder::JSON;
         Signature { actor_type: None, name: self.to_owned(), input_type: "", argument, reply }
     }
 }

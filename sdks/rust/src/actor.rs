@@ -152,7 +152,8 @@ impl<S: Default + Send + Sync + 'static> ActorType<S> {
         if self.position(&name).is_some() {
             self.mistakes.push(format!("action {name:?} is added twice"));
         }
-        let (input_type, output_type) = (input_type.to_owned(), reply.message.to_owned());
+        let input_type = input_type.to_owned();
+        let output_type = reply.message.to_owned();
         self.definition.actions.push(ActionDefinition { name, input_type, output_type, ..flags });
         self.routes.push(Route::new(argument, move |ctx, argument| run(ctx, argument, reply)));
         self
@@ -247,7 +248,8 @@ impl<S: Default + Send + Sync + 'static> ActorType<S> {
 
     /// Passes the messages of a channel to an action.
     pub fn subscribe(self, channel: &str, action: impl AsRef<str>, deliver: Deliver) -> Self {
-        let (channel, action) = (channel.to_owned(), action.as_ref().to_owned());
+        let channel = channel.to_owned();
+        let action = action.as_ref().to_owned();
         let subscription = ChannelSubscription { channel, action, deliver: deliver.into() };
         self.configure(|definition| definition.subscriptions.push(subscription))
     }
@@ -308,7 +310,8 @@ impl<S: Default + Send + Sync + 'static> ActorType<S> {
         if self.mistakes.is_empty() {
             return Ok(self.definition.clone());
         }
-        let (name, mistakes) = (&self.definition.name, self.mistakes.join("; "));
+        let name = &self.definition.name;
+        let mistakes = self.mistakes.join("; ");
         Err(Error::invalid(format!("actor type {name:?} is invalid: {mistakes}")))
     }
 }

@@ -128,7 +128,8 @@ impl Connection {
         match (&self.cert, &self.cert_key) {
             (None, None) => Ok(config),
             (Some(cert), Some(key)) => {
-                let (cert, key) = (read_pem(cert, "CERTIFICATE")?, read_pem(key, "PRIVATE KEY")?);
+                let cert = read_pem(cert, "CERTIFICATE")?;
+                let key = read_pem(key, "PRIVATE KEY")?;
                 Ok(config.identity(Identity::from_pem(cert, key)))
             }
             _ => Err(Error::invalid(

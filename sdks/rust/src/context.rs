@@ -41,7 +41,8 @@ pub struct Context<S> {
 
 impl<S> Context<S> {
     pub(crate) fn new(state: S, tags: Metadata, handle: TurnHandle, with: Arc<Extensions>) -> Self {
-        let (workflow, reply_metadata) = (Ok(Workflow::default()), OnceLock::new());
+        let workflow = Ok(Workflow::default());
+        let reply_metadata = OnceLock::new();
         Self { state, tags, handle, extensions: with, workflow, reply_metadata }
     }
 
@@ -148,7 +149,8 @@ impl<S> Context<S> {
         let Message { mut request, payload } = message;
         telemetry::propagate(&mut request.metadata);
         let payload = check_side_effect(request.timeout_ms, &request.request_id).and(payload);
-        let (channel, metadata) = (request.channel, request.metadata);
+        let channel = request.channel;
+        let metadata = request.metadata;
         self.record(payload.map(Some), |workflow, payload| {
             workflow.broadcasts.push(Broadcast { channel, payload, metadata });
         });
@@ -156,7 +158,8 @@ impl<S> Context<S> {
 
     /// Sets or replaces a named timer. `call` must address this actor, and gives the time with `after` or `at`.
     pub fn set_timer<R>(&mut self, name: impl Into<String>, call: Call<R>) {
-        let (name, me) = (name.into(), self.handle.actor());
+        let name = name.into();
+        let me = self.handle.actor();
         let call = call.into_effect(&me.system).and_then(|mut effect| {
             let ActorId { system, r#type, key } = effect.target.take().unwrap_or_default();
             if system == me.system && r#type == me.r#type && (key == me.key || key.is_empty()) {

@@ -11,7 +11,8 @@ pub struct Source(pub(crate) SourceDefinition);
 impl Source {
     /// Passes each [`Change`] of `actor_type` to the projection's `action`, which becomes internal.
     pub fn new(actor_type: impl Into<String>, action: impl AsRef<str>) -> Self {
-        let (r#type, action) = (actor_type.into(), action.as_ref().to_owned());
+        let r#type = actor_type.into();
+        let action = action.as_ref().to_owned();
         Self(SourceDefinition { r#type, action, ..SourceDefinition::default() })
     }
 

@@ -130,7 +130,8 @@ impl<S: Default> StateCodec<S> {
 
     /// Returns the path of a value that the action has changed.
     pub(crate) fn changed_path(&self, baseline: &Baseline, state: &S) -> Option<String> {
-        let (before, after) = (&baseline.0.as_ref()?.known, self.write(state).ok()?);
+        let before = &baseline.0.as_ref()?.known;
+        let after = self.write(state).ok()?;
         let field = || json::changed_field(before, &after).unwrap_or_default();
         (*before != after).then(|| format!("state{}", field()))
     }

@@ -132,7 +132,8 @@ async fn post_advance(address: &str, millis: u64) -> io::Result<()> {
          Content-Length: {}\r\n\r\n{body}",
         body.len()
     );
-    let (mut stream, mut response) = (TcpStream::connect(address).await?, String::new());
+    let mut stream = TcpStream::connect(address).await?;
+    let mut response = String::new();
     stream.write_all(request.as_bytes()).await?;
     stream.read_to_string(&mut response).await?;
     let (head, body) = response.split_once("\r\n\r\n").unwrap_or_default();

@@ -37,7 +37,8 @@ struct Origin {
 impl Origin {
     fn parse(text: &str) -> Option<Self> {
         let uri: Uri = text.trim().to_ascii_lowercase().parse().ok()?;
-        let (scheme, host) = (uri.scheme_str()?.to_owned(), uri.host()?.to_owned());
+        let scheme = uri.scheme_str()?.to_owned();
+        let host = uri.host()?.to_owned();
         let port = uri.port_u16().unwrap_or(if scheme == "https" { 443 } else { 80 });
         (uri.path().len() <= 1 && !host.contains('*')).then_some(Self { scheme, host, port })
     }

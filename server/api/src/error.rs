@@ -67,7 +67,8 @@ fn reply_metadata(error: &CallError) -> ReplyMetadata {
 
 /// Converts an error for gRPC, gRPC-Web and Connect.
 pub(crate) fn for_rpc(error: &CallError) -> ConnectError {
-    let (status, ReplyMetadata { headers, trailers }) = (status(error), reply_metadata(error));
+    let status = status(error);
+    let ReplyMetadata { headers, trailers } = reply_metadata(error);
     // The RPC protocols have standard errors for an unknown method and an expired deadline. Send those without details.
     let mut rpc_error = match error.kind {
         ErrorKind::UnknownAction => {
@@ -88,7 +89,8 @@ pub(crate) fn for_rpc(error: &CallError) -> ConnectError {
 /// Encodes an error as a `google.rpc.Status` in JSON.
 pub(crate) fn as_json(error: &CallError, protos: Option<&DescriptorPool>) -> Vec<u8> {
     let status = status(error);
-    let (code, details) = (status.code, details_as_json(&status.details, protos));
+    let code = status.code;
+    let details = details_as_json(&status.details, protos);
     format!(r#"{{"code":{code},"details":{details},"message":{}}}"#, json!(status.message)).into()
 }
 

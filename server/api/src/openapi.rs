@@ -116,7 +116,8 @@ struct Operation {
 
 impl Document<'_> {
     fn add_type(&mut self, view: &TypeView, service: Option<&Service>) {
-        let (name, definition) = (&*view.name, &view.definition);
+        let name = &*view.name;
+        let definition = &view.definition;
         let mut tag = json!({ "name": name });
         let mut actor = Path::default().literal("v1").literal(&view.system).literal(name);
         if definition.kind == Kind::Unnamed {
@@ -188,7 +189,8 @@ impl Document<'_> {
         {
             return false;
         }
-        let (method, view) = (&rule.method, &rule.method.view);
+        let method = &rule.method;
+        let view = &rule.method.view;
         let mut operation = self.operation(rule, false);
         operation.parameters.extend(parameters::system_header(&view.system));
         if method.key.is_none() && !method.is_query && view.definition.kind == Kind::Unnamed {
@@ -230,7 +232,8 @@ impl Document<'_> {
         let mut operation = subscription(
             "The messages of the channels, each as `{\"channel\": …, \"message\": …}`.",
         );
-        let (name, most) = (parameters::channel_name(), limits::SUBSCRIBE_CHANNELS_MAX);
+        let name = parameters::channel_name();
+        let most = limits::SUBSCRIBE_CHANNELS_MAX;
         let names = json!({ "type": "array", "items": name, "minItems": 1, "maxItems": most });
         operation.parameters.push(parameter("query", CHANNEL, true, names));
         self.add(all, ("channels", "subscribeMany"), operation);
@@ -264,7 +267,8 @@ impl Document<'_> {
     }
 
     fn operation(&mut self, rule: &Rule, key_in_path: bool) -> Operation {
-        let (descriptor, fields) = (&rule.method.descriptor, Fields::new(rule, key_in_path));
+        let descriptor = &rule.method.descriptor;
+        let fields = Fields::new(rule, key_in_path);
         let create = if rule.method.is_query { Operation::of_query } else { Operation::of_call };
         let mut operation = create(&rule.http_method, &self.reply(rule));
         operation.json =

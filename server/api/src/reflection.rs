@@ -64,7 +64,8 @@ impl ServerReflection for Reflection {
         Ok(Response::new(Box::pin(request.into_inner().then(move |question| {
             let asking = Arc::clone(&asking);
             async move {
-                let ((api, auth, system), question) = (&*asking, question?);
+                let (api, auth, system) = &*asking;
+                let question = question?;
                 let system = if api.may_describe(auth, system) {
                     api.services.of(system).await
                 } else {
@@ -134,7 +135,9 @@ fn file_of(pool: &DescriptorPool, symbol: &str) -> Option<FileDescriptor> {
 /// Encodes a file together with all its imports. Otherwise the client would request each import by name, and might get
 /// another service's version of the imported file.
 fn with_imports(file: FileDescriptor) -> Vec<Vec<u8>> {
-    let (mut waiting, mut seen, mut encoded) = (vec![file], HashSet::new(), Vec::new());
+    let mut waiting = vec![file];
+    let mut seen = HashSet::new();
+    let mut encoded = Vec::new();
     while let Some(file) = waiting.pop() {
         if seen.insert(file.name().to_owned()) {
             encoded.push(file.encode_to_vec());

@@ -90,7 +90,8 @@ async fn route(req: &RestRequest, body: Body) -> HttpResult {
     let path = encoded.iter().map(|segment| decoded("the path", segment.as_bytes()));
     let path = path.collect::<Result<Vec<_>, _>>()?;
     let path: Vec<&str> = path.iter().map(AsRef::as_ref).collect();
-    let (api, router) = (&req.api, req.api.gateway.router());
+    let api = &req.api;
+    let router = req.api.gateway.router();
     let type_of = |system, name| router.catalog().type_of(system, name).cloned();
     match path[..] {
         ["openapi.json"] => return serve_openapi(req).await,
@@ -173,7 +174,8 @@ async fn no_route_error(
     encoded: &[&str],
     path: &[&str],
 ) -> HttpError {
-    let (api, router) = (&req.api, req.api.gateway.router());
+    let api = &req.api;
+    let router = req.api.gateway.router();
     let services = if api.may_describe(&req.auth, system) {
         api.services.of(system).await
     } else {
@@ -214,7 +216,8 @@ async fn no_route_error(
 /// system exists. The response does not depend on whether the system exists, so that it does not reveal which systems
 /// exist.
 fn check_system(req: &RestRequest, system: &str, path: &[&str]) -> Result<(), CallError> {
-    let (api, auth) = (&req.api, &req.auth);
+    let api = &req.api;
+    let auth = &req.auth;
     let named = match path {
         ["v1", named, _, ..] if api.gateway.router().catalog().systems().of(named).is_some() => {
             named
@@ -260,7 +263,8 @@ async fn serve_openapi(req: &RestRequest) -> HttpResult {
     if !req.matches_method("GET") {
         return Err(not_allowed(&["GET"]));
     }
-    let (api, system) = (&req.api, req.system()?);
+    let api = &req.api;
+    let system = req.system()?;
     if !api.may_describe(&req.auth, &system) {
         api.check_system_access(&req.auth, &system)?;
     }

@@ -107,7 +107,8 @@ impl Services {
         system: &str,
         lookup: impl Fn(&System) -> Option<T>,
     ) -> Option<T> {
-        let (index, catalog) = (self.index.load(), self.catalog.load());
+        let index = self.index.load();
+        let catalog = self.catalog.load();
         let found = lookup(index.systems.get(system)?)?;
         if index.version >= catalog.view.version {
             return Some(found);
@@ -121,7 +122,8 @@ impl Services {
     }
 
     fn rebuild(&self, rebuild_lock: OwnedMutexGuard<()>) -> JoinHandle<()> {
-        let (index, catalog) = (Arc::clone(&self.index), self.catalog.load_full());
+        let index = Arc::clone(&self.index);
+        let catalog = self.catalog.load_full();
         tokio::task::spawn_blocking(move || {
             index.store(Arc::new(index.load_full().next(&catalog)));
             drop(rebuild_lock);
@@ -175,15 +177,15 @@ impl Index {
         Self { version, types, systems: systems.collect() }
     }
 
-    fn service(&self, of: &TypeRuntime) -> Option<Arc<Service>> {
-        let view = &of.view;
+    fn service(&self, actor_type: &TypeRuntime) -> Option<Arc<Service>> {
+        let view = &actor_type.view;
         let known = self.systems.get(&view.system).and_then(|system| system.types.get(&view.name));
-        if let Some(known) = known.filter(|known| known.registration.is_same(of)) {
+        if let Some(known) = known.filter(|known| known.registration.is_same(actor_type)) {
             return Some(Arc::clone(known));
         }
-        let pool = of.descriptors().ok()?;
+        let pool = actor_type.descriptors().ok()?;
         Some(Arc::new(Service::new(
-            Registration::of(of),
+            Registration::of(actor_type),
             pool.get_service_by_name(&view.definition.service)?,
         )))
     }
@@ -209,7 +211,9 @@ impl System {
 
 impl Service {
     fn new(registration: Registration, descriptor: ServiceDescriptor) -> Self {
-        let (mut methods, mut rules, mut rule_errors) = (BTreeMap::new(), Vec::new(), Vec::new());
+        let mut methods = BTreeMap::new();
+        let mut rules = Vec::new();
+        let mut rule_errors = Vec::new();
         for method in descriptor.methods().filter(|method| !method.is_client_streaming()) {
             let drafts = rule::of(&Arc::new(Method::new(&registration, &method, &[])));
             let bound: Vec<_> =

@@ -84,7 +84,8 @@ impl Sockets {
         }
         self.api.gateway.router().budget().admit()?;
         let proof = digest(&SHA1_FOR_LEGACY_USE_ONLY, [key, HANDSHAKE_GUID].concat().as_bytes());
-        let (api, closing) = (Arc::clone(&self.api), self.closing.child_token());
+        let api = Arc::clone(&self.api);
+        let closing = self.closing.child_token();
         self.sessions.spawn(session::run(api, info.upgrade(), head, closing));
         let response = Response::builder()
             .status(StatusCode::SWITCHING_PROTOCOLS)

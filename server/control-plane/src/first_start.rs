@@ -74,7 +74,8 @@ impl JoiningNode<'_> {
         expected: Option<usize>,
         only_cluster: Option<&str>,
     ) -> Result<Identity, Error> {
-        let (mut pause, mut log_limiter) = (PAUSE_MIN, RateLimitedLog::default());
+        let mut pause = PAUSE_MIN;
+        let mut log_limiter = RateLimitedLog::default();
         // Only the pauses count, so that an outage of the database is not reported as a wrong `store.url`.
         let mut mismatched_for = Duration::ZERO;
         loop {
@@ -102,7 +103,8 @@ impl JoiningNode<'_> {
             {
                 return Ok(Identity::founder());
             }
-            let (seen, seeds) = (seen.len(), seeds.current());
+            let seen = seen.len();
+            let seeds = seeds.current();
             if log_limiter.is_due(&format!("{seen} of {seeds:?}"), Tick::now()) {
                 tracing::info!(
                     seen,

@@ -67,7 +67,8 @@ impl Incarnations {
             }
             Err(source) => return Err(unusable(path, source)),
         };
-        let (dir, recorded) = (dir.into(), Mutex::new(recorded));
+        let dir = dir.into();
+        let recorded = Mutex::new(recorded);
         Ok(Self(Arc::new(Inner { dir, own: generate(), recorded })))
     }
 
@@ -116,7 +117,8 @@ impl Incarnations {
 
     async fn save(&self, lives: Vec<u64>, previous: u64) -> Result<(), Fatal> {
         let lives = followed_by(&lives, &[previous, self.0.own]);
-        let (dir, saved) = (self.0.dir.clone(), lives.clone());
+        let dir = self.0.dir.clone();
+        let saved = lives.clone();
         let written = tokio::task::spawn_blocking(move || write(&dir, &saved)).await;
         written.map_err(io::Error::other).flatten().map_err(|error| {
             let path = self.0.dir.join(FILE);

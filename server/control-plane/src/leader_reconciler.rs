@@ -141,7 +141,8 @@ impl LeaderReconciler {
     /// Runs until the future is dropped.
     pub(crate) async fn run(mut self) -> Result<(), Infallible> {
         let mut view = self.proposer.publisher.subscribe();
-        let (mut leadership, mut last_check) = (None, Tick::now());
+        let mut leadership = None;
+        let mut last_check = Tick::now();
         loop {
             tokio::select! {
                 () = tokio::time::sleep(self.check_interval(leadership.is_some())) => {}
@@ -243,7 +244,8 @@ impl LeaderReconciler {
         let up = up.map(|(id, _)| id).collect();
         let held = self.held_types.update(state.machine.eligibility(), &up, now);
         self.placement.not_before = now.plus_millis(PLAN_PAUSE_MILLIS);
-        let (proposer, settled) = (self.proposer.clone(), Arc::clone(&self.settled));
+        let proposer = self.proposer.clone();
+        let settled = Arc::clone(&self.settled);
         let work = async move {
             let version = state.version;
             let planned =

@@ -63,7 +63,9 @@ impl PeerContext {
         joins_only: bool,
         store: Option<Arc<dyn StoreProbe>>,
     ) -> Self {
-        let (promise, known, member) = (Mutex::default(), OnceLock::new(), OnceLock::new());
+        let promise = Mutex::default();
+        let known = OnceLock::new();
+        let member = OnceLock::new();
         Self(Arc::new(Inner {
             data_dir_id,
             peers,
@@ -152,7 +154,8 @@ impl PeerContext {
         if is_whole && request.node_id != identity.node_id {
             // Record the sender's address while the state is still locked. No log entry can be applied in between, so
             // the next applied entry is certain to trigger a new check of the announced address.
-            let (address, since) = (request.peer_address.clone(), answer.sender_life);
+            let address = request.peer_address.clone();
+            let since = answer.sender_life;
             let claim = AddressClaim { address, incarnations: request.lives.clone(), since };
             self.0.peers.record_claim(request.node_id, claim);
         }

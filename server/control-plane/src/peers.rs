@@ -117,14 +117,15 @@ impl Peers {
         let before = self.0.claims.lock().insert(node, claim);
         if before.is_none_or(|before| before.address != address) {
             let mut channels = self.0.channels.lock();
-            channels.retain(|(_, of, at), _| *of != node || *at == address);
+            channels.retain(|(_, peer, at), _| *peer != node || *at == address);
         }
     }
 
     /// Updates the committed addresses. An announced address is dropped once its incarnation is committed, or once
     /// another process has started as that node.
     pub(crate) fn update_committed<'a>(&self, nodes: impl Iterator<Item = (NodeId, &'a Member)>) {
-        let (mut places, mut moved) = (self.0.committed_addresses.lock(), self.0.claims.lock());
+        let mut places = self.0.committed_addresses.lock();
+        let mut moved = self.0.claims.lock();
         for (node, member) in nodes.filter(|(_, member)| !member.peer_address().is_empty()) {
             let address = member.peer_address().to_string();
             let before = places.insert(node.0, address.clone());

@@ -68,7 +68,8 @@ impl Renewals {
     ) -> Self {
         let node = NodeId(*proposer.raft.node_id());
         let holder = Holder::new(options.timings());
-        let (estimator, trips) = (OffsetEstimator::default(), RoundTrips::default());
+        let estimator = OffsetEstimator::default();
+        let trips = RoundTrips::default();
         Self {
             node,
             incarnation,
@@ -157,8 +158,10 @@ impl Renewals {
     fn send(&mut self) -> impl Future<Output = RenewalResult> + Send + use<> {
         let sent_at = Tick::now();
         let number = self.holder.record_sent(sent_at);
-        let (node, timeout) = (self.node, self.options.lease);
-        let (proposer, confirmer) = (self.proposer.clone(), self.confirmer.clone());
+        let node = self.node;
+        let timeout = self.options.lease;
+        let proposer = self.proposer.clone();
+        let confirmer = self.confirmer.clone();
         let store = self.options.store.as_ref();
         let request = RenewLeaseRequest {
             envelope: None,

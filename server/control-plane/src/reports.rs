@@ -151,7 +151,8 @@ mod tests {
 
     #[test]
     fn reports_are_repeated_until_the_view_reflects_them() {
-        let (reports, node) = (Reports::default(), NodeId(1));
+        let reports = Reports::default();
+        let node = NodeId(1);
         reports.released(vec![(shard(0), Epoch(3)), (shard(9), Epoch(1))]);
         reports.too_low(vec![(shard(1), Epoch(8)), (shard(1), Epoch(5))]);
         let release = Release { type_id: 7, shard: 0, epoch: Epoch(3) };
@@ -174,7 +175,8 @@ mod tests {
 
     #[test]
     fn a_new_owners_epoch_is_ignored_and_a_duplicate_of_the_own_epoch_is_exceeded() {
-        let (reports, node) = (Reports::default(), NodeId(1));
+        let reports = Reports::default();
+        let node = NodeId(1);
         let commands_for =
             |owners: &[(u64, u64)]| reports.0.waiting.lock().commands(node, &view(owners));
         reports.too_low(vec![(shard(1), Epoch(8))]);

@@ -285,7 +285,8 @@ impl Schedules {
         let (has_system, is_full) = {
             let state = self.proposer.replicated.read();
             let all = state.machine.schedules();
-            let (system, name) = (&create.system, &create.name);
+            let system = &create.system;
+            let name = &create.name;
             let is_full = all.count(system) as u64 >= create.limit
                 && all.get(system, name).is_none()
                 && !request.is_some_and(|request| all.was_created(system, name, request));
@@ -508,10 +509,10 @@ impl Schedules {
         request_id: &str,
     ) -> Result<(), CallError> {
         check::name(name)?;
-        let of = named(system, name);
+        let schedule_name = named(system, name);
         let change = match self.request_hash(request_id)? {
-            Some(request) => Change::DeleteFor(Idempotent { request, change: of }),
-            None => Change::Delete(of),
+            Some(request) => Change::DeleteFor(Idempotent { request, change: schedule_name }),
+            None => Change::Delete(schedule_name),
         };
         self.change(change).await.map(|_| ())
     }

@@ -120,7 +120,8 @@ impl OpenedControlPlane {
             None => {
                 let newcomer = JoiningNode { options: &options, peer_context: &peer_context };
                 let identity = newcomer.resolve_identity().await?;
-                let (directory, name) = (directory.clone(), identity.clone());
+                let directory = directory.clone();
+                let name = identity.clone();
                 blocking(move || name.save(&directory)).await?;
                 identity
             }
@@ -173,7 +174,8 @@ impl ControlPlane {
         crate::metrics::describe();
         let directory = options.data_dir.join(DIRECTORY);
         let peers = Peers::new(options.peer.clone());
-        let (place, recovery) = (directory.clone(), options.clone());
+        let place = directory.clone();
+        let recovery = options.clone();
         let (known, folder_id, files) = blocking(move || open::open(&place, &recovery)).await?;
         if let Some(identity) = &known {
             peers.set_identity(identity);
@@ -393,7 +395,8 @@ async fn until_closed(files: [CloseSignal; 2]) {
 
 /// Spawns a task that publishes the current leader, and reports a fatal error if openraft stops.
 fn watch_raft(tasks: &Tasks, proposer: &Proposer, fatal_sender: watch::Sender<Option<Fatal>>) {
-    let (mut metrics, publisher) = (proposer.raft.metrics(), proposer.publisher.clone());
+    let mut metrics = proposer.raft.metrics();
+    let publisher = proposer.publisher.clone();
     let token = tasks.token();
     tasks.spawn("leadership", OnError::Log, OnShutdown::Abort, async move {
         let mut lost_at = None;

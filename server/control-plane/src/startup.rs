@@ -102,7 +102,8 @@ impl Startup {
     /// Keeps exchanging addresses with the other nodes. This node may not know the current leader, and that leader may
     /// have an old address for this node.
     async fn keep_greeting(&self, first: GreetingRound) -> Result<Infallible, Fatal> {
-        let (mut replied, mut unknown) = (first.replied, 0);
+        let mut replied = first.replied;
+        let mut unknown = 0;
         loop {
             tokio::time::sleep(if replied { GREET_INTERVAL } else { PAUSE }).await;
             let round = self.greet_peers().await?;

@@ -103,8 +103,8 @@ mod tests {
         (1..).zip(nodes).map(node).collect()
     }
 
-    fn tolerance(of: &[(bool, bool)]) -> Tolerance {
-        Tolerance::of(&nodes(of), true)
+    fn tolerance(members: &[(bool, bool)]) -> Tolerance {
+        Tolerance::of(&nodes(members), true)
     }
 
     #[test]

@@ -44,7 +44,8 @@ pub(crate) async fn transfer_leadership(proposer: &Proposer, to: u64) -> Result<
 
 /// Returns the possible successors, the best first. A draining node comes last, because it is likely to stop soon.
 fn candidates(proposer: &Proposer, to: u64) -> Result<Vec<u64>, CallError> {
-    let (own, metrics) = (*proposer.raft.node_id(), proposer.raft.metrics());
+    let own = *proposer.raft.node_id();
+    let metrics = proposer.raft.metrics();
     let metrics = metrics.borrow_watched();
     if metrics.current_leader != Some(own) {
         let text = "this node does not lead the control plane";

@@ -33,7 +33,8 @@ pub(crate) struct Publisher {
 impl Publisher {
     pub(crate) fn new(node: NodeId) -> Self {
         let view = ClusterView { node, ..ClusterView::default() };
-        let (view, schedules) = (watch::Sender::new(Arc::new(view)), watch::Sender::new(0));
+        let view = watch::Sender::new(Arc::new(view));
+        let schedules = watch::Sender::new(0);
         Self { node, view, schedules, access_rules: AccessRules::default(), count: Arc::default() }
     }
 
@@ -149,7 +150,8 @@ fn build(state: &State, before: &ClusterView) -> ClusterView {
 
 /// Counts the shards that changed owner, either by a planned move or by a takeover from a failed node.
 fn count_moves(before: &ClusterView, after: &ClusterView) {
-    let (mut planned, mut taken_over) = (0, 0);
+    let mut planned = 0;
+    let mut taken_over = 0;
     for now in &after.types {
         // Nearly all types are shared between the views, and cost only a pointer comparison.
         let Some(was) = before.type_of(&now.system, &now.name).filter(|was| !Arc::ptr_eq(was, now))
@@ -213,9 +215,11 @@ mod tests {
 
     #[test]
     fn a_change_of_one_type_leaves_the_others_as_they_are() {
-        let (publisher, mut state) = (Publisher::new(NodeId(1)), State::default());
+        let publisher = Publisher::new(NodeId(1));
+        let mut state = State::default();
         apply(&mut state, bootstrap());
-        let (counter, clock) = (TypeDefinition::new("Counter"), TypeDefinition::new("Clock"));
+        let counter = TypeDefinition::new("Counter");
+        let clock = TypeDefinition::new("Clock");
         apply(&mut state, register(vec![counter.clone(), clock.clone()]));
         publisher.publish(&state);
         let before = publisher.current();
@@ -264,7 +268,8 @@ mod tests {
     /// Fails only if publishing copies the types, which would take a hundred times as long.
     #[test]
     fn a_change_among_ten_thousand_types_costs_little_and_shares_all_others() {
-        let (publisher, mut state) = (Publisher::new(NodeId(1)), State::default());
+        let publisher = Publisher::new(NodeId(1));
+        let mut state = State::default();
         apply(&mut state, bootstrap());
         for batch in 0..50 {
             let names = (0..200).map(|number| format!("T{:05}", batch * 200 + number));

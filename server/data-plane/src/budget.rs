@@ -78,7 +78,7 @@ struct Counters {
 struct TrackedBytes {
     data: Bytes,
     part: MemoryCategory,
-    of: Arc<Counters>,
+    counters: Arc<Counters>,
 }
 
 impl AsRef<[u8]> for TrackedBytes {
@@ -89,7 +89,7 @@ impl AsRef<[u8]> for TrackedBytes {
 
 impl Drop for TrackedBytes {
     fn drop(&mut self) {
-        self.of.add(self.part, -weight(&self.data));
+        self.counters.add(self.part, -weight(&self.data));
     }
 }
 
@@ -98,12 +98,12 @@ impl Drop for TrackedBytes {
 pub struct MemoryReservation {
     bytes: i64,
     part: MemoryCategory,
-    of: Arc<Counters>,
+    counters: Arc<Counters>,
 }
 
 impl Drop for MemoryReservation {
     fn drop(&mut self) {
-        self.of.add(self.part, -self.bytes);
+        self.counters.add(self.part, -self.bytes);
     }
 }
 
@@ -132,7 +132,7 @@ impl Budget {
             return data;
         }
         self.0.add(part, weight(&data));
-        Bytes::from_owner(TrackedBytes { data, part, of: Arc::clone(&self.0) })
+        Bytes::from_owner(TrackedBytes { data, part, counters: Arc::clone(&self.0) })
     }
 
     /// Counts a number of bytes, however small, until the returned guard is dropped.
@@ -140,7 +140,7 @@ impl Budget {
     pub fn reserve(&self, part: MemoryCategory, bytes: usize) -> MemoryReservation {
         let bytes = i64::try_from(bytes).unwrap_or(i64::MAX);
         self.0.add(part, bytes);
-        MemoryReservation { bytes, part, of: Arc::clone(&self.0) }
+        MemoryReservation { bytes, part, counters: Arc::clone(&self.0) }
     }
 
     /// Adjusts a category's usage by `change` bytes.
@@ -252,7 +252,8 @@ mod tests {
     fn bytes_are_counted_until_their_last_copy_is_dropped() {
         let budget = Budget::new(1_000_000);
         let data = budget.hold(MemoryCategory::Calls, vec![7; BIG].into());
-        let (copy, slice) = (data.clone(), data.slice(1..9));
+        let copy = data.clone();
+        let slice = data.slice(1..9);
         assert_eq!(
             (budget.used(), budget.used_by(MemoryCategory::Calls)),
             (BIG as u64, BIG as u64)

@@ -165,8 +165,9 @@ impl TypeRuntime {
     }
 }
 
-fn decoded<'a>(pool: &'a LazyPool, of: &TypeView) -> Result<&'a DescriptorPool, CallError> {
-    let decode = || DescriptorPool::decode(of.descriptor_set.as_ref()).map_err(|e| e.to_string());
+fn decoded<'a>(pool: &'a LazyPool, actor_type: &TypeView) -> Result<&'a DescriptorPool, CallError> {
+    let decode =
+        || DescriptorPool::decode(actor_type.descriptor_set.as_ref()).map_err(|e| e.to_string());
     pool.get_or_init(decode).as_ref().map_err(|error| {
         let text =
             format!("the descriptors that hosts registered for the type cannot be read: {error}");
@@ -197,8 +198,10 @@ impl Catalog {
     #[must_use]
     pub fn next(previous: &Self, view: &Arc<ClusterView>) -> Self {
         let systems = Systems::next(&previous.systems, view);
-        let (unset, mut pools) = (Arc::<Evolution>::default(), None);
-        let (subscribers, is_encrypted) = (queries::subscribers(view), previous.is_encrypted);
+        let unset = Arc::<Evolution>::default();
+        let mut pools = None;
+        let subscribers = queries::subscribers(view);
+        let is_encrypted = previous.is_encrypted;
         let types = view.types.iter().enumerate().map(|(at, next)| {
             let evolution = view.evolutions.get(&next.id).unwrap_or(&unset);
             let subscribers = subscribers.get(&next.id).map_or(&[][..], Vec::as_slice);
@@ -209,7 +212,8 @@ impl Catalog {
                     && known.compiled.subscribers == subscribers
             };
             // Fast path: most types keep their position, and there may be very many.
-            if let Some(same) = previous.types.get(at).filter(|of| Arc::ptr_eq(&of.view, next))
+            if let Some(same) =
+                previous.types.get(at).filter(|actor_type| Arc::ptr_eq(&actor_type.view, next))
                 && is_current(same)
             {
                 return Arc::clone(same);
@@ -227,13 +231,14 @@ impl Catalog {
                 known => {
                     let usage = systems.require(&next.system);
                     let pools = pools.get_or_insert_with(|| previous.pools());
-                    let mut pool_of = |of: &TypeView| {
-                        Arc::clone(pools.entry(of.descriptor_set.as_ptr()).or_default())
+                    let mut pool_of = |actor_type: &TypeView| {
+                        Arc::clone(pools.entry(actor_type.descriptor_set.as_ptr()).or_default())
                     };
                     let pool = pool_of(next);
                     let compiled =
                         CompiledQueries::new(view, next, subscribers, is_encrypted, pool_of);
-                    let (known, evolution) = (known.map(AsRef::as_ref), Arc::clone(evolution));
+                    let known = known.map(AsRef::as_ref);
+                    let evolution = Arc::clone(evolution);
                     TypeRuntime::new(Arc::clone(next), known, usage, evolution, pool, compiled)
                 }
             }
@@ -245,7 +250,11 @@ impl Catalog {
     /// because successive cluster views share the same buffer.
     fn pools(&self) -> HashMap<*const u8, LazyPool> {
         let types = self.types.iter();
-        types.map(|of| (of.view.descriptor_set.as_ptr(), Arc::clone(&of.descriptors))).collect()
+        types
+            .map(|actor_type| {
+                (actor_type.view.descriptor_set.as_ptr(), Arc::clone(&actor_type.descriptors))
+            })
+            .collect()
     }
 
     /// Finds a type.

@@ -94,13 +94,13 @@ impl Declarations {
         &self,
         catalog: &Catalog,
         system: &str,
-        of: &TypeDefinition,
+        definition: &TypeDefinition,
         pool: &DescriptorPool,
     ) -> Result<(), CallError> {
         if self.is_empty() {
             return Ok(());
         }
-        catalog.check_queryable(of)?;
+        catalog.check_queryable(definition)?;
         if self.sources.len() > limits::SOURCES_MAX {
             return Err(invalid(format!(
                 "a projection may have at most {} sources",
@@ -110,10 +110,10 @@ impl Declarations {
         for (at, source) in self.sources.iter().enumerate() {
             let Source { actor_type: name, action, .. } = source;
             check_name("source type", name)?;
-            let handler = of
+            let handler = definition
                 .actions
                 .get(action)
-                .filter(|it| !it.read_only && of.init_action() != Some(action));
+                .filter(|it| !it.read_only && definition.init_action() != Some(action));
             let Some(handler) = handler else {
                 return Err(invalid(format!(
                     "the source {name} needs an action {action:?} that may change the state"
@@ -122,7 +122,7 @@ impl Declarations {
             if self.sources[..at].contains(source) {
                 return Err(invalid(format!("the source {name} is listed twice")));
             }
-            if of.kind == Kind::Named && !source.key.is_empty() {
+            if definition.kind == Kind::Named && !source.key.is_empty() {
                 return Err(invalid(format!(
                     "the projection has only one actor, so its source {name} cannot have a key"
                 )));
@@ -147,7 +147,9 @@ impl Declarations {
 pub(crate) fn check_no_cycle(mut types: BTreeMap<&str, &Declarations>) -> Result<(), CallError> {
     while !types.is_empty() {
         let before: BTreeSet<&str> = types.keys().copied().collect();
-        types.retain(|_, of| of.sources.iter().any(|source| before.contains(&*source.actor_type)));
+        types.retain(|_, declared_type| {
+            declared_type.sources.iter().any(|source| before.contains(&*source.actor_type))
+        });
         if types.len() == before.len() {
             return Err(invalid(format!(
                 "the sources of these types lead to a cycle: {}",

@@ -196,7 +196,8 @@ impl FanOut {
 
     async fn distribute(&self, job: PublishJob) {
         let PublishJob { message, until, done } = job;
-        let (mut plan, mut catalog) = (FanOutPlan::default(), self.catalog.clone());
+        let mut plan = FanOutPlan::default();
+        let mut catalog = self.catalog.clone();
         let mut done = Some(done);
         let retry_until = Tick::now().plus_millis(CLIENTS_ONLY_RETRY_MS);
         let mut pause = PAUSE.0;
@@ -281,7 +282,8 @@ impl FanOut {
         match client.broadcast(request).await {
             Ok(response) => {
                 let response = response.into_inner();
-                let (recorded, full) = (from_proto(response.recorded), from_proto(response.full));
+                let recorded = from_proto(response.recorded);
+                let full = from_proto(response.full);
                 Some(NodeReceipt { recorded, full })
             }
             Err(status) => {
@@ -300,7 +302,7 @@ pub(crate) fn to_proto(shards: Shards) -> Vec<BroadcastShards> {
 
 /// Converts shard lists from their protocol form.
 pub(crate) fn from_proto(shards: Vec<BroadcastShards>) -> Shards {
-    shards.into_iter().map(|of| (of.r#type.into(), of.shards)).collect()
+    shards.into_iter().map(|subscribed| (subscribed.r#type.into(), subscribed.shards)).collect()
 }
 
 fn too_many_waiting() -> CallError {

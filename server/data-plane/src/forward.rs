@@ -100,7 +100,8 @@ impl PendingForward {
     /// Returns true if resending the call could apply it twice. This is the case if the action can change state and the
     /// actor is not durable, because only durable actors store the outcomes that deduplicate calls.
     pub(crate) fn is_unsafe_to_resend(&self) -> bool {
-        let (definition, call) = (&self.routed.actor_type.definition, &self.routed.call);
+        let definition = &self.routed.actor_type.definition;
+        let call = &self.routed.call;
         let action = definition.actions.get(&call.action).filter(|_| !call.activates_only);
         definition.durability != Durability::Durable && action.is_some_and(|found| !found.read_only)
     }
@@ -132,7 +133,8 @@ impl PendingForward {
         let key = pool_permit.as_ref().map_or_else(|| actor.key.to_string(), |permit| permit.key());
         let mut call = outcome_call(to, self.routed.call.deadline, request_id);
         call.pool_permit = pool_permit;
-        let (key_hash, shard) = (key_hash(&key), actor_type.view.shard_of(&key));
+        let key_hash = key_hash(&key);
+        let shard = actor_type.view.shard_of(&key);
         self.routed = RoutedCall { actor_type, key, key_hash, shard, call };
         (self.returns, self.not_before) = (0, Tick(0));
         (self.sent, self.refreshed) = (true, false);
@@ -228,7 +230,9 @@ impl ForwardQueue {
                 true => Tick::now().plus_millis(DELIVERY_TIMEOUT_MS),
                 false => Tick::NEVER,
             };
-            let (returns, not_before, refreshed) = (0, Tick(0), false);
+            let returns = 0;
+            let not_before = Tick(0);
+            let refreshed = false;
             let mut pending =
                 PendingForward { routed, returns, not_before, sent, refreshed, expires_at, slot };
             if pending.slot.is_none() {

@@ -69,7 +69,8 @@ impl<'a> Pace<'a> {
 
     /// Pauses after a piece of work, if the node is busy. Returns true in that case.
     async fn pause(&mut self) -> bool {
-        let (now, transactions) = (Instant::now(), self.hints.transactions());
+        let now = Instant::now();
+        let transactions = self.hints.transactions();
         if std::mem::replace(&mut self.transactions, transactions) != transactions {
             self.busy_until = now + BUSY_FOR;
         }

@@ -184,7 +184,8 @@ impl WorkerMetrics {
 
     /// Counts a turn whose state is close to the size limit.
     pub fn large_state(&self, actor: &ActorId) {
-        let (system, name) = (actor.system.to_string(), actor.actor_type.to_string());
+        let system = actor.system.to_string();
+        let name = actor.actor_type.to_string();
         counter!(LARGE_STATES_TOTAL, "system" => system, "type" => name).increment(1);
     }
 

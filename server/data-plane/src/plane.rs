@@ -113,11 +113,13 @@ impl DataPlane {
         store: Arc<dyn StateStore>,
         directory: Arc<dyn Directory>,
     ) -> Self {
-        let ((fatal, fatal_seen), read_failure) = (watch::channel(None), ReadFailure::default());
+        let (fatal, fatal_seen) = watch::channel(None);
+        let read_failure = ReadFailure::default();
         let budget = Budget::new(options.memory);
         let (writer, writes) =
             Writer::new(Arc::clone(&store), node, limits::COMMIT_QUEUE_MAX, fatal.clone());
-        let ((reads, read_jobs), arrivals) = (ReadQueue::new(), Arc::default());
+        let (reads, read_jobs) = ReadQueue::new();
+        let arrivals = Arc::default();
         let (workers, inboxes) = inboxes(options.workers);
         let (catalog, follow) =
             workers::follow(directory.view(), workers.clone(), store.is_encrypted());
@@ -151,7 +153,8 @@ impl DataPlane {
         let channels = Channels::new(router.clone(), broadcasts.clone(), local);
         let dead_letters = DeadLetters::new(router.clone(), Arc::clone(&store), broadcasts);
         let reader = |jobs| {
-            let (store, failure) = (Arc::clone(&store), Arc::clone(&read_failure));
+            let store = Arc::clone(&store);
+            let failure = Arc::clone(&read_failure);
             Reader::new(store, workers.clone(), jobs, budget.clone(), fatal.clone(), failure)
         };
         let readers = read_jobs.into_iter().map(|jobs| reader(jobs).run().boxed());
@@ -198,10 +201,13 @@ impl ServiceParts {
     /// Builds the services. Also returns their routing tasks, and their background work.
     fn start(self, options: &Options) -> (Handle, Vec<Task>, Task) {
         let Self { core, store, directory, peers, dead_letters, turn_reads } = self;
-        let (router, store, hints) =
-            (|| core.router.clone(), || Arc::clone(&store), || Arc::clone(core.writes.hints()));
-        let (schedules, sessions) = (directory.schedules(), Sessions::default());
-        let (channels, sinks) = (|| core.channels.clone(), Arc::new(AtomicU64::new(1)));
+        let router = || core.router.clone();
+        let store = || Arc::clone(&store);
+        let hints = || Arc::clone(core.writes.hints());
+        let schedules = directory.schedules();
+        let sessions = Sessions::default();
+        let channels = || core.channels.clone();
+        let sinks = Arc::new(AtomicU64::new(1));
         let inspector = Inspector::new(router(), store(), peers.clone());
         let insight = StatsCollector::new(router(), peers.clone(), sessions.clone());
         let scheduler =

@@ -73,8 +73,8 @@ impl Reads {
         (hints, peers): (Arc<CommitHints>, Peers),
         turn_reads: mpsc::Receiver<TurnCall>,
     ) -> (Self, BoxFuture<'static, ()>) {
-        let (runner, wakeups) =
-            (Arc::new(Runner::new(router.clone(), store, metadata)), Arc::<Wakeups>::default());
+        let runner = Arc::new(Runner::new(router.clone(), store, metadata));
+        let wakeups = Arc::<Wakeups>::default();
         let live = Arc::new(LiveReads::new(Arc::clone(&runner), Arc::clone(&wakeups)));
         let reads = Self { runner, live, closing: CancellationToken::new() };
         let follow = wakeups.follow(Arc::clone(&hints), peers, router.catalog_reader());
@@ -163,7 +163,8 @@ impl Reads {
                     read.convert_argument(&actor_type)?;
                     reads.reply(&read, &Audience::of_turn(&call.metadata), call.deadline).await
                 };
-                let (outcome, mut replies) = (outcome.await, ReplyBuffer::default());
+                let outcome = outcome.await;
+                let mut replies = ReplyBuffer::default();
                 replies.answer(call.reply_to, outcome);
                 replies.flush();
             });

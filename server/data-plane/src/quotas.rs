@@ -83,7 +83,7 @@ enum PermitKind {
 /// A permit that counts a call or a stream against its system's quota until it is dropped.
 #[derive(Debug)]
 pub struct Permit {
-    of: Arc<Usage>,
+    usage: Arc<Usage>,
     counted: PermitKind,
 }
 
@@ -208,7 +208,7 @@ impl Usage {
             }
         };
         // If the limit is exceeded, dropping the permit undoes the increment.
-        let permit = Permit { of: Arc::clone(self), counted };
+        let permit = Permit { usage: Arc::clone(self), counted };
         let before = permit.count().fetch_add(1, Relaxed);
         match limit {
             Some(limit) if before >= part.share(limit, others) => {
@@ -342,8 +342,8 @@ impl NodeShare {
 impl Permit {
     fn count(&self) -> &AtomicU64 {
         match self.counted {
-            PermitKind::Call => &self.of.running,
-            PermitKind::Stream => &self.of.streams,
+            PermitKind::Call => &self.usage.running,
+            PermitKind::Stream => &self.usage.streams,
         }
     }
 }
@@ -364,7 +364,7 @@ impl StreamPermits {
     pub fn enter(&mut self, usage: &Arc<Usage>) -> Result<(), CallError> {
         let part = usage.part.load();
         let Some(part) = part.as_deref() else { return Ok(()) };
-        if !self.0.iter().any(|permit| Arc::ptr_eq(&permit.of, usage)) {
+        if !self.0.iter().any(|permit| Arc::ptr_eq(&permit.usage, usage)) {
             self.0.push(usage.enter(part, PermitKind::Stream)?);
         }
         Ok(())

@@ -161,7 +161,8 @@ impl TurnCallReply {
                 turn_call_result::Outcome::Error(convert::error_to_proto(&error))
             }
         };
-        let (turn_id, call_index) = (self.turn_id, self.call_index);
+        let turn_id = self.turn_id;
+        let call_index = self.call_index;
         let result = TurnCallResult { turn_id, call_index, outcome: Some(outcome) };
         NodeFrame { frame: Some(Frame::CallResult(result)) }
     }

@@ -264,8 +264,8 @@ impl Scheduler {
             let mut page = self.schedules.due(after, now.wall, most);
             page.retain(|one| self.freshness.covers(one));
             let last = page.len() < most;
-            let (node, speaks) =
-                (self.router.node(), reports_failures(&catalog, self.router.node()));
+            let node = self.router.node();
+            let speaks = reports_failures(&catalog, self.router.node());
             let place = |one: &Occurrence| assignment(&catalog, node, speaks, now.wall, one);
             let fires = self.firings.on_page(now, page, last, place);
             if !fires.is_empty() {
@@ -333,7 +333,8 @@ impl Scheduler {
         let ends = self.firings.take_results(REPORT_MAX);
         let letters =
             dead_letters::for_results(&*self.schedules, &ends, |end| self.firings.due_of(end));
-        let (schedules, store) = (Arc::clone(&self.schedules), Arc::clone(&self.store));
+        let schedules = Arc::clone(&self.schedules);
+        let store = Arc::clone(&self.store);
         Some(Box::pin(async move {
             // Insert the dead letters first, because committing a schedule's last result deletes the schedule.
             let inserted =

@@ -121,7 +121,8 @@ impl SessionLink {
     /// Returns the number of free credits that turns of this priority may use.
     #[must_use]
     pub fn available(&self, priority: Priority) -> u32 {
-        let (credits, in_flight) = (self.credits(), self.in_flight());
+        let credits = self.credits();
+        let in_flight = self.in_flight();
         let free = credits.saturating_sub(in_flight);
         if priority == Priority::Interactive || self.info.strict_limit {
             return free;

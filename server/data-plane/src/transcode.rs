@@ -141,7 +141,8 @@ pub fn message_from_json(
 /// Encodes a message as an argument. The encoding is deterministic, so that a retry has the same fingerprint.
 #[must_use]
 pub fn encoded(message: &DynamicMessage) -> Payload {
-    let (descriptor, mut data) = (message.descriptor(), message.encode_to_vec());
+    let descriptor = message.descriptor();
+    let mut data = message.encode_to_vec();
     wire::sort_maps(&descriptor, &mut data);
     Payload {
         content_type: PROTOBUF.into(),

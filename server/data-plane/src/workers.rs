@@ -116,7 +116,8 @@ impl RoutedCall {
             Err(error) => return Err(Box::new((call, error))),
         }
         let key = call.pool_permit.as_ref().map_or_else(|| key.to_owned(), PoolPermit::key);
-        let (key_hash, shard) = (key_hash(&key), actor_type.view.shard_of(&key));
+        let key_hash = key_hash(&key);
+        let shard = actor_type.view.shard_of(&key);
         Ok(Self { actor_type, key, key_hash, shard, call })
     }
 

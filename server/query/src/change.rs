@@ -149,7 +149,8 @@ impl ChangeFormat {
             .each_ref()
             .map(|it| it.as_ref().map_or(Ok("null".into()), |it| self.as_json(it)));
         let source = json::object([("type", source_type), ("key", key)]);
-        let (before, after) = (before?, after?);
+        let before = before?;
+        let after = after?;
         let fields: [(&str, &str); 5] = [
             ("source", &source),
             ("revision", revision),

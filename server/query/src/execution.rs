@@ -172,7 +172,8 @@ impl Execution {
     /// # Errors
     /// Fails if the budget was too small for a correct page, or if a row does not fit the reply.
     pub fn finish(mut self) -> Result<Page> {
-        let (is_complete, extent) = (self.is_complete(), self.prepared.extent);
+        let is_complete = self.is_complete();
+        let extent = self.prepared.extent;
         if let Some(groups) = self.groups.take() {
             if !is_complete {
                 return Err(self
@@ -183,7 +184,8 @@ impl Execution {
         }
         let position = if is_complete { self.top.next_position() } else { Some(self.interrupt()?) };
         let Self { prepared, top, scanned, .. } = self;
-        let (reply, is_full) = (prepared.query.output.as_ref(), top.is_full());
+        let reply = prepared.query.output.as_ref();
+        let is_full = top.is_full();
         let partial = !is_complete && !is_full;
         if partial && !(extent.may_be_short && reply.is_none_or(|it| it.has_partial())) {
             return Err(prepared.over_budget(

@@ -116,7 +116,9 @@ impl Index {
     /// Returns the entries of a document, sorted and distinct.
     pub(crate) fn entries(&self, reader: &Reader<'_>) -> Vec<Entry> {
         // The fields before the list's elements, or all fields if there is no list, and the fields after them.
-        let (mut head, mut elements, mut tail) = (Vec::new(), None, Vec::new());
+        let mut head = Vec::new();
+        let mut elements = None;
+        let mut tail = Vec::new();
         let mut topic = None;
         for part in &self.parts {
             let values = reader.first_values(&part.field, INDEX_LIST_ELEMENTS_MAX + 1);

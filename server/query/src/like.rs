@@ -21,7 +21,9 @@ impl Pattern {
     }
 
     pub(crate) fn parse(text: &str) -> Result<Self, String> {
-        let (mut parts, mut part, mut chars) = (Vec::new(), Part::default(), text.chars());
+        let mut parts = Vec::new();
+        let mut part = Part::default();
+        let mut chars = text.chars();
         while let Some(next) = chars.next() {
             match next {
                 '%' if parts.is_empty() => parts.push(std::mem::take(&mut part)),

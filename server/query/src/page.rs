@@ -111,7 +111,8 @@ impl Page {
         if operations.iter().all(|it| it.tag() != DiffTag::Equal) {
             return self.encode();
         }
-        let (mut splices, mut index) = (Vec::new(), 0);
+        let mut splices = Vec::new();
+        let mut index = 0;
         for (tag, removed, inserted) in operations.iter().map(|it| it.as_tag_tuple()) {
             if tag != DiffTag::Equal {
                 let head = format!("{{\"index\":{index},\"remove\":{},\"insert\":[", removed.len());

@@ -61,7 +61,8 @@ pub(crate) fn encode_row(
 }
 
 fn whole_actor(actor: &Reader<'_>) -> String {
-    let (key, tags) = (json::quote(actor.document.key), actor.document.tags_json());
+    let key = json::quote(actor.document.key);
+    let tags = actor.document.tags_json();
     let version =
         actor.document.version().map(|it| format!(",\"stateVersion\":{it}")).unwrap_or_default();
     let state = actor.state_json().unwrap_or("null");

@@ -152,7 +152,8 @@ impl Request {
     fn set_parameters(&mut self, fields: json::Fields<'_>, is_text: bool) -> Result<()> {
         let used = &self.query.statement.parameters;
         let error = |name: &str, problem: &str| {
-            let (name, known) = (excerpt(name), self.query.parameters().join(", "));
+            let name = excerpt(name);
+            let known = self.query.parameters().join(", ");
             invalid_argument(format!(
                 "the parameter {name:?} {problem}; the query's parameters are [{known}]"
             ))

@@ -209,7 +209,8 @@ impl Comparison<'_> {
     fn message(&mut self, old: &MessageDescriptor, new: &MessageDescriptor) {
         self.steps += old.fields().len() + new.fields().len();
         for was in old.fields() {
-            let (subject, number) = (was.full_name(), was.number());
+            let subject = was.full_name();
+            let number = was.number();
             let moved = new.get_field_by_name(was.name()).filter(|now| now.number() != number);
             let is_gone = self.removed_before.contains(subject);
             match (new.get_field(number), moved) {
@@ -266,7 +267,8 @@ impl Comparison<'_> {
                 format!("changes its JSON name to {}", new.json_name()),
             );
         }
-        let (was, now) = (old.kind(), new.kind());
+        let was = old.kind();
+        let now = new.kind();
         if shape(old) != shape(new) {
             // Old data stays readable only if a string, bytes or message field becomes repeated. Repeated numbers use a
             // different (packed) encoding, and a field that becomes singular keeps only the last item of a list.
@@ -289,7 +291,8 @@ impl Comparison<'_> {
     fn enumeration(&mut self, old: &EnumDescriptor, new: &EnumDescriptor) {
         self.steps += old.values().len();
         for was in old.values() {
-            let (subject, number) = (&format!("{}.{}", old.full_name(), was.name()), was.number());
+            let subject = &format!("{}.{}", old.full_name(), was.name());
+            let number = was.number();
             match (new.get_value_by_name(was.name()), new.get_value(number)) {
                 (Some(now), _) if now.number() == number => {}
                 (Some(now), _) => self.renumbered(subject, number.into(), now.number().into()),

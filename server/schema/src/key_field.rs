@@ -41,8 +41,9 @@ impl KeyField {
         let nested = bound.iter().filter_map(|path| resolve(request, path));
         let mut paths = request.fields().map(|field| vec![field]).chain(nested);
         let path = paths.find(|path| path.last().is_some_and(is_key))?;
-        let in_oneof =
-            |it: &FieldDescriptor| it.containing_oneof().is_some_and(|of| of.fields().len() > 1);
+        let in_oneof = |it: &FieldDescriptor| {
+            it.containing_oneof().is_some_and(|oneof| oneof.fields().len() > 1)
+        };
         Some(Self {
             name: path.iter().map(FieldDescriptor::name).collect::<Vec<_>>().join("."),
             numbers: path.iter().map(FieldDescriptor::number).collect(),

@@ -126,8 +126,9 @@ pub fn plan(
     offered: &Descriptors,
     candidates: &[(Candidate, RegistrationReason)],
 ) -> Result<Plan, CallError> {
-    let (mut plan, mut staying, default) =
-        (Plan::default(), TypeGroup::default(), Evolution::default());
+    let mut plan = Plan::default();
+    let mut staying = TypeGroup::default();
+    let default = Evolution::default();
     // Group the types by their registered descriptors, so that each shared set is merged once and stays shared.
     let mut changing: BTreeMap<&str, Vec<Change<'_>>> = BTreeMap::new();
     for (candidate, reason) in candidates {
@@ -176,7 +177,8 @@ impl Plan {
         let pool = registered.as_ref().map(|it| it.pool().clone()).unwrap_or_default();
         let mut group = TypeGroup::default();
         for Change { candidate, known, history, policy } in changes {
-            let (name, mut history) = (&candidate.definition.name, SchemaHistory::clone(history));
+            let name = &candidate.definition.name;
+            let mut history = SchemaHistory::clone(history);
             let mut removed = BTreeSet::new();
             if let Some(known) = known {
                 if let Some(conflict) = known.definition.conflict_with(&candidate.definition) {
@@ -297,7 +299,8 @@ fn promote(
 /// Returns `InvalidArgument` if descriptors cannot be read.
 pub fn prune(before: &SchemaHistory, schemas: &[(&Candidate, &[u8])]) -> Result<Plan, CallError> {
     let mut history = SchemaHistory { revision: before.revision + 1, ..SchemaHistory::default() };
-    let (mut plan, mut merged) = (Plan::default(), Descriptors::default());
+    let mut plan = Plan::default();
+    let mut merged = Descriptors::default();
     for (candidate, set) in schemas {
         let own = Descriptors::read(set)?;
         let diff =

@@ -65,7 +65,8 @@ fn sort_within(message: &MessageDescriptor, data: &mut [u8], depth: usize) {
         let name = text_field(data, &[1])?.rsplit('/').next()?;
         message.parent_pool().get_message_by_name(name)
     });
-    let (mut at, mut entries) = (0, Vec::new());
+    let mut at = 0;
+    let mut entries = Vec::new();
     while let Some(record) = record_at(data, at) {
         at = record.whole.end;
         let Some((content, field)) = record.content.zip(message.get_field(record.number)) else {

@@ -140,7 +140,8 @@ impl BackupService for Backups {
                 &CallError::new(ErrorKind::MailboxFull, text).with("limit", limits::BACKUPS_MAX),
             )
         })?;
-        let ((to, chunks), (done, end)) = (mpsc::channel(2), oneshot::channel());
+        let (to, chunks) = mpsc::channel(2);
+        let (done, end) = oneshot::channel();
         let backups = self.clone();
         let work = move || async move {
             let sent = Box::pin(backups.send(to)).await;

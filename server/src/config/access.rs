@@ -71,7 +71,8 @@ impl AccessConfig {
     /// # Errors
     /// Fails if the key is too short, or if the file is unreadable or world-readable.
     pub fn read_admin_key(&self) -> Result<Option<String>, Error> {
-        let (inline, file) = (&self.admin_key, &self.admin_key_file);
+        let inline = &self.admin_key;
+        let file = &self.admin_key_file;
         let key = secret::read("access.admin_key", inline, file, SECRET_BYTES_MIN)?;
         Ok(key.map(|key| unquoted(&key).to_owned()))
     }

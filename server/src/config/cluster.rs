@@ -163,7 +163,8 @@ impl ClusterConfig {
     /// # Errors
     /// Same as [`read_secret`](Self::read_secret).
     pub fn read_previous_secret(&self) -> Result<Option<String>, Error> {
-        let (inline, file) = (&self.previous_secret, &self.previous_secret_file);
+        let inline = &self.previous_secret;
+        let file = &self.previous_secret_file;
         secret::read_optional("cluster.previous_secret", inline, file, SECRET_BYTES_MIN)
     }
 

@@ -48,7 +48,8 @@ impl StoreConfig {
     /// # Errors
     /// Fails if a line is not a valid key, or if the file is unreadable or world-readable.
     pub fn read_encryption_keys(&self) -> Result<Keys, Error> {
-        let (inline, file) = (&self.encryption_keys, &self.encryption_keys_file);
+        let inline = &self.encryption_keys;
+        let file = &self.encryption_keys_file;
         let Some(text) = secret::read("store.encryption_keys", inline, file, 0)? else {
             return Ok(Keys::default());
         };

@@ -28,12 +28,12 @@ fn name(text: &str) -> Name {
     Name::from_ascii(text).expect("a name")
 }
 
-fn a(of: &str, last: u8) -> (Name, RData) {
-    (name(of), RData::A(A(Ipv4Addr::new(192, 0, 2, last))))
+fn a(owner: &str, last: u8) -> (Name, RData) {
+    (name(owner), RData::A(A(Ipv4Addr::new(192, 0, 2, last))))
 }
 
-fn srv(of: &str, port: u16, target: &str) -> (Name, RData) {
-    (name(of), RData::SRV(SRV::new(0, 0, port, name(target))))
+fn srv(owner: &str, port: u16, target: &str) -> (Name, RData) {
+    (name(owner), RData::SRV(SRV::new(0, 0, port, name(target))))
 }
 
 /// Serves DNS queries on loopback until the test ends.
@@ -49,10 +49,10 @@ async fn serve(zone: Zone) -> SocketAddr {
             let mut answer = Message::response(request.metadata.id, request.metadata.op_code);
             answer.add_query(question.clone());
             let zone = zone.lock().expect("not poisoned").clone();
-            let known = zone.iter().any(|(of, _)| of == question.name());
-            for (of, data) in zone {
-                if of == *question.name() && data.record_type() == question.query_type() {
-                    answer.add_answer(Record::from_rdata(of, 5, data));
+            let known = zone.iter().any(|(owner, _)| owner == question.name());
+            for (owner, data) in zone {
+                if owner == *question.name() && data.record_type() == question.query_type() {
+                    answer.add_answer(Record::from_rdata(owner, 5, data));
                 }
             }
             if !known {

@@ -49,7 +49,8 @@ impl UdpDiscovery {
         peer: SocketAddr,
         identity: PeerIdentity,
     ) -> io::Result<Self> {
-        let (links, found) = (BTreeMap::new(), watch::Sender::default());
+        let links = BTreeMap::new();
+        let found = watch::Sender::default();
         let mut discovery = Self { destination, peer, identity, links, found };
         discovery.update_links()?;
         if discovery.links.is_empty() {
@@ -66,7 +67,8 @@ impl UdpDiscovery {
 
     /// Follows changes of the interfaces, and publishes the peer addresses of all links to `seeds`.
     pub(crate) async fn run(mut self, seeds: watch::Sender<Vec<String>>) {
-        let (mut found, mut checks) = (self.found(), tokio::time::interval(INTERFACES_INTERVAL));
+        let mut found = self.found();
+        let mut checks = tokio::time::interval(INTERFACES_INTERVAL);
         loop {
             seeds
                 .send_replace(found.borrow().values().flatten().map(ToString::to_string).collect());

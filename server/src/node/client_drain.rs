@@ -106,7 +106,8 @@ impl RequestTracker {
         self.pending.fetch_add(1, Relaxed);
         let pending = Pending(self);
         let mut response = response.await?;
-        let (tracker, busy_until) = (&pending.0, Tick::now().plus_millis(BUSY_MS));
+        let tracker = &pending.0;
+        let busy_until = Tick::now().plus_millis(BUSY_MS);
         if version >= Version::HTTP_2 {
             tracker.http2_busy_until.store(busy_until.0, Relaxed);
         } else if response.status() == StatusCode::SWITCHING_PROTOCOLS {

@@ -97,14 +97,16 @@ pub(super) fn spawn(
     signals: &ShutdownSignals,
     alarm: &watch::Sender<Option<String>>,
 ) -> std::io::Result<Vec<std::thread::JoinHandle<()>>> {
-    let (mut started, mut extra_tasks) = (Vec::new(), Vec::new());
+    let mut started = Vec::new();
+    let mut extra_tasks = Vec::new();
     let workers_ended = CancellationToken::new();
     for (name, tasks) in shared_tasks {
         if workers.len() == 1 {
             extra_tasks.extend(tasks);
             continue;
         }
-        let (alarm, workers_ended) = (alarm.clone(), workers_ended.clone());
+        let alarm = alarm.clone();
+        let workers_ended = workers_ended.clone();
         started.push(threads::spawn(name.to_owned(), move || async move {
             spawn_essential(tasks, &alarm);
             workers_ended.cancelled().await;
@@ -113,7 +115,8 @@ pub(super) fn spawn(
     // The shared tasks end with the last worker, whose connections may still need them for their last replies.
     let running = Arc::new(workers_ended.drop_guard());
     for (number, (worker, incoming)) in workers.enumerate() {
-        let (extra_tasks, running) = (std::mem::take(&mut extra_tasks), Arc::clone(&running));
+        let extra_tasks = std::mem::take(&mut extra_tasks);
+        let running = Arc::clone(&running);
         let served =
             Connections { incoming, router: router.clone(), requests: clients.add_worker() };
         let serving = serve(worker, extra_tasks, served, signals.clone(), ExitGuard(alarm.clone()));
@@ -190,9 +193,11 @@ pub(super) async fn routes(
         }
     };
     let remove = {
-        let (data, control) = (data.clone(), control.clone());
+        let data = data.clone();
+        let control = control.clone();
         move |system: String, name: String| {
-            let (data, control) = (data.clone(), control.clone());
+            let data = data.clone();
+            let control = control.clone();
             let removed = async move {
                 let hosts = data.hosts_of(&system, &name);
                 data.actors.check_unused(&system, &name, hosts).await?;

@@ -40,7 +40,8 @@ impl Lan {
         };
         let discovery = UdpDiscovery::start(destination, peer, identity.clone())
             .map_err(|error| Error::Cluster(format!("failed to start UDP discovery: {error}")))?;
-        let (mut found, (sender, seeds)) = (discovery.found(), watch::channel(Vec::new()));
+        let mut found = discovery.found();
+        let (sender, seeds) = watch::channel(Vec::new());
         background.spawn(discovery.run(sender));
         let ports =
             [(bound.gateway, &config.listen.advertise), (peer, &config.listen.advertise_peer)];
@@ -76,7 +77,8 @@ fn with_remote_peer(found: &Found) -> Option<&interfaces::Interface> {
 }
 
 fn choose_ip(config: &Config, found: &Found) -> Option<Ipv4Addr> {
-    let (data, first) = (&config.node.data, found.keys().next()?);
+    let data = &config.node.data;
+    let first = found.keys().next()?;
     let file = data.join(INTERFACE_FILE);
     if let Some(interface) = with_remote_peer(found).or((found.len() == 1).then_some(first)) {
         // The control plane reports a data directory that cannot be written.

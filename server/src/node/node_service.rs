@@ -122,7 +122,8 @@ impl NodeService for NodeControl {
         };
         let issued = identity.issue_join_token(request.get_ref().lasts_ms);
         let issued = issued.map_err(|error| to_status(&error))?;
-        let (token, expires_at_ms) = (issued.expose(), issued.expires_at().0);
+        let token = issued.expose();
+        let expires_at_ms = issued.expires_at().0;
         Ok(Response::new(CreateJoinTokenResponse { token, expires_at_ms }))
     }
 }

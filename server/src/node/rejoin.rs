@@ -29,7 +29,8 @@ pub(super) async fn start(
     stop: &CancellationToken,
     background: &mut Background,
 ) -> Result<Parts, Error> {
-    let (attempt, mut tasks) = (stop.child_token(), Background::default());
+    let attempt = stop.child_token();
+    let mut tasks = Background::default();
     match Node::start_components(config, store, observers, &attempt, &mut tasks).await {
         Err(Error::Control(ControlError::Fatal(
             Fatal::RemovedWhileOffline(node) | Fatal::Removed(node),

@@ -102,7 +102,8 @@ mod tests {
         const FIRST: &str = "the secret of the first year";
         const SECOND: &str = "the secret of the second year";
         let folder = tempfile::tempdir().expect("a folder");
-        let (secret, previous) = (folder.path().join("secret"), folder.path().join("previous"));
+        let secret = folder.path().join("secret");
+        let previous = folder.path().join("previous");
         write(&secret, FIRST);
         write(&previous, "\n");
         let mut config = Config::default();

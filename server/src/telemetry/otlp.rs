@@ -57,8 +57,8 @@ struct Source {
 impl Exporter {
     /// Creates the exporter. Returns `None` if no signal is exported.
     pub(crate) fn new(config: &OtlpConfig) -> Result<Option<Self>, Error> {
-        let (traces, metrics) =
-            (config.destination(Signal::Traces)?, config.destination(Signal::Metrics)?);
+        let traces = config.destination(Signal::Traces)?;
+        let metrics = config.destination(Signal::Metrics)?;
         if traces.is_none() && metrics.is_none() {
             return Ok(None);
         }

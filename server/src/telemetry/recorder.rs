@@ -68,7 +68,8 @@ impl Recorder {
 
     /// Returns the current value of every series.
     pub(super) fn snapshot(&self) -> Snapshot {
-        let (mut snapshot, help) = (Snapshot::default(), self.help().clone());
+        let mut snapshot = Snapshot::default();
+        let help = self.help().clone();
         let mut add = |key: &Key, value| {
             let help = help.get(key.name()).map_or("", |text| text);
             snapshot.add((key.name(), help), key.labels().map(|it| (it.key(), it.value())), value);

@@ -98,7 +98,8 @@ async fn commit_concurrently(
     seconds: u64,
 ) -> Result<(), Box<dyn std::error::Error>> {
     let local = tokio::task::LocalSet::new();
-    let (start, cpu) = (Tick::now(), cpu_micros());
+    let start = Tick::now();
+    let cpu = cpu_micros();
     let mut tasks = vec![];
     for partition in 0..store.write_partitions() {
         let in_partition = |number: &u32| store.write_partition(&claim(*number).shard) == partition;
@@ -197,7 +198,8 @@ impl Bench {
                     self.sequence += 1;
                     self.sent.push(self.sequence);
                     let item = Bytes::from(vec![3; 200]);
-                    let (sequence, due_at) = (self.sequence, Millis(0));
+                    let sequence = self.sequence;
+                    let due_at = Millis(0);
                     turn.outbox.push(OutboxInsert { sequence, due_at, item });
                 }
                 turn
@@ -253,7 +255,8 @@ impl Bench {
         spill: bool,
     ) -> Result<(), Box<dyn std::error::Error>> {
         let mut times = Histogram::<u64>::new(3)?;
-        let (start, cpu) = (Tick::now(), cpu_micros());
+        let start = Tick::now();
+        let cpu = cpu_micros();
         while Tick::now().micros_since(start) < seconds * 1_000_000 {
             let begun = Tick::now();
             self.commit(store, size, spill).await?;
@@ -306,7 +309,8 @@ async fn loads(
 ) -> Result<(), Box<dyn std::error::Error>> {
     for size in [1, 16, 64, 256] {
         let mut times = Histogram::<u64>::new(3)?;
-        let (start, cpu) = (Tick::now(), cpu_micros());
+        let start = Tick::now();
+        let cpu = cpu_micros();
         let mut next = 0;
         while Tick::now().micros_since(start) < seconds * 500_000 {
             let ids: Vec<ActorId> =

@@ -354,7 +354,8 @@ impl StateStore for SqlStore {
         after: &str,
         limit: usize,
     ) -> Result<Vec<DeadLetterRow>, Error> {
-        let (system, source_type) = (system.into(), source_type.into());
+        let system = system.into();
+        let source_type = source_type.into();
         let dead_letters = DeadLetterQuery { system, source_type, after: after.to_owned(), limit };
         self.read(|reply| ReadRequest::DeadLetters(dead_letters, reply)).await
     }
@@ -364,7 +365,8 @@ impl StateStore for SqlStore {
     }
 
     async fn forget_shards(&self, system: &str, actor_type: &str) -> Result<(), Error> {
-        let (system, actor_type) = (system.to_owned(), actor_type.to_owned());
+        let system = system.to_owned();
+        let actor_type = actor_type.to_owned();
         self.write(|reply| WriteRequest::ForgetShards(system, actor_type, reply)).await
     }
 
@@ -406,7 +408,8 @@ impl StateStore for SqlStore {
         actor_type: &str,
         before: Millis,
     ) -> Result<bool, Error> {
-        let (system, actor_type) = (system.to_owned(), actor_type.to_owned());
+        let system = system.to_owned();
+        let actor_type = actor_type.to_owned();
         self.write(|reply| WriteRequest::ExpireLog(system, actor_type, before, reply)).await
     }
 

@@ -52,7 +52,8 @@ impl Dialect for Postgres {
     /// Configures the pool to roll back every connection that is released. A cancelled `begin` can return a connection
     /// with an open transaction, and the next user's writes would then be acknowledged but lost.
     fn pool(&self, target: &Target) -> ConnectOptions {
-        let (mut options, modes) = (ConnectOptions::new(&target.url), target.modes);
+        let mut options = ConnectOptions::new(&target.url);
+        let modes = target.modes;
         let url = target.url.clone();
         options
             .map_sqlx_postgres_opts(move |options| adjusted(options, &url, modes))

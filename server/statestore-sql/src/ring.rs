@@ -136,7 +136,8 @@ mod tests {
     #[test]
     fn tables_are_emptied_also_if_a_type_remembers_its_outcomes_for_a_day() {
         let ring = Ring::new(WINDOW);
-        let (day, minute) = (24 * 3_600 * 1_000, 60_000);
+        let day = 24 * 3_600 * 1_000;
+        let minute = 60_000;
         let mut emptied = 0;
         for now in (0..4 * day).step_by(minute) {
             let (slot, end) = ring.place(Millis(now as i64));

@@ -302,7 +302,7 @@ impl StateStore for MemoryStore {
     }
 
     async fn drop_index(&self, index: u64) -> Result<bool, Error> {
-        self.tables.lock().index.retain(|(of, ..)| *of != index);
+        self.tables.lock().index.retain(|(entry_index, ..)| *entry_index != index);
         Ok(false)
     }
 

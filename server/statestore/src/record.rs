@@ -320,13 +320,14 @@ impl CommitBatch {
 
     /// Returns the shard and epoch that each item requires, in the same order as the commit results.
     pub fn fences(&self) -> impl Iterator<Item = (ShardId, Epoch)> {
-        let of = |id: &ActorId, number| ShardId {
+        let shard_id = |id: &ActorId, number| ShardId {
             system: Arc::clone(&id.system),
             actor_type: Arc::clone(&id.actor_type),
             number,
         };
-        let actors = self.actors.iter().map(move |item| (of(&item.id, item.shard), item.epoch));
-        let inbox = self.inbox.iter().map(move |item| (of(&item.id, item.shard), item.epoch));
+        let actors =
+            self.actors.iter().map(move |item| (shard_id(&item.id, item.shard), item.epoch));
+        let inbox = self.inbox.iter().map(move |item| (shard_id(&item.id, item.shard), item.epoch));
         let done = self.outbox_done.iter().map(|item| (item.shard.clone(), item.epoch));
         let broadcasts = self.broadcasts.iter().map(|item| (item.shard.clone(), item.epoch));
         actors.chain(inbox).chain(done).chain(broadcasts)

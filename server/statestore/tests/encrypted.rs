@@ -104,7 +104,8 @@ async fn a_moved_or_damaged_value_is_rejected() {
     let store = encrypted(&behind, FIRST).await;
     let mine = || record("mine");
     commit(&store, vec![turn("a", mine()), turn("b", record("theirs"))], Vec::new()).await;
-    let (a, b) = (load(&behind, "a").await.expect("raw"), load(&behind, "b").await.expect("raw"));
+    let a = load(&behind, "a").await.expect("raw");
+    let b = load(&behind, "b").await.expect("raw");
     let damaged = |value: &Bytes| {
         let mut bytes = value.to_vec();
         *bytes.last_mut().expect("it is not empty") ^= 1;
@@ -173,7 +174,8 @@ async fn paging_until_a_page_is_not_full_returns_every_row() {
         |sequence| OutboxInsert { sequence, due_at: Millis(0), item: Bytes::from(vec![7; 1_000]) };
     let outbox = (1..=1_030).map(row).collect();
     commit(&store, vec![ActorCommit { outbox, ..turn("a", record("sent")) }], Vec::new()).await;
-    let (mut found, mut more) = (0, true);
+    let mut found = 0;
+    let mut more = true;
     while more {
         let page =
             store.outbox(&shard(), (Millis(0), found), Millis(0), 5_000).await.expect("read");

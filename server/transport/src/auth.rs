@@ -194,7 +194,8 @@ impl Authenticator {
         let mut given = headers.get_all(AUTHORIZATION).iter();
         let Some(one) = given.next() else {
             return Ok(certificate.map_or_else(Caller::anonymous, |shown| {
-                let (name, expires_at) = (format!("{CERT}{}", shown.name), shown.expires_at);
+                let name = format!("{CERT}{}", shown.name);
+                let expires_at = shown.expires_at;
                 Caller::Known(Arc::new(Principal { name, expires_at, ..Principal::default() }))
             }));
         };
@@ -270,7 +271,8 @@ fn deny<B>(request: &Request<B>, error: &CallError) {
     let remote = request.extensions().get::<TcpConnectInfo>().and_then(|info| info.remote_addr);
     let principal = error.metadata.get("principal").map_or("", String::as_str);
     let remote = remote.map(|address| address.to_string()).unwrap_or_default();
-    let (method, reason) = (request.uri().path(), error.reason());
+    let method = request.uri().path();
+    let reason = error.reason();
     tracing::info!(target: AUDIT, outcome = "denied", principal, method, reason, remote);
 }
 

@@ -118,7 +118,8 @@ pub fn validity(
 ) -> Result<(Millis, Millis), TlsFileError> {
     let chain = own_chain(certificate, key, now)?;
     let wrong = |reason| TlsFileError { part: Part::Certificate, reason };
-    let (mut begins, mut ends) = (Millis(i64::MIN), Millis(i64::MAX));
+    let mut begins = Millis(i64::MIN);
+    let mut ends = Millis(i64::MAX);
     for certificate in &chain {
         let parsed = parse(certificate).map_err(wrong)?;
         let millis = |time: i64| Millis(time.saturating_mul(1_000));
@@ -255,7 +256,8 @@ fn has_issued(issuer: &CertificateDer<'_>, certificate: &CertificateDer<'_>) -> 
 
 fn check_dates(der: &CertificateDer<'_>, now: Millis) -> Result<(), String> {
     let certificate = parse(der)?;
-    let (valid, now) = (certificate.validity(), now.0 / 1_000);
+    let valid = certificate.validity();
+    let now = now.0 / 1_000;
     let subject = certificate.subject();
     if now > valid.not_after.timestamp() {
         return Err(format!(

@@ -188,7 +188,8 @@ impl Access {
     }
 
     fn put_key(&mut self, key: ApiKey) {
-        let (name, expires_at) = (format!("{KEY}{}", key.name), key.expires_at);
+        let name = format!("{KEY}{}", key.name);
+        let expires_at = key.expires_at;
         let holder = Principal { name, key: Some(key.hash), expires_at, ..Principal::default() };
         self.principals.insert(key.hash, Arc::new(holder));
         self.keys.insert(key.name.as_str().into(), key);
@@ -335,7 +336,8 @@ impl Access {
         if principal.name == ANONYMOUS {
             return Err(missing_credentials());
         }
-        let (name, role) = (principal.name.escape_debug(), permission.role().name());
+        let name = principal.name.escape_debug();
+        let role = permission.role().name();
         let why = match decision.by {
             Some(_) => "a deny rule forbids it".to_owned(),
             None if connectors::is_for_connector_processes(permission, target) => format!(

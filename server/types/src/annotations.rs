@@ -46,7 +46,8 @@ impl Annotations {
     #[must_use]
     pub fn size(&self) -> usize {
         let schemas = self.schemas.iter();
-        let schemas = schemas.map(|(name, of)| name.len() + of.argument.len() + of.reply.len());
+        let schemas =
+            schemas.map(|(name, schema)| name.len() + schema.argument.len() + schema.reply.len());
         let internal = self.internal.iter().map(String::len);
         schemas.chain(internal).sum::<usize>() + self.state_schema.len()
     }

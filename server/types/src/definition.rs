@@ -217,21 +217,22 @@ impl TypeDefinition {
             return clash("kind", format!("{:?}", self.kind), format!("{:?}", next.kind));
         }
         if self.durability != next.durability {
-            let (old, new) = (self.durability, next.durability);
+            let old = self.durability;
+            let new = next.durability;
             return clash("durability", format!("{old:?}"), format!("{new:?}"));
         }
-        let instances = |of: &Self| of.settings.pool.map(|pool| pool.max);
+        let instances = |definition: &Self| definition.settings.pool.map(|pool| pool.max);
         if let (Some(old), Some(new)) = (instances(self), instances(next))
             && old != new
         {
             return clash("pool max", old.to_string(), new.to_string());
         }
         if self.state_type != next.state_type {
-            let of = |definition: &Self| match definition.state_type.as_str() {
+            let state_label = |definition: &Self| match definition.state_type.as_str() {
                 "" => "JSON".to_owned(),
                 message => format!("the message {message}"),
             };
-            let conflict = clash("its state stored as", of(self), of(next));
+            let conflict = clash("its state stored as", state_label(self), state_label(next));
             return conflict.map(|text| {
                 format!(
                     "{text}. To change the state's format and keep the existing actors, give the state a version \

@@ -116,7 +116,8 @@ impl Interface {
     #[must_use]
     pub fn of(definition: &TypeDefinition) -> Self {
         let actions = definition.actions.iter().map(|(name, action)| {
-            let (input_type, output_type) = (action.input_type.clone(), action.output_type.clone());
+            let input_type = action.input_type.clone();
+            let output_type = action.output_type.clone();
             (name.clone(), Signature { input_type, output_type, streaming: false })
         });
         Self {

@@ -99,7 +99,8 @@ impl Reader<'_> {
         let mut unescaped = Vec::new();
         loop {
             let end = self.0.iter().position(|byte| matches!(byte, b'"' | b'\\'))?;
-            let (plain, is_end) = (&self.0[..end], self.0[end] == b'"');
+            let plain = &self.0[..end];
+            let is_end = self.0[end] == b'"';
             self.0 = &self.0[end + 1..];
             if is_end && unescaped.is_empty() {
                 return Some(xxh3_64_with_seed(plain, STRING));

@@ -30,7 +30,8 @@ const ROUNDS: usize = 7;
 /// Returns the time per call, in microseconds, to authenticate an API key and check that a rule allows it to call an
 /// actor.
 pub(crate) fn check_us() -> Result<f64, Error> {
-    let (mut keys, mut rules) = (Vec::new(), Vec::new());
+    let mut keys = Vec::new();
+    let mut rules = Vec::new();
     let secret = api_key::generate();
     for number in 0..KEYS {
         let name = format!("key-{number}");

@@ -80,7 +80,8 @@ impl Session {
         }
         let inbox = client.connect(request).await.map_err(Box::new)?;
         let inbox = inbox.into_inner();
-        let (received, welcome) = (Vec::new().into_iter(), Welcome::default());
+        let received = Vec::new().into_iter();
+        let welcome = Welcome::default();
         let mut session = Self { sender, inbox, received, streams: Streams::default(), welcome };
         loop {
             if let NodeMessage::Welcome(welcome) = session.next().await? {

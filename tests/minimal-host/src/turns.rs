@@ -74,7 +74,8 @@ pub(crate) fn run(
     act: &impl Fn(Turn, Context<'_>) -> Done,
     mut result: impl FnMut(TurnResult),
 ) -> Option<StreamingTurn> {
-    let (actor, epoch) = (run.actor.unwrap_or_default(), run.epoch);
+    let actor = run.actor.unwrap_or_default();
+    let epoch = run.epoch;
     let mut state = match run.state {
         Some(State::StateFull(state)) => Some(state),
         // Nodes send state tokens only to hosts that cache state, and this host does not.
@@ -82,7 +83,8 @@ pub(crate) fn run(
     };
     let mut turns = run.turns.into_iter();
     while let Some(turn) = turns.next() {
-        let (turn_id, window) = (turn.turn_id, turn.window_bytes);
+        let turn_id = turn.turn_id;
+        let window = turn.window_bytes;
         let done = act(turn, Context { actor: &actor, epoch, state: state.as_ref() });
         if done.state.is_some() && turns.len() > 0 {
             state.clone_from(&done.state);

@@ -105,7 +105,8 @@ impl Callers {
         now: u64,
         history: &mut History,
     ) -> (Vec<Rc<Request>>, Vec<usize>) {
-        let (mut again, mut free) = (Vec::new(), Vec::new());
+        let mut again = Vec::new();
+        let mut free = Vec::new();
         self.pending.retain(|operation, pending| {
             if now >= pending.request.deadline {
                 history.operations[*operation as usize].ended =

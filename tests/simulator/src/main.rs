@@ -84,7 +84,8 @@ impl Totals {
 
 /// Runs seeds in parallel, and stops early if one fails.
 fn run_all(from: u64, seeds: u64, jobs: usize, arguments: &Arguments) -> Totals {
-    let (next, sum) = (AtomicU64::new(from), Mutex::new(Totals::default()));
+    let next = AtomicU64::new(from);
+    let sum = Mutex::new(Totals::default());
     let work = || loop {
         let seed = next.fetch_add(1, Ordering::Relaxed);
         if seed >= from + seeds {

@@ -182,7 +182,8 @@ impl Raft {
             self.voted_for = Some(self.me);
             self.leader = None;
             self.role = Role::Candidate(BTreeSet::from([self.me]));
-            let ((last_term, last_index), term) = (self.last(), self.term);
+            let (last_term, last_index) = self.last();
+            let term = self.term;
             for to in (0..self.voters).filter(|to| *to != self.me) {
                 self.out.push((to, RaftMessage::Vote { term, last_term, last_index }));
             }
@@ -222,7 +223,9 @@ impl Raft {
 
     /// Returns the reads that a quorum has confirmed. [`Raft::committed`] is a valid read index for each.
     pub(crate) fn confirmed(&mut self) -> Vec<ReadTag> {
-        let (majority, me, voters) = (self.majority(), self.me, self.voters);
+        let majority = self.majority();
+        let me = self.me;
+        let voters = self.voters;
         let own_term =
             self.commit > 0 && self.log.get(self.commit - 1).is_some_and(|it| it.term == self.term);
         let Role::Leader(leading) = &mut self.role else {
@@ -324,7 +327,8 @@ impl Raft {
                 self.follow(term);
                 // Reply to a stale leader with the current term only. The reply must not count towards that leader's
                 // quorum.
-                let (mut matched, mut acked) = (None, 0);
+                let mut matched = None;
+                let mut acked = 0;
                 if term == self.term {
                     acked = round;
                     self.role = Role::Follower;

@@ -122,7 +122,8 @@ impl Store {
                     CommitResult::Done => {
                         self.committed.insert((incarnation, number));
                         let adds = state::adds(commit.record.state.as_ref());
-                        let (epoch, actor) = (commit.epoch, (shard.0, key));
+                        let epoch = commit.epoch;
+                        let actor = (shard.0, key);
                         history.commits.push(Commit { at: now, epoch, shard, actor, adds });
                     }
                 }

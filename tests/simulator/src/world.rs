@@ -193,7 +193,8 @@ impl World {
             match outgoing {
                 Outgoing::Send { to, message } => self.send(Endpoint::Node(node), to, message),
                 Outgoing::Later { after, message } => {
-                    let (from, to) = (Endpoint::Node(node), Endpoint::Node(node));
+                    let from = Endpoint::Node(node);
+                    let to = Endpoint::Node(node);
                     self.schedule(self.now + after, EventKind::Arrives { from, to, message });
                 }
                 Outgoing::Respond { operation, end } => {
@@ -237,7 +238,8 @@ impl World {
 
     fn at_store(&mut self, from: Endpoint, message: Message) {
         let Message::StoreRequest(envelope) = message else { return };
-        let (incarnation, shard) = (envelope.incarnation, envelope.shard);
+        let incarnation = envelope.incarnation;
+        let shard = envelope.shard;
         let observed = (&mut self.history, &mut self.coverage);
         if let Some(answer) = self.store.handle(self.now, *envelope, self.bug, observed) {
             let answer = Box::new(answer);
@@ -259,7 +261,8 @@ impl World {
                 let message = Message::Call { request: request.clone() };
                 let takes = self.rng.between(200, 2_000);
                 // Network faults do not affect callers, because the test is about how the nodes behave.
-                let (from, to) = (Endpoint::Node(node), Endpoint::Node(node));
+                let from = Endpoint::Node(node);
+                let to = Endpoint::Node(node);
                 self.schedule(self.now + takes, EventKind::Arrives { from, to, message });
             }
         }

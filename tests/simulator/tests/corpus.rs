@@ -20,7 +20,8 @@ fn no_seed_of_the_corpus_breaks_an_invariant() {
 #[test]
 fn a_seed_is_the_same_run_each_time() {
     for seed in [7, 1_000_003] {
-        let (first, second) = (run(seed, None, false), run(seed, None, false));
+        let first = run(seed, None, false);
+        let second = run(seed, None, false);
         assert_eq!(
             (first.events, first.simulated, first.operations),
             (second.events, second.simulated, second.operations)

@@ -180,7 +180,8 @@ impl Client {
     /// Retries a call until it gets a final reply, and records that reply. Returns `None` on timeout.
     async fn send_with_retries(&mut self, call: &Call) -> Option<Reply> {
         let mut give_up = super::now() + CALL_TIMEOUT;
-        let (mut backoff, mut attempts) = (BACKOFF_MS.0, 0);
+        let mut backoff = BACKOFF_MS.0;
+        let mut attempts = 0;
         let mut last = "no node was available".to_owned();
         let mut place = None;
         while super::now() < give_up {

@@ -120,7 +120,8 @@ pub async fn run(options: &Options, engine: Engine, kills: u64) -> Result<Summar
 }
 
 async fn kill(testbed: &Testbed, member: Port, number: u64) -> Result<Kill, Error> {
-    let (fault, silent) = (number * FAULTS, number % 2 == 1);
+    let fault = number * FAULTS;
+    let silent = number % 2 == 1;
     let mut database = testbed.database()?.lock().await;
     let what = format!("member {member} of the database is killed");
     testbed.recorder.record(Event::Fault { fault, kind: KILL.into(), what });
@@ -168,7 +169,8 @@ async fn reconnect_to(member: Port, testbed: &Testbed, nemesis: &Nemesis<'_>) ->
 impl Summary {
     /// Adds a Galera member's counters to the summary. The counters reset when the member restarts.
     async fn count(&mut self, testbed: &Testbed, member: Port) -> Result<(), Error> {
-        let (database, at) = (testbed.database()?.lock().await, usize::from(member - DATABASE));
+        let database = testbed.database()?.lock().await;
+        let at = usize::from(member - DATABASE);
         self.commits[at] += database.commits().await[at];
         self.conflicts += database.conflicts().await[at];
         Ok(())

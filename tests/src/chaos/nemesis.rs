@@ -135,7 +135,8 @@ impl<'a> Nemesis<'a> {
             return Ok(());
         }
         self.wait_for_recovery("the restart").await?;
-        let (begun, answered) = (super::now(), || self.shared.answered.load(Ordering::Relaxed));
+        let begun = super::now();
+        let answered = || self.shared.answered.load(Ordering::Relaxed);
         let enough = answered() + random.random_range(BETWEEN_FAULTS);
         while answered() < enough {
             if begun.elapsed() > RECOVERY_MAX {

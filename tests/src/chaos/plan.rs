@@ -131,7 +131,8 @@ impl Plan {
     /// Creates the plan for a seed and a number of nodes.
     #[must_use]
     pub fn new(seed: u64, nodes: u8, chosen: &[Kind]) -> Self {
-        let (random, kinds) = (StdRng::seed_from_u64(seed), possible(nodes, chosen));
+        let random = StdRng::seed_from_u64(seed);
+        let kinds = possible(nodes, chosen);
         let speedup = if nodes > 1 { 1 } else { SINGLE_NODE_SPEEDUP };
         Self { random, kinds, bag: Vec::new(), numbers: 0, speedup }
     }
@@ -155,7 +156,8 @@ impl Plan {
             }
             used[track] += after_ms + lasts_ms;
             self.numbers += 1;
-            let (number, seed) = (self.numbers, self.random.random());
+            let number = self.numbers;
+            let seed = self.random.random();
             round.tracks[track].push(PlannedFault { number, kind, after_ms, lasts_ms, seed });
         }
     }
@@ -164,7 +166,8 @@ impl Plan {
     pub fn round_of(&mut self, kind: Kind) -> Option<Round> {
         self.kinds.contains(&kind).then(|| {
             self.numbers += 1;
-            let (number, seed) = (self.numbers, self.random.random());
+            let number = self.numbers;
+            let seed = self.random.random();
             let lasts_ms = self.random.random_range(kind.lasts());
             let fault = PlannedFault { number, kind, after_ms: GAP_MS.end, lasts_ms, seed };
             Round { tracks: [vec![fault], Vec::new()] }

@@ -27,7 +27,8 @@ pub async fn run(folder: &Path) -> Result<Vec<&'static str>, Error> {
     let echo = Namespace::create()?;
     let switch = Switch::start(&[(ECHO, echo.clone()), (HERE, Namespace::own()?)], 1)?;
     let address = serve_echo(&echo)?;
-    let (one, other) = (Ports::of([ECHO]), Ports::of([HERE]));
+    let one = Ports::of([ECHO]);
+    let other = Ports::of([HERE]);
 
     let mut stream = connect(address).await?;
     let plain = round_trip(&mut stream, 300_000).await?;

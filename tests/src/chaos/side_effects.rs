@@ -146,7 +146,8 @@ pub fn run(key: &str, turn: &Turn, argument: &Value, state: &[u8]) -> Option<Tur
         state.total += u64::from(amount);
         state.marks.push((argument.get("add")?.as_u64()?, amount, number, Millis::now().0));
     }
-    let (count, total) = (state.marks.len(), state.total);
+    let count = state.marks.len();
+    let total = state.total;
     let mut reply = json!({"count": count, "total": total});
     let mut workflow = None;
     match turn.action.as_str() {

@@ -188,7 +188,8 @@ fn check_incarnations(groups: &BTreeMap<(u64, u64), Vec<Count>>, violations: &mu
         .collect();
     for (index, one) in spans.iter().enumerate() {
         for other in &spans[index + 1..] {
-            let (a, b) = (one.first_answer.1, other.first_answer.1);
+            let a = one.first_answer.1;
+            let b = other.first_answer.1;
             if one.incarnation == other.incarnation {
                 violations.push(Violation::IncarnationCrossedEpochs { one: a, other: b });
                 continue;

@@ -225,7 +225,8 @@ fn check_cause(
             continue;
         };
         if marks.len() > 1 {
-            let (actor, times) = (actor.clone(), marks.len());
+            let actor = actor.clone();
+            let times = marks.len();
             let place = place.number;
             found.push(Violation::Doubled { cause: number, actor, number: place, times });
         }

@@ -117,7 +117,8 @@ struct Step {
 impl<'a> Search<'a> {
     fn new(operations: &'a [Operation]) -> Self {
         let mut times: Vec<(u64, bool, usize)> = Vec::with_capacity(operations.len() * 2);
-        let (mut observed, mut not_observed) = (HashSet::new(), HashSet::new());
+        let mut observed = HashSet::new();
+        let mut not_observed = HashSet::new();
         for (index, operation) in operations.iter().enumerate() {
             times.push((operation.invoked_ns, true, index));
             times.push((operation.returned_ns.unwrap_or(u64::MAX), false, index));
@@ -159,7 +160,8 @@ impl<'a> Search<'a> {
     }
 
     fn run(&mut self, steps: u64) -> Result<(), Finding> {
-        let (mut fewest_left, mut stuck) = (usize::MAX, 0);
+        let mut fewest_left = usize::MAX;
+        let mut stuck = 0;
         let mut order = vec![self.step()];
         for _ in 0..steps {
             if self.answered_left == 0 {
@@ -194,7 +196,8 @@ impl<'a> Search<'a> {
     /// Collects the candidates for the next position: all operations called before the first remaining reply.
     /// Operations with a reply are tried first, because the others may never have happened.
     fn step(&self) -> Step {
-        let (mut answered, mut open) = (Vec::new(), Vec::new());
+        let mut answered = Vec::new();
+        let mut open = Vec::new();
         let mut at = self.next[self.marks.len()];
         while let Some((index, true)) = self.marks.get(at).copied() {
             match self.operations[index].returned_ns {
@@ -246,7 +249,8 @@ impl<'a> Search<'a> {
         self.answered_left -= usize::from(self.operations[index].returned_ns.is_some());
         let (call, answer) = self.places[index];
         for mark in [call, answer] {
-            let (before, after) = (self.previous[mark], self.next[mark]);
+            let before = self.previous[mark];
+            let after = self.next[mark];
             self.next[before] = after;
             self.previous[after] = before;
         }
@@ -260,7 +264,8 @@ impl<'a> Search<'a> {
         self.answered_left += usize::from(self.operations[index].returned_ns.is_some());
         let (call, answer) = self.places[index];
         for mark in [answer, call] {
-            let (before, after) = (self.previous[mark], self.next[mark]);
+            let before = self.previous[mark];
+            let after = self.next[mark];
             self.next[before] = mark;
             self.previous[after] = mark;
         }

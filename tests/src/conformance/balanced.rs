@@ -102,7 +102,8 @@ impl Balanced {
 }
 
 async fn hidden_nodes(fixture: Fixture) -> Check {
-    let (mut refusing, mut silent) = (fixture.server().await?, fixture.server().await?);
+    let mut refusing = fixture.server().await?;
+    let mut silent = fixture.server().await?;
     refusing.kill();
     silent.freeze();
     let mut cluster = Balanced::start(&fixture).await?;

@@ -66,7 +66,8 @@ async fn not_run(fixture: Fixture) -> Check {
         ("Conformance", bad, 3, "INVALID_ARGUMENT_PAYLOAD"),
     ];
     for (name, mut turn, code, reason) in cases {
-        let (id, action) = (turn.turn_id, turn.action.clone());
+        let id = turn.turn_id;
+        let action = turn.action.clone();
         let key = format!("not-run-{id}");
         turn.attempt = 4711;
         let mut turns = run(&key, None, [turn]);

@@ -267,7 +267,8 @@ async fn resumed(fixture: Fixture) -> Check {
 }
 
 async fn moved(fixture: Fixture) -> Check {
-    let (one, two) = (fixture.server().await?, fixture.server().await?);
+    let one = fixture.server().await?;
+    let two = fixture.server().await?;
     let addresses = format!("{},{}", one.address(), two.address());
     let mut program = fixture.program_at(Role::Client, Mode::Default, &addresses)?;
     let command = json!({"op": "subscribe", "id": 1, "channels": ["a"]});

@@ -84,8 +84,10 @@ async fn hello(fixture: Fixture) -> Check {
 }
 
 async fn instance_ids(fixture: Fixture) -> Check {
-    let (mut one, mut two) = (fixture.host().await?, fixture.host().await?);
-    let (one, two) = (one.session.hello().await?, two.session.hello().await?);
+    let mut one = fixture.host().await?;
+    let mut two = fixture.host().await?;
+    let one = one.session.hello().await?;
+    let two = two.session.hello().await?;
     ensure(one.instance_id != two.instance_id, "two programs share an instance id")
 }
 

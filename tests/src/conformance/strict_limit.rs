@@ -31,7 +31,8 @@ impl FullHost {
     async fn start(fixture: &Fixture) -> Result<Self, Failure> {
         let fixture = fixture.with_env(&["CALLBOARD_HOST_CONCURRENCY=2"]);
         let mut servers = [fixture.server().await?, fixture.server().await?];
-        let (first, nodes) = (servers[0].address().to_string(), addresses(&servers));
+        let first = servers[0].address().to_string();
+        let nodes = addresses(&servers);
         let program = fixture.program_at(Role::Host, Mode::Default, &first)?;
         let mut idle = servers[0].session(START_TIMEOUT).await?;
         idle.strict_limit = true;

@@ -20,14 +20,16 @@ impl Outcome {
         let failure = self.failure.as_deref().map_or_else(String::new, |failure| {
             format!("<failure message=\"{}\"/>", escape(failure))
         });
-        let (name, seconds) = (escape(&self.scenario.title()), self.took.as_secs_f64());
+        let name = escape(&self.scenario.title());
+        let seconds = self.took.as_secs_f64();
         format!("<testcase name=\"{name}\" time=\"{seconds:.3}\">{failure}</testcase>\n")
     }
 }
 
 impl fmt::Display for Outcome {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (title, millis) = (&self.scenario.title(), self.took.as_millis());
+        let title = &self.scenario.title();
+        let millis = self.took.as_millis();
         match &self.failure {
             None => write!(f, "ok      {title} ({millis} ms)"),
             Some(failure) => write!(f, "FAILED  {title} ({millis} ms)\n        {failure}"),
@@ -54,7 +56,8 @@ impl Summary {
     #[must_use]
     pub fn junit(&self) -> String {
         let cases: String = self.outcomes.iter().map(Outcome::junit).collect();
-        let (tests, failures) = (self.outcomes.len(), self.failed());
+        let tests = self.outcomes.len();
+        let failures = self.failed();
         let attributes = format!("name=\"conformance\" tests=\"{tests}\" failures=\"{failures}\"");
         format!("<testsuite {attributes}>\n{cases}</testsuite>\n")
     }

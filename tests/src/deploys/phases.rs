@@ -66,7 +66,8 @@ pub async fn run(options: &Options, command: &HostCommand) -> Result<Summary, Er
     let log = |name: &str| options.folder.join(format!("{}-{name}.log", command.name));
     let data = options.folder.join(format!("{}-data", command.name));
     let mut node = Process::new("the node", &log("node"));
-    let (port, admin) = (ports::free().to_string(), ports::free().to_string());
+    let port = ports::free().to_string();
+    let admin = ports::free().to_string();
     let mut serve = Command::new(&options.node_bin);
     serve.args(["dev", "--port", &port, "--admin-port", &admin, "--data"]).arg(&data);
     node.start(serve)?;

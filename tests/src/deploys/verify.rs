@@ -119,7 +119,8 @@ fn violations(actor: u32, promised: &[u64], account: Option<&Account>) -> Vec<St
         extra.map(|number| format!("call {number} of account {actor} was rejected but applied")),
     );
     let sum: u64 = entries.iter().map(|number| amount(*number)).sum();
-    let (total, balance) = (account.total, account.balance);
+    let total = account.total;
+    let balance = account.balance;
     if total.xor(balance) != Some(sum) {
         let text =
             format!("account {actor} has total {total:?} and balance {balance:?}, not {sum}");

@@ -29,13 +29,16 @@ impl Relay {
     pub(super) async fn start(target: SocketAddr) -> Self {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.expect("a free port");
         let address = listener.local_addr().expect("bound");
-        let (cut, frozen) = (broadcast::Sender::new(1), watch::Sender::new(false));
-        let (cuts, freezes) = (cut.clone(), frozen.clone());
+        let cut = broadcast::Sender::new(1);
+        let frozen = watch::Sender::new(false);
+        let cuts = cut.clone();
+        let freezes = frozen.clone();
         let bytes = Arc::new(AtomicU64::new(0));
         let counted = Arc::clone(&bytes);
         let task = tokio::spawn(async move {
             while let Ok((inbound, _)) = listener.accept().await {
-                let (mut cut, frozen) = (cuts.subscribe(), freezes.subscribe());
+                let mut cut = cuts.subscribe();
+                let frozen = freezes.subscribe();
                 let counted = Arc::clone(&counted);
                 tokio::spawn(async move {
                     tokio::select! {

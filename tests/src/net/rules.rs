@@ -130,7 +130,8 @@ mod tests {
     #[test]
     fn faults_start_and_end_independently() {
         let mut rules = Rules::default();
-        let (one, two) = (Ports::of([1]), Ports::of([2, 3]));
+        let one = Ports::of([1]);
+        let two = Ports::of([2, 3]);
         rules.set(1, between(one, two, Effect::Cut));
         rules.set(2, vec![Rule { from: two, to: one, effect: Effect::Delay(10, 5) }]);
         rules.set(3, vec![Rule { from: two, to: Ports::ALL, effect: Effect::Delay(7, 2) }]);

@@ -183,7 +183,8 @@ async fn thousands_of_wrong_keys_are_rejected_without_blocking_valid_keys() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn actors_receive_the_principal_and_callers_cannot_forge_it() {
     let node = node_with_auth().await;
-    let (caller, host) = (key_for(&node, Role::Caller).await, key_for(&node, Role::Host).await);
+    let caller = key_for(&node, Role::Caller).await;
+    let host = key_for(&node, Role::Host).await;
     let mut session = ScriptedHost::connect_as(node.channel().await, &host).await.expect("welcome");
     let counter_type = definition("Counter", Durability::Durable, &["add"]);
     session.register("default", vec![counter_type]).await.expect("it may");
@@ -201,7 +202,8 @@ async fn actors_receive_the_principal_and_callers_cannot_forge_it() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn nested_calls_keep_the_principal_and_are_limited_to_the_hosts_systems() {
     let node = node_with_auth().await;
-    let (caller, host) = (key_for(&node, Role::Caller).await, key_for(&node, Role::Host).await);
+    let caller = key_for(&node, Role::Caller).await;
+    let host = key_for(&node, Role::Host).await;
     let mut session = ScriptedHost::connect_as(node.channel().await, &host).await.expect("welcome");
     let counter_type = definition("Counter", Durability::Durable, &["add"]);
     session.register("default", vec![counter_type]).await.expect("it may");
@@ -233,12 +235,14 @@ async fn nested_calls_keep_the_principal_and_are_limited_to_the_hosts_systems() 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_schedule_calls_as_the_principal_that_created_it() {
     let node = node_with_auth().await;
-    let (caller, host) = (key_for(&node, Role::Caller).await, key_for(&node, Role::Host).await);
+    let caller = key_for(&node, Role::Caller).await;
+    let host = key_for(&node, Role::Host).await;
     let mut session = ScriptedHost::connect_as(node.channel().await, &host).await.expect("welcome");
     let counter_type = definition("Counter", Durability::Durable, &["add"]);
     session.register("default", vec![counter_type]).await.expect("it may");
     let target = ActorId { r#type: "Counter".into(), key: "a".into(), ..ActorId::default() };
-    let (action, when) = ("add".into(), Some(When::DelayMs(1)));
+    let action = "add".into();
+    let when = Some(When::DelayMs(1));
     let spec = Some(ScheduleSpec { target: Some(target), action, when, ..ScheduleSpec::default() });
     let request = CreateScheduleRequest { spec, ..CreateScheduleRequest::default() };
     let mut schedules = SchedulesServiceClient::new(node.channel().await);
@@ -254,7 +258,9 @@ async fn a_deny_rule_closes_an_open_host_session() {
     let counter_type = definition("Counter", Durability::Durable, &["add"]);
     session.register("default", vec![counter_type]).await.expect("it may");
     let rule = |actor_type: &str| {
-        let (who, role, r#type) = ("key:*".into(), Role::Host.into(), actor_type.into());
+        let who = "key:*".into();
+        let role = Role::Host.into();
+        let r#type = actor_type.into();
         let rule = Some(Rule { deny: true, who, role, r#type, ..Rule::default() });
         with_token(AddRuleRequest { rule }, Some(ADMIN))
     };

@@ -47,10 +47,10 @@ pub(super) fn subscriber_type(name: &str, durability: Durability, deliver: Deliv
 }
 
 /// Connects a host of the type to every node. Returns each host's count of completed turns.
-async fn hosts(mesh: &Mesh, nodes: u64, of: &Definition) -> Vec<Arc<AtomicUsize>> {
+async fn hosts(mesh: &Mesh, nodes: u64, definition: &Definition) -> Vec<Arc<AtomicUsize>> {
     let mut answered = Vec::new();
     for node in 1..=nodes {
-        answered.push(mesh.host(node, of.clone()).await.answer_all(counter));
+        answered.push(mesh.host(node, definition.clone()).await.answer_all(counter));
     }
     answered
 }
@@ -203,7 +203,8 @@ async fn a_broadcast_resumes_after_the_node_is_killed() {
     let keys = keys(40);
     let add = |key: &String| call("Counter", key, "add", "0");
     for key in &keys {
-        let (caller, first) = (node.caller().await, add(key));
+        let caller = node.caller().await;
+        let first = add(key);
         let answer = tokio::spawn(async move { caller.invoke(first).await });
         let turn = host.turn().await;
         host.reply(&turn, "0", Some("0")).await;
@@ -350,7 +351,8 @@ async fn a_node_gets_one_copy_for_all_its_shards() {
     // Open the connection and claim every shard first. Otherwise an attempt could time out on a busy machine, and its
     // retry would send a second copy.
     publish(&mesh, 1, news("0")).await.expect("said");
-    let (before, begun) = (mesh.bytes_to(2), Tick::now());
+    let before = mesh.bytes_to(2);
+    let begun = Tick::now();
     let padded = format!("1{}", " ".repeat(200_000));
     publish(&mesh, 1, news(&padded)).await.expect("said");
     let sent = mesh.bytes_to(2) - before;

@@ -35,7 +35,8 @@ impl Home {
 fn a_context_supplies_address_and_key_unless_a_server_is_given() {
     const TOKEN: &str = "a-key-that-nobody-may-see";
     let home = Home(tempfile::tempdir().expect("a folder"));
-    let (first, second) = (Node::start(), Node::start());
+    let first = Node::start();
+    let second = Node::start();
     let add = |name: &str, node: &Node| {
         let arguments = ["context", "add", name, "--server", node.address()];
         let output = home.run(&arguments, &[("CALLBOARD_TOKEN", TOKEN)]);
@@ -94,8 +95,8 @@ async fn a_context_without_a_key_gets_no_token_that_is_exported_for_another_node
         config.access.admin_key = callboard_server::config::Secret(TOKEN.into());
     })
     .await;
-    let (home, address) =
-        (Home(tempfile::tempdir().expect("a folder")), node.address().to_string());
+    let home = Home(tempfile::tempdir().expect("a folder"));
+    let address = node.address().to_string();
     home.json(&["context", "add", "bare", "--server", &address]);
     let sent_and_warned = |exported: &str, more: &[&str]| {
         let arguments = [&["access", "whoami", "--context", "bare"], more].concat();

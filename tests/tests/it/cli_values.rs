@@ -79,7 +79,8 @@ async fn a_delayed_call_to_an_unknown_action_becomes_a_dead_letter() {
     let able = definition("Box", Durability::Durable, &["keep", "read?", "remind"]);
     let mut able = shell.host(able).await;
     let retrying = {
-        let (shell, id) = (Arc::clone(&shell), id.to_owned());
+        let shell = Arc::clone(&shell);
+        let id = id.to_owned();
         tokio::task::spawn_blocking(move || shell.run(&["dead-letters", "retry", &id]))
     };
     let turn = able.turn().await;

@@ -157,7 +157,8 @@ async fn all_nodes_killed_at_once_come_back_with_every_acknowledged_add() {
 async fn a_watch_reports_nodes_that_go_down_and_come_up() {
     let mut fleet = Fleet::start(3).await;
     let mut watch = fleet::Watch::start(&fleet.gateways()[0]);
-    let (first, _) = (watch.next("Cluster"), ());
+    let first = watch.next("Cluster");
+    let _ = ();
     assert_eq!(fleet::nodes(&first).len(), 3, "{first}");
     let number = fleet.number(2);
     fleet.kill(2);

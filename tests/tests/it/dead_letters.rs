@@ -116,10 +116,12 @@ async fn a_dead_letter_runs_once_after_its_action_is_added_however_often_it_is_r
         assert!(!letter.request_id.is_empty());
         assert!(0 < letter.created_at_ms && letter.created_at_ms <= letter.died_at_ms);
     }
-    let (retried, dropped) = (&letters[0].id, &letters[1].id);
+    let retried = &letters[0].id;
+    let dropped = &letters[1].id;
 
     node.restart().await;
-    let (letters_now, caller) = (DeadLetterClient::at(node.channel().await), node.caller().await);
+    let letters_now = DeadLetterClient::at(node.channel().await);
+    let caller = node.caller().await;
     serve_workflows(node.host(workflow_type("Log", Durability::Durable)).await);
     assert_eq!(kind(letters_now.retry(retried).await), ErrorKind::UnknownAction);
     assert_eq!(letters_now.until(2).await, letters, "an undeliverable dead letter is kept");
@@ -189,7 +191,8 @@ async fn an_accepted_call_that_crashes_hosts_becomes_a_dead_letter_and_can_be_re
     }
 
     node.restart().await;
-    let (letters, caller) = (DeadLetterClient::at(node.channel().await), node.caller().await);
+    let letters = DeadLetterClient::at(node.channel().await);
+    let caller = node.caller().await;
     let stored = letters.list().await;
     assert_eq!(
         stored.first(),
@@ -227,7 +230,8 @@ async fn the_command_line_lists_retries_and_drops() {
         let found = letters.iter().find(|letter| letter["target"] == target);
         found.and_then(|letter| letter["id"].as_str()).expect("a letter").to_owned()
     };
-    let (kept, wrong) = (id("Late/kept"), id("Late/wrong"));
+    let kept = id("Late/kept");
+    let wrong = id("Late/wrong");
     let (_, table, _) = shell.run(&["dead-letters", "list"]);
     assert!(table.contains("UNKNOWN_TYPE") && table.contains(&kept), "{table}");
     let (_, names, _) = shell.run(&["dead-letters", "list", "-o", "name"]);

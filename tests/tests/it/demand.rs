@@ -120,7 +120,8 @@ pub(crate) async fn store_due_work(channel: &Channel) {
 
 /// Connects a host to each node, and returns how long the stored work then took.
 pub(crate) async fn run_stored_work(channels: &[Channel]) -> Duration {
-    let (start, mut turns) = (Instant::now(), Vec::new());
+    let start = Instant::now();
+    let mut turns = Vec::new();
     for channel in channels {
         turns.push(host(channel, "", stored_types()).await.expect("connected").answer_all(counter));
     }
@@ -158,7 +159,8 @@ async fn calls_are_demand_on_any_node_until_their_callers_leave() {
     for (name, key) in
         [("Far", &*two), ("Far", &two), ("Far", &three), ("Pool", ""), ("Unowned", "a")]
     {
-        let (caller, call) = (Caller::new(channel.clone()), call(name, key, "add", "1"));
+        let caller = Caller::new(channel.clone());
+        let call = call(name, key, "add", "1");
         calls.spawn(async move { drop(caller.invoke(call).await) });
     }
     let caller = Caller::new(channel.clone());
@@ -179,7 +181,8 @@ async fn calls_are_demand_on_any_node_until_their_callers_leave() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_session_reports_its_running_and_failed_turns_and_a_retry_delay_is_no_demand() {
     let node = LocalNode::start().await;
-    let (channel, caller) = (node.channel().await, node.caller().await);
+    let channel = node.channel().await;
+    let caller = node.caller().await;
     let mut job = durable("Job");
     job.actions[0].retry =
         Some(RetryPolicy { pause_ms: 600_000, pause_max_ms: 600_000, ..RetryPolicy::default() });
@@ -224,7 +227,8 @@ async fn init_and_interval_timers_never_wait_for_a_host() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_label_types_splits_one_program_into_two_pools() {
     let node = LocalNode::start().await;
-    let (channel, caller) = (node.channel().await, node.caller().await);
+    let channel = node.channel().await;
+    let caller = node.caller().await;
     let types = || ["Cart", "Encode", "Render"].map(durable).to_vec();
     host(&channel, "\"!Render, ! Encode,\"\r", types())
         .await
@@ -246,7 +250,8 @@ async fn the_label_types_splits_one_program_into_two_pools() {
 #[tokio::test]
 async fn a_declined_call_waits_for_a_host_with_capacity_and_keeps_its_attempts() {
     let node = LocalNode::start().await;
-    let (channel, caller) = (node.channel().await, node.caller().await);
+    let channel = node.channel().await;
+    let caller = node.caller().await;
     let mut full = host(&channel, "Render", vec![durable("Render")]).await.expect("registered");
     full.credit(2).await;
     for _ in 0..2 {

@@ -113,7 +113,8 @@ async fn a_user_reaches_only_the_own_actor_and_channel_and_cannot_publish() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_action_stays_internal_when_an_older_host_registers_again() {
     let node = node_with_auth().await;
-    let (new, caller) = (lots(&node).await, node.caller().await.with_token(ADMIN));
+    let new = lots(&node).await;
+    let caller = node.caller().await.with_token(ADMIN);
     new.answer_all(|_, _| ("1".into(), None));
     let mut old = ScriptedHost::connect_as(node.channel().await, ADMIN).await.expect("welcome");
     let public = definition("Lot", Durability::Durable, &["close", "bid"]);

@@ -154,8 +154,10 @@ async fn an_asynchronous_call_is_accepted_by_the_owner_and_then_run() {
 async fn a_cycle_of_calls_is_found_across_nodes() {
     let mesh = Mesh::start(2).await;
     let kind = definition("Pair", Durability::Volatile, &["ask"]);
-    let (mut one, mut two) = (mesh.host(1, kind.clone()).await, mesh.host(2, kind).await);
-    let (here, there) = (mesh.key_on("Pair", 1, 0), mesh.key_on("Pair", 2, 0));
+    let mut one = mesh.host(1, kind.clone()).await;
+    let mut two = mesh.host(2, kind).await;
+    let here = mesh.key_on("Pair", 1, 0);
+    let there = mesh.key_on("Pair", 2, 0);
     let caller = mesh.caller(2).await;
     let request = call("Pair", &here, "ask", "1");
     let answer = tokio::spawn(async move { caller.invoke(request).await });

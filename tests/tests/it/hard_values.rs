@@ -127,12 +127,12 @@ async fn send_all_requests(mut node: LocalNode) -> usize {
         let mut found = Vec::new();
         collect_text_fields(&method.input(), &mut Vec::new(), &mut found);
         for place in found {
-            let of = |hard: &String| TestRequest {
+            let request_with = |hard: &String| TestRequest {
                 method: method.clone(),
                 place: place.clone(),
                 hard: hard.clone(),
             };
-            requests.extend(values.iter().map(of));
+            requests.extend(values.iter().map(request_with));
         }
     }
     let count = requests.len();

@@ -69,7 +69,8 @@ pub(crate) async fn crash(host: &ScriptedHost, turn: &Turn, message: &str, stack
         crashed: true,
         ..CallError::default()
     };
-    let (outcome, stack_trace) = (Some(Outcome::Error(error)), stack_trace.to_owned());
+    let outcome = Some(Outcome::Error(error));
+    let stack_trace = stack_trace.to_owned();
     let result =
         TurnResult { turn_id: turn.turn_id, outcome, stack_trace, ..TurnResult::default() };
     host.send(vec![host_frame::Frame::Result(result)]).await;
@@ -88,7 +89,8 @@ pub(crate) async fn get(address: std::net::SocketAddr, path: &str, headers: &str
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_error_in_a_host_is_found_with_its_stack_trace_which_no_caller_sees() {
     let shell = Shell::start();
-    let (mut host, caller) = (shell.host(counters()).await, Caller::new(shell.channel().await));
+    let mut host = shell.host(counters()).await;
+    let caller = Caller::new(shell.channel().await);
     let stack = format!("Oops: \u{1b}[2Jno money\n\tat add (bank.ts:7)\n{}", "é".repeat(9_000));
     let (result, ()) = tokio::join!(caller.invoke(add("u\u{202e}1", "1")), async {
         let turn = host.turn().await;
@@ -172,7 +174,8 @@ async fn a_turn_that_times_out_and_one_that_loses_its_host_are_failures_too() {
 #[tokio::test]
 async fn metrics_name_types_actions_and_reasons() {
     let node = LocalNode::start().await;
-    let (mut host, caller) = (node.host(counters()).await, node.caller().await);
+    let mut host = node.host(counters()).await;
+    let caller = node.caller().await;
     let (_, ()) = tokio::join!(caller.invoke(add("a", "1")), async {
         let turn = host.turn().await;
         host.fail(&turn, "SAYS \"NO\"\n").await;
@@ -181,17 +184,19 @@ async fn metrics_name_types_actions_and_reasons() {
     caller.invoke(add("b", "1")).await.expect("added");
     caller.invoke(call("Counter", "b", "total", "")).await.expect("read");
     let text = get(node.node().admin_address(), "/metrics", "").await;
-    let of = r#"system="default",type="Counter""#;
+    let labels = r#"system="default",type="Counter""#;
     for line in [
-        format!(r#"callboard_turn_wait_seconds_count{{{of},action="add"}} 2"#),
-        format!(r#"callboard_turn_host_seconds_bucket{{{of},action="total",le="+Inf"}} 1"#),
-        format!(r#"callboard_turn_commit_seconds_count{{{of},action="add"}} 2"#),
-        format!(r#"callboard_turn_failures_total{{{of},action="add",reason="SAYS \"NO\"\n"}} 1"#),
-        format!("callboard_type_actors_active{{{of}}} 2"),
+        format!(r#"callboard_turn_wait_seconds_count{{{labels},action="add"}} 2"#),
+        format!(r#"callboard_turn_host_seconds_bucket{{{labels},action="total",le="+Inf"}} 1"#),
+        format!(r#"callboard_turn_commit_seconds_count{{{labels},action="add"}} 2"#),
+        format!(
+            r#"callboard_turn_failures_total{{{labels},action="add",reason="SAYS \"NO\"\n"}} 1"#
+        ),
+        format!("callboard_type_actors_active{{{labels}}} 2"),
     ] {
         assert!(text.lines().any(|output| output == line), "{line}\n{text}");
     }
-    assert!(!text.contains(&format!(r#"commit_seconds_count{{{of},action="total"}}"#)));
+    assert!(!text.contains(&format!(r#"commit_seconds_count{{{labels},action="total"}}"#)));
 }
 
 #[tokio::test]

@@ -61,7 +61,8 @@ async fn invoke_with_retries(
 async fn calls_are_rejected_while_memory_is_full_and_accepted_calls_run() {
     let node = small_node().await;
     let blob = || definition("Blob", Durability::Volatile, &["put"]);
-    let (caller, host) = (node.caller().await, node.host(blob()).await);
+    let caller = node.caller().await;
+    let host = node.host(blob()).await;
     host.credit(0).await;
     let argument = "x".repeat(BIG);
     let mut accepted = 0;

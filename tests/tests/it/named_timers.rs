@@ -46,7 +46,8 @@ fn changing(timers: Vec<TimerChange>) -> Workflow {
 }
 
 pub(crate) async fn answer(host: &ScriptedHost, turn: &Turn, workflow: Workflow) {
-    let (outcome, workflow) = (Some(Outcome::Reply(json("1"))), Some(workflow));
+    let outcome = Some(Outcome::Reply(json("1")));
+    let workflow = Some(workflow);
     let result = TurnResult { turn_id: turn.turn_id, outcome, workflow, ..TurnResult::default() };
     host.send(vec![Frame::Result(result)]).await;
 }

@@ -40,7 +40,8 @@ async fn a_full_store_rejects_calls_loses_nothing_and_recovers_with_more_space()
     };
     node.host(hoarder.clone()).await.answer_all(keep);
     let caller = node.caller().await;
-    let (mut kept, mut refusals) = (0, 0);
+    let mut kept = 0;
+    let mut refusals = 0;
     // A slow commit fails in the same way as a full store, so retry each call and stop after three consecutive
     // failures.
     while refusals < 3 || kept == 0 {

@@ -77,8 +77,9 @@ struct Service {
 
 impl Service {
     fn spawn(env: &[(&str, &str)]) -> Self {
-        let (folder, gateway, admin) =
-            (tempfile::tempdir().expect("a folder"), ports::free(), ports::free());
+        let folder = tempfile::tempdir().expect("a folder");
+        let gateway = ports::free();
+        let admin = ports::free();
         let log = File::create(folder.path().join("log")).expect("a file");
         let mut command = Command::new(node::callboard());
         command.args([

@@ -137,7 +137,8 @@ async fn a_full_instance_passes_a_call_on_and_a_full_pool_rejects_it() {
     let mesh = Mesh::start(2).await;
     let small = Definition { mailbox_limit: 2, ..pool(0, 2) };
     let mut hosts = [mesh.host(1, small.clone()).await, mesh.host(2, small).await];
-    let (one, two) = (mesh.caller(1).await, mesh.caller(2).await);
+    let one = mesh.caller(1).await;
+    let two = mesh.caller(2).await;
     // Node 2 sends the first call to its local instance, the second to node 1's instance, and the third to its local
     // instance.
     let own = work(&two);
@@ -239,7 +240,8 @@ async fn accepted_calls_are_spread_over_all_instances_of_all_nodes() {
     let seen: Arc<std::sync::Mutex<BTreeMap<u64, usize>>> = Arc::default();
     let ran = Arc::new(AtomicUsize::new(0));
     for node in 1..=2 {
-        let (seen, ran) = (Arc::clone(&seen), Arc::clone(&ran));
+        let seen = Arc::clone(&seen);
+        let ran = Arc::clone(&ran);
         let host = mesh.host(node, pool(0, 8)).await;
         host.answer_all(move |_, _| {
             *seen.lock().expect("no panic").entry(node).or_default() += 1;

@@ -48,7 +48,8 @@ fn the_rules_for_end_users_work_as_the_manual_says() {
 #[test]
 fn the_examples_in_the_readme_are_steps_of_the_tutorial() {
     let read = |page| std::fs::read_to_string(crate::tidy::root().join(page)).expect("a page");
-    let (readme, tutorial) = (read("README.md"), read(story::TUTORIAL));
+    let readme = read("README.md");
+    let tutorial = read(story::TUTORIAL);
     let blocks = readme.split("```").skip(1).step_by(2);
     // The suite `demo` runs `make demo`.
     let examples: Vec<&str> = blocks.filter(|block| !block.contains("make demo")).collect();

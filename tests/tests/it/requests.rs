@@ -68,14 +68,16 @@ impl Decoder for Raw {
 
 /// Builds a plausible request. If `place` is not empty, sets the text field at that path to `hard`.
 pub(crate) fn message(
-    of: &MessageDescriptor,
+    descriptor: &MessageDescriptor,
     place: &[FieldDescriptor],
     hard: &str,
 ) -> DynamicMessage {
-    let mut made = DynamicMessage::new(of.clone());
-    for field in of.fields().filter(|field| !field.is_map()) {
+    let mut made = DynamicMessage::new(descriptor.clone());
+    for field in descriptor.fields().filter(|field| !field.is_map()) {
         let usual = match field.kind() {
-            Kind::String => usual(field.name(), of.name()).map(|text| Value::String(text.into())),
+            Kind::String => {
+                usual(field.name(), descriptor.name()).map(|text| Value::String(text.into()))
+            }
             Kind::Message(inner) if is_needed(&field) => {
                 Some(Value::Message(message(&inner, &[], hard)))
             }

@@ -190,7 +190,8 @@ async fn the_actor_id_field_is_the_actors_key_or_the_call_is_refused() {
 async fn a_key_whose_calls_all_failed_is_not_an_actor() {
     let mut node = LocalNode::start().await;
     let chat = || definition("Chat", Durability::Durable, &["add"]);
-    let (mut host, caller) = (node.host(chat()).await, node.caller().await);
+    let mut host = node.host(chat()).await;
+    let caller = node.caller().await;
     let failing = call("Chat", "typo", "add", "1");
     let refusing = async {
         let turn = host.turn().await;

@@ -101,7 +101,8 @@ async fn a_turn_that_kills_each_of_its_hosts_ends_with_a_stored_error() {
     let poison = add("poison");
     let mut host = node.host(counter_type()).await;
     let pending = tokio::spawn({
-        let (caller, poison) = (caller.clone(), poison.clone());
+        let caller = caller.clone();
+        let poison = poison.clone();
         async move { caller.invoke(poison).await }
     });
     for attempt in 1..=3 {

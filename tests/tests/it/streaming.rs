@@ -75,7 +75,8 @@ impl Fixture {
         let host = mesh.host(OWNER, report()).await;
         // Register the type on the other node too, by connecting a host to it.
         serve(mesh.host(1, report()).await);
-        let (caller, key) = (mesh.caller(gateway).await, mesh.key_on("Report", OWNER, 0));
+        let caller = mesh.caller(gateway).await;
+        let key = mesh.key_on("Report", OWNER, 0);
         (Self { mesh, caller, key }, host)
     }
 
@@ -198,7 +199,8 @@ async fn a_unary_call_to_a_streaming_action_is_rejected_and_an_async_call_gets_n
 async fn a_stream_counts_against_the_quota_until_it_ends() {
     let node = LocalNode::start().await;
     crate::quotas::limit(&node, Amounts { streams: Some(1), ..Amounts::default() }).await;
-    let (mut host, caller) = (node.host(report()).await, node.caller().await);
+    let mut host = node.host(report()).await;
+    let caller = node.caller().await;
     let rows = || caller.read(call("Report", "r", "rows", "0"));
     let first = rows().await.expect("taken");
     assert_eq!(rows().await.expect_err("refused").kind, ErrorKind::SystemOverQuota);

@@ -25,7 +25,8 @@ fn job(durability: Durability) -> ActorTypeDefinition {
 
 /// Returns a one-way call to the job whose key is the action's name.
 fn tell(action: &str, delay_ms: u64) -> Effect {
-    let (target, payload) = (Some(actor("Job", action)), Some(json("1")));
+    let target = Some(actor("Job", action));
+    let payload = Some(json("1"));
     Effect { target, action: action.into(), payload, delay_ms, ..Effect::default() }
 }
 
@@ -191,7 +192,8 @@ async fn callers_with_real_clocks_are_served_and_deduplicated_after_a_year() {
     let node = TestNode::ephemeral().await;
     node.host(job(Durability::Durable), |_| tells([])).await;
     let key = || format!("{JSON}Idempotency-Key: {}\r\n", uuid::Uuid::now_v7());
-    let (first_call, first_key) = (call("Job", "1", "a", "1"), key());
+    let first_call = call("Job", "1", "a", "1");
+    let first_key = key();
     for years in 1..=2 {
         let before = now_ms().unsigned_abs();
         let time = node.advance(365 * DAY).await["now_ms"].as_u64().expect("a time");

@@ -102,7 +102,8 @@ fn hosts_the_command_line_and_grpcurl_call_over_tls() {
 #[test]
 fn a_tls_mismatch_is_reported_with_the_setting_to_change() {
     let certs = Certs::new(&[]);
-    let (secure, plain) = (certs.node(), Node::start());
+    let secure = certs.node();
+    let plain = Node::start();
     let mut slow = TcpStream::connect(secure.address()).expect("the port is open");
     slow.write_all(&[22, 3, 1]).expect("half a hello is sent");
     refused(&client(&secure, &["health"], &[]), 4, &format!("https://{}", secure.address()));
@@ -126,7 +127,8 @@ fn a_tls_mismatch_is_reported_with_the_setting_to_change() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn certificates_are_replaced_while_calls_run() {
-    let (old, new) = (Certs::new(&[]), Certs::new(&[]));
+    let old = Certs::new(&[]);
+    let new = Certs::new(&[]);
     let node = old.node();
     let both = old.read("ca.pem") + &new.read("ca.pem");
     let connect =

@@ -46,7 +46,8 @@ async fn total(caller: &Caller, key: &str) -> String {
 async fn an_actor_is_deleted_from_any_node_and_restarts_with_a_higher_revision() {
     let mesh = Mesh::start(2).await;
     counters(&mesh, Durability::Durable).await;
-    let (key, caller) = (mesh.key_on("Counter", 2, 0), mesh.caller(1).await);
+    let key = mesh.key_on("Counter", 2, 0);
+    let caller = mesh.caller(1).await;
     let add = call("Counter", &key, "add", "5");
     caller.invoke(add.clone()).await.expect("added");
     let request = || DeleteActorRequest { actor: Some(actor("Counter", &key)) };
@@ -64,7 +65,8 @@ async fn an_actor_is_deleted_from_any_node_and_restarts_with_a_higher_revision()
 async fn past_states_are_listed_read_and_restored_as_a_new_revision() {
     let mesh = Mesh::start(2).await;
     counters(&mesh, Durability::Durable).await;
-    let (key, caller) = (mesh.key_on("Counter", 2, 0), mesh.caller(1).await);
+    let key = mesh.key_on("Counter", 2, 0);
+    let caller = mesh.caller(1).await;
     for _ in 0..5 {
         caller.invoke(call("Counter", &key, "add", "1")).await.expect("added");
     }
@@ -90,7 +92,8 @@ async fn past_states_are_listed_read_and_restored_as_a_new_revision() {
 async fn a_snapshot_actor_is_saved_on_request_and_comes_back_with_what_it_had() {
     let mesh = Mesh::start(2).await;
     counters(&mesh, Durability::Snapshot).await;
-    let (key, caller) = (mesh.key_on("Counter", 2, 0), mesh.caller(1).await);
+    let key = mesh.key_on("Counter", 2, 0);
+    let caller = mesh.caller(1).await;
     let id = || Some(actor("Counter", &key));
     caller.invoke(call("Counter", &key, "add", "5")).await.expect("added");
     let mut tools = tools(&mesh).await;

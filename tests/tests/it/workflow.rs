@@ -51,7 +51,8 @@ async fn until_delivered(mesh: &Mesh) {
     let rows = || async {
         let mut left = 0;
         for number in 0..64 {
-            let (system, actor_type) = ("default".into(), "Log".into());
+            let system = "default".into();
+            let actor_type = "Log".into();
             let shard = ShardId { system, actor_type, number };
             let late = callboard_types::Millis(i64::MAX);
             let early = callboard_types::Millis(i64::MIN);
@@ -71,8 +72,9 @@ async fn until_delivered(mesh: &Mesh) {
 async fn effects_reach_actors_of_other_nodes_once_and_in_order() {
     let mesh = Mesh::start(3).await;
     start_hosts(&mesh, 3, "Log", Durability::Durable).await;
-    let (source, near, far) =
-        (mesh.key_on("Log", 1, 0), mesh.key_on("Log", 1, 1), mesh.key_on("Log", 2, 0));
+    let source = mesh.key_on("Log", 1, 0);
+    let near = mesh.key_on("Log", 1, 1);
+    let far = mesh.key_on("Log", 2, 0);
     let caller = mesh.caller(3).await;
     for key in [&near, &far] {
         let tell = call("Log", &source, "tell", &format!("Log/{key}/1..50"));
@@ -90,11 +92,13 @@ async fn effects_reach_actors_of_other_nodes_once_and_in_order() {
 async fn effects_of_a_node_that_died_are_delivered_once_and_in_order_by_the_next_owner() {
     let mesh = Mesh::start(3).await;
     start_hosts(&mesh, 3, "Log", Durability::Durable).await;
-    let (source, target) = (mesh.key_on("Log", 1, 0), mesh.key_on("Log", 2, 0));
+    let source = mesh.key_on("Log", 1, 0);
+    let target = mesh.key_on("Log", 2, 0);
     let caller = mesh.caller(3).await;
     let shard = shard_of(&source, 64);
     for round in 0..6 {
-        let (from, to) = (round * 10 + 1, round * 10 + 11);
+        let from = round * 10 + 1;
+        let to = round * 10 + 11;
         let tell = call("Log", &source, "tell", &format!("Log/{target}/{from}..{to}"));
         caller.invoke(tell).await.expect("told");
         // Reassign the shard, so that the owner loses its in-memory state at an arbitrary step of the delivery.
@@ -109,11 +113,13 @@ async fn effects_of_a_node_that_died_are_delivered_once_and_in_order_by_the_next
 async fn effects_wait_for_a_target_whose_node_died_or_whose_shard_moves() {
     let mesh = Mesh::start(3).await;
     start_hosts(&mesh, 3, "Log", Durability::Durable).await;
-    let (source, target) = (mesh.key_on("Log", 1, 0), mesh.key_on("Log", 2, 0));
+    let source = mesh.key_on("Log", 1, 0);
+    let target = mesh.key_on("Log", 2, 0);
     let caller = mesh.caller(1).await;
     let shard = shard_of(&target, 64);
     for round in 0..6 {
-        let (from, to) = (round * 10 + 1, round * 10 + 11);
+        let from = round * 10 + 1;
+        let to = round * 10 + 11;
         let tell = call("Log", &source, "tell", &format!("Log/{target}/{from}..{to}"));
         caller.invoke(tell).await.expect("told");
         match round {
@@ -131,7 +137,8 @@ async fn effects_wait_for_a_target_whose_node_died_or_whose_shard_moves() {
 async fn a_poison_message_becomes_a_dead_letter_and_does_not_block_its_source() {
     let mesh = Mesh::start(2).await;
     start_hosts(&mesh, 2, "Log", Durability::Durable).await;
-    let (source, target) = (mesh.key_on("Log", 1, 0), mesh.key_on("Log", 2, 0));
+    let source = mesh.key_on("Log", 1, 0);
+    let target = mesh.key_on("Log", 2, 0);
     let caller = mesh.caller(1).await;
     let poison = call("Log", &source, "tell", &format!("Log/{target}/0+deaf"));
     caller.invoke(poison).await.expect("told");
@@ -151,7 +158,8 @@ async fn a_poison_message_becomes_a_dead_letter_and_does_not_block_its_source() 
 async fn a_delayed_effect_is_never_early_and_survives_its_node() {
     let mesh = Mesh::start(2).await;
     start_hosts(&mesh, 2, "Log", Durability::Durable).await;
-    let (source, target) = (mesh.key_on("Log", 1, 0), mesh.key_on("Log", 2, 0));
+    let source = mesh.key_on("Log", 1, 0);
+    let target = mesh.key_on("Log", 2, 0);
     let caller = mesh.caller(2).await;
     let began = Tick::now();
     let later = call("Log", &source, "tell", &format!("Log/{target}/600+note"));
@@ -187,7 +195,8 @@ async fn effects_of_and_to_actors_without_rows_arrive_while_nothing_fails() {
     let mesh = Mesh::start(2).await;
     start_hosts(&mesh, 2, "Memory", Durability::Volatile).await;
     start_hosts(&mesh, 2, "Log", Durability::Durable).await;
-    let (source, log) = (mesh.key_on("Memory", 1, 0), mesh.key_on("Log", 2, 0));
+    let source = mesh.key_on("Memory", 1, 0);
+    let log = mesh.key_on("Log", 2, 0);
     let caller = mesh.caller(1).await;
     let tell = call("Memory", &source, "tell", &format!("Log/{log}/1..20"));
     caller.invoke(tell).await.expect("told");

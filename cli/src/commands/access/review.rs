@@ -71,7 +71,8 @@ fn denies_channels_too(rule: &Rule) -> bool {
 
 /// Returns true if the rules make at least one principal a cluster admin.
 fn has_admin(keys: &[control::ApiKey], rules: &[Rule]) -> bool {
-    let (access, now) = (Access::new(Vec::new(), rules.to_vec()), Millis::now());
+    let access = Access::new(Vec::new(), rules.to_vec());
+    let now = Millis::now();
     let valid = keys.iter().filter(|key| key.expires_at_ms == 0 || key.expires_at_ms > now.0);
     // The CLI cannot list tokens or certificates. If a rule names such a principal, exactly or by a pattern, assume
     // that the principal exists.

@@ -28,7 +28,8 @@ impl Scope {
     /// Returns a warning if the scope appears to contain a mistyped placeholder.
     pub(super) fn placeholder_warning(&self) -> Option<String> {
         self.0.match_indices('{').find_map(|(at, _)| {
-            let (before, (name, _)) = (&self.0[..at], self.0[at + 1..].split_once('}')?);
+            let before = &self.0[..at];
+            let (name, _) = self.0[at + 1..].split_once('}')?;
             let word = name.rsplit(':').next().unwrap_or(name).trim();
             if name.starts_with('{') || before.ends_with('$') {
                 Some("a placeholder has one pair of braces and no $, as in {subject}; extra braces or a $ are matched \

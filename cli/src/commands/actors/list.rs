@@ -82,7 +82,9 @@ impl ListArgs {
             (0, None) => usize::MAX,
             (limit, _) => limit,
         };
-        let (mut actors, mut truncated, mut unresponsive) = (Vec::new(), false, BTreeSet::new());
+        let mut actors = Vec::new();
+        let mut truncated = false;
+        let mut unresponsive = BTreeSet::new();
         'types: for r#type in types {
             let mut request = ListActorsRequest { r#type, ..asked.clone() };
             loop {

@@ -96,13 +96,16 @@ impl LogArgs {
         let connection = global.connect().await?;
         let actor = self.actor.in_system(&global.system);
         let call = ReadCall { global, connection: &connection, actor, action: LOG_ACTION };
-        let (mut after, before) = (self.start(&call).await?, self.before.unwrap_or(0));
+        let mut after = self.start(&call).await?;
+        let before = self.before.unwrap_or(0);
         let mut left = self.limit.unwrap_or(match self.follow {
             true => u64::MAX,
             false => self.tail.unwrap_or(limits::QUERY_PAGE_ROWS_DEFAULT as u64),
         });
         let is_streamed = self.follow || matches!(global.output, Format::Jsonl | Format::Name);
-        let (mut stream, mut collected, mut more) = (call.subscribe(), Vec::new(), left > 0);
+        let mut stream = call.subscribe();
+        let mut collected = Vec::new();
+        let mut more = left > 0;
         while left > 0 && (more || self.follow) {
             let limit = left.min(limits::QUERY_PAGE_ROWS_MAX as u64);
             let page: Page = match self.follow {
@@ -114,7 +117,8 @@ impl LogArgs {
             more = page.more;
             for entry in page.entries.into_iter().take(left as usize) {
                 if entry.position.saturating_sub(after) > 1 {
-                    let (first, last) = (after + 1, entry.position - 1);
+                    let first = after + 1;
+                    let last = entry.position - 1;
                     global
                         .reporter()
                         .note(&format!("entries {first} to {last} are no longer stored"));

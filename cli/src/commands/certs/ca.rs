@@ -55,7 +55,8 @@ pub(super) struct Ca {
 impl Ca {
     /// Loads the directory's CA, or creates one if there is none. Also returns the paths of any files it created.
     pub(super) fn load_or_create(folder: &Path) -> Result<(Self, Vec<PathBuf>), Failure> {
-        let (certificate, key) = (folder.join(CERTIFICATE), folder.join(KEY));
+        let certificate = folder.join(CERTIFICATE);
+        let key = folder.join(KEY);
         match (certificate.exists(), key.exists()) {
             (true, true) => Ok((Self::read(&certificate, &key)?, Vec::new())),
             (false, false) => Ok((Self::create(&certificate, &key)?, vec![certificate, key])),
@@ -72,7 +73,8 @@ impl Ca {
         let read = |path: &Path| {
             fs::read(path).map_err(|error| unusable("the CA's", path, &error.to_string()))
         };
-        let (text, key_text) = (read(certificate)?, read(key)?);
+        let text = read(certificate)?;
+        let key_text = read(key)?;
         let chain = certificates::own_chain(&text, &key_text, Millis::now());
         let chain = chain.map_err(|fault| match fault.part {
             Part::Key => unusable("the CA's", key, &fault.reason),

@@ -17,7 +17,9 @@ fn run(folder: &Path, more: &[&str]) -> Result<(), Failure> {
 
 fn check(folder: &Path) {
     let read = |name: &str| fs::read(folder.join(name)).expect(name);
-    let (certificate, key, ca) = (read("server.pem"), read("server.key"), read("ca.pem"));
+    let certificate = read("server.pem");
+    let key = read("server.key");
+    let ca = read("ca.pem");
     let files = Files { certificate: &certificate, key: &key, client_ca: Some(&ca) };
     server_config(files, Millis::now()).expect("a node takes them");
 }
@@ -42,7 +44,8 @@ fn a_folder_gets_a_ca_and_keeps_it_for_later_certificates() {
         assert_eq!(mode & 0o777, 0o600, "{name}");
     }
     let read = |name: &str| fs::read(folder.join(name)).expect(name);
-    let (ca, server) = (read("ca.pem"), read("server.pem"));
+    let ca = read("ca.pem");
+    let server = read("server.pem");
     run(&folder, &[]).expect_err("nothing is overwritten");
     run(&folder, &["--client", "web", "--client", "spiffe://a.b/web"]).expect("two more");
     assert_eq!((read("ca.pem"), read("server.pem")), (ca.clone(), server.clone()));

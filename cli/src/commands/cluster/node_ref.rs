@@ -126,7 +126,8 @@ fn addresses(node: &Node) -> impl Iterator<Item = &str> {
 /// Returns true if `wanted` is the host of `address` or its leading labels, and has no other port.
 fn matches(wanted: &str, address: &str) -> bool {
     let address = address.to_ascii_lowercase();
-    let ((wanted, wanted_port), (host, port)) = (split(wanted), split(&address));
+    let (wanted, wanted_port) = split(wanted);
+    let (host, port) = split(&address);
     let is_host = match host.parse::<IpAddr>() {
         Ok(ip) => wanted.parse() == Ok(ip),
         Err(_) => host == wanted || host.starts_with(&format!("{wanted}.")),

@@ -96,7 +96,8 @@ impl<'a> Service<'a> {
         let mut problems = Vec::new();
         for change in changes {
             loop {
-                let (registry, status) = (self.registry().await?, self.state(STATUS).await?);
+                let registry = self.registry().await?;
+                let status = self.state(STATUS).await?;
                 let name = &change.name;
                 match Progress::of(change, &registry, &status) {
                     Progress::Pending if started.elapsed() < self.global.timeout => {

@@ -72,8 +72,8 @@ impl ExportArgs {
             None => writer(Box::new(io::stdout())).copy(scan).await?,
             Some(path) => {
                 new_file::check_free(path)?;
-                let (part, options) =
-                    (path.with_added_extension("part"), path.with_added_extension("part.options"));
+                let part = path.with_added_extension("part");
+                let options = path.with_added_extension("part.options");
                 let file = self.open(&part, &options, system)?;
                 let kept = keep_whole_actors(&file, &mut scan)?;
                 let copied = writer(Box::new(file.try_clone()?)).copy(scan).await;
@@ -143,9 +143,13 @@ impl ExportArgs {
 /// Truncates the file after the last actor whose line and log are complete, and positions `scan` after that actor.
 /// Returns the number of actors kept.
 fn keep_whole_actors(file: &File, scan: &mut Scan) -> io::Result<usize> {
-    let (mut reader, mut bytes) = (BufReader::new(file), Vec::new());
-    let (mut count, mut length, mut last) = (0, 0, None);
-    let (mut read, mut log_position) = (0, 0);
+    let mut reader = BufReader::new(file);
+    let mut bytes = Vec::new();
+    let mut count = 0;
+    let mut length = 0;
+    let mut last = None;
+    let mut read = 0;
+    let mut log_position = 0;
     while reader.read_until(b'\n', &mut bytes)? > 0
         && bytes.ends_with(b"\n")
         && let Ok(Ok(record)) = str::from_utf8(&bytes).map(line::read)

@@ -152,7 +152,8 @@ impl ImportArgs {
         validate_only: bool,
         next: &mut u64,
     ) -> Result<Import, Failure> {
-        let (mut counts, mut progress) = (Import::default(), Progress::new(global.reporter()));
+        let mut counts = Import::default();
+        let mut progress = Progress::new(global.reporter());
         let mut source = match SpawnReader::open(&self.spawn, &self.input).await? {
             Some(reader) => Source::Spawn(Box::new(reader)),
             None => Source::File(self.input.batches(&global.system)),
@@ -290,7 +291,9 @@ impl ImportArgs {
         batch: &mut Batch,
         work: impl AsyncFn(StoredLog<'_>, &mut Spool) -> Result<T, Failure>,
     ) -> Result<Vec<(usize, T)>, Failure> {
-        let (actors, lines, work) = (&batch.actors, &batch.lines, &work);
+        let actors = &batch.actors;
+        let lines = &batch.lines;
+        let work = &work;
         let tasks = batch.logs.iter_mut().map(|(at, spool)| async move {
             let actor = actors[*at].actor.clone().unwrap_or_default();
             match work(StoredLog { connection, actor }, spool).await {

@@ -98,7 +98,8 @@ impl Input {
 
     /// Starts the reader thread and returns its batches. Lines without a system belong to `system`.
     pub(super) fn batches(&self, system: &str) -> mpsc::Receiver<Result<Batch, Failure>> {
-        let (input, system) = (self.clone(), system.to_owned());
+        let input = self.clone();
+        let system = system.to_owned();
         let (to, batches) = mpsc::channel(1);
         std::thread::spawn(move || {
             let last = input.read(&system, |batch| to.blocking_send(Ok(batch)).is_ok());
@@ -130,8 +131,9 @@ impl Input {
                 let text = "the log entry does not follow its actor's line, or is beyond its `logPosition`";
                 return Err(lines.error(text));
             };
-            let (number, named, last) =
-                (lines.number, data.actor.clone().unwrap_or_default(), data.log_position);
+            let number = lines.number;
+            let named = data.actor.clone().unwrap_or_default();
+            let last = data.log_position;
             let selected = self.select(data, system).map_err(|why| lines.error(why))?;
             let mut log = (last > 0 && selected.is_some()).then(Spool::new);
             lines.read_log(&named, last, log.as_mut())?;
@@ -211,7 +213,8 @@ impl Lines<'_> {
         last: u64,
         mut log: Option<&mut Spool>,
     ) -> Result<(), Failure> {
-        let (mut previous, mut earliest_ms) = (0, 0);
+        let mut previous = 0;
+        let mut earliest_ms = 0;
         while previous < last {
             let entry = match self.next()? {
                 Some((Record::Entry(id, entry), _)) if id == *actor => entry,
@@ -223,7 +226,8 @@ impl Lines<'_> {
                     return Err(self.error(text));
                 }
             };
-            let (position, most) = (entry.position, limits::LOG_ENTRY_BYTES_MAX);
+            let position = entry.position;
+            let most = limits::LOG_ENTRY_BYTES_MAX;
             if !(1..=last).contains(&position) || (previous > 0 && position != previous + 1) {
                 let text = format!(
                     "unexpected position {position}: positions must be consecutive, within 1 to {last}"

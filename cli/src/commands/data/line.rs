@@ -149,8 +149,8 @@ pub(super) fn read(text: &str) -> Result<Record, String> {
     let Line { content_type, type_url, state: json, state_base64: base64, .. } = line;
     let state = Encoded { content_type, type_url, json, base64 }.decode("state")?;
     let Some(entry) = line.log_entry else {
-        let (tags, log_position) =
-            (line.tags.into_iter().flatten().collect(), line.log_position.unwrap_or(0));
+        let tags = line.tags.into_iter().flatten().collect();
+        let log_position = line.log_position.unwrap_or(0);
         return Ok(Record::Actor(ActorData { actor: Some(actor), state, tags, log_position }));
     };
     if state.is_some() || line.tags.is_some() || line.log_position.is_some() {

@@ -48,7 +48,8 @@ impl StoredLog<'_> {
     /// Returns where to continue if the stored entries are a consecutive part of `imported`, and `None` otherwise. The
     /// part can start anywhere, because retention may have removed the first entries.
     pub(super) async fn compare(&self, imported: &mut Spool) -> Result<Option<Resume>, Failure> {
-        let (mut page, mut entries) = (self.page(0).await?, imported.entries()?);
+        let mut page = self.page(0).await?;
+        let mut entries = imported.entries()?;
         let Some(skip) = read_through(&mut entries, &page)? else { return Ok(None) };
         let mut resume = Resume { skip, after: 0 };
         while let Some(last) = page.last() {
@@ -70,7 +71,9 @@ impl StoredLog<'_> {
         imported: &mut Spool,
         replace: bool,
     ) -> Result<(ImportResult, usize), Failure> {
-        let (mut result, mut written, mut failures) = (ImportResult::Unchanged, 0, 0);
+        let mut result = ImportResult::Unchanged;
+        let mut written = 0;
+        let mut failures = 0;
         loop {
             let resume = self.compare(imported).await?;
             match resume {
@@ -104,7 +107,8 @@ impl StoredLog<'_> {
         source.by_ref().take(skip).try_for_each(|entry| entry.map(drop))?;
         let mut next = source.next().transpose()?;
         while let Some(first) = next {
-            let (mut bytes, mut entries) = (first.encoded_len(), vec![first]);
+            let mut bytes = first.encoded_len();
+            let mut entries = vec![first];
             next = source.next().transpose()?;
             while entries.len() < limits::LOG_TURN_ENTRIES_MAX
                 && let Some(entry) =
@@ -144,7 +148,8 @@ fn read_through(
     entries: &mut impl Iterator<Item = io::Result<LogEntry>>,
     part: &[LogEntry],
 ) -> io::Result<Option<usize>> {
-    let (mut read, mut matched) = (0, 0);
+    let mut read = 0;
+    let mut matched = 0;
     while matched < part.len() {
         let Some(entry) = entries.next().transpose()? else { return Ok(None) };
         // The preceding entries equal `part[..matched]`. Keep as many of them as can still begin an occurrence.

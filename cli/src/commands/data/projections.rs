@@ -79,7 +79,8 @@ impl Sources {
 
     /// Returns the types and their direct and indirect sources, with each projection after its sources.
     pub(super) fn in_order<'a>(&'a self, types: impl Iterator<Item = &'a str>) -> Vec<&'a str> {
-        let (mut seen, mut order) = (BTreeSet::new(), Vec::new());
+        let mut seen = BTreeSet::new();
+        let mut order = Vec::new();
         types.for_each(|name| self.visit(name, &mut seen, &mut order));
         order
     }

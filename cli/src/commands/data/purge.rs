@@ -200,7 +200,8 @@ impl Scope<'_> {
 
 impl PurgePlan {
     async fn find(scope: &Scope<'_>) -> Result<Self, Failure> {
-        let (connection, system) = (scope.connection, &scope.global.system);
+        let connection = scope.connection;
+        let system = &scope.global.system;
         let mut found = Self { pending: PendingCalls::find(scope).await?, ..Self::default() };
         let reporter = scope.global.reporter();
         reporter.warn_unresponsive_nodes(&Vec::from_iter(found.pending.silent_nodes.clone()));
@@ -248,7 +249,8 @@ impl PurgePlan {
             details: calls::describe(&call),
             name: call.request_id,
         });
-        let actors = actors.into_iter().map(|(of, key)| ("actor", format!("{of}/{key}")));
+        let actors =
+            actors.into_iter().map(|(type_name, key)| ("actor", format!("{type_name}/{key}")));
         let schedules = self.schedules.into_iter().map(|name| ("schedule", name));
         let dead_letters = self.dead_letters.into_iter().map(|id| ("dead-letter", id));
         actors
@@ -300,10 +302,12 @@ async fn purge_in_order(
     connection: &Connection,
     actors: &Actors,
 ) -> Result<(), Failure> {
-    let (system, mut progress) = (&global.system, Progress::new(global.reporter()));
+    let system = &global.system;
+    let mut progress = Progress::new(global.reporter());
     let sources = Sources::read(connection, system).await?;
-    let (mut remaining, mut changed) = (actors.len(), BTreeSet::new());
-    for name in sources.in_order(actors.iter().map(|(of, _)| of.as_str())) {
+    let mut remaining = actors.len();
+    let mut changed = BTreeSet::new();
+    for name in sources.in_order(actors.iter().map(|(type_name, _)| type_name.as_str())) {
         if sources.of(name).iter().any(|source| changed.contains(source.as_str())) {
             wait_for_projection(global, connection, name).await?;
             changed.insert(name);

@@ -78,8 +78,9 @@ impl<'a> SpawnReader<'a> {
             Some("") => database::url_from_env()?,
             Some(url) => url.to_owned(),
         };
-        let (selection, cipher, database) =
-            (&input.selection, Cipher::from_env()?, without_password(&url));
+        let selection = &input.selection;
+        let cipher = Cipher::from_env()?;
+        let database = without_password(&url);
         selection.check()?;
         let snapshots =
             Snapshots::open(&url).await.map_err(|cause| unreadable(&database, &cause))?;

@@ -67,11 +67,13 @@ impl BulkAction {
             return Err(Failure::usage("--source is empty")
                 .advice("give an actor type, or use --all to select every type"));
         }
-        let (mut client, mut summary) = (connection.dead_letters(), Summary::default());
+        let mut client = connection.dead_letters();
+        let mut summary = Summary::default();
         let selected = args.to_proto();
         let mut next = Some(String::new());
         while let Some(page_token) = next {
-            let (system, source_type) = (global.system.clone(), args.source_type());
+            let system = global.system.clone();
+            let source_type = args.source_type();
             let filter = Some(selected.clone());
             let (failures, token) = match self {
                 Self::Retry => {

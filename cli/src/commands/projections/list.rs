@@ -90,7 +90,8 @@ impl ListArgs {
         connection: &Connection,
         ends_at_obstacle: bool,
     ) -> Result<(Vec<Source>, Option<Failure>), Failure> {
-        let (mut progress, mut since) = (Progress::new(global.reporter()), None::<Instant>);
+        let mut progress = Progress::new(global.reporter());
+        let mut since = None::<Instant>;
         loop {
             let waited = since.map(|since| since.elapsed()).unwrap_or_default();
             let sources = self.read(global, connection).await?;

@@ -38,8 +38,9 @@ impl Default for FieldNames {
 impl FieldNames {
     /// Reads the query's declaration. Fails if there is none, because the call could otherwise run an action.
     pub(super) async fn look_up(call: &ReadCall<'_>) -> Result<Self, Failure> {
-        let (connection, system, actor_type) =
-            (call.connection, &call.actor.system, &call.actor.r#type);
+        let connection = call.connection;
+        let system = &call.actor.system;
+        let actor_type = &call.actor.r#type;
         let request = ListIndexesRequest { system: system.clone(), r#type: actor_type.clone() };
         let list = async || connection.queries().list_indexes(request.clone()).await;
         let listed = match connection.call_with_retry(list).await {

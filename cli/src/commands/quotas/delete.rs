@@ -10,7 +10,7 @@ use crate::{args::Global, failure::Failure, output::Confirmation};
 pub(crate) struct DeleteArgs {
     /// Name of the system
     #[arg(value_name = "SYSTEM")]
-    of: String,
+    system_name: String,
 }
 
 // === impl DeleteArgs ===
@@ -19,9 +19,9 @@ impl DeleteArgs {
     /// Deletes the quota.
     pub(super) async fn run(self, global: &Global) -> Result<(), Failure> {
         let connection = global.connect().await?;
-        let request = DeleteQuotaRequest { system: self.of.clone() };
+        let request = DeleteQuotaRequest { system: self.system_name.clone() };
         connection.call(connection.quotas().delete_quota(request)).await?;
-        global.reporter().note(&format!("deleted the quota of system {}", self.of));
-        global.confirm(&Confirmation::new("deleted", "quota", &self.of))
+        global.reporter().note(&format!("deleted the quota of system {}", self.system_name));
+        global.confirm(&Confirmation::new("deleted", "quota", &self.system_name))
     }
 }

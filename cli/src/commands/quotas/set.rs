@@ -16,7 +16,7 @@ use crate::{args::Global, failure::Failure};
 pub(crate) struct SetArgs {
     /// Name of the system
     #[arg(value_name = "SYSTEM")]
-    of: String,
+    system_name: String,
 
     #[command(flatten)]
     limits: Limits,
@@ -76,15 +76,15 @@ impl SetArgs {
     pub(super) async fn run(self, global: &Global) -> Result<(), Failure> {
         let connection = global.connect().await?;
         let known = connection.call(connection.quotas().list_quotas(ListQuotasRequest {})).await?;
-        let there = known.quotas.into_iter().find(|quota| quota.system == self.of);
+        let there = known.quotas.into_iter().find(|quota| quota.system == self.system_name);
         let there = there.and_then(|quota| quota.limits).unwrap_or_default();
         let limits = Some(self.limits.over(there));
-        let request = SetQuotaRequest { system: self.of.clone(), limits };
+        let request = SetQuotaRequest { system: self.system_name.clone(), limits };
         let answer = connection.call(connection.quotas().set_quota(request)).await?;
         if !answer.system_exists {
             global.reporter().note(&format!(
                 "system {} has no registered types yet; the quota applies once a type is registered",
-                self.of
+                self.system_name
             ));
         }
         Ok(global.printer().one(&Quota::from(answer.quota.unwrap_or_default()))?)

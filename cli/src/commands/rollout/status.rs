@@ -38,17 +38,19 @@ struct Version {
 }
 
 impl Rollout {
-    fn new(system: &str, of: Evolution, hosts: &[Host]) -> Self {
-        let offered = format!("{system}/{}", of.r#type);
+    fn new(system: &str, evolution: Evolution, hosts: &[Host]) -> Self {
+        let offered = format!("{system}/{}", evolution.r#type);
         let hosts = hosts.iter().filter(|host| !host.draining && host.types.contains(&offered));
         let running: Vec<&String> = hosts.map(|host| &host.version).collect();
-        let percents = of.weights.unwrap_or_default().percents;
-        let named = percents.keys().chain(of.pins.iter().map(|pin| &pin.version));
+        let percents = evolution.weights.unwrap_or_default().percents;
+        let named = percents.keys().chain(evolution.pins.iter().map(|pin| &pin.version));
         let names: BTreeSet<&String> = named.chain(running.iter().copied()).collect();
         let versions = names.into_iter().map(|version| {
             let [pinned_keys, pinned_prefixes] = [false, true].map(|prefix| {
-                let pins =
-                    of.pins.iter().filter(|pin| pin.version == *version && pin.prefix == prefix);
+                let pins = evolution
+                    .pins
+                    .iter()
+                    .filter(|pin| pin.version == *version && pin.prefix == prefix);
                 pins.map(|pin| pin.key.clone()).collect()
             });
             Version {
@@ -60,7 +62,7 @@ impl Rollout {
             }
         });
         let rest_percent = 100_u32.saturating_sub(percents.values().sum());
-        Self { versions: versions.collect(), rest_percent, r#type: of.r#type }
+        Self { versions: versions.collect(), rest_percent, r#type: evolution.r#type }
     }
 }
 
@@ -108,9 +110,9 @@ async fn hosts(connection: &Connection) -> Result<Vec<Host>, Failure> {
 pub(super) async fn show(
     global: &Global,
     connection: &Connection,
-    of: Evolution,
+    evolution: Evolution,
 ) -> Result<(), Failure> {
-    let rollout = Rollout::new(&global.system, of, &hosts(connection).await?);
+    let rollout = Rollout::new(&global.system, evolution, &hosts(connection).await?);
     let is_wanted = |it: &Version| it.percent > Some(0) || !it.pins().is_empty();
     for Version { version, .. } in
         rollout.versions.iter().filter(|it| it.hosts == 0 && is_wanted(it))
@@ -132,7 +134,7 @@ pub(super) async fn list(global: &Global, connection: &Connection) -> Result<(),
     let mut all = evolution::list(connection, &global.system, "").await?;
     all.retain(|it| !it.pins.is_empty() || it.weights.iter().any(|it| !it.percents.is_empty()));
     let rollouts: Vec<_> =
-        all.into_iter().map(|of| Rollout::new(&global.system, of, &hosts)).collect();
+        all.into_iter().map(|evolution| Rollout::new(&global.system, evolution, &hosts)).collect();
     if rollouts.is_empty() {
         global.reporter().note("no type has a rollout; start one with `callboard rollout set`");
     }

@@ -114,7 +114,8 @@ impl From<control::Schedule> for Schedule {
 /// Formats a duration with days as the largest unit, because months vary in length.
 fn in_days(duration: Duration) -> String {
     const DAY: u64 = 86_400;
-    let (days, rest) = (duration.as_secs() / DAY, duration.as_secs() % DAY);
+    let days = duration.as_secs() / DAY;
+    let rest = duration.as_secs() % DAY;
     let rest = Duration::new(rest, duration.subsec_nanos());
     let rest = (days == 0 || !rest.is_zero()).then(|| humantime::format_duration(rest).to_string());
     let days = (days > 0).then(|| format!("{days}{}", if days == 1 { "day" } else { "days" }));

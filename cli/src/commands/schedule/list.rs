@@ -28,7 +28,8 @@ impl ListArgs {
     pub(super) async fn run(self, global: &Global) -> Result<(), Failure> {
         let connection = global.connect().await?;
         let limit = if self.limit == 0 { usize::MAX } else { self.limit };
-        let (mut schedules, mut page_token) = (Vec::new(), String::new());
+        let mut schedules = Vec::new();
+        let mut page_token = String::new();
         loop {
             let room = limit - schedules.len();
             let request = ListSchedulesRequest {

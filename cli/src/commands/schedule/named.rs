@@ -48,7 +48,8 @@ pub(crate) struct TriggerArgs {
 impl NamedArgs {
     /// Shows the schedule.
     pub(super) async fn get(self, global: &Global) -> Result<(), Failure> {
-        let (system, name) = (global.system.clone(), self.name);
+        let system = global.system.clone();
+        let name = self.name;
         let connection = global.connect().await?;
         let request = GetScheduleRequest { system, name };
         let answer = connection.call(connection.schedules().get_schedule(request)).await?;
@@ -57,7 +58,8 @@ impl NamedArgs {
 
     /// Pauses the schedule and shows it.
     pub(super) async fn pause(self, global: &Global) -> Result<(), Failure> {
-        let (system, name) = (global.system.clone(), self.name);
+        let system = global.system.clone();
+        let name = self.name;
         let connection = global.connect().await?;
         let request = PauseScheduleRequest { system, name };
         let answer = connection.call(connection.schedules().pause_schedule(request)).await?;
@@ -66,7 +68,8 @@ impl NamedArgs {
 
     /// Resumes the schedule and shows it.
     pub(super) async fn resume(self, global: &Global) -> Result<(), Failure> {
-        let (system, name) = (global.system.clone(), self.name);
+        let system = global.system.clone();
+        let name = self.name;
         let connection = global.connect().await?;
         let request = ResumeScheduleRequest { system, name };
         let answer = connection.call(connection.schedules().resume_schedule(request)).await?;

@@ -71,9 +71,12 @@ impl UpdateArgs {
     pub(super) async fn run(self, global: &Global) -> Result<(), Failure> {
         let mut spec = self.call.fill(self.times.spec()?)?;
         let connection = global.connect().await?;
-        let (system, name) = (global.system.clone(), self.name.clone());
-        let (mut if_generation, mut carried) = (self.if_generation, Carried::default());
-        let (mut is_unread, mut next_before) = (false, 0);
+        let system = global.system.clone();
+        let name = self.name.clone();
+        let mut if_generation = self.if_generation;
+        let mut carried = Carried::default();
+        let mut is_unread = false;
+        let mut next_before = 0;
         if !self.clear.contains(&Part::All) {
             let request = GetScheduleRequest { system: system.clone(), name: name.clone() };
             match connection.call(connection.schedules().get_schedule(request)).await {

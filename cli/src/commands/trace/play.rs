@@ -75,7 +75,8 @@ struct Difference {
 
 impl PlayArgs {
     pub(super) async fn run(self, global: &Global) -> Result<(), Failure> {
-        let (mut turns, connection) = (self.read()?, global.connect().await?);
+        let mut turns = self.read()?;
+        let connection = global.connect().await?;
         if global.system != "default" {
             turns.iter_mut().for_each(|(_, turn)| turn.system.clone_from(&global.system));
         }
@@ -88,17 +89,22 @@ impl PlayArgs {
             return Err(Failure::usage(text).advice(advice));
         }
         let types = self.prepare(&connection, &turns).await?;
-        for ((_, name), _) in types.iter().filter(|(_, of)| !of.stores && of.kind != Kind::Pooled) {
+        for ((_, name), _) in types
+            .iter()
+            .filter(|(_, actor_type)| !actor_type.stores && actor_type.kind != Kind::Pooled)
+        {
             global.reporter().warn(&format!(
                 "{name} is volatile, so its actors cannot be given their recorded states; turns may differ \
                      as a result"
             ));
         }
-        let (mut differences, mut differ) = (Vec::new(), 0);
+        let mut differences = Vec::new();
+        let mut differ = 0;
         for (line, turn) in &turns {
-            let of = &types[&(turn.system.clone(), turn.r#type.clone())];
-            let found =
-                play(&connection, turn, of).await.map_err(|it| it.at(&self.place(*line)))?;
+            let actor_type = &types[&(turn.system.clone(), turn.r#type.clone())];
+            let found = play(&connection, turn, actor_type)
+                .await
+                .map_err(|it| it.at(&self.place(*line)))?;
             differ += usize::from(!found.is_empty());
             differences.extend(found.into_iter().map(|(at, recorded, played)| Difference {
                 line: *line,
@@ -167,16 +173,17 @@ impl PlayArgs {
         connection: &Connection,
         turns: &[(usize, Turn)],
     ) -> Result<BTreeMap<(String, String), Type>, Failure> {
-        let (mut types, mut seen) = (BTreeMap::new(), HashSet::new());
+        let mut types = BTreeMap::new();
+        let mut seen = HashSet::new();
         for (_, turn) in turns {
-            let of = match types.entry((turn.system.clone(), turn.r#type.clone())) {
+            let actor_type = match types.entry((turn.system.clone(), turn.r#type.clone())) {
                 Entry::Occupied(known) => known.into_mut(),
                 Entry::Vacant(new) => new.insert(type_of(connection, turn).await?),
             };
-            let id = id_of(turn, of);
+            let id = id_of(turn, actor_type);
             if !self.overwrite
                 && seen.insert(id.clone())
-                && state_of(connection, &id, of).await?.is_some()
+                && state_of(connection, &id, actor_type).await?.is_some()
             {
                 let text = format!(
                     "{} already has a state on the node at {}; nothing was played",
@@ -222,17 +229,17 @@ async fn type_of(connection: &Connection, turn: &Turn) -> Result<Type, Failure> 
     Ok(Type { kind: definition.kind(), stores, descriptor_set: answer.descriptor_set.into() })
 }
 
-fn id_of(turn: &Turn, of: &Type) -> ActorId {
-    let key = if of.kind == Kind::Pooled { String::new() } else { turn.key.clone() };
+fn id_of(turn: &Turn, actor_type: &Type) -> ActorId {
+    let key = if actor_type.kind == Kind::Pooled { String::new() } else { turn.key.clone() };
     ActorId { system: turn.system.clone(), r#type: turn.r#type.clone(), key }
 }
 
 async fn state_of(
     connection: &Connection,
     id: &ActorId,
-    of: &Type,
+    actor_type: &Type,
 ) -> Result<Option<Payload>, Failure> {
-    if of.kind == Kind::Pooled {
+    if actor_type.kind == Kind::Pooled {
         return Ok(None);
     }
     let request = GetStateRequest { actor: Some(id.clone()), ..GetStateRequest::default() };
@@ -241,12 +248,12 @@ async fn state_of(
 
 type Found = Vec<(String, Option<Json>, Option<Json>)>;
 
-async fn play(connection: &Connection, turn: &Turn, of: &Type) -> Result<Found, Failure> {
-    let id = id_of(turn, of);
+async fn play(connection: &Connection, turn: &Turn, actor_type: &Type) -> Result<Found, Failure> {
+    let id = id_of(turn, actor_type);
     let bytes = |value: &Option<Value>| value.as_ref().and_then(|value| value.payload().ok());
     // The state of a volatile actor cannot be imported; only its own turns can set it.
     match bytes(&turn.state_before) {
-        _ if !of.stores => {}
+        _ if !actor_type.stores => {}
         None => {
             let request = DeleteActorRequest { actor: Some(id.clone()) };
             connection.call(connection.actors().delete_actor(request)).await?;
@@ -273,10 +280,10 @@ async fn play(connection: &Connection, turn: &Turn, of: &Type) -> Result<Found, 
         Err(failure) => (failure.reason().to_owned(), None),
     };
     let json = |it: Option<Payload>| {
-        Some(payload::to_display_json(&it.unwrap_or_default(), &of.descriptor_set))
+        Some(payload::to_display_json(&it.unwrap_or_default(), &actor_type.descriptor_set))
     };
-    let (mut found, recorded) =
-        (Found::new(), turn.error.as_ref().map_or("ok", |error| &error.reason));
+    let mut found = Found::new();
+    let recorded = turn.error.as_ref().map_or("ok", |error| &error.reason);
     if outcome != recorded {
         found.push((
             "outcome".into(),
@@ -288,7 +295,7 @@ async fn play(connection: &Connection, turn: &Turn, of: &Type) -> Result<Found, 
             .and_then(|it| if let Reply::Payload(payload) = it { Some(payload) } else { None });
         compare("reply", json(bytes(&turn.reply)), json(reply), &mut found);
     }
-    let state = state_of(connection, &id, of).await?;
+    let state = state_of(connection, &id, actor_type).await?;
     compare("state", json(bytes(&turn.state_after)), json(state), &mut found);
     Ok(found)
 }
@@ -307,7 +314,8 @@ fn compare(at: &str, recorded: Option<Json>, played: Option<Json>, found: &mut F
         }
         (Some(Json::Array(recorded)), Some(Json::Array(played))) => {
             let count = recorded.len().max(played.len());
-            let (mut recorded, mut played) = (recorded.into_iter(), played.into_iter());
+            let mut recorded = recorded.into_iter();
+            let mut played = played.into_iter();
             (0..count).for_each(|index| {
                 compare(&format!("{at}[{index}]"), recorded.next(), played.next(), found);
             });

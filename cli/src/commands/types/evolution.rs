@@ -70,8 +70,12 @@ struct Compatibility {
 }
 
 impl From<Evolution> for Compatibility {
-    fn from(of: Evolution) -> Self {
-        Self { policy: policy(of.policy()).name(), r#type: of.r#type, removed: of.removed }
+    fn from(evolution: Evolution) -> Self {
+        Self {
+            policy: policy(evolution.policy()).name(),
+            r#type: evolution.r#type,
+            removed: evolution.removed,
+        }
     }
 }
 
@@ -92,7 +96,8 @@ impl Printable for Compatibility {
 impl PolicyArgs {
     /// Sets the policy if one is given, and shows it.
     pub(super) async fn run(self, global: &Global) -> Result<(), Failure> {
-        let (connection, name) = (global.connect().await?, self.actor_type);
+        let connection = global.connect().await?;
+        let name = self.actor_type;
         let found = match self.policy.map(CompatibilityPolicy::from) {
             Some(policy) => {
                 update(&connection, &global.system, name, Change::Policy(policy.into())).await?
@@ -106,7 +111,8 @@ impl PolicyArgs {
 impl PruneArgs {
     /// Prunes the type, and shows what is left.
     pub(super) async fn run(self, global: &Global) -> Result<(), Failure> {
-        let (connection, name) = (global.connect().await?, self.actor_type);
+        let connection = global.connect().await?;
+        let name = self.actor_type;
         let request = PruneActorTypeRequest { system: global.system.clone(), r#type: name.clone() };
         connection.call(connection.evolution().prune_actor_type(request)).await?;
         let left = get(&connection, &global.system, &name).await?;

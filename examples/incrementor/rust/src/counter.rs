@@ -36,7 +36,8 @@ impl IncrementorActor for Counter {
 }
 
 fn add(ctx: &mut Ctx, amount: i64) -> Result<(), Error> {
-    let (key, total) = (ctx.key(), ctx.state.total);
+    let key = ctx.key();
+    let total = ctx.state.total;
     if ctx.state.stopped {
         let message = format!("counter {key} was stopped at {total}; it takes no more additions");
         return Err(Error::new(Code::FailedPrecondition, "COUNTER_STOPPED", message));

@@ -6,7 +6,8 @@ use crate::{host, pb::*};
 
 #[tokio::test]
 async fn each_addition_counts_once_and_outlives_its_host() -> Result<()> {
-    let (mut node, counter) = (TestNode::start(host()).await?, IncrementorRef::new("u1"));
+    let mut node = TestNode::start(host()).await?;
+    let counter = IncrementorRef::new("u1");
     let add = counter.add(&AddRequest { amount: 2 }).idempotency_key("k1");
     node.client().call(add.clone()).await?;
     node.client().send(counter.cast(&CastRequest { amount: 3 })).await?;
@@ -19,7 +20,8 @@ async fn each_addition_counts_once_and_outlives_its_host() -> Result<()> {
 
 #[tokio::test]
 async fn a_full_or_stopped_counter_refuses_additions_and_keeps_its_total() -> Result<()> {
-    let (node, counter) = (TestNode::start(host()).await?, IncrementorRef::new("u1"));
+    let node = TestNode::start(host()).await?;
+    let counter = IncrementorRef::new("u1");
     let add = |amount| node.client().call(counter.add(&AddRequest { amount }));
     add(i64::MAX).await?;
     assert_eq!(add(1).await.unwrap_err().reason(), "COUNTER_OVERFLOW");

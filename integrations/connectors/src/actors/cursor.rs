@@ -60,7 +60,8 @@ impl Handler for Cursors {
 
 impl Cursors {
     async fn turn(&self, input: &TurnInput) -> callboard::Result<TurnOutput> {
-        let (turn, own) = (input.handle.turn(), input.handle.actor());
+        let turn = input.handle.turn();
+        let own = input.handle.actor();
         // Access rules do not apply to calls from other actors of the system.
         let from_cursor =
             turn.caller.as_ref().is_some_and(|it| it.r#type == CURSOR && it.system == own.system);
@@ -110,8 +111,8 @@ async fn commit(input: &TurnInput) -> callboard::Result<TurnOutput> {
     let own = input.handle.actor();
     // The segment must be durable before the cursor drops its ids.
     if let Some(segment) = step.sealed {
-        let (target, payload) =
-            (Some(segment_of(own, segment.number)), Some(binary(segment.encode_to_vec())));
+        let target = Some(segment_of(own, segment.number));
+        let payload = Some(binary(segment.encode_to_vec()));
         // A repeated turn may find another segment to seal, so it must not receive the first attempt's outcome.
         let request_id = callboard::raw::request_id();
         let call =

@@ -45,7 +45,8 @@ impl Handler for Management {
 impl Management {
     fn turn(&self, input: &TurnInput) -> callboard::Result<TurnOutput> {
         let mut registry: Registry = json_state(input)?;
-        let (version, action) = (registry.version, input.handle.turn().action.as_str());
+        let version = registry.version;
+        let action = input.handle.turn().action.as_str();
         let name = || json_argument(input).map(|Named { name }| name);
         let reply = match action {
             "get" => {

@@ -73,7 +73,8 @@ pub(super) fn core_source(section: &Value, cx: Context<'_>) -> Result<Source> {
     let group = settings.queue_group.unwrap_or_else(|| format!("callboard-{}", cx.name));
     check_subject("queue_group", &group, &[])?;
     Ok(Source::Queue(Box::pin(async move {
-        let (connection, replies) = (endpoint.connect().await?, settings.reply.unwrap_or(true));
+        let connection = endpoint.connect().await?;
+        let replies = settings.reply.unwrap_or(true);
         Ok(Box::new(Subscription::open(connection, settings.subject, group, replies).await?) as _)
     })))
 }

@@ -186,7 +186,8 @@ async fn fetch(service: Arc<impl Service>, failure: Failure) -> Result<Batch> {
     }
     let (receipts, events): (Vec<_>, _) = polled?.into_iter().unzip();
     let receipts = Arc::<[String]>::from(receipts);
-    let (mut extender, leased) = (JoinSet::new(), receipts.clone());
+    let mut extender = JoinSet::new();
+    let leased = receipts.clone();
     if !leased.is_empty() {
         extender.spawn(async move {
             loop {

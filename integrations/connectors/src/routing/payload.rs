@@ -292,7 +292,8 @@ fn find_field(descriptor: &MessageDescriptor, name: &str) -> Option<FieldDescrip
 }
 
 fn message_field(message: &DynamicMessage, path: &[String]) -> Option<(FieldDescriptor, Value)> {
-    let ((name, rest), descriptor) = (path.split_first()?, message.descriptor());
+    let (name, rest) = path.split_first()?;
+    let descriptor = message.descriptor();
     let field = find_field(&descriptor, name)?;
     if field.supports_presence() && !message.has_field(&field) {
         return None;

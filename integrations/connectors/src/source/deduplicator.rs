@@ -68,7 +68,8 @@ impl Deduplicator {
         let limits = self.writer.target.settings.deduplication.unwrap_or_default();
         let seconds = |time: std::time::Duration| u32::try_from(time.as_secs()).unwrap_or(u32::MAX);
         let now = UNIX_EPOCH.elapsed().unwrap_or_default();
-        let (now, window_start) = (seconds(now), seconds(now.saturating_sub(limits.window.0)));
+        let window_start = seconds(now.saturating_sub(limits.window.0));
+        let now = seconds(now);
         for _ in 0..CONFLICTS_MAX {
             let new = items.iter().filter(|item| !self.known.contains(item.id(), window_start));
             let batch = Batch {
@@ -100,7 +101,8 @@ impl Deduplicator {
             self.known = KnownIds::default();
         }
         self.known.forget_before(cursor.first_segment);
-        let (cluster, id) = (&self.writer.target.task.process.cluster, &self.writer.cursor);
+        let cluster = &self.writer.target.task.process.cluster;
+        let id = &self.writer.cursor;
         let missing = stream::iter(self.known.next_segment..cursor.next_segment);
         let mut segments =
             missing.map(|number| cluster.state(cursor::segment_of(id, number))).buffered(READS_MAX);

@@ -79,7 +79,8 @@ impl Consumer<'_> {
     }
 
     async fn check(&mut self) -> Result<()> {
-        let (monitor, missed) = (self.task.monitor(), self.queue.take_missed());
+        let monitor = self.task.monitor();
+        let missed = self.queue.take_missed();
         if missed > 0 {
             monitor.count(Counts { missed, ..Counts::default() });
             monitor.error(&format!(
@@ -102,7 +103,8 @@ impl Consumer<'_> {
         if events.is_empty() {
             return Ok(());
         }
-        let (mut items, mut backoff) = (self.store.route(events)?, Backoff::default());
+        let mut items = self.store.route(events)?;
+        let mut backoff = Backoff::default();
         // Keep the messages while Callboard is unavailable. Each return to the broker would use up a delivery.
         while let Err(error) = self.store.store(&mut items).await {
             self.task.monitor().fail_partition(0, &error.to_string());

@@ -123,7 +123,8 @@ impl Watcher {
     }
 
     async fn read_type(&mut self) -> Result<Option<Obstacle>> {
-        let (cluster, Router { system, settings, .. }) = (&self.task.process.cluster, &self.router);
+        let cluster = &self.task.process.cluster;
+        let Router { system, settings, .. } = &self.router;
         let Some((name, action)) = settings.actor_type.as_ref().zip(settings.action.as_ref())
         else {
             return Ok(None);

@@ -134,7 +134,8 @@ impl Writer {
         while self.capacity.free == 0 {
             let waited = self.full_since.get_or_insert_with(Instant::now).elapsed();
             if waited > FULL_TIMEOUT {
-                let (pending, busiest) = (self.capacity.pending, &self.busiest);
+                let pending = self.capacity.pending;
+                let busiest = &self.busiest;
                 let cause = match pending {
                     0 => "the node is still loading the pending events".into(),
                     _ => format!(

@@ -50,7 +50,8 @@ impl Relay {
 
 impl RunTurn for Relay {
     async fn run(&self, input: &raw::TurnInput) -> Result<raw::TurnOutput, CallError> {
-        let (before, turn) = (self.before(input)?, input.handle.turn());
+        let before = self.before(input)?;
+        let turn = input.handle.turn();
         let argument =
             Value::read(turn.payload.as_ref()).map_err(|cause| unreadable_argument(&cause))?;
         let exchange = Exchange::begin(&self.limit, input.handle.clone()).await;

@@ -172,7 +172,8 @@ impl Before<'_> {
         if version.is_none() && self.state_version.max(self.declared_version) > 0 {
             return Err("it has a `state` without a `state_version`".to_owned());
         }
-        let (version, stored) = (version.unwrap_or_default(), self.state_version);
+        let version = version.unwrap_or_default();
+        let stored = self.state_version;
         if version < stored {
             return Err(format!(
                 "`state_version` is {version}, but the stored state has version {stored}"

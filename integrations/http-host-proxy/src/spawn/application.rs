@@ -135,7 +135,8 @@ impl ActorType {
     ) -> Result<Self, String> {
         let settings = actor.settings.get_or_insert_default();
         (settings.kind, settings.stateful) = (wire::KIND_NAMED, true);
-        let (mut own, name) = (Self::new(&actor, options)?, actor.name());
+        let mut own = Self::new(&actor, options)?;
+        let name = actor.name();
         let declared = &projection.declarations;
         if let Some(source) = declared.sources.iter().find(|it| !own.has_action(&it.action)) {
             return Err(format!(

@@ -177,7 +177,8 @@ impl Registrar {
             self.rows_hosting.withdraw("the application has no projections".to_owned());
             return Ok(());
         }
-        let (system, handler) = (application.system.clone(), Store.into_handler());
+        let system = application.system.clone();
+        let handler = Store.into_handler();
         let registration = Registration { system, version: None, types, handler };
         let set = application.descriptor_set.clone();
         self.rows_hosting.register_with_descriptors(registration, set).await

@@ -46,7 +46,8 @@ pub(super) struct Relay {
 
 impl RunTurn for Relay {
     async fn run(&self, input: &raw::TurnInput) -> Result<raw::TurnOutput, CallError> {
-        let (actor, action) = (input.handle.actor(), &input.handle.turn().action);
+        let actor = input.handle.actor();
+        let action = &input.handle.turn().action;
         let own =
             self.application.find(&actor.system, &actor.r#type).filter(|it| it.has_action(action));
         let own = own.ok_or_else(|| unknown_action(&actor.r#type, action))?;
@@ -91,7 +92,8 @@ impl RunTurn for Relay {
 
 impl Relay {
     fn invocation(&self, own: &ActorType, input: &raw::TurnInput) -> Result<Bytes, CallError> {
-        let (turn, json_type) = (input.handle.turn(), self.application.json_type());
+        let turn = input.handle.turn();
+        let json_type = self.application.json_type();
         if input.state.as_ref().is_some_and(|state| payload::state_version(state) != Ok(0)) {
             return Err(unreadable_state("has a version, which a Spawn application cannot read"));
         }
@@ -114,7 +116,8 @@ impl Relay {
             metadata,
             tags: tags(own, input),
         };
-        let (action_name, noop) = (turn.action.clone(), value.is_none().then_some(Noop {}));
+        let action_name = turn.action.clone();
+        let noop = value.is_none().then_some(Noop {});
         let invocation = ActorInvocation {
             actor,
             action_name,
@@ -179,8 +182,8 @@ impl Relay {
             let mut metadata = input.handle.turn().metadata.clone();
             metadata.extend(request.metadata);
             metadata.retain(|name, _| !is_reserved(name));
-            let (action, payload) =
-                (request.action_name, request.value.and_then(value::to_payload));
+            let action = request.action_name;
+            let payload = request.value.and_then(value::to_payload);
             workflow.effects.push(proto::Effect {
                 target,
                 action,

@@ -33,7 +33,8 @@ pub(super) async fn apply(
     system: &DynamicObject,
     wanted: &Connector,
 ) -> Result<()> {
-    let (name, owner) = (&wanted.name, Owner::of(Kind::ActorSystem, system));
+    let name = &wanted.name;
+    let owner = Owner::of(Kind::ActorSystem, system);
     let Some(status) = running_status(cluster).await? else {
         let system_name = &owner.name;
         return Err(if system.data["spec"]["connectors"].is_null() {

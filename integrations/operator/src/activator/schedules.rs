@@ -25,7 +25,8 @@ pub(super) async fn apply(cluster: &Cluster, schedules: &[CreateScheduleRequest]
 }
 
 async fn apply_one(cluster: &Cluster, wanted: &CreateScheduleRequest) -> Result<()> {
-    let (system, name) = (wanted.system.clone(), wanted.name.clone());
+    let system = wanted.system.clone();
+    let name = wanted.name.clone();
     let request = GetScheduleRequest { system: system.clone(), name: name.clone() };
     let live = cluster.rpc(request, |channel, request| async {
         Schedules::new(channel).get_schedule(request).await

@@ -91,7 +91,8 @@ pub(crate) async fn ensure(
     KeySecret { suffix, retention, rules, generated }: KeySecret<'_>,
 ) -> Result<Credentials> {
     let grants: Vec<_> = rules.iter().map(|rule| (rule.role, &rule.system, &rule.r#type)).collect();
-    let (grants, ca) = (&hash(&json!([cluster.url, grants])), &cluster.ca());
+    let grants = &hash(&json!([cluster.url, grants]));
+    let ca = &cluster.ca();
     let update = |mut secret: Secret| async move {
         let key = secret.get("keyName").unwrap_or_default();
         let is_outdated = secret.get("token").is_none() || secret.get("rulesHash") != Some(grants);
@@ -192,7 +193,8 @@ fn parse(key: &str) -> Option<(&str, Time)> {
 }
 
 async fn list(cluster: &Cluster) -> Result<KeyList> {
-    let (known, read_at) = (cluster.keys.lock().clone(), clock::now());
+    let known = cluster.keys.lock().clone();
+    let read_at = clock::now();
     if read_at.abs_diff(known.read_at) < LIST_INTERVAL {
         return Ok(known);
     }
@@ -213,8 +215,10 @@ mod tests {
     #[test]
     fn only_replaced_and_orphaned_keys_of_the_operator_are_revoked() {
         let set = |names: &[&str]| names.iter().map(ToString::to_string).collect::<BTreeSet<_>>();
-        let (replaced, draining) = ("k8s.cart-host.1800000000001", "k8s.cart-host.1800000000002");
-        let (newest, orphan) = ("k8s.cart-host.1800000000003", "k8s.gone-host.1800000000000");
+        let replaced = "k8s.cart-host.1800000000001";
+        let draining = "k8s.cart-host.1800000000002";
+        let newest = "k8s.cart-host.1800000000003";
+        let orphan = "k8s.gone-host.1800000000000";
         let just_created = "k8s.new-host.1800000099000";
         let keys = set(&[replaced, draining, newest, orphan, just_created, "web", "k8s.web.2"]);
         let revoked =

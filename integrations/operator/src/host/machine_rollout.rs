@@ -58,7 +58,8 @@ impl Strategy {
     }
 
     fn failure(&self, canary: &Canary, evidence: &Evidence, elapsed: Duration) -> Option<String> {
-        let (new, old) = (evidence.canary, evidence.stable.failure_percent());
+        let new = evidence.canary;
+        let old = evidence.stable.failure_percent();
         // With little traffic, the few turns that there are decide at the end of the step.
         let is_decisive =
             new.total >= self.min_turns || (canary.started && elapsed >= self.step(canary).1);
@@ -207,8 +208,8 @@ mod tests {
     #[test]
     fn failures_are_compared_with_the_stable_version() {
         let fails = |total, failed, stable_failed, elapsed| {
-            let (canary, stable) =
-                (Turns { total, failed }, Turns { total: 100, failed: stable_failed });
+            let canary = Turns { total, failed };
+            let stable = Turns { total: 100, failed: stable_failed };
             advance(&first_step(), "v2", &Evidence { canary, stable, ..healthy(elapsed) })
                 .failed
                 .is_some()

@@ -65,7 +65,8 @@ mod tests {
 
     /// Returns the size after each load, with one sample per second.
     fn sizes<const N: usize>(start: u16, loads: [Load; N]) -> [u16; N] {
-        let (mut autoscaler, mut now) = (Autoscaler::new(start), Time::ZERO);
+        let mut autoscaler = Autoscaler::new(start);
+        let mut now = Time::ZERO;
         loads.map(|load| {
             now += Duration::from_secs(1);
             autoscaler.observe(POLICY, load, now);

@@ -128,7 +128,8 @@ impl Usage {
 
     /// Returns the pools that have completed turns since the last sample.
     fn observe_sessions(&mut self, demand: &Demand, now: Time) -> BTreeSet<String> {
-        let (mut used, previous) = (BTreeSet::new(), self.counters.clone());
+        let mut used = BTreeSet::new();
+        let previous = self.counters.clone();
         self.counters.retain(|(node, ..), _| demand.silent_nodes.contains(node));
         for (name, pod) in &mut self.pods {
             let serves = |it: &SessionLoad| {
@@ -222,7 +223,8 @@ mod tests {
 
     #[test]
     fn a_canarys_turns_count_once_and_an_outage_restarts_its_pause() {
-        let (mut usage, canary) = (usage(), Canary { version: "v2".into(), ..Canary::default() });
+        let mut usage = usage();
+        let canary = Canary { version: "v2".into(), ..Canary::default() };
         usage.follow(Some(&canary), Time::ZERO);
         let partial = Demand { silent_nodes: vec![2], ..sample(&[1], 6) };
         for (second, demand) in

@@ -94,7 +94,8 @@ impl Model {
                 advice,
             ));
         }
-        let (system, workload) = (system_name(object), workload(spec, object.annotations())?);
+        let system = system_name(object);
+        let workload = workload(spec, object.annotations())?;
         let mut stored = without_nulls(json!(workload));
         // A null in the overlay removes a field.
         stored["overlay"] = json!(workload.overlay);
@@ -201,7 +202,8 @@ fn strategy(rollout: &Rollout) -> Result<Strategy> {
 }
 
 fn rules(spec: &HostSpec, protocol: Protocol, actor_system: &str) -> Vec<Rule> {
-    let (access, is_spawn) = (spec.access.clone().unwrap_or_default(), protocol == Protocol::Spawn);
+    let access = spec.access.clone().unwrap_or_default();
+    let is_spawn = protocol == Protocol::Spawn;
     let systems = access
         .systems
         .unwrap_or_else(|| vec![if is_spawn { actor_system } else { "default" }.to_owned()]);

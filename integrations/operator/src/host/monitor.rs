@@ -23,7 +23,8 @@ pub(super) struct Monitor {
 impl Monitor {
     pub(super) fn start(cluster: &Cluster, queue: Arc<Queue>, key: Key) -> Self {
         let usage = Arc::<Mutex<Usage>>::default();
-        let (shared, mut samples) = (Arc::clone(&usage), cluster.samples());
+        let shared = Arc::clone(&usage);
+        let mut samples = cluster.samples();
         let task = tokio::spawn(async move {
             while samples.changed().await.is_ok() {
                 if shared.lock().observe(latest(&samples).as_deref(), clock::now()) {

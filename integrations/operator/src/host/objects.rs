@@ -46,8 +46,8 @@ pub(super) struct Environment<'a> {
 impl Environment<'_> {
     /// Returns all objects, starting with the Deployment of each pool.
     pub(super) fn objects(&self, plan: &Plan<'_>) -> Vec<Value> {
-        let (metadata, selector) =
-            (self.owner.metadata(&self.owner.name, COMPONENT), self.selector(MAIN_POOL));
+        let metadata = self.owner.metadata(&self.owner.name, COMPONENT);
+        let selector = self.selector(MAIN_POOL);
         let mut objects: Vec<Value> = plan.pools.iter().map(|pool| self.deployment(pool)).collect();
         let ports = plan.pools[0].workload.container.ports.iter().flatten().map(|port| {
             let name = port.name.clone().unwrap_or_else(|| format!("port-{}", port.container_port));
@@ -233,8 +233,8 @@ impl Environment<'_> {
                 self.model.tasks.iter().map(|task| format!("!{}", task.spec.actor_name)).collect();
             variables.push(variable("CALLBOARD_HOST_TYPES", &excluded.join(",")));
         }
-        let (port, proxy_port) =
-            (endpoint_port(&pool.workload), pool.workload.proxy_port.unwrap_or(9001).to_string());
+        let port = endpoint_port(&pool.workload);
+        let proxy_port = pool.workload.proxy_port.unwrap_or(9001).to_string();
         match pool.workload.protocol {
             Protocol::Grpc => {}
             Protocol::Http => variables.extend([

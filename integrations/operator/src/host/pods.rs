@@ -13,7 +13,8 @@ use crate::{
 
 /// Uses plain patches, because an apply would try to create a Pod that has just been deleted.
 pub(super) async fn update(kubernetes: &Kubernetes, owner: &Owner, plan: &Plan<'_>) -> Result<()> {
-    let (api, params) = (kubernetes.api(Kind::Pod, &owner.namespace), PatchParams::default());
+    let api = kubernetes.api(Kind::Pod, &owner.namespace);
+    let params = PatchParams::default();
     for (pod, is_registered) in &plan.gates {
         let patch = Patch::Strategic(json!({"status": {"conditions": [{
             "type": REGISTERED_CONDITION,

@@ -35,7 +35,8 @@ impl Cache {
         client: &Client,
         namespace: Option<&str>,
     ) -> (Self, impl Stream<Item = Change> + use<>) {
-        let (mut stores, mut streams) = (HashMap::new(), Vec::new());
+        let mut stores = HashMap::new();
+        let mut streams = Vec::new();
         for kind in Kind::CUSTOM.into_iter().chain(Kind::OWNED).chain([Kind::Pod]) {
             let api = match namespace {
                 Some(namespace) => {
@@ -137,7 +138,8 @@ fn store(
 pub(super) fn summarize(kind: Kind, object: &mut DynamicObject) {
     object.metadata.managed_fields = None;
     object.annotations_mut().remove("kubectl.kubernetes.io/last-applied-configuration");
-    let (data, metadata) = (&object.data, &object.metadata);
+    let data = &object.data;
+    let metadata = &object.metadata;
     if kind == Kind::Pod {
         object.data = json!({"status": data["status"]});
     } else if Kind::OWNED.contains(&kind) {

@@ -48,7 +48,8 @@ impl Pod {
 
 impl From<&DynamicObject> for Pod {
     fn from(object: &DynamicObject) -> Self {
-        let (name, status) = (object.name_any(), &object.data["status"]);
+        let name = object.name_any();
+        let status = &object.data["status"];
         let is_stopping = object.metadata.deletion_timestamp.is_some()
             || matches!(text(&status["phase"]), "Failed" | "Succeeded");
         let ready = condition(status, "Ready");
@@ -94,8 +95,9 @@ pub(crate) fn deployed(deployment: &DynamicObject) -> Result<(), Problem> {
     let failure = condition(status, "ReplicaFailure");
     let count = |field: &str| status[field].as_u64().unwrap_or(0);
     let wanted = deployment.data["replicas"].as_u64().unwrap_or(0);
-    let (total, updated, ready) =
-        (count("replicas"), count("updatedReplicas"), count("readyReplicas"));
+    let total = count("replicas");
+    let updated = count("updatedReplicas");
+    let ready = count("readyReplicas");
     let is_observed = status["observedGeneration"].as_i64() == deployment.metadata.generation;
     let name = deployment.name_any();
     let counts = format!(
@@ -158,7 +160,9 @@ fn crash(container: &Value, must_keep_running: bool) -> Option<Problem> {
     }
     let words: Vec<&str> =
         tail.split(|c: char| c.is_control() || c == ' ').filter(|it| !it.is_empty()).collect();
-    let (name, code, reason) = (text(&container["name"]), &end["exitCode"], text(&end["reason"]));
+    let name = text(&container["name"]);
+    let code = &end["exitCode"];
+    let reason = text(&end["reason"]);
     let log = if words.is_empty() {
         String::new()
     } else {

@@ -138,7 +138,8 @@ mod tests {
 
     #[test]
     fn a_certificate_is_renewed_before_it_expires_and_not_earlier() {
-        let (start, addresses) = (DAY * 21_000, Addresses::new("prod", "shop", "cluster.local"));
+        let start = DAY * 21_000;
+        let addresses = Addresses::new("prod", "shop", "cluster.local");
         let ca = ensure_ca(Secret::default(), start).unwrap();
         let at = |secret: &Secret, day| {
             ensure_certificate(secret.clone(), &ca, names(&addresses, &[]), start + DAY * day)

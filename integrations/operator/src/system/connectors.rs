@@ -65,9 +65,11 @@ fn objects(
     credentials: &Credentials,
 ) -> [Value; 2] {
     let name = owner.child(COMPONENT);
-    let (metadata, selector) = (owner.metadata(&name, COMPONENT), owner.selector(COMPONENT));
-    let (mut env, mut mounts, mut volumes) =
-        (credentials.variables(), vec![Credentials::mount()], vec![credentials.volume()]);
+    let metadata = owner.metadata(&name, COMPONENT);
+    let selector = owner.selector(COMPONENT);
+    let mut env = credentials.variables();
+    let mut mounts = vec![Credentials::mount()];
+    let mut volumes = vec![credentials.volume()];
     env.push(variable("CALLBOARD_CONNECT_LISTEN", &template::listen_address(WEBHOOK_PORT)));
     env.push(variable("CALLBOARD_CONNECT_ADMIN_LISTEN", &template::listen_address(ADMIN_PORT)));
     let allowed = spec.allow_hosts.iter().filter(|hosts| !hosts.is_empty());

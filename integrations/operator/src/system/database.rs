@@ -99,8 +99,8 @@ impl Database {
             Some(Err(_)) => return Err(secret.invalid("the key port must be a number")),
             _ => String::new(),
         };
-        let (user, database) =
-            (encode(either("username", "user")?), encode(either("database", "dbname")?));
+        let user = encode(either("username", "user")?);
+        let database = encode(either("database", "dbname")?);
         let password =
             secret.exact("password").map(|it| format!(":{}", encode(it))).unwrap_or_default();
         Ok(format!("{}://{user}{password}@{host}{port}/{database}", self.scheme))

@@ -74,8 +74,8 @@ impl Layout<'_> {
         claims: Option<&Value>,
     ) -> Result<Vec<Value>> {
         let Self { owner, spec, .. } = self;
-        let (metadata, selector) =
-            (owner.metadata(&owner.name, COMPONENT), owner.selector(COMPONENT));
+        let metadata = owner.metadata(&owner.name, COMPONENT);
+        let selector = owner.selector(COMPONENT);
         let nodes = owner.metadata(&owner.child("nodes"), COMPONENT);
         let port = |name: &str, port: u16| json!({"name": name, "port": port, "protocol": "TCP"});
         let service = json!({
@@ -198,7 +198,8 @@ impl Layout<'_> {
     }
 
     fn environment(&self) -> Result<Vec<Value>> {
-        let (secret, nodes) = (self.secret, &self.addresses.nodes);
+        let secret = self.secret;
+        let nodes = &self.addresses.nodes;
         let set = |name: &str, value: &str| json!({"name": setting(name), "value": value});
         let file = |name: &str, key: &str| set(name, &format!("{SECRETS_PATH}/{key}"));
         let gateway = format!("$(POD_NAME).{nodes}:{GATEWAY_PORT}");

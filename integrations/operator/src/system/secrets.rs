@@ -81,7 +81,8 @@ impl Sources<'_> {
     }
 
     async fn certificate(&self, secrets: &Secrets<'_>) -> Result<Secret> {
-        let (tls, now) = (self.spec.tls.clone().unwrap_or_default(), clock::now());
+        let tls = self.spec.tls.clone().unwrap_or_default();
+        let now = clock::now();
         if let Some(name) = &tls.secret_ref {
             let mut secret = secrets.require(name, "spec.tls.secretRef").await?;
             if let Some(name) = &tls.ca_secret_ref {
@@ -209,7 +210,8 @@ mod tests {
 
     #[test]
     fn encryption_is_turned_on_only_while_all_nodes_are_stopped() {
-        let (plain, mut encrypted) = (keys("1"), keys("1"));
+        let plain = keys("1");
+        let mut encrypted = keys("1");
         encrypted.set("encryptionKeys", "a:b");
         let running = next(&plain, encrypted.clone(), &pods([&plain, &plain]), true);
         assert_eq!(running.err().unwrap().reason, "UnsafeKeyChange");

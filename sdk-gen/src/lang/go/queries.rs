@@ -45,8 +45,10 @@ pub(super) fn print(
     out.line(format!("func New{client}(client *callboard.Client) {client} {{"));
     out.line(format!("\treturn {client}{{client: client}}\n}}"));
     for query in &service.queries {
-        let (input, output) = (imports.message(&query.input)?, imports.message(&query.output)?);
-        let (name, variable) = (exported(&query.name), variable(service, query));
+        let input = imports.message(&query.input)?;
+        let output = imports.message(&query.output)?;
+        let name = exported(&query.name);
+        let variable = variable(service, query);
         let summary =
             format!("{variable} identifies the query {}. Actions run it with Ask.", query.name);
         print_doc(query, &summary, out);

@@ -44,8 +44,10 @@ pub(super) fn print_factory(class: &str, caller: &str, printer: &mut Printer) {
 }
 
 fn references(unit: &ServiceGenerator<'_>, scope: &mut Scope<'_>, printer: &mut Printer) {
-    let (reference, def) = (unit.class("Ref"), unit.class("Def"));
-    let (string, id) = (scope.lang("String"), scope.sdk("ActorId"));
+    let reference = unit.class("Ref");
+    let def = unit.class("Def");
+    let string = scope.lang("String");
+    let id = scope.sdk("ActorId");
     printer.blank();
     if unit.settings.kind == ActorKind::Named {
         printer.comment(
@@ -103,7 +105,8 @@ fn references(unit: &ServiceGenerator<'_>, scope: &mut Scope<'_>, printer: &mut 
 
 pub(super) fn print_ref(unit: &ServiceGenerator<'_>, scope: &mut Scope<'_>, printer: &mut Printer) {
     let class = unit.class("Ref");
-    let (caller, id) = (scope.sdk("Caller"), scope.sdk("ActorId"));
+    let caller = scope.sdk("Caller");
+    let id = scope.sdk("ActorId");
     let base = scope.sdk("ActorRef");
     unit.document_class(printer, "A reference for calling one actor.");
     unit.suppress(scope, printer);
@@ -125,7 +128,8 @@ fn calls(
     scope: &mut Scope<'_>,
     printer: &mut Printer,
 ) {
-    let (input, output) = (scope.message(&method.input), scope.message(&method.output));
+    let input = scope.message(&method.input);
+    let output = scope.message(&method.output);
     let options = scope.sdk("CallOptions");
     let name = names::method(&method.name);
     let constant = names::constant(&method.name);

@@ -43,7 +43,8 @@ fn actions(
     printer: &mut Printer,
 ) {
     let action = scope.sdk("Action");
-    let (input, output) = (scope.message(&method.input), scope.message(&method.output));
+    let input = scope.message(&method.input);
+    let output = scope.message(&method.output);
     printer.blank();
     unit.document(method, printer, &[]);
     printer.line(format!(

@@ -45,7 +45,8 @@ fn deprecated(model: &Model, service: &Service) -> bool {
 fn descriptor(service: &Service, method: &Method, scope: &mut Scope<'_>, printer: &mut Printer) {
     let descriptor = scope.class("io.grpc", "MethodDescriptor");
     let utils = scope.class("io.grpc.protobuf", "ProtoUtils");
-    let (input, output) = (scope.message(&method.input), scope.message(&method.output));
+    let input = scope.message(&method.input);
+    let output = scope.message(&method.output);
     let kind = match (method.client_streaming, method.server_streaming) {
         (false, false) => "UNARY",
         (true, false) => "CLIENT_STREAMING",

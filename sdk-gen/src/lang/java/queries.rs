@@ -21,7 +21,8 @@ pub(super) fn file(unit: &ServiceGenerator<'_>) -> Option<OutputFile> {
     );
     unit.suppress(&mut scope, &mut printer);
     printer.block(format!("public final class {class} {{"), "}", |printer| {
-        let (id, def) = (scope.sdk("ActorId"), unit.class("Def"));
+        let id = scope.sdk("ActorId");
+        let def = unit.class("Def");
         printer.comment(CommentStyle::JavaDoc, &["A query has no actor key."]);
         printer.line(format!("private static final {id} TARGET = {id}.of({def}.TYPE);")).blank();
         client::print_factory(&class, &scope.sdk("Caller"), printer);
@@ -39,7 +40,8 @@ fn calls(
     scope: &mut Scope<'_>,
     printer: &mut Printer,
 ) {
-    let (input, output) = (scope.message(&query.input), scope.message(&query.output));
+    let input = scope.message(&query.input);
+    let output = scope.message(&query.output);
     let options = scope.sdk("CallOptions");
     let name = names::method(&query.name);
     let target = format!("TARGET, {}.{}", unit.class("Def"), names::constant(&query.name));

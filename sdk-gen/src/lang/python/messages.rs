@@ -83,7 +83,8 @@ fn definitions(file: &File) -> Vec<Printer> {
         });
     }
     for extension in &file.extensions {
-        let (name, constant) = (escaped(&extension.name), number_constant(&extension.name));
+        let name = escaped(&extension.name);
+        let constant = number_constant(&extension.name);
         let key = literal(&extension.name);
         add(&|p| {
             p.line(format!("{name} = DESCRIPTOR.extensions_by_name[{key}]"));

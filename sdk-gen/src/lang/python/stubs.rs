@@ -23,7 +23,8 @@ pub(super) fn print(file: &File, model: &Model) -> String {
         body.blanks(2);
         stub.enumeration(&mut body, item);
         for value in &item.values {
-            let (name, owner) = (value_name(&value.name), escaped(&item.name));
+            let name = value_name(&value.name);
+            let owner = escaped(&item.name);
             body.line(format!("{name}: _typing.Final = {owner}.{name}"));
         }
     }

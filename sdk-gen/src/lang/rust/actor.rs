@@ -53,8 +53,10 @@ impl Generator<'_> {
     }
 
     fn call(&self, printer: &mut Printer, method: &Method) {
-        let (constant, name) = (screaming(&method.name), snake(&method.name));
-        let (input, output) = (self.path(&method.input), self.path(&method.output));
+        let constant = screaming(&method.name);
+        let name = snake(&method.name);
+        let input = self.path(&method.input);
+        let output = self.path(&method.output);
         let action = format!("::callboard::Action<{input}, {output}> = ::callboard::Action::new(");
         printer.block(format!("pub const {constant}: {action}"), ");", |printer| {
             self.arguments(printer, method);
@@ -81,7 +83,8 @@ impl Generator<'_> {
     }
 
     fn query(&self, printer: &mut Printer, method: &Method) {
-        let (input, output) = (self.path(&method.input), self.path(&method.output));
+        let input = self.path(&method.input);
+        let output = self.path(&method.output);
         let name = snake(&method.name);
         doc(printer, &method.comments);
         printer.lines((method.deprecated || self.service.deprecated).then_some("#[deprecated]"));

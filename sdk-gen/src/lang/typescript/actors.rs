@@ -112,7 +112,8 @@ impl Writer<'_> {
         let comments = self.model.actor_comments(service, actor.settings);
         let mut actions = Printer::new("  ");
         for method in &service.methods {
-            let (input, output) = (self.schema(&method.input), self.schema(&method.output));
+            let input = self.schema(&method.input);
+            let output = self.schema(&method.output);
             let action = match method.server_streaming {
                 true => self.sdk("protobufStreamingAction"),
                 false => self.sdk("protobufAction"),
@@ -280,7 +281,8 @@ impl Writer<'_> {
 
     fn queries(&mut self, actor: &Actor<'_>) {
         let name = &actor.service.name;
-        let (base, define) = (self.sdk("ActorRef"), self.sdk("protobufQuery"));
+        let base = self.sdk("ActorRef");
+        let define = self.sdk("protobufQuery");
         let invoker = self.sdk_type("Invoker");
         let type_name = quoted(&actor.settings.type_name);
         let mut body = Printer::new("  ");
@@ -290,7 +292,8 @@ impl Writer<'_> {
             ));
         });
         for method in &actor.service.queries {
-            let (input, output) = (self.schema(&method.input), self.schema(&method.output));
+            let input = self.schema(&method.input);
+            let output = self.schema(&method.output);
             let query = format!("{define}({}, {input}, {output})", quoted(&method.name));
             self.call(&mut body, method, &query);
         }

@@ -119,7 +119,8 @@ impl Writer<'_> {
             out.append(&body);
         });
         let schema = self.names.schemas[&message.full_name].clone();
-        let (gen_type, call) = (self.runtime_type("GenMessage"), self.runtime("messageDesc"));
+        let gen_type = self.runtime_type("GenMessage");
+        let call = self.runtime("messageDesc");
         self.descriptor(
             &schema,
             &format!("{gen_type}<{name}>"),
@@ -272,7 +273,8 @@ impl Writer<'_> {
         self.doc(&item.comments, item.deprecated);
         self.out.line(format!("export type {name} = (typeof {name})[keyof typeof {name}]{open};"));
         let schema = self.names.schemas[&item.full_name].clone();
-        let (gen_type, call) = (self.runtime_type("GenEnum"), self.runtime("enumDesc"));
+        let gen_type = self.runtime_type("GenEnum");
+        let call = self.runtime("enumDesc");
         self.descriptor(
             &schema,
             &format!("{gen_type}<{name}>"),
@@ -284,7 +286,8 @@ impl Writer<'_> {
 
     fn service(&mut self, service: &Service, index: usize) {
         let name = self.names.services[&service.full_name].clone();
-        let (gen_type, call) = (self.runtime_type("GenService"), self.runtime("serviceDesc"));
+        let gen_type = self.runtime_type("GenService");
+        let call = self.runtime("serviceDesc");
         let methods: Vec<[String; 4]> = service
             .all_methods()
             .map(|method| {
@@ -330,7 +333,8 @@ impl Writer<'_> {
         let name = self.names.extensions[&extension.full_name].clone();
         let extendee = self.type_reference(&extension.extendee);
         let (value, _) = self.typing(&extension.full_name, &extension.shape);
-        let (gen_type, call) = (self.runtime_type("GenExtension"), self.runtime("extDesc"));
+        let gen_type = self.runtime_type("GenExtension");
+        let call = self.runtime("extDesc");
         let path: Vec<String> = path.iter().map(|index| format!(", {index}")).collect();
         self.out.blank();
         self.doc(&extension.comments, extension.deprecated);
@@ -387,7 +391,8 @@ fn scalar_type(scalar: Scalar) -> &'static str {
 
 /// Returns the index path by which the runtime finds a message or enum. Unlike a descriptor path, it skips map entries.
 fn runtime_index(file: &File, outer: &[String], name: &str) -> Vec<usize> {
-    let (mut messages, mut enums) = (&file.messages, &file.enums);
+    let mut messages = &file.messages;
+    let mut enums = &file.enums;
     let mut index = Vec::new();
     for scope in outer {
         if let Some(place) = messages.iter().position(|message| message.name == *scope) {

@@ -21,7 +21,8 @@ use crate::{actor_json, management, plain::Outgoing};
 pub(crate) async fn run() -> ActionResult {
     let stream = Client::from_env()?;
     let unary = Client::new(ClientOptions { transport: Transport::Unary, ..Default::default() })?;
-    let (mut tasks, mut running) = (JoinSet::new(), HashMap::<Value, AbortHandle>::new());
+    let mut tasks = JoinSet::new();
+    let mut running = HashMap::<Value, AbortHandle>::new();
     let mut lines = BufReader::new(stdin()).lines();
     while let Some(line) = lines.next_line().await? {
         let mut command: Value = serde_json::from_str(&line)?;

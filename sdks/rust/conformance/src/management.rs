@@ -58,7 +58,8 @@ pub(crate) async fn execute(client: &Client, op: &str, command: &Value) -> Resul
 
 async fn schedule(client: &Client, op: &str, command: &Value) -> Result<Value> {
     let name = get::<Option<String>>(command, "name").unwrap_or_else(request_id);
-    let (spec, request_id) = (Some(spec(&command["spec"])?), request_id());
+    let spec = Some(spec(&command["spec"])?);
+    let request_id = request_id();
     let schedule = match op {
         "create_schedule" => {
             let paused = get(command, "paused");
@@ -96,7 +97,8 @@ async fn schedule(client: &Client, op: &str, command: &Value) -> Result<Value> {
             None
         }
         _ => {
-            let (count, after_ms) = (get(command, "count"), get(command, "after_ms"));
+            let count = get(command, "count");
+            let after_ms = get(command, "after_ms");
             let preview = rpc!(
                 client,
                 Schedules.preview_schedule,
@@ -110,7 +112,8 @@ async fn schedule(client: &Client, op: &str, command: &Value) -> Result<Value> {
 
 async fn actor(client: &Client, op: &str, command: &Value) -> Result<Value> {
     let actor = Some(target(command));
-    let (revision, time) = (command["revision"].as_u64(), get(command, "time_ms"));
+    let revision = command["revision"].as_u64();
+    let time = get(command, "time_ms");
     Ok(match op {
         "checkpoint_actor" => {
             let saved = rpc!(client, Actors.checkpoint_actor, CheckpointActorRequest { actor });
@@ -142,7 +145,8 @@ async fn actor(client: &Client, op: &str, command: &Value) -> Result<Value> {
 }
 
 async fn list_schedules(client: &Client, command: &Value) -> Result<Value> {
-    let (mut all, mut page_token) = (Vec::new(), String::new());
+    let mut all = Vec::new();
+    let mut page_token = String::new();
     loop {
         let name_prefix = get(command, "prefix");
         let page = rpc!(
@@ -159,7 +163,8 @@ async fn list_schedules(client: &Client, command: &Value) -> Result<Value> {
 }
 
 async fn list_dead_letters(client: &Client, command: &Value) -> Result<Value> {
-    let (mut all, mut page_token) = (Vec::new(), String::new());
+    let mut all = Vec::new();
+    let mut page_token = String::new();
     loop {
         let source_type = get(command, "source_type");
         let page = rpc!(
@@ -176,7 +181,8 @@ async fn list_dead_letters(client: &Client, command: &Value) -> Result<Value> {
 }
 
 async fn history(client: &Client, command: &Value) -> Result<Value> {
-    let (mut all, mut below) = (Vec::new(), 0);
+    let mut all = Vec::new();
+    let mut below = 0;
     loop {
         let actor = Some(target(command));
         let page = rpc!(client, Actors.list_revisions, ListRevisionsRequest { actor, below });

@@ -78,7 +78,8 @@ async fn main() -> callboard::Result<()> {
     client.call(ResizerRef::new().resize(&Request::default())).await?;
     client.call(JoeRef::new("k").set_language(&LanguageRequest::default())).await?;
     client.call(PageRef::new("k").render(&RenderRequest::default())).await?;
-    let (journal, range) = (JournalRef::new("k"), Range { count: 7, ..Range::default() });
+    let journal = JournalRef::new("k");
+    let range = Range { count: 7, ..Range::default() };
     for call in [journal.drain(&range), journal.tail(&range)] {
         let lines: Vec<_> = client.stream(call).await?.try_collect().await?;
         assert_eq!(lines, [Line { number: 7, ..Line::default() }]);

@@ -69,7 +69,8 @@ impl<S: Default + Send + Sync + 'static> ActorType<S> {
             self.state.check(&self.state.baseline(&state, stored)?)?;
             return Ok(TurnOutput::reply(Payload::default()));
         };
-        let (route, read_only) = (&self.routes[index], handle.turn().read_only);
+        let route = &self.routes[index];
+        let read_only = handle.turn().read_only;
         let has_state = self.definition.kind() != Kind::Pooled;
         let tracks_state = has_state && (!read_only || route.checks_this_read());
         let baseline = tracks_state.then(|| self.state.baseline(&state, stored)).transpose()?;

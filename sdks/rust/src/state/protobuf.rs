@@ -42,8 +42,8 @@ fn unknown(message: &DynamicMessage) -> Vec<UnknownField> {
         return Vec::new();
     }
     // `Empty` declares no fields, so decoding with it yields every field in its wire format.
-    let (all, descriptor) =
-        (decode(&().descriptor(), &message.encode_to_vec()), message.descriptor());
+    let all = decode(&().descriptor(), &message.encode_to_vec());
+    let descriptor = message.descriptor();
     let is_known = |number| {
         descriptor.get_field(number).is_some()
             || descriptor.reserved_ranges().any(|range| range.contains(&number))

@@ -269,7 +269,8 @@ fn unknown_protobuf_fields_are_preserved_at_any_depth_unless_they_are_reserved()
     let newer = cart_descriptor("string note = 3; string removed = 4;");
     let mut codec = StateCodec::<Cart>::new(Codec::protobuf("Cart"));
     codec.descriptor = Some(cart_descriptor("reserved 4;"));
-    let (lines, saved) = ([line("tea", 1, "green"), line("jam", 1, "plum")], line("oil", 1, "x"));
+    let lines = [line("tea", 1, "green"), line("jam", 1, "plum")];
+    let saved = line("oil", 1, "x");
     let stored = json!({"note": "top", "removed": "x", "lines": lines, "saved": {"a": saved}});
     let stored = DynamicMessage::deserialize(newer.clone(), stored).unwrap().encode_to_vec();
     let after = turn(&codec, stored.clone(), |cart| {

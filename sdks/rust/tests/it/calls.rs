@@ -12,7 +12,8 @@ use super::*;
 async fn calls_keep_their_order_although_the_mailbox_overflows() -> Result<()> {
     let node = start(host(log().configure(|definition| definition.mailbox_limit = 8))).await;
     for (key, transport) in [("stream", Transport::Stream), ("unary", Transport::Unary)] {
-        let (connection, timeout) = (Connection::new(node.address()), Duration::from_mins(4));
+        let connection = Connection::new(node.address());
+        let timeout = Duration::from_mins(4);
         let client = Client::new(ClientOptions { connection, transport, timeout })?;
         try_join_all((0..300).map(|entry| client.call(PUSH.to(key, &entry)))).await?;
         assert_eq!(entries(&node, key).await, Vec::from_iter(0..300));
@@ -39,8 +40,10 @@ async fn slow_host(node: &TestNode, barrier: &Arc<Barrier>) -> Result<Host> {
 
 #[tokio::test]
 async fn a_draining_host_is_unhealthy_and_finishes_its_turn() -> Result<()> {
-    let (node, barrier) = (start(host(log())).await, Arc::new(Barrier::new(2)));
-    let (host, client) = (slow_host(&node, &barrier).await?, node.client().clone());
+    let node = start(host(log())).await;
+    let barrier = Arc::new(Barrier::new(2));
+    let host = slow_host(&node, &barrier).await?;
+    let client = node.client().clone();
     assert_eq!(host.health().nodes, [node.address()]);
     let call = tokio::spawn(async move { client.call(ATTEMPT.to("k", &())).await });
     barrier.wait().await;
@@ -53,8 +56,10 @@ async fn a_draining_host_is_unhealthy_and_finishes_its_turn() -> Result<()> {
 
 #[tokio::test]
 async fn the_turn_of_a_dropped_host_runs_on_another_host() -> Result<()> {
-    let (node, barrier) = (start(host(log())).await, Arc::new(Barrier::new(2)));
-    let (first, client) = (slow_host(&node, &barrier).await?, node.client().clone());
+    let node = start(host(log())).await;
+    let barrier = Arc::new(Barrier::new(2));
+    let first = slow_host(&node, &barrier).await?;
+    let client = node.client().clone();
     let call = tokio::spawn(async move { client.call(ATTEMPT.to("k", &())).await });
     barrier.wait().await;
     let _second = slow_host(&node, &barrier).await?;
@@ -67,7 +72,8 @@ async fn the_turn_of_a_dropped_host_runs_on_another_host() -> Result<()> {
 #[test]
 fn all_futures_can_move_between_threads() {
     fn assert_send(_: impl Send) {}
-    let (client, call) = (Client::new(Connection::new("")).unwrap(), || PUSH.to("k", &1));
+    let client = Client::new(Connection::new("")).unwrap();
+    let call = || PUSH.to("k", &1);
     assert_send((client.call(call()), client.send(call()), client.stream(call())));
     assert_send((client.state("Log", "k"), client.subscribe(&[]), host(log()).serve()));
     let query = || Query::<Page<u32>>::json("Log", "all", &());

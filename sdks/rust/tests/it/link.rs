@@ -23,7 +23,8 @@ impl Link {
         let own_address = listener.local_addr().unwrap().to_string();
         let client = Client::new(Connection::new(&own_address)).unwrap();
         let link = Self { client, connections: Arc::default() };
-        let (connections, address) = (link.connections.clone(), node.address().to_owned());
+        let connections = link.connections.clone();
+        let address = node.address().to_owned();
         tokio::spawn(async move {
             while let Ok((mut caller, _)) = listener.accept().await {
                 let mut node = TcpStream::connect(&address).await.unwrap();

@@ -53,7 +53,8 @@ async fn an_entry_keeps_its_format_and_its_time() -> Result<()> {
         Ok(ctx.now())
     })))
     .await;
-    let (now, minute) = (node.client().call(NOTE.to("k", &())).await?, Duration::from_mins(1));
+    let now = node.client().call(NOTE.to("k", &())).await?;
+    let minute = Duration::from_mins(1);
     let entries = node.client().read_log("Ledger", "k", LogRead::default()).await?.entries;
     assert_eq!(TEXT.decode(&entries[0].payload)?, "é?>");
     assert_eq!(entries[1].payload.data, "null");

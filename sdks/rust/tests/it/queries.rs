@@ -68,7 +68,8 @@ async fn put(node: &TestNode, seller: &str, prices: &[(&str, u64)]) {
 async fn clients_and_turns_page_through_a_declared_query() -> Result<()> {
     let node = start(lots().system("shop")).await;
     put(&node, "ann", &[("d", 1), ("c", 2), ("b", 3), ("a", 4)]).await;
-    let (client, query) = (node.client(), below(4).page_size(2));
+    let client = node.client();
+    let query = below(4).page_size(2);
     let first = client.query(query.clone()).await?;
     assert_eq!(first.rows[1].state.as_ref().unwrap().price, 2);
     let last = client.query(query.clone().cursor(&first.next_cursor.unwrap())).await?;

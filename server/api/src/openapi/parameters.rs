@@ -125,7 +125,8 @@ impl<'a> Fields<'a> {
     /// The returned flag is false if the list was truncated at the limit.
     pub(super) fn query(&self, schemas: &mut Schemas) -> (Vec<Value>, bool) {
         let mut paths: VecDeque<_> = self.rule.method.input.fields().map(|it| vec![it]).collect();
-        let (mut parameters, mut nested) = (Vec::new(), 0);
+        let mut parameters = Vec::new();
+        let mut nested = 0;
         while let Some(path) = paths.pop_front() {
             let Some(field) = path.last().filter(|_| self.is_free(&path)) else { continue };
             if let Some(parameter) = self.query_parameter(&path, schemas) {
@@ -156,7 +157,8 @@ impl<'a> Fields<'a> {
     }
 
     fn query_parameter(&self, path: &FieldPath, schemas: &mut Schemas) -> Option<Value> {
-        let (field, name) = (path.last()?, dotted(path));
+        let field = path.last()?;
+        let name = dotted(path);
         let mut schema = match field.kind() {
             Kind::Message(entry) if field.is_map() => {
                 let value = Some(entry.map_entry_value_field()).filter(|it| is_text(&it.kind()))?;

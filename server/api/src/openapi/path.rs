@@ -70,7 +70,8 @@ impl Path {
     /// wildcards becomes its own parameter, named after the preceding literal: `{name=shelves/*}` becomes
     /// `shelves/{shelvesId}`.
     pub(super) fn of(rule: &Rule, schemas: &mut Schemas) -> Self {
-        let (mut path, mut before) = (Self::default(), "segment");
+        let mut path = Self::default();
+        let mut before = "segment";
         for (at, segment) in rule.template.segments.iter().enumerate() {
             if let Segment::Literal(text) = segment {
                 (path, before) = (path.literal(text), text);

@@ -63,7 +63,8 @@ fn up_to(max: u64) -> String {
     let shorter = format!("0|[1-9][0-9]{{0,{}}}", digits.len() - 2);
     // A number of the same length is smaller if it has a smaller digit after a common prefix.
     let smaller = digits.bytes().enumerate().filter_map(|(at, digit)| {
-        let (lowest, rest) = (u8::from(at == 0), digits.len() - at - 1);
+        let lowest = u8::from(at == 0);
+        let rest = digits.len() - at - 1;
         let highest = (digit - b'0').checked_sub(1).filter(|highest| *highest >= lowest)?;
         Some(format!("{}[{lowest}-{highest}][0-9]{{{rest}}}", &digits[..at]))
     });

@@ -94,7 +94,8 @@ impl<'a> Range<'a> {
 
 /// Splits at each separator that is not inside a quoted string, and trims the parts.
 fn split_unquoted(text: &str, separator: char) -> impl Iterator<Item = &str> {
-    let (mut quoted, mut escaped) = (false, false);
+    let mut quoted = false;
+    let mut escaped = false;
     let parts = text.split(move |character| {
         match character {
             _ if escaped => escaped = false,

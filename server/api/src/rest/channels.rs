@@ -63,7 +63,8 @@ pub(super) async fn serve(req: &RestRequest, channel: &str, body: Body) -> HttpR
             /v1/channels?channel=A&channel=B";
         return Err(invalid(text).into());
     }
-    let (system, channel) = (req.system()?, channel.to_owned());
+    let system = req.system()?;
+    let channel = channel.to_owned();
     if req.matches_method("GET") {
         return subscribe(req, vec![channel], false);
     }
@@ -173,8 +174,8 @@ pub(crate) async fn content(
 
 /// Converts a protobuf message to JSON if a service in the system describes its type. Otherwise returns the raw bytes.
 async fn payload_content(api: &Api, system: &str, payload: Payload) -> Content {
-    let (payload, services) =
-        (convert::payload_from_proto(Some(payload)), api.services.of(system).await);
+    let payload = convert::payload_from_proto(Some(payload));
+    let services = api.services.of(system).await;
     let mut pools = services.types.values().map(|service| service.descriptor.parent_pool());
     let descriptor = pools.find_map(|pool| pool.get_message_by_name(&payload.type_url));
     let message = descriptor.and_then(|descriptor| transcode::decoded(descriptor, &payload).ok());

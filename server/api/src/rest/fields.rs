@@ -167,7 +167,9 @@ fn field_mut<'a>(
     if let Some(oneof) = field.containing_oneof()
         && let Some(other) = oneof.fields().find(|it| it != field && message.has_field(it))
     {
-        let (other, field, oneof) = (other.json_name(), field.json_name(), oneof.full_name());
+        let other = other.json_name();
+        let field = field.json_name();
+        let oneof = oneof.full_name();
         let text = format!("{other:?} and {field:?} belong to the oneof {oneof}; set only one");
         return Err(invalid(text));
     }

@@ -41,7 +41,8 @@ pub(super) async fn declared(
     name: &str,
     body: Body,
 ) -> HttpResult {
-    let (view, has_body) = (&actor_type.view, req.matches_method("POST"));
+    let view = &actor_type.view;
+    let has_body = req.matches_method("POST");
     // Without this check, a GET could run an action of a type that has no keys.
     let Some(query) = actor_type.queries.queries.get(name) else {
         let text = format!(
@@ -61,7 +62,8 @@ pub(super) async fn declared(
         let rule = Arc::new(Rule::plain(method, has_body));
         return call_typed(req, rule, Vec::new(), None, body).await;
     }
-    let (system, r#type) = (view.system.to_string(), view.name.to_string());
+    let system = view.system.to_string();
+    let r#type = view.name.to_string();
     let argument = if has_body { json_body(req, body).await? } else { text_parameters(req) };
     let mut call = call(req, ActorId { system, r#type, key: String::new() }, name, argument)?;
     if !has_body {

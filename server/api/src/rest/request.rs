@@ -132,7 +132,8 @@ impl RestRequest {
     /// Returns the body as JSON text. A body that looks like JSON is accepted with any Content-Type, because `curl -d`
     /// labels it as a form and `fetch` as plain text.
     pub(super) fn json<'a>(&self, body: &'a [u8]) -> Result<&'a str, HttpError> {
-        let (text, content_type) = (json_text(body)?, self.header(CONTENT_TYPE));
+        let text = json_text(body)?;
+        let content_type = self.header(CONTENT_TYPE);
         if content_type.is_empty() || transcode::has_content_type(content_type, transcode::JSON) {
             return Ok(text);
         }

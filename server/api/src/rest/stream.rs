@@ -71,7 +71,8 @@ pub(super) async fn respond(
         *response.status_mut() = StatusCode::NO_CONTENT;
         return Ok(response);
     }
-    let (api, auth) = (Arc::clone(&req.api), req.auth.clone());
+    let api = Arc::clone(&req.api);
+    let auth = req.auth.clone();
     let mut opening = async move { api.stream(auth, call).await }.boxed();
     let opened = match framing {
         // For raw bytes, wait for the first message however long it takes. It supplies the content type, and a raw

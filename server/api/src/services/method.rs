@@ -48,7 +48,8 @@ impl Method {
         descriptor: &MethodDescriptor,
         bound: &[FieldPath],
     ) -> Self {
-        let (input, output) = (descriptor.input(), descriptor.output());
+        let input = descriptor.input();
+        let output = descriptor.output();
         let own = input.fields().map(|field| vec![field]);
         let key = own.chain(bound.iter().cloned()).find(|path| path.last().is_some_and(is_key));
         let is_query = queries.queries.contains_key(descriptor.name());
@@ -87,8 +88,10 @@ impl Method {
             wire::sort_maps(&self.input, &mut sorted);
             data = sorted.into();
         }
-        let (system, name) = (self.view.system.to_string(), self.view.name.to_string());
-        let (content_type, type_url) = (transcode::PROTOBUF.into(), self.input.full_name().into());
+        let system = self.view.system.to_string();
+        let name = self.view.name.to_string();
+        let content_type = transcode::PROTOBUF.into();
+        let type_url = self.input.full_name().into();
         Ok(InvokeRequest {
             actor: Some(pb::ActorId { system, r#type: name, key }),
             action: self.descriptor.name().to_owned(),
@@ -113,7 +116,8 @@ impl Method {
         };
         if key.is_empty() && self.view.definition.kind == Kind::Unnamed {
             let field = self.key.as_ref().map(|key| format!("the field {} or ", dotted(key)));
-            let (name, field) = (&self.view.name, field.unwrap_or_default());
+            let name = &self.view.name;
+            let field = field.unwrap_or_default();
             let text = format!(
                 "type {name} has one actor per key, but the call has no key; put the actor key in {field}the header {}",
                 headers::ACTOR_KEY

@@ -16,7 +16,9 @@ pub(crate) struct Parameter<'a> {
 impl<'a> Parameter<'a> {
     /// Finds the field by its JSON name or its proto name. A `json_name` may itself contain dots and brackets.
     pub(crate) fn resolve(message: &MessageDescriptor, name: &'a str) -> Result<Self, String> {
-        let (mut path, mut within, mut rest) = (Vec::new(), message.clone(), name);
+        let mut path = Vec::new();
+        let mut within = message.clone();
+        let mut rest = name;
         while path.len() < FIELD_DEPTH_MAX {
             let Some((field, after)) = leading_field(&within, rest) else {
                 return Err(format!("{} has no field {rest:?}", within.full_name()));
@@ -56,7 +58,8 @@ fn leading_field<'a>(
 
 fn subscript<'a>(field: &FieldDescriptor, name: &str, after: &'a str) -> Result<&'a str, String> {
     if !field.is_map() && !field.is_list() {
-        let (message, field) = (field.parent_message().full_name(), field.json_name());
+        let message = field.parent_message().full_name();
+        let field = field.json_name();
         return Err(format!(
             "{message} has no field {name:?}: {field} is not a map, so it takes no brackets"
         ));

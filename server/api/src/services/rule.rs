@@ -155,7 +155,8 @@ fn field(message: &MessageDescriptor, name: &str) -> Result<FieldDescriptor, Str
 
 /// Resolves a dot-separated list of field names to a field path.
 pub(crate) fn field_path(message: &MessageDescriptor, names: &str) -> Result<FieldPath, String> {
-    let (mut path, mut within) = (Vec::new(), Some(message.clone()));
+    let mut path = Vec::new();
+    let mut within = Some(message.clone());
     for name in names.split('.') {
         if path.len() == FIELD_DEPTH_MAX {
             return Err(format!("a field can be nested at most {FIELD_DEPTH_MAX} messages deep"));

@@ -99,7 +99,8 @@ impl Template {
 
     /// Returns true if the template matches `path`, whose segments are still percent-encoded.
     pub(crate) fn matches(&self, path: &[&str]) -> bool {
-        let (count, own) = (path.len(), self.segments.len());
+        let count = path.len();
+        let own = self.segments.len();
         (count == own || (self.many.is_some() && count + 1 >= own))
             && path.last().unwrap_or(&"").ends_with(&self.verb)
             && self.segments.iter().enumerate().all(|(at, segment)| {
@@ -116,13 +117,13 @@ impl Template {
             })
     }
 
-    /// Returns the segments of a matching path that correspond to the template segments `of`.
-    fn part<'a>(&self, path: &[&'a str], of: Range<usize>) -> impl Iterator<Item = &'a str> {
+    /// Returns the segments of a matching path that correspond to the template segments `range`.
+    fn part<'a>(&self, path: &[&'a str], range: Range<usize>) -> impl Iterator<Item = &'a str> {
         let moved = |at: usize| match self.many {
             Some(many) if at > many => at + path.len() - self.segments.len(),
             _ => at,
         };
-        (moved(of.start)..moved(of.end)).map(move |at| {
+        (moved(range.start)..moved(range.end)).map(move |at| {
             let verb = if at + 1 == path.len() { self.verb.len() } else { 0 };
             &path[at][..path[at].len() - verb]
         })
@@ -131,9 +132,9 @@ impl Template {
     /// Extracts the values of the variables from a matching path. In a multi-segment variable, an encoded slash stays
     /// encoded.
     pub(crate) fn values(&self, path: &[&str]) -> Result<Vec<String>, CallError> {
-        let value = |(_, of): &(String, Range<usize>)| {
-            let is_single = of.len() == 1 && self.many != Some(of.start);
-            let parts = self.part(path, of.clone()).map(|part| match is_single {
+        let value = |(_, range): &(String, Range<usize>)| {
+            let is_single = range.len() == 1 && self.many != Some(range.start);
+            let parts = self.part(path, range.clone()).map(|part| match is_single {
                 true => decoded("the path", part.as_bytes()).map(String::from),
                 false => decoded_but_slashes(part),
             });

@@ -47,7 +47,8 @@ impl Request {
     /// Sends all frames of the request, and returns its id. An error closes the whole socket.
     pub(super) async fn run(self, frame: ClientFrame) -> Result<u64, CallError> {
         let Context { api, system, output, closing } = &*self.context;
-        let (actor_type, is_endless) = (frame.r#type.clone(), self.is_endless(&frame));
+        let actor_type = frame.r#type.clone();
+        let is_endless = self.is_endless(&frame);
         let running = match frame.op {
             _ if let Some(error) = self.unknown_query(&frame) => {
                 std::future::ready(Err(error)).boxed()
@@ -83,8 +84,8 @@ impl Request {
     /// Returns an error if the frame asks for a query that its type does not declare. The gateway refuses a caller that may
     /// not know this.
     fn unknown_query(&self, frame: &ClientFrame) -> Option<CallError> {
-        let (Context { api, system, .. }, ClientFrame { r#type: name, key, action, .. }) =
-            (&*self.context, frame);
+        let Context { api, system, .. } = &*self.context;
+        let ClientFrame { r#type: name, key, action, .. } = frame;
         let router = api.gateway.router();
         let is_unknown = frame.query
             && api.may_describe(&self.auth, system)
@@ -137,7 +138,8 @@ impl Request {
 
     async fn stream(&self, frame: ClientFrame) -> Result<NodeFrame, CallError> {
         use stream_action_response::Item;
-        let (Context { api, output, .. }, id) = (&*self.context, self.id);
+        let Context { api, output, .. } = &*self.context;
+        let id = self.id;
         let items = api.gateway.stream(&self.auth, self.to_call(frame, InvokeMode::Sync)).await?;
         let mut items = api.while_authorized(self.auth.clone(), items);
         loop {
@@ -170,7 +172,8 @@ impl Request {
 
     async fn subscribe(&self, frame: ClientFrame) -> Result<NodeFrame, CallError> {
         use subscribe_response::Item;
-        let (Context { api, system, output, .. }, id) = (&*self.context, self.id);
+        let Context { api, system, output, .. } = &*self.context;
+        let id = self.id;
         let request = SubscribeRequest {
             system: system.clone(),
             channels: vec![frame.channel],
@@ -186,7 +189,8 @@ impl Request {
                 }
                 Some(Item::Missed(lost)) => NodeFrame::Missed { id, messages: lost.messages },
                 Some(Item::Message(message)) => {
-                    let (message_id, resume) = (message.id, message.resume_token);
+                    let message_id = message.id;
+                    let resume = message.resume_token;
                     match value(channels::content(api, system, message.body).await) {
                         Ok(value) => NodeFrame::ChannelMessage { id, value, message_id, resume },
                         // One malformed message must not end everyone's subscription.

@@ -93,7 +93,8 @@ impl ActorTypes {
             system => system,
         };
         auth.check(&Target::of_type(system, &request.r#type))?;
-        let (cluster, view) = (view, require_type(view, system, &request.r#type)?);
+        let cluster = view;
+        let view = require_type(view, system, &request.r#type)?;
         let shards = (0_u32..).zip(view.shards.iter()).map(|(shard, owner)| ShardOwner {
             shard,
             node_id: owner.node.0,

@@ -88,7 +88,8 @@ impl Evolutions {
         auth: &AuthContext,
         request: UpdateEvolutionRequest,
     ) -> Result<pb::Evolution, CallError> {
-        let (system, name) = (or_default(&request.system), &request.r#type);
+        let system = or_default(&request.system);
+        let name = &request.r#type;
         self.admit(auth, system, name)?;
         let change = request.change.and_then(read).ok_or_else(|| {
             CallError::new(
@@ -126,8 +127,8 @@ fn read(change: Change) -> Option<EvolutionChange> {
     })
 }
 
-fn to_proto(view: &ClusterView, of: &TypeView) -> pb::Evolution {
-    let evolution = view.evolutions.get(&of.id).cloned().unwrap_or_default();
+fn to_proto(view: &ClusterView, actor_type: &TypeView) -> pb::Evolution {
+    let evolution = view.evolutions.get(&actor_type.id).cloned().unwrap_or_default();
     let Evolution { policy, rollout, history } = &*evolution;
     let policy = match policy {
         Policy::None => CompatibilityPolicy::None,
@@ -139,10 +140,13 @@ fn to_proto(view: &ClusterView, of: &TypeView) -> pb::Evolution {
     let pins = rollout.pins().iter().cloned();
     let pins = pins.map(|(Keys { key, prefix }, version)| pb::RolloutPin { key, prefix, version });
     let interface = &history.interface;
-    let state_type =
-        if history.schemas.is_empty() { &of.definition.state_type } else { &interface.state_type };
+    let state_type = if history.schemas.is_empty() {
+        &actor_type.definition.state_type
+    } else {
+        &interface.state_type
+    };
     pb::Evolution {
-        r#type: of.name.to_string(),
+        r#type: actor_type.name.to_string(),
         policy: policy.into(),
         weights: Some(pb::RolloutWeights { percents: percents.collect() }),
         pins: pins.collect(),

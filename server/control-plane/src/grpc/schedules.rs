@@ -74,8 +74,13 @@ impl Schedules {
     }
 
     /// Authorizes the caller for the named schedule's target, if the schedule exists.
-    async fn admit_named(&self, auth: &AuthContext, of: &str, name: &str) -> Result<(), CallError> {
-        let own = system(of)?;
+    async fn admit_named(
+        &self,
+        auth: &AuthContext,
+        system_name: &str,
+        name: &str,
+    ) -> Result<(), CallError> {
+        let own = system(system_name)?;
         let mut found = self.all().get(own, name);
         if found.is_none() && !auth.sees(&Target::system(own)) {
             auth.check_within(own)?;
@@ -121,7 +126,8 @@ impl Schedules {
         auth: &AuthContext,
         request: UpdateScheduleRequest,
     ) -> Result<Schedule, CallError> {
-        let (system, name) = (system(&request.system)?, &request.name);
+        let system = system(&request.system)?;
+        let name = &request.name;
         let spec = self.spec(auth, system, name, request.spec)?;
         let updated = self.all().update(system, name, spec.clone(), request.if_generation).await?;
         Ok(access::response(auth, &updated, Some(&spec)))
@@ -221,8 +227,8 @@ impl SchedulesService for Schedules {
         &self,
         request: Request<GetScheduleRequest>,
     ) -> Result<Response<GetScheduleResponse>, Status> {
-        let GetScheduleRequest { system: of, name, .. } = request.get_ref();
-        self.admit_named(&AuthContext::of(&request), of, name).await.map_err(status)?;
+        let GetScheduleRequest { system: system_name, name, .. } = request.get_ref();
+        self.admit_named(&AuthContext::of(&request), system_name, name).await.map_err(status)?;
         let schedule = Some(self.get(request.get_ref()).map_err(status)?);
         Ok(Response::new(GetScheduleResponse { schedule }))
     }
@@ -239,8 +245,8 @@ impl SchedulesService for Schedules {
         request: Request<PauseScheduleRequest>,
     ) -> Result<Response<PauseScheduleResponse>, Status> {
         let auth = scheduler(&request);
-        let PauseScheduleRequest { system: of, name, .. } = request.get_ref();
-        self.admit_named(&auth, of, name).await.map_err(status)?;
+        let PauseScheduleRequest { system: system_name, name, .. } = request.get_ref();
+        self.admit_named(&auth, system_name, name).await.map_err(status)?;
         let request = request.into_inner();
         let system = system(&request.system).map_err(status)?;
         let paused = self.all().pause(system, &request.name).await.map_err(status)?;
@@ -254,8 +260,8 @@ impl SchedulesService for Schedules {
         request: Request<ResumeScheduleRequest>,
     ) -> Result<Response<ResumeScheduleResponse>, Status> {
         let auth = scheduler(&request);
-        let ResumeScheduleRequest { system: of, name, .. } = request.get_ref();
-        self.admit_named(&auth, of, name).await.map_err(status)?;
+        let ResumeScheduleRequest { system: system_name, name, .. } = request.get_ref();
+        self.admit_named(&auth, system_name, name).await.map_err(status)?;
         let request = request.into_inner();
         let system = system(&request.system).map_err(status)?;
         let resumed = self.all().resume(system, &request.name).await.map_err(status)?;
@@ -269,8 +275,8 @@ impl SchedulesService for Schedules {
         request: Request<TriggerScheduleRequest>,
     ) -> Result<Response<TriggerScheduleResponse>, Status> {
         let auth = scheduler(&request);
-        let TriggerScheduleRequest { system: of, name, .. } = request.get_ref();
-        self.admit_named(&auth, of, name).await.map_err(status)?;
+        let TriggerScheduleRequest { system: system_name, name, .. } = request.get_ref();
+        self.admit_named(&auth, system_name, name).await.map_err(status)?;
         let request = request.into_inner();
         let system = system(&request.system).map_err(status)?;
         let triggered = self.all().trigger(system, &request.name, &request.request_id).await;
@@ -284,8 +290,8 @@ impl SchedulesService for Schedules {
         request: Request<DeleteScheduleRequest>,
     ) -> Result<Response<DeleteScheduleResponse>, Status> {
         let auth = scheduler(&request);
-        let DeleteScheduleRequest { system: of, name, .. } = request.get_ref();
-        self.admit_named(&auth, of, name).await.map_err(status)?;
+        let DeleteScheduleRequest { system: system_name, name, .. } = request.get_ref();
+        self.admit_named(&auth, system_name, name).await.map_err(status)?;
         let request = request.into_inner();
         let system = system(&request.system).map_err(status)?;
         let deleted = self.all().delete(system, &request.name, &request.request_id).await;

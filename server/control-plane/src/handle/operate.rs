@@ -141,7 +141,8 @@ impl Handle {
     /// Fails if another node may still have a host of the type. Can also fail with [`ErrorKind::StoreUnavailable`]; see
     /// [`Handle::register_types`].
     pub async fn remove_type(&self, system: &str, name: &str) -> Result<(), CallError> {
-        let (system, name) = (system.to_owned(), name.to_owned());
+        let system = system.to_owned();
+        let name = name.to_owned();
         let command = Command::RemoveType(RemoveType { system, name, node: self.node });
         self.proposer.check_admitted(&command)?;
         self.proposer.propose(&command).await.map(drop)

@@ -61,15 +61,16 @@ mod tests {
     const TIMEOUT: Duration = Duration::from_millis(100);
 
     fn node(id: u64, address: &str, voter: bool, state: NodeState) -> NodeView {
-        let (id, peer_address) = (NodeId(id), address.to_owned());
+        let id = NodeId(id);
+        let peer_address = address.to_owned();
         NodeView { id, address: String::new(), peer_address, voter, state }
     }
 
     #[test]
     fn a_node_is_away_from_when_it_went_down_until_it_is_back() {
         let mut absences = DownNodes::default();
-        let (up, down) =
-            (node(3, "c:1", true, NodeState::Up), node(3, "c:1", true, NodeState::Down));
+        let up = node(3, "c:1", true, NodeState::Up);
+        let down = node(3, "c:1", true, NodeState::Down);
         let at = |millis| Tick(0).plus_millis(millis);
         absences.update(std::slice::from_ref(&down), at(0));
         absences.update(std::slice::from_ref(&down), at(50));
@@ -88,8 +89,8 @@ mod tests {
             absences.find_replaced(nodes, TIMEOUT, Tick(0).plus_millis(millis))
         };
         let gone = |voter| node(3, "c:1", voter, NodeState::Down);
-        let (first, new) =
-            (node(1, "a:1", true, NodeState::Up), node(4, "c:1", true, NodeState::Up));
+        let first = node(1, "a:1", true, NodeState::Up);
+        let new = node(4, "c:1", true, NodeState::Up);
         let nodes = [first.clone(), gone(false), new.clone()];
         assert_eq!(after(&nodes, 100), Some((NodeId(3), NodeId(4))));
         assert_eq!(after(&nodes, 99), None, "it may have moved");

@@ -29,7 +29,8 @@ impl HeldTypes {
         up: &BTreeSet<NodeId>,
         now: Tick,
     ) -> BTreeSet<u32> {
-        let (before, mut held) = (std::mem::take(&mut self.0), BTreeSet::new());
+        let before = std::mem::take(&mut self.0);
+        let mut held = BTreeSet::new();
         for (type_id, eligible) in types {
             if eligible.is_empty() || up.is_subset(eligible) {
                 self.0.insert(type_id, Eligibility::Uniform(eligible.len()));

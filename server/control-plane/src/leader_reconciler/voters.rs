@@ -221,7 +221,8 @@ mod tests {
             let wanted: BTreeMap<u64, DesiredNode> = members
                 .into_iter()
                 .map(|(node, (at, how))| {
-                    let (ready, absent) = (how == 0, how == 1);
+                    let ready = how == 0;
+                    let absent = how == 1;
                     (node, DesiredNode { address: format!("n{at}:1"), ready, absent })
                 })
                 .collect();

@@ -141,12 +141,15 @@ proptest! {
         tracker_clock in clock(),
         renewals in vec((50_000_u64..900_000, 0_u64..3_000_000, 0_u64..3_000_000, any::<bool>()), 1..30),
     ) {
-        let (timings, lease) = (Timings::default(), Lease::lapsed());
-        let (mut holder, mut tracker) = (member(1), LeaseTracker::new(timings));
+        let timings = Timings::default();
+        let lease = Lease::lapsed();
+        let mut holder = member(1);
+        let mut tracker = LeaseTracker::new(timings);
         tracker.elected(tracker_clock.at(0));
         tracker.set_members(tracker_clock.at(0), [(NodeId(1), 1)]);
         // Each event is (true time, event kind, renewal number).
-        let (mut events, mut sent) = (Vec::new(), 0);
+        let mut events = Vec::new();
+        let mut sent = 0;
         for (number, (pause, there, back, lost)) in renewals.into_iter().enumerate() {
             sent += pause;
             events.push((sent, 0, number));
@@ -158,7 +161,8 @@ proptest! {
         let end = sent + 20_000_000;
         events.extend((0..end / 10_000).map(|step| (step * 10_000, 3, 0)));
         events.sort_unstable();
-        let (mut numbers, mut counted) = (Vec::new(), std::collections::BTreeSet::new());
+        let mut numbers = Vec::new();
+        let mut counted = std::collections::BTreeSet::new();
         for (truth, what, number) in events {
             match what {
                 0 => numbers.push(holder.record_sent(holder_clock.at(truth))),

@@ -287,7 +287,8 @@ mod tests {
         // Two of the three voters are far away. However the delay is split between the directions, the true time is
         // within the bounds.
         for (there, back) in [(50_000, 0), (0, 50_000), (25_000, 25_000), (50_000, 50_000)] {
-            let (mut clocks, mut trips) = (Clocks::default(), RoundTrips::default());
+            let mut clocks = Clocks::default();
+            let mut trips = RoundTrips::default();
             for at in [1_000_000, 1_250_000, 1_500_000] {
                 for (node, there, trip) in
                     [(1, 10, 20), (2, there, there + back), (3, there, there + back)]
@@ -304,7 +305,8 @@ mod tests {
             assert!(told.time_us <= now && now <= told.latest(), "{told:?}");
             assert!(told.error_us <= 100_000, "{told:?}");
             // This follower's monotonic clock equals the leader's.
-            let (sent, arrived) = (Tick(2_000_000 - there), Tick(2_000_000 + back));
+            let sent = Tick(2_000_000 - there);
+            let arrived = Tick(2_000_000 + back);
             let known = OffsetEstimator::default().record_reply(told, sent, arrived).expect("told");
             assert!(known.time_us <= AHEAD && AHEAD <= known.latest(), "{known:?}");
         }
@@ -334,11 +336,11 @@ mod tests {
         clocks.record_renewal(NodeId(1), 7, 1, Tick(1));
         clocks.record_renewal(NodeId(9), 7, 1, Tick(1));
         assert_eq!(time(&clocks, 1), None);
-        let of = |voters: &[NodeId]| {
+        let time_among = |voters: &[NodeId]| {
             clocks.time(voters.iter().copied(), Tick(1), None).map(|time| time.time_us)
         };
-        assert_eq!(of(&[NodeId(1)]), Some(7), "a single voter is a majority");
-        assert_eq!(of(&[NodeId(1), NodeId(9)]), Some(7));
+        assert_eq!(time_among(&[NodeId(1)]), Some(7), "a single voter is a majority");
+        assert_eq!(time_among(&[NodeId(1), NodeId(9)]), Some(7));
         clocks.record_renewal(NodeId(3), 3, 1, Tick(1));
         assert_eq!(time(&clocks, 1), Some(3), "late is better than early");
         clocks.retain(|node| node != NodeId(3));

@@ -25,8 +25,8 @@ impl StoreBuilder<TypeConfig, LogStore, StateMachine, TempDir> for TempDirStoreB
         let snapshots =
             SnapshotStore::open(&directory.path().join("snapshot.redb"), NoCipher::shared())
                 .expect("no snapshot");
-        let (publisher, snapshot_trigger) =
-            (Publisher::new(NodeId(1)), SnapshotTrigger::new(1_000));
+        let publisher = Publisher::new(NodeId(1));
+        let snapshot_trigger = SnapshotTrigger::new(1_000);
         let machine = StateMachine::new(Arc::default(), snapshots, publisher, snapshot_trigger);
         Ok((directory, log, machine))
     }

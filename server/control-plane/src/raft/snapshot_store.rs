@@ -105,10 +105,12 @@ impl SnapshotStore {
         };
         let meta: SnapshotMeta = codec::decode_checksummed(meta.value())?;
         let chunks = transaction.open_table(CHUNKS).map_err(io::Error::other)?;
-        let (mut bytes, mut is_sealed) = (Vec::new(), false);
+        let mut bytes = Vec::new();
+        let mut is_sealed = false;
         for row in chunks.iter().map_err(io::Error::other)? {
             let (number, chunk) = row.map_err(io::Error::other)?;
-            let (number, chunk) = (number.value(), chunk.value());
+            let number = number.value();
+            let chunk = chunk.value();
             // Decide from the first chunk whether the snapshot is encrypted. A later plaintext chunk can start with any
             // bytes, so it could look encrypted by chance.
             if number == 0 {

@@ -41,7 +41,8 @@ struct SinceSnapshot {
 impl SnapshotTrigger {
     /// Creates a tracker that leaves at least `entries_min` entries between two snapshots.
     pub(crate) fn new(entries_min: u64) -> Self {
-        let (since_snapshot, due) = (Mutex::default(), Notify::new());
+        let since_snapshot = Mutex::default();
+        let due = Notify::new();
         Self(Arc::new(Shared { entries_min, since_snapshot, due }))
     }
 

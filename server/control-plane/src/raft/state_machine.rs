@@ -81,7 +81,8 @@ impl State {
 
     /// Encodes the state as a snapshot, with a checksum. `snapshot_format::encode` chooses the format.
     pub(crate) fn encode_snapshot(&self) -> Vec<u8> {
-        let (version, schedules_version) = (self.version, self.schedules_version);
+        let version = self.version;
+        let schedules_version = self.schedules_version;
         let machine = (&self.machine).into();
         snapshot_format::encode(StoredState { version, schedules_version, machine })
     }
@@ -99,7 +100,8 @@ impl State {
     /// Applies one entry and returns the reply for its proposer.
     fn apply(&mut self, entry: Entry) -> io::Result<Reply> {
         let log_id = entry.log_id;
-        let (mut outcome, mut results) = (Ok(()), Vec::new());
+        let mut outcome = Ok(());
+        let mut results = Vec::new();
         match entry.payload {
             EntryPayload::Blank => {}
             EntryPayload::Normal(proposal) => {
@@ -157,7 +159,8 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         Strm: Stream<Item = Result<EntryResponder<TypeConfig>, io::Error>> + Unpin + OptionalSend,
     {
         let mut replies: Vec<(ApplyResponder<TypeConfig>, Reply)> = Vec::new();
-        let (mut count, mut bytes) = (0, 0);
+        let mut count = 0;
+        let mut bytes = 0;
         while let Some(entry) = entries.next().await {
             let (entry, responder) = entry?;
             count += 1;
@@ -201,7 +204,8 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         })?;
         self.snapshot_trigger.record_snapshot_start();
         self.snapshot_trigger.record_snapshot_size(snapshot.len());
-        let (snapshots, saved) = (self.snapshots.clone(), meta.clone());
+        let snapshots = self.snapshots.clone();
+        let saved = meta.clone();
         blocking(move || snapshots.save_unless_stale(&saved, &snapshot)).await?;
         {
             let mut state = self.state.write();
@@ -227,7 +231,8 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
     type SnapshotData = SnapshotBytes;
 
     async fn build_snapshot(&mut self) -> Result<Snapshot, io::Error> {
-        let (state, snapshots) = (self.state.clone(), self.snapshots.clone());
+        let state = self.state.clone();
+        let snapshots = self.snapshots.clone();
         let snapshot_trigger = self.snapshot_trigger.clone();
         blocking(move || {
             let bytes = SnapshotBytes::from(state.encode_snapshot());

@@ -60,7 +60,8 @@ impl Batcher {
 impl BatchTask {
     /// Runs until every [`Batcher`] is dropped.
     pub(crate) async fn run(mut self) -> Result<(), Infallible> {
-        let (mut in_flight, mut waiting) = (FuturesUnordered::new(), Vec::new());
+        let mut in_flight = FuturesUnordered::new();
+        let mut waiting = Vec::new();
         loop {
             tokio::select! {
                 Some(()) = in_flight.next() => {}
@@ -83,7 +84,8 @@ impl BatchTask {
 
 /// Splits the queued changes into batches that each fit in one command.
 fn split_into_batches(waiting: Vec<QueuedChange>) -> Vec<Vec<QueuedChange>> {
-    let (mut batches, mut bytes) = (vec![Vec::new()], 0);
+    let mut batches = vec![Vec::new()];
+    let mut bytes = 0;
     for queued in waiting {
         bytes += queued.change.bytes();
         if bytes > BATCH_BYTES {
@@ -101,7 +103,8 @@ pub(super) async fn commit(
     proposer: &Proposer,
     changes: Vec<Change>,
 ) -> Result<Vec<ChangeResult>, CallError> {
-    let (id, now) = (uuid::Uuid::now_v7().as_u128(), proposer.advanced_now()?);
+    let id = uuid::Uuid::now_v7().as_u128();
+    let now = proposer.advanced_now()?;
     let command = Arc::new(Command::ChangeSchedules(ChangeSchedules { id, now, changes }));
     proposer.check_admitted(&command)?;
     proposer.propose_changes(&command).await
@@ -110,7 +113,8 @@ pub(super) async fn commit(
 async fn propose(proposer: Proposer, batch: Vec<QueuedChange>) {
     let (changes, waiting): (Vec<Change>, Vec<oneshot::Sender<ChangeResult>>) =
         batch.into_iter().map(|queued| (queued.change, queued.done)).unzip();
-    let (began, count) = (Tick::now(), changes.len());
+    let began = Tick::now();
+    let count = changes.len();
     let committed = commit(&proposer, changes).await;
     metrics::schedules_proposed(count, Tick::now().micros_since(began));
     let results: Box<dyn Iterator<Item = ChangeResult> + Send> = match committed {

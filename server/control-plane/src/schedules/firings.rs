@@ -30,7 +30,8 @@ impl Firings<'_> {
     /// count as missed.
     #[must_use]
     pub fn due(&self, after: DueCursor, until: Millis, limit: usize) -> Vec<Occurrence> {
-        let (mut found, mut after) = (Vec::new(), after);
+        let mut found = Vec::new();
+        let mut after = after;
         loop {
             let wanted = limit - found.len();
             // Clone only pointers while holding the lock.

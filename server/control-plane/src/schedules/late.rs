@@ -87,18 +87,20 @@ impl LateScanner {
         metrics::time_zones(zones::version(), true);
         let mut ticks = tokio::time::interval(INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let (mut after, mut led) = (DueCursor::default(), false);
+        let mut after = DueCursor::default();
+        let mut led = false;
         let mut scans = SetBackScans::default();
         // `compared` is the number of the last schedule checked against the current time zone rules, or `None` once all
         // are checked.
-        let (mut compared, mut zones_after) =
-            (None, Tick::now().plus_millis(ZONE_RELOAD_INTERVAL_MS));
+        let mut compared = None;
+        let mut zones_after = Tick::now().plus_millis(ZONE_RELOAD_INTERVAL_MS);
         loop {
             ticks.tick().await;
             self.prune_dispatched();
             let Ok(now) = self.0.proposer.advanced_now() else { continue };
             let mut changes = self.scan(&mut after, now).await;
-            let (leads, tick) = (self.0.proposer.leadership().is_some(), Tick::now());
+            let leads = self.0.proposer.leadership().is_some();
+            let tick = Tick::now();
             if scans.is_due(now, tick, leads) {
                 let corrections = self.set_back_corrections(now).await;
                 scans.scanned(corrections.len());
@@ -146,7 +148,8 @@ impl LateScanner {
     /// Returns the changes to propose for occurrences that are late at `now`. Starts at the cursor `after` and advances
     /// it. Resets the cursor once every occurrence has been checked.
     async fn scan(&self, after: &mut DueCursor, now: Millis) -> Vec<MissedOccurrences> {
-        let (mut found, mut judged) = (Vec::new(), 0);
+        let mut found = Vec::new();
+        let mut judged = 0;
         while found.len() < FOUND_PER_SCAN_MAX && judged < CHECKED_PER_SCAN_MAX {
             let due: Vec<(DueCursor, Arc<Schedule>)> = {
                 let state = self.0.proposer.replicated.read();
@@ -170,7 +173,8 @@ impl LateScanner {
 
     /// Returns corrections for due times that lie too far in the future because the clock was set back to `now`.
     async fn set_back_corrections(&self, now: Millis) -> Vec<MissedOccurrences> {
-        let (mut found, mut after) = (Vec::new(), 0);
+        let mut found = Vec::new();
+        let mut after = 0;
         loop {
             let (last, some) = {
                 let state = self.0.proposer.replicated.read();

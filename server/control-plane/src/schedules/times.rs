@@ -217,7 +217,9 @@ impl Times {
     /// Skips the occurrences after `nominal` that are due by `now`. Returns their number, the latest of them, and the
     /// first occurrence that is not due yet.
     fn skip_due(&self, nominal: Millis, now: Millis) -> (u64, Option<NextTime>, Option<NextTime>) {
-        let (mut passed, mut latest, mut at) = (0, None, nominal);
+        let mut passed = 0;
+        let mut latest = None;
+        let mut at = nominal;
         // Count fixed intervals by division. The loop below handles the occurrences close enough to `now` for jitter to
         // matter.
         if let Rule::Every { interval, .. } = self.rule {

@@ -30,7 +30,8 @@ pub(super) fn open(
     options: &Options,
 ) -> Result<(Option<Identity>, String, Files), Error> {
     let mut known = Identity::load(directory)?;
-    let (log_path, snapshot_path) = (directory.join("log.redb"), directory.join("snapshot.redb"));
+    let log_path = directory.join("log.redb");
+    let snapshot_path = directory.join("snapshot.redb");
     if known.is_some() {
         for path in [&log_path, &snapshot_path] {
             if !path.exists() {

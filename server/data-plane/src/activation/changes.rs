@@ -162,9 +162,9 @@ impl Change<'_> {
 fn target(
     feed: &OutgoingFeed,
     format: &ChangeFormat,
-    of: Option<Document<'_>>,
+    document: Option<Document<'_>>,
 ) -> Result<Option<String>, CallError> {
-    let Some(document) = of else { return Ok(None) };
+    let Some(document) = document else { return Ok(None) };
     if feed.source.key.is_empty() {
         return Ok(Some(document.key.to_owned()));
     }

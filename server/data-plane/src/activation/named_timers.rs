@@ -158,7 +158,8 @@ impl NamedTimers {
         let Some(timers) = self.0.as_mut().filter(|_| request_id.ends_with(ID_SUFFIX)) else {
             return;
         };
-        let (id, dropped) = (id_hash(request_id), timers.dropped.iter_mut().map(|(_, it)| it));
+        let id = id_hash(request_id);
+        let dropped = timers.dropped.iter_mut().map(|(_, it)| it);
         if let Some(timer) = timers.by_name.values_mut().chain(dropped).find(|it| it.id == id) {
             timer.sequence = sequence;
         }

@@ -40,7 +40,8 @@ impl OutcomeCache {
                 Err(error) => error.size(),
             };
         self.bytes += bytes;
-        let (request_id, outcome) = (request_id.to_owned(), outcome.clone());
+        let request_id = request_id.to_owned();
+        let outcome = outcome.clone();
         self.entries.push_back(CachedOutcome { request_id, at: now, outcome, bytes });
         while self.entries.len() > 1
             && (self.entries.len() > CACHE_ENTRIES_MAX || self.bytes > CACHE_BYTES_MAX)

@@ -131,7 +131,8 @@ impl ReplyTo {
         memory: Budget,
         cut_off: CancellationToken,
     ) -> (Self, Messages, mpsc::Receiver<Vec<StreamOutcome>>) {
-        let ((to, messages), (batches, end)) = (mpsc::unbounded_channel(), mpsc::channel(1));
+        let (to, messages) = mpsc::unbounded_channel();
+        let (batches, end) = mpsc::channel(1);
         let sink = Arc::new(StreamSink { id, peer: false, memory, batches });
         let extras = StreamExtras {
             message_sink: Some(MessageSink::new(0, to, cut_off)),

@@ -52,7 +52,8 @@ impl TypeRuntime {
     /// type is not a pool. The step and the `$outcome` call that fetches its reply are routed separately, possibly by
     /// different nodes, so the choice depends only on the id.
     pub(crate) fn chain_step_permit(&self, request_id: &str) -> Option<PoolPermit> {
-        let (pool, count) = (self.pool()?, u32::try_from(self.instances().len()).ok()?);
+        let pool = self.pool()?;
+        let count = u32::try_from(self.instances().len()).ok()?;
         let mut permit = pool.acquire(shard_of(request_id, count.max(1)));
         permit.pinned = true;
         Some(permit)

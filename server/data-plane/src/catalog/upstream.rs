@@ -19,7 +19,7 @@ pub(crate) fn with_sources<'a>(
     let mut seen = BTreeSet::new();
     while let Some(name) = pending.pop() {
         if seen.insert(name) {
-            pending.extend(projection(view, system, name).into_iter().flat_map(source_names));
+            pending.extend(find_projection(view, system, name).into_iter().flat_map(source_names));
         }
     }
     seen
@@ -29,28 +29,28 @@ pub(crate) fn with_sources<'a>(
 pub(crate) fn inherited_mark<'a>(
     view: &'a ClusterView,
     system: &str,
-    of: &'a Projection,
+    projection: &'a Projection,
 ) -> Option<(Incomplete, &'a str)> {
-    let names = with_sources(view, system, source_names(of)).into_iter();
+    let names = with_sources(view, system, source_names(projection)).into_iter();
     let marks =
-        names.filter_map(|name| Some((projection(view, system, name)?.incomplete()?, name)));
+        names.filter_map(|name| Some((find_projection(view, system, name)?.incomplete()?, name)));
     marks.max_by_key(|(mark, _)| *mark == Incomplete::NeedsRebuild)
 }
 
 /// Returns the reason why a projection, or a projection among its sources, needs a rebuild.
-pub(crate) fn rebuild_cause(view: &ClusterView, of: &TypeRuntime) -> Option<String> {
-    let projection = &of.queries.projection;
+pub(crate) fn rebuild_cause(view: &ClusterView, actor_type: &TypeRuntime) -> Option<String> {
+    let projection = &actor_type.queries.projection;
     projection.rebuild_cause().map(str::to_owned).or_else(|| {
-        let (mark, name) = inherited_mark(view, &of.view.system, projection)?;
+        let (mark, name) = inherited_mark(view, &actor_type.view.system, projection)?;
         (mark == Incomplete::NeedsRebuild)
             .then(|| format!("its data comes from {name}; rebuild or accept that projection first"))
     })
 }
 
-fn projection<'a>(view: &'a ClusterView, system: &str, name: &str) -> Option<&'a Projection> {
+fn find_projection<'a>(view: &'a ClusterView, system: &str, name: &str) -> Option<&'a Projection> {
     Some(&view.queries.get(&view.type_of(system, name)?.id)?.projection)
 }
 
-fn source_names(of: &Projection) -> impl Iterator<Item = &str> {
-    of.feeds.iter().map(|feed| feed.source.actor_type.as_str())
+fn source_names(projection: &Projection) -> impl Iterator<Item = &str> {
+    projection.feeds.iter().map(|feed| feed.source.actor_type.as_str())
 }

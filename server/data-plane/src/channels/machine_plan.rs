@@ -57,7 +57,8 @@ fn subscribed_types<'a>(
     let of_system = view.types.iter().filter(move |found| *found.system == *system);
     of_system.filter_map(move |found| {
         let all = found.definition.settings.subscriptions.iter();
-        let (mut every, mut active) = (false, false);
+        let mut every = false;
+        let mut active = false;
         for one in all.filter(|one| one.channel == channel) {
             every |= one.deliver == Deliver::Every;
             active |= one.deliver == Deliver::Active;

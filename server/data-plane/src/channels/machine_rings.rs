@@ -260,7 +260,8 @@ mod tests {
 
     /// Reads all items from a position. Returns the message ids, the number of missed messages and the new position.
     fn listen(rings: &Rings, on: &Channel, mut place: u64) -> (Vec<String>, u64, u64) {
-        let (mut ids, mut missed) = (Vec::new(), 0);
+        let mut ids = Vec::new();
+        let mut missed = 0;
         loop {
             match rings.next(on, place) {
                 Next::Nothing => return (ids, missed, place),
@@ -346,7 +347,8 @@ mod tests {
             let keys = names.map(|name| channel("default", name));
             let mut places = keys.each_ref().map(|key| rings.subscribe(key, StartAt::Now, Millis(0)).0);
             let mut got: [Vec<String>; 3] = Default::default();
-            let (mut missed, mut published_on) = ([0; 3], [0_u64; 3]);
+            let mut missed = [0; 3];
+            let mut published_on = [0_u64; 3];
             for (at, (on, bytes, reads)) in steps.into_iter().enumerate() {
                 let on = usize::from(on);
                 let now = Millis(i64::try_from(at).expect("few") * 5_000);

@@ -261,7 +261,8 @@ mod tests {
 
     #[test]
     fn the_same_id_on_another_channel_is_another_message() {
-        let (news, sports) = (publication("news", "1"), publication("sports", "1"));
+        let news = publication("news", "1");
+        let sports = publication("sports", "1");
         assert_ne!(news.record_id(), sports.record_id());
         assert_ne!(news.request_id("hear"), sports.request_id("hear"));
         assert_ne!(news.request_id("hear"), news.request_id("note"));

@@ -105,30 +105,30 @@ impl<'a> Situation<'a> {
 
     /// Returns true if this node knows the declarations in effect from one of its own hosts.
     #[must_use]
-    pub fn has_active_host(&self, of: &TypeQueries) -> bool {
-        let declares_nothing = !self.hosts.is_empty() && !has_declarations(of);
-        declares_nothing || self.roles(of).active.is_some()
+    pub fn has_active_host(&self, type_queries: &TypeQueries) -> bool {
+        let declares_nothing = !self.hosts.is_empty() && !has_declarations(type_queries);
+        declares_nothing || self.roles(type_queries).active.is_some()
     }
 
     /// Returns true if a release with traffic has hosts only on other nodes, so that its declarations are unknown here.
     #[must_use]
-    pub fn has_unknown_hosts(&self, of: &TypeQueries) -> bool {
-        of.deployment.releases.iter().any(|release| {
+    pub fn has_unknown_hosts(&self, type_queries: &TypeQueries) -> bool {
+        type_queries.deployment.releases.iter().any(|release| {
             let is_elsewhere = !release.nodes.is_empty() && !release.nodes.contains(&self.node);
             is_elsewhere && Traffic(self.rollout).reaches(&release.version)
         })
     }
 
     /// Removes the sources that no serving host declares, and keeps the projection's data.
-    pub fn prune_sources(&self, of: &mut TypeQueries) {
-        let serving = self.roles(of).serving;
-        projection::remove_feeds(&mut of.projection, |feed| {
+    pub fn prune_sources(&self, type_queries: &mut TypeQueries) {
+        let serving = self.roles(type_queries).serving;
+        projection::remove_feeds(&mut type_queries.projection, |feed| {
             serving.iter().all(|host| !host.declarations.sources.contains(&feed.source))
         });
     }
 
-    fn roles(&self, of: &TypeQueries) -> Roles<'a> {
-        let deployment = &of.deployment;
+    fn roles(&self, type_queries: &TypeQueries) -> Roles<'a> {
+        let deployment = &type_queries.deployment;
         let traffic = Traffic(self.rollout);
         let is_withdrawn = traffic.has_withdrawn(deployment);
         let mut roles =
@@ -183,13 +183,13 @@ impl Roles<'_> {
 }
 
 /// Returns true if a host of the type has ever declared anything.
-fn has_declarations(of: &TypeQueries) -> bool {
-    !of.deployment.releases.is_empty()
-        || !of.indexes.is_empty()
-        || !of.queries.is_empty()
-        || !of.projection.declared.is_empty()
-        || !of.projection.feeds.is_empty()
-        || of.log != LogSettings::default()
+fn has_declarations(type_queries: &TypeQueries) -> bool {
+    !type_queries.deployment.releases.is_empty()
+        || !type_queries.indexes.is_empty()
+        || !type_queries.queries.is_empty()
+        || !type_queries.projection.declared.is_empty()
+        || !type_queries.projection.feeds.is_empty()
+        || type_queries.log != LogSettings::default()
 }
 
 fn add_indexes(to: &mut TypeQueries, host: &HostRelease, new_id: &mut dyn FnMut() -> u64) {

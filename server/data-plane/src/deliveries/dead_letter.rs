@@ -43,8 +43,10 @@ impl DeadLetterBody {
     /// Encodes the dead letter for its row.
     #[must_use]
     pub fn encode(&self) -> Bytes {
-        let (item, error) = (self.item.clone(), self.error.clone());
-        let (attempts, due_at) = (self.attempts, self.due_at);
+        let item = self.item.clone();
+        let error = self.error.clone();
+        let attempts = self.attempts;
+        let due_at = self.due_at;
         let stored = match self.origin {
             Origin::Turn => DeadLetterRecord::V1 { item, error, attempts, due_at },
             origin => DeadLetterRecord::V2 { item, error, attempts, due_at, origin },

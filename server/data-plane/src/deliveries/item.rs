@@ -185,16 +185,18 @@ impl Item {
     /// Returns the approximate size in memory in bytes.
     #[must_use]
     pub fn size(&self) -> usize {
-        let of = |payload: &Payload, metadata: &Metadata| {
+        let content_bytes = |payload: &Payload, metadata: &Metadata| {
             let metadata: usize = metadata.iter().map(|(k, v)| k.len() + v.len() + 64).sum();
             payload.data.len() + metadata
         };
         match self {
             Self::Call(call) => {
-                400 + of(&call.argument, &call.metadata)
+                400 + content_bytes(&call.argument, &call.metadata)
                     + 400 * (call.hops.len() + call.chain.len())
             }
-            Self::Broadcast(broadcast) => 300 + of(&broadcast.payload, &broadcast.metadata),
+            Self::Broadcast(broadcast) => {
+                300 + content_bytes(&broadcast.payload, &broadcast.metadata)
+            }
         }
     }
 

@@ -475,7 +475,8 @@ impl Deliveries {
         let found = self.queues.get_mut(queue);
         let row = found.rows.pop_front().expect("a queue with an attempt has a head");
         let attempts = found.forget_head();
-        let (source, place) = (found.source(), found.key.place);
+        let source = found.source();
+        let place = found.key.place;
         if found.rows.is_empty() {
             self.remove_empty_queue(queue, now);
         } else {
@@ -492,7 +493,8 @@ impl Deliveries {
         };
         let dead = error.map(|error| {
             let item = row.item.encode();
-            let (due_at, origin) = (row.due_at, Origin::Turn);
+            let due_at = row.due_at;
+            let origin = Origin::Turn;
             Box::new(FailedDelivery { source, item, due_at, error, attempts, origin })
         });
         let confirm = match &row.item {

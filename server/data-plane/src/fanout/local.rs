@@ -55,7 +55,9 @@ impl LocalDelivery {
             return taken;
         }
         let catalog = self.catalog.load_full();
-        let (mut names, mut record, mut push) = (BTreeMap::new(), Vec::new(), Vec::new());
+        let mut names = BTreeMap::new();
+        let mut record = Vec::new();
+        let mut push = Vec::new();
         for (name, numbers) in shards {
             let Some(found) = catalog.type_of(&message.system, name) else { continue };
             let id = found.view.id;
@@ -95,7 +97,8 @@ impl LocalDelivery {
                 let mine = places.iter().filter(|(id, at)| self.workers.of(*id, *at) == worker);
                 mine.copied().collect()
             };
-            let (record, push) = (of_worker(record), of_worker(push));
+            let record = of_worker(record);
+            let push = of_worker(push);
             if record.is_empty() && push.is_empty() {
                 continue;
             }

@@ -76,7 +76,8 @@ impl Subscribers {
             next_id: 0,
         };
         let (_, incarnation) = uuid::Uuid::now_v7().as_u64_pair();
-        let (state, ended) = (Mutex::new(state), AtomicBool::new(false));
+        let state = Mutex::new(state);
+        let ended = AtomicBool::new(false);
         Self(Arc::new(Shared { incarnation, clock, state, ended }))
     }
 
@@ -135,7 +136,8 @@ impl Subscribers {
         state.next_id += 1;
         let id = state.next_id;
         let news = Arc::new(Notify::new());
-        let (mut positions, mut lost) = (Vec::with_capacity(channels.len()), false);
+        let mut positions = Vec::with_capacity(channels.len());
+        let mut lost = false;
         for name in channels {
             let key = channel(system, name);
             if positions.iter().any(|(known, _)| *known == key) {
@@ -307,8 +309,8 @@ mod tests {
 
     #[tokio::test]
     async fn another_node_replays_recent_messages() {
-        let (one, two) =
-            (Subscribers::new(ClusterClock::own()), Subscribers::new(ClusterClock::own()));
+        let one = Subscribers::new(ClusterClock::own());
+        let two = Subscribers::new(ClusterClock::own());
         let news = ["news".to_owned()];
         let subscriber = one.subscribe("default", &news, None).expect("room");
         let token = subscriber.token();

@@ -439,7 +439,8 @@ impl Peer {
     /// Fails the calls whose deadline has passed. Calls in flight get a short grace period, because a live owner
     /// replies by the deadline.
     fn sweep(&mut self) {
-        let (now, mut next) = (self.now, Tick::NEVER);
+        let now = self.now;
+        let mut next = Tick::NEVER;
         let mut is_late = |pending: &PendingForward, grace: u64| {
             let due = pending.routed.call.deadline.plus_millis(grace);
             if due > now {

@@ -282,7 +282,8 @@ impl Forwarder {
 
     /// Counts only the held calls. A call that was sent is counted by its actor's owner.
     fn demand(&self) -> Demand {
-        let (mut demand, mut seen) = (Demand::default(), HashSet::new());
+        let mut demand = Demand::default();
+        let mut seen = HashSet::new();
         for PendingForward { routed, .. } in self.held.values() {
             let type_id = routed.actor_type.view.id;
             if routed.needs_host() && seen.insert((type_id, routed.key_hash)) {

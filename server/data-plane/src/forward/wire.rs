@@ -32,7 +32,8 @@ pub(super) fn call(
     version: u64,
 ) -> ForwardedCall {
     let routed = &pending.routed;
-    let (call, view) = (&routed.call, &routed.actor_type.view);
+    let call = &routed.call;
+    let view = &routed.actor_type.view;
     let timeout_ms = call.deadline.millis_after(now).clamp(1, limits::CALL_TIMEOUT_MAX_MS);
     let lineage = call.lineage.as_ref();
     ForwardedCall {

@@ -30,7 +30,8 @@ pub(super) async fn call(
     auth: &AuthContext,
     request: InvokeRequest,
 ) -> Result<InvokeResponse, CallError> {
-    let (deadline, request_id) = (deadline(&request), request.request_id.clone());
+    let deadline = deadline(&request);
+    let request_id = request.request_id.clone();
     let read = gateway.reads.admit(auth, request)?;
     respond(gateway.reads.run(&read, deadline).await?, request_id, read.json_for.as_ref())
 }
@@ -42,7 +43,8 @@ pub(crate) fn on_stream(
     request: InvokeRequest,
     stream_id: u64,
 ) -> BoxFuture<'static, StreamOutcome> {
-    let (reads, deadline) = (gateway.reads.clone(), deadline(&request));
+    let reads = gateway.reads.clone();
+    let deadline = deadline(&request);
     let admitted = reads.admit(auth, request);
     let reply = async move {
         let (outcome, json_for) = match admitted {
@@ -64,9 +66,11 @@ pub(super) async fn watch(
     auth: &AuthContext,
     request: InvokeRequest,
 ) -> Result<Items<Item>, CallError> {
-    let (deadline, mut request_id) = (deadline(&request), request.request_id.clone());
+    let deadline = deadline(&request);
+    let mut request_id = request.request_id.clone();
     let read = gateway.reads.admit(auth, request)?;
-    let (messages, json_for) = (gateway.reads.watch(auth, &read, deadline).await?, read.json_for);
+    let messages = gateway.reads.watch(auth, &read, deadline).await?;
+    let json_for = read.json_for;
     let items = messages.map(move |payload| {
         let reply = Reply { payload: payload?, ..Reply::default() };
         respond(reply, std::mem::take(&mut request_id), json_for.as_ref()).map(Item::Message)

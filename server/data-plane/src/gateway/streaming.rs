@@ -54,8 +54,8 @@ impl Gateway {
         }
         let mut permits = StreamPermits::default();
         permits.enter(routed.actor_type.usage())?;
-        let (id, memory) =
-            (self.sinks.fetch_add(1, Ordering::Relaxed), self.router.budget().clone());
+        let id = self.sinks.fetch_add(1, Ordering::Relaxed);
+        let memory = self.router.budget().clone();
         let (to, messages, end) = ReplyTo::reader(id, memory, self.router.readers_cut_off());
         routed.call.reply_to = to;
         let reading = Box::new(StreamReader {

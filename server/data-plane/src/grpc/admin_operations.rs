@@ -92,8 +92,8 @@ impl Actors {
         }
         // The actor is not handling such a call, so look for it among the actor's outgoing calls. Poll until its outbox
         // row is gone. If the row disappears before its due time, it was cancelled and not delivered.
-        let (mut due, until) =
-            (None, Tick::now().plus_millis(callboard_types::limits::CALL_TIMEOUT_DEFAULT_MS));
+        let mut due = None;
+        let until = Tick::now().plus_millis(callboard_types::limits::CALL_TIMEOUT_DEFAULT_MS);
         loop {
             let found = Pending::read(&*self.store, &route()?).await?.find(request_id);
             let latest = self.router.clock().latest_at(Tick::now());

@@ -214,7 +214,8 @@ impl ActorsService for Actors {
         &self,
         request: Request<ListActorsRequest>,
     ) -> Result<Response<ListActorsResponse>, Status> {
-        let (auth, request) = (AuthContext::of(&request), request.into_inner());
+        let auth = AuthContext::of(&request);
+        let request = request.into_inner();
         let system = convert::system_or_default(&request.system);
         let target = Target::keys(system, &request.r#type, &request.key_prefix);
         self.router.admit(&auth, &target).map_err(|error| to_status(&error))?;
@@ -240,7 +241,8 @@ impl HostsService for Actors {
         &self,
         request: Request<ListHostsRequest>,
     ) -> Result<Response<ListHostsResponse>, Status> {
-        let (auth, asked) = (AuthContext::of(&request), request.into_inner());
+        let auth = AuthContext::of(&request);
+        let asked = request.into_inner();
         let (all, silent_nodes) = match asked.all_nodes {
             true => self.stats.query_cluster(About::Hosts(asked)).await,
             false => (self.stats.query_local(About::Hosts(asked)).await, Vec::new()),

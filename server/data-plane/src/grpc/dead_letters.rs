@@ -184,7 +184,9 @@ impl DeadLetters {
         let item = CallItem { argument, ..item };
         let type_id = actor_type.view.id;
         let call = RetriedCall { actor_type, source: source.clone(), origin, item };
-        let (this, letter, is_stored) = (self.clone(), id.to_owned(), call.is_stored());
+        let this = self.clone();
+        let letter = id.to_owned();
+        let is_stored = call.is_stored();
         let retry = async move {
             call.send(&this.router).await?;
             this.delete(&letter).await

@@ -33,10 +33,12 @@ impl StatsCollector {
     /// would look idle.
     pub(super) async fn own_demand(&self) -> Option<GetDemandResponse> {
         let demand = self.router.demand().await.filter(|_| self.has_lease())?;
-        let (catalog, sessions) = (self.router.catalog(), self.sessions.all());
+        let catalog = self.router.catalog();
+        let sessions = self.sessions.all();
         let types = catalog.types().iter().filter_map(|it| {
             let ActorCounts { running, waiting, background } = *demand.types.get(&it.view.id)?;
-            let (system, r#type) = (it.view.system.to_string(), it.view.name.to_string());
+            let system = it.view.system.to_string();
+            let r#type = it.view.name.to_string();
             (running + waiting > 0).then_some(TypeDemand {
                 system,
                 r#type,
@@ -77,7 +79,8 @@ impl StatsCollector {
             join(timeout(RESPONSE_TIMEOUT, self.own_demand()), join_all(others)).await;
         shares.push((self.router.node(), own));
         shares.sort_by_key(|(node, _)| *node);
-        let (mut all, catalog) = (GetDemandResponse::default(), self.router.catalog());
+        let mut all = GetDemandResponse::default();
+        let catalog = self.router.catalog();
         for (node, share) in shares {
             let Ok(Some(share)) = share else {
                 all.silent_nodes.push(node.0);

@@ -30,7 +30,8 @@ impl GatewayService for Gateway {
         &self,
         request: Request<InvokeRequest>,
     ) -> Result<Response<InvokeResponse>, Status> {
-        let (auth, header) = (AuthContext::of(&request), grpc_timeout(request.metadata()));
+        let auth = AuthContext::of(&request);
+        let header = grpc_timeout(request.metadata());
         let (headers, _, mut request) = request.into_parts();
         request.timeout_ms = effective_timeout_ms(request.timeout_ms, header);
         join_trace(&headers, &mut request.metadata);
@@ -52,7 +53,8 @@ impl GatewayService for Gateway {
         &self,
         request: Request<StreamActionRequest>,
     ) -> Result<Response<Self::StreamActionStream>, Status> {
-        let (auth, header) = (AuthContext::of(&request), grpc_timeout(request.metadata()));
+        let auth = AuthContext::of(&request);
+        let header = grpc_timeout(request.metadata());
         let (headers, _, request) = request.into_parts();
         let mut call = request.call.unwrap_or_default();
         join_trace(&headers, &mut call.metadata);
@@ -80,7 +82,8 @@ impl GatewayService for Gateway {
         &self,
         request: Request<PublishRequest>,
     ) -> Result<Response<PublishResponse>, Status> {
-        let (auth, header) = (AuthContext::of(&request), grpc_timeout(request.metadata()));
+        let auth = AuthContext::of(&request);
+        let header = grpc_timeout(request.metadata());
         let (headers, _, mut request) = request.into_parts();
         request.timeout_ms = effective_timeout_ms(request.timeout_ms, header);
         join_trace(&headers, &mut request.metadata);

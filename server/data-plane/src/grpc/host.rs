@@ -263,7 +263,8 @@ impl HostService for Hosts {
         &self,
         request: Request<Streaming<ConnectRequest>>,
     ) -> Result<Response<Frames>, Status> {
-        let (auth, remote) = (AuthContext::of(&request), request.remote_addr());
+        let auth = AuthContext::of(&request);
+        let remote = request.remote_addr();
         let mut stream = request.into_inner();
         let (hello, early) = self.hello(&mut stream).await.map_err(|error| to_status(&error))?;
         let filter =
@@ -337,7 +338,8 @@ impl Frames {
             self.taken.push(only);
         }
         let mut waiting = rest.into_iter().chain(self.taken.drain(..).flatten());
-        let (mut frames, mut bytes) = (Vec::new(), 0);
+        let mut frames = Vec::new();
+        let mut bytes = 0;
         let mut too_many = None;
         for frame in waiting.by_ref() {
             let more = frame_bytes(&frame);

@@ -61,8 +61,8 @@ impl InsightService for StatsCollector {
         &self,
         request: Request<GetOutboxRequest>,
     ) -> Result<Response<GetOutboxResponse>, Status> {
-        let (auth, actor) =
-            (AuthContext::of(&request), request.into_inner().actor.unwrap_or_default());
+        let auth = AuthContext::of(&request);
+        let actor = request.into_inner().actor.unwrap_or_default();
         let route = self
             .router
             .admit(&auth, &convert::target_of(&actor))
@@ -79,7 +79,8 @@ impl InsightService for StatsCollector {
         &self,
         request: Request<GetActivityRequest>,
     ) -> Result<Response<GetActivityResponse>, Status> {
-        let (auth, asked) = (AuthContext::of(&request), request.into_inner());
+        let auth = AuthContext::of(&request);
+        let asked = request.into_inner();
         if !asked.system.is_empty() {
             let named = [asked.system.as_str(), &asked.r#type, ""];
             self.admit(&auth, named).map_err(|error| to_status(&error))?;
@@ -87,7 +88,8 @@ impl InsightService for StatsCollector {
         let (all, silent_nodes) = self.query_cluster(About::Activity(asked)).await;
         let mut types = insight::merge_activity(all.types);
         types.retain(|it| auth.sees(&Target::of_type(&it.system, &it.r#type)));
-        let (bounds_micros, at_ms) = (BOUNDS_MICROS.to_vec(), self.router.clock().now().0);
+        let bounds_micros = BOUNDS_MICROS.to_vec();
+        let at_ms = self.router.clock().now().0;
         Ok(Response::new(GetActivityResponse { types, bounds_micros, at_ms, silent_nodes }))
     }
 
@@ -95,7 +97,8 @@ impl InsightService for StatsCollector {
         &self,
         request: Request<ListFailuresRequest>,
     ) -> Result<Response<ListFailuresResponse>, Status> {
-        let (auth, mut asked) = (AuthContext::of(&request), request.into_inner());
+        let auth = AuthContext::of(&request);
+        let mut asked = request.into_inner();
         asked.system = convert::system_or_default(&asked.system).to_owned();
         let named = [asked.system.as_str(), &asked.r#type, &asked.key];
         self.admit(&auth, named).map_err(|error| to_status(&error))?;
@@ -114,7 +117,8 @@ impl InsightService for StatsCollector {
         &self,
         request: Request<TraceTurnsRequest>,
     ) -> Result<Response<Self::TraceTurnsStream>, Status> {
-        let (auth, asked) = (AuthContext::of(&request), request.into_inner());
+        let auth = AuthContext::of(&request);
+        let asked = request.into_inner();
         let begun = async {
             let system = convert::system_or_default(&asked.system);
             self.admit(&auth, [system, &asked.r#type, &asked.key])?;

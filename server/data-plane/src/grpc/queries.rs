@@ -84,12 +84,16 @@ impl QueryAdmin {
         if !name.is_empty() {
             return Ok(vec![self.one_type(auth, system, name)?]);
         }
-        let (system, catalog) = (system_or_default(system), self.router.catalog());
+        let system = system_or_default(system);
+        let catalog = self.router.catalog();
         let known =
             auth.check_within(system).and_then(|()| self.router.require_system(&catalog, system));
         known.map_err(|error| to_status(&error))?;
-        let types = catalog.types().iter().filter(|of| *of.view.system == *system);
-        Ok(types.filter(|of| auth.sees(&Target::of_type(system, &of.view.name))).cloned().collect())
+        let types = catalog.types().iter().filter(|actor_type| *actor_type.view.system == *system);
+        Ok(types
+            .filter(|actor_type| auth.sees(&Target::of_type(system, &actor_type.view.name)))
+            .cloned()
+            .collect())
     }
 
     async fn source_status(
@@ -98,11 +102,14 @@ impl QueryAdmin {
         projection: &TypeRuntime,
         feed: &Feed,
     ) -> Result<SourceStatus, Status> {
-        let (source, catalog) = (&feed.source, self.router.catalog_reader().load_full());
+        let source = &feed.source;
+        let catalog = self.router.catalog_reader().load_full();
         let definition = Some(source_to_proto(source.clone()));
         let found = catalog.require(&projection.view.system, &source.actor_type);
-        let of = match found.and_then(|of| catalog.check_queryable(&of.definition).map(|()| of)) {
-            Ok(of) => of,
+        let actor_type = match found.and_then(|actor_type| {
+            catalog.check_queryable(&actor_type.definition).map(|()| actor_type)
+        }) {
+            Ok(actor_type) => actor_type,
             Err(error) => {
                 return Ok(SourceStatus {
                     definition,
@@ -111,25 +118,24 @@ impl QueryAdmin {
                 });
             }
         };
-        let outgoing = of.compiled.derivations.feeds.iter().find(|it| it.id == feed.id);
+        let outgoing = actor_type.compiled.derivations.feeds.iter().find(|it| it.id == feed.id);
         let problem =
             outgoing.and_then(|it| Some(it.format.as_ref().err()?.message.clone())).or_else(|| {
                 let unknown = source
                     .source_actions
                     .iter()
-                    .find(|action| !of.definition.actions.contains_key(*action))?;
-                Some(format!("type {} has no action {unknown:?}", of.view.name))
+                    .find(|action| !actor_type.definition.actions.contains_key(*action))?;
+                Some(format!("type {} has no action {unknown:?}", actor_type.view.name))
             });
-        let (probe, now) = (
-            Probe { store: &*self.store, projection, source, source_type: &of.view },
-            self.router.clock().now(),
-        );
+        let probe =
+            Probe { store: &*self.store, projection, source, source_type: &actor_type.view };
+        let now = self.router.clock().now();
         let pending =
             probe.pending(STATUS_ROWS).await.map_err(|error| to_status(&read_error(&error)))?;
         let dead = probe.dead_letters().await.map_err(|error| to_status(&read_error(&error)))?;
         Ok(SourceStatus {
             definition,
-            build: progress(feed.build.as_ref(), &of.view),
+            build: progress(feed.build.as_ref(), &actor_type.view),
             pending: pending.changes,
             lag_ms: pending.age_ms(now),
             dead_letters: dead.changes,
@@ -200,10 +206,10 @@ impl QueryAdmin {
 /// Checks that the declared sources fit the current states. Otherwise a rebuild could never finish.
 fn check_sources(catalog: &Catalog, projection: &TypeRuntime) -> Result<(), CallError> {
     for source in &projection.queries.projection.declared {
-        let Some(of) = catalog.type_of(&projection.view.system, &source.actor_type) else {
+        let Some(actor_type) = catalog.type_of(&projection.view.system, &source.actor_type) else {
             continue;
         };
-        ChangeFormat::new(source, &of.compiled.schema()?, None).map_err(|error| {
+        ChangeFormat::new(source, &actor_type.compiled.schema()?, None).map_err(|error| {
             let advice =
                 "nothing was deleted. Deploy a host whose source fits the state, and rebuild again";
             CallError { message: format!("{}; {advice}", error.message), ..error }
@@ -213,12 +219,12 @@ fn check_sources(catalog: &Catalog, projection: &TypeRuntime) -> Result<(), Call
 }
 
 /// Describes a declared query. For a protobuf reply, `rows_field` is empty only if the reply itself is the row.
-fn query_status(of: &TypeRuntime, name: &str, query: &DeclaredQuery) -> QueryStatus {
+fn query_status(actor_type: &TypeRuntime, name: &str, query: &DeclaredQuery) -> QueryStatus {
     let mut definition = query_to_proto(name.to_owned(), query.clone());
-    if let Some(Ok(compiled)) = of.compiled.declared(name) {
+    if let Some(Ok(compiled)) = actor_type.compiled.declared(name) {
         compiled.rows_field().unwrap_or_default().clone_into(&mut definition.rows_field);
     }
-    QueryStatus { r#type: of.view.name.to_string(), definition: Some(definition) }
+    QueryStatus { r#type: actor_type.view.name.to_string(), definition: Some(definition) }
 }
 
 fn progress(build: Option<&Build>, scanned: &TypeView) -> Option<BuildProgress> {
@@ -237,24 +243,29 @@ impl QueriesService for QueryAdmin {
         &self,
         request: Request<ListIndexesRequest>,
     ) -> Result<Response<ListIndexesResponse>, Status> {
-        let (auth, request) = (AuthContext::of(&request), request.into_inner());
+        let auth = AuthContext::of(&request);
+        let request = request.into_inner();
         let mut response = ListIndexesResponse::default();
-        for of in self.types(&auth, &request.system, &request.r#type)? {
-            response.indexes.extend(of.queries.current_indexes().map(|index| IndexStatus {
-                r#type: of.view.name.to_string(),
-                definition: Some(IndexDefinition {
-                    name: index.name.clone(),
-                    fields: index.fields.clone(),
-                }),
-                build: progress(index.build.as_ref(), &of.view),
+        for actor_type in self.types(&auth, &request.system, &request.r#type)? {
+            response.indexes.extend(actor_type.queries.current_indexes().map(|index| {
+                IndexStatus {
+                    r#type: actor_type.view.name.to_string(),
+                    definition: Some(IndexDefinition {
+                        name: index.name.clone(),
+                        fields: index.fields.clone(),
+                    }),
+                    build: progress(index.build.as_ref(), &actor_type.view),
+                }
             }));
-            let queries = of.queries.queries.iter();
-            response.queries.extend(queries.map(|(name, query)| query_status(&of, name, query)));
-            let active = of.queries.deployment.active_release();
+            let queries = actor_type.queries.queries.iter();
+            response
+                .queries
+                .extend(queries.map(|(name, query)| query_status(&actor_type, name, query)));
+            let active = actor_type.queries.deployment.active_release();
             response.declarations.extend(active.map(|release| DeclarationsStatus {
-                r#type: of.view.name.to_string(),
+                r#type: actor_type.view.name.to_string(),
                 version: release.version.clone(),
-                changing: self.reconciler.is_changing(of.view.id, &of.queries),
+                changing: self.reconciler.is_changing(actor_type.view.id, &actor_type.queries),
             }));
         }
         Ok(Response::new(response))
@@ -264,24 +275,26 @@ impl QueriesService for QueryAdmin {
         &self,
         request: Request<ListProjectionsRequest>,
     ) -> Result<Response<ListProjectionsResponse>, Status> {
-        let (auth, request) = (AuthContext::of(&request), request.into_inner());
+        let auth = AuthContext::of(&request);
+        let request = request.into_inner();
         let mut projections = Vec::new();
-        for of in self.types(&auth, &request.system, &request.r#type)? {
-            let (projection, mut sources) = (&of.queries.projection, Vec::new());
+        for actor_type in self.types(&auth, &request.system, &request.r#type)? {
+            let projection = &actor_type.queries.projection;
+            let mut sources = Vec::new();
             for feed in &projection.feeds {
-                sources.push(self.source_status(&auth, &of, feed).await?);
+                sources.push(self.source_status(&auth, &actor_type, feed).await?);
             }
             if !sources.is_empty() || !projection.declared.is_empty() {
-                let cause = upstream::rebuild_cause(&self.router.catalog().view, &of);
+                let cause = upstream::rebuild_cause(&self.router.catalog().view, &actor_type);
                 projections.push(ProjectionStatus {
-                    r#type: of.view.name.to_string(),
+                    r#type: actor_type.view.name.to_string(),
                     generation: projection.generation,
-                    clearing: progress(projection.clearing.as_ref(), &of.view),
+                    clearing: progress(projection.clearing.as_ref(), &actor_type.view),
                     sources,
                     needs_rebuild: cause.is_some(),
                     rebuild_cause: cause.unwrap_or_default(),
-                    rebuilding: of.compiled.derivations.rebuild.is_some(),
-                    switching: progress(projection.status.switch.as_ref(), &of.view)
+                    rebuilding: actor_type.compiled.derivations.rebuild.is_some(),
+                    switching: progress(projection.status.switch.as_ref(), &actor_type.view)
                         .filter(|_| !projection.is_filling()),
                 });
             }
@@ -293,16 +306,17 @@ impl QueriesService for QueryAdmin {
         &self,
         request: Request<RebuildProjectionRequest>,
     ) -> Result<Response<RebuildProjectionResponse>, Status> {
-        let (auth, request) = (AuthContext::of(&request), request.into_inner());
+        let auth = AuthContext::of(&request);
+        let request = request.into_inner();
         let projection = self.one_type(&auth, &request.system, &request.r#type)?;
         self.reconciler.finish_rollback(&projection.view).await.map_err(|it| to_status(&it))?;
         let projection = self.one_type(&auth, &request.system, &request.r#type)?;
         check_sources(&self.router.catalog(), &projection).map_err(|error| to_status(&error))?;
         let metadata = &self.reconciler.metadata;
-        let start = metadata.update(projection.view.id, |of| {
+        let start = metadata.update(projection.view.id, |type_queries| {
             let in_place = self.router.catalog().view.before_version_14;
             let options = Rebuild { force: request.force, in_place, now: Millis::now() };
-            rebuild(&mut of.projection, options, &mut new_id)
+            rebuild(&mut type_queries.projection, options, &mut new_id)
         });
         start.await.map_err(|error| to_status(&error))?;
         let generation =
@@ -315,11 +329,12 @@ impl QueriesService for QueryAdmin {
         request: Request<AcceptProjectionRequest>,
     ) -> Result<Response<AcceptProjectionResponse>, Status> {
         let auth = AuthContext::of(&request);
-        let of = self.one_type(&auth, &request.get_ref().system, &request.get_ref().r#type)?;
-        self.check_no_dead_letters(&of).await.map_err(|error| to_status(&error))?;
-        let accept = self.reconciler.metadata.update(of.view.id, |queries| {
+        let actor_type =
+            self.one_type(&auth, &request.get_ref().system, &request.get_ref().r#type)?;
+        self.check_no_dead_letters(&actor_type).await.map_err(|error| to_status(&error))?;
+        let accept = self.reconciler.metadata.update(actor_type.view.id, |queries| {
             queries.projection.status.damage = None;
-            let name = &of.view.name;
+            let name = &actor_type.view.name;
             if queries.projection.sources_differ() {
                 let text = format!(
                     "the hosts of {name} declare other sources than those in effect; nothing was changed. Run \
@@ -343,8 +358,8 @@ impl QueriesService for QueryAdmin {
         let auth = AuthContext::of(&request);
         let request = request.into_inner();
         let name = request.definition.as_ref().map_or("", |it| &it.name);
-        let of = self.one_type(&auth, &request.system, name)?;
-        let preview = preview::run(&self.router, &*self.store, &of, request).await;
+        let actor_type = self.one_type(&auth, &request.system, name)?;
+        let preview = preview::run(&self.router, &*self.store, &actor_type, request).await;
         preview.map(Response::new).map_err(|error| to_status(&error))
     }
 
@@ -352,9 +367,10 @@ impl QueriesService for QueryAdmin {
         &self,
         request: Request<PruneIndexesRequest>,
     ) -> Result<Response<PruneIndexesResponse>, Status> {
-        let (auth, request) = (AuthContext::of(&request), request.into_inner());
-        let of = self.one_type(&auth, &request.system, &request.r#type)?;
-        self.reconciler.prune_indexes(&of.view).await.map_err(|error| to_status(&error))?;
+        let auth = AuthContext::of(&request);
+        let request = request.into_inner();
+        let actor_type = self.one_type(&auth, &request.system, &request.r#type)?;
+        self.reconciler.prune_indexes(&actor_type.view).await.map_err(|error| to_status(&error))?;
         Ok(Response::new(PruneIndexesResponse {}))
     }
 
@@ -362,12 +378,13 @@ impl QueriesService for QueryAdmin {
         &self,
         request: Request<PruneSourcesRequest>,
     ) -> Result<Response<PruneSourcesResponse>, Status> {
-        let (auth, request) = (AuthContext::of(&request), request.into_inner());
-        let of = self.one_type(&auth, &request.system, &request.r#type)?;
-        if of.queries.projection.generation == 0 {
-            return Err(to_status(&not_a_projection(&of.view.name)));
+        let auth = AuthContext::of(&request);
+        let request = request.into_inner();
+        let actor_type = self.one_type(&auth, &request.system, &request.r#type)?;
+        if actor_type.queries.projection.generation == 0 {
+            return Err(to_status(&not_a_projection(&actor_type.view.name)));
         }
-        self.reconciler.prune_sources(&of.view).await.map_err(|error| to_status(&error))?;
+        self.reconciler.prune_sources(&actor_type.view).await.map_err(|error| to_status(&error))?;
         Ok(Response::new(PruneSourcesResponse {}))
     }
 }

@@ -59,7 +59,8 @@ impl StatsCollector {
             all.demand = self.own_demand().await;
             return all;
         }
-        let (workers, mut about) = (self.router.workers(), Arc::new(about));
+        let workers = self.router.workers();
+        let mut about = Arc::new(about);
         for worker in 0..workers.count() {
             let mut from = 0;
             loop {

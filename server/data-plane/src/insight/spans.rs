@@ -33,7 +33,10 @@ impl Context {
             let part = parts.next().filter(|part| part.len() == digits).filter(is_hex)?;
             u128::from_str_radix(part, 16).ok()
         };
-        let (version, trace, span, flags) = (hex(2)?, hex(32)?, hex(16)?, hex(2)?);
+        let version = hex(2)?;
+        let trace = hex(32)?;
+        let span = hex(16)?;
+        let flags = hex(2)?;
         let span = u64::try_from(span).ok()?;
         let is_valid = version != 0xff && trace != 0 && span != 0;
         is_valid.then_some(Self { trace, span, sampled: flags & 1 == 1 })
@@ -214,7 +217,8 @@ mod tests {
         let some = begun(0.1);
         assert!((700..1_300).contains(&some.len()), "{}", some.len());
         let [first, second] = [1, 2].map(|attempt| SpanIds::of(&some[0], attempt, ["C", "k"]));
-        let (first, second) = (first.expect("sampled"), second.expect("sampled"));
+        let first = first.expect("sampled");
+        let second = second.expect("sampled");
         assert_eq!((first.parent, second.parent), (None, Some(first.turn)));
     }
 }

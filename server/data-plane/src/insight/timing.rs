@@ -83,7 +83,8 @@ pub fn merge_activity(shares: impl IntoIterator<Item = TypeActivity>) -> Vec<Typ
 }
 
 fn add(all: &mut Option<Timing>, share: Option<Timing>) {
-    let (all, share) = (all.get_or_insert_default(), share.unwrap_or_default());
+    let all = all.get_or_insert_default();
+    let share = share.unwrap_or_default();
     all.count += share.count;
     all.sum_micros = all.sum_micros.saturating_add(share.sum_micros);
     all.buckets.resize(all.buckets.len().max(share.buckets.len()), 0);

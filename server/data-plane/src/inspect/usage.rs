@@ -57,8 +57,8 @@ impl Inspector {
             let here = usage.current();
             let others =
                 elsewhere.as_ref().map(|all| all.get(&**system).copied().unwrap_or_default());
-            let sum = |here: Option<u64>, of: fn(&Amounts) -> Option<u64>| {
-                Some(here? + of(others.as_ref()?).unwrap_or_default())
+            let sum = |here: Option<u64>, amount: fn(&Amounts) -> Option<u64>| {
+                Some(here? + amount(others.as_ref()?).unwrap_or_default())
             };
             let used = Amounts {
                 calls_per_second: sum(here.calls_per_second, |all| all.calls_per_second),

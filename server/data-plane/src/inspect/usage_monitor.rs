@@ -70,7 +70,8 @@ async fn count(
     usage: &Usage,
 ) -> Result<(), Error> {
     let known = usage.begin_count();
-    let (mut actors, mut bytes) = (0, 0);
+    let mut actors = 0;
+    let mut bytes = 0;
     for of_system in catalog.types().iter().filter(|one| *one.view.system == *system) {
         let began = Instant::now();
         let log_bytes = store.log_bytes(system, &of_system.view.name).await?;

@@ -27,9 +27,11 @@ const CATCH_UP_DELAY: Duration = Duration::from_millis(20);
 const STALLED_AFTER: Duration = Duration::from_secs(10);
 
 pub(super) async fn run(node: &Maintenance) {
-    let (of_indexes, of_projections) = (Semaphore::new(1), Semaphore::new(PROJECTION_STEPS_MAX));
-    let (mut reader, mut running, mut steps) =
-        (node.router.catalog_reader(), Vec::new(), FuturesUnordered::new());
+    let of_indexes = Semaphore::new(1);
+    let of_projections = Semaphore::new(PROJECTION_STEPS_MAX);
+    let mut reader = node.router.catalog_reader();
+    let mut running = Vec::new();
+    let mut steps = FuturesUnordered::new();
     loop {
         let catalog = reader.load_full();
         let mut tasks = Task::all(&catalog);
@@ -66,17 +68,18 @@ struct Progress<'a> {
 
 impl Progress<'_> {
     async fn advance(&mut self, permits: &Semaphore) -> Result<(), CallError> {
-        let Some(of) = self.task.scanned.clone() else { return self.record(None).await };
-        let (permit, clock) = (permits.acquire().await, self.node.router.clock());
+        let Some(scanned) = self.task.scanned.clone() else { return self.record(None).await };
+        let permit = permits.acquire().await;
+        let clock = self.node.router.clock();
         let began = clock.now();
         let (build, more) =
-            Step::new(self.node, &of, &self.task.build).run(&self.task.goal).await?;
+            Step::new(self.node, &scanned, &self.task.build).run(&self.task.goal).await?;
         drop(permit);
         if let Goal::Feed(feed) = self.task.goal {
             self.record(Some(build.clone())).await?;
             // The scan stays at most two steps ahead of the projection, or the outbox would take all states at once.
             // After the last step, queries must not see a projection that lacks any of them.
-            self.wait_for_projection(feed, &of.view, if more { began } else { clock.now() })
+            self.wait_for_projection(feed, &scanned.view, if more { began } else { clock.now() })
                 .await?;
         }
         self.record(more.then_some(build)).await
@@ -89,8 +92,9 @@ impl Progress<'_> {
         source_type: &TypeView,
         until: Millis,
     ) -> Result<(), CallError> {
-        let (projection, mut delay, mut waited) =
-            (&*Arc::clone(&self.task.owner), CATCH_UP_DELAY, Duration::ZERO);
+        let projection = &*Arc::clone(&self.task.owner);
+        let mut delay = CATCH_UP_DELAY;
+        let mut waited = Duration::ZERO;
         let mut positions = Positions::default();
         loop {
             let current = self

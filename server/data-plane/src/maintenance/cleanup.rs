@@ -27,10 +27,9 @@ pub(super) async fn coordinated(
     let mut reader = node.router.catalog_reader();
     loop {
         let catalog = reader.load_full();
-        let types = catalog
-            .types()
-            .iter()
-            .filter(|of| wanted(of) && is_coordinator(&catalog.view, &of.view));
+        let types = catalog.types().iter().filter(|actor_type| {
+            wanted(actor_type) && is_coordinator(&catalog.view, &actor_type.view)
+        });
         let types: Vec<_> = types.cloned().collect();
         if !types.is_empty() {
             return types;
@@ -43,7 +42,7 @@ pub(super) async fn coordinated(
 /// entries, once no node writes them.
 pub(super) async fn drop_indexes(node: &Maintenance) {
     loop {
-        let types = coordinated(node, |of| !of.queries.dropped.is_empty()).await;
+        let types = coordinated(node, |actor_type| !actor_type.queries.dropped.is_empty()).await;
         let is_alone = node.router.catalog().view.nodes.len() == 1;
         let lease = if is_alone {
             Duration::ZERO
@@ -51,25 +50,25 @@ pub(super) async fn drop_indexes(node: &Maintenance) {
             node.router.lease().ends_at().duration_after(Tick::now())
         };
         sleep(lease.saturating_mul(PROPAGATION_LEASES).clamp(PROPAGATION.0, PROPAGATION.1)).await;
-        for of in types {
-            if let Err(error) = drop_round(node, &of).await {
-                tracing::warn!(system = %of.view.system, r#type = %of.view.name, %error, "failed to remove an index; retrying");
+        for actor_type in types {
+            if let Err(error) = drop_round(node, &actor_type).await {
+                tracing::warn!(system = %actor_type.view.system, r#type = %actor_type.view.name, %error, "failed to remove an index; retrying");
             }
         }
     }
 }
 
-async fn drop_round(node: &Maintenance, of: &TypeRuntime) -> Result<(), CallError> {
-    let is_written = |id: &u64| of.queries.indexes.iter().any(|index| index.id == *id);
+async fn drop_round(node: &Maintenance, actor_type: &TypeRuntime) -> Result<(), CallError> {
+    let is_written = |id: &u64| actor_type.queries.indexes.iter().any(|index| index.id == *id);
     let (written, unwritten): (Vec<u64>, Vec<u64>) =
-        of.queries.dropped.iter().copied().partition(is_written);
+        actor_type.queries.dropped.iter().copied().partition(is_written);
     let mut pace = Pace::new(&node.hints);
     for id in &unwritten {
         while node.store.drop_index(*id).await.map_err(|error| read_error(&error))? {
             pace.pause().await;
         }
     }
-    let record = node.metadata.update(of.view.id, |queries| {
+    let record = node.metadata.update(actor_type.view.id, |queries| {
         queries.indexes.retain(|index| !written.contains(&index.id));
         queries.dropped.retain(|id| !unwritten.contains(id));
         Ok(())
@@ -79,8 +78,12 @@ async fn drop_round(node: &Maintenance, of: &TypeRuntime) -> Result<(), CallErro
 
 pub(super) async fn expire_logs(node: &Maintenance) {
     loop {
-        for of in coordinated(node, |of| of.queries.log.max_age_ms > 0).await {
-            let (began, mut pace, view) = (Instant::now(), Pace::new(&node.hints), &of.view);
+        for actor_type in
+            coordinated(node, |actor_type| actor_type.queries.log.max_age_ms > 0).await
+        {
+            let began = Instant::now();
+            let mut pace = Pace::new(&node.hints);
+            let view = &actor_type.view;
             // An outdated catalog could have a shorter retention than the current one.
             let is_current = || {
                 let catalog = node.router.catalog();
@@ -89,10 +92,11 @@ pub(super) async fn expire_logs(node: &Maintenance) {
                         .view
                         .queries
                         .get(&view.id)
-                        .is_some_and(|now| now.log == of.queries.log)
+                        .is_some_and(|now| now.log == actor_type.queries.log)
             };
             while began.elapsed() < EXPIRY_INTERVAL && is_current() {
-                let before = oldest_kept(of.queries.log, node.router.clock().advanced_now());
+                let before =
+                    oldest_kept(actor_type.queries.log, node.router.clock().advanced_now());
                 let more = node.store.expire_log(&view.system, &view.name, before).await.inspect_err(|error| {
                     tracing::warn!(system = %view.system, r#type = %view.name, %error, "failed to delete expired log entries");
                 });

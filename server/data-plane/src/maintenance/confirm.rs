@@ -12,7 +12,8 @@ use crate::{worker::shutting_down, workers::Message};
 const CLAIM_DELAY: Duration = Duration::from_millis(10);
 
 pub(super) async fn run(node: &Maintenance) {
-    let (mut catalog, mut delay) = (node.router.catalog_reader(), CLAIM_DELAY);
+    let mut catalog = node.router.catalog_reader();
+    let mut delay = CLAIM_DELAY;
     loop {
         let mut has_work = false;
         for task in Task::all(&catalog.load_full()) {
@@ -37,12 +38,14 @@ pub(super) async fn run(node: &Maintenance) {
     }
 }
 
-async fn confirm(node: &Maintenance, task: &Task, of: &TypeView) -> Result<(), CallError> {
-    let (workers, mut shards) = (node.router.workers(), Vec::new());
+async fn confirm(node: &Maintenance, task: &Task, actor_type: &TypeView) -> Result<(), CallError> {
+    let workers = node.router.workers();
+    let mut shards = Vec::new();
     // A catalog is in each worker's inbox before anyone else can read it, so the workers know the build by now.
     for worker in 0..workers.count() {
-        let ((claimed, numbers), (flushed, ended)) = (oneshot::channel(), oneshot::channel());
-        workers.send(worker, Message::Flush { type_id: of.id, claimed, flushed }).await;
+        let (claimed, numbers) = oneshot::channel();
+        let (flushed, ended) = oneshot::channel();
+        workers.send(worker, Message::Flush { type_id: actor_type.id, claimed, flushed }).await;
         shards.extend(ended.await.and(numbers.await).map_err(|_| shutting_down())?);
     }
     let record = node.metadata.update(task.owner.view.id, |queries| {

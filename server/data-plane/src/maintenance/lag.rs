@@ -140,24 +140,28 @@ impl Probe<'_> {
 pub(super) async fn report(node: &Maintenance) {
     let mut reported: Vec<(u32, [Gauge; 2])> = Vec::new();
     loop {
-        let projections = coordinated(node, |of| !of.queries.projection.feeds.is_empty());
+        let projections =
+            coordinated(node, |actor_type| !actor_type.queries.projection.feeds.is_empty());
         let projections = timeout(METRIC_INTERVAL, projections).await.unwrap_or_default();
-        let moved =
-            reported.drain(..).filter(|(id, _)| projections.iter().all(|of| of.view.id != *id));
+        let moved = reported
+            .drain(..)
+            .filter(|(id, _)| projections.iter().all(|actor_type| actor_type.view.id != *id));
         moved.flat_map(|(_, metrics)| metrics).for_each(|metric| metric.set(0));
-        for of in projections {
-            let labels =
-                [("system", of.view.system.to_string()), ("type", of.view.name.to_string())];
+        for actor_type in projections {
+            let labels = [
+                ("system", actor_type.view.system.to_string()),
+                ("type", actor_type.view.name.to_string()),
+            ];
             let lag = gauge!(PROJECTION_LAG_SECONDS, &labels);
             let needs_rebuild = gauge!(PROJECTION_NEEDS_REBUILD, &labels);
-            let cause = upstream::rebuild_cause(&node.router.catalog().view, &of);
+            let cause = upstream::rebuild_cause(&node.router.catalog().view, &actor_type);
             needs_rebuild.set(u8::from(cause.is_some()));
-            match inspect(node, &of).await {
+            match inspect(node, &actor_type).await {
                 Ok(age_ms) => lag.set(Duration::from_millis(age_ms)),
                 // The store's own metrics report its failures.
                 Err(_) => lag.set(f64::NAN),
             }
-            reported.push((of.view.id, [lag, needs_rebuild]));
+            reported.push((actor_type.view.id, [lag, needs_rebuild]));
         }
         sleep(METRIC_INTERVAL).await;
     }
@@ -165,8 +169,9 @@ pub(super) async fn report(node: &Maintenance) {
 
 /// Returns the age of the oldest pending change, and marks a projection that has dead letters.
 async fn inspect(node: &Maintenance, projection: &TypeRuntime) -> Result<u64, Error> {
-    let (catalog, now, mut age_ms) =
-        (node.router.catalog_reader().load_full(), node.router.clock().now(), 0);
+    let catalog = node.router.catalog_reader().load_full();
+    let now = node.router.clock().now();
+    let mut age_ms = 0;
     for feed in &projection.queries.projection.feeds {
         let Some(source_type) =
             catalog.view.type_of(&projection.view.system, &feed.source.actor_type)

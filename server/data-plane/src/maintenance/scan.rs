@@ -37,29 +37,34 @@ const IDLE_ROWS: usize = 2_048;
 
 pub(super) struct Step<'a> {
     node: &'a Maintenance,
-    of: &'a Arc<TypeRuntime>,
+    actor_type: &'a Arc<TypeRuntime>,
     build: Build,
     pace: Pace<'a>,
     is_busy: bool,
 }
 
 impl<'a> Step<'a> {
-    pub(super) fn new(node: &'a Maintenance, of: &'a Arc<TypeRuntime>, from: &Build) -> Self {
+    pub(super) fn new(
+        node: &'a Maintenance,
+        actor_type: &'a Arc<TypeRuntime>,
+        from: &Build,
+    ) -> Self {
         let build = Build { error: String::new(), ..from.clone() };
-        Self { node, of, build, pace: Pace::new(&node.hints), is_busy: true }
+        Self { node, actor_type, build, pace: Pace::new(&node.hints), is_busy: true }
     }
 
     /// Returns the progress after the step, and whether more actors follow.
     pub(super) async fn run(mut self, goal: &Goal) -> Result<(Build, bool), CallError> {
-        let (is_first, generation) =
-            (self.build.done == 0, self.of.compiled.derivations.generation);
+        let is_first = self.build.done == 0;
+        let generation = self.actor_type.compiled.derivations.generation;
         let more = match goal {
             Goal::Indexes(ids) => self.fill_indexes(ids).await?,
             Goal::Clear(_) => self.call_actors(AdminOperation::Clear, generation).await?,
             Goal::Switch(to) => self.call_actors(AdminOperation::Switch, *to).await?,
             Goal::Feed(id) => {
                 // The projection may have been deployed before the version of the source that it needs.
-                let feed = self.of.compiled.derivations.feeds.iter().find(|feed| feed.id == *id);
+                let feed =
+                    self.actor_type.compiled.derivations.feeds.iter().find(|feed| feed.id == *id);
                 if let Some(Err(error)) = feed.map(|feed| &feed.format) {
                     return Err(error.clone());
                 }
@@ -68,8 +73,11 @@ impl<'a> Step<'a> {
         };
         if more && is_first {
             // The total is only shown to operators, so a failed count does not stop the build.
-            let count =
-                self.node.store.count_actors(&self.of.view.system, &self.of.view.name).await;
+            let count = self
+                .node
+                .store
+                .count_actors(&self.actor_type.view.system, &self.actor_type.view.name)
+                .await;
             let deleted = if matches!(goal, Goal::Clear(_)) { self.build.done } else { 0 };
             self.build.total = count.map_or(0, |count| count + deleted);
         }
@@ -86,8 +94,8 @@ impl<'a> Step<'a> {
 
     async fn next_actors(&mut self, limit: usize) -> Result<ScanPage, CallError> {
         let scan = Scan {
-            system: Arc::clone(&self.of.view.system),
-            actor_type: Arc::clone(&self.of.view.name),
+            system: Arc::clone(&self.actor_type.view.system),
+            actor_type: Arc::clone(&self.actor_type.view.name),
             index: None,
             from: (Bytes::new(), format!("{}\0", self.build.after).into()),
             // UTF-8 never contains this byte.
@@ -108,15 +116,16 @@ impl<'a> Step<'a> {
 
     /// Writes the entries of the next actors. Returns true if more actors follow.
     async fn fill_indexes(&mut self, ids: &[u64]) -> Result<bool, CallError> {
-        let (began, mut entries, mut bytes, mut more) = (Instant::now(), Vec::new(), 0, true);
+        let began = Instant::now();
+        let mut entries = Vec::new();
+        let mut bytes = 0;
+        let mut more = true;
         while more && bytes < STEP_BYTES && began.elapsed() < STEP_TIME {
-            let (page, of, ids) = (
-                self.next_actors(self.rows(BUSY_READ_ROWS)).await?,
-                Arc::clone(self.of),
-                ids.to_vec(),
-            );
+            let page = self.next_actors(self.rows(BUSY_READ_ROWS)).await?;
+            let actor_type = Arc::clone(self.actor_type);
+            let ids = ids.to_vec();
             more = page.more;
-            let found = off_thread(move || entries_of(&of, &ids, &page.rows)).await?;
+            let found = off_thread(move || entries_of(&actor_type, &ids, &page.rows)).await?;
             bytes += found
                 .iter()
                 .flat_map(|it| &it.entries)
@@ -130,9 +139,11 @@ impl<'a> Step<'a> {
             Ok(entries.into_iter())
         })
         .await?;
-        let (mut rows, mut fastest) = (BUSY_ROWS.0, STEP_TIME);
+        let mut rows = BUSY_ROWS.0;
+        let mut fastest = STEP_TIME;
         while sorted.len() > 0 {
-            let (batch, began) = (sorted.by_ref().take(self.rows(rows)).collect(), Instant::now());
+            let batch = sorted.by_ref().take(self.rows(rows)).collect();
+            let began = Instant::now();
             self.node.store.backfill_index(batch).await.map_err(|error| read_error(&error))?;
             // With a slow disk or a distant database, even the smallest write takes longer than intended.
             let took = began.elapsed();
@@ -151,11 +162,13 @@ impl<'a> Step<'a> {
         argument: u64,
     ) -> Result<bool, CallError> {
         let argument = octets(argument.to_be_bytes().into());
-        let (router, began, mut more) = (&self.node.router, Instant::now(), true);
+        let router = &self.node.router;
+        let began = Instant::now();
+        let mut more = true;
         while more && began.elapsed() < STEP_TIME {
             router.budget().admit()?;
-            let (page, mut outcomes) =
-                (self.next_actors(limits::LOAD_ACTORS_MAX).await?, Vec::new());
+            let page = self.next_actors(limits::LOAD_ACTORS_MAX).await?;
+            let mut outcomes = Vec::new();
             more = page.more;
             let now = (Tick::now(), router.clock().now());
             let mut queues: Vec<_> = (0..router.queues()).map(|_| Vec::new()).collect();
@@ -163,8 +176,9 @@ impl<'a> Step<'a> {
                 let (to, outcome) = oneshot::channel();
                 let call =
                     operation.call(argument.clone(), generate_id(now.1), now, ReplyTo::Unary(to));
-                let routed = RoutedCall::route(router.node(), Arc::clone(self.of), &row.key, call)
-                    .map_err(|it| it.1)?;
+                let routed =
+                    RoutedCall::route(router.node(), Arc::clone(self.actor_type), &row.key, call)
+                        .map_err(|it| it.1)?;
                 queues[router.queue_for(&routed)].push(routed);
                 outcomes.push(async move {
                     let outcome = outcome.await.map_err(|_| shutting_down())?;
@@ -190,13 +204,15 @@ impl<'a> Step<'a> {
 
 /// Returns one item per entry, so that the entries of all actors can be sorted.
 fn entries_of(
-    of: &TypeRuntime,
+    actor_type: &TypeRuntime,
     indexes: &[u64],
     rows: &[ScanRow],
 ) -> Result<Vec<IndexBackfill>, CallError> {
-    let (table, mut found) = (of.compiled.written()?, Vec::with_capacity(rows.len()));
+    let table = actor_type.compiled.written()?;
+    let mut found = Vec::with_capacity(rows.len());
     for ScanRow { key, revision, state, tags, .. } in rows {
-        let (id, shard) = (of.view.actor_id(key), of.view.shard_of(key));
+        let id = actor_type.view.actor_id(key);
+        let shard = actor_type.view.shard_of(key);
         let entries = table.entries(document(key, state.as_ref(), tags)).into_iter();
         found.extend(entries.filter(|entry| indexes.contains(&entry.index)).map(|entry| {
             IndexBackfill {

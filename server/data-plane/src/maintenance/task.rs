@@ -43,6 +43,7 @@ impl Task {
     }
 
     pub(super) fn is_confirmed(&self) -> bool {
-        self.build.confirmed.len() >= self.scanned.as_ref().map_or(0, |of| of.view.shards.len())
+        self.build.confirmed.len()
+            >= self.scanned.as_ref().map_or(0, |scanned| scanned.view.shards.len())
     }
 }

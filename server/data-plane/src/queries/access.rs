@@ -33,7 +33,8 @@ impl Audience {
         read: &Read,
     ) -> Result<Self, CallError> {
         auth.check_rules_current(router.lease(), Tick::now())?;
-        let (ActorId { system, actor_type, key }, catalog) = (&read.target, router.catalog());
+        let ActorId { system, actor_type, key } = &read.target;
+        let catalog = router.catalog();
         let known = catalog.type_of(system, actor_type);
         if read.is_log() {
             let actor = Target::actor(system, actor_type, key);
@@ -44,8 +45,8 @@ impl Audience {
             }
             return Ok(Self::default());
         }
-        let (needs, all) =
-            (permission(read), Target::of_type(system, actor_type).action(&read.action));
+        let needs = permission(read);
+        let all = Target::of_type(system, actor_type).action(&read.action);
         let sees_all = auth.may(needs, &all);
         if !sees_all && !auth.may_in_part(needs, &all) {
             auth.check_for(needs, &all)?;

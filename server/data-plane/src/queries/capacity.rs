@@ -157,9 +157,14 @@ mod tests {
     use super::*;
 
     /// Takes permits until one would have to wait.
-    fn take_all(of: &Capacity, stage: Stage, system: &str, is_shared: bool) -> Vec<ReadPermit> {
+    fn take_all(
+        capacity: &Capacity,
+        stage: Stage,
+        system: &str,
+        is_shared: bool,
+    ) -> Vec<ReadPermit> {
         let system = system.into();
-        std::iter::from_fn(|| of.acquire(stage, &system, is_shared).now_or_never()).collect()
+        std::iter::from_fn(|| capacity.acquire(stage, &system, is_shared).now_or_never()).collect()
     }
 
     #[test]

@@ -87,10 +87,12 @@ impl LiveReads {
             known.signal.notify_one();
             return known;
         }
-        let ((sender, latest), signal) = (watch::channel(None), Arc::<Notify>::default());
+        let (sender, latest) = watch::channel(None);
+        let signal = Arc::<Notify>::default();
         let task =
             tokio::spawn(Arc::clone(self).keep_fresh(key.clone(), Arc::clone(&signal), sender));
-        let (owner, _task) = (Arc::clone(self), AbortOnDropHandle::new(task));
+        let owner = Arc::clone(self);
+        let _task = AbortOnDropHandle::new(task);
         let created = Arc::new(SharedResult { key: key.clone(), latest, signal, owner, _task });
         all.insert(key, Arc::downgrade(&created));
         created

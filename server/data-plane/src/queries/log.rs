@@ -100,13 +100,14 @@ pub(super) async fn check_position(
 
 /// Encodes as many entries as fit into a page. Also returns the position of the last one.
 pub(super) fn encode_page(
-    of: &TypeRuntime,
+    actor_type: &TypeRuntime,
     entries: &[LogEntry],
     more: bool,
 ) -> Result<(Payload, Option<u64>), CallError> {
-    let (mut text, mut last) = (String::from(r#"{"entries":["#), None);
+    let mut text = String::from(r#"{"entries":["#);
+    let mut last = None;
     for entry in entries {
-        let encoded = encode_entry(of, entry)?;
+        let encoded = encode_entry(actor_type, entry)?;
         if last.is_some() {
             if text.len() + encoded.len() > limits::PAGE_BYTES {
                 break;
@@ -121,20 +122,22 @@ pub(super) fn encode_page(
     Ok((transcode::text_payload(text), last))
 }
 
-fn encode_entry(of: &TypeRuntime, entry: &LogEntry) -> Result<String, CallError> {
+fn encode_entry(actor_type: &TypeRuntime, entry: &LogEntry) -> Result<String, CallError> {
     let stored = decode_entry(entry)?;
     // A host's bytes become part of the reply's text, so they must be exactly one JSON value.
     let is_usable = |text: &String| {
         text.len() <= limits::PAGE_BYTES && serde_json::from_str::<&RawValue>(text).is_ok()
     };
-    let value = transcode::text(of, &stored).ok().flatten().filter(is_usable);
+    let value = transcode::text(actor_type, &stored).ok().flatten().filter(is_usable);
     let time = jiff::Timestamp::from_millisecond(entry.at.0).unwrap_or_default();
-    let (position, shown) = (entry.position, value.as_deref().unwrap_or("null"));
+    let position = entry.position;
+    let shown = value.as_deref().unwrap_or("null");
     let mut text = format!(r#"{{"position":{position},"time":"{time:.3}","value":{shown}"#);
     let is_json = stored.content_type.is_empty()
         || transcode::has_content_type(&stored.content_type, transcode::JSON);
     if !is_json || value.is_none() {
-        let (content_type, type_url) = (json!(stored.content_type), json!(stored.type_url));
+        let content_type = json!(stored.content_type);
+        let type_url = json!(stored.type_url);
         let data = BASE64_STANDARD.encode(&stored.data);
         let _ =
             write!(text, r#","contentType":{content_type},"typeUrl":{type_url},"data":"{data}""#);

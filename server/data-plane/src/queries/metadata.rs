@@ -69,9 +69,9 @@ impl MetadataWriter {
     }
 }
 
-pub(crate) fn ensure_secret(of: &mut TypeQueries) {
-    if of.secret == Secret::default() {
-        of.secret = Secret(rand::random());
+pub(crate) fn ensure_secret(type_queries: &mut TypeQueries) {
+    if type_queries.secret == Secret::default() {
+        type_queries.secret = Secret(rand::random());
     }
 }
 
@@ -81,7 +81,8 @@ pub(crate) fn new_id() -> u64 {
 }
 
 /// Returns true if this node runs the type's builds and clean-ups. It is harmless if two nodes briefly do.
-pub(crate) fn is_coordinator(view: &ClusterView, of: &TypeView) -> bool {
-    let owner = of.shards.first().map(|owner| owner.node).filter(|node| *node != NodeId::ZERO);
+pub(crate) fn is_coordinator(view: &ClusterView, actor_type: &TypeView) -> bool {
+    let owner =
+        actor_type.shards.first().map(|owner| owner.node).filter(|node| *node != NodeId::ZERO);
     owner.or(view.leader) == Some(view.node)
 }

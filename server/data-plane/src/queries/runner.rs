@@ -57,8 +57,8 @@ fn scan_error(error: &Error) -> CallError {
 }
 
 /// Returns false if a build has counted more actors than a declared query may read.
-fn fits_scan_budget(of: &TypeRuntime) -> bool {
-    let mut builds = of.queries.current_indexes().filter_map(|index| index.build.as_ref());
+fn fits_scan_budget(actor_type: &TypeRuntime) -> bool {
+    let mut builds = actor_type.queries.current_indexes().filter_map(|index| index.build.as_ref());
     builds.all(|build| build.total <= limits::QUERY_SCAN_ROWS_DEFAULT)
 }
 
@@ -128,7 +128,8 @@ impl Runner {
         audience: &Audience,
         live: Option<OnTopics<'_>>,
     ) -> Result<ReadResult, CallError> {
-        let (began, mut catalog) = (Instant::now(), self.router.catalog_reader());
+        let began = Instant::now();
+        let mut catalog = self.router.catalog_reader();
         let queue = match read.action.as_str() {
             QUERY_ACTION => Some(Stage::AdHoc),
             _ if live.is_none() => None,
@@ -180,13 +181,14 @@ impl Runner {
         is_followed: bool,
         on_topics: OnTopics<'_>,
     ) -> Result<ReadResult, CallError> {
-        let (of, mut id) = (self.type_of(read)?, read.target.clone());
+        let actor_type = self.type_of(read)?;
+        let mut id = read.target.clone();
         if id.key.is_empty() {
-            id.key = of.only_key()?;
+            id.key = actor_type.only_key()?;
         }
         check_key(&id.key)?;
         let range = LogRange::parse(&read.argument)?
-            .to_read(of.queries.log, self.router.clock().advanced_now());
+            .to_read(actor_type.queries.log, self.router.clock().advanced_now());
         on_topics(vec![Topic::of_type(&id.system, &id.actor_type).of_key(&id.key)]);
         let (entries, more) =
             self.store.read_log(&id, range).await.map_err(|error| read_error(&error))?;
@@ -196,7 +198,7 @@ impl Runner {
         }
         self.router.budget().admit()?;
         let (payload, last_position) =
-            off_thread(move || log::encode_page(&of, &entries, more)).await?;
+            off_thread(move || log::encode_page(&actor_type, &entries, more)).await?;
         Ok(ReadResult { payload, page: None, last_position, uses_time: false })
     }
 
@@ -218,18 +220,19 @@ impl Runner {
         }
         let permit = self.permit(Stage::Running, read).await;
         self.router.budget().admit()?;
-        let (of, now) = (self.type_of(read)?, self.router.clock().advanced_now());
+        let actor_type = self.type_of(read)?;
+        let now = self.router.clock().advanced_now();
         let shared =
             Arc::new(Running { read: read.clone(), audience: audience.clone(), _permit: permit });
         let planning = Arc::clone(&shared);
         let (execution, uses_time) = off_thread(move || {
-            let mut request = planning.read.request(&of)?;
-            if may_scan && fits_scan_budget(&of) {
+            let mut request = planning.read.request(&actor_type)?;
+            if may_scan && fits_scan_budget(&actor_type) {
                 request.allow_scan();
             }
             let caller = planning.audience.principal.as_deref();
             let plan = |table: &Arc<Table>| Execution::new(table, &request, caller, now);
-            let execution = of.compiled.plan(&planning.read.action, plan)?;
+            let execution = actor_type.compiled.plan(&planning.read.action, plan)?;
             Ok((execution, request.query().uses_time()))
         })
         .await?;
@@ -265,12 +268,13 @@ impl Runner {
         let mut incomplete = self.mark(read, &before);
         let mut is_rebuilding = before.projection.status.switch.is_some();
         let mut snapshot = self.store.snapshot().await.map_err(|error| read_error(&error))?;
-        let (mut is_first, mut bytes) = (true, 0);
+        let mut is_first = true;
+        let mut bytes = 0;
         while let Some(callboard_query::Read { index, from, to, descending, limit }) =
             execution.next_read()
         {
-            let (system, actor_type) =
-                (Arc::clone(&read.target.system), Arc::clone(&read.target.actor_type));
+            let system = Arc::clone(&read.target.system);
+            let actor_type = Arc::clone(&read.target.actor_type);
             let scan = Scan { system, actor_type, index, from, to, descending, limit };
             let found = snapshot.scan(&scan).await.map_err(|error| scan_error(&error))?;
             if std::mem::take(&mut is_first) {
@@ -305,11 +309,14 @@ impl Runner {
     }
 
     /// Returns the mark of a projection, or else that of a projection among its sources.
-    fn mark(&self, read: &Read, of: &TypeQueries) -> Option<Incomplete> {
-        of.projection.incomplete().or_else(|| {
+    fn mark(&self, read: &Read, type_queries: &TypeQueries) -> Option<Incomplete> {
+        type_queries.projection.incomplete().or_else(|| {
             let catalog = self.router.catalog();
-            let inherited =
-                upstream::inherited_mark(&catalog.view, &read.target.system, &of.projection);
+            let inherited = upstream::inherited_mark(
+                &catalog.view,
+                &read.target.system,
+                &type_queries.projection,
+            );
             inherited.map(|(mark, _)| mark)
         })
     }
@@ -317,12 +324,12 @@ impl Runner {
     /// Checks that commits still maintain the index, and that the type is not a projection in its first build. Returns the
     /// current metadata.
     fn check_usable(&self, read: &Read, index: Option<u64>) -> Result<Arc<TypeQueries>, CallError> {
-        let of = self.type_of(read)?;
+        let actor_type = self.type_of(read)?;
         // The build waits for the projection's own turns, so these must not wait for the build.
         let text = if let Some(build) =
-            of.queries.projection.blocking_build().filter(|_| !read.is_from_own_type)
+            actor_type.queries.projection.blocking_build().filter(|_| !read.is_from_own_type)
         {
-            let name = &of.view.name;
+            let name = &actor_type.view.name;
             // The build's error is left out, because it can name an actor that the caller may not see.
             match build.error.as_str() {
                 "" => format!("the projection {name} is being built ({build})"),
@@ -330,10 +337,12 @@ impl Runner {
                     "the build of the projection {name} is blocked; `callboard projections list` shows why"
                 ),
             }
-        } else if index.is_some_and(|id| of.queries.current_indexes().all(|index| index.id != id)) {
+        } else if index
+            .is_some_and(|id| actor_type.queries.current_indexes().all(|index| index.id != id))
+        {
             "the query's index has just been removed. Retry the query".to_owned()
         } else {
-            return Ok(Arc::clone(&of.queries));
+            return Ok(Arc::clone(&actor_type.queries));
         };
         Err(CallError::new(ErrorKind::IndexNotReady, text))
     }

@@ -82,7 +82,8 @@ impl Subscription {
             let audience = Audience::of_caller(&self.live.runner.router, &self.auth, &self.read)?;
             self.joined.take_if(|joined| joined.shared.key.1 != audience);
             let joined = self.joined.get_or_insert_with(|| {
-                let (since, shared) = (Tick::now(), self.live.join((self.read.clone(), audience)));
+                let since = Tick::now();
+                let shared = self.live.join((self.read.clone(), audience));
                 Membership { latest: shared.latest.clone(), shared, since, sent: None }
             });
             // An older result could lack the subscriber's own last write. A follower gets such an entry with its next page.

@@ -51,9 +51,12 @@ impl Registration {
         if topics == self.topics {
             return;
         }
-        let (mut signals, id) = (self.wakeups.signals(), Arc::as_ptr(&self.signal).addr());
+        let mut signals = self.wakeups.signals();
+        let id = Arc::as_ptr(&self.signal).addr();
         for topic in &self.topics {
-            if signals.get_mut(topic).is_some_and(|of| of.remove(&id).is_some() && of.is_empty()) {
+            if signals.get_mut(topic).is_some_and(|subscribers| {
+                subscribers.remove(&id).is_some() && subscribers.is_empty()
+            }) {
                 signals.remove(topic);
             }
         }
@@ -116,12 +119,14 @@ impl Wakeups {
         let mut tasks = HashMap::new();
         let mut known = Arc::clone(&catalog.load().view.queries);
         loop {
-            let (view, mut before) = (Arc::clone(&catalog.load().view), std::mem::take(&mut tasks));
+            let view = Arc::clone(&catalog.load().view);
+            let mut before = std::mem::take(&mut tasks);
             let others = view.nodes.iter().filter(|node| node.id != view.node);
             for (node, (address, client)) in
                 others.filter_map(|it| Some((it.id, peers.client(&view, it.id)?)))
             {
-                let (peer, wakeups) = ((node, address), Arc::clone(self));
+                let peer = (node, address);
+                let wakeups = Arc::clone(self);
                 let spawn = || AbortOnDropHandle::new(tokio::spawn(wakeups.follow_peer(client)));
                 let task = before.remove(&peer).unwrap_or_else(spawn);
                 tasks.insert(peer, task);

@@ -52,7 +52,8 @@ mod tests {
 
     /// Returns how many calls are admitted if one arrives every `gap` nanoseconds for `seconds`.
     fn count_admitted(pace: RateLimit, ahead: u64, gap: u64, seconds: u64) -> u64 {
-        let (mut filled, mut count) = (0, 0);
+        let mut filled = 0;
+        let mut count = 0;
         for now in (100 * SECOND..(100 + seconds) * SECOND).step_by(gap as usize) {
             if let Ok(next) = pace.take(filled, now, ahead) {
                 (filled, count) = (next, count + 1);
@@ -80,17 +81,18 @@ mod tests {
 
     #[test]
     fn a_node_gets_what_the_others_leave_and_an_equal_part_in_any_case() {
-        let of = |others| RateLimit::of(Some(100), others, 4);
-        assert_eq!(of(Some(0)), RateLimit::of(Some(100), None, 1));
-        assert_eq!(of(Some(40)), RateLimit::of(Some(60), None, 1));
+        let limit_beside = |others| RateLimit::of(Some(100), others, 4);
+        assert_eq!(limit_beside(Some(0)), RateLimit::of(Some(100), None, 1));
+        assert_eq!(limit_beside(Some(40)), RateLimit::of(Some(60), None, 1));
         for others in [Some(75), Some(90), Some(500), None] {
-            assert_eq!(of(others), RateLimit::of(Some(25), None, 1), "{others:?}");
+            assert_eq!(limit_beside(others), RateLimit::of(Some(25), None, 1), "{others:?}");
         }
     }
 
     #[test]
     fn caller_that_waits_for_the_retry_delay_is_admitted() {
-        let (pace, now) = (RateLimit::of(Some(7), None, 1), 50 * SECOND);
+        let pace = RateLimit::of(Some(7), None, 1);
+        let now = 50 * SECOND;
         let mut filled = 0;
         while let Ok(next) = pace.take(filled, now, SECOND) {
             filled = next;
@@ -103,7 +105,8 @@ mod tests {
 
     #[test]
     fn retry_times_are_staggered_within_a_second() {
-        let (pace, now) = (RateLimit::of(Some(10), None, 1), 50 * SECOND);
+        let pace = RateLimit::of(Some(10), None, 1);
+        let now = 50 * SECOND;
         let mut turns = vec![0];
         for _ in 0..12 {
             turns.push(pace.next_retry(turns[turns.len() - 1], now));
@@ -115,7 +118,8 @@ mod tests {
 
     #[test]
     fn unconditional_charges_are_capped_at_ten_seconds_of_the_rate() {
-        let (pace, now) = (RateLimit::of(Some(1), None, 1), 50 * SECOND);
+        let pace = RateLimit::of(Some(1), None, 1);
+        let now = 50 * SECOND;
         let filled = (0..100).fold(0, |filled, _| pace.charge(filled, now));
         assert_eq!(filled, now + FILLED_MAX);
     }

@@ -48,7 +48,8 @@ fn is_dead(error: &CallError) -> bool {
 }
 
 fn dead_letter(one: Occurrence, error: CallError, attempts: u32, died_at: Millis) -> DeadLetterRow {
-    let (target, action) = (&one.target, &one.action);
+    let target = &one.target;
+    let action = &one.action;
     tracing::warn!(%target, %action, %error, "failed to deliver a delayed call; stored it as a dead letter");
     // Derive the id from the occurrence, so that it is the same each time the result is reported. The request id is not
     // unique: a caller may use it for many actors.
@@ -57,7 +58,8 @@ fn dead_letter(one: Occurrence, error: CallError, attempts: u32, died_at: Millis
     let drawn = drawn.first_chunk().expect("the hash has at least ten bytes");
     let millis = u64::try_from(died_at.0).unwrap_or_default();
     let id = uuid::Builder::from_unix_timestamp_millis(millis, drawn).into_uuid().to_string();
-    let (source, request_id) = (one.target.clone(), one.request_id());
+    let source = one.target.clone();
+    let request_id = one.request_id();
     let (content_type, type_url, data) = one.argument;
     let item = CallItem {
         target: one.target,
@@ -99,7 +101,8 @@ mod tests {
             let error = CallError::new(ErrorKind::UnknownAction, "no such action");
             dead_letter(one, error, 3, Millis(2_000))
         };
-        let (one, other) = (letter_of(7, "a"), letter_of(8, "b"));
+        let one = letter_of(7, "a");
+        let other = letter_of(8, "b");
         assert_ne!(one.id, other.id);
         assert_eq!(one.id, letter_of(7, "a").id, "a repeated report creates the same dead letter");
     }

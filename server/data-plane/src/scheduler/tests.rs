@@ -157,7 +157,8 @@ async fn occurrence_due_between_a_check_and_the_sleep_is_not_missed() {
     let peers = Peers::new(None, Budget::new(u64::MAX));
     let (forwards, _) = ForwardQueue::new(ME, catalog.clone(), workers.clone(), peers);
     let router = Router::new(ME, catalog, workers, forwards, Lease::unlimited());
-    let (schedules, store) = (Arc::<JustMissed>::default(), Arc::new(MemoryStore::new()));
+    let schedules = Arc::<JustMissed>::default();
+    let store = Arc::new(MemoryStore::new());
     let mut scheduler = Scheduler::new(router, Lease::unlimited(), schedules.clone(), store);
 
     scheduler.fire().await;

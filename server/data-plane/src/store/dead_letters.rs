@@ -26,10 +26,10 @@ struct Counts {
 
 impl SharedCounter {
     /// Returns a count that began after this call. An older count could miss the caller's dead letters.
-    pub(super) async fn count(&self, store: &dyn StateStore, of: &TypeView) -> Vec<usize> {
+    pub(super) async fn count(&self, store: &dyn StateStore, actor_type: &TypeView) -> Vec<usize> {
         let requested = Instant::now();
         let mut counts = self.0.lock().await;
-        if let Some((began, by_shard)) = counts.latest.get(&of.id)
+        if let Some((began, by_shard)) = counts.latest.get(&actor_type.id)
             && *began > requested
         {
             return by_shard.clone();
@@ -38,25 +38,25 @@ impl SharedCounter {
             tokio::time::sleep_until(not_before).await;
         }
         let began = Instant::now();
-        let by_shard = count(store, of).await;
+        let by_shard = count(store, actor_type).await;
         counts.not_before = Some(Instant::now() + began.elapsed() * PAUSE_FACTOR);
         if counts.latest.len() >= CACHED_TYPES_MAX {
             counts.latest.clear();
         }
-        counts.latest.insert(of.id, (began, by_shard.clone()));
+        counts.latest.insert(actor_type.id, (began, by_shard.clone()));
         by_shard
     }
 }
 
 /// Returns the number for each shard, or an empty list if the store fails. Logs a shard that is at its limit.
-async fn count(store: &dyn StateStore, of: &TypeView) -> Vec<usize> {
-    let counts = read(store, of).await.unwrap_or_else(|error| {
-        tracing::warn!(system = %of.system, r#type = %of.name, %error, "failed to count dead letters");
+async fn count(store: &dyn StateStore, actor_type: &TypeView) -> Vec<usize> {
+    let counts = read(store, actor_type).await.unwrap_or_else(|error| {
+        tracing::warn!(system = %actor_type.system, r#type = %actor_type.name, %error, "failed to count dead letters");
         Vec::new()
     });
     if let Some(shard) = counts.iter().position(|count| *count >= DEAD_LETTERS_MAX) {
         tracing::warn!(
-            system = %of.system, r#type = %of.name, shard, limit = DEAD_LETTERS_MAX,
+            system = %actor_type.system, r#type = %actor_type.name, shard, limit = DEAD_LETTERS_MAX,
             "too many dead letters, so failed side effects block later ones; retry or drop some with \
              `callboard dead-letters`"
         );
@@ -64,14 +64,16 @@ async fn count(store: &dyn StateStore, of: &TypeView) -> Vec<usize> {
     counts
 }
 
-async fn read(store: &dyn StateStore, of: &TypeView) -> Result<Vec<usize>, Error> {
-    let (mut counts, mut after) = (vec![0; of.shards.len()], String::new());
+async fn read(store: &dyn StateStore, actor_type: &TypeView) -> Result<Vec<usize>, Error> {
+    let mut counts = vec![0; actor_type.shards.len()];
+    let mut after = String::new();
     loop {
-        let page = store.dead_letters(&of.system, &of.name, &after, PAGE_ROWS).await?;
+        let page =
+            store.dead_letters(&actor_type.system, &actor_type.name, &after, PAGE_ROWS).await?;
         let Some(last) = page.last() else { return Ok(counts) };
         after.clone_from(&last.id);
         for row in page {
-            if let Some(count) = counts.get_mut(of.shard_of(&row.source.key) as usize) {
+            if let Some(count) = counts.get_mut(actor_type.shard_of(&row.source.key) as usize) {
                 *count += 1;
             }
         }

@@ -133,8 +133,8 @@ impl Reader {
                     for (worker, scanner, shard, read) in std::mem::take(&mut sorted.scans) {
                         claims.push(Box::pin(reads.scan(worker, scanner, shard, read)));
                     }
-                    for (worker, of) in std::mem::take(&mut sorted.dead_letters) {
-                        claims.push(Box::pin(reads.count_dead_letters(worker, of)));
+                    for (worker, actor_type) in std::mem::take(&mut sorted.dead_letters) {
+                        claims.push(Box::pin(reads.count_dead_letters(worker, actor_type)));
                     }
                     look_ups = Some(Box::pin(reads.look_up_all(sorted)));
                     Some(())
@@ -221,7 +221,8 @@ impl Reads {
                 bytes,
             }));
         }
-        let (shard, epoch) = (claim.shard.number, claim.epoch);
+        let shard = claim.shard.number;
+        let epoch = claim.epoch;
         let mut last_row = 0;
         if matches!(claimed, ClaimResult::Held { .. }) {
             let ends = || self.store.outbox_bounds(&claim.shard, Millis(i64::MAX));
@@ -272,9 +273,9 @@ impl Reads {
         Some(())
     }
 
-    async fn count_dead_letters(&self, worker: usize, of: Arc<TypeView>) -> Option<()> {
-        let by_shard = self.dead_letters.count(&*self.store, &of).await;
-        self.workers.send(worker, Message::DeadLettersCounted(of.id, by_shard)).await;
+    async fn count_dead_letters(&self, worker: usize, actor_type: Arc<TypeView>) -> Option<()> {
+        let by_shard = self.dead_letters.count(&*self.store, &actor_type).await;
+        self.workers.send(worker, Message::DeadLettersCounted(actor_type.id, by_shard)).await;
         Some(())
     }
 
@@ -421,7 +422,7 @@ impl JobsByKind {
             ReadJob::Claim { type_id, number, claims } => {
                 self.claims.push((worker, (type_id, number), claims));
             }
-            ReadJob::CountDeadLetters(of) => self.dead_letters.push((worker, of)),
+            ReadJob::CountDeadLetters(actor_type) => self.dead_letters.push((worker, actor_type)),
             ReadJob::Inbox(read) => self.inboxes.push((worker, read)),
             ReadJob::Outbox(read) => self.outboxes.push((worker, read)),
             ReadJob::Scan { scanner, shard, read } => {

@@ -43,7 +43,9 @@ fn unfinished_projection(cx: &Context) -> Option<String> {
 
 fn of_actor(cx: &Context, entry: &Entry) -> Option<Activity> {
     let env = cx.shards.actor_type(entry.type_id)?.env(&cx.round, entry.shard, &entry.key);
-    let (actor, name, key) = (&entry.activation, &env.definition.name, env.key.escape_debug());
+    let actor = &entry.activation;
+    let name = &env.definition.name;
+    let key = env.key.escape_debug();
     let unfinished = match actor.unfinished_call(env.now) {
         Some(call) if actor.condition(env) == Condition::NoHost => {
             Some(format!("no connected host has the action {:?} of {name}/{key}", call.action))

@@ -34,7 +34,8 @@ pub(super) fn claim_and_list(cx: &mut Context, type_id: u32) -> Vec<u32> {
 }
 
 fn claim(cx: &mut Context, type_id: u32, shards: impl IntoIterator<Item = u32>) {
-    let (number, node) = (cx.shards.next_claim(), cx.shards.node);
+    let number = cx.shards.next_claim();
+    let node = cx.shards.node;
     let Some(actor_type) = cx.shards.actor_type_mut(type_id) else { return };
     let mut claims = Vec::new();
     for shard in shards {

@@ -67,7 +67,8 @@ pub(super) fn commit(executor: &mut Executor, slot: Slot) {
         for entry in &mut unit.commit.log {
             entry.data = cx.budget.hold(MemoryCategory::Commits, std::mem::take(&mut entry.data));
         }
-        let (replaced, wants_topics) = (unit.replaced.as_deref(), cx.out.wants_topics());
+        let replaced = unit.replaced.as_deref();
+        let wants_topics = cx.out.wants_topics();
         match index_changes::add(&actor_type.runtime, &mut unit.commit, replaced, wants_topics) {
             Ok(topics) => {
                 cx.out.write(WriteJob::turns(slot, unit.up_to, unit.commit).with_topics(topics));

@@ -9,7 +9,8 @@ use crate::demand::{Demand, RunningTurns};
 pub(super) fn count(executor: &mut Executor, admission: &Admission) -> Demand {
     let busy = executor.busy_slots();
     let Executor { cx, table, backlog, unhosted, .. } = &*executor;
-    let (mut demand, now) = (Demand::default(), cx.round.now);
+    let mut demand = Demand::default();
+    let now = cx.round.now;
     // A backlog can be very large, so its actors are counted without visiting them.
     for (type_id, actors) in backlog.actor_counts() {
         demand.of_type(type_id).waiting += actors as u64;
@@ -22,7 +23,8 @@ pub(super) fn count(executor: &mut Executor, admission: &Admission) -> Demand {
         .filter(|(shard, _)| !cx.shards.has_host(shard.0))
         .collect();
     for entry in busy.into_iter().filter_map(|slot| table.get(slot)) {
-        let (shard, hash) = (entry.shard_key(), key_hash(&entry.key));
+        let shard = entry.shard_key();
+        let hash = key_hash(&entry.key);
         let has_due_call = entry.activation.has_due_call(now);
         if let Some((session, _, turn)) = entry.activation.running() {
             let has_backlog = backlog.has_actor(shard, hash);

@@ -26,7 +26,9 @@ pub(super) fn add(
     if !runtime.compiled.derivations.has_indexes {
         return Ok(IndexTopics::default());
     }
-    let (table, key, record) = (runtime.compiled.written()?, &*commit.id.key, &commit.record);
+    let table = runtime.compiled.written()?;
+    let key = &*commit.id.key;
+    let record = &commit.record;
     let after = (!record.deleted).then(|| document(key, record.state.as_ref(), &record.tags));
     let before = replaced.map_or(after, |replaced| replaced.document(key));
     // A build skips each actor that commits after the build has read it, so such commits must write unchanged entries too.
@@ -39,8 +41,11 @@ pub(super) fn add(
     if is_unchanged && !wants_topics {
         return Ok(topics);
     }
-    let entries = |of: Option<Document<'_>>| of.map_or_else(Vec::new, |of| table.entries(of));
-    let (old, new) = (entries(before.filter(|_| !is_unchanged)), entries(after));
+    let entries = |document: Option<Document<'_>>| {
+        document.map_or_else(Vec::new, |document| table.entries(document))
+    };
+    let old = entries(before.filter(|_| !is_unchanged));
+    let new = entries(after);
     if wants_topics {
         topics.known.extend(old.iter().chain(&new).map(|entry| Topic::of_hash(entry.topic)));
     }

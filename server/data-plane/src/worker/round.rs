@@ -25,7 +25,8 @@ pub(super) struct Round {
 
 impl Round {
     pub(super) fn new(lease: Lease, store_lease: Lease) -> Self {
-        let (now, wall) = (Tick::now(), lease.clock().now());
+        let now = Tick::now();
+        let wall = lease.clock().now();
         Self {
             now,
             wall,

@@ -144,7 +144,8 @@ impl Statistics {
 
     /// Drops expired live traces, and logs each slow turn once.
     pub(super) fn on_tick<'a>(&mut self, cx: &Context, busy: impl Iterator<Item = &'a Entry>) {
-        let (now, last_check) = (cx.round.now, self.last_slow_check);
+        let now = cx.round.now;
+        let last_check = self.last_slow_check;
         self.traces.drop_expired(now);
         if now < last_check.plus_millis(limits::STUCK_AFTER_MS) {
             return;

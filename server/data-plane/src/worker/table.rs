@@ -55,7 +55,8 @@ impl Entry {
 
     /// Addresses a call to this actor.
     pub(super) fn routed(&self, actor_type: Arc<TypeRuntime>, call: Call) -> RoutedCall {
-        let (key, key_hash) = (self.key.to_string(), key_hash(&self.key));
+        let key = self.key.to_string();
+        let key_hash = key_hash(&self.key);
         RoutedCall { actor_type, key, key_hash, shard: self.shard, call }
     }
 }

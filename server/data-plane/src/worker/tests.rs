@@ -188,7 +188,8 @@ impl Harness {
         let (writer, writes) = Writer::new(Arc::clone(&store), ME, 64, fatal.clone());
         let (reads, read_jobs) = ReadQueue::new();
         let reader = |jobs| {
-            let (store, budget) = (Arc::clone(&store), budget.clone());
+            let store = Arc::clone(&store);
+            let budget = budget.clone();
             Reader::new(store, workers.clone(), jobs, budget, fatal.clone(), Arc::default())
         };
         let spawn = |task: futures::future::BoxFuture<'static, ()>| {
@@ -247,7 +248,8 @@ impl Harness {
     }
 
     fn offer(&mut self) {
-        let (definition, settings) = (Arc::new(self.definition.clone()), Arc::default());
+        let definition = Arc::new(self.definition.clone());
+        let settings = Arc::default();
         let types = vec![Offered { type_id: 0, definition, settings }];
         self.round(vec![Message::Offered { session: Arc::clone(&self.session), types }]);
     }

@@ -23,14 +23,16 @@ pub(super) fn on_call(executor: &mut Executor, session: &Arc<SessionLink>, reque
     let SessionCall { turn_id, call_index, .. } = request;
     let reply_to = ReplyTo::Turn { session: Arc::clone(session), turn_id, call_index };
     let built = executor.table.slot_of_turn(turn_id).and_then(|slot| {
-        let (own, mut request) = (executor.actor_id(slot)?, request);
+        let own = executor.actor_id(slot)?;
+        let mut request = request;
         let parent = executor.table.get(slot)?.activation.running_as(session.id, turn_id)?;
         let actor = [&*own.actor_type, &*own.key];
         if let Some(ids) = executor.stats.span_ids(parent.call, parent.attempts, actor) {
             request.metadata.entry(TRACEPARENT.to_owned()).or_insert_with(|| ids.for_host());
         }
-        let (catalog, round, target) =
-            (executor.cx.shards.catalog(), &executor.cx.round, &mut request.target);
+        let catalog = executor.cx.shards.catalog();
+        let round = &executor.cx.round;
+        let target = &mut request.target;
         let system = if target.system.is_empty() { &own.system } else { &target.system };
         let built = if catalog.is_read([system, &target.actor_type, &target.key], &request.action) {
             build_read(round, &own, parent.call, request)

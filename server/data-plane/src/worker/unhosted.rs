@@ -64,7 +64,8 @@ mod tests {
 
     #[test]
     fn an_actor_is_forgotten_when_its_sender_stops_retrying() {
-        let (mut unhosted, start) = (UnhostedActors::default(), Tick::default());
+        let mut unhosted = UnhostedActors::default();
+        let start = Tick::default();
         unhosted.add((0, 0), 1, start);
         unhosted.add((0, 0), 2, start);
         unhosted.add((0, 0), 2, start.plus_millis(5_000));

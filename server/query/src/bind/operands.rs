@@ -218,7 +218,8 @@ impl<'a> Operands<'a> {
                     _ => true,
                 });
             values.push(converted.ok_or_else(|| {
-                let (wanted, found) = (target.value_type.describe(), excerpt(&value.to_json()));
+                let wanted = target.value_type.describe();
+                let found = excerpt(&value.to_json());
                 self.error(
                     operand,
                     &format!(

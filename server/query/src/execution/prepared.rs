@@ -85,7 +85,8 @@ impl Prepared {
             }
         };
         let extent = Extent::new(request, bound.limit, returned)?;
-        let (budget, is_ad_hoc) = (request.scan_budget, request.is_ad_hoc);
+        let budget = request.scan_budget;
+        let is_ad_hoc = request.is_ad_hoc;
         let prepared = Self {
             table: table.clone(),
             query,
@@ -119,7 +120,8 @@ impl Prepared {
 
     /// Returns the cursor after a page that collected `rows` rows.
     pub(super) fn next(&self, position: Position, rows: usize) -> Next {
-        let (index, fields) = (self.index(), self.bound.fields_hash());
+        let index = self.index();
+        let fields = self.bound.fields_hash();
         let cursor = Cursor {
             index,
             fields,

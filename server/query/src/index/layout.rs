@@ -79,7 +79,8 @@ struct Declarations<'a> {
 
 impl<'a> Declarations<'a> {
     fn index(&mut self, name: &'a str, text: &str) -> Result<Vec<LayoutField>> {
-        let (mut parser, mut earlier) = (Parser::new(text)?, Vec::new());
+        let mut parser = Parser::new(text)?;
+        let mut earlier = Vec::new();
         let fields = parser.separated(",", |parser| {
             let path = parser.path()?;
             let parsed = self.schema.resolve(&path).and_then(|field| {
@@ -101,7 +102,8 @@ impl<'a> Declarations<'a> {
         field: Field,
     ) -> Result<LayoutField, String> {
         // The store does not encrypt keys.
-        let (mut direction, mut is_plaintext) = (None, field == Field::KEY);
+        let mut direction = None;
+        let mut is_plaintext = field == Field::KEY;
         loop {
             if let Some((_, cast)) = CASTS.iter().find(|it| parser.accept(it.0)) {
                 self.add_cast(&field, *cast, index)?;
@@ -129,7 +131,8 @@ impl<'a> Declarations<'a> {
     }
 
     fn add_cast(&mut self, field: &Field, cast: Cast, index: &'a str) -> Result<(), String> {
-        let (path, keyword) = (field.path(), cast.keyword());
+        let path = field.path();
+        let keyword = cast.keyword();
         let converts = matches!(
             (&field.stored_type, cast),
             (Type::Any | Type::Text, _) | (Type::Number, Cast::Timestamp)

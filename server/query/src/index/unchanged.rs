@@ -146,7 +146,8 @@ impl Tree<u32> {
             Some(child) => child.is_leaf && a.whole == b.whole,
             None => false,
         };
-        let (mut a, mut b) = (wire::records(a).filter(matters), wire::records(b).filter(matters));
+        let mut a = wire::records(a).filter(matters);
+        let mut b = wire::records(b).filter(matters);
         loop {
             match (a.next(), b.next()) {
                 (None, None) => return true,

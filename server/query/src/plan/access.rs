@@ -174,8 +174,8 @@ impl<'a> Access<'a> {
             ranges = keys.map(|key| only(cut(key.as_bytes()))).collect();
         }
         if self.index.is_some_and(|it| it.list_position().is_some()) {
-            let (from, to) =
-                ((OVERFLOW.to_vec(), Vec::new()), (OVERFLOW.to_vec(), AFTER_KEYS.to_vec()));
+            let from = (OVERFLOW.to_vec(), Vec::new());
+            let to = (OVERFLOW.to_vec(), AFTER_KEYS.to_vec());
             ranges.push(Range { from, to, descending: self.descending, ..Range::default() });
         }
         ranges.retain(|it| !it.is_empty());
@@ -273,7 +273,8 @@ impl<'a> Access<'a> {
                 ((prefix.to_vec(), start.clone()), (prefix.to_vec(), end.clone()));
             return;
         }
-        let (start, end) = ([prefix, start].concat(), [prefix, end].concat());
+        let start = [prefix, start].concat();
+        let end = [prefix, end].concat();
         range.from = (cut(&start).to_vec(), Vec::new());
         range.to =
             (cut(&end).to_vec(), if may_be_cut(&end) { AFTER_KEYS.to_vec() } else { Vec::new() });

@@ -119,7 +119,8 @@ impl<'a> Needs<'a> {
             equal.extend(self.filtered_fields().first());
         }
         let equal = equal.into_iter().map(|slot| (slot, None));
-        let (mut added, mut texts) = (Vec::new(), Vec::new());
+        let mut added = Vec::new();
+        let mut texts = Vec::new();
         for (slot, descending) in equal.chain(sorted.into_iter().map(|it| (it.0, Some(it.1)))) {
             let field = &fields[slot];
             if check_addition(&added, field).is_err() {

@@ -55,7 +55,8 @@ pub(super) fn continues_word(it: char) -> bool {
 /// Returns the tokens, of which the last is [`Kind::End`].
 pub(super) fn tokens(text: &str) -> Result<Vec<Token<'_>>> {
     let is_space = |it: char| it.is_whitespace() || matches!(it, '\u{feff}' | '\u{200b}');
-    let (mut tokens, mut rest) = (Vec::<Token<'_>>::new(), text);
+    let mut tokens = Vec::<Token<'_>>::new();
+    let mut rest = text;
     loop {
         rest = rest.trim_start_matches(is_space);
         let at = text.len() - rest.len();

@@ -84,7 +84,8 @@ pub(crate) fn text_prefix(prefix: &str) -> Vec<u8> {
 
 /// Decodes a string in ascending encoding. Also returns the bytes after it.
 pub(crate) fn decode_text(encoded: &[u8]) -> Option<(Vec<u8>, &[u8])> {
-    let (mut text, mut bytes) = (Vec::new(), encoded.strip_prefix(&[TEXT])?.iter());
+    let mut text = Vec::new();
+    let mut bytes = encoded.strip_prefix(&[TEXT])?.iter();
     loop {
         match *bytes.next()? {
             END => return Some((text, bytes.as_slice())),

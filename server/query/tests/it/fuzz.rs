@@ -42,7 +42,8 @@ const ODD: &[&str] = &[
 fn text(random: &mut StdRng, words: &[&'static str]) -> String {
     let mut tokens: Vec<_> = SAMPLES.choose(random).unwrap().split(' ').collect();
     for _ in 0..*[0, 1, 1, 2, 30].choose(random).unwrap() {
-        let (at, count) = (random.random_range(0..=tokens.len()), random.random_range(0..3));
+        let at = random.random_range(0..=tokens.len());
+        let count = random.random_range(0..3);
         tokens.splice(at..tokens.len().min(at + 1), words.choose_multiple(random, count).copied());
     }
     let mut chars: Vec<_> = tokens.join(" ").chars().collect();
@@ -97,11 +98,13 @@ fn words() -> Vec<&'static str> {
 fn any_text_is_run_or_refused_with_its_position_or_parameter() {
     let words = words();
     let stores = [false, true].map(|is_protobuf| store(is_protobuf, &[]).unwrap());
-    let (mut ran, mut refused) = (BTreeSet::new(), BTreeSet::new());
+    let mut ran = BTreeSet::new();
+    let mut refused = BTreeSet::new();
     for seed in seeds() {
         let random = &mut StdRng::seed_from_u64(seed);
         for _ in 0..500 {
-            let (text, store) = (text(random, &words), stores.choose(random).unwrap());
+            let text = text(random, &words);
+            let store = stores.choose(random).unwrap();
             let index = index_layouts(&[("i".into(), text.clone())], &store.schema, false);
             index.err().inspect(|error| assert_has_position(&text, error));
             let query = Query::parse(&text);
@@ -167,7 +170,8 @@ fn unusual_query(random: &mut StdRng) -> String {
             |_| format!("{} {}", fields.choose(random).unwrap(), endings.choose(random).unwrap());
         (0..count).map(term).collect::<Vec<_>>().join(separator)
     };
-    let (filter, order) = (terms(1..4, &tests, " AND "), terms(0..3, &["ASC", "DESC"], ", "));
+    let filter = terms(1..4, &tests, " AND ");
+    let order = terms(0..3, &["ASC", "DESC"], ", ");
     format!("SELECT _key WHERE {filter} {}{order}", if order.is_empty() { "" } else { "ORDER BY " })
 }
 
@@ -183,7 +187,8 @@ fn every_advised_index_is_accepted_and_ends_the_error() {
     for seed in seeds() {
         let random = &mut StdRng::seed_from_u64(seed);
         for _ in 0..100 {
-            let (sql, is_protobuf) = (unusual_query(random), random.random());
+            let sql = unusual_query(random);
+            let is_protobuf = random.random();
             let mut advised = Vec::new();
             loop {
                 let store = store(is_protobuf, &advised);
@@ -207,10 +212,12 @@ fn same_entries_is_never_wrong_about_damaged_states() {
     for seed in seeds() {
         let random = &mut StdRng::seed_from_u64(seed);
         for _ in 0..200 {
-            let (table, intact) = (tables.choose(random).unwrap(), actors.choose(random).unwrap());
+            let table = tables.choose(random).unwrap();
+            let intact = actors.choose(random).unwrap();
             let mut damaged = intact.clone();
             *damaged.state.choose_mut(random).unwrap() ^= 1 << random.random_range(0..8);
-            let (a, b) = (intact.document("k"), damaged.document("k"));
+            let a = intact.document("k");
+            let b = damaged.document("k");
             assert!(
                 table.entries(a) == table.entries(b) || !table.same_entries(a, b),
                 "{damaged:?}"

@@ -136,7 +136,8 @@ fn condition(random: &mut StdRng, depth: u32) -> (String, Predicate) {
     if depth == 0 || random.random_bool(0.5) {
         return test(random);
     }
-    let ((left, a), (right, b)) = (condition(random, depth - 1), condition(random, depth - 1));
+    let (left, a) = condition(random, depth - 1);
+    let (right, b) = condition(random, depth - 1);
     match random.random_range(0..8) {
         0 => (format!("NOT ({left})"), Box::new(move |key, state| !a(key, state))),
         1 => (
@@ -188,8 +189,8 @@ fn query(random: &mut StdRng, actors: &Actors) -> (String, Vec<Value>, bool) {
         }
         2 => (format!("SELECT _key WHERE {filter}"), keys(&rows), false),
         _ => {
-            let (count, limit) =
-                (pick(random, &[1, 1, 2, 3]), pick(random, &[0, 1, 7, 99, 99, 99, 99]));
+            let count = pick(random, &[1, 1, 2, 3]);
+            let limit = pick(random, &[0, 1, 7, 99, 99, 99, 99]);
             let fields: Vec<_> = ["a", "b", "n", "_key"].choose_multiple(random, count).collect();
             let mut order: Vec<_> =
                 fields.into_iter().map(|it| (*it, pick(random, &["ASC", "DESC"]))).collect();
@@ -247,7 +248,8 @@ fn every_query_equals_a_naive_scan() {
         for _ in 0..25 {
             let (sql, expected, is_ordered) = query(random, &actors);
             let context = format!("seed {seed}: {}", sql.replace(&"x".repeat(1_000), "..."));
-            let (size, scan) = (pick(random, &[1, 3, 8, 100]), random.random_ratio(1, 5));
+            let size = pick(random, &[1, 3, 8, 100]);
+            let scan = random.random_ratio(1, 5);
             let mut argument = json!({"sql": sql, "parameters": parameters(&sql), "pageSize": size, "allowScan": scan});
             // The index that the error names must make the query work.
             if let Err(error) = store.reply(&argument) {
@@ -284,8 +286,8 @@ fn a_live_query_is_told_of_every_change_and_its_splices_give_the_new_page() {
         let sql = query(random, &actors).0;
         let argument =
             json!({"sql": sql, "parameters": parameters(&sql), "allowScan": true, "pageSize": 10});
-        let (table, request) =
-            (store.table(), Request::ad_hoc(argument.to_string().as_bytes()).unwrap());
+        let table = store.table();
+        let request = Request::ad_hoc(argument.to_string().as_bytes()).unwrap();
         let interest = Execution::new(&table, &request, None, Millis(0)).unwrap().interest();
         let first = store.run(&request).unwrap();
         let mut earlier = first.clone();

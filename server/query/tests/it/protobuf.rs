@@ -73,8 +73,8 @@ fn call(
     argument: Value,
     metadata: &[(&str, &str)],
 ) -> Result<Value, CallError> {
-    let (query, argument) =
-        (store.table().declare("Find", &declaration(sql, reply))?, message("Find", argument));
+    let query = store.table().declare("Find", &declaration(sql, reply))?;
+    let argument = message("Find", argument);
     let metadata = metadata.iter().map(|it| (it.0.into(), it.1.into())).collect();
     let request =
         Request::declared(&query, argument.content_type, &argument.state, &metadata, false)?;
@@ -144,7 +144,8 @@ fn defaults_special_floats_and_mistakes() {
 
 #[test]
 fn indexes_outlive_their_descriptors_but_never_serve_another_field() {
-    let (mut store, lot) = (lots(), full_lot());
+    let mut store = lots();
+    let lot = full_lot();
     assert_eq!(store.keys("ORDER BY status, price"), "bca");
     assert!(store.table().is_stable(lot.document("k")));
     assert!(!store.table().is_stable(message("OldLot", json!({})).document("k")));
@@ -222,8 +223,8 @@ fn an_empty_value_is_not_replaced_by_the_key() {
 
 #[test]
 fn requests_carry_parameters_and_paging() {
-    let (store, sql) =
-        (lots(), "SELECT _key WHERE (status = :status OR :status IS NULL) AND price IN :prices");
+    let store = lots();
+    let sql = "SELECT _key WHERE (status = :status OR :status IS NULL) AND price IN :prices";
     let mut argument = json!({"status": "OPEN", "prices": [1, 2, 6], "pageSize": 1});
     argument["pageToken"] =
         call(&store, sql, "Lots", argument.clone(), &[]).unwrap()["nextPageToken"].take();

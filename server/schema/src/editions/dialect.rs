@@ -22,7 +22,8 @@ pub(super) fn choose(
     set: &RawSet,
     editions: &mut [(usize, DynamicMessage)],
 ) -> Result<Vec<Syntax>, Error> {
-    let (mut declared, mut proto2) = (Vec::new(), Vec::new());
+    let mut declared = Vec::new();
+    let mut proto2 = Vec::new();
     for (index, bytes) in set.file.iter().enumerate() {
         let file = FileDescriptorProto::decode(bytes.as_slice())?;
         if !matches!(file.syntax(), "proto3" | SYNTAX) {

@@ -36,7 +36,8 @@ fn read_path(path: &str, targets: &[MessageDescriptor]) -> String {
 
 /// Returns the path with the proto's field names, or `None` if it does not lead to a field of the message.
 fn proto_names(message: &MessageDescriptor, path: &str) -> Option<String> {
-    let (mut within, mut names) = (Some(message.clone()), Vec::new());
+    let mut within = Some(message.clone());
+    let mut names = Vec::new();
     for name in split(path, '.') {
         let message = within?;
         let field =
@@ -65,7 +66,8 @@ pub(super) fn write(paths: &[String]) -> Result<String, Error> {
 /// Splits at each separator outside backticks. If the backticks are unbalanced, they are treated as ordinary
 /// characters.
 fn split(text: &str, separator: char) -> impl Iterator<Item = &str> {
-    let (is_balanced, mut is_quoted) = (text.matches('`').count().is_multiple_of(2), false);
+    let is_balanced = text.matches('`').count().is_multiple_of(2);
+    let mut is_quoted = false;
     text.split(move |character| {
         is_quoted ^= is_balanced && character == '`';
         character == separator && !is_quoted

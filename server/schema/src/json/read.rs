@@ -107,7 +107,8 @@ impl Reader<'_> {
             if let Some(oneof) = field.containing_oneof()
                 && let Some(other) = oneof.fields().find(|other| message.has_field(other))
             {
-                let (other, oneof) = (other.json_name(), oneof.name());
+                let other = other.json_name();
+                let oneof = oneof.name();
                 let text =
                     format!("{other:?} and {name:?} belong to the oneof {oneof}; set only one");
                 return Err(Error::new(text));
@@ -160,8 +161,8 @@ impl Reader<'_> {
         entry: &MessageDescriptor,
         object: Object,
     ) -> Result<Value, Error> {
-        let (keys, values) =
-            (entry.map_entry_key_field().kind(), entry.map_entry_value_field().kind());
+        let keys = entry.map_entry_key_field().kind();
+        let values = entry.map_entry_value_field().kind();
         let mut map = HashMap::with_capacity(object.len());
         for (key, json) in object {
             let key = scalar::map_key(&keys, key)?;

@@ -144,7 +144,8 @@ fn check_settings(options: &DynamicMessage) -> Result<(), InvalidOption> {
 
 /// Resolves `state_type`, from the service's package outwards.
 fn state_message(service: &ServiceDescriptor) -> Option<MessageDescriptor> {
-    let (name, pool) = (text(&actor_option(service)?, "state_type"), service.parent_pool());
+    let name = text(&actor_option(service)?, "state_type");
+    let pool = service.parent_pool();
     let scopes = service.full_name().rmatch_indices('.').map(|(at, _)| &service.full_name()[..=at]);
     let mut names = scopes.chain([""]).map(|scope| format!("{scope}{name}"));
     names.find_map(|name| pool.get_message_by_name(&name))
@@ -170,7 +171,8 @@ fn id_field(row: &MessageDescriptor) -> Result<FieldDescriptor, InvalidOption> {
 }
 
 fn index(field: &FieldDescriptor) -> pb::IndexDefinition {
-    let (name, list) = (field.name(), if field.is_list() { "[]" } else { "" });
+    let name = field.name();
+    let list = if field.is_list() { "[]" } else { "" };
     pb::IndexDefinition { name: format!("by_{name}"), fields: format!("{name}{list}") }
 }
 
@@ -181,7 +183,8 @@ fn sources(
 ) -> Result<Vec<pb::SourceDefinition>, InvalidOption> {
     let subjects = options.get_field_by_name("subjects");
     let subjects = subjects.as_ref().and_then(|it| it.as_list()).unwrap_or_default();
-    let (mut grouped, mut seen) = (BTreeMap::<_, Vec<String>>::new(), HashSet::new());
+    let mut grouped = BTreeMap::<_, Vec<String>>::new();
+    let mut seen = HashSet::new();
     for subject in subjects.iter().filter_map(Value::as_message) {
         let [actor, source_action, action] = subject_names(subject)?;
         if !seen.insert((actor.clone(), source_action.clone())) {

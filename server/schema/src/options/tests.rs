@@ -82,7 +82,8 @@ fn an_internal_query_is_refused_instead_of_becoming_public() {
 
 #[test]
 fn a_query_survives_the_promotion_of_a_host_with_older_options() {
-    let (new, old) = (compile(LOTS), older_host());
+    let new = compile(LOTS);
+    let old = older_host();
     let schemas = [(&candidate(&new), &new.encode()[..]), (&candidate(&old), &old.encode()[..])];
     let group = prune(&SchemaHistory::default(), &schemas).unwrap().groups.remove(0);
     assert_eq!(group.types[0].1.interface.actions["List"].output_type, "p.Page");
@@ -92,8 +93,10 @@ fn a_query_survives_the_promotion_of_a_host_with_older_options() {
 
 #[test]
 fn breaking_changes_in_the_messages_of_a_query_are_found() {
-    let (old, new) = (compile(LOTS), compile(&LOTS.replace("int64 max", "string max")));
-    let (was, now) = (candidate(&old).interface, candidate(&new).interface);
+    let old = compile(LOTS);
+    let new = compile(&LOTS.replace("int64 max", "string max"));
+    let was = candidate(&old).interface;
+    let now = candidate(&new).interface;
     let breaks = compat::diff((&was, old.pool()), (&now, new.pool())).breaks;
     let breaks: Vec<_> = breaks.iter().map(ToString::to_string).collect();
     assert_eq!(breaks, ["p.Filter.max changes its type from int64 to string (wire)"]);

@@ -52,7 +52,8 @@ pub(super) fn read(
 /// Returns the words outside of string literals and comments. A quoted name keeps its quotes.
 fn words(sql: &str) -> Vec<Word> {
     let is_name = |character: char| character.is_alphanumeric() || character == '_';
-    let (mut words, mut at) = (Vec::new(), 0);
+    let mut words = Vec::new();
+    let mut at = 0;
     while let Some(first) = sql[at..].chars().next() {
         let rest = &sql[at + first.len_utf8()..];
         let through = |end: char| rest.find(end).map_or(rest.len(), |index| index + 1);

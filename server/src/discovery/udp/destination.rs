@@ -37,7 +37,8 @@ impl FromStr for Destination {
 impl Destination {
     /// Returns the address to use on an interface, or `None` if the destination belongs to another network.
     pub(super) fn on(self, interface: &Interface) -> Option<SocketAddrV4> {
-        let (ip, broadcast) = (*self.0.ip(), interface.broadcast());
+        let ip = *self.0.ip();
+        let broadcast = interface.broadcast();
         if ip.is_multicast() {
             return Some(self.0);
         }

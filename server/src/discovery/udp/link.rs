@@ -51,7 +51,8 @@ impl Link {
         identity: PeerIdentity,
     ) -> io::Result<Self> {
         let socket = || Socket::new(Domain::IPV4, Type::DGRAM, None);
-        let (shared, own) = (socket()?, socket()?);
+        let shared = socket()?;
+        let own = socket()?;
         shared.set_reuse_address(true)?;
         if destination.ip().is_multicast() {
             // By default, Linux also delivers the packets of interfaces on which other sockets joined the group.

@@ -120,7 +120,8 @@ mod tests {
     #[test]
     fn replies_and_memory_are_bounded() {
         let mut machine = Machine::new(0, 7072);
-        let (own, mut replies) = (machine.next_query(), 0);
+        let own = machine.next_query();
+        let mut replies = 0;
         for number in 1..2_000_u16 {
             let query = Packet { querier: number.into(), ..own };
             replies += usize::from(machine.receive(query, FROM).is_ok());

@@ -75,7 +75,9 @@ impl Packet {
         let key =
             keys.iter().find(|key| key.verify(&signed, tag)).ok_or(Ignored::Unauthenticated)?;
         body.advance(MAGIC.len());
-        let (querier, sequence, port) = (body.get_u128(), body.get_u64(), body.get_u16());
+        let querier = body.get_u128();
+        let sequence = body.get_u64();
+        let port = body.get_u16();
         Ok((Self { querier, sequence, peer_port: (port != 0).then_some(port) }, key))
     }
 }

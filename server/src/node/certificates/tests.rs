@@ -32,7 +32,8 @@ impl Folder {
     }
 
     fn listen(&self) -> ListenConfig {
-        let (tls_cert, tls_key) = (self.path("cert"), self.path("key"));
+        let tls_cert = self.path("cert");
+        let tls_key = self.path("key");
         ListenConfig { tls_cert, tls_key, ..ListenConfig::default() }
     }
 }
@@ -54,7 +55,8 @@ fn errors_name_the_setting_the_file_and_the_reason() {
     let folder = Folder::new();
     let listen = folder.listen();
     let names = |path: &Path| path.display().to_string();
-    let ((certificate, key), (_, other)) = (pair(), pair());
+    let (certificate, key) = pair();
+    let (_, other) = pair();
     let error = refused(&listen);
     assert!(
         error.contains("listen.tls_cert") && error.contains(&names(&listen.tls_cert)),
@@ -82,7 +84,8 @@ fn a_new_certificate_is_taken_once_it_is_whole_and_a_broken_one_never() {
         folder.write("cert", certificate);
         folder.write("key", key);
     };
-    let (old, new) = (pair(), pair());
+    let old = pair();
+    let new = pair();
     put((&old.0, &old.1));
     let mut certificates = Certificates::load(&folder.listen()).expect("good").expect("TLS");
     let before = TlsFiles::read(&folder.listen()).expect("readable").expect("TLS");

@@ -109,7 +109,8 @@ fn attributes(series: &proto::Metric) -> Vec<opentelemetry_proto::tonic::common:
 
 /// Converts Prometheus's cumulative buckets to OTLP's separate ones, including the overflow bucket.
 fn buckets(histogram: &proto::Histogram) -> HistogramDataPoint {
-    let (buckets, count) = (histogram.get_bucket(), histogram.get_sample_count());
+    let buckets = histogram.get_bucket();
+    let count = histogram.get_sample_count();
     let cumulative = buckets.iter().map(proto::Bucket::cumulative_count).chain([count]);
     let mut below = 0;
     let separate = cumulative.map(|it| it.saturating_sub(std::mem::replace(&mut below, it)));
@@ -131,7 +132,8 @@ mod tests {
 
     #[test]
     fn buckets_are_not_cumulative_and_labels_keep_their_text() {
-        let (recorder, reason) = (Recorder::new(), "say \"no\", x=\"} \\ \n");
+        let recorder = Recorder::new();
+        let reason = "say \"no\", x=\"} \\ \n";
         metrics::with_local_recorder(&recorder, || {
             describe_counter!("a_total", "Things");
             counter!("a_total", "reason" => reason, "b" => "").increment(3);

@@ -117,7 +117,8 @@ impl Sender {
     }
 
     fn log(&self, outcome: &Outcome) {
-        let (signal, collector) = (self.signal.name(), &self.to.url);
+        let signal = self.signal.name();
+        let collector = &self.to.url;
         match outcome {
             Outcome::Accepted => {
                 tracing::info!(%collector, "the OTLP collector accepts all {signal} again");

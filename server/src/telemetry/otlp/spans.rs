@@ -17,7 +17,8 @@ const SAMPLED: u32 = 1;
 
 pub(super) fn of(SampledTurn { ids, awaited, turn }: SampledTurn) -> Vec<Span> {
     let actor = turn.actor.unwrap_or_default();
-    let (trace_id, id) = (ids.trace.to_be_bytes().to_vec(), |id: u64| id.to_be_bytes().to_vec());
+    let trace_id = ids.trace.to_be_bytes().to_vec();
+    let id = |id: u64| id.to_be_bytes().to_vec();
     let arrived = nanos(turn.arrived_at_micros);
     let began = arrived + turn.wait_micros * 1_000;
     let answered = began + turn.host_micros * 1_000;
@@ -48,7 +49,8 @@ pub(super) fn of(SampledTurn { ids, awaited, turn }: SampledTurn) -> Vec<Span> {
         ..part(&format!("{}/{}", actor.r#type, turn.action), TurnPhase::Wait, arrived, ended)
     };
     if let Some(parent) = ids.parent.filter(|_| !awaited) {
-        let (trace_id, span_id) = (trace_id.clone(), id(parent));
+        let trace_id = trace_id.clone();
+        let span_id = id(parent);
         whole.links.push(Link { trace_id, span_id, flags: SAMPLED, ..Link::default() });
     }
     let mut host =

@@ -106,7 +106,8 @@ impl Loader {
     /// Fails if the counts differ, or if the database fails.
     #[boxed]
     pub async fn end(self) -> Result<(), Error> {
-        let (stored, loaded) = (self.count().await?, self.loaded);
+        let stored = self.count().await?;
+        let loaded = self.loaded;
         if stored != loaded {
             return Err(failed(format!(
                 "the database has {stored} rows, but the restore wrote {loaded} rows, so another process is \

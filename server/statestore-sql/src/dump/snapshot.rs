@@ -100,7 +100,8 @@ impl Snapshot {
     #[boxed]
     pub async fn prepare(store: &SqlStore) -> Result<Self, Error> {
         let pool = store.read(ReadRequest::Orm).await?;
-        let (backend, connection) = (pool.get_database_backend(), Connection::take(&pool).await);
+        let backend = pool.get_database_backend();
+        let connection = Connection::take(&pool).await;
         pool.close().await.map_err(failed)?;
         Ok(Self { connection: connection.map_err(failed)?, backend, is_taken: false })
     }

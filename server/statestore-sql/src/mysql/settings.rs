@@ -31,8 +31,8 @@ pub(super) async fn open(target: &Target) -> Result<MySqlSession, ConnectError> 
     };
     let mut connection = connecting.await.map_err(|error| classify::connect_error(&error))?;
     let facts = ServerSettings::new(&script(&mut connection, SETTINGS_QUERY.into()).await?);
-    let (is_mariadb, is_galera) =
-        (facts.get("version").contains("MariaDB"), facts.get("wsrep_on") == "ON");
+    let is_mariadb = facts.get("version").contains("MariaDB");
+    let is_galera = facts.get("wsrep_on") == "ON";
     let packet_bytes = facts.get("max_allowed_packet").parse().unwrap_or(0);
     check(&facts, is_mariadb, packet_bytes)?;
     if !target.modes.storage_syncs {

@@ -48,7 +48,8 @@ pub(super) fn chunks(parameters: &Parameters<'_>) -> Vec<Range<usize>> {
         Some(Value::Blobs(column)) => column.len(),
         Some(Value::NullableBlobs(column)) => column.len(),
     };
-    let (mut pieces, mut bytes) = (Vec::<Range<usize>>::new(), 0);
+    let mut pieces = Vec::<Range<usize>>::new();
+    let mut bytes = 0;
     for row in 0..count {
         let size = |value| if let Cell::Bytes(bytes) = cell(value, row) { bytes.len() } else { 0 };
         let size: usize = parameters.0.iter().map(size).sum();

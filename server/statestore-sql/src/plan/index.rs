@@ -39,7 +39,8 @@ impl<'a> IndexChanges<'a> {
 
 /// Splits a backfill into parts that are small enough for one transaction each.
 pub(crate) fn backfill_parts(actors: Vec<IndexBackfill>) -> Vec<Vec<IndexBackfill>> {
-    let (mut parts, mut entries) = (Vec::<Vec<IndexBackfill>>::new(), 0);
+    let mut parts = Vec::<Vec<IndexBackfill>>::new();
+    let mut entries = 0;
     for actor in actors.into_iter().filter(|actor| !actor.entries.is_empty()) {
         entries += actor.entries.len();
         match parts.last_mut() {

@@ -62,10 +62,12 @@ pub(super) async fn open(
     // These databases replicate by consensus, so they have no primary and no disk durability settings.
     let is_distributed =
         ["CockroachDB", "-YB-"].iter().any(|name| facts.get("version").contains(name));
-    let (pooled, serializable) = (target.modes.pooled, target.modes.serializable || is_distributed);
+    let pooled = target.modes.pooled;
+    let serializable = target.modes.serializable || is_distributed;
     let limit = target.statement_timeout.as_millis().to_string();
     let mut settings = Vec::from(LIMITS.map(|name| (name, limit.as_str())));
-    let (mut primary, mut timeline) = (0, None);
+    let mut primary = 0;
+    let mut timeline = None;
     let mut occupies_pooler_slot = false;
     if !is_distributed {
         check(&facts, target.modes.storage_syncs)?;

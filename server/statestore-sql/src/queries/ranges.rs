@@ -29,7 +29,8 @@ pub(crate) enum ScanBy {
 
 /// Returns up to three ranges that together cover a scan, in the scan's order.
 pub(crate) fn ranges(scan: &Scan) -> Vec<ScanRange<'_>> {
-    let (from, to) = (key_bound(&scan.from.1), key_bound(&scan.to.1));
+    let from = key_bound(&scan.from.1);
+    let to = key_bound(&scan.to.1);
     let Some(index) = scan.index.map(bits) else { return vec![ScanRange::Actors { from, to }] };
     let low = shortened(&scan.from.0, INDEX_VALUE_BYTES_MAX);
     let high = shortened(&scan.to.0, INDEX_VALUE_BYTES_MAX);
@@ -41,7 +42,8 @@ pub(crate) fn ranges(scan: &Scan) -> Vec<ScanRange<'_>> {
             to,
         }));
     }
-    let (mut ranges, mut first_whole) = (Vec::new(), low.to_vec());
+    let mut ranges = Vec::new();
+    let mut first_whole = low.to_vec();
     if !from.is_empty() {
         ranges.push(ScanRange::Keys { index, value: low, from, to: above_keys_with("") });
         first_whole.push(0);
@@ -78,7 +80,8 @@ fn key_bound(bound: &[u8]) -> String {
 /// Finds the lowest character whose encoding is greater than `bytes`, by binary search. UTF-8 preserves the order.
 fn first_char_above(bytes: &[u8]) -> Option<char> {
     let nth = |n: usize| ('\0'..=char::MAX).nth(n);
-    let (mut low, mut high) = (0, char::MAX as usize);
+    let mut low = 0;
+    let mut high = char::MAX as usize;
     while low < high {
         let middle = low.midpoint(high);
         match nth(middle).is_none_or(|found| found.encode_utf8(&mut [0; 4]).as_bytes() > bytes) {

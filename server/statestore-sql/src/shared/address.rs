@@ -89,8 +89,8 @@ impl Address {
             return Err("the URL names no database: add /NAME after the host".into());
         }
         let hosts = hosts(parts.hosts, &mut parameters)?;
-        let (modes, ssl_mode) =
-            (modes(family, &mut parameters)?, tls::ssl_mode(family, &mut parameters, env)?);
+        let modes = modes(family, &mut parameters)?;
+        let ssl_mode = tls::ssl_mode(family, &mut parameters, env)?;
         let for_driver = for_driver(family, parameters, ssl_mode == tls::PREFER)?;
         Ok(Self { family, hosts, modes, login, database, ssl_mode, for_driver })
     }
@@ -253,7 +253,8 @@ fn hosts(written: &str, parameters: &mut QueryParameters) -> Result<Vec<String>,
         written.split(',').map(str::trim).map(split_port).unzip();
     let mut list =
         |name, or: Vec<&str>| parameters.remove(name).map_or(or.join(","), |all| decoded(&all));
-    let (names, ports) = (list("host", names), list("port", ports));
+    let names = list("host", names);
+    let ports = list("port", ports);
     let host = |(name, port): (&str, &str)| {
         let name = match name {
             "" if !port.is_empty() => "localhost".to_owned(),

@@ -74,7 +74,8 @@ async fn backfill_once<'a>(
         let statement = QueryStatement::LockActors { wait: actors.len() == 1 };
         for row in link.rows(statement.into(), ids(actors)).await? {
             let actor = unlocked.get_mut(row.position(0)?.wrapping_sub(1)).and_then(Option::take);
-            let (revision, deleted) = (row.counter(1)?, row.counter(2)?);
+            let revision = row.counter(1)?;
+            let deleted = row.counter(2)?;
             unchanged.extend(
                 actor.filter(|actor| actor.revision.0 == revision && deleted != revision + 1),
             );

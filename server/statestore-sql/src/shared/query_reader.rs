@@ -51,7 +51,8 @@ impl QueryConnection for QueryReader {
 
 impl QueryReader {
     async fn scan(&mut self, scan: &Scan) -> Result<ScanPage, Error> {
-        let (mut rows, mut budget) = (Vec::new(), Budget::page(scan.limit.max(1)));
+        let mut rows = Vec::new();
+        let mut budget = Budget::page(scan.limit.max(1));
         for range in &ranges(scan) {
             let names = Parameters::default().and(&*scan.system).and(&*scan.actor_type);
             let (by, parameters) = match range {

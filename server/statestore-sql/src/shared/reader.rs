@@ -203,8 +203,13 @@ fn inbox_range(shard: &ShardId, after: u64, limit: usize) -> Parameters<'_> {
 /// Builds the parameters for searching a spill table: key hash, creation time, latest end of a narrow pack, latest
 /// start, system, type, key.
 fn lookup<'a>(queries: impl Iterator<Item = &'a (ActorId, Millis)>) -> Parameters<'a> {
-    let (mut hashes, mut created, mut ends, mut latest) = (vec![], vec![], vec![], vec![]);
-    let (mut systems, mut types, mut keys) = (vec![], vec![], vec![]);
+    let mut hashes = vec![];
+    let mut created = vec![];
+    let mut ends = vec![];
+    let mut latest = vec![];
+    let mut systems = vec![];
+    let mut types = vec![];
+    let mut keys = vec![];
     for (id, at) in queries {
         // A creation time of zero means "unknown", so all of the actor's packs must match.
         let is_known = at.0 != 0;

@@ -136,9 +136,11 @@ impl Server {
 
     /// Connects to the first usable host.
     pub(crate) async fn connect(&self, stage: Stage) -> Result<Connected, Error> {
-        let (first, count) = (self.host.load(Ordering::Relaxed), self.address.hosts.len());
+        let first = self.host.load(Ordering::Relaxed);
+        let count = self.address.hosts.len();
         let mut untried = (first..count).chain(0..first);
-        let (mut attempts, mut failed) = (FuturesUnordered::new(), vec![]);
+        let mut attempts = FuturesUnordered::new();
+        let mut failed = vec![];
         loop {
             attempts.extend(untried.next().map(|host| self.attempt(host, stage)));
             match timeout(HEAD_START, attempts.next()).await {
@@ -202,7 +204,8 @@ impl Server {
             statement_timeout: self.statement_timeout,
             is_first: stage == Stage::First,
         };
-        let (asked, plain) = (target(false), target(true));
+        let asked = target(false);
+        let plain = target(true);
         match self.dialect.connect(&asked).await {
             Err(first @ ConnectError::Tls(_)) if self.address.may_be_plain() => {
                 match self.dialect.connect(&plain).await {

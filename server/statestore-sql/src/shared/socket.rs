@@ -71,7 +71,9 @@ mod tests {
         let connect = |to: &TcpListener| {
             TcpStream::connect(to.local_addr().expect("bound")).expect("connect")
         };
-        let (first, second, foreign) = (connect(&server), connect(&server), connect(&other));
+        let first = connect(&server);
+        let second = connect(&server);
+        let foreign = connect(&other);
         let port = server.local_addr().expect("bound").port();
         tune(port, Duration::from_millis(800));
         let is_watched = |socket| socket2::SockRef::from(socket).keepalive().expect("open");

@@ -56,7 +56,8 @@ struct Progress {
 
 fn checkpoint(connection: &StoreConnection, mode: &'static str) -> Result<Progress, Error> {
     let progress = connection.prepare(mode)?.row((), |row| {
-        let (frames, copied) = (row.counter(1)?, row.counter(2)?);
+        let frames = row.counter(1)?;
+        let copied = row.counter(2)?;
         Ok(Progress { copied, remaining: frames.saturating_sub(copied) })
     });
     progress.map(Option::unwrap_or_default)

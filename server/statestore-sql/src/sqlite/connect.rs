@@ -91,7 +91,8 @@ pub async fn vacuum(path: &Path) -> Result<(u64, u64), Error> {
         }
     };
     let before = size()?;
-    let (data_dir, options) = (DataDir::lock(path)?, SqliteOptions::new(path));
+    let data_dir = DataDir::lock(path)?;
+    let options = SqliteOptions::new(path);
     let pool = open(&data_dir, &options).await?;
     let connection = connection(&data_dir, &options, options.cache_kib)?;
     pool.close().await.map_err(classify::db)?;

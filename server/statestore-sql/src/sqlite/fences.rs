@@ -43,7 +43,8 @@ pub(crate) fn forget(
 /// Writes fence rows, in the caller's transaction.
 pub(crate) fn write(connection: &StoreConnection, changes: &Changes) -> Result<(), Error> {
     let rows = changes.iter().map(|(shard, fence)| {
-        let (epoch, node) = (signed(fence.epoch.0), signed(fence.node.0));
+        let epoch = signed(fence.epoch.0);
+        let node = signed(fence.node.0);
         (&*shard.system, &*shard.actor_type, shard.number, epoch, node, fence.low_water.0)
     });
     connection.execute_each(Shape::Fence, rows)

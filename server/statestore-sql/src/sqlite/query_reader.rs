@@ -59,7 +59,8 @@ impl QueryConnection for QueryReader {
 
     async fn begin(&mut self) -> Result<(), Error> {
         self.gate.wait().await;
-        let (data_dir, options) = (Arc::clone(&self.data_dir), Arc::clone(&self.options));
+        let data_dir = Arc::clone(&self.data_dir);
+        let options = Arc::clone(&self.options);
         let open = self.connection.take();
         let marks = Arc::clone(&self.marks);
         let files = self.files.clone();
@@ -113,8 +114,10 @@ fn serve(connection: &StoreConnection, request: QueryRequest) {
 }
 
 fn scan(connection: &StoreConnection, scan: &Scan) -> Result<ScanPage, Error> {
-    let (mut rows, mut budget) = (Vec::new(), Budget::page(scan.limit.max(1)));
-    let (system, actor_type) = (&scan.system, &scan.actor_type);
+    let mut rows = Vec::new();
+    let mut budget = Budget::page(scan.limit.max(1));
+    let system = &scan.system;
+    let actor_type = &scan.actor_type;
     for range in &ranges(scan) {
         let (by, values): (_, Vec<&dyn ToSql>) = match range {
             ScanRange::Actors { from, to } => (ScanBy::Actors, vec![system, actor_type, from, to]),
@@ -140,7 +143,8 @@ fn read_log(
     read: LogRead,
 ) -> Result<(Vec<LogEntry>, bool), Error> {
     let mut budget = Budget::page(read.limit);
-    let (after, before) = (signed(read.after), signed(read.before));
+    let after = signed(read.after);
+    let before = signed(read.before);
     let values = (&*id.system, &*id.actor_type, &*id.key, after, before, read.not_before.0);
     let mut statement = connection.prepare(Shape::ReadLog { descending: read.newest_first })?;
     let entries = statement.rows_within(&mut budget, values, |row| columns::log_entry(row))?;

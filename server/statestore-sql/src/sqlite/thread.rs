@@ -117,7 +117,8 @@ async fn open(options: &SqliteOptions) -> Result<(Threads, SqlStore), Error> {
     let marks = Arc::default();
     let files = OpenFiles::of(&data_dir)?;
     let (queries, query_pool) = Pool::start(options.concurrent_queries + EXTRA_CONNECTIONS, {
-        let (data_dir, options) = (Arc::clone(&data_dir), Arc::new(options.clone()));
+        let data_dir = Arc::clone(&data_dir);
+        let options = Arc::new(options.clone());
         let gate = checkpoints.read_gates();
         let marks = Arc::clone(&marks);
         let files = files.clone();

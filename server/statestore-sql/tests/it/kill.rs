@@ -80,7 +80,8 @@ async fn a_killed_process_keeps_its_commits_and_unlocks_its_directory() {
             .fold(seen, u64::max);
         child.wait().expect("wait");
         let store = open(dir.path()).await;
-        let (a, b) = (revision(&store, "a").await, revision(&store, "b").await);
+        let a = revision(&store, "a").await;
+        let b = revision(&store, "b").await;
         assert!(a >= last, "{last} was acknowledged, {a} is stored");
         assert!(a <= last + 1 && a == b, "commits are atomic: {a}, {b}, {last}");
         assert_eq!(sequences(&store).await, (1..=a).collect::<Vec<_>>(), "one row for each turn");

@@ -65,7 +65,9 @@ async fn the_log_stays_bounded_while_commits_never_pause() {
     // Four callers ensure that a commit is always queued while another one runs.
     let caller = |caller: u64, store: Arc<SqlStore>, log: PathBuf| async move {
         let state = vec![3; 20_000];
-        let (mut written, mut largest, mut revision) = (0, 0, 0);
+        let mut written = 0;
+        let mut largest = 0;
+        let mut revision = 0;
         // The callers write fifty times the limit in total, so a log that never restarted would far exceed the bound.
         while written < 50 * LIMIT / 4 {
             let key = |n| format!("actor-{caller}-{n}");
@@ -101,7 +103,8 @@ async fn the_log_stays_bounded_while_large_channel_messages_are_recorded() {
         for step in
             [BroadcastStep::Record { sequence, at: Millis(1_000), item }, BroadcastStep::Done]
         {
-            let (shard, epoch) = (claim().shard, claim().epoch);
+            let shard = claim().shard;
+            let epoch = claim().epoch;
             let broadcasts = vec![BroadcastChange { shard, epoch, id: sequence.to_string(), step }];
             let results = store.commit(CommitBatch { broadcasts, ..CommitBatch::default() }).await;
             assert_eq!(results.expect("commit"), [CommitResult::Committed]);
@@ -193,7 +196,8 @@ async fn the_log_stays_bounded_while_queries_overlap() {
     const LIMIT: u64 = 1_024 * 1_024;
     let dir = TempDir::new().expect("a directory");
     let store = open_with_log_limit(dir.path(), LIMIT).await;
-    let (mut held, mut largest) = (None, 0);
+    let mut held = None;
+    let mut largest = 0;
     for revision in 0..400 {
         // Each snapshot lasts until the next one has begun, unless the store delays that one.
         let mut next = store.snapshot();

@@ -152,7 +152,8 @@ pub async fn keys_are_those_of_the_living_actors_of_a_shard(fixture: &mut impl F
     commit(&store, vec![gone]).await;
     stored.sort_unstable();
     let page = |number, after: &str, limit| {
-        let (store, after) = (Arc::clone(&store), after.to_owned());
+        let store = Arc::clone(&store);
+        let after = after.to_owned();
         async move { store.keys(&shard(number), &after, limit).await.expect("keys") }
     };
     assert_eq!(page(0, "", 100).await, stored);

@@ -139,7 +139,8 @@ pub async fn index_scans_accept_any_bytes_as_bounds(fixture: &mut impl Fixture) 
     };
     let mut snapshot = store.snapshot().await.expect("snapshot");
     for n in 0..220 {
-        let (mut from, mut to) = (bound(n), bound(n + 1 + n % 17));
+        let mut from = bound(n);
+        let mut to = bound(n + 1 + n % 17);
         let index = (n % 3 > 0).then_some(INDEX);
         let scan = Scan {
             from: from.clone(),
@@ -238,7 +239,8 @@ pub async fn index_backfills_apply_to_unchanged_actors(fixture: &mut impl Fixtur
 
 /// A backfill on one node leaves no outdated entry while another node commits, and that node's commits are visible at once.
 pub async fn index_backfills_are_atomic_against_other_nodes(fixture: &mut impl SharedFixture) {
-    let (owner, builder) = (fixture.node().await, fixture.node().await);
+    let owner = fixture.node().await;
+    let builder = fixture.node().await;
     owner.claim(&[claim(0, 1)]).await.expect("claim");
     for round in 0..8 {
         let keys: Vec<_> = (0..24).map(|n| format!("{round}-{n:02}")).collect();

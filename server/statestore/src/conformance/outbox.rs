@@ -120,7 +120,8 @@ pub async fn a_page_ends_with_its_bytes_too(fixture: &mut impl Fixture) {
     };
     let sent = [1, 2, 3, 4, 5].map(|at| large(at, if at > 3 { 700 } else { 0 }));
     commit(&store, vec![sending("a", 0, sent.to_vec())]).await;
-    let (mut after, mut pages) = ((Millis(i64::MIN), 0), Vec::new());
+    let mut after = (Millis(i64::MIN), 0);
+    let mut pages = Vec::new();
     loop {
         let rows = store.outbox(&shard(0), after, EVER, 100).await.expect("outbox");
         pages.push(rows.iter().map(|row| row.sequence).collect::<Vec<_>>());

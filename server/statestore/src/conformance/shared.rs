@@ -25,7 +25,8 @@ const HELD: ClaimResult = ClaimResult::Held { low_water: Millis(0) };
 
 /// State, accepted calls and the right to write pass from node to node.
 pub async fn what_one_node_commits_the_next_owner_loads(fixture: &mut impl SharedFixture) {
-    let (first, second) = (fixture.node().await, fixture.node().await);
+    let first = fixture.node().await;
+    let second = fixture.node().await;
     assert_eq!(first.claim(&[takeover(0, 1)]).await.expect("claim"), [HELD]);
     let batch = CommitBatch {
         actors: vec![turn("a", 0, b"1")],
@@ -44,7 +45,8 @@ pub async fn what_one_node_commits_the_next_owner_loads(fixture: &mut impl Share
 
 /// A claim or commit with a stale epoch gets the current epoch back.
 pub async fn a_higher_epoch_is_reported_with_its_value(fixture: &mut impl SharedFixture) {
-    let (first, second) = (fixture.node().await, fixture.node().await);
+    let first = fixture.node().await;
+    let second = fixture.node().await;
     first.claim(&[takeover(0, 1), takeover(1, 1)]).await.expect("claim");
     second.claim(&[takeover(0, 41)]).await.expect("claim");
     let mut kept = turn("kept", 0, b"1");
@@ -62,12 +64,13 @@ pub async fn a_higher_epoch_is_reported_with_its_value(fixture: &mut impl Shared
 
 /// Two nodes with the same epoch could not be fenced from each other, so the second node's claim fails.
 pub async fn an_epoch_belongs_to_one_node(fixture: &mut impl SharedFixture) {
-    let (first, second) = (fixture.node().await, fixture.node().await);
-    let of = |node| ShardClaim { node: NodeId(node), ..claim(0, 7) };
-    assert_eq!(first.claim(&[of(1)]).await.expect("first"), [HELD]);
+    let first = fixture.node().await;
+    let second = fixture.node().await;
+    let claim_by = |node| ShardClaim { node: NodeId(node), ..claim(0, 7) };
+    assert_eq!(first.claim(&[claim_by(1)]).await.expect("first"), [HELD]);
     let lost = ClaimResult::Lost { stored: Epoch(7) };
-    assert_eq!(second.claim(&[of(2)]).await.expect("second"), [lost]);
-    assert_eq!(first.claim(&[of(1)]).await.expect("again"), [HELD]);
+    assert_eq!(second.claim(&[claim_by(2)]).await.expect("second"), [lost]);
+    assert_eq!(first.claim(&[claim_by(1)]).await.expect("again"), [HELD]);
     commit(&first, vec![at_epoch(7, turn("a", 0, b"1"))]).await;
 }
 
@@ -78,9 +81,11 @@ pub async fn nothing_of_an_old_epoch_is_committed_once_a_new_one_is_claimed(
     fixture: &mut impl SharedFixture,
 ) {
     const ROUNDS: u64 = 20;
-    let (old, new) = (fixture.node().await, fixture.node().await);
+    let old = fixture.node().await;
+    let new = fixture.node().await;
     for round in 0..ROUNDS {
-        let (epoch, next) = (2 * round + 1, 2 * round + 2);
+        let epoch = 2 * round + 1;
+        let next = 2 * round + 2;
         old.claim(&[takeover(0, epoch)]).await.expect("claim");
         let start = load(&old, "a").await.map_or(0, |row| row.revision.0);
         let acknowledged = Arc::new(AtomicU64::new(start));
@@ -197,7 +202,8 @@ pub async fn outcomes_that_one_node_spilled_another_finds_and_expires(
     fixture: &mut impl SharedFixture,
 ) {
     const NOW: i64 = 1_700_000_000_000;
-    let (first, second) = (fixture.node().await, fixture.node().await);
+    let first = fixture.node().await;
+    let second = fixture.node().await;
     first.claim(&[takeover(0, 1)]).await.expect("claim");
     second.claim(&[ShardClaim { node: NodeId(2), ..claim(1, 1) }]).await.expect("claim");
     let spill = |previous, data: &'static str| ActorCommit {

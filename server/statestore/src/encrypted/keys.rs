@@ -89,7 +89,8 @@ impl Keys {
 impl Key {
     fn parse(line: &str) -> Result<Self, String> {
         let (name_text, key) = line.split_once(':').ok_or("is not NAME:KEY")?;
-        let (name_text, key) = (name_text.trim(), key.trim());
+        let name_text = name_text.trim();
+        let key = key.trim();
         let is_fine = |b: u8| b.is_ascii_alphanumeric() || matches!(b, b'.' | b'_' | b'-');
         if !(1..=NAME_BYTES).contains(&name_text.len()) || !name_text.bytes().all(is_fine) {
             return Err(format!(

@@ -67,7 +67,8 @@ impl Keys {
     }
 
     fn seal_actor(&self, item: &mut ActorCommit) -> Result<(), Error> {
-        let (id, record) = (&item.id, &mut item.record);
+        let id = &item.id;
+        let record = &mut item.record;
         let revision = record.revision;
         if let Some(state) = &mut record.state {
             self.seal_state(current(Kind::State, id, revision), state)?;

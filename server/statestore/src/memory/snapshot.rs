@@ -17,12 +17,13 @@ pub(super) struct MemorySnapshot {
 #[async_trait]
 impl Snapshot for MemorySnapshot {
     async fn scan(&mut self, scan: &Scan) -> Result<ScanPage, Error> {
-        let (from, to) = (&scan.from, &scan.to);
+        let from = &scan.from;
+        let to = &scan.to;
         let entries: Vec<(Bytes, &ActorId)> = match scan.index {
             Some(index) => {
                 let range = (&*from.0, &*from.1)..(&*to.0, &*to.1);
-                let matching = self.index.iter().filter(|(of, value, id)| {
-                    *of == index && range.contains(&(&**value, id.key.as_bytes()))
+                let matching = self.index.iter().filter(|(entry_index, value, id)| {
+                    *entry_index == index && range.contains(&(&**value, id.key.as_bytes()))
                 });
                 matching.map(|(_, value, id)| (value.clone(), id)).collect()
             }

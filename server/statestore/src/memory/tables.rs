@@ -110,11 +110,15 @@ impl Tables {
             true => Err(Error::Fatal(format!("sequence {sequence} is used twice"))),
             false => Ok(()),
         };
-        for (insert, _) in batch.inbox.iter().zip(of_inbox).filter(|(_, of)| is_written(of)) {
+        for (insert, _) in
+            batch.inbox.iter().zip(of_inbox).filter(|(_, outcome)| is_written(outcome))
+        {
             let at = (shard_id(&insert.id, insert.shard), insert.sequence);
             used(self.inbox.contains_key(&at), calls.insert(at), insert.sequence)?;
         }
-        for (commit, _) in batch.actors.iter().zip(of_actors).filter(|(_, of)| is_written(of)) {
+        for (commit, _) in
+            batch.actors.iter().zip(of_actors).filter(|(_, outcome)| is_written(outcome))
+        {
             for row in &commit.outbox {
                 let at = (shard_id(&commit.id, commit.shard), row.sequence);
                 used(self.outbox.contains_key(&at), sent.insert(at), row.sequence)?;
@@ -128,8 +132,11 @@ impl Tables {
         batch: &CommitBatch,
         results: &[CommitResult],
     ) -> Result<(), Error> {
-        for (commit, _) in batch.actors.iter().zip(results).filter(|(_, of)| is_written(of)) {
-            let (stored, mut new) = (self.logs.get(&commit.id), HashSet::new());
+        for (commit, _) in
+            batch.actors.iter().zip(results).filter(|(_, outcome)| is_written(outcome))
+        {
+            let stored = self.logs.get(&commit.id);
+            let mut new = HashSet::new();
             for LogEntry { position, .. } in commit.kept_log() {
                 if !new.insert(position) || stored.is_some_and(|log| log.contains_key(position)) {
                     return Err(Error::Rejected(format!("log position {position} is used twice")));
@@ -184,7 +191,8 @@ impl Tables {
             .dead_letters
             .into_iter()
             .for_each(|dead_letter| self.insert_dead_letter(dead_letter));
-        let (deleted, forget) = (commit.record.deleted, commit.history_cutoff);
+        let deleted = commit.record.deleted;
+        let forget = commit.history_cutoff;
         if deleted || forget.is_some() {
             let forgets =
                 |past: &HistoryInsert| deleted || forget.is_some_and(|forget| forget.covers(past));
@@ -232,7 +240,7 @@ impl Tables {
     }
 
     pub(super) fn broadcasts_of(&self, shard: &ShardId) -> Vec<BroadcastRow> {
-        let here = self.broadcasts.iter().filter(|((of, _), _)| of == shard);
+        let here = self.broadcasts.iter().filter(|((owner, _), _)| owner == shard);
         here.filter_map(|(_, message)| message.row.clone()).collect()
     }
 

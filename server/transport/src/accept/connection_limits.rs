@@ -89,7 +89,8 @@ mod tests {
     #[test]
     fn closing_a_connection_makes_room_for_the_next_one() {
         let caps = ConnectionLimits::new(2, 1);
-        let (near, far) = (IpAddr::V4(Ipv4Addr::LOCALHOST), IpAddr::V6(Ipv6Addr::LOCALHOST));
+        let near = IpAddr::V4(Ipv4Addr::LOCALHOST);
+        let far = IpAddr::V6(Ipv6Addr::LOCALHOST);
         let first = caps.admit(near).expect("room");
         assert_eq!(caps.admit(near).expect_err("one per address"), LimitReached::Address);
         let _second = caps.admit(far).expect("room");

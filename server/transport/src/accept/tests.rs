@@ -24,7 +24,8 @@ impl Fixture {
     pub(super) fn start(options: Options) -> Self {
         let any_port = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
         let (acceptor, queues) = listen(any_port, options, 2).expect("bind");
-        let (address, shutdown) = (acceptor.local_address(), CancellationToken::new());
+        let address = acceptor.local_address();
+        let shutdown = CancellationToken::new();
         let accepting = acceptor.run(shutdown.clone());
         let mut tasks = vec![tokio::spawn(async move { accepting.await.expect("accepting") })];
         for queue in queues {
@@ -153,7 +154,8 @@ async fn more_connections_than_allowed_are_closed_and_the_first_ones_keep_workin
 async fn connections_are_distributed_round_robin() {
     let any_port = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
     let (acceptor, mut queues) = listen(any_port, Options::default(), 3).expect("bind");
-    let (address, shutdown) = (acceptor.local_address(), CancellationToken::new());
+    let address = acceptor.local_address();
+    let shutdown = CancellationToken::new();
     let accepting = tokio::spawn(acceptor.run(shutdown.clone()));
     let mut clients = Vec::new();
     for _ in 0..2 {

@@ -126,7 +126,8 @@ impl Handshakes {
     pub(super) fn start(tls: Tls) -> io::Result<Arc<Self>> {
         // This runtime has no I/O or timer driver. The serving runtime still drives the sockets and deadlines.
         let runtime = runtime::Builder::new_current_thread().build()?;
-        let (handle, stop) = (runtime.handle().clone(), CancellationToken::new());
+        let handle = runtime.handle().clone();
+        let stop = CancellationToken::new();
         let stopped = stop.clone().cancelled_owned();
         std::thread::Builder::new()
             .name("handshakes".into())

@@ -44,7 +44,8 @@ mod tests {
 
     #[test]
     fn keys_are_unique_and_safe_in_headers_and_urls() {
-        let (one, other) = (generate(), generate());
+        let one = generate();
+        let other = generate();
         assert_ne!(one, other);
         assert_eq!(one.len(), 46, "{one}");
         let rest = one.strip_prefix("cb_").expect("the key has the prefix");

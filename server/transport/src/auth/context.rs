@@ -127,7 +127,9 @@ impl AuthContext {
 
     /// Writes a refusal to the audit log, and counts it.
     pub fn audit_refusal(&self, needs: Permission, about: &str, error: &CallError) {
-        let (principal, method, reason) = (self.caller.name(), self.method, error.reason());
+        let principal = self.caller.name();
+        let method = self.method;
+        let reason = error.reason();
         ::metrics::counter!(REQUESTS_DENIED, "reason" => error.kind.reason()).increment(1);
         tracing::info!(target: AUDIT, outcome = "denied", principal, method, reason, about, ?needs);
     }

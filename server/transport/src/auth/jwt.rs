@@ -86,7 +86,8 @@ impl JwtVerifier {
     /// Checks the signature and the validity period of a token, and returns its claims.
     fn verify(&self, token: &str) -> Result<Map<String, Value>, CallError> {
         if token.len() > limits::TOKEN_BYTES_MAX {
-            let (size, limit) = (token.len(), limits::TOKEN_BYTES_MAX);
+            let size = token.len();
+            let limit = limits::TOKEN_BYTES_MAX;
             return Err(refused(&format!("the token has {size} bytes, over the limit of {limit}")));
         }
         let (algorithm, key_id) = header(token).map_err(|why| refused(&why))?;

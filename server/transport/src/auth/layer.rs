@@ -63,7 +63,8 @@ where
             return Either::Left(self.inner.call(request));
         }
         let path = request.uri().path().to_owned();
-        let (authenticator, response) = (self.authenticator.clone(), self.inner.call(request));
+        let authenticator = self.authenticator.clone();
+        let response = self.inner.call(request);
         Either::Right(Either::Right(Box::pin(async move {
             let response = response.await?;
             if method.is_administrative() {

@@ -16,7 +16,8 @@ fn rule(who: &str, role: Role) -> Rule {
 fn cluster() -> (AccessRules, String) {
     let secret = api_key::generate();
     let hash = api_key::hash_of(&secret);
-    let (created_at, expires_at) = (Millis(1), Millis(0));
+    let created_at = Millis(1);
+    let expires_at = Millis(0);
     let web = ApiKey { name: "web".into(), hash, created_at, expires_at };
     let access = Access::new(vec![web], vec![rule("key:web", Role::Caller)]);
     let rules = AccessRules::default();

@@ -192,7 +192,8 @@ impl Shared {
 /// Returns the delay in milliseconds after `failures` failed attempts. It is randomized, so that nodes that lost the
 /// same peer do not all reconnect at once.
 fn backoff(failures: u32) -> u64 {
-    let (first, most) = (BACKOFF.0.as_millis() as u64, BACKOFF.1.as_millis() as u64);
+    let first = BACKOFF.0.as_millis() as u64;
+    let most = BACKOFF.1.as_millis() as u64;
     let longest = first.saturating_mul(1 << failures.min(16)).min(most);
     rand::random_range(longest / 2..=longest)
 }

@@ -185,7 +185,8 @@ pub(super) async fn first_call<T>(
 
 /// Converts the error status of a handshake to a [`PeerError`].
 fn refusal(to: &Target, status: &Status) -> PeerError {
-    let (peer, error) = (to.to_string(), from_status(status));
+    let peer = to.to_string();
+    let error = from_status(status);
     let is_typed = matches!(error.kind, ErrorKind::PeerRefused | ErrorKind::ProtocolVersion);
     match status.code() {
         _ if error.metadata.get(REFUSED_KEY).is_some_and(|why| why == MYSELF) => {
@@ -223,11 +224,13 @@ fn check(
     }
     let protocols = &identity.0.protocols;
     if !protocols.contains(&response.protocol) {
-        let (min, max) = (*protocols.start(), *protocols.end());
+        let min = *protocols.start();
+        let max = *protocols.end();
         return Err(PeerError::Version { peer: peer(), theirs: response.protocol, min, max });
     }
     if !offer.cluster_id.is_empty() && response.cluster_id != offer.cluster_id {
-        let (theirs, ours) = (response.cluster_id.clone(), offer.cluster_id.to_owned());
+        let theirs = response.cluster_id.clone();
+        let ours = offer.cluster_id.to_owned();
         return Err(PeerError::ForeignCluster { peer: peer(), theirs, ours });
     }
     if offer.to_node != 0 && response.node_id != offer.to_node {
@@ -379,7 +382,8 @@ fn token_header(token: &Digest) -> HeaderValue {
 
 /// Reads a token from metadata.
 pub(super) fn token_of(value: &HeaderValue) -> Option<Digest> {
-    let (digits, mut token) = (value.as_bytes(), Digest::default());
+    let digits = value.as_bytes();
+    let mut token = Digest::default();
     if digits.len() != 2 * token.len() {
         return None;
     }

@@ -76,7 +76,8 @@ impl Handshake {
             return Err(refused("plain_text", text.to_owned()));
         }
         self.check_names(request, nonce)?;
-        let (own, own_nonce): (_, Nonce) = (self.identity.node(), rand::random());
+        let own = self.identity.node();
+        let own_nonce: Nonce = rand::random();
         let cluster_id = self.identity.cluster_id();
         let answer = Answer { protocol, cluster_id, node: own.0, nonce: &own_nonce };
         let token = secret.token(&offer, &answer);
@@ -94,7 +95,8 @@ impl Handshake {
     /// Returns the newest protocol version that both nodes support. `theirs` is the newest version of the connecting
     /// node. That node rejects the returned version if it no longer supports it.
     fn common_version(&self, theirs: u32) -> Result<u32, Refusal> {
-        let (min, max) = (*self.identity.0.protocols.start(), *self.identity.0.protocols.end());
+        let min = *self.identity.0.protocols.start();
+        let max = *self.identity.0.protocols.end();
         if theirs >= min {
             return Ok(theirs.min(max));
         }
@@ -109,7 +111,8 @@ impl Handshake {
         if self.identity.0.dialing.lock().contains(nonce) {
             return Err(refused(MYSELF, "the node has connected to itself".to_owned()));
         }
-        let (cluster_id, own) = (self.identity.cluster_id(), self.identity.node().0);
+        let cluster_id = self.identity.cluster_id();
+        let own = self.identity.node().0;
         if request.to_node != 0 && request.to_node != own {
             let text = match own {
                 0 => "the receiving node has no id yet, because it has not joined a cluster"

@@ -244,8 +244,8 @@ mod tests {
     #[test]
     fn offer_proofs_answer_proofs_and_tokens_are_not_interchangeable() {
         let secret = Secret::new(b"one secret of a cluster");
-        let (offer, answer) =
-            (secret.prove_offer(&OFFERED), secret.prove_answer(&OFFERED, &ANSWERED));
+        let offer = secret.prove_offer(&OFFERED);
+        let answer = secret.prove_answer(&OFFERED, &ANSWERED);
         let token = secret.token(&OFFERED, &ANSWERED);
         assert!(secret.verify_answer(&OFFERED, &ANSWERED, &answer));
         assert!(!secret.verify_answer(&OFFERED, &ANSWERED, &offer));

@@ -25,7 +25,8 @@ use crate::accept::{self, listen};
 fn start() -> (SocketAddr, CancellationToken) {
     let any_port = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
     let (acceptor, mut queues) = listen(any_port, accept::Options::default(), 1).expect("bind");
-    let (address, shutdown) = (acceptor.local_address(), CancellationToken::new());
+    let address = acceptor.local_address();
+    let shutdown = CancellationToken::new();
     tokio::spawn(acceptor.run(shutdown.clone()));
     let health = tonic_health::server::HealthService::from_health_reporter(HealthReporter::new());
     let service =

@@ -10,9 +10,11 @@ pub(super) fn command(who: &str, role: Role, target: &Target<'_>) -> Option<Stri
     if *target == Target::CLUSTER {
         return Some(format!("{command} --everywhere"));
     }
-    let (actor_type, key) = (pattern(target.actor_type)?, pattern(target.key)?);
+    let actor_type = pattern(target.actor_type)?;
+    let key = pattern(target.key)?;
     let actors = if key == "*" { actor_type } else { format!("{actor_type}/{key}") };
-    let (actors, system) = (quoted(&actors)?, quoted(&pattern(target.system)?)?);
+    let actors = quoted(&actors)?;
+    let system = quoted(&pattern(target.system)?)?;
     Some(format!("{command} {actors} --system {system}"))
 }
 

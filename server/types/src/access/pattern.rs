@@ -64,7 +64,8 @@ impl Pattern {
     /// # Errors
     /// A placeholder has no claim name, or lacks the separator that ends its value.
     pub fn with_placeholders(&self, field: &str) -> Result<Self, CallError> {
-        let (mut stored, mut rest) = (String::new(), self.0.as_str());
+        let mut stored = String::new();
+        let mut rest = self.0.as_str();
         while let Some((before, name, after)) = next_placeholder(rest) {
             if name == CLAIM {
                 return Err(invalid(
@@ -157,7 +158,8 @@ impl Pattern {
         let mut parts = self.stem().unwrap_or(&self.0).split(DELIMITER).peekable();
         let prefix = parts.next().unwrap_or_default();
         let placeholders = std::iter::from_fn(move || {
-            let (name, suffix) = (parts.next()?, parts.next()?);
+            let name = parts.next()?;
+            let suffix = parts.next()?;
             let more_follows = is_prefix || parts.peek().is_some();
             let separator = suffix.chars().next().filter(|_| more_follows);
             Some(Placeholder { name, suffix, separator })

@@ -275,7 +275,8 @@ fn rules_of_earlier_releases_keep_their_meaning() {
     assert!(!may_call(&[braces], &al, "al"));
 
     let on_channel = |rules: Vec<Rule>| {
-        let (access, bids) = (Access::new(Vec::new(), rules), Target::of_type("shop", "#bids"));
+        let access = Access::new(Vec::new(), rules);
+        let bids = Target::of_type("shop", "#bids");
         [Permission::Publish, Permission::Subscribe].map(|it| access.decide(&al, it, &bids).allowed)
     };
     let caller = stored(Role::Caller, ["shop", "", "", ""]);

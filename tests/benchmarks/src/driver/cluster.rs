@@ -79,7 +79,9 @@ impl Cluster {
         let mut slots = Vec::new();
         for number in 1..=count {
             let data = folder.join(number.to_string());
-            let (port, admin_port, peer_port) = (free_port()?, free_port()?, free_port()?);
+            let port = free_port()?;
+            let admin_port = free_port()?;
+            let peer_port = free_port()?;
             slots.push(Slot { port, admin_port, peer_port, data, node: None });
         }
         let mut cluster = Self { slots, binary: binary.to_owned(), settings };

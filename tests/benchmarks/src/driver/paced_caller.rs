@@ -57,7 +57,8 @@ pub(super) struct PacedCaller {
 impl PacedCaller {
     /// Starts the caller, and waits until it has connected.
     pub(super) async fn start(server: &str) -> Result<Self, Error> {
-        let (server, stopped) = (server.to_owned(), CancellationToken::new());
+        let server = server.to_owned();
+        let stopped = CancellationToken::new();
         let stop = stopped.clone().drop_guard();
         let (connecting, connected) = oneshot::channel();
         let thread = spawn_blocking(move || {
@@ -105,8 +106,10 @@ async fn call_until(
     let mut client = GatewayServiceClient::new(wire::connect(server).await?);
     let mut replies = client.invoke_stream(ReceiverStream::new(requests)).await?.into_inner();
     let _ = connecting.send(());
-    let (mut ids, mut tick) = (Ids::new(rand::random()), tokio::time::interval(INTERVAL));
-    let (mut calls, mut answered) = (Vec::<Call>::new(), 0);
+    let mut ids = Ids::new(rand::random());
+    let mut tick = tokio::time::interval(INTERVAL);
+    let mut calls = Vec::<Call>::new();
+    let mut answered = 0;
     loop {
         tokio::select! {
             _ = tick.tick() => {

@@ -105,7 +105,8 @@ impl Node {
     /// Starts a standalone node and waits until it is ready. Its output goes to a `.log` file next to the data
     /// directory.
     pub(crate) async fn start(node_bin: &Path, data: &Path) -> Result<Self, Error> {
-        let (port, admin_port) = (free_port()?, free_port()?);
+        let port = free_port()?;
+        let admin_port = free_port()?;
         let mut command = Command::new(node_bin);
         command
             .arg("dev")

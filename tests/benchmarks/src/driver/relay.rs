@@ -55,7 +55,8 @@ impl Relay {
 fn relay(mut client: TcpStream, mut server: TcpStream, delay: Duration) -> io::Result<()> {
     client.set_nodelay(true)?;
     server.set_nodelay(true)?;
-    let (mut from_client, mut from_server) = (client.try_clone()?, server.try_clone()?);
+    let mut from_client = client.try_clone()?;
+    let mut from_server = server.try_clone()?;
     let (sender, delayed) = mpsc::sync_channel::<(Instant, Vec<u8>)>(CHUNKS_MAX);
     thread::spawn(move || {
         read_chunks(&mut from_client, |chunk| server.write_all(chunk).is_ok());

@@ -49,7 +49,9 @@ impl Series {
 
     /// Returns a row with the median and the range.
     pub(super) fn row(&self, name: impl Into<String>, unit: &str, target: Option<Target>) -> Row {
-        let (low, median, high) = (self.0[0], self.median(), self.0[self.0.len() - 1]);
+        let low = self.0[0];
+        let median = self.median();
+        let high = self.0[self.0.len() - 1];
         let digits = if median < 100.0 { 2 } else { 0 };
         let text = format!("{median:.digits$} {unit} ({low:.digits$} to {high:.digits$})");
         let row = Row::figure(name, text);

@@ -66,7 +66,8 @@ const MAILBOX_LIMIT: u32 = 8_192;
 
 /// Returns the actor types that the host registers.
 pub(crate) fn definitions(idle_timeout_ms: u64) -> Vec<ActorTypeDefinition> {
-    let (peek, tally) = (format!("{PEEK}?"), format!("{TALLY}?"));
+    let peek = format!("{PEEK}?");
+    let tally = format!("{TALLY}?");
     let actions = [ECHO, ADD, ADD_ECHO, &peek, COUNT, &tally, TELL, PIPE, PIPE_ON];
     let definition = |name, durability| ActorTypeDefinition {
         idle_timeout_ms,
@@ -169,7 +170,8 @@ mod tests {
     #[test]
     fn a_turn_that_is_run_again_tells_the_same_actor() {
         let target_of = |turn_id| {
-            let (action, request_id) = (TELL.into(), "one".into());
+            let action = TELL.into();
+            let request_id = "one".into();
             let tell = Turn { turn_id, action, request_id, ..Default::default() };
             let context = Context { actor: &ActorId::default(), epoch: 1, state: None };
             let workflow = act(tell, context).workflow.expect("it tells");

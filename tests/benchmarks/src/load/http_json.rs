@@ -35,7 +35,9 @@ pub(crate) async fn run(args: &LoadArgs, shared: &Shared) -> Result<(), Error> {
     let stop = CancellationToken::new();
     let mut callers = JoinSet::new();
     for (number, socket) in sockets.into_iter().enumerate() {
-        let (args, shared, stop) = (args.of(number), shared.clone(), stop.clone());
+        let args = args.of(number);
+        let shared = shared.clone();
+        let stop = stop.clone();
         callers.spawn(async move {
             if let Err(error) = call_until(&args, socket, &shared, &stop).await {
                 shared.recorder().failure(error);
@@ -66,7 +68,8 @@ async fn call_until(
         body.len()
     );
     let mut ids = Ids::new(args.seed);
-    let (mut request, mut response) = (Vec::new(), vec![0; RESPONSE_BYTES_MAX]);
+    let mut request = Vec::new();
+    let mut response = vec![0; RESPONSE_BYTES_MAX];
     while !stop.is_cancelled() {
         let key = payload::key(args.key_start + ids.below(args.keys));
         request.clear();

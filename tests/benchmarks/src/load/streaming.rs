@@ -35,7 +35,8 @@ pub(crate) async fn run(args: &LoadArgs, shared: &Shared) -> Result<(), Error> {
             .calls
             .map(|calls| calls / count as u64 + u64::from((index as u64) < calls % count as u64));
         share.rate = args.rate.map(|rate| rate / count as u64);
-        let (shared, stop) = (shared.clone(), stop.clone());
+        let shared = shared.clone();
+        let stop = stop.clone();
         streams.spawn(async move {
             let outcome = Caller::open(&share, shared.clone()).await;
             let outcome = match outcome {

@@ -24,7 +24,9 @@ pub(crate) async fn run(args: &LoadArgs, channel: &Channel, shared: &Shared) -> 
     let stop = Arc::new(AtomicBool::new(false));
     let mut callers = JoinSet::new();
     for caller in 0..args.concurrency {
-        let (stop, shared, channel) = (Arc::clone(&stop), shared.clone(), channel.clone());
+        let stop = Arc::clone(&stop);
+        let shared = shared.clone();
+        let channel = channel.clone();
         let args = args.of(caller);
         match args.mode {
             Mode::Echo => callers.spawn(async move { echo(&channel, &shared, &stop).await }),

@@ -64,7 +64,8 @@ pub(crate) fn new_actors(
     keys: Range<u64>,
     state: fn(u64) -> Payload,
 ) -> Result<CommitBatch, Error> {
-    let (mut batch, now) = (CommitBatch::default(), Millis::now());
+    let mut batch = CommitBatch::default();
+    let now = Millis::now();
     for number in keys {
         let mut commit = Actor::new(number)?.commit(1, now);
         commit.record.outcomes = Bytes::new();

@@ -48,12 +48,16 @@ pub(super) struct Actors {
 impl Actors {
     /// Returns the stored states of a type.
     pub(super) fn states(&self, type_id: u32) -> impl Iterator<Item = (&str, Option<Value>)> {
-        let rows = self.rows.iter().filter(move |((of, _), row)| *of == type_id && !row.deleted);
+        let rows = self
+            .rows
+            .iter()
+            .filter(move |((row_type, _), row)| *row_type == type_id && !row.deleted);
         rows.map(|((_, key), row)| (key.as_str(), row.state.as_ref().map(|it| parse(&it.data))))
     }
 
     pub(super) fn key_after(&self, type_id: u32, after: &str) -> Option<String> {
-        let mut rows = self.rows.iter().filter(|((of, _), row)| *of == type_id && !row.deleted);
+        let mut rows =
+            self.rows.iter().filter(|((row_type, _), row)| *row_type == type_id && !row.deleted);
         rows.find(|((_, key), _)| key.as_str() > after).map(|((_, key), _)| key.clone())
     }
 

@@ -126,10 +126,10 @@ impl Cluster {
             if node == 0 {
                 let timers = self.timers.entry(type_id).or_default();
                 timers.observe(Delayed::all(&situation, &next), now);
-                let is_due = |change: &Delayed, of: &TypeQueries| {
+                let is_due = |change: &Delayed, type_queries: &TypeQueries| {
                     let is_early = self.bug == Some(Bug::RetentionWithoutDelay)
                         && matches!(change, Delayed::Log { .. });
-                    is_early || timers.is_due(change, of, now, limits::UNDECLARED_KEPT_MS)
+                    is_early || timers.is_due(change, type_queries, now, limits::UNDECLARED_KEPT_MS)
                 };
                 Delayed::apply_due(&situation, &mut next, &mut new_id, is_due)
                     .expect("few indexes");

@@ -62,7 +62,8 @@ fn tracker_timings(bug: Option<Bug>) -> Timings {
     let sound = Timings::default();
     sound.check().expect("the defaults are sound");
     if bug == Some(Bug::NoTakeoverWait) {
-        let (lease, margin) = (2 * sound.renewal, std::time::Duration::ZERO);
+        let lease = 2 * sound.renewal;
+        let margin = std::time::Duration::ZERO;
         return Timings { lease, margin, ..sound };
     }
     sound
@@ -70,7 +71,8 @@ fn tracker_timings(bug: Option<Bug>) -> Timings {
 
 impl Control {
     pub(super) fn new(me: usize, raft: Raft, machine: Machine) -> Self {
-        let (applied, pacing) = (raft.committed(), raft.pacing);
+        let applied = raft.committed();
+        let pacing = raft.pacing;
         Self {
             raft,
             machine,
@@ -196,7 +198,8 @@ impl Control {
         intents: &Intents,
         stage: &SimContext<'_>,
     ) -> Vec<Command> {
-        let (node, mut commands) = (facts.id(), Vec::new());
+        let node = facts.id();
+        let mut commands = Vec::new();
         let Some(member) = self.machine.member(node) else {
             return vec![joins(facts.me)];
         };

@@ -58,7 +58,8 @@ impl Gateway {
         control: &Control,
         stage: &mut SimContext<'_>,
     ) -> Vec<(usize, Attempt)> {
-        let (now, view) = (stage.now, control.applied());
+        let now = stage.now;
+        let view = control.applied();
         let mut sent = Vec::new();
         self.queued.retain(|call_id, queued| {
             let request = &queued.request;

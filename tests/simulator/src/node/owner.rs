@@ -125,7 +125,8 @@ impl Held {
     }
 
     fn ask(&self, facts: &NodeInfo, shard: Shard, request: Request, stage: &mut SimContext<'_>) {
-        let (incarnation, session) = (facts.incarnation, self.session);
+        let incarnation = facts.incarnation;
+        let session = self.session;
         let envelope = Envelope { incarnation, session, shard, request };
         let message = Message::StoreRequest(Box::new(envelope));
         stage.out.push(Outgoing::Send { to: Endpoint::Store, message });
@@ -180,7 +181,8 @@ impl Owner {
         control: &Control,
         stage: &mut SimContext<'_>,
     ) {
-        let (me, now) = (facts.id(), stage.now);
+        let me = facts.id();
+        let now = stage.now;
         let is_in = control.membership(facts) == MemberStatus::Member;
         let mut owned = BTreeMap::new();
         for view in control.machine().types().filter(|_| is_in) {
@@ -252,7 +254,8 @@ impl Owner {
         attempt: Attempt,
         stage: &mut SimContext<'_>,
     ) {
-        let (view, shard) = (control.applied(), attempt.request.shard);
+        let view = control.applied();
+        let shard = attempt.request.shard;
         if attempt.view > view {
             return self.ahead.push((attempt, stage.now + VIEW_TIMEOUT));
         }
@@ -302,7 +305,9 @@ impl Owner {
             if serves && held.moving_since.is_none() && !facts.hosts.is_empty() {
                 let session = facts.hosts[stage.rng.below(facts.hosts.len())];
                 if let Some(run) = actor.take_run(home, session, &mut self.next_turn) {
-                    let (incarnation, key, session) = (facts.incarnation, *key, run.session);
+                    let incarnation = facts.incarnation;
+                    let key = *key;
+                    let session = run.session;
                     let slow = stage.rng.chance(15);
                     let after = if slow {
                         stage.rng.between(500_000, 2_500_000)
@@ -364,7 +369,8 @@ impl Owner {
                         continue;
                     }
                     if uncovered {
-                        let (at, node) = (stage.now, facts.id());
+                        let at = stage.now;
+                        let node = facts.id();
                         let shard = *shard;
                         stage.history.uncovered.push(UncommittedReply { at, node, shard, epoch });
                     }
@@ -426,7 +432,8 @@ impl Owner {
             let overdue = |it: &&mut InFlight| stage.now >= it.at + COMMIT_TIMEOUT;
             let Some(late) = held.in_flight.as_mut().filter(overdue) else { continue };
             late.at = stage.now;
-            let (number, key) = (late.number, late.key);
+            let number = late.number;
+            let key = late.key;
             if stage.bug == Some(Bug::UnknownCommitAsFailure) {
                 if let Some(actor) = held.actors.get_mut(&key) {
                     actor.fail(home, ErrorKind::ActionError);

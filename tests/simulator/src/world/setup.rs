@@ -189,7 +189,8 @@ fn first_commands(nodes: usize, types: &[TypeDefinition]) -> Vec<Command> {
 
 /// Appends the commands that spread the shards over all members.
 fn add_balancing(commands: &mut Vec<Command>) {
-    let (mut machine, mut applied) = (Machine::default(), 0);
+    let mut machine = Machine::default();
+    let mut applied = 0;
     loop {
         for command in &commands[applied..] {
             machine.apply(command.clone()).outcome.expect("the initial commands are valid");
@@ -201,7 +202,8 @@ fn add_balancing(commands: &mut Vec<Command>) {
         }
         let mut released: BTreeMap<NodeId, Vec<Release>> = BTreeMap::new();
         for planned in &moves {
-            let (type_id, shard) = (planned.type_id, planned.shard);
+            let type_id = planned.type_id;
+            let shard = planned.shard;
             let owner = machine.type_by_id(type_id).expect("a planned type").shards[shard as usize];
             released.entry(owner.node).or_default().push(Release {
                 type_id,

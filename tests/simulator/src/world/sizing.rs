@@ -102,7 +102,8 @@ impl World {
     /// Returns the renewals and the Raft messages per second.
     fn leader_traffic(&mut self) -> (f64, f64) {
         let leader = Endpoint::Node(self.leader());
-        let (mut renewals, mut raft) = (0.0, 0.0);
+        let mut renewals = 0.0;
+        let mut raft = 0.0;
         self.advance(STEADY, |event| {
             let EventKind::Arrives { from, to, message } = event else { return };
             match message {
@@ -139,7 +140,8 @@ impl World {
         step: &str,
         done: impl Fn(&Machine) -> bool,
     ) -> Result<Reassignment, String> {
-        let (begun, changes) = (self.now, self.history.owners.len());
+        let begun = self.now;
+        let changes = self.history.owners.len();
         let mut done_at = None;
         while self.now < begun + CHANGE_TIMEOUT {
             self.advance(STEP, |_| {});

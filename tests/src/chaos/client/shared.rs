@@ -120,7 +120,8 @@ impl Shared {
             }
             tokio::time::sleep(READ_RETRY_DELAY).await;
         }
-        let (kind, key) = (&actor.r#type, &actor.key);
+        let kind = &actor.r#type;
+        let key = &actor.key;
         Err(Error::failed(format!("failed to read the final state of {kind}/{key}: {last}")))
     }
 

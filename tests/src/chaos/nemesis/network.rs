@@ -101,7 +101,8 @@ impl Nemesis<'_> {
                 (what, between(among, Ports::ALL, Effect::Loss(permille)))
             }
             Kind::Delay => {
-                let (least, jitter) = (random.random_range(5..80), random.random_range(0..120));
+                let least = random.random_range(5..80);
+                let jitter = random.random_range(0..120);
                 let among = self.one_node_or_all(random).await?;
                 let what = format!(
                     "frames of {} are delayed by {least} ms plus up to {jitter} ms",

@@ -128,8 +128,12 @@ impl<'a> ParsedHistory<'a> {
         match event {
             Event::Alarm { alarm, starts_ms, interval_ms, firings, now_ms } => {
                 self.begun_ms.get_or_insert(now_ms - (at_ns / 1_000_000) as i64);
-                let (starts_ms, interval_ms) = (*starts_ms, *interval_ms as i64);
-                let (firings, made, deleting, deleted_ms) = (*firings, false, false, None);
+                let starts_ms = *starts_ms;
+                let interval_ms = *interval_ms as i64;
+                let firings = *firings;
+                let made = false;
+                let deleting = false;
+                let deleted_ms = None;
                 let new = Alarm { starts_ms, interval_ms, firings, made, deleting, deleted_ms };
                 self.alarms.insert(*alarm, new);
             }

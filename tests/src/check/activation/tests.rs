@@ -9,7 +9,10 @@ const SEEDS: u64 = 50;
 /// Generates overlapping calls to an actor that is occasionally reactivated or moved.
 fn good(seed: u64) -> (Vec<Count>, StdRng) {
     let mut random = StdRng::seed_from_u64(seed);
-    let (mut now, mut epoch, mut incarnation, mut count) = (10_000, 1, 100, 0);
+    let mut now = 10_000;
+    let mut epoch = 1;
+    let mut incarnation = 100;
+    let mut count = 0;
     let mut counts = Vec::new();
     for number in 0..400 {
         now += random.random_range(1..100);

@@ -42,8 +42,8 @@ fn found_after(change: impl FnOnce(&mut Observations)) -> Vec<Violation> {
     check(&story)
 }
 
-fn set(story: &mut Observations, actor: &str, of: &[Mark]) {
-    story.actors.insert(actor.into(), marks(of));
+fn set(story: &mut Observations, actor: &str, stored: &[Mark]) {
+    story.actors.insert(actor.into(), marks(stored));
 }
 
 #[test]

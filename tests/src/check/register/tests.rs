@@ -10,7 +10,8 @@ const SEEDS: u64 = 50;
 fn good(seed: u64, count: u64) -> (Vec<Operation>, StdRng) {
     let mut random = StdRng::seed_from_u64(seed);
     let mut operations = Vec::new();
-    let (mut now, mut register) = (10_000, 0);
+    let mut now = 10_000;
+    let mut register = 0;
     for number in 0..count {
         now += random.random_range(50..150);
         let act = match random.random_range(0..3) {

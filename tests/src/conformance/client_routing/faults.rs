@@ -114,7 +114,8 @@ pub(super) async fn stopping(fixture: Fixture) -> Check {
     let accepted = cluster.hold(OWNER, ROUTED, "k").await?;
     let second = cluster.hold(OWNER, ROUTED, "k").await?;
     let unrelated = cluster.hold(OWNER, ROUTED, "unrelated").await?;
-    let (second, unrelated) = (refuse(second).await, refuse(unrelated).await);
+    let second = refuse(second).await;
+    let unrelated = refuse(unrelated).await;
     cluster.complete_at(PRIMARY, unrelated).await?;
     cluster.announce(vec![routes(ROUTED, &[PRIMARY])]).await?;
 
@@ -141,7 +142,8 @@ pub(super) async fn backoff(fixture: Fixture) -> Check {
     const PERIOD: Duration = Duration::from_secs(5);
     const REFUSALS_MAX: usize = 4;
     let mut cluster = Cluster::routed(&fixture).await?;
-    let (start, mut refusals) = (Instant::now(), 0);
+    let start = Instant::now();
+    let mut refusals = 0;
     while start.elapsed() < PERIOD {
         let id = cluster.invoke(ROUTED, "k").await?;
         let (node, call) = cluster.next_call().await?;

@@ -72,7 +72,8 @@ async fn an_actors_message_names_its_source_and_reaches_external_subscribers() {
     let mut journal = mesh.host(1, named).await;
     let mut speaker = mesh.host(1, definition("Speaker", Durability::Volatile, &["speak"])).await;
     let key = mesh.key_on("Speaker", 1, 0);
-    let (caller, asked) = (mesh.caller(1).await, call("Speaker", &key, "speak", "0"));
+    let caller = mesh.caller(1).await;
+    let asked = call("Speaker", &key, "speak", "0");
     let answer = tokio::spawn(async move { caller.invoke(asked).await });
     let turn = speaker.turn().await;
     speaker.send(vec![publishing_result(turn.turn_id, &["7"])]).await;
@@ -105,7 +106,8 @@ async fn a_message_for_too_many_shards_becomes_a_dead_letter_that_can_be_retried
         sessions.push(mesh.host(1, wide(number)).await);
     }
     let mut speaker = mesh.host(1, definition("Speaker", Durability::Durable, &["speak"])).await;
-    let (caller, asked) = (mesh.caller(1).await, call("Speaker", "s", "speak", "0"));
+    let caller = mesh.caller(1).await;
+    let asked = call("Speaker", "s", "speak", "0");
     let answer = tokio::spawn(async move { caller.invoke(asked).await });
     let turn = speaker.turn().await;
     speaker.send(vec![publishing_result(turn.turn_id, &["7"])]).await;

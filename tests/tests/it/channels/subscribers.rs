@@ -151,7 +151,8 @@ async fn a_slow_stream_reports_how_many_messages_it_missed() {
         large.message = Some(Message::Payload(json(&format!("\"{number} {padding}\""))));
         publish(&mesh, 1, large).await.expect("a slow subscriber does not block publishing");
     }
-    let (mut got, mut missed) = (Vec::new(), 0);
+    let mut got = Vec::new();
+    let mut missed = 0;
     while got.last() != Some(&79) {
         match item(&mut slow).await {
             Item::Missed(lost) => missed += lost.messages,

@@ -259,7 +259,8 @@ async fn node_with_types() -> LocalNode {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_command_prints_one_json_document() {
     let mut node = node_with_types().await;
-    let (folder, server) = (tempfile::tempdir().expect("a folder"), node.address().to_string());
+    let folder = tempfile::tempdir().expect("a folder");
+    let server = node.address().to_string();
     std::fs::write(folder.path().join("query.sql"), "SELECT _key FROM Log").expect("written");
     let document = |line: &str| {
         let output = run(folder.path(), &server, line);
@@ -291,7 +292,8 @@ async fn every_command_prints_one_json_document() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_unknown_name_is_not_found() {
     let node = node_with_types().await;
-    let (folder, server) = (tempfile::tempdir().expect("a folder"), node.address().to_string());
+    let folder = tempfile::tempdir().expect("a folder");
+    let server = node.address().to_string();
     let in_a_system = IN_A_SYSTEM.iter().map(|line| format!("--system nope {line}"));
     let mut failures = Vec::new();
     let lines = NOT_FOUND.iter().zip(0..).map(|(line, n)| line.replace("KEY", &format!("k{n}")));

@@ -68,7 +68,8 @@ fn an_update_that_moves_the_next_run_warns_and_says_how_to_keep_it() {
         let next =
             || shell.json(&["schedule", "get", "poll"])["nextMs"].as_i64().expect("a time") / 1_000;
         schedule(&shell, &format!("create poll Feed/1 poll --every {every} -d 5"));
-        let (before, update) = (next(), format!("update poll Feed/1 poll --every {every} -d 6"));
+        let before = next();
+        let update = format!("update poll Feed/1 poll --every {every} -d 6");
         let stderr = schedule(&shell, &format!("{update} -q"));
         let (_, from) = stderr.split_once("repeat the command with ").expect(&stderr);
         let stderr =

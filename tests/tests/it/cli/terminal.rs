@@ -25,8 +25,11 @@ async fn boxes() -> Shell {
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn no_command_lets_users_text_control_the_terminal_or_begin_a_line() {
     let shell = boxes().await;
-    let (actor, value) = (format!("Box/{HOSTILE}"), json!(HOSTILE).to_string());
-    let (actor, value, absent) = (actor.as_str(), value.as_str(), format!("Box/x{HOSTILE}"));
+    let actor = format!("Box/{HOSTILE}");
+    let value = json!(HOSTILE).to_string();
+    let actor = actor.as_str();
+    let value = value.as_str();
+    let absent = format!("Box/x{HOSTILE}");
     let commands: [(i32, &[&str]); 14] = [
         (0, &["invoke", actor, "keep", "-d", value]),
         (0, &["invoke", actor, "keep", "-d", value, "--stream"]),

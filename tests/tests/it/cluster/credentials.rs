@@ -17,8 +17,8 @@ fn token(gateway: &str, lasts: &str) -> String {
 
 /// Writes a file that only its owner can read, and returns its path.
 fn write_private_file(folder: &Path, name: &str, text: &str) -> String {
-    let (file, path) =
-        (tempfile::NamedTempFile::new_in(folder).expect("a file"), folder.join(name));
+    let file = tempfile::NamedTempFile::new_in(folder).expect("a file");
+    let path = folder.join(name);
     fs::write(&file, text).expect("written");
     file.persist(&path).expect("renamed");
     path.display().to_string()
@@ -39,8 +39,10 @@ fn assert_fails(settings: &[(&str, &str)], why: &str) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_joins_with_a_token_and_needs_none_after_that() {
     let mut fleet = Fleet::start(1).await;
-    let (peer, store) = (fleet.member(0).peer().to_owned(), fleet.store().to_owned());
-    let (peers, store) = (("cluster.peers", peer.as_str()), ("store.url", store.as_str()));
+    let peer = fleet.member(0).peer().to_owned();
+    let store = fleet.store().to_owned();
+    let peers = ("cluster.peers", peer.as_str());
+    let store = ("store.url", store.as_str());
     let [expired, valid] = ["1ms", "1h"].map(|lasts| token(fleet.member(0).gateway(), lasts));
     let mut new = Member::new();
     let file = write_private_file(new.data(), "token", &valid);
@@ -86,16 +88,15 @@ fn create_ca_and_certificate(name: &str) -> (String, String) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_of_a_new_ca_gets_in_once_a_running_member_has_that_ca_in_its_bundle() {
     let store = tokio::task::block_in_place(|| Postgres::shared().database());
-    let ((old_ca, old_pair), (new_ca, new_pair)) =
-        (create_ca_and_certificate("old"), create_ca_and_certificate("new"));
+    let (old_ca, old_pair) = create_ca_and_certificate("old");
+    let (new_ca, new_pair) = create_ca_and_certificate("new");
     let bundle = format!("{old_ca}{new_ca}");
-    let (mut first, mut second) = (Member::new(), Member::new());
+    let mut first = Member::new();
+    let mut second = Member::new();
     let shared = [("store.url", store.as_str()), ("cluster.tls_name", "nodes.test")];
 
-    let (pair, ca) = (
-        write_private_file(first.data(), "pair", &old_pair),
-        write_private_file(first.data(), "ca", &old_ca),
-    );
+    let pair = write_private_file(first.data(), "pair", &old_pair);
+    let ca = write_private_file(first.data(), "ca", &old_ca);
     let own = [
         ("cluster.bootstrap_expect", "1"),
         ("cluster.secret", SECRET),
@@ -104,10 +105,8 @@ async fn a_node_of_a_new_ca_gets_in_once_a_running_member_has_that_ca_in_its_bun
     assert_fails(&[&shared[..], &own].concat(), "requires cluster.tls_ca");
     start(&mut first, &[&shared[..], &own, &[("cluster.tls_ca", &ca)]].concat());
 
-    let (pair, ca) = (
-        write_private_file(second.data(), "pair", &new_pair),
-        write_private_file(second.data(), "ca", &bundle),
-    );
+    let pair = write_private_file(second.data(), "pair", &new_pair);
+    let ca = write_private_file(second.data(), "ca", &bundle);
     let token = token(first.gateway(), "1h");
     let own = [
         ("cluster.peers", first.peer()),

@@ -47,7 +47,8 @@ async fn a_fourth_node_joins_through_any_member_and_gets_its_share() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn nodes_with_the_wrong_secret_or_database_cannot_join() {
     let mut fleet = Fleet::start(3).await;
-    let (peer, store) = (fleet.member(0).peer().to_owned(), fleet.store().to_owned());
+    let peer = fleet.member(0).peer().to_owned();
+    let store = fleet.store().to_owned();
 
     // Peers with a matching secret could still appear, so the node keeps waiting and logs the reason.
     let mut stranger = Member::new();
@@ -117,7 +118,8 @@ async fn a_wrong_secret_is_logged_on_both_sides_with_advice_and_a_rate_limit() {
     settings.push(("cluster.secret", "a secret that no other node knows".into()));
     let settings: Vec<_> = settings.iter().map(|(key, value)| (*key, value.as_str())).collect();
     fleet.member(2).spawn(&settings);
-    let (at, peer) = (fleet.member(2).admin().to_owned(), fleet.member(2).peer().to_owned());
+    let at = fleet.member(2).admin().to_owned();
+    let peer = fleet.member(2).peer().to_owned();
     let attempts = || {
         let metrics = fleet::admin(&at, "/metrics");
         let refused =

@@ -134,10 +134,12 @@ async fn a_rolling_restart_fails_no_request_that_a_client_has_sent() {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
     let address = listener.local_addr().expect("bound").to_string();
     let backend = watch::Sender::new(gateways[0].clone());
-    let (mut tasks, mut clients) = (JoinSet::new(), Vec::new());
+    let mut tasks = JoinSet::new();
+    let mut clients = Vec::new();
     let balancer = tokio::spawn(balance(listener, backend.subscribe()));
     for pause in PAUSES_MS.map(Duration::from_millis) {
-        let (http, grpc) = (Arc::default(), Arc::default());
+        let http = Arc::default();
+        let grpc = Arc::default();
         tasks.spawn(http_client(address.clone(), pause, Arc::clone(&http)));
         tasks.spawn(grpc_client(address.clone(), pause, Arc::clone(&grpc)));
         clients.extend([http, grpc]);

@@ -67,7 +67,8 @@ async fn calls_the_owners_in_order(language: &str) {
     let primary = (0..3).max_by_key(|at| forwarded[*at]).expect("three nodes");
     assert!(forwarded[primary] > 0, "the metric counts forwarded calls");
 
-    let (drain, kill): (Fault, Fault) = (Fleet::terminate, Fleet::kill);
+    let drain: Fault = Fleet::terminate;
+    let kill: Fault = Fleet::kill;
     for (fault, at) in [(drain, (primary + 1) % 3), (kill, (primary + 2) % 3), (kill, primary)] {
         let stop = CancellationToken::new();
         let running = load.spawn(stop.clone()).await;
@@ -102,7 +103,8 @@ impl SecureCluster {
     }
 
     fn with_settings(&mut self, start: impl FnOnce(&mut Fleet, &[(&str, &str)])) {
-        let (cert, key) = (self.file("server.pem"), self.file("server.key"));
+        let cert = self.file("server.pem");
+        let key = self.file("server.key");
         let settings = [
             ("listen.tls_cert", cert.as_str()),
             ("listen.tls_key", key.as_str()),
@@ -234,7 +236,8 @@ impl Load {
         let result = self.client.result().await;
         let result = result.unwrap_or_else(|failure| panic!("{failure}{}", self.log.tail()));
         let id = result["id"].as_u64().expect("an id") as usize;
-        let (number, actor) = (id / ACTORS, id % ACTORS);
+        let number = id / ACTORS;
+        let actor = id % ACTORS;
         assert_eq!(result["ok"]["count"], number, "actor k{actor}: {result}{}", self.log.tail());
         self.in_flight[actor] -= 1;
         actor

@@ -137,7 +137,8 @@ impl Client {
         &self,
         call: InvokeRequest,
     ) -> Result<InvokeResponse, CallError> {
-        let (begun, mut pause) = (Tick::now(), PAUSE.0);
+        let begun = Tick::now();
+        let mut pause = PAUSE.0;
         loop {
             let at = self.next.load(Ordering::Relaxed) % self.nodes.len();
             let mut attempt = call.clone();
@@ -199,13 +200,15 @@ pub(super) struct Report {
 impl Traffic {
     /// Starts callers that share the nodes and the keys.
     pub(super) async fn start(addresses: &[String], keys: usize, callers: usize) -> Self {
-        let (stop, client) = (Arc::new(AtomicBool::new(false)), Client::new(addresses));
+        let stop = Arc::new(AtomicBool::new(false));
+        let client = Client::new(addresses);
         let served: Arc<[AtomicU64]> = (0..callers).map(|_| AtomicU64::new(0)).collect();
         let started = (0..callers).map(|number| {
             // Each caller starts on a different node and fails over independently.
             let client = Client::new(addresses);
             client.next.store(number, Ordering::Relaxed);
-            let (stop, served) = (Arc::clone(&stop), Arc::clone(&served));
+            let stop = Arc::clone(&stop);
+            let served = Arc::clone(&served);
             tokio::spawn(add_forever(client, number, keys, stop, served))
         });
         let callers = started.collect();

@@ -34,7 +34,8 @@ async fn without_user_host() -> (LocalNode, Operator, Caller) {
     node.host(workflow_type("User", Durability::Durable)).await.close().await;
     serve_workflows(node.host(workflow_type("Post", Durability::Durable)).await);
     serve_workflows(node.host(workflow_type("Mood", Durability::Volatile)).await);
-    let (operator, caller) = (Operator::at(&node.address()), node.caller().await);
+    let operator = Operator::at(&node.address());
+    let caller = node.caller().await;
     (node, operator, caller)
 }
 
@@ -45,7 +46,8 @@ async fn tell(caller: &Caller, [actor_type, key]: [&str; 2], what: &str) {
 /// Lists the pending calls to users.
 async fn pending(channel: Channel, token: Option<&str>) -> Vec<UndeliveredCall> {
     let mut request = ListPendingCallsRequest { types: vec!["User".into()], ..Default::default() };
-    let (mut data, mut calls) = (DataServiceClient::new(channel), Vec::new());
+    let mut data = DataServiceClient::new(channel);
+    let mut calls = Vec::new();
     loop {
         let page = data.list_pending_calls(with_token(request.clone(), token)).await;
         let page = page.expect("listed").into_inner();
@@ -107,7 +109,8 @@ async fn actors_that_keep_telling_themselves_or_each_other_stay_deleted() {
         let effects = vec![Effect { delay_ms: delay.parse().expect("milliseconds"), ..effect }];
         ("0".into(), Some("1".into()), Some(Workflow { effects, ..Workflow::default() }))
     });
-    let (operator, caller) = (Operator::at(&node.address()), node.caller().await);
+    let operator = Operator::at(&node.address());
+    let caller = node.caller().await;
     for (own, next, delay) in [("a", "a", 0), ("b", "b", 20), ("c", "d", 0), ("e", "f", 20)] {
         let first = call("User", own, "note", &format!("{next} {own} {delay}"));
         caller.invoke(first).await.expect("begun");
@@ -122,7 +125,8 @@ async fn actors_that_keep_telling_themselves_or_each_other_stay_deleted() {
 async fn a_running_turn_is_cancelled_and_its_retry_does_not_run() {
     let node = LocalNode::start().await;
     let mut host = node.host(workflow_type("User", Durability::Durable)).await;
-    let (operator, caller) = (Operator::at(&node.address()), node.caller().await);
+    let operator = Operator::at(&node.address());
+    let caller = node.caller().await;
     let request = call("User", "ada", "note", "secret");
     let (result, ()) = tokio::join!(caller.invoke(request.clone()), async {
         let turn = host.turn().await;

@@ -26,7 +26,8 @@ async fn a_customer_is_deleted_by_tag_or_prefix_with_history_schedules_letters_a
         );
         let caller = node.caller().await;
         for name in ["acme", "acme2"] {
-            let (key, tags) = (format!("{name}-1"), format!(r#""tags":{{"of":"{name}"}}"#));
+            let key = format!("{name}-1");
+            let tags = format!(r#""tags":{{"of":"{name}"}}"#);
             operator.import(&(line("Log", &key, &tags) + &line("Draft", &key, &tags))).await;
             operator.ok(&format!("schedule create {name} Log/{key} note --every 1h")).await;
             for request in [

@@ -45,7 +45,8 @@ async fn the_mark_applies_only_to_a_crash_of_the_call_itself() {
     let mut request = call("Outer", "a", "note", "1");
     request.set_mode(InvokeMode::Async);
     node.caller().await.invoke(request).await.expect("accepted");
-    let (turn, target) = (host.turn().await, Some(actor("Out", "a")));
+    let turn = host.turn().await;
+    let target = Some(actor("Out", "a"));
     host.call(TurnCall {
         turn_id: turn.turn_id,
         target,
@@ -116,7 +117,9 @@ async fn retry_at_volatile_target(action: &str) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_limit_counts_stored_dead_letters_and_lifts_when_they_are_dropped() {
     let mesh = Mesh::start(1).await;
-    let (store, caller, channel) = (mesh.store(), mesh.caller(1).await, mesh.channel(1).await);
+    let store = mesh.store();
+    let caller = mesh.caller(1).await;
+    let channel = mesh.channel(1).await;
     let source = ActorId::parse("default", "Log", "source").expect("valid");
     let row = |number| DeadLetterRow {
         id: format!("old-{number}"),

@@ -100,7 +100,8 @@ impl Cart {
             };
             let number = |of: &DynamicMessage, name: &str| of.get_field_by_name(name)?.as_i32();
             let request = read(&format!("{}Request", turn.action), turn.payload.as_ref());
-            let (mut state, mut reply) = (read("State", context.state), read("Reply", None));
+            let mut state = read("State", context.state);
+            let mut reply = read("Reply", None);
             let counted: &[&str] =
                 if turn.action == "Add" { &["adds", "gifts"] } else { &["audits"] };
             for name in counted {

@@ -40,7 +40,8 @@ async fn bad_sets_and_reserved_packages_are_refused_and_the_session_goes_on() {
     let shell = Shell::start();
     let (mut cart, sound) = V1.registration();
     let mut host = ScriptedHost::connect(shell.channel().await, 10).await;
-    let (dependency, public_dependency) = (vec!["a.proto".into()], vec![0]);
+    let dependency = vec!["a.proto".into()];
+    let public_dependency = vec![0];
     let cyclic = FileDescriptorProto { dependency, public_dependency, ..Default::default() };
     for (service, set, cause) in [
         ("", vec![0; limits::DESCRIPTOR_SET_BYTES_MAX + 1], "too large"),
@@ -71,7 +72,8 @@ async fn bad_sets_and_reserved_packages_are_refused_and_the_session_goes_on() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn calls_are_answered_while_a_thousand_services_are_registered() {
     let shell = Shell::start();
-    let (_cart, channel) = (V1.serve(&shell).await, shell.channel().await);
+    let _cart = V1.serve(&shell).await;
+    let channel = shell.channel().await;
     let names: Vec<String> = (0..1_000).map(|at| format!("S{at}")).collect();
     let service = names
         .iter()

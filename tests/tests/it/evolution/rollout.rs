@@ -25,7 +25,8 @@ type Rounds = Vec<BTreeSet<usize>>;
 async fn load(channel: Channel, rounds: watch::Sender<Rounds>, stop: CancellationToken) {
     while !stop.is_cancelled() {
         let calls = (0..ACTORS).map(|at| {
-            let (channel, key) = (channel.clone(), at.to_string());
+            let channel = channel.clone();
+            let key = at.to_string();
             async move {
                 let (audit, add) =
                     tokio::join!(ask(&channel, &key, "Audit"), ask(&channel, &key, "Add"));
@@ -44,7 +45,8 @@ async fn a_rollout_and_rollback_under_load_fail_no_call_and_lose_no_field() {
     // Two hosts give enough credit for all calls. Otherwise a call that waits on a slow machine could overflow to the
     // other version.
     let _old = [V1.serve(&shell).await, V1.serve(&shell).await];
-    let ((sender, mut rounds), stop) = (watch::channel(Rounds::new()), CancellationToken::new());
+    let (sender, mut rounds) = watch::channel(Rounds::new());
+    let stop = CancellationToken::new();
     let load = tokio::spawn(load(shell.channel().await, sender, stop.clone()));
     let mut shift = async |weight: &str| {
         shell.json(&["rollout", "set", "Cart", weight]);
@@ -68,7 +70,8 @@ async fn a_rollout_and_rollback_under_load_fail_no_call_and_lose_no_field() {
     stop.cancel();
     load.await.expect("no call fails");
 
-    let (rounds, caller) = (rounds.borrow().clone(), Caller::new(shell.channel().await));
+    let rounds = rounds.borrow().clone();
+    let caller = Caller::new(shell.channel().await);
     for at in 0..ACTORS {
         let mut get = call("Cart", &at.to_string(), "get", "");
         get.argument = Some(Argument::JsonText("null".into()));
@@ -89,8 +92,8 @@ async fn pins_take_precedence_over_weights_and_both_survive_a_restart() {
     shell.json(&["rollout", "pin", "Cart/qa-", "v2", "--prefix"]);
     shell.json(&["rollout", "pin", "Cart/qa-old", "v1"]);
     shell.restart();
-    let (_hosts, channel) =
-        ([V1.serve(&shell).await, V2.serve(&shell).await], shell.channel().await);
+    let _hosts = [V1.serve(&shell).await, V2.serve(&shell).await];
+    let channel = shell.channel().await;
     assert_eq!(shell.json(&["hosts", "list"])["items"][1]["version"], "v2");
     assert_eq!(
         shell.json(&["rollout", "status"])["items"][0]["versions"],
@@ -112,7 +115,8 @@ async fn pins_take_precedence_over_weights_and_both_survive_a_restart() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn another_version_runs_the_calls_that_a_busy_or_leaving_one_does_not_take() {
     let shell = Shell::start();
-    let (_old, channel) = (V1.serve(&shell).await, shell.channel().await);
+    let _old = V1.serve(&shell).await;
+    let channel = shell.channel().await;
     let mut stuck = V2.offer(&shell).await.expect("registered");
     stuck.credit(1).await;
     shell.json(&["rollout", "set", "Cart", "v2=100"]);

@@ -21,11 +21,14 @@ pub(super) struct Load {
 
 impl Load {
     pub(super) async fn start(mesh: &Mesh, keys: &[String]) -> Self {
-        let (mut callers, mut rounds) = (Vec::new(), Vec::new());
+        let mut callers = Vec::new();
+        let mut rounds = Vec::new();
         let stop = CancellationToken::new();
         for node in 1..=3 {
             let mut stream = mesh.caller(node).await.stream().await;
-            let (keys, stop, finished) = (keys.to_vec(), stop.clone(), watch::Sender::new(0));
+            let keys = keys.to_vec();
+            let stop = stop.clone();
+            let finished = watch::Sender::new(0);
             rounds.push(finished.subscribe());
             callers.push(tokio::spawn(async move {
                 for round in (0_u64..).take_while(|_| !stop.is_cancelled()) {

@@ -20,7 +20,8 @@ async fn one_node_shows_the_actors_hosts_failures_and_turns_of_the_others() {
         mesh.host(node, counters()).await.answer_all(counter);
     }
     let mut third = mesh.host(3, counters()).await;
-    let (channel, caller) = (mesh.channel(1).await, mesh.caller(1).await);
+    let channel = mesh.channel(1).await;
+    let caller = mesh.caller(1).await;
     until("the nodes are connected", async || {
         let mut hosts = HostsServiceClient::new(channel.clone());
         let listed = hosts.list_hosts(ListHostsRequest { all_nodes: true }).await.expect("listed");

@@ -14,7 +14,8 @@ use crate::shell::Shell;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_replay_shows_where_new_code_differs_and_protects_existing_actors() {
-    let (folder, live) = (tempfile::tempdir().expect("a folder"), Shell::start());
+    let folder = tempfile::tempdir().expect("a folder");
+    let live = Shell::start();
     let path = folder.path().join("turns.jsonl");
     let file = path.to_str().expect("text");
     live.host(counters()).await.answer_all(counter);

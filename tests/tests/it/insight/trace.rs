@@ -80,7 +80,8 @@ async fn a_trace_shows_the_turns_that_it_asks_for_in_order_and_ends_at_its_count
 #[tokio::test]
 async fn a_trace_can_select_errors_or_slow_turns() {
     let node = LocalNode::start().await;
-    let (mut host, caller) = (node.host(counters()).await, node.caller().await);
+    let mut host = node.host(counters()).await;
+    let caller = node.caller().await;
     let errors = TraceTurnsRequest { errors: true, count: 1, ..of_counters() };
     let slow = |micros, lasts_ms| TraceTurnsRequest {
         slower_than_micros: micros,
@@ -120,7 +121,8 @@ async fn turns_over_the_rate_limit_are_counted_as_dropped() {
     let mut trace = begin(node.channel().await, asked).await.expect("begun");
     let stream = node.caller().await.stream().await;
     stream.send((0..400).map(|number| (number, add("a", "1"))).collect()).await;
-    let (mut shown, mut dropped) = (0, 0);
+    let mut shown = 0;
+    let mut dropped = 0;
     while shown + dropped < 400 {
         let message = trace.message().await.expect("it goes on").expect("it goes on");
         (shown, dropped) = (shown + message.turns.len() as u64, dropped + message.dropped);

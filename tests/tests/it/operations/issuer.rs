@@ -33,7 +33,8 @@ impl Issuer {
     async fn respond(&self, path: &str, status: &str, body: &str) {
         let (socket, _) =
             timeout(WAIT_MAX, self.listener.accept()).await.expect("a request").expect("accepted");
-        let (mut socket, mut head) = (BufReader::new(socket), String::new());
+        let mut socket = BufReader::new(socket);
+        let mut head = String::new();
         while !head.ends_with("\r\n\r\n") {
             assert!(socket.read_line(&mut head).await.expect("a header") > 0, "{head}");
         }

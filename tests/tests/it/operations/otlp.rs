@@ -32,7 +32,8 @@ impl Collector {
     async fn next(&self) -> Request {
         let (socket, _) =
             timeout(WAIT_MAX, self.listener.accept()).await.expect("a request").expect("accepted");
-        let (mut socket, mut head) = (BufReader::new(socket), String::new());
+        let mut socket = BufReader::new(socket);
+        let mut head = String::new();
         while !head.ends_with("\r\n\r\n") {
             assert!(socket.read_line(&mut head).await.expect("a header") > 0, "{head}");
         }
@@ -105,7 +106,8 @@ async fn the_resource_follows_the_standard_variables_and_differs_between_cluster
     ])
     .await;
     let production = Collector::start(&[]).await;
-    let (one, other) = (staging.next().await, production.next().await);
+    let one = staging.next().await;
+    let other = production.next().await;
     assert!(
         one.head.starts_with("POST /own/path ") && one.head.contains("user-agent: callboard/"),
         "{}",

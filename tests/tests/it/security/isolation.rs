@@ -65,7 +65,8 @@ fn theirs(key: &str, action: &str, argument: &str) -> InvokeRequest {
 /// Returns a schedule spec for an hourly call.
 fn hourly(system: &str, actor_type: &str) -> Option<ScheduleSpec> {
     let target = ActorId { system: system.into(), r#type: actor_type.into(), key: "a".into() };
-    let (target, when) = (Some(target), Some(When::IntervalMs(3_600_000)));
+    let target = Some(target);
+    let when = Some(When::IntervalMs(3_600_000));
     Some(ScheduleSpec { target, action: "note".into(), when, ..ScheduleSpec::default() })
 }
 
@@ -83,7 +84,8 @@ async fn populate_other_system(node: &LocalNode) -> String {
         gateway.invoke(with_token(call, Some(ADMIN))).await.expect("done");
     }
     let spec = hourly("", VAULT);
-    let (system, name) = (THEIRS.to_owned(), "nightly".to_owned());
+    let system = THEIRS.to_owned();
+    let name = "nightly".to_owned();
     let request = CreateScheduleRequest { system, name, spec, ..CreateScheduleRequest::default() };
     let mut schedules = SchedulesServiceClient::new(channel.clone());
     schedules.create_schedule(with_token(request, Some(ADMIN))).await.expect("made");
@@ -186,7 +188,8 @@ async fn the_admin_of_one_system_neither_sees_nor_changes_anything_of_another() 
     let node = node_with_auth().await;
     let dead_letter = populate_other_system(&node).await;
     let neighbour = key(&node, "neighbour", vec![in_shop(Role::Admin)]).await;
-    let (channel, all) = (node.channel().await, methods());
+    let channel = node.channel().await;
+    let all = methods();
     let before = snapshot_other_system(&channel, &all, &dead_letter).await;
     // Skip host sessions, which the next test covers.
     let asked = |method: &&MethodDescriptor| {
@@ -257,14 +260,16 @@ async fn schedules_are_created_and_deleted_only_in_permitted_systems() {
     let node = node_with_auth().await;
     let dead_letter = populate_other_system(&node).await;
     let caller = key(&node, "caller", vec![in_shop(Role::Caller)]).await;
-    let (channel, all) = (node.channel().await, methods());
+    let channel = node.channel().await;
+    let all = methods();
     let before = snapshot_other_system(&channel, &all, &dead_letter).await;
     let mut schedules = SchedulesServiceClient::new(channel.clone());
     let mut denied = Vec::new();
     // The API key is allowed to call the schedule's target. Even so, it must not be able to create the schedule in
     // another system, or to create a new system that way.
     for system in [THEIRS, "nowhere", ""] {
-        let (name, spec) = ("mine".to_owned(), hourly("shop", "Cart"));
+        let name = "mine".to_owned();
+        let spec = hourly("shop", "Cart");
         let system = system.to_owned();
         let request =
             CreateScheduleRequest { system, name, spec, ..CreateScheduleRequest::default() };
@@ -272,7 +277,8 @@ async fn schedules_are_created_and_deleted_only_in_permitted_systems() {
         denied.push(made.map(drop));
     }
     for name in ["nightly", "never-made"] {
-        let (system, name) = (THEIRS.to_owned(), name.to_owned());
+        let system = THEIRS.to_owned();
+        let name = name.to_owned();
         let request = DeleteScheduleRequest { system, name, ..DeleteScheduleRequest::default() };
         let deleted = schedules.delete_schedule(with_token(request, Some(&caller))).await;
         denied.push(deleted.map(drop));
@@ -298,7 +304,8 @@ async fn another_callers_request_id_does_not_reveal_its_reply() {
     let mut gateway = GatewayServiceClient::new(node.channel().await);
     let first = theirs("a", "note", "1");
     gateway.invoke(with_token(first.clone(), Some(ADMIN))).await.expect("noted");
-    let (system, action) = (THEIRS.to_owned(), "count".to_owned());
+    let system = THEIRS.to_owned();
+    let action = "count".to_owned();
     let rule = Rule { role: Role::Caller.into(), system, action, ..Rule::default() };
     let other = key(&node, "other", vec![rule]).await;
     for (action, kind) in

@@ -75,7 +75,8 @@ async fn every_method_survives_malformed_bytes_and_keeps_the_connection() {
     let node = LocalNode::start().await;
     let counter_type = definition("Counter", Durability::Durable, &["add"]);
     node.host(counter_type).await.answer_all(counter);
-    let (channel, junk) = (node.channel().await, junk());
+    let channel = node.channel().await;
+    let junk = junk();
     for method in methods() {
         for (what, bytes) in &junk {
             let name = method.full_name();

@@ -75,7 +75,8 @@ impl TestNode {
 
     /// Hosts a type. `act` returns the side effects of an action. The action `fail` always requests a retry.
     pub(super) async fn host(&self, definition: ActorTypeDefinition, act: fn(&str) -> Workflow) {
-        let (mut session, turns) = (self.session(definition).await, Arc::clone(&self.turns));
+        let mut session = self.session(definition).await;
+        let turns = Arc::clone(&self.turns);
         tokio::spawn(async move {
             while let Ok(frame) = session.next().await {
                 let node_frame::Frame::Run(run) = frame else { continue };

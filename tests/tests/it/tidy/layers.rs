@@ -11,7 +11,8 @@ const LIST: &str = "server/data-plane/src/lib.rs";
 /// Returns the layer number of every module.
 fn layers() -> BTreeMap<String, usize> {
     let list = rust().find(|source| source.path == LIST).expect("the data plane has modules");
-    let (mut floors, mut layer) = (BTreeMap::new(), 0);
+    let mut floors = BTreeMap::new();
+    let mut layer = 0;
     for line in list.text.lines() {
         if let Some(module) = line.strip_prefix("pub mod ").and_then(|rest| rest.strip_suffix(';'))
         {
@@ -32,7 +33,8 @@ fn imported_modules(code: &str) -> BTreeSet<String> {
             found.extend(rest.split(|letter| !is_name(letter)).next().map(str::to_owned));
             continue;
         };
-        let (mut depth, mut name) = (0, String::new());
+        let mut depth = 0;
+        let mut name = String::new();
         for letter in list.chars() {
             match letter {
                 '{' => depth += 1,
@@ -54,8 +56,8 @@ fn imported_modules(code: &str) -> BTreeSet<String> {
 fn data_plane_imports_follow_the_layers_and_have_no_cycle() {
     let floors = layers();
     assert!(floors.len() > 15, "{floors:?}");
-    let (mut violations, mut same_layer_imports) =
-        (Vec::new(), BTreeMap::<_, BTreeSet<String>>::new());
+    let mut violations = Vec::new();
+    let mut same_layer_imports = BTreeMap::<_, BTreeSet<String>>::new();
     let folder = LIST.trim_end_matches("lib.rs");
     let files = rust().filter(|source| source.path.starts_with(folder) && source.path != LIST);
     for source in files.filter(|source| !source.path.contains("/tests")) {

@@ -34,7 +34,8 @@ async fn the_last_actor_of_a_pipe_replies_and_a_retry_gets_the_same_reply() {
 async fn a_forward_passes_its_own_argument_on() {
     let mesh = Mesh::start(2).await;
     start_hosts(&mesh, 2, "Log", Durability::Durable).await;
-    let (first, last) = (mesh.key_on("Log", 1, 0), mesh.key_on("Log", 2, 0));
+    let first = mesh.key_on("Log", 1, 0);
+    let last = mesh.key_on("Log", 2, 0);
     let next = hop(&last, "note");
     let forward = call("Log", &first, "forward", &next);
     let reply = mesh.caller(2).await.invoke(forward).await.expect("answered");
@@ -75,7 +76,8 @@ async fn a_chain_whose_middle_and_end_move_answers_its_caller() {
 async fn a_chain_completes_after_its_caller_has_gone() {
     let mesh = Mesh::start(2).await;
     start_hosts(&mesh, 2, "Log", Durability::Durable).await;
-    let (first, last) = (mesh.key_on("Log", 1, 0), mesh.key_on("Log", 2, 0));
+    let first = mesh.key_on("Log", 1, 0);
+    let last = mesh.key_on("Log", 2, 0);
     let shard = shard_of(&last, 64);
     let owner = mesh.script().owner("Log", shard).node.0;
     mesh.script().give("Log", shard, 0);
@@ -98,7 +100,8 @@ async fn a_chain_completes_after_its_caller_has_gone() {
 async fn an_asynchronous_caller_of_a_chain_gets_only_the_acceptance() {
     let mesh = Mesh::start(2).await;
     start_hosts(&mesh, 2, "Log", Durability::Durable).await;
-    let (first, last) = (mesh.key_on("Log", 1, 0), mesh.key_on("Log", 2, 0));
+    let first = mesh.key_on("Log", 1, 0);
+    let last = mesh.key_on("Log", 2, 0);
     let caller = mesh.caller(2).await;
     let mut request = piped(&first, &[hop(&last, "note")]);
     request.mode = InvokeMode::Async.into();
@@ -111,7 +114,8 @@ async fn an_asynchronous_caller_of_a_chain_gets_only_the_acceptance() {
 async fn a_cyclic_chain_fails_and_changes_nothing() {
     let mesh = Mesh::start(2).await;
     start_hosts(&mesh, 2, "Log", Durability::Durable).await;
-    let (first, second) = (mesh.key_on("Log", 1, 0), mesh.key_on("Log", 2, 0));
+    let first = mesh.key_on("Log", 1, 0);
+    let second = mesh.key_on("Log", 2, 0);
     let caller = mesh.caller(1).await;
     let error = caller.invoke(piped(&first, &[hop(&first, "pipe")])).await.expect_err("cycle");
     assert_eq!(error.kind, ErrorKind::CallCycle, "{error}");
@@ -130,7 +134,8 @@ async fn actors_without_stored_outcomes_answer_chains_from_memory() {
     let mesh = Mesh::start(2).await;
     start_hosts(&mesh, 2, "Log", Durability::Durable).await;
     start_hosts(&mesh, 2, "Memory", Durability::Volatile).await;
-    let (first, last) = (mesh.key_on("Log", 1, 0), mesh.key_on("Memory", 2, 0));
+    let first = mesh.key_on("Log", 1, 0);
+    let last = mesh.key_on("Memory", 2, 0);
     for node in [1, 2] {
         let request = call("Log", &first, "pipe", &format!("Memory/{last}/note"));
         let caller = mesh.caller(node).await;

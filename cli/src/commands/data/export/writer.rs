@@ -123,7 +123,8 @@ impl<'a> Writer<'a> {
             }
             data.log_position = 0;
         }
-        let (last, mut records) = (data.log_position, vec![Record::Actor(data)]);
+        let last = data.log_position;
+        let mut records = vec![Record::Actor(data)];
         loop {
             let start = after;
             for entry in page {

@@ -32,6 +32,7 @@ pub(super) fn url_from_env() -> Result<String, Failure> {
                 utf8_percent_encode(&setting(name, default), NON_ALPHANUMERIC).to_string()
             },
         );
-    let (host, port) = (setting("HOST", "127.0.0.1"), setting("PORT", port));
+    let host = setting("HOST", "127.0.0.1");
+    let port = setting("PORT", port);
     Ok(format!("{scheme}://{user}:{password}@{host}:{port}/{name}{query}"))
 }

@@ -24,7 +24,8 @@ impl FromStr for Parent {
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         let (actor_type, pattern) = text.split_once('=').unwrap_or((text, "*"));
-        let (actor_type, pattern) = (actor_type.trim().to_owned(), pattern.trim().to_owned());
+        let actor_type = actor_type.trim().to_owned();
+        let pattern = pattern.trim().to_owned();
         if actor_type.is_empty()
             || actor_type.contains('*')
             || pattern.is_empty()

@@ -99,7 +99,8 @@ impl HostService for Host {
         request: Request<Streaming<ConnectRequest>>,
     ) -> Result<Response<Self::ConnectStream>, Status> {
         let (to, stream) = mpsc::channel(QUEUE);
-        let (address, received) = (self.address, VecDeque::new());
+        let address = self.address;
+        let received = VecDeque::new();
         let session = Session {
             address,
             from: request.into_inner(),

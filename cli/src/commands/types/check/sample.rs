@@ -35,7 +35,9 @@ pub(super) async fn keys(
     actor_type: &str,
     most: usize,
 ) -> Result<(Vec<String>, usize), Failure> {
-    let (mut chosen, mut stored, mut page_token) = (BinaryHeap::new(), 0, String::new());
+    let mut chosen = BinaryHeap::new();
+    let mut stored = 0;
+    let mut page_token = String::new();
     loop {
         let request = ListActorsRequest {
             system: system.to_owned(),
@@ -77,7 +79,9 @@ pub(super) async fn states(
             ActorId { system: system.to_owned(), r#type: actor_type.to_owned(), key: key.clone() };
         let request = GetStateRequest { actor: Some(actor.clone()), ..GetStateRequest::default() };
         let answer = connection.call(connection.gateway().get_state(request)).await?;
-        let (state, tags, revision) = (answer.state, answer.tags, answer.revision);
+        let state = answer.state;
+        let tags = answer.tags;
+        let revision = answer.revision;
         Ok::<_, Failure>(answer.exists.then_some(State { actor, state, tags, revision }))
     });
     let found: Vec<Option<State>> = reads.buffered(READS).try_collect().await?;

@@ -96,10 +96,12 @@ pub(super) async fn registered(global: &Global, other: &Schemas) -> Result<Schem
             found => found?,
         };
         let known = evolution::get(&connection, &global.system, name).await?;
-        let (pool, policy) = (pool(&found.descriptor_set)?, evolution::policy(known.policy()));
+        let pool = pool(&found.descriptor_set)?;
+        let policy = evolution::policy(known.policy());
         let definition = found.r#type.and_then(|it| it.definition).unwrap_or_default();
         let actions = definition.actions.into_iter().map(|action| {
-            let (input_type, output_type) = (action.input_type, action.output_type);
+            let input_type = action.input_type;
+            let output_type = action.output_type;
             (action.name, Signature { input_type, output_type, streaming: action.streaming })
         });
         let mut interface = Interface {

@@ -105,7 +105,8 @@ impl Login {
         mechanism: fn(String, String) -> AuthConfig,
         policy: &Policy,
     ) -> Result<AuthConfig> {
-        let (username, password) = (policy.text(&self.username)?, policy.secret(&self.password)?);
+        let username = policy.text(&self.username)?;
+        let password = policy.secret(&self.password)?;
         // NUL separates the fields of a PLAIN message.
         if username.is_empty() || username.contains('\0') || password.contains('\0') {
             return Err(Error::Definition(
@@ -123,7 +124,8 @@ impl OAuth {
         let url = policy
             .url(&self.token_url, &[("https", 443)])
             .map_err(|error| Error::Definition(format!("sasl.token_url: {error}")))?;
-        let (id, secret) = (policy.text(&self.client_id)?, policy.secret(&self.client_secret)?);
+        let id = policy.text(&self.client_id)?;
+        let secret = policy.secret(&self.client_secret)?;
         let mut builder = OidcTokenProvider::builder(url)
             .credentials(ClientCredentials::secret(id, secret))
             .request_timeout(REQUEST_TIMEOUT);

@@ -118,8 +118,8 @@ impl Sink for KafkaSink {
 impl Drop for KafkaSink {
     /// Discards the queued events. The next connection sends them again.
     fn drop(&mut self) {
-        let (producer, at_once) =
-            (self.producer.clone(), CloseOptions::new().timeout(Duration::ZERO));
+        let producer = self.producer.clone();
+        let at_once = CloseOptions::new().timeout(Duration::ZERO);
         if let Ok(runtime) = Handle::try_current() {
             runtime.spawn(async move { producer.close_with(at_once).await });
         }

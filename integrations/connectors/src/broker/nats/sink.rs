@@ -124,8 +124,8 @@ impl CoreSink {
 #[async_trait]
 impl Sink for CoreSink {
     async fn send(&self, event: &Outgoing) -> Result<(), SendError> {
-        let (subject, headers) =
-            (message::subject(&self.subject, event)?, message::headers(event)?);
+        let subject = message::subject(&self.subject, event)?;
+        let headers = message::headers(event)?;
         let _permit = self.unconfirmed.acquire().await;
         let publish = async {
             let client = &self.connection.client;

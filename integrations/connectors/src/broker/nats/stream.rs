@@ -256,8 +256,8 @@ impl Stream {
 
     /// Deletes a consumer in the background. If that fails, the consumer expires.
     pub(super) fn delete_consumer(&self, name: &str) {
-        let (client, subject) =
-            (self.connection.client.clone(), self.consumer_subject("DELETE", name));
+        let client = self.connection.client.clone();
+        let subject = self.consumer_subject("DELETE", name);
         tokio::spawn(async move { client.request(subject, "".into()).await });
     }
 

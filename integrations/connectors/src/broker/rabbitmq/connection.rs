@@ -34,8 +34,10 @@ pub(super) struct Connection {
 
 impl Connection {
     pub(super) fn new(client: lapin::Connection, socket: Socket) -> Self {
-        let (failure, blocked) = (watch::Sender::new(None), watch::Sender::new(None));
-        let (failed, alarm) = (failure.clone(), blocked.clone());
+        let failure = watch::Sender::new(None);
+        let blocked = watch::Sender::new(None);
+        let failed = failure.clone();
+        let alarm = blocked.clone();
         let listener = tokio::spawn(client.events_listener().for_each(move |event| {
             match event {
                 Event::ConnectionBlocked(reason) => drop(alarm.send_replace(Some(reason))),

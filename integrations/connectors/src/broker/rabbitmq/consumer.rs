@@ -169,7 +169,8 @@ impl Consumer {
     /// Receives until the broker has nothing more to send. A quorum queue takes back the messages that are under way at a
     /// cancellation, and counts that as a delivery.
     async fn await_deliveries(&self, deliveries: &mut lapin::Consumer) -> Result<Vec<Delivery>> {
-        let (mut held, start) = (Vec::new(), Instant::now());
+        let mut held = Vec::new();
+        let start = Instant::now();
         while held.len() < self.window().into() && start.elapsed() < SUSPEND_WAIT_MAX {
             let was_empty = self.counts().await?.is_none_or(|it| it.message_count() == 0);
             let batch = self.connection.run(next_batch(deliveries)).await?;

@@ -93,7 +93,8 @@ impl Service for Receiver {
             let entry = DeleteEntry::builder().id(index.to_string()).receipt_handle(receipt);
             entry.build().expect("the entry has an id and a receipt")
         });
-        let (mut entries, mut cause) = (entries.collect::<Vec<_>>(), String::new());
+        let mut entries = entries.collect::<Vec<_>>();
+        let mut cause = String::new();
         for attempt in 1..=ATTEMPTS_MAX {
             let request = self.queue.client.delete_message_batch().queue_url(&self.queue.url);
             let response = Box::pin(request.set_entries(Some(entries.clone())).send()).await;

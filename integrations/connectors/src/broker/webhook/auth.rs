@@ -171,7 +171,8 @@ impl Authenticator {
                         required(&name.replace("webhook-", "svix-")).or(Err(error))
                     })
                 };
-                let (id, time) = (required(signature::ID)?, required(signature::TIMESTAMP)?);
+                let id = required(signature::ID)?;
+                let time = required(signature::TIMESTAMP)?;
                 let sent = required(signature::SIGNATURE)?
                     .split(' ')
                     .filter_map(|it| it.strip_prefix("v1,"));

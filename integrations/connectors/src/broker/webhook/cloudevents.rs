@@ -89,7 +89,8 @@ fn apply_attributes(event: Event) -> Result<Event, String> {
     let id = Some(format!("{} {}", required("source")?.replace(' ', "%20"), required("id")?));
     let key = attribute("partitionkey").or_else(|| attribute("subject")).map(Bytes::from);
     let time_ms = attribute("time").and_then(|time| unix_ms(&time));
-    let (parent, state) = (attribute("traceparent"), attribute("tracestate"));
+    let parent = attribute("traceparent");
+    let state = attribute("tracestate");
     let mut event = Event { id, key, time_ms, subject: required("type")?, ..event };
     if let Some(parent) = parent {
         event

@@ -13,7 +13,8 @@ impl Actors<'_> {
             return;
         }
         let name = &service.name;
-        let (proto_query, base) = (self.sdk("proto_query"), self.sdk("ActorRef"));
+        let proto_query = self.sdk("proto_query");
+        let base = self.sdk("ActorRef");
         let caller = self.sdk_type("Caller");
         p.blanks(2);
         for method in &service.queries {

@@ -49,7 +49,8 @@ impl CallStream {
 
     /// Creates a stream that the caller connects and reads.
     pub(super) fn unconnected() -> (Arc<Self>, Reader) {
-        let (outgoing, pending) = (SendBuffer::new(), Arc::<Mutex<Pending>>::default());
+        let outgoing = SendBuffer::new();
+        let pending = Arc::<Mutex<Pending>>::default();
         let reader = Reader { outgoing: outgoing.clone(), pending: pending.clone() };
         (Arc::new(Self { outgoing, pending }), reader)
     }

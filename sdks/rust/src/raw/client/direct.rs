@@ -114,7 +114,8 @@ impl Owner {
 impl DirectStream {
     fn open(target: Target, dialer: Arc<Dialer>) -> Arc<Self> {
         let (calls, reader) = CallStream::unconnected();
-        let (node_id, verified) = (target.identity.node_id, Arc::<AtomicBool>::default());
+        let node_id = target.identity.node_id;
+        let verified = Arc::<AtomicBool>::default();
         let reader = DirectReader { reader, target, dialer, verified: verified.clone() };
         Arc::new(Self {
             node_id,

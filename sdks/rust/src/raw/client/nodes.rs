@@ -98,7 +98,8 @@ impl Nodes {
             *pin = self.direct_stream(&request).map_or(StreamPin::Primary, StreamPin::Direct);
         }
         if let StreamPin::Direct(stream) = pin {
-            let (stream, reply) = (stream.clone(), stream.clone().call(request));
+            let stream = stream.clone();
+            let reply = stream.clone().call(request);
             return Ok(Either::Left(
                 reply.map_err(move |error| self.direct_failed(&stream, error)),
             ));
@@ -117,7 +118,8 @@ impl Nodes {
 
     fn primary_stream(&self) -> Result<(Arc<CallStream>, Route)> {
         let current = &mut *self.current.lock();
-        let (generation, index) = (current.generation, self.index(current.generation));
+        let generation = current.generation;
+        let index = self.index(current.generation);
         let primary = match &mut current.connections[index].primary {
             Some(primary) if primary.stream.is_open() => primary,
             closed => {
@@ -187,7 +189,8 @@ impl Nodes {
     fn channel(&self) -> Result<(Channel, Route)> {
         let authorization = self.dialer.authorization()?;
         let mut current = self.current.lock();
-        let (generation, index) = (current.generation, self.index(current.generation));
+        let generation = current.generation;
+        let index = self.index(current.generation);
         let channel = match &mut current.connections[index].channel {
             Some(channel) => channel.clone(),
             none => none.insert(self.dialer.dial(&self.dialer.addresses[index])?).clone(),

@@ -56,8 +56,9 @@ impl Client {
         actor: ActorId,
         after: u64,
     ) -> Result<BoxStream<'static, Result<LogEntry>>> {
-        let (actor, action, argument) =
-            (Some(actor), LOG_ACTION.into(), Some(log_argument(after)?));
+        let actor = Some(actor);
+        let action = LOG_ACTION.into();
+        let argument = Some(log_argument(after)?);
         let request = InvokeRequest { actor, action, argument, ..InvokeRequest::default() };
         let call = LiveCall::open(self.clone(), request).await?;
         let pages = stream::try_unfold(call, |mut call| async {

@@ -100,7 +100,8 @@ impl Cluster {
         if self.draining.is_cancelled() {
             return down("the host is shutting down".to_owned());
         }
-        let (mut nodes, mut problems) = (Vec::new(), Vec::new());
+        let mut nodes = Vec::new();
+        let mut problems = Vec::new();
         for connector in self.nodes.lock().connectors.values() {
             let address = &connector.address;
             match &*connector.status.lock() {
@@ -178,7 +179,8 @@ impl Cluster {
     }
 
     async fn keep_connected(self: Arc<Self>, connector: Arc<Connector>) {
-        let (mut backoff, mut logged) = (Backoff::default(), None);
+        let mut backoff = Backoff::default();
+        let mut logged = None;
         while !connector.stop.is_cancelled() {
             // The session is a task, because it keeps running turns after its node has announced a shutdown.
             let (report, end) = oneshot::channel();

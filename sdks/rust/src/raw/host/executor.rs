@@ -140,7 +140,8 @@ impl Executor {
             Entry::Vacant(entry) => entry.insert(VecDeque::new()),
         };
         drop(turns);
-        let (executor, cork) = (self.clone(), self.link.outgoing.cork());
+        let executor = self.clone();
+        let cork = self.link.outgoing.cork();
         self.config.runtime.spawn(async move {
             // The results of all turns that complete without waiting share a message.
             let mut work = pin!(executor.run_activation(activation, run));
@@ -166,7 +167,8 @@ impl Executor {
 
     /// Interrupts the turns that have timed out, and sends a heartbeat for those that are still queued.
     pub(super) fn sweep(&self) {
-        let (now, turns) = (Instant::now(), self.turns.lock());
+        let now = Instant::now();
+        let turns = self.turns.lock();
         let due = turns.active.iter().filter(|(_, turn)| turn.sweep(now));
         let turn_ids: Vec<_> = due.map(|(id, _)| *id).collect();
         if !turn_ids.is_empty() {
@@ -245,12 +247,16 @@ impl Executor {
     }
 }
 
-fn action<'a>(of: Option<&'a ActorTypeDefinition>, name: &str) -> Option<&'a ActionDefinition> {
-    of?.actions.iter().find(|action| action.name == name)
+fn action<'a>(
+    definition: Option<&'a ActorTypeDefinition>,
+    name: &str,
+) -> Option<&'a ActionDefinition> {
+    definition?.actions.iter().find(|action| action.name == name)
 }
 
 fn unknown_action(turn: &TurnHandle, definition: Option<&ActorTypeDefinition>) -> Error {
-    let (actor_type, action) = (&turn.actor().r#type, &turn.turn().action);
+    let actor_type = &turn.actor().r#type;
+    let action = &turn.turn().action;
     let problem = match definition {
         None => format!("this host does not run actor type {actor_type}"),
         Some(definition) => {

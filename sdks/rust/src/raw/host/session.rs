@@ -114,7 +114,8 @@ async fn handshake(cluster: &Arc<Cluster>, connector: &Connector) -> Result<Hand
     let authorization = config.dialer.authorization().map_err(SessionEnd::Rejected)?;
     let mut client = HostServiceClient::new(Channel::new(channel, authorization))
         .max_decoding_message_size(MESSAGE_BYTES_MAX);
-    let (outgoing, credits) = (Outgoing(SendBuffer::new()), cluster.initial_credits());
+    let outgoing = Outgoing(SendBuffer::new());
+    let credits = cluster.initial_credits();
     outgoing.0.send(Frame::Hello(hello(config, credits)));
     let requests = outgoing.0.clone().messages(|frames| ConnectRequest { frames });
     let mut incoming = client.connect(requests).await?.into_inner();
@@ -193,7 +194,8 @@ impl Session {
         let drain_deadline = sleep(Duration::ZERO);
         tokio::pin!(stop, drain_deadline);
         loop {
-            let (serving, idle) = (self.phase == Phase::Serving, self.executor.turn_count() == 0);
+            let serving = self.phase == Phase::Serving;
+            let idle = self.executor.turn_count() == 0;
             if idle && self.phase == Phase::Drained {
                 // The node closes its side once it has read the last results.
                 self.outgoing.0.close();

@@ -128,7 +128,8 @@ impl TurnHandle {
 
     /// Restarts the turn's timeout. Call it as often as you like: the host limits the rate.
     pub fn heartbeat(&self) {
-        let (now, mut progress) = (Instant::now(), self.0.progress.lock());
+        let now = Instant::now();
+        let mut progress = self.0.progress.lock();
         let interval = HEARTBEAT_INTERVAL.min(self.timeout() / 3);
         if !progress.is_over() && progress.last_heartbeat.is_none_or(|at| now - at >= interval) {
             (progress.renewed, progress.last_heartbeat) = (now, Some(now));
@@ -232,7 +233,8 @@ impl TurnHandle {
                     let is_first = !mem::replace(&mut progress.has_streamed, true);
                     let reply_metadata =
                         if is_first { mem::take(reply_metadata) } else { Metadata::new() };
-                    let (turn_id, payload) = (self.turn().turn_id, Some(message));
+                    let turn_id = self.turn().turn_id;
+                    let payload = Some(message);
                     let message = TurnMessage { turn_id, payload, reply_metadata };
                     link.outgoing.send(Frame::Message(message));
                     return Ok(());
@@ -294,7 +296,8 @@ impl TurnHandle {
 
     /// Starts the timeout. Returns false if the turn was cancelled while it was queued.
     pub(super) fn begin(&self) -> bool {
-        let (now, mut progress) = (Instant::now(), self.0.progress.lock());
+        let now = Instant::now();
+        let mut progress = self.0.progress.lock();
         if now - self.0.run.received > HEARTBEAT_INTERVAL.min(self.timeout() / 10) {
             self.send_alive();
         }
@@ -372,7 +375,8 @@ impl TurnHandle {
 /// Names the turn in logs. The text that comes from callers is escaped.
 impl fmt::Debug for TurnHandle {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (actor, turn) = (self.actor(), self.turn());
+        let actor = self.actor();
+        let turn = self.turn();
         let [name, key, action] =
             [&actor.r#type, &actor.key, &turn.action].map(|text| text.escape_debug());
         write!(f, "{name}/{key}: action {action} (attempt {})", turn.attempt)

@@ -40,7 +40,8 @@ pub(super) fn between(before: &ClusterView, after: &ClusterView) -> Vec<ClusterE
 }
 
 fn changes(before: Option<&NodeView>, after: &NodeView) -> Vec<ClusterEvent> {
-    let (id, mut events) = (after.id, Vec::new());
+    let id = after.id;
+    let mut events = Vec::new();
     if before.map(|before| before.state) != Some(after.state) {
         let (kind, text) = match after.state {
             NodeState::Up => (Kind::NodeUp, format!("node {id} is up")),

@@ -67,7 +67,8 @@ pub(super) fn response(
     schedule: &Schedule,
     sent: Option<&Spec>,
 ) -> pb::Schedule {
-    let (spec, mut shown) = (schedule.spec(), convert::schedule(schedule));
+    let spec = schedule.spec();
+    let mut shown = convert::schedule(schedule);
     let target = target(schedule.system(), &spec);
     if auth.may(Permission::View, &target) {
         return shown;

@@ -97,7 +97,8 @@ pub(super) fn key(target: Option<&TypeDefinition>, spec: &Spec, name: &str) -> S
 
 /// Converts a stored schedule to its proto form.
 pub(super) fn schedule(from: &Schedule) -> pb::Schedule {
-    let (counters, (last_fired, last_error)) = (from.counters(), from.last_firing());
+    let counters = from.counters();
+    let (last_fired, last_error) = from.last_firing();
     let mut spec = from.spec();
     // For a delayed call, show the due time instead of the delay.
     if let (true, Some(next)) = (from.is_delayed_call(), from.next()) {
@@ -122,7 +123,8 @@ pub(super) fn schedule(from: &Schedule) -> pb::Schedule {
 /// Builds the proto form of a schedule from the caller's request alone. This is used when the stored schedule has been
 /// deleted, or when the caller may not see it.
 pub(super) fn from_request(system: &str, name: String, spec: Option<Spec>) -> pb::Schedule {
-    let (system, spec) = (system.to_owned(), spec.map(spec_to_proto));
+    let system = system.to_owned();
+    let spec = spec.map(spec_to_proto);
     pb::Schedule { system, name, spec, ..pb::Schedule::default() }
 }
 

@@ -96,7 +96,8 @@ mod tests {
     }
 
     fn add(name: &str, byte: u8) -> AccessChange {
-        let (created_at, expires_at) = (Millis(1), Millis(0));
+        let created_at = Millis(1);
+        let expires_at = Millis(0);
         let key = ApiKey { name: name.into(), hash: [byte; 32], created_at, expires_at };
         AccessChange::AddKey { key, rules: vec![rule(&format!("key:{name}"), Role::Caller)] }
     }

@@ -60,7 +60,9 @@ mod tests {
         machine.apply(offer(1, vec![counter(2)]));
         let before = view(&machine, "Counter").id;
         let remove = |node| {
-            let (system, name, node) = ("default".to_owned(), "Counter".to_owned(), NodeId(node));
+            let system = "default".to_owned();
+            let name = "Counter".to_owned();
+            let node = NodeId(node);
             Command::RemoveType(RemoveType { system, name, node })
         };
         let error = machine.apply(remove(2)).outcome.expect_err("another node may have a host");

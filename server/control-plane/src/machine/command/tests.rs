@@ -23,9 +23,12 @@ use crate::{
 #[test]
 fn the_encoding_of_commands_between_nodes_is_frozen() {
     let node = NodeId(3);
-    let (address, peer_address) = ("a".to_owned(), "b".to_owned());
-    let (data_dir_id, cluster_id) = ("f".to_owned(), "c".to_owned());
-    let (commands_min, commands_max) = (1, 2);
+    let address = "a".to_owned();
+    let peer_address = "b".to_owned();
+    let data_dir_id = "f".to_owned();
+    let cluster_id = "c".to_owned();
+    let commands_min = 1;
+    let commands_max = 2;
     let [a, b, c, f] = [97, 98, 99, 102];
     let written: [(Command, &[u8]); 13] = [
         (
@@ -182,18 +185,25 @@ fn the_encoding_of_changes_of_schedules_is_frozen() {
     let call = [0, 1, a, 1, b, 1, c, 1, a, 1, b, 2, 7, 8, 1, 1, a, 1, b];
     let rest = [3, 1, 4, 1, 10, 0, 1, 6];
     let next = Some(NextTime { nominal: Millis(9), jitter_ms: 2 });
-    let of = || ScheduleName { system: "a".into(), name: "b".into() };
+    let schedule_name = || ScheduleName { system: "a".into(), name: "b".into() };
     let create = |when| {
-        let (system, name) = ("a".to_owned(), "b".to_owned());
-        let (paused, once, limit) = (true, false, 5);
+        let system = "a".to_owned();
+        let name = "b".to_owned();
+        let paused = true;
+        let once = false;
+        let limit = 5;
         Change::Create(Create { system, name, spec: spec(when), first: next, paused, once, limit })
     };
     let made =
         |when: &[u8]| [&[0, 1, a, 1, b][..], &call, when, &rest, &[1, 18, 2, 1, 0, 5]].concat();
     let cron = When::Cron { line: "a".into(), zone: "b".into() };
-    let update =
-        Update { schedule: of(), spec: spec(When::After(8)), first: None, if_generation: 7 };
-    let resume = Resume { schedule: of(), generation: 2, number: 3, next, missed: 4 };
+    let update = Update {
+        schedule: schedule_name(),
+        spec: spec(When::After(8)),
+        first: None,
+        if_generation: 7,
+    };
+    let resume = Resume { schedule: schedule_name(), generation: 2, number: 3, next, missed: 4 };
     let ended = Completion {
         schedule: 1,
         generation: 2,
@@ -209,13 +219,13 @@ fn the_encoding_of_changes_of_schedules_is_frozen() {
         (create(When::Every(9)), made(&[2, 9])),
         (create(cron), made(&[3, 1, a, 1, b])),
         (Change::Update(update), [&[1, 1, a, 1, b][..], &call, &[1, 8], &rest, &[0, 7]].concat()),
-        (Change::Pause(of()), vec![2, 1, a, 1, b]),
+        (Change::Pause(schedule_name()), vec![2, 1, a, 1, b]),
         (Change::Resume(resume), vec![3, 1, a, 1, b, 2, 3, 1, 18, 2, 4]),
         (
-            Change::Trigger(ManualTrigger { schedule: of(), request: 300 }),
+            Change::Trigger(ManualTrigger { schedule: schedule_name(), request: 300 }),
             vec![4, 1, a, 1, b, 172, 2],
         ),
-        (Change::Delete(of()), vec![5, 1, a, 1, b]),
+        (Change::Delete(schedule_name()), vec![5, 1, a, 1, b]),
         (Change::Completion(ended), vec![6, 1, 2, 3, 8, 1, a, 0, 5]),
         (Change::MissedOccurrences(missed), vec![7, 1, 2, 3, 4, 0]),
     ];
@@ -259,13 +269,13 @@ fn the_encoding_of_requests_about_schedules_is_frozen() {
         once: false,
         limit: 5,
     };
-    let of = ScheduleName { system: "a".into(), name: "b".into() };
+    let schedule_name = ScheduleName { system: "a".into(), name: "b".into() };
     let call = [0, 1, a, 1, b, 1, c, 0, 0, 0, 0, 1, 8, 0, 0, 4, 0, 0, 0];
     let made = |variant| [&[variant, 172, 2, 1, a, 1, b][..], &call, &[0, 0, 0, 5]].concat();
     let written: [(Change, Vec<u8>, u32); 3] = [
         (Change::CreateFor(Idempotent { request: 300, change: create.clone() }), made(8), 4),
         (
-            Change::DeleteFor(Idempotent { request: 300, change: of }),
+            Change::DeleteFor(Idempotent { request: 300, change: schedule_name }),
             vec![9, 172, 2, 1, a, 1, b],
             4,
         ),
@@ -284,8 +294,8 @@ fn the_encoding_of_requests_about_schedules_is_frozen() {
 fn the_encoding_of_renewals_and_of_removed_types_is_frozen() {
     let [a, b, c] = [97, 98, 99];
     let spec = plain_spec(When::After(8), 4);
-    let of = ScheduleName { system: "a".into(), name: "b".into() };
-    let update = Update { schedule: of, spec, first: None, if_generation: 7 };
+    let schedule_name = ScheduleName { system: "a".into(), name: "b".into() };
+    let update = Update { schedule: schedule_name, spec, first: None, if_generation: 7 };
     let changes = vec![Change::Renew(update)];
     let renewal = Command::ChangeSchedules(ChangeSchedules { id: 5, now: Millis(6), changes });
     let call = [0, 1, a, 1, b, 1, c, 0, 0, 0, 0, 1, 8, 0, 0, 4, 0, 0, 0];
@@ -303,8 +313,8 @@ fn the_encoding_of_renewals_and_of_removed_types_is_frozen() {
 fn the_encoding_of_schedules_by_the_calendar_is_frozen() {
     let [a, b, c] = [97, 98, 99];
     let spec = plain_spec(When::Months { count: 2, zone: "a".into() }, 0);
-    let of = ScheduleName { system: "a".into(), name: "b".into() };
-    let update = Update { schedule: of, spec, first: None, if_generation: 7 };
+    let schedule_name = ScheduleName { system: "a".into(), name: "b".into() };
+    let update = Update { schedule: schedule_name, spec, first: None, if_generation: 7 };
     let changes = vec![Change::Update(update)];
     let command = Command::ChangeSchedules(ChangeSchedules { id: 5, now: Millis(6), changes });
     assert_eq!(command.needs_version(), 8);
@@ -354,7 +364,8 @@ fn the_encoding_of_delayed_calls_is_frozen() {
 #[test]
 fn the_encoding_of_changes_of_access_is_frozen() {
     let [a, b, c, any] = [97, 98, 99, 42];
-    let (created_at, expires_at) = (Millis(3), Millis(4));
+    let created_at = Millis(3);
+    let expires_at = Millis(4);
     let key = ApiKey { name: "a".into(), hash: [7; 32], created_at, expires_at };
     let rule = |effect, role| Rule {
         who: Pattern::literal("who", "a", 1).expect("a pattern"),

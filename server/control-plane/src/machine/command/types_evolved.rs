@@ -25,7 +25,9 @@ impl TypesEvolved {
     }
 
     pub(super) fn run(self, machine: &mut Machine) -> Result<bool, CallError> {
-        let (mut next, mut changed, mut evolved) = (machine.clone(), false, Vec::new());
+        let mut next = machine.clone();
+        let mut changed = false;
+        let mut evolved = Vec::new();
         for (offered, histories) in self.groups {
             let system = offered.registration.system.clone();
             let names: Vec<String> =
@@ -41,7 +43,8 @@ impl TypesEvolved {
                         format!("another host registered type {name} at the same time; try again");
                     return Err(CallError::new(ErrorKind::DescriptorChanged, text));
                 }
-                let (policy, rollout) = (before.policy, before.rollout.clone());
+                let policy = before.policy;
+                let rollout = before.rollout.clone();
                 evolved.push((id, Evolution { policy, rollout, history }));
             }
         }

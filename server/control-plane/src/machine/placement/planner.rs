@@ -62,13 +62,15 @@ struct Distribution<'a> {
 impl<'a> Planner<'a> {
     fn new(machine: &'a Machine, budget: usize) -> Self {
         let members = machine.members().map(|(id, member)| {
-            let (state, draining) = (member.state(), member.is_draining());
+            let state = member.state();
+            let draining = member.is_draining();
             NodeLoad { id, state, draining, total: 0 }
         });
         let mut nodes: Vec<NodeLoad> = members.collect();
         let records = machine.systems.values().flat_map(|types| types.values());
         let records = records.filter(|record| !record.view.shards.is_empty());
-        let (mut types, mut moving): (Vec<Distribution<'_>>, usize) = (Vec::new(), 0);
+        let mut types: Vec<Distribution<'_>> = Vec::new();
+        let mut moving: usize = 0;
         for record in records {
             let spread = Distribution::of(record, &nodes, &mut moving);
             for (node, load) in nodes.iter_mut().zip(&spread.load) {
@@ -89,7 +91,8 @@ impl<'a> Planner<'a> {
         spread.load[to] += 1;
         self.nodes[from].total -= 1;
         self.nodes[to].total += 1;
-        let (type_id, epoch) = (spread.view.id, spread.view.shards[shard as usize].epoch);
+        let type_id = spread.view.id;
+        let epoch = spread.view.shards[shard as usize].epoch;
         self.moves.push(Move { type_id, shard, epoch, to: self.nodes[to].id });
         self.remaining_moves -= 1;
     }
@@ -188,7 +191,8 @@ impl<'a> Planner<'a> {
 
 impl<'a> Distribution<'a> {
     fn of(record: &'a TypeRecord, nodes: &[NodeLoad], moving: &mut usize) -> Self {
-        let (mut load, mut settled) = (vec![0; nodes.len()], vec![0; nodes.len()]);
+        let mut load = vec![0; nodes.len()];
+        let mut settled = vec![0; nodes.len()];
         let place_of = |id: NodeId| nodes.binary_search_by_key(&id, |place| place.id);
         for shard in &*record.view.shards {
             let place = if shard.is_moving() { shard.moving_to } else { shard.node };
@@ -202,7 +206,8 @@ impl<'a> Distribution<'a> {
         let homes = (0..nodes.len()).filter(|node| {
             nodes[*node].state == NodeState::Up && record.eligible.contains(&nodes[*node].id)
         });
-        let (homes, planned) = (homes.collect(), BTreeSet::new());
+        let homes = homes.collect();
+        let planned = BTreeSet::new();
         Self { view: &record.view, eligible: homes, load, settled, planned }
     }
 

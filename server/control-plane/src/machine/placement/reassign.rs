@@ -30,7 +30,8 @@ impl ShardEditor<'_> {
     /// Reassigns every shard whose owner is not alive, and cancels moves to nodes that are not alive. Returns true if
     /// anything changed.
     fn reassign_orphans(&mut self) -> bool {
-        let (mut changed, mut orphaned) = (false, Vec::new());
+        let mut changed = false;
+        let mut orphaned = Vec::new();
         for (number, shard) in self.shards.iter_mut().enumerate() {
             let to = shard.moving_to;
             if is_live(self.members, shard.node) {
@@ -134,7 +135,8 @@ impl TypeRecord {
         members: &Members,
         change: impl FnOnce(&mut ShardEditor<'_>) -> bool,
     ) -> bool {
-        let (shards, seed) = (self.view.shards.to_vec(), self.view.id);
+        let shards = self.view.shards.to_vec();
+        let seed = self.view.id;
         let mut editor = ShardEditor { shards, members, eligible: &self.eligible, seed };
         let changed = change(&mut editor);
         if changed {

@@ -182,7 +182,7 @@ impl Change {
             Self::Create(create) => create.run(all, now),
             Self::Update(update) => update.run(all, now, false),
             Self::Renew(update) => update.run(all, now, true),
-            Self::Pause(of) => of.edit(all, |schedule| {
+            Self::Pause(schedule_name) => schedule_name.edit(all, |schedule| {
                 if schedule.paused_at().is_none() {
                     schedule.details().paused_at = Some(now);
                 }
@@ -190,8 +190,8 @@ impl Change {
             }),
             Self::Resume(resume) => resume.run(all),
             Self::Trigger(trigger) => trigger.run(all, now),
-            Self::Delete(of) => {
-                of.delete(all);
+            Self::Delete(schedule_name) => {
+                schedule_name.delete(all);
                 Ok(None)
             }
             Self::Completion(ended) => {
@@ -260,7 +260,7 @@ impl Change {
 
     /// Returns the system and name of the affected schedule. They are used to build the result of a retried batch.
     pub(super) fn schedule_name(&self) -> Option<(&str, &str)> {
-        let of = match self {
+        let schedule_name = match self {
             Self::Create(create)
             | Self::Later(create)
             | Self::CreateFor(Idempotent { change: create, .. })
@@ -268,9 +268,9 @@ impl Change {
                 return Some((&create.system, &create.name));
             }
             Self::Update(update) | Self::Renew(update) => &update.schedule,
-            Self::Pause(of) | Self::Delete(of) | Self::DeleteFor(Idempotent { change: of, .. }) => {
-                of
-            }
+            Self::Pause(schedule_name)
+            | Self::Delete(schedule_name)
+            | Self::DeleteFor(Idempotent { change: schedule_name, .. }) => schedule_name,
             Self::Resume(resume) => &resume.schedule,
             Self::Trigger(trigger) => &trigger.schedule,
             Self::Completion(_)
@@ -280,7 +280,7 @@ impl Change {
                 return None;
             }
         };
-        Some((&of.system, &of.name))
+        Some((&schedule_name.system, &schedule_name.name))
     }
 
     /// Estimates the size in bytes of the change in a command plus its reply, which contains the resulting schedule.
@@ -369,9 +369,9 @@ impl Create {
 
 impl Update {
     pub(super) fn run(self, all: &mut Schedules, now: Millis, restart: bool) -> ChangeResult {
-        let Self { schedule: of, spec, first, if_generation } = self;
+        let Self { schedule: schedule_name, spec, first, if_generation } = self;
         let total = all.bytes;
-        of.edit(all, |schedule| {
+        schedule_name.edit(all, |schedule| {
             let encoded = spec.encode();
             // If the schedule is exactly one generation past `if_generation` and has this spec, this is a retry after a
             // lost reply.
@@ -383,13 +383,14 @@ impl Update {
                 let text = format!(
                     "schedule \"{}\" has generation {}, but the update expected generation {if_generation}; read \
                      the schedule again before you change it",
-                    of.name.escape_debug(),
+                    schedule_name.name.escape_debug(),
                     schedule.generation
                 );
                 let error = CallError::new(ErrorKind::ScheduleConflict, text);
                 return Err(error.with("generation", schedule.generation));
             }
-            let (before, made) = (schedule.bytes(), schedule.created_at());
+            let before = schedule.bytes();
+            let made = schedule.created_at();
             schedule.details().created_at = Some(made);
             schedule.since = now;
             schedule.generation += 1;
@@ -408,8 +409,8 @@ impl Update {
 
 impl Resume {
     fn run(self, all: &mut Schedules) -> ChangeResult {
-        let Self { schedule: of, generation, number, next, missed } = self;
-        of.edit(all, |schedule| {
+        let Self { schedule: schedule_name, generation, number, next, missed } = self;
+        schedule_name.edit(all, |schedule| {
             let Some(paused_at) = schedule.paused_at() else {
                 return Ok(());
             };

@@ -27,7 +27,8 @@ impl DueOccurrence {
     /// Builds the full [`Occurrence`], with the target and the argument that are needed to fire it.
     #[must_use]
     pub fn to_occurrence(&self) -> Occurrence {
-        let (schedule, due) = (&self.schedule, self.due);
+        let schedule = &self.schedule;
+        let due = self.due;
         let spec = schedule.spec();
         let last = spec.is_one_shot();
         let system: Arc<str> =

@@ -61,9 +61,10 @@ impl Create {
     /// Replaces the spec of the existing schedule with this name. Also pauses or resumes it, according to `paused`.
     fn replace(self, all: &mut Schedules, now: Millis) -> ChangeResult {
         let Self { system, name, spec, first, paused, .. } = self;
-        let of = ScheduleName { system, name };
-        Update { schedule: of.clone(), spec, first, if_generation: 0 }.run(all, now, true)?;
-        of.edit(all, |schedule| {
+        let schedule_name = ScheduleName { system, name };
+        Update { schedule: schedule_name.clone(), spec, first, if_generation: 0 }
+            .run(all, now, true)?;
+        schedule_name.edit(all, |schedule| {
             if schedule.paused_at().is_some() != paused {
                 schedule.details().paused_at = paused.then_some(now);
             }

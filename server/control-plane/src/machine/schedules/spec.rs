@@ -118,7 +118,8 @@ impl Spec {
     /// Copies the argument bytes from `other` if both arguments are equal as JSON, so that a retry with different
     /// whitespace counts as the same call.
     pub(crate) fn with_equal_argument_of(mut self, other: &Self) -> Self {
-        let (own, theirs) = (&mut self.argument, &other.argument);
+        let own = &mut self.argument;
+        let theirs = &other.argument;
         if own.content_type == theirs.content_type
             && json_hash::same(&own.content_type, &own.data, &theirs.data)
         {

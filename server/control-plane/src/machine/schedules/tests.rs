@@ -101,9 +101,10 @@ impl Cluster {
         }
     }
 
-    fn end(&mut self, now: i64, of: (u64, u64, u64), next: Option<NextTime>, missed: u64) {
-        let (schedule, generation, number) = of;
-        let (fired_at, error) = (Millis(now), String::new());
+    fn end(&mut self, now: i64, occurrence: (u64, u64, u64), next: Option<NextTime>, missed: u64) {
+        let (schedule, generation, number) = occurrence;
+        let fired_at = Millis(now);
+        let error = String::new();
         let ended = Completion { schedule, generation, number, fired_at, error, next, missed };
         self.change(now, Change::Completion(ended)).expect("never refused");
     }
@@ -233,7 +234,8 @@ fn the_size_estimate_of_a_change_includes_its_reply() {
     let pause = Change::Pause(named.clone());
     let trigger = Change::Trigger(ManualTrigger { schedule: named, request: 1 });
     for change in [Change::Create(large), pause, trigger] {
-        let (asked, bytes) = (postcard::to_stdvec(&change).expect("encodes"), change.bytes());
+        let asked = postcard::to_stdvec(&change).expect("encodes");
+        let bytes = change.bytes();
         let answer = postcard::to_stdvec(&cluster.change(0, change)).expect("encodes");
         assert!(
             bytes >= asked.len() + answer.len(),

@@ -129,7 +129,8 @@ pub(super) fn end_of_gap(zone: &Zone, wall: NaiveDateTime) -> Option<(DateTime<U
     // Binary search for the end of the gap. `before` and `past` are seconds since `low`: `before` stays before the gap,
     // and `past` stays after it.
     let low = wall.checked_sub_signed(CLOCK_CHANGE_MAX)?;
-    let (mut before, mut past) = (0, 2 * CLOCK_CHANGE_MAX.num_seconds());
+    let mut before = 0;
+    let mut past = 2 * CLOCK_CHANGE_MAX.num_seconds();
     while past - before > 1 {
         let middle = before.midpoint(past);
         let reached = shown(low.checked_add_signed(TimeDelta::seconds(middle))?) > wall;

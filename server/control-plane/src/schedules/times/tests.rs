@@ -61,7 +61,8 @@ impl Fixture {
         let mut machine = Machine::default();
         machine.apply(Command::CreateSystem(CreateSystem { name: DEFAULT_SYSTEM.into() }));
         let first = Times::of("", "", &spec, asked).expect("fine").first(asked);
-        let (system, name) = (DEFAULT_SYSTEM.into(), "a".into());
+        let system = DEFAULT_SYSTEM.into();
+        let name = "a".into();
         let create = Create { system, name, spec, first, paused: false, once: false, limit: 1 };
         let mut fixture = Self { machine, batch: 0 };
         fixture.change(committed, Change::Create(create));
@@ -224,7 +225,8 @@ fn months_keep_their_day_and_hour_and_the_31st_is_the_last_day_of_shorter_ones()
 #[test]
 fn months_are_counted_from_the_start_and_not_from_one_another() {
     // The schedule is committed just after its first time was computed, with midnight in between.
-    let (asked, committed) = (utc("2027-01-31T23:59:59Z"), utc("2027-02-01T00:00:01Z"));
+    let asked = utc("2027-01-31T23:59:59Z");
+    let committed = utc("2027-02-01T00:00:01Z");
     let mut fixture = Fixture::new(monthly(1, ""), asked, committed);
     for expected in ["2027-02-28T23:59:59Z", "2027-03-31T23:59:59Z", "2027-04-30T23:59:59Z"] {
         let next = fixture.schedule().next().expect("a next occurrence");
@@ -263,7 +265,8 @@ fn times_are_recomputed_when_time_zone_rules_change() {
     assert_eq!(after_new_rules(&fixture.schedule(), now), None);
     let next = fixture.schedule().next().expect("a next occurrence");
     let off = Some(NextTime { nominal: next.nominal.plus(3_600_000), jitter_ms: 0 });
-    let (generation, number) = (1, next.number);
+    let generation = 1;
+    let number = next.number;
     let wrong = MissedOccurrences { schedule: 1, generation, number, missed: 0, next: off };
     fixture.change(now, Change::MissedOccurrences(wrong));
     let corrected = after_new_rules(&fixture.schedule(), now).expect("an hour off");

@@ -39,7 +39,8 @@ fn request_from<T>(node: &Node, caller: &Caller, message: T) -> Request<T> {
 }
 
 fn on_bank(role: Role) -> Rule {
-    let (system, r#type) = ("shop".to_owned(), "Bank".to_owned());
+    let system = "shop".to_owned();
+    let r#type = "Bank".to_owned();
     Rule { role: role.into(), system, r#type, ..Rule::default() }
 }
 
@@ -224,7 +225,8 @@ fn an_admin_of_one_system_cannot_manage_access() {
         assert_eq!(error.kind, ErrorKind::PermissionDenied, "{error}");
     };
     let rule = Some(Rule { who: "key:web".into(), ..on_bank(Role::Caller) });
-    let (name, access) = ("job".to_owned(), service(&node));
+    let name = "job".to_owned();
+    let access = service(&node);
     node.run(async {
         let key = CreateApiKeyRequest { name: name.clone(), ..CreateApiKeyRequest::default() };
         denied(access.create_api_key(request_from(&node, &caller, key)).await.map(drop));

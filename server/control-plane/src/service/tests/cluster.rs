@@ -63,7 +63,8 @@ fn three_nodes_replicate_survive_a_leader_failure_and_let_it_rejoin() {
 fn a_node_that_was_away_for_longer_than_the_log_comes_back_by_snapshot() {
     let mut nodes = cluster(3, |options| options.snapshot_entries = 50);
     nodes[2].kill();
-    let (leader, handle) = (&nodes[0], nodes[0].handle.clone());
+    let leader = &nodes[0];
+    let handle = nodes[0].handle.clone();
     leader.run(async {
         let names: Vec<String> = (0..600).map(|number| format!("s{number}")).collect();
         for created in

@@ -44,7 +44,8 @@ fn a_killed_followers_shards_are_elsewhere_within_its_lease_and_a_second_and_not
     let stays = (leader + 2) % 3;
     share(&nodes[gone], &nodes[stays]);
     nodes[gone].until_lease(true);
-    let (gone_id, lease) = (nodes[gone].id(), nodes[gone].handle.lease());
+    let gone_id = nodes[gone].id();
+    let lease = nodes[gone].handle.lease();
     let mut stopwatch = Stopwatch::start();
     nodes[gone].kill();
     let took = stopwatch.until(&nodes[stays], "a takeover", |view| is_taken_over(view, gone_id));
@@ -121,10 +122,8 @@ fn all_nodes_killed_at_once_come_back_with_everything() {
         node.until_lease(true);
     }
     let after = nodes[1].handle.view().borrow().clone();
-    let (before, after) = (
-        before.type_of("default", "Counter").expect("registered"),
-        after.type_of("default", "Counter").expect("still registered"),
-    );
+    let before = before.type_of("default", "Counter").expect("registered");
+    let after = after.type_of("default", "Counter").expect("still registered");
     assert_eq!(after.definition, before.definition);
     let risen = before.shards.iter().zip(after.shards.iter()).all(|(b, a)| a.epoch > b.epoch);
     assert!(risen, "the earlier incarnation must be fenced");

@@ -19,7 +19,8 @@ async fn start(options: Options) -> (ControlPlane, Handle) {
 #[tokio::test]
 async fn a_fresh_node_is_ready_without_waiting_for_an_election_or_a_lease() {
     let directory = tempfile::tempdir().expect("a directory");
-    let (election, lease) = ((TIMEOUT * 2, TIMEOUT * 4), TIMEOUT * 20);
+    let election = (TIMEOUT * 2, TIMEOUT * 4);
+    let lease = TIMEOUT * 20;
     let started = start(Options { election, lease, ..options(&directory) });
     let (plane, handle) =
         tokio::time::timeout(TIMEOUT, started).await.expect("it waits for neither");
@@ -60,7 +61,8 @@ async fn everything_committed_survives_a_restart() {
     let (plane, handle) = start(options(&directory)).await;
     let after = handle.view().borrow().clone();
     assert_eq!(after.cluster_id, before.cluster_id);
-    let (was, is) = (&before.types[0], &after.types[0]);
+    let was = &before.types[0];
+    let is = &after.types[0];
     assert_eq!((was.id, &was.definition), (is.id, &is.definition));
     let risen = was.shards.iter().zip(is.shards.iter());
     assert!(

@@ -193,7 +193,8 @@ fn a_lease_can_return_until_most_voters_are_gone() {
     let mut nodes = cluster(3, long_timeouts);
     let answers = |node: &Node| node.run(node.handle.can_renew_lease());
     let leader = leader_index(&nodes);
-    let (asking, other) = ((leader + 1) % 3, (leader + 2) % 3);
+    let asking = (leader + 1) % 3;
+    let other = (leader + 2) % 3;
     nodes[leader].kill();
     assert!(
         answers(&nodes[asking]),

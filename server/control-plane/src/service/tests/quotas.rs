@@ -47,7 +47,8 @@ fn an_admin_of_one_system_sees_its_quota_and_cannot_change_it() {
     node.run(node.handle.change_access(rules)).expect("added");
     let nothing = || Box::pin(async { HashMap::new() }) as futures::future::BoxFuture<'static, _>;
     let quotas = Quotas::new(node.handle.clone(), Arc::new(nothing));
-    let (ops, shop) = (caller("key:ops"), caller("key:shop"));
+    let ops = caller("key:ops");
+    let shop = caller("key:shop");
     node.run(async {
         for system in ["shop", "bank"] {
             let request = request_from(&node, &ops, set(system));

@@ -38,9 +38,12 @@ fn request(name: &str, request_id: &str, when: When) -> CreateScheduleRequest {
     }
 }
 
-fn create(node: &Node, of: CreateScheduleRequest) -> Result<CreateScheduleResponse, CallError> {
+fn create(
+    node: &Node,
+    creation: CreateScheduleRequest,
+) -> Result<CreateScheduleResponse, CallError> {
     let service = Schedules::new(node.handle.clone());
-    let made = node.run(service.create_schedule(trusted(of)));
+    let made = node.run(service.create_schedule(trusted(creation)));
     made.map(tonic::Response::into_inner).map_err(|status| from_status(&status))
 }
 

@@ -57,11 +57,11 @@ pub(super) fn until_due(node: &Node, count: usize) -> Vec<Occurrence> {
     })
 }
 
-pub(super) fn end(of: &Occurrence) -> OccurrenceResult {
+pub(super) fn end(occurrence: &Occurrence) -> OccurrenceResult {
     OccurrenceResult {
-        schedule: of.at.schedule,
-        generation: of.generation,
-        number: of.number,
+        schedule: occurrence.at.schedule,
+        generation: occurrence.generation,
+        number: occurrence.number,
         fired_at: Millis::now(),
         error: None,
     }
@@ -328,7 +328,8 @@ fn bad_specs_are_refused_with_what_to_do() {
         }
         let log = node.handle.proposer.last_log_index();
         let flood = (0..5_000).map(|number| {
-            let (schedules, fine) = (schedules.clone(), fine.clone());
+            let schedules = schedules.clone();
+            let fine = fine.clone();
             async move { schedules.create("default", &format!("f{number}"), fine, false, "").await }
         });
         for refused in join_all(flood).await {
@@ -408,11 +409,13 @@ fn concurrent_creations_are_batched() {
     let schedules = follower.handle.schedules().clone();
     // This is more than one batch. Many full batches would time out if other tests starve this one of CPU time.
     let count = 1_100_u32;
-    let (log, began) = (follower.handle.proposer.last_log_index(), Tick::now());
+    let log = follower.handle.proposer.last_log_index();
+    let began = Tick::now();
     follower.run(async {
         let spec = Arc::new(spec(When::Every(3_600_000)));
         let made = (0..count).map(|number| {
-            let (schedules, spec) = (schedules.clone(), Arc::clone(&spec));
+            let schedules = schedules.clone();
+            let spec = Arc::clone(&spec);
             async move {
                 let name = format!("s{number}");
                 schedules.create("default", &name, Spec::clone(&spec), false, "").await
@@ -512,7 +515,8 @@ fn a_schedule_that_is_set_again_while_firing_fires_again() {
 fn a_schedule_that_another_node_made_a_moment_ago_is_known_after_catching_up() {
     let nodes = cluster(3, long_timeouts);
     for round in 0..30 {
-        let (maker, other) = (&nodes[round % 3], &nodes[(round + 1) % 3]);
+        let maker = &nodes[round % 3];
+        let other = &nodes[(round + 1) % 3];
         let name = format!("s{round}");
         let made = maker.handle.schedules().create(
             "default",

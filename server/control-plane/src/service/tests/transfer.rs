@@ -57,7 +57,8 @@ fn a_lost_transfer_is_retried_when_another_voter_wins_the_election() {
 #[test]
 fn a_lost_transfer_does_not_wait_for_an_election_timeout() {
     let nodes = without_elections();
-    let (leader, target) = (&nodes[0], &nodes[1]);
+    let leader = &nodes[0];
+    let target = &nodes[1];
     let mut lost = lose_transfers(target.peer_address);
     leader.run(async {
         transfer_leadership(&leader.handle.proposer, target.id().0).await.expect("it leads");

@@ -180,8 +180,8 @@ impl ActorState {
 
     /// Keeps the data that is about to change, if indexes or projections need the difference.
     fn remember(&mut self, env: Env<'_>) {
-        let (has_indexes, has_feeds) =
-            (env.derivations.has_indexes, !env.derivations.feeds.is_empty());
+        let has_indexes = env.derivations.has_indexes;
+        let has_feeds = !env.derivations.feeds.is_empty();
         if !has_indexes && !has_feeds {
             return;
         }

@@ -140,7 +140,8 @@ impl Activation {
         for turn in settled.filter(|turn| turn.number > submitted && !turn.outputs.is_empty()) {
             turn.first_sequence = *next_row;
             for output in &turn.outputs {
-                let (due_at, item) = (output.due_at, output.item.encode());
+                let due_at = output.due_at;
+                let item = output.item.encode();
                 self.outcomes.timers.set_sequence(output.item.id(), *next_row);
                 rows.push(OutboxInsert { sequence: *next_row, due_at, item });
                 *next_row += 1;
@@ -323,7 +324,8 @@ fn move_to_backlog(mut item: QueuedCall, sequence: u64, fx: &mut Vec<Effect>) {
     for (to, _) in item.acceptance.drain(..) {
         fx.push(Effect::Reply { to, outcome: Ok(accepted(true)) });
     }
-    let (id_hash, bytes) = (item.id_hash, item.call.argument.data.len() as u64);
+    let id_hash = item.id_hash;
+    let bytes = item.call.argument.data.len() as u64;
     fx.push(Effect::Backlog { sequence, id_hash, bytes });
     item.row_durable = true;
     hand_back(item, Tick::default(), fx);

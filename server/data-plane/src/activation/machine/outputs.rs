@@ -91,7 +91,8 @@ pub(super) fn plan(
     }
     if let Some(next) = flow.next {
         let item = next_item(env, call, reply, next)?;
-        let (actor, request_id) = (item.target.clone(), item.request_id.clone());
+        let actor = item.target.clone();
+        let request_id = item.request_id.clone();
         planned.link = Some(Box::new(Link { actor, request_id }));
         let item = Item::Call(Box::new(item));
         planned.outputs.push(Output { due_at: Millis(0), item });

@@ -215,7 +215,8 @@ pub(super) fn cancelled_by_operator() -> CallError {
     let text =
         "the call was cancelled by an operator; its changes to the actor's state were discarded";
     let mut error = CallError::new(ErrorKind::ActionError, text);
-    let (code, reason) = (ErrorKind::Cancelled.code(), ErrorKind::Cancelled.reason().to_owned());
+    let code = ErrorKind::Cancelled.code();
+    let reason = ErrorKind::Cancelled.reason().to_owned();
     error.from_actor = Some(Box::new(ActorFailure { code, reason, details: Vec::new() }));
     error
 }

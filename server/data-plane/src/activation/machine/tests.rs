@@ -164,11 +164,11 @@ impl Fixture {
     }
 
     fn cancelled_turns(&self) -> Vec<u64> {
-        let of = |effect: &Effect| match effect {
+        let select = |effect: &Effect| match effect {
             Effect::CancelTurn { turn_id, .. } => Some(*turn_id),
             _ => None,
         };
-        self.fx.iter().filter_map(of).collect()
+        self.fx.iter().filter_map(select).collect()
     }
 }
 

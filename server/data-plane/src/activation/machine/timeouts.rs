@@ -98,7 +98,8 @@ impl Activation {
             && let Some(busy) = self.busy.as_ref()
             && let Some(head) = busy.run.front()
         {
-            let (session, action) = (busy.session, head.item.call.action.clone());
+            let session = busy.session;
+            let action = head.item.call.action.clone();
             let attempt = head.item.tried();
             let limit_ms = env.turn_timeout_ms(&action);
             fx.push(Effect::TimedOut { action, attempt, limit_ms });

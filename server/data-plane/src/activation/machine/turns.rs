@@ -401,7 +401,8 @@ fn count_ready(env: Env<'_>, busy: &PendingWork, unswitched: Option<u64>) -> usi
     if undurable >= limits::SPECULATION_DEPTH_MAX {
         return 0;
     }
-    let (mut ready, mut bytes) = (0, 0);
+    let mut ready = 0;
+    let mut bytes = 0;
     let uses_next_state =
         |item: &QueuedCall| unswitched.is_some() && item.follows_changes(&env.definition.name);
     let first_uses_next_state = busy.mailbox.front().is_some_and(uses_next_state);

@@ -87,7 +87,8 @@ mod tests {
 
     #[test]
     fn appending_gives_the_stored_format_and_only_whole_ids_are_found() {
-        let (mut inline, mut all) = (InlineOutcomes::default(), Vec::new());
+        let mut inline = InlineOutcomes::default();
+        let mut all = Vec::new();
         for number in 10..110 {
             all.push(outcome(number));
             inline.push(&outcome(number));

@@ -153,7 +153,8 @@ fn a_row_with_reply_metadata_is_read_and_written_again_by_releases_that_know_non
 
 #[test]
 fn a_fresh_activation_finds_a_key_that_was_stored_under_another_time_than_it_holds() {
-    let (drawn, stored_at) = (Millis(1_790_000_000_000), Millis(1_790_000_120_000));
+    let drawn = Millis(1_790_000_000_000);
+    let stored_at = Millis(1_790_000_120_000);
     let key = crate::call::generate_id(drawn);
     let mut before = Outcomes::default();
     before.record(StoredOutcome { request_id: key.clone(), created_at: stored_at, ..outcome(0) });

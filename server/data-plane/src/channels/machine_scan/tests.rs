@@ -138,7 +138,9 @@ proptest! {
             ..Shard::default()
         };
         let mut owner = Owner::new();
-        let (mut published, mut now, mut died) = (0, Tick(1), false);
+        let mut published = 0;
+        let mut now = Tick(1);
+        let mut died = false;
         for (what, pick) in steps {
             match what {
                 0..3 => {
@@ -177,7 +179,8 @@ proptest! {
 #[test]
 fn a_delivery_that_fails_for_now_is_tried_again_after_a_pause() {
     let mut scanner = Scanner::new();
-    let (mut budget, mut asks) = (10, Vec::new());
+    let mut budget = 10;
+    let mut asks = Vec::new();
     let now = Tick(1);
     scanner.step(now, &mut budget, &mut asks);
     let row = MessageRow { id: "m".into(), sequence: 1, cursor: String::new(), message: () };

@@ -18,15 +18,15 @@ pub enum Goal {
 impl Goal {
     /// Returns the builds that can advance now.
     #[must_use]
-    pub fn all(of: &TypeQueries) -> Vec<(Self, &Build)> {
-        let indexes = of.current_indexes();
+    pub fn all(type_queries: &TypeQueries) -> Vec<(Self, &Build)> {
+        let indexes = type_queries.current_indexes();
         let building: Vec<_> =
             indexes.filter_map(|index| Some((index.id, index.build.as_ref()?))).collect();
         let groups = building.chunk_by(|one, other| one.1 == other.1);
         let mut all: Vec<_> = groups
             .map(|alike| (Self::Indexes(alike.iter().map(|(id, _)| *id).collect()), alike[0].1))
             .collect();
-        let projection = &of.projection;
+        let projection = &type_queries.projection;
         if let Some(build) = &projection.clearing {
             all.push((Self::Clear(projection.generation), build));
         } else if projection.build().is_some() {
@@ -39,19 +39,23 @@ impl Goal {
     }
 
     /// Records that the commits of these shards take the build into account.
-    pub fn confirm(&self, of: &mut TypeQueries, shards: &[u32]) {
-        self.builds(of).into_iter().flatten().for_each(|build| build.confirmed.extend(shards));
+    pub fn confirm(&self, type_queries: &mut TypeQueries, shards: &[u32]) {
+        self.builds(type_queries)
+            .into_iter()
+            .flatten()
+            .for_each(|build| build.confirmed.extend(shards));
     }
 
     /// Replaces the progress, unless another node has advanced the build in the meantime. `None` completes the build.
-    pub fn record(&self, of: &mut TypeQueries, known: &Build, next: Option<&Build>) {
-        let unchanged = self.builds(of).into_iter().filter(|build| build.as_ref() == Some(known));
+    pub fn record(&self, type_queries: &mut TypeQueries, known: &Build, next: Option<&Build>) {
+        let unchanged =
+            self.builds(type_queries).into_iter().filter(|build| build.as_ref() == Some(known));
         unchanged.for_each(|build| *build = next.cloned());
     }
 
     /// Returns the places in which the metadata records this build.
-    fn builds<'a>(&self, of: &'a mut TypeQueries) -> Vec<&'a mut Option<Build>> {
-        let TypeQueries { indexes, projection, .. } = of;
+    fn builds<'a>(&self, type_queries: &'a mut TypeQueries) -> Vec<&'a mut Option<Build>> {
+        let TypeQueries { indexes, projection, .. } = type_queries;
         match self {
             Self::Indexes(ids) => indexes
                 .iter_mut()

@@ -34,29 +34,29 @@ pub enum Delayed {
 impl Delayed {
     /// Lists the changes on which the hosts agree now. Nothing is listed while no host with traffic is connected.
     #[must_use]
-    pub fn all(situation: &Situation<'_>, of: &TypeQueries) -> Vec<Self> {
-        let roles = situation.roles(of);
+    pub fn all(situation: &Situation<'_>, type_queries: &TypeQueries) -> Vec<Self> {
+        let roles = situation.roles(type_queries);
         if roles.serving.is_empty() {
             return Vec::new();
         }
-        let releases = &of.deployment.releases;
+        let releases = &type_queries.deployment.releases;
         let absent = releases.iter().filter(|it| it.nodes.is_empty() && !it.is_retired);
         let mut all: Vec<Self> = absent.map(|release| Self::Retire(release.id)).collect();
-        if situation.has_unknown_hosts(of) {
+        if situation.has_unknown_hosts(type_queries) {
             return all;
         }
         let declared = || roles.serving.iter().map(|host| &host.declarations);
-        let queries = of.queries.keys();
+        let queries = type_queries.queries.keys();
         let queries = queries.filter(|name| declared().all(|it| !it.queries.contains_key(*name)));
         all.extend(queries.cloned().map(Self::Query));
-        let indexes = of.current_indexes().filter(|index| !roles.needs_index(index));
+        let indexes = type_queries.current_indexes().filter(|index| !roles.needs_index(index));
         all.extend(indexes.map(|index| Self::Index(index.id)));
-        let building = of.projection.feeds.iter().filter(|feed| feed.build.is_some());
+        let building = type_queries.projection.feeds.iter().filter(|feed| feed.build.is_some());
         let feeds = building.filter(|feed| declared().all(|it| !it.sources.contains(&feed.source)));
         all.extend(feeds.map(|feed| Self::Feed(feed.id)));
-        let wanted = roles.log(of.log);
-        let internal = wanted.internal && of.log.internal;
-        if (LogSettings { internal, ..wanted }) != of.log {
+        let wanted = roles.log(type_queries.log);
+        let internal = wanted.internal && type_queries.log.internal;
+        if (LogSettings { internal, ..wanted }) != type_queries.log {
             let LogSettings { max_entries, max_age_ms, .. } = wanted;
             all.push(Self::Log { max_entries, max_age_ms, internal });
         }
@@ -103,9 +103,9 @@ impl Delayed {
     }
 
     /// Returns true for a ready index that may still serve queries, because another index is being built.
-    fn awaits_replacement(&self, of: &TypeQueries) -> bool {
-        matches!(self, Self::Index(id) if of.are_ready(&[*id]))
-            && of.current_indexes().any(|index| index.build.is_some())
+    fn awaits_replacement(&self, type_queries: &TypeQueries) -> bool {
+        matches!(self, Self::Index(id) if type_queries.are_ready(&[*id]))
+            && type_queries.current_indexes().any(|index| index.build.is_some())
     }
 }
 
@@ -123,8 +123,14 @@ impl Timers {
 
     /// Returns true if a change has waited for `delay_ms`, and no query depends on what it removes.
     #[must_use]
-    pub fn is_due(&self, change: &Delayed, of: &TypeQueries, now: Tick, delay_ms: u64) -> bool {
+    pub fn is_due(
+        &self,
+        change: &Delayed,
+        type_queries: &TypeQueries,
+        now: Tick,
+        delay_ms: u64,
+    ) -> bool {
         self.0.get(change).is_some_and(|since| now.millis_after(*since) >= delay_ms)
-            && !change.awaits_replacement(of)
+            && !change.awaits_replacement(type_queries)
     }
 }

@@ -60,8 +60,8 @@ pub(super) fn remove_feeds(from: &mut Projection, is_removed: impl Fn(&Feed) -> 
 
 /// Uses the time instead of a counter. A counter would start again if the metadata is lost or the type is removed, and
 /// changes that are still in outboxes would then seem to be current, or to come from the future.
-fn start_generation(of: &mut Projection, now: Millis) {
-    of.generation = u64::try_from(now.0).unwrap_or(0).max(of.generation + 1);
+fn start_generation(projection: &mut Projection, now: Millis) {
+    projection.generation = u64::try_from(now.0).unwrap_or(0).max(projection.generation + 1);
 }
 
 /// Starts a new generation of a projection with the declared sources.
@@ -69,19 +69,20 @@ fn start_generation(of: &mut Projection, now: Millis) {
 /// # Errors
 /// Returns `InvalidArgument` if no source is declared, or if a source sends turns and the rebuild is not forced.
 pub fn rebuild(
-    of: &mut Projection,
+    projection: &mut Projection,
     Rebuild { force, in_place, now }: Rebuild,
     new_id: &mut dyn FnMut() -> u64,
 ) -> Result<(), CallError> {
     let refuse = |text: String| Err(CallError::new(ErrorKind::InvalidArgument, text));
-    if of.declared.is_empty() {
+    if projection.declared.is_empty() {
         return refuse(
             "the type's hosts declare no sources, so it cannot be rebuilt; nothing was deleted. To stop the \
              changes of former sources, run `callboard projections prune`"
                 .to_owned(),
         );
     }
-    let mut sources = of.declared.iter().chain(of.feeds.iter().map(|feed| &feed.source));
+    let mut sources =
+        projection.declared.iter().chain(projection.feeds.iter().map(|feed| &feed.source));
     if let Some(source) = sources.find(|source| !force && !source.source_actions.is_empty()) {
         return refuse(format!(
             "the projection receives turns of {}, and past turns cannot be sent again; nothing was deleted. To start from \
@@ -89,15 +90,16 @@ pub fn rebuild(
             source.actor_type
         ));
     }
-    start_generation(of, now);
-    if in_place || of.clearing.is_some() {
-        of.clearing = Some(Build::default());
-        of.status = ProjectionStatus::default();
+    start_generation(projection, now);
+    if in_place || projection.clearing.is_some() {
+        projection.clearing = Some(Build::default());
+        projection.status = ProjectionStatus::default();
     } else {
-        of.status =
+        projection.status =
             ProjectionStatus { is_serving: true, switch: Some(Build::default()), damage: None };
     }
-    of.feeds = of.declared.iter().map(|source| Feed::new(new_id(), source.clone())).collect();
-    of.removed.clear();
+    projection.feeds =
+        projection.declared.iter().map(|source| Feed::new(new_id(), source.clone())).collect();
+    projection.removed.clear();
     Ok(())
 }

@@ -65,7 +65,9 @@ impl Type {
         situation.apply(&mut self.queries, &mut new_id).unwrap();
         self.timers.observe(Delayed::all(&situation, &self.queries), self.now);
         self.now = self.now.plus_millis(ms);
-        let is_due = |it: &Delayed, of: &TypeQueries| self.timers.is_due(it, of, self.now, MINUTE);
+        let is_due = |it: &Delayed, type_queries: &TypeQueries| {
+            self.timers.is_due(it, type_queries, self.now, MINUTE)
+        };
         Delayed::apply_due(&situation, &mut self.queries, &mut new_id, is_due).unwrap();
     }
 

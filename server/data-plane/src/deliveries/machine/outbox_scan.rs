@@ -170,7 +170,8 @@ impl Deliveries {
             return;
         }
         self.scans += 1;
-        let (number, until) = (self.scans, now.wall);
+        let number = self.scans;
+        let until = now.wall;
         shard.scan = Some(OutboxScan {
             number,
             until,

@@ -183,7 +183,8 @@ impl TargetQueues {
 
     /// Returns the queue of an actor's stored calls to itself, which include its timers.
     pub(super) fn of_timers(&self, place: TypeShard, actor: &ActorId) -> Option<usize> {
-        let (source, target) = (actor.clone(), Target::Actor(actor.clone()));
+        let source = actor.clone();
+        let target = Target::Actor(actor.clone());
         self.by_key.get(&QueueKey { place, stored: true, source, target }).copied()
     }
 

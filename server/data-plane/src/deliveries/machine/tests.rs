@@ -323,7 +323,8 @@ fn delayed_outputs_wait_in_the_store_or_in_memory_without_blocking_others() {
 fn a_row_that_a_scan_reads_before_its_commit_is_reported_is_sent_once() {
     let mut stage = Fixture::new();
     stage.machine.reload(SHARD, stage.now, &mut stage.fx);
-    let (number, item) = (stage.reads()[0], call("x", "1").encode());
+    let number = stage.reads()[0];
+    let item = call("x", "1").encode();
     let rows = vec![StoredRow { key: "a".into(), sequence: 1, due_at: Millis(0), item }];
     stage.read(Page { number, rows, ..Page::default() });
     stage.fresh("a", Some(1), vec![call("x", "1"), call("x", "2")]);

@@ -68,7 +68,8 @@ impl Stream {
         let call = Call { action: action.to_owned(), activates_only: false, ..activation };
         let catalog = self.peer.catalog.load();
         let actor_type = Arc::clone(catalog.type_of("default", "Counter").expect("registered"));
-        let (key, key_hash) = ("a".to_owned(), key_hash("a"));
+        let key = "a".to_owned();
+        let key_hash = key_hash("a");
         let routed = RoutedCall { actor_type, key, key_hash, shard: 0, call };
         drop(catalog);
         let ticket = QueueSlot::acquire(&self.held);
@@ -165,7 +166,8 @@ async fn after_a_broken_stream_everything_is_sent_again_in_order_that_cannot_be_
     assert_eq!(actions(&durable), ["add", "read", "add"]);
     for durability in [Durability::Volatile, Durability::Snapshot] {
         let mut stream = Stream::open(durability).await;
-        let (maybe_run, _read) = (stream.call("add", |_| ()), stream.call("read", |_| ()));
+        let maybe_run = stream.call("add", |_| ());
+        let _read = stream.call("read", |_| ());
         stream.sent();
         let mut unsent = stream.call("add", |_| ());
         stream.breaks();
@@ -178,7 +180,8 @@ async fn after_a_broken_stream_everything_is_sent_again_in_order_that_cannot_be_
 #[tokio::test]
 async fn an_answer_that_the_peer_withholds_is_not_computed_twice_if_no_outcome_is_kept() {
     let mut stream = Stream::open(Durability::Volatile).await;
-    let (change, _read) = (stream.call("add", |_| ()), stream.call("read", |_| ()));
+    let change = stream.call("add", |_| ());
+    let _read = stream.call("read", |_| ());
     for call in stream.sent() {
         stream.refuse(call.forward_id, ErrorKind::LeaseLost);
     }

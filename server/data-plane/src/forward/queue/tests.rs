@@ -30,7 +30,9 @@ async fn held_call_is_rerouted_only_when_due_or_after_a_view_change() {
         );
         outcome
     };
-    let (mut patient, late, gone) = (keep(60_000), keep(1_000), keep(60_000));
+    let mut patient = keep(60_000);
+    let late = keep(1_000);
+    let gone = keep(60_000);
     drop(gone);
     forwarder.now = Tick::now().plus_millis(2_000);
     forwarder.reroute_due(&catalog);

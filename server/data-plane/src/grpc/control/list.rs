@@ -35,7 +35,8 @@ impl Actors {
         asked.system = convert::system_or_default(&asked.system).to_owned();
         catalog.require(&asked.system, &asked.r#type)?;
         check(&asked)?;
-        let (limit, order) = (page_size(asked.page_size), asked.order());
+        let limit = page_size(asked.page_size);
+        let order = asked.order();
         asked.page_size = u32::try_from(limit).expect("a page is small");
         let in_memory = asked.only() != ActorFilter::Unspecified || order == ActorOrder::Mailbox;
         let (mut rows, until) = match in_memory {
@@ -100,7 +101,8 @@ impl Actors {
         let batch = if by_size || !asked.tags.is_empty() { PAGE_MAX } else { limit };
         let batches =
             if by_size && asked.tags.is_empty() { limits::STATES_COMPARED_MAX / batch } else { 1 };
-        let (mut rows, mut until) = (Vec::new(), Some(asked.page_token.clone()));
+        let mut rows = Vec::new();
+        let mut until = Some(asked.page_token.clone());
         for _ in 0..batches {
             let Some(after) = &until else { break };
             let ListActorsRequest { system, r#type, key_prefix, .. } = asked;
@@ -164,7 +166,8 @@ fn check(asked: &ListActorsRequest) -> Result<(), CallError> {
 /// Truncates the list once the actors' states add up to the byte limit of a page. The state size matters because an
 /// actor's tags can only be loaded together with its state. Returns true if rows were left for the next page.
 fn truncate_to_page_bytes(rows: &mut Vec<ActorSummary>) -> bool {
-    let (all, mut bytes) = (rows.len(), 0);
+    let all = rows.len();
+    let mut bytes = 0;
     rows.retain(|row| {
         let fits = bytes < limits::PAGE_BYTES as u64;
         bytes += row.state_bytes;

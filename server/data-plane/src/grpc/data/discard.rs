@@ -75,16 +75,18 @@ impl Actors {
     ) -> Result<Option<OutboxRowId>, CallError> {
         let Position { type_id, shard, due_at, sequence, .. } = listed.row.parse()?;
         let catalog = self.router.catalog_reader().load_full();
-        let of = catalog.types().iter().find(|it| it.view.id == type_id);
-        let Some(of) = of.filter(|it| (shard as usize) < it.view.shards.len()) else {
+        let actor_type = catalog.types().iter().find(|it| it.view.id == type_id);
+        let Some(actor_type) = actor_type.filter(|it| (shard as usize) < it.view.shards.len())
+        else {
             return Ok(None);
         };
         let before = (Millis(due_at), sequence.saturating_sub(1));
-        let rows = self.store.outbox(&of.view.shard_id(shard), before, Millis(due_at), 1).await;
+        let rows =
+            self.store.outbox(&actor_type.view.shard_id(shard), before, Millis(due_at), 1).await;
         let row = rows.map_err(|error| read_error(&error))?.pop();
         let call = row.filter(|row| row.sequence == sequence).and_then(|row| {
             pending::of_item(
-                &of.view.actor_id(&row.key),
+                &actor_type.view.actor_id(&row.key),
                 row.due_at,
                 &Item::decode(&row.item).ok()?,
             )
@@ -103,7 +105,8 @@ impl StatsCollector {
         &self,
         request: DiscardCallsRequest,
     ) -> Result<(), CallError> {
-        let (workers, request) = (self.router.workers(), Arc::new(request));
+        let workers = self.router.workers();
+        let request = Arc::new(request);
         let discard = async |worker| {
             let (flushed, done) = oneshot::channel();
             workers.send(worker, Message::Discard { calls: Arc::clone(&request), flushed }).await;

@@ -80,7 +80,9 @@ impl Actors {
         let ExportActorsRequest { r#type, key_prefix, after_key, .. } = page.request;
         // Start with a small batch, and size later batches from the average state size so far. Listing more actors than
         // fit into the page is wasteful, because listing a large state costs as much as loading it.
-        let (mut limit, mut rows, mut bytes) = (2, 0, 0);
+        let mut limit = 2;
+        let mut rows = 0;
+        let mut bytes = 0;
         let mut listed = self.store.list(system, r#type, key_prefix, after_key, limit).await?;
         loop {
             let is_last = listed.len() < limit;

@@ -136,7 +136,8 @@ impl Actors {
         let mut starts = starts(catalog, request, after);
         let mut next = starts.get(PAGE_READS_MAX).map(|(_, start)| *start);
         starts.truncate(PAGE_READS_MAX);
-        let reads: Vec<_> = starts.iter().map(|(of, start)| self.read_calls(of, *start)).collect();
+        let reads: Vec<_> =
+            starts.iter().map(|(actor_type, start)| self.read_calls(actor_type, *start)).collect();
         let mut pages = stream::iter(reads).buffered(READS_AT_ONCE).enumerate();
         let mut calls = Vec::new();
         while let Some((at, page)) = pages.next().await {
@@ -153,8 +154,12 @@ impl Actors {
     }
 
     /// Reads the rows after a position, within its outbox or inbox. Rows that cannot be decoded never run, and are left out.
-    async fn read_calls(&self, of: &TypeRuntime, after: Position) -> Result<StoredPage, Error> {
-        let shard = of.view.shard_id(after.shard);
+    async fn read_calls(
+        &self,
+        actor_type: &TypeRuntime,
+        after: Position,
+    ) -> Result<StoredPage, Error> {
+        let shard = actor_type.view.shard_id(after.shard);
         if after.is_inbox {
             let rows = self.store.inbox(&shard, after.sequence, INBOX_ROWS_MAX).await?;
             let last = rows.get(INBOX_ROWS_MAX - 1).map(|row| row.sequence);
@@ -170,7 +175,7 @@ impl Actors {
         let last = rows.last().filter(|_| is_full).map(|row| position(row.due_at, row.sequence));
         let calls = rows.iter().filter_map(|row| {
             let item = Item::decode(&row.item).ok()?;
-            let call = pending::of_item(&of.view.actor_id(&row.key), row.due_at, &item)?;
+            let call = pending::of_item(&actor_type.view.actor_id(&row.key), row.due_at, &item)?;
             Some(UndeliveredCall { row: position(row.due_at, row.sequence).to_string(), ..call })
         });
         Ok((calls.collect(), last))
@@ -187,18 +192,28 @@ fn starts<'a>(
     let mut types: Vec<_> =
         types.filter(|it| it.definition.durability == Durability::Durable).collect();
     types.sort_by_key(|it| it.view.id);
-    let all = types.into_iter().flat_map(|of| {
-        let reads_inbox = pending::selects_type(request, &of.view.system, &of.view.name);
-        let shards = (0..).take(of.view.shards.len());
+    let all = types.into_iter().flat_map(|actor_type| {
+        let reads_inbox =
+            pending::selects_type(request, &actor_type.view.system, &actor_type.view.name);
+        let shards = (0..).take(actor_type.view.shards.len());
         let places = shards.flat_map(|shard| [(shard, false), (shard, true)]);
         places.filter(move |(_, is_inbox)| reads_inbox || !is_inbox).map(
             move |(shard, is_inbox)| {
-                (of, Position { type_id: of.view.id, shard, is_inbox, ..Position::default() })
+                (
+                    actor_type,
+                    Position {
+                        type_id: actor_type.view.id,
+                        shard,
+                        is_inbox,
+                        ..Position::default()
+                    },
+                )
             },
         )
     });
     let first = Position { due_at: 0, sequence: 0, ..after };
-    let remaining =
-        all.filter(|(_, start)| *start >= first).map(|(of, start)| (of, start.max(after)));
+    let remaining = all
+        .filter(|(_, start)| *start >= first)
+        .map(|(actor_type, start)| (actor_type, start.max(after)));
     remaining.take(PAGE_READS_MAX + 1).collect()
 }

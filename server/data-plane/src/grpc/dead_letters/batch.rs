@@ -49,7 +49,8 @@ impl Batch {
     ) -> Result<BatchResult, CallError> {
         let end = Tick::now().plus_millis(DURATION_MS);
         let page = self.scan.page(self.after, BATCH_SIZE_MAX).await?;
-        let (mut result, mut next) = (BatchResult::default(), page.next);
+        let mut result = BatchResult::default();
+        let mut next = page.next;
         let mut ids = page.letters.into_iter().map(|letter| letter.id).peekable();
         while let Some(id) = ids.next() {
             match operation(id.clone()).await {

@@ -44,7 +44,8 @@ impl Scan {
 
     /// Excludes the dead letters that were created after `time`.
     pub(super) fn until(mut self, time: Millis) -> Self {
-        let (before, own) = (time.0.saturating_add(1), self.filter.died_before_ms);
+        let before = time.0.saturating_add(1);
+        let own = self.filter.died_before_ms;
         self.filter.died_before_ms = if own == 0 { before } else { own.min(before) };
         self
     }

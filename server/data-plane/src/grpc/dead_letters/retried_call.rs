@@ -59,7 +59,8 @@ impl RetriedCall {
     }
 
     async fn attempt(&self, router: &Router, delivery: bool) -> Outcome {
-        let ((to, outcome), asynchronous) = (oneshot::channel(), self.is_stored());
+        let (to, outcome) = oneshot::channel();
+        let asynchronous = self.is_stored();
         let timeout_ms = if asynchronous {
             limits::CALL_TIMEOUT_DEFAULT_MS
         } else {

@@ -28,7 +28,8 @@ impl RunningRetries {
         type_id: u32,
         retry: impl Future<Output = Result<(), CallError>> + Send + 'static,
     ) -> Result<(), CallError> {
-        let (running, key) = (Arc::clone(&self.0), (Arc::<str>::from(id), type_id));
+        let running = Arc::clone(&self.0);
+        let key = (Arc::<str>::from(id), type_id);
         let before = running.rcu(|ids| {
             let added = (ids.len() < RUNNING_MAX).then_some(&key);
             ids.iter().chain(added).cloned().collect::<HashSet<_>>()

@@ -66,7 +66,8 @@ impl ForwardResponses {
     }
 
     fn yielded(&mut self) -> ForwardResponse {
-        let (mut messages, mut bytes) = (Vec::new(), 0);
+        let mut messages = Vec::new();
+        let mut bytes = 0;
         while bytes < MESSAGE_SOFT_BYTES
             && let Some((forward_id, message)) = self.ahead.pop_front()
         {

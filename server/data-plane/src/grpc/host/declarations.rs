@@ -163,8 +163,8 @@ impl Reconciler {
     }
 
     /// Applies all delayed changes now.
-    pub(crate) async fn prune_indexes(&self, of: &TypeView) -> Result<(), CallError> {
-        self.prune(of, |situation, queries| {
+    pub(crate) async fn prune_indexes(&self, actor_type: &TypeView) -> Result<(), CallError> {
+        self.prune(actor_type, |situation, queries| {
             let is_due = |change: &Delayed, _: &TypeQueries| !matches!(change, Delayed::Feed(_));
             Delayed::apply_due(situation, queries, &mut new_id, is_due)
         })
@@ -172,8 +172,8 @@ impl Reconciler {
     }
 
     /// Removes the sources that no serving host declares.
-    pub(crate) async fn prune_sources(&self, of: &TypeView) -> Result<(), CallError> {
-        self.prune(of, |situation, queries| {
+    pub(crate) async fn prune_sources(&self, actor_type: &TypeView) -> Result<(), CallError> {
+        self.prune(actor_type, |situation, queries| {
             retire_absent(situation, queries)?;
             situation.prune_sources(queries);
             Ok(())
@@ -182,16 +182,16 @@ impl Reconciler {
     }
 
     /// Applies a pending rollback now, because an operator's command depends on the declarations of the running hosts.
-    pub(crate) async fn finish_rollback(&self, of: &TypeView) -> Result<(), CallError> {
-        self.change(of.id, retire_absent).await
+    pub(crate) async fn finish_rollback(&self, actor_type: &TypeView) -> Result<(), CallError> {
+        self.change(actor_type.id, retire_absent).await
     }
 
     async fn prune(
         &self,
-        of: &TypeView,
+        actor_type: &TypeView,
         prune: fn(&Situation<'_>, &mut TypeQueries) -> Result<(), CallError>,
     ) -> Result<(), CallError> {
-        self.change(of.id, |situation, queries| {
+        self.change(actor_type.id, |situation, queries| {
             prune(situation, queries)?;
             if situation.has_active_host(queries) && !situation.has_unknown_hosts(queries) {
                 return Ok(());
@@ -200,7 +200,7 @@ impl Reconciler {
                 "this node lacks a host of type {} for a version that is in use, so it is unknown which declarations \
                  are still needed; nothing was removed. Start a host or check `callboard rollout status`, and retry. To \
                  remove the whole type, run `callboard types remove`",
-                of.name
+                actor_type.name
             );
             Err(CallError::new(ErrorKind::NoHost, text))
         })
@@ -230,17 +230,23 @@ impl Reconciler {
             }
             let view = Arc::clone(&catalog.load().view);
             let mut before = std::mem::take(&mut timers);
-            for of in view.types.iter().filter(|of| view.queries.contains_key(&of.id)) {
+            for actor_type in
+                view.types.iter().filter(|actor_type| view.queries.contains_key(&actor_type.id))
+            {
                 // Only one node measures the delays.
-                let timers = if is_coordinator(&view, of) {
-                    Some(timers.entry(of.id).or_insert(before.remove(&of.id).unwrap_or_default()))
+                let timers = if is_coordinator(&view, actor_type) {
+                    Some(
+                        timers
+                            .entry(actor_type.id)
+                            .or_insert(before.remove(&actor_type.id).unwrap_or_default()),
+                    )
                 } else if view.before_version_14 {
                     continue;
                 } else {
                     None
                 };
-                if let Err(error) = self.review(of.id, timers).await {
-                    tracing::debug!(system = %of.system, r#type = %of.name, %error, "failed to apply the hosts' declarations");
+                if let Err(error) = self.review(actor_type.id, timers).await {
+                    tracing::debug!(system = %actor_type.system, r#type = %actor_type.name, %error, "failed to apply the hosts' declarations");
                 }
             }
             sleep(REVIEW_PAUSE).await;
@@ -257,11 +263,11 @@ impl Reconciler {
         if let Some(timers) = &mut timers {
             timers.observe(self.delayed(type_id), now);
         }
-        let is_due = |change: &Delayed, of: &TypeQueries| {
+        let is_due = |change: &Delayed, type_queries: &TypeQueries| {
             let is_rollback = matches!(change, Delayed::Retire(_));
             let delay = if is_rollback { self.delays.rollback } else { self.delays.removal };
             let delay_ms = u64::try_from(delay.as_millis()).unwrap_or(u64::MAX);
-            timers.as_ref().is_some_and(|timers| timers.is_due(change, of, now, delay_ms))
+            timers.as_ref().is_some_and(|timers| timers.is_due(change, type_queries, now, delay_ms))
         };
         let apply = |adds_sources| {
             self.change(type_id, move |situation, queries| {

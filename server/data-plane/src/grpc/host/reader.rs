@@ -185,7 +185,8 @@ impl Reader {
         // Pause first, or a worker would use the released credits at once.
         self.link.pause_after_decline(0);
         self.link.release(u32::try_from(turn_ids.len()).unwrap_or(u32::MAX));
-        let (workers, session) = (self.hosts.router.workers(), Arc::clone(&self.link));
+        let workers = self.hosts.router.workers();
+        let session = Arc::clone(&self.link);
         workers.send(workers.of_turn(turn_id), Message::Declined { session, turn_id }).await;
     }
 
@@ -214,7 +215,8 @@ impl Reader {
         if results.is_empty() {
             return;
         }
-        let (now, budget) = (self.hosts.router.clock().now(), self.hosts.router.budget());
+        let now = self.hosts.router.clock().now();
+        let budget = self.hosts.router.budget();
         let results = results.into_iter().map(|result| {
             let turn_id = result.turn_id;
             let mut end = convert::turn_completion(result, now);
@@ -257,7 +259,8 @@ impl Reader {
     }
 
     fn session_call(&self, call: TurnCall) -> Option<SessionCall> {
-        let (turn_id, call_index) = (call.turn_id, call.call_index);
+        let turn_id = call.turn_id;
+        let call_index = call.call_index;
         let made = convert::session_call(call).and_then(|call| {
             self.host_access().check(&call.target, &call.action)?;
             Ok(call)

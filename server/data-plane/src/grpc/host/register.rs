@@ -99,13 +99,15 @@ impl Hosts {
         self.report_unhosted(excluded.clone(), Hosting::NoneForGood).await;
         self.router.clone().wait_for_view(view_version).await;
 
-        let (view, set) = (self.view(), self.sessions.shared(&checked.set));
+        let view = self.view();
+        let set = self.sessions.shared(&checked.set);
         let known_before = self.sessions.all().get(&link.id.0).map(|it| Arc::clone(&it.schemas));
         let mut offered = Vec::new();
         for (registered, stored) in checked.types.iter().cloned().zip(stored) {
             let (candidate, settings, declarations) = registered;
             let Some(known) = view.type_of(system, &candidate.definition.name) else { continue };
-            let (type_id, definition) = (known.id, Arc::new(candidate.definition.clone()));
+            let type_id = known.id;
+            let definition = Arc::new(candidate.definition.clone());
             if filter.runs(&definition.name) {
                 offered.push(Offered { type_id, definition, settings: Arc::new(settings) });
             }
@@ -184,10 +186,12 @@ impl Hosts {
         system: &str,
         plan: impl Fn(&ClusterView, &ConnectedHosts) -> Result<Plan, CallError> + Send + Sync + 'static,
     ) -> Result<u64, CallError> {
-        let (plan, mut attempts) = (Arc::new(plan), 0);
+        let plan = Arc::new(plan);
+        let mut attempts = 0;
         loop {
             attempts += 1;
-            let (hosts, plan) = (self.clone(), Arc::clone(&plan));
+            let hosts = self.clone();
+            let plan = Arc::clone(&plan);
             let planned = self.off_thread(move || {
                 let view = hosts.view();
                 Ok((plan(&view, &hosts.sessions.connected())?, view))
@@ -261,7 +265,8 @@ fn check(
     let mut descriptors = Descriptors::read(&register.descriptor_set)?;
     descriptors.add_comments(register.types.iter_mut().flat_map(|it| it.comments.drain()));
     let fingerprint = descriptors.fingerprint();
-    let (mut types, mut seen) = (Vec::new(), HashSet::new());
+    let mut types = Vec::new();
+    let mut seen = HashSet::new();
     for mut given in register.types {
         check_name("type", &given.name)?;
         if !seen.insert(given.name.clone()) {
@@ -303,7 +308,10 @@ fn check(
         ));
     }
     check_no_cycle(
-        types.iter().map(|(of, _, declared)| (&*of.definition.name, declared)).collect(),
+        types
+            .iter()
+            .map(|(candidate, _, declared)| (&*candidate.definition.name, declared))
+            .collect(),
     )?;
     Ok(CheckedRegistration { system, set: descriptors.encode().into(), descriptors, types })
 }

@@ -46,7 +46,8 @@ impl Sessions {
     /// Returns another session's copy of the same descriptor bytes if there is one. This saves memory, because most
     /// hosts are replicas.
     pub(super) fn shared(&self, set: &Bytes) -> Bytes {
-        let (all, mut seen) = (self.all(), HashSet::new());
+        let all = self.all();
+        let mut seen = HashSet::new();
         let mut held = all.values().flat_map(|entry| entry.schemas.values()).map(|it| &it.set);
         held.find(|held| seen.insert(held.as_ptr()) && *held == set).unwrap_or(set).clone()
     }
@@ -89,24 +90,29 @@ impl ConnectedHosts {
     }
 
     /// Returns the schema that should become the type's current one, or `None` if no change is needed.
-    fn schema_to_promote(&self, view: &ClusterView, of: &TypeView) -> Option<&Arc<HostSchema>> {
-        if !may_promote_schemas(view, of) || of.descriptor_set.is_empty() {
+    fn schema_to_promote(
+        &self,
+        view: &ClusterView,
+        actor_type: &TypeView,
+    ) -> Option<&Arc<HostSchema>> {
+        if !may_promote_schemas(view, actor_type) || actor_type.descriptor_set.is_empty() {
             return None;
         }
-        let evolution = view.evolutions.get(&of.id).cloned().unwrap_or_default();
+        let evolution = view.evolutions.get(&actor_type.id).cloned().unwrap_or_default();
         let history = &evolution.history;
         // A schema can be missing from the history for two reasons. Normally it is new, and its host registered during
         // a node upgrade. If the history is full, assume instead that it is old and was dropped.
         let has_capacity = history.schemas.len() < limits::SCHEMAS_MAX;
-        let mut schemas = self.schemas(of.id, history).into_iter();
+        let mut schemas = self.schemas(actor_type.id, history).into_iter();
         let newest =
             schemas.rfind(|it| has_capacity || history.rank(it.candidate.schema).is_some())?;
         (newest.candidate.schema != history.current).then_some(newest)
     }
 }
 
-fn may_promote_schemas(view: &ClusterView, of: &TypeView) -> bool {
-    view.supports_schema_history && of.shards.first().is_some_and(|owner| owner.node == view.node)
+fn may_promote_schemas(view: &ClusterView, actor_type: &TypeView) -> bool {
+    view.supports_schema_history
+        && actor_type.shards.first().is_some_and(|owner| owner.node == view.node)
 }
 
 impl Hosts {
@@ -115,16 +121,17 @@ impl Hosts {
         let mut before = HashSet::new();
         loop {
             tokio::time::sleep(REVIEW_INTERVAL).await;
-            let (view, connected) = (self.view(), self.sessions.connected());
+            let view = self.view();
+            let connected = self.sessions.connected();
             let mut now = HashSet::new();
             let mut due: HashMap<_, Vec<Arc<HostSchema>>> = HashMap::new();
-            for of in &view.types {
-                let Some(schema) = connected.schema_to_promote(&view, of) else { continue };
-                now.insert(of.id);
+            for actor_type in &view.types {
+                let Some(schema) = connected.schema_to_promote(&view, actor_type) else { continue };
+                now.insert(actor_type.id);
                 // Change the schema only if the previous check also found a change to be due. A host with a newer
                 // schema may be missing only briefly, while it reconnects from another node to this one.
-                if before.contains(&of.id) {
-                    let same_set = (&of.system, schema.set.as_ptr().addr());
+                if before.contains(&actor_type.id) {
+                    let same_set = (&actor_type.system, schema.set.as_ptr().addr());
                     due.entry(same_set).or_default().push(Arc::clone(schema));
                 }
             }
@@ -132,9 +139,10 @@ impl Hosts {
             for ((system, _), mut schemas) in due {
                 // The rest is handled in the next round.
                 schemas.truncate(limits::REGISTER_TYPES_MAX);
-                let of = Arc::clone(system);
-                if let Err(error) =
-                    self.commit(system, move |view, _| promotion(view, &of, &schemas)).await
+                let system_name = Arc::clone(system);
+                if let Err(error) = self
+                    .commit(system, move |view, _| promotion(view, &system_name, &schemas))
+                    .await
                 {
                     tracing::warn!(%system, %error, "failed to make the hosts' newest schema the current one; retrying");
                 }

@@ -56,7 +56,8 @@ impl StatsCollector {
             drop(permit);
         });
         let turns = stream::unfold((watched, reader), |(mut watched, reader)| async move {
-            let (mut message, mut bytes) = (TraceTurnsResponse::default(), 0);
+            let mut message = TraceTurnsResponse::default();
+            let mut bytes = 0;
             while message.turns.is_empty() && message.dropped == 0 {
                 let first = timeout(DROPPED_EVERY, watched.turns.recv()).await;
                 message.dropped = watched.take_dropped();
@@ -113,8 +114,8 @@ impl StatsCollector {
 
     fn add_json(&self, turn: &mut EndedTurn, bytes_max: usize) {
         let catalog = self.router.catalog();
-        let of = turn.actor.as_ref().and_then(|id| catalog.type_of(&id.system, &id.r#type));
-        let Some(actor_type) = of else { return };
+        let actor_type = turn.actor.as_ref().and_then(|id| catalog.type_of(&id.system, &id.r#type));
+        let Some(actor_type) = actor_type else { return };
         let values =
             [&mut turn.argument, &mut turn.reply, &mut turn.state_before, &mut turn.state_after];
         for value in values.into_iter().flatten().filter(|value| !value.cut) {

@@ -28,7 +28,7 @@ const PAGE_TIME: Duration = Duration::from_secs(1);
 pub(super) async fn run(
     router: &Router,
     store: &dyn StateStore,
-    of: &TypeRuntime,
+    actor_type: &TypeRuntime,
     request: PreviewDeployRequest,
 ) -> Result<PreviewDeployResponse, CallError> {
     router.budget().admit()?;
@@ -36,29 +36,31 @@ pub(super) async fn run(
     let types = definition.into_iter().collect();
     let register = Register { types, descriptor_set, ..Register::default() };
     let catalog = router.catalog_reader().load_full();
-    let system = of.view.system.to_string();
+    let system = actor_type.view.system.to_string();
     let declarations = off_thread(move || read_declarations(&catalog, system, register)).await?;
     let view = Arc::clone(&router.catalog().view);
     let sources = declarations.sources.iter().map(|source| source.actor_type.as_str());
-    if upstream::with_sources(&view, &of.view.system, sources).contains(&*of.view.name) {
+    if upstream::with_sources(&view, &actor_type.view.system, sources)
+        .contains(&*actor_type.view.name)
+    {
         let text = format!(
             "type {} cannot have these sources, because its own changes would come back to it in a cycle",
-            of.view.name
+            actor_type.view.name
         );
         return Err(CallError::new(ErrorKind::InvalidQuery, text));
     }
     let mut response = PreviewDeployResponse {
-        changes: preview::changes(&of.view.name, &of.queries, &declarations),
+        changes: preview::changes(&actor_type.view.name, &actor_type.queries, &declarations),
         ..PreviewDeployResponse::default()
     };
     let counter = LogCounter {
         store,
-        current: of.queries.log,
-        next: preview::log_settings(of.queries.log, &declarations),
+        current: actor_type.queries.log,
+        next: preview::log_settings(actor_type.queries.log, &declarations),
         now: router.clock().advanced_now(),
     };
     if counter.is_shorter() {
-        let counted = counter.count_page(&of.view, page_token).await;
+        let counted = counter.count_page(&actor_type.view, page_token).await;
         (response.log_entries_deleted, response.next_page_token) =
             counted.map_err(|error| read_error(&error))?;
     }
@@ -81,12 +83,18 @@ impl LogCounter<'_> {
     }
 
     /// Returns the count for the actors after this key, and the last counted key if more actors follow.
-    async fn count_page(&self, of: &TypeView, mut after: String) -> Result<(u64, String), Error> {
+    async fn count_page(
+        &self,
+        actor_type: &TypeView,
+        mut after: String,
+    ) -> Result<(u64, String), Error> {
         let began = Instant::now();
         let mut deleted = 0;
         while began.elapsed() < PAGE_TIME {
-            let listed =
-                self.store.list(&of.system, &of.name, "", &after, limits::LOAD_ACTORS_MAX).await?;
+            let listed = self
+                .store
+                .list(&actor_type.system, &actor_type.name, "", &after, limits::LOAD_ACTORS_MAX)
+                .await?;
             let Some(last) = listed.last() else { return Ok((deleted, String::new())) };
             after = last.id.key.to_string();
             let ids: Vec<ActorId> = listed.into_iter().map(|actor| actor.id).collect();

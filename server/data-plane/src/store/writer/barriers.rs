@@ -49,7 +49,8 @@ mod tests {
 
     #[test]
     fn a_barrier_waits_for_earlier_jobs_but_not_for_later_ones() {
-        let (mut barriers, (to, mut passed)) = (Barriers::default(), oneshot::channel());
+        let mut barriers = Barriers::default();
+        let (to, mut passed) = oneshot::channel();
         let earlier = barriers.next_number();
         barriers.add(to);
         let later = barriers.next_number();

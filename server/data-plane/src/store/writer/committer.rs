@@ -162,9 +162,9 @@ fn unknown_results(
     batch: &CommitBatch,
     lost: &HashMap<ShardId, Epoch>,
 ) -> Vec<Option<CommitResult>> {
-    let of = |shard: &ShardId| {
+    let owner = |shard: &ShardId| {
         let stored = *lost.get(shard)?;
         Some(CommitResult::FenceLost { stored })
     };
-    batch.fences().map(|(shard, _)| of(&shard)).collect()
+    batch.fences().map(|(shard, _)| owner(&shard)).collect()
 }

@@ -54,7 +54,8 @@ impl<'a> Failures<'a> {
         store: &dyn StateStore,
         mut commit: impl Future<Output = T> + Unpin,
     ) -> T {
-        let (mut waited, mut reported) = (Duration::ZERO, None);
+        let mut waited = Duration::ZERO;
+        let mut reported = None;
         loop {
             if let Ok(answer) = tokio::time::timeout(STALL_CHECK_INTERVAL, &mut commit).await {
                 return answer;

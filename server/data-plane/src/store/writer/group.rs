@@ -48,7 +48,7 @@ impl Group {
     ) -> bool {
         let WritePayload::Actor(commit) = &job.payload else { return true };
         at_actor.get(&commit.id).is_none_or(|at| {
-            let same = |(of, slot, _): &Recipient| (*of, *slot) == (worker, job.slot);
+            let same = |(recipient, slot, _): &Recipient| (*recipient, *slot) == (worker, job.slot);
             let follows = commit.previous == self.batch.actors[*at].record.revision;
             follows && self.of_actor[*at].last().is_some_and(same)
         })
@@ -124,7 +124,9 @@ impl Group {
             .flat_map(|(recipients, result)| recipients.iter().map(move |one| (one, result)));
         let of_others = self.of_inbox.iter().chain(&self.of_done).chain(&self.of_broadcasts);
         for ((worker, slot, what), result) in recipients.chain(of_others.zip(others)) {
-            let (slot, what, result) = (*slot, *what, *result);
+            let slot = *slot;
+            let what = *what;
+            let result = *result;
             per_worker[*worker].push(WriteResult { slot, what, result });
         }
         per_worker

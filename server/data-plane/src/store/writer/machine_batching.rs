@@ -68,7 +68,8 @@ impl Batching {
                 |at: &usize| self.transactions[*at] == 1 && waiting(*at) >= GROUP_JOBS_MIN;
             return self.order.iter().copied().find(is_full).into_iter().collect();
         }
-        let (mut chosen, mut taken) = (Vec::new(), 0);
+        let mut chosen = Vec::new();
+        let mut taken = 0;
         for partition in self.free(&waiting) {
             if taken >= GROUP_JOBS_MIN && left >= GROUP_JOBS_MIN {
                 break;
@@ -148,7 +149,8 @@ mod tests {
 
     #[test]
     fn a_busy_partition_queues_one_more_transaction() {
-        let (mut batching, waiting) = (committing(64), |at: usize| [500, 0, 0, 0][at]);
+        let mut batching = committing(64);
+        let waiting = |at: usize| [500, 0, 0, 0][at];
         assert_eq!(batching.next(NOW, waiting), [0]);
         batching.started(NOW, PartitionSet(1), 64);
         assert!(batching.next(NOW, waiting).is_empty());

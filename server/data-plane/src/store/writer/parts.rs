@@ -19,7 +19,8 @@ pub(super) fn halve(batch: &CommitBatch) -> Option<[Part; 2]> {
     if count < 2 {
         return None;
     }
-    let (actors, inbox) = (batch.actors.len(), batch.inbox.len());
+    let actors = batch.actors.len();
+    let inbox = batch.inbox.len();
     let is_mixed = inbox > 0 && inbox < count;
     let is_first = |at: usize| match is_mixed {
         true => (actors..actors + inbox).contains(&at),

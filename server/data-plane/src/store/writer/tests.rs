@@ -112,8 +112,8 @@ impl Bench {
         let Message::WriteResults(results) = message else {
             panic!("expected commit results: {message:?}")
         };
-        let of = |one: WriteResult| (one.slot.index, one.result);
-        results.into_iter().map(of).collect()
+        let summary = |one: WriteResult| (one.slot.index, one.result);
+        results.into_iter().map(summary).collect()
     }
 }
 

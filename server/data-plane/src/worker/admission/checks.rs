@@ -59,7 +59,8 @@ fn check_key_field(routed: &RoutedCall) -> Result<(), CallError> {
 /// Rejects a client's call to an action that any connected host declares internal. The gateway's check is not enough
 /// during a deploy, because it may use an older host's definition in which the action is public.
 fn check_public(shards: &Shards, routed: &RoutedCall) -> Result<(), CallError> {
-    let (view, call) = (&routed.actor_type.view, &routed.call);
+    let view = &routed.actor_type.view;
+    let call = &routed.call;
     let Some(actor_type) = shards.actor_type(view.id) else { return Ok(()) };
     actor_type.internal_at_hosts.check_public(&view.name, &call.action).or_else(|error| {
         let is_internal = call.lineage.is_some()
@@ -111,7 +112,8 @@ pub(super) fn charge_quota(routed: &RoutedCall, now: Tick) -> Result<(), CallErr
 
 /// Returns the outcome for a change that the projection must not run now, or `None` for any other call.
 pub(super) fn outcome_of_change(shards: &Shards, routed: &RoutedCall) -> Option<Outcome> {
-    let (call, generation) = (&routed.call, changes::generation_of(&routed.call)?);
+    let call = &routed.call;
+    let generation = changes::generation_of(&routed.call)?;
     let actor_type = shards.actor_type(routed.actor_type.view.id)?;
     let projection = &actor_type.runtime.queries.projection;
     let current = actor_type.runtime.compiled.derivations.generation;

@@ -149,12 +149,12 @@ mod tests {
 
     fn read(sequences: &[u64]) -> Vec<InboxRow> {
         let id = ActorId::parse("default", "Counter", "a").expect("valid");
-        let of = |sequence: &u64| InboxRow {
+        let inbox_row = |sequence: &u64| InboxRow {
             id: id.clone(),
             sequence: *sequence,
             call: bytes::Bytes::new(),
         };
-        sequences.iter().map(of).collect()
+        sequences.iter().map(inbox_row).collect()
     }
 
     fn sequences_of(rows: &[InboxRow]) -> Vec<u64> {

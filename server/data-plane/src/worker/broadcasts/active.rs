@@ -52,7 +52,8 @@ pub(super) fn deliver(
 /// Returns the activations of those `wanted` shards that are being served.
 fn activations(shards: &Shards, table: &Table, wanted: &[TypeShard]) -> Vec<Slot> {
     let served = wanted.iter().filter(|shard| shards.status(**shard) == ShardStatus::Serving);
-    let (mut slots, mut keyed) = (Vec::new(), BTreeSet::new());
+    let mut slots = Vec::new();
+    let mut keyed = BTreeSet::new();
     for shard in served.copied().collect::<BTreeSet<TypeShard>>() {
         let Some(view) = shards.actor_type(shard.0).map(|it| &it.runtime.view) else { continue };
         if view.definition.kind == Kind::Named {

@@ -123,7 +123,8 @@ impl Recorder {
         if scans.is_full(shard) {
             return self.complete(request, shard, ShardResult::Full);
         }
-        let (id, at) = (message.record_id(), cx.round.wall);
+        let id = message.record_id();
+        let at = cx.round.wall;
         let must_wait = self.writing.contains(&(shard, id.clone()))
             || cx.out.store_is_down()
             || cx.out.writer_is_full()

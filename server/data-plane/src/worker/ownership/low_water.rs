@@ -37,7 +37,8 @@ impl LowWater {
             return;
         }
         self.next_check = cx.round.now.plus_millis(CHECK_INTERVAL_MS);
-        let (time, node) = (self.clock.follow(cx.round.now, cx.round.wall), cx.shards.node);
+        let time = self.clock.follow(cx.round.now, cx.round.wall);
+        let node = cx.shards.node;
         for actor_type in cx.shards.types_mut() {
             let runtime = &actor_type.runtime;
             if runtime.definition.durability == Durability::Volatile {

@@ -152,7 +152,8 @@ impl Moves {
         let with_ids = |shards: &BTreeMap<TypeShard, Epoch>| -> Vec<(ShardId, Epoch)> {
             shards.iter().filter_map(|(at, epoch)| Some((cx.shards.id(*at)?, *epoch))).collect()
         };
-        let (released, too_low) = (with_ids(&self.released), with_ids(&self.epoch_too_low));
+        let released = with_ids(&self.released);
+        let too_low = with_ids(&self.epoch_too_low);
         if !released.is_empty() {
             self.directory.released(released);
         }

@@ -100,7 +100,8 @@ mod tests {
 
     #[test]
     fn actions_and_reasons_beyond_the_limits_are_counted_together() {
-        let (mut counts, mut counted) = (Counts::default(), 0);
+        let mut counts = Counts::default();
+        let mut counted = 0;
         for number in 0..limits::ACTIONS_COUNTED_MAX + 7 {
             counts.for_action(&format!("action{number}"), &mut counted).host.record(1);
             counts.for_action("action0", &mut counted).record_failure(&format!("REASON_{number}"));

@@ -48,7 +48,8 @@ impl Query<'_> {
         from: usize,
         busy: Vec<Slot>,
     ) -> (SurveyResponse, usize) {
-        let (mut response, mut next) = (SurveyResponse::default(), 0);
+        let mut response = SurveyResponse::default();
+        let mut next = 0;
         match about {
             About::Activity(request) => response.types = self.activity(request, busy),
             About::Failures(request) => response.failures = self.failures(request),
@@ -136,7 +137,8 @@ impl Query<'_> {
     ) -> Option<(Vec<Actor>, usize)> {
         let request = search.list.as_ref()?;
         let runtime = self.cx.shards.catalog().type_of(&request.system, &request.r#type)?;
-        let (type_id, order) = (runtime.view.id, request.order());
+        let type_id = runtime.view.id;
+        let order = request.order();
         let only_busy = match request.only() {
             _ if order == ActorOrder::Mailbox => true,
             ActorFilter::Busy | ActorFilter::Stuck => true,
@@ -190,7 +192,8 @@ impl Query<'_> {
     pub(super) fn describe(&self, entry: &Entry, waiting_max: usize) -> Option<Actor> {
         let Context { round, shards, .. } = self.cx;
         let actor_type = shards.actor_type(entry.type_id)?;
-        let (activation, env) = (&entry.activation, actor_type.env(round, entry.shard, &entry.key));
+        let activation = &entry.activation;
+        let env = actor_type.env(round, entry.shard, &entry.key);
         let call = |held: CallView<'_>| HeldCall {
             action: held.call.action.clone(),
             request_id: held.call.request_id.clone(),

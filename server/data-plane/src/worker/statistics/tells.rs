@@ -33,7 +33,8 @@ impl Query<'_> {
             let age_ms = waiting.tally.age_ms(self.cx.round.wall);
             activity.waiting_tells += waiting.tally.count;
             activity.oldest_tell_age_ms = activity.oldest_tell_age_ms.max(age_ms);
-            let (type_id, key) = (waiting.type_id(), &*waiting.source().key);
+            let type_id = waiting.type_id();
+            let key = &*waiting.source().key;
             if waiting.is_stuck && stuck.insert((type_id, key)) {
                 let entry = self.entry(type_id, key);
                 let is_counted = entry.is_some_and(|it| it.activation.is_stuck(self.cx.round.now));
@@ -97,9 +98,9 @@ impl Query<'_> {
         let sent = sent.filter_map(|(source, due_at, item)| pending::of_item(source, due_at, item));
         let actors = busy.into_iter().filter_map(|slot| {
             let entry = self.table.get(slot)?;
-            let of = &self.cx.shards.actor_type(entry.type_id)?.runtime;
-            let is_stored = of.definition.durability == Durability::Durable;
-            (!is_stored).then(|| (of.view.actor_id(&entry.key), entry))
+            let actor_type = &self.cx.shards.actor_type(entry.type_id)?.runtime;
+            let is_stored = actor_type.definition.durability == Durability::Durable;
+            (!is_stored).then(|| (actor_type.view.actor_id(&entry.key), entry))
         });
         let accepted = actors.flat_map(|(id, entry)| {
             let running = entry.activation.running().map(|(.., held)| held);

@@ -77,7 +77,9 @@ impl Traces {
 
     /// Captures a turn for every recipient that wants it. Returns its span ids if it is sampled.
     pub(super) fn capture(&mut self, record: &TurnRecord<'_>) -> Option<SpanIds> {
-        let (view, key, call) = (&record.actor_type.view, &record.entry.key, record.turn.call);
+        let view = &record.actor_type.view;
+        let key = &record.entry.key;
+        let call = record.turn.call;
         let now = record.cx.round.now;
         for trace in &self.live {
             let names = [&*view.system, &*view.name, &**key, &*call.action];

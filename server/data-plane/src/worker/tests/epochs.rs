@@ -55,7 +55,8 @@ async fn the_result_of_an_abandoned_claim_is_ignored_after_a_second_claim() {
     harness.begin_move(1);
     harness.set_owner(ShardOwner::new(ME, Epoch(1)));
     let claimed = ClaimResult::Held { low_water: Millis(0) };
-    let (inbox, epoch) = (vec![], Epoch(1));
+    let inbox = vec![];
+    let epoch = Epoch(1);
     let shards = vec![ClaimedShard { shard: 0, epoch, claimed, inbox, last_row: 0 }];
     harness.round(vec![Message::Claimed { type_id: 0, number, shards }]);
     assert_eq!(
@@ -165,7 +166,8 @@ async fn a_lost_fence_is_reported_and_its_calls_wait_until_the_view_has_the_new_
 #[tokio::test]
 async fn a_commit_whose_result_was_lost_is_resolved_from_the_row_and_not_run_again() {
     let mut harness = Harness::serving(counter(Durability::Durable));
-    let (mut first, mut second) = (harness.call("1", "add"), harness.call("2", "add"));
+    let mut first = harness.call("1", "add");
+    let mut second = harness.call("2", "add");
     let turns = harness.run().await;
     *harness.gates.lose_result.lock() = true;
     GatedStore::shut(&harness.gates.commits);

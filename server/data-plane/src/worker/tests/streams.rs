@@ -31,7 +31,8 @@ impl Harness {
         let mut settings = HostSettings::default();
         let list = ActionSettings { streaming: true, ..ActionSettings::default() };
         settings.actions.insert("list".into(), list);
-        let (definition, settings) = (Arc::new(definition), Arc::new(settings));
+        let definition = Arc::new(definition);
+        let settings = Arc::new(settings);
         let types = vec![Offered { type_id: 0, definition, settings }];
         harness.round(vec![Message::Offered { session: Arc::clone(&harness.session), types }]);
         harness
@@ -101,8 +102,9 @@ async fn the_deadline_ends_a_blocked_stream_and_an_unresponsive_host_does_not_bl
 #[tokio::test]
 async fn a_stream_runs_alone_and_only_on_committed_state() {
     let mut harness = Harness::streaming(u64::MAX);
-    let (mut before, _reading, _after) =
-        (harness.call("1", "add"), harness.list(1), harness.call("2", "add"));
+    let mut before = harness.call("1", "add");
+    let _reading = harness.list(1);
+    let _after = harness.call("2", "add");
     let turns = harness.run().await;
     assert_eq!(turns.len(), 1);
     harness.answer(&turns[0], "one");

@@ -61,7 +61,8 @@ fn no_change() -> TurnCompletion {
 async fn timers_of_many_actors_fire_at_their_rate_in_bounded_memory() {
     let mut harness = Harness::serving(ticking(60_000));
     harness.wake(ACTORS);
-    let (mut fired, mut most) = (0, 0);
+    let mut fired = 0;
+    let mut most = 0;
     for _ in 0..50 {
         harness.advance(10);
         fired += harness.answer_everything();

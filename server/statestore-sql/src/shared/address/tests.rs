@@ -106,7 +106,8 @@ fn the_variables_of_libpq_apply_to_postgres_only_and_the_url_overrides_them() {
         let address = Address::parse_with(url, &env)?;
         Ok::<_, String>(address.url(0, false).split_once('?').unwrap().1.to_owned())
     };
-    let (mode, root) = ("PGSSLMODE", "PGSSLROOTCERT");
+    let mode = "PGSSLMODE";
+    let root = "PGSSLROOTCERT";
     for (url, name, value, expected) in [
         ("postgres://db/a", mode, "require\r", "sslmode=require"),
         ("postgres://db/a", mode, "", "sslmode=prefer"),

@@ -16,7 +16,8 @@ pub(super) fn outbox(
     query: &OutboxQuery,
 ) -> Result<Vec<OutboxRow>, Error> {
     let OutboxQuery { shard, after: (due_at, sequence), until, limit } = query;
-    let (system, actor_type) = (&*shard.system, &*shard.actor_type);
+    let system = &*shard.system;
+    let actor_type = &*shard.actor_type;
     let decode = |row: &Row<'_>| columns::delivery(row);
     let mut found = vec![];
     if *due_at <= Millis(0) && *until >= Millis(0) {
@@ -36,7 +37,8 @@ pub(super) fn outbox_bounds(
     shard: &ShardId,
     after: Millis,
 ) -> Result<(Option<Millis>, u64), Error> {
-    let (system, actor_type) = (&*shard.system, &*shard.actor_type);
+    let system = &*shard.system;
+    let actor_type = &*shard.actor_type;
     let values = (system, actor_type, shard.number, after.0, system, actor_type, shard.number);
     let bounds =
         connection.prepare(Flow::OutboxBounds)?.row(values, |row| columns::outbox_bounds(row))?;
@@ -65,7 +67,8 @@ pub(super) fn dead_letters(
     connection: &StoreConnection,
     query: &DeadLetterQuery,
 ) -> Result<Vec<DeadLetterRow>, Error> {
-    let (of_type, limit) = (!query.source_type.is_empty(), signed(query.limit as u64));
+    let of_type = !query.source_type.is_empty();
+    let limit = signed(query.limit as u64);
     let decode = |row: &Row<'_>| columns::dead_letter(row);
     let mut statement = connection.prepare(Flow::DeadLetters { of_type })?;
     if of_type {

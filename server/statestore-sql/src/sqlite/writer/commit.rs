@@ -74,7 +74,8 @@ pub(super) fn write_other_rows(
         let packs = spill.packs.iter().map(|(id, pack)| {
             let hash = key_hash(&id.key).cast_signed();
             let wide = ring::is_wide(pack.from, pack.until);
-            let (until, from) = (pack.until.0, pack.from.0);
+            let until = pack.until.0;
+            let from = pack.from.0;
             (hash, wide, until, from, &*id.system, &*id.actor_type, &*id.key, &*pack.data)
         });
         connection.execute_each(Shape::InsertPack { slot }, packs)?;
@@ -96,7 +97,8 @@ fn write_inbox(connection: &StoreConnection, plan: &CommitPlan<'_>) -> Result<()
 
 fn write_outbox(connection: &StoreConnection, plan: &CommitPlan<'_>) -> Result<(), Error> {
     let sent = plan.outbox.iter().map(|(item, row)| {
-        let (id, sequence) = (&item.id, signed(row.sequence));
+        let id = &item.id;
+        let sequence = signed(row.sequence);
         (&*id.system, &*id.actor_type, item.shard, sequence, row.due_at.0, &*id.key, &*row.item)
     });
     connection.execute_each(Flow::InsertOutbox, sent)?;
@@ -119,7 +121,9 @@ fn write_history(connection: &StoreConnection, history: &HistoryChanges<'_>) -> 
     connection.execute_each(Flow::PruneHistoryByTime, before)?;
     let kept = history.keep.iter().map(|(id, past)| {
         let (content_type, type_url, state) = state_columns(past.state.as_ref());
-        let (revision, at, tags) = (signed(past.revision.0), past.at.0, &*past.tags);
+        let revision = signed(past.revision.0);
+        let at = past.at.0;
+        let tags = &*past.tags;
         (&*id.system, &*id.actor_type, &*id.key, revision, at, content_type, type_url, tags, state)
     });
     connection.execute_each(Flow::InsertHistory, kept)

@@ -19,7 +19,8 @@ pub(super) fn write(connection: &StoreConnection, changes: &LogChanges<'_>) -> R
     }
     let mut append = connection.prepare(queries::APPEND_LOG)?;
     for (id, entry) in &changes.append {
-        let (position, size) = (signed(entry.position), signed(entry.data.len() as u64));
+        let position = signed(entry.position);
+        let size = signed(entry.data.len() as u64);
         let values =
             (&*id.system, &*id.actor_type, &*id.key, position, entry.at.0, size, &*entry.data);
         if append.execute(values)? == 0 {

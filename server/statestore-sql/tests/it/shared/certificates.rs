@@ -58,7 +58,8 @@ async fn a_self_signed_certificate_that_is_marked_as_a_ca_is_explained() {
     let url = format!("{}?sslrootcert={}", server.url(), server.file("server.pem"));
     let create = format!("openssl req -x509 {NEW_KEY} -addext subjectAltName=IP:127.0.0.1");
     replace_certificate(&server, &create);
-    let (why, advice) = (refusal(&url).await, "-addext basicConstraints=critical,CA:FALSE");
+    let why = refusal(&url).await;
+    let advice = "-addext basicConstraints=critical,CA:FALSE";
     assert!(why.contains("marked as a CA") && why.contains(advice), "{why}");
     replace_certificate(&server, &format!("{create} {advice}"));
     open(&url).await;

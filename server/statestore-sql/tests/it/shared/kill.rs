@@ -75,7 +75,8 @@ async fn a_killed_process_keeps_its_commits_and_is_taken_over_at_once(kind: Kind
         child.wait().expect("wait");
         let held = next.claim(&[takeover(2 * round + 1)]).await.expect("claim at once");
         assert_eq!(held, [ClaimResult::Held { low_water: Millis(0) }]);
-        let (a, b) = (revision(&next, "a").await, revision(&next, "b").await);
+        let a = revision(&next, "a").await;
+        let b = revision(&next, "b").await;
         assert!(a >= last, "{last} was acknowledged, {a} is stored");
         assert!(a <= last + 1 && a == b, "commits are atomic: {a}, {b}, {last}");
         assert_eq!(sequences(&next).await, (1..=a).collect::<Vec<_>>(), "one row for each turn");

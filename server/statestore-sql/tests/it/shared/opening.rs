@@ -56,7 +56,8 @@ async fn data_of_a_newer_release_is_refused_unless_it_says_that_this_one_will_do
 
 async fn the_store_belongs_to_the_cluster_that_named_it_first(kind: Kind) {
     let url = kind.database();
-    let (first, second) = (open(&url).await, open(&url).await);
+    let first = open(&url).await;
+    let second = open(&url).await;
     assert_eq!(first.cluster_id().await.expect("read"), None);
     first.bind_cluster("ours").await.expect("record");
     second.bind_cluster("ours").await.expect("the same");
@@ -72,13 +73,14 @@ async fn the_store_belongs_to_the_cluster_that_named_it_first(kind: Kind) {
 
 async fn the_highest_epoch_of_every_shard_can_be_listed(kind: Kind) {
     let url = kind.database();
-    let (first, second) = (open(&url).await, open(&url).await);
-    let of = |number, epoch| {
+    let first = open(&url).await;
+    let second = open(&url).await;
+    let shard_claim = |number, epoch| {
         let shard = callboard_types::ShardId { number, ..claim().shard };
         ShardClaim { shard, epoch: Epoch(epoch), ..claim() }
     };
-    first.claim(&[of(1, 5), of(2, 900)]).await.expect("claim");
-    second.claim(&[of(1, 7), of(2, 8)]).await.expect("claim");
+    first.claim(&[shard_claim(1, 5), shard_claim(2, 900)]).await.expect("claim");
+    second.claim(&[shard_claim(1, 7), shard_claim(2, 8)]).await.expect("claim");
     let mut epochs = first.highest_epochs().await.expect("list");
     epochs.sort_by_key(|(shard, _)| shard.number);
     let numbers: Vec<_> = epochs.iter().map(|(shard, epoch)| (shard.number, epoch.0)).collect();

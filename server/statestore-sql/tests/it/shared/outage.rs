@@ -82,7 +82,8 @@ async fn a_database_that_is_killed_under_load_keeps_every_acknowledged_commit(ki
     let stop = Arc::new(AtomicBool::new(false));
     let acknowledged: Arc<[AtomicU64; CALLERS]> = Arc::new(Default::default());
     let caller = |caller: usize| {
-        let (store, stop) = (Arc::clone(&store), Arc::clone(&stop));
+        let store = Arc::clone(&store);
+        let stop = Arc::clone(&stop);
         let acknowledged = Arc::clone(&acknowledged);
         tokio::spawn(async move {
             let key = format!("actor-{caller}");
@@ -97,7 +98,8 @@ async fn a_database_that_is_killed_under_load_keeps_every_acknowledged_commit(ki
     };
     let callers: Vec<_> = (0..CALLERS).map(caller).collect();
     let total = || acknowledged.iter().map(|count| count.load(Ordering::Acquire)).sum::<u64>();
-    let (mut crashes, mut seen) = (0, 0);
+    let mut crashes = 0;
+    let mut seen = 0;
     while crashes < 4 {
         while total() < seen + 120 {
             tokio::time::sleep(Duration::from_millis(5)).await;

@@ -84,7 +84,8 @@ fn free_port(taken: &Proxy) -> u16 {
 
 #[tokio::test]
 async fn a_plain_role_with_any_password_will_do_and_waits_its_turn_for_connections() {
-    let (server, password) = (Postgres::shared(), "p@ss/w:rd?#% &");
+    let server = Postgres::shared();
+    let password = "p@ss/w:rd?#% &";
     let admin = server.database();
     sql(
         &admin,
@@ -161,7 +162,8 @@ async fn turns_write_no_index_of_the_actors_table() {
     while count("n_tup_upd") < 398 {
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
-    let (updates, in_place) = (count("n_tup_upd"), count("n_tup_hot_upd"));
+    let updates = count("n_tup_upd");
+    let in_place = count("n_tup_hot_upd");
     assert!(in_place * 10 >= updates * 9, "{in_place} of {updates}");
 }
 

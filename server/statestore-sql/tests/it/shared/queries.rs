@@ -122,7 +122,8 @@ async fn restore(from: &SqlStore, to: &SqlStore) {
 async fn a_backup_has_logs_and_trims_but_no_index_entries(kind: Kind) {
     let [first, last] = [(); 2].map(|()| TempDir::new().expect("a directory"));
     let source = crate::open(first.path()).await;
-    let (log, index) = ((1..=2_000).map(entry).collect(), vec![change("x", true)]);
+    let log = (1..=2_000).map(entry).collect();
+    let index = vec![change("x", true)];
     commit(&source, vec![ActorCommit { log, index, ..turn("a", 0, b"") }]).await;
     commit(&source, vec![ActorCommit { log_trim: 1..2_000, ..turn("a", 1, b"") }]).await;
     let database = kind.database();
@@ -189,7 +190,8 @@ async fn use_short_ranges(store: &SqlStore, round: u64, mut check: impl FnMut(&s
             check(&format!("{read:?}"));
         }
     }
-    let (log, index) = (vec![entry(50_000 + round)], vec![change("m", false), change("n", true)]);
+    let log = vec![entry(50_000 + round)];
+    let index = vec![change("m", false), change("n", true)];
     commit(
         store,
         vec![ActorCommit { log, index, log_trim: 20_000..20_002, ..turn("a", round, b"") }],
@@ -239,7 +241,8 @@ async fn mysql_reads_short_ranges_and_never_from_a_replica() {
         let counters = server.sql("SHOW GLOBAL STATUS LIKE 'Handler_read%'");
         counters.split_whitespace().filter_map(|word| word.parse::<u64>().ok()).sum()
     };
-    let (mut before, mut slow) = (rows_read(), Vec::new());
+    let mut before = rows_read();
+    let mut slow = Vec::new();
     let check = |operation: &str| {
         let now = rows_read();
         let rows = now - std::mem::replace(&mut before, now);

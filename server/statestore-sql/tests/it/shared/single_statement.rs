@@ -192,8 +192,8 @@ async fn a_failed_revision_check_whose_response_is_lost_is_not_acknowledged() {
 #[tokio::test]
 async fn a_batch_waits_only_for_earlier_requests_of_its_own_shards() {
     let (_database, proxy, store) = proxied().await;
-    let of = |number| ShardClaim { shard: ShardId { number, ..claim().shard }, ..claim() };
-    store.claim(&Vec::from_iter((0..9).map(of))).await.expect("claim");
+    let shard_claim = |number| ShardClaim { shard: ShardId { number, ..claim().shard }, ..claim() };
+    store.claim(&Vec::from_iter((0..9).map(shard_claim))).await.expect("claim");
     let turns = |turns: &[(u32, u64)]| {
         let one = |&(shard, previous): &(u32, u64)| ActorCommit {
             shard,

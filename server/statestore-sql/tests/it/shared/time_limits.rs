@@ -34,7 +34,8 @@ pub(super) async fn back_up(store: &SqlStore, stall: Duration) -> Vec<Vec<u8>> {
     snapshot.take().await.expect("a snapshot");
     let (to, mut from) = mpsc::channel::<Vec<u8>>(1);
     let read = async {
-        let (mut pieces, mut stall) = (Vec::new(), Some(stall));
+        let mut pieces = Vec::new();
+        let mut stall = Some(stall);
         while let Some(piece) = from.recv().await {
             if let Some(stall) = stall.take_if(|_| piece.len() > 1_000_000) {
                 tokio::time::sleep(stall).await;

@@ -147,7 +147,8 @@ async fn a_stopped_owner_cannot_hold_its_fence_rows(kind: Kind) {
     let (proxy, url) = Proxy::start(&database).await;
     let lease = Duration::from_secs(10);
     let options = SharedOptions { lease, ..SharedOptions::new(url) };
-    let (stopped, next) = (open_with(options.clone()).await, open(&database).await);
+    let stopped = open_with(options.clone()).await;
+    let next = open(&database).await;
     commit(&stopped, vec![turn("a", 0, b"1")]).await;
     proxy.next(Fault::Hold);
     let committing = tokio::spawn({

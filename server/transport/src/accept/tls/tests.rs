@@ -86,7 +86,8 @@ async fn is_served(channel: Channel) -> Result<(), tonic::Status> {
 #[tokio::test]
 async fn a_stalled_handshake_is_closed_and_does_not_delay_other_clients() {
     let ca = Ca::new();
-    let (preface_timeout, tls) = (Duration::from_secs(1), Some(ca.tls()));
+    let preface_timeout = Duration::from_secs(1);
+    let tls = Some(ca.tls());
     let server = Fixture::start(Options { preface_timeout, tls, ..Options::default() });
     let mut slow = Vec::new();
     for opening in [&[][..], &[HANDSHAKE_RECORD], &[HANDSHAKE_RECORD, 3, 1, 2, 0, 1, 0, 1]] {
@@ -117,11 +118,13 @@ async fn plain_text_is_closed_at_once_where_tls_is_spoken() {
 
 #[tokio::test]
 async fn services_know_who_showed_a_good_certificate_and_others_are_not_served() {
-    let (ca, other) = (Ca::new(), Ca::new());
+    let ca = Ca::new();
+    let other = Ca::new();
     let any_port = SocketAddr::from(([127, 0, 0, 1], 0));
     let options = Options { tls: Some(ca.tls()), ..Options::default() };
     let (acceptor, mut queues) = listen(any_port, options, 1).expect("bound");
-    let (address, shutdown) = (acceptor.local_address(), CancellationToken::new());
+    let address = acceptor.local_address();
+    let shutdown = CancellationToken::new();
     tokio::spawn(acceptor.run(shutdown.clone()));
     let (tell, mut received) = mpsc::unbounded_channel();
     let look = move |request: Request<Body>| {

@@ -130,7 +130,8 @@ impl Issuer {
         };
         groups.retain(|group| !group.is_empty());
         if groups.len() > limits::GROUPS_MAX {
-            let (count, limit) = (groups.len(), limits::GROUPS_MAX);
+            let count = groups.len();
+            let limit = limits::GROUPS_MAX;
             return Err(format!("the token has {count} groups, over the limit of {limit}"));
         }
         Ok(groups)

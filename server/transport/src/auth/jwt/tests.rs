@@ -130,7 +130,8 @@ fn invalid_tokens_are_rejected() {
 
 /// Returns the groups of a token with these additional claims, or the reason why it is rejected.
 fn groups(claim: &str, more: &Value) -> Result<Vec<String>, String> {
-    let (fixture, mut claims) = (Fixture::with_groups(claim), claims());
+    let fixture = Fixture::with_groups(claim);
+    let mut claims = claims();
     claims.as_object_mut().expect("an object").extend(more.as_object().expect("an object").clone());
     let token = fixture.signed(&header(), &claims);
     let principal = fixture.tokens.read(&token, hash_of(&token)).map_err(|error| error.message)?;
@@ -210,7 +211,8 @@ fn only_an_access_token_of_cognito_may_name_its_audience_as_client_id() {
 
 #[test]
 fn every_signing_key_is_tried_and_no_other_key() {
-    let (fixture, other) = (Fixture::new(), Fixture::new());
+    let fixture = Fixture::new();
+    let other = Fixture::new();
     let key_of = |fixture: &Fixture, id: &str| {
         serde_json::from_str::<Value>(&fixture.published(id)).expect("JSON")["keys"][0].clone()
     };

@@ -66,7 +66,8 @@ async fn a_token_from_another_connection_and_two_tokens_at_once_open_nothing() {
 #[tokio::test]
 async fn a_replayed_handshake_gives_an_eavesdropper_no_session() {
     let listening = TestListener::start(node(1));
-    let (secret, nonce) = (Secret::new(SECRET.as_bytes()), [5; 32]);
+    let secret = Secret::new(SECRET.as_bytes());
+    let nonce = [5; 32];
     let offer = proof::Offer {
         protocol: 1,
         cluster_id: "cluster-a",

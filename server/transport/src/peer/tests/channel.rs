@@ -5,7 +5,8 @@ use super::*;
 #[tokio::test]
 async fn a_channel_comes_back_when_its_peer_does() {
     let listening = TestListener::start(node(1));
-    let (address, dialing) = (listening.address, node(2));
+    let address = listening.address;
+    let dialing = node(2);
     let mut client = client(&dialing, 1, &address.to_string());
     client.renew_lease(renewal(2)).await.expect("served");
     drop(listening);

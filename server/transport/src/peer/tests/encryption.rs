@@ -17,7 +17,8 @@ pub(super) enum Interception {
 pub(super) async fn start_interceptor(listening: &TestListener, how: Interception) -> String {
     let socket = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.expect("bind");
     let at = socket.local_addr().expect("bound").to_string();
-    let (to, tls) = (listening.address, PeerTls::new());
+    let to = listening.address;
+    let tls = PeerTls::new();
     tokio::spawn(async move {
         while let Ok((mut from, _)) = socket.accept().await {
             let mut on = TcpStream::connect(to).await.expect("the node is there");

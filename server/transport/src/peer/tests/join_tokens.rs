@@ -23,7 +23,9 @@ async fn assert_refused(token: &JoinToken, address: &str, why: &str) {
 
 #[tokio::test]
 async fn any_member_gives_the_secret_for_a_token_until_it_expires_by_the_clusters_clock() {
-    let (issuer, member, clock) = (node(1), TestListener::start(node(2)), ClusterClock::unsynced());
+    let issuer = node(1);
+    let member = TestListener::start(node(2));
+    let clock = ClusterClock::unsynced();
     member.identity.accept_join_tokens(&clock);
     let early = redeem(&token_of(&node(3)), &member.address()).await.expect_err("no time yet");
     assert!(!early.is_refusal(), "{early}");

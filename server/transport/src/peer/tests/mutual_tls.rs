@@ -43,7 +43,8 @@ async fn meet(from: &TestListener, to: &TestListener) -> Result<PeerInfo, PeerEr
 
 #[tokio::test]
 async fn a_node_needs_both_a_certificate_of_the_sites_ca_and_the_secret() {
-    let (site, other) = (ca("site", None), ca("other", None));
+    let site = ca("site", None);
+    let other = ca("other", None);
     let member = start(signed(&site, &[&site]));
     for stranger in [start(signed(&other, &[&site, &other])), TestListener::start(node(2))] {
         for (from, to) in [(&stranger, &member), (&member, &stranger)] {
@@ -74,7 +75,8 @@ async fn a_certificate_names_the_host_that_is_called_or_the_name_that_all_share(
     let site = ca("site", None);
     let expecting =
         |name| start(load(&valid_for("nodes.test"), &site, &[&site], name).expect("usable"));
-    let (by_host, by_name) = (expecting(None), expecting(Some("nodes.test")));
+    let by_host = expecting(None);
+    let by_name = expecting(Some("nodes.test"));
     meet(&by_name, &by_host).await.expect("it has that name");
     let text = meet(&by_host, &by_name).await.expect_err("refused").to_string();
     assert!(text.contains("not valid for name"), "{text}");
@@ -82,7 +84,8 @@ async fn a_certificate_names_the_host_that_is_called_or_the_name_that_all_share(
 
 #[tokio::test]
 async fn a_ca_is_rotated_node_by_node_while_each_reaches_all() {
-    let (old, new) = (ca("old", None), ca("new", None));
+    let old = ca("old", None);
+    let new = ca("new", None);
     let [first, second, left_behind] = [(); 3].map(|()| start(signed(&old, &[&old])));
     for (issuer, trusted) in [(&old, &[&old, &new][..]), (&new, &[&old, &new]), (&new, &[&new])] {
         for node in [&first, &second] {
@@ -98,7 +101,8 @@ async fn a_ca_is_rotated_node_by_node_while_each_reaches_all() {
 
 #[test]
 fn a_certificate_that_peers_would_refuse_is_not_taken_into_use() {
-    let (site, other) = (ca("site", None), ca("other", None));
+    let site = ca("site", None);
+    let other = ca("other", None);
     let mut params = valid_for("nodes.test");
     let fault = load(&params, &other, &[&site], None).expect_err("of another CA");
     assert!(fault.reason.contains("cluster.tls_ca"), "{fault}");

@@ -50,7 +50,8 @@ pub(crate) async fn measure_forwarding(bench: &Bench) -> Result<Vec<Row>, Error>
 
 /// Returns the arguments for a load of durable adds.
 pub(super) fn adds(bench: &Bench, callers: usize) -> String {
-    let (warmup, seconds) = (bench.scale.warmup, bench.scale.seconds.max(5));
+    let warmup = bench.scale.warmup;
+    let seconds = bench.scale.seconds.max(5);
     format!(
         "--mode stream --concurrency {callers} --type BenchDurable --action Add --warmup {warmup} --seconds {seconds}"
     )

@@ -121,7 +121,8 @@ pub(super) async fn cluster(bench: &Bench) -> Result<Vec<Row>, Error> {
     try_join_all(deployments.into_iter().map(Deployment::stop)).await?;
 
     // The targets apply only to the first comparison, which is the current binary with routing.
-    let (mut rate_min, mut cpu_max) = (Some(Target::AtLeast(0.7)), Some(Target::AtMost(1.3)));
+    let mut rate_min = Some(Target::AtLeast(0.7));
+    let mut cpu_max = Some(Target::AtMost(1.3));
     let mut rows = Vec::new();
     for (variant, samples) in bench.variants.iter().zip(samples.chunks(3)) {
         let name = format!("cluster-durable, {}", variant.name);

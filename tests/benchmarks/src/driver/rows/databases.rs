@@ -49,7 +49,8 @@ struct Sum {
 
 /// Measures durable adds in each setup. Every run uses new nodes and an empty database.
 pub(crate) async fn measure(bench: &Bench) -> Result<Vec<Row>, Error> {
-    let (postgres, mariadb) = (Postgres::start_tls(), Mysql::start(Flavor::MariaDb));
+    let postgres = Postgres::start_tls();
+    let mariadb = Mysql::start(Flavor::MariaDb);
     let mut sums = [Sum::default(); 4];
     for (run, setup) in ORDER.into_iter().enumerate() {
         let (database, sslmode, nodes) = match setup {

@@ -125,7 +125,8 @@ async fn round(
     caller.ignore_finished_calls();
     let begun = measure::now();
     timeout(period, host.until_drained(stored)).await.unwrap_or(Ok(()))?;
-    let (drained, seconds) = (host.drained() as f64, begun.elapsed().as_secs_f64());
+    let drained = host.drained() as f64;
+    let seconds = begun.elapsed().as_secs_f64();
     let draining = caller.stop().await?;
     drop(host);
     node.stop().await?;

@@ -42,7 +42,8 @@ pub(crate) async fn measure(bench: &Bench) -> Result<Vec<Row>, Error> {
             tokio::spawn(discard_requests(connection));
         }
     });
-    let (mut traced, mut with_spans) = (Vec::new(), Vec::new());
+    let mut traced = Vec::new();
+    let mut with_spans = Vec::new();
     let mut order = [Tracing::Off, Tracing::LiveTrace, Tracing::Spans];
     for round in 0..TRACING_ROUNDS {
         let mut rates = [0.0; 3];
@@ -79,8 +80,8 @@ async fn rate(
     endpoint: &str,
     round: usize,
 ) -> Result<f64, Error> {
-    let (data, port) =
-        (bench.folder(&format!("look-{round}-{}", tracing_mode as usize)), free_port()?);
+    let data = bench.folder(&format!("look-{round}-{}", tracing_mode as usize));
+    let port = free_port()?;
     let mut settings = vec![
         format!("listen.gateway=127.0.0.1:{port}"),
         format!("listen.admin=127.0.0.1:{}", free_port()?),
@@ -127,7 +128,8 @@ async fn pages(bench: &Bench, fixture: &Fixture) -> Result<Vec<Row>, Error> {
             ask(&verb).await?;
             times.push(begun.elapsed().as_secs_f64() * 1e3);
         }
-        let (millis, actors) = (median(times), thousands(bench.scale.actors as f64));
+        let millis = median(times);
+        let actors = thousands(bench.scale.actors as f64);
         let row =
             Row::figure(format!("actors list {flags}, of {actors}"), format!("{millis:.0} ms"));
         // `--largest` reads all pages, so it has no target.
@@ -142,7 +144,9 @@ async fn pages(bench: &Bench, fixture: &Fixture) -> Result<Vec<Row>, Error> {
 
 /// Acts as an OTLP collector that reads and discards each request.
 async fn discard_requests(connection: TcpStream) -> std::io::Result<()> {
-    let (mut connection, mut line, mut length) = (BufReader::new(connection), String::new(), 0);
+    let mut connection = BufReader::new(connection);
+    let mut line = String::new();
+    let mut length = 0;
     while connection.read_line(&mut line).await? > 0 {
         if let Some(value) = line.strip_prefix("content-length:") {
             length = value.trim().parse().unwrap_or(0);

@@ -51,7 +51,8 @@ pub(crate) async fn measure_pipe(bench: &Bench) -> Result<Vec<Row>, Error> {
         runs.push(fixture.load(bench, &line).await?);
     }
     fixture.stop().await?;
-    let (first, last) = (&runs[0], &runs[PIPE_RUNS - 1]);
+    let first = &runs[0];
+    let last = &runs[PIPE_RUNS - 1];
     let slowest = runs.iter().map(|run| run.report.per_second).fold(f64::INFINITY, f64::min);
     let ratio = last.report.per_second / first.report.per_second;
     Ok(vec![

@@ -139,7 +139,8 @@ impl Lot {
     fn state(&self) -> Payload {
         let Self { number, bids } = self;
         let status = if number.is_multiple_of(4) { "open" } else { "sold" };
-        let (seller, price) = (number % 5_000, self.price());
+        let seller = number % 5_000;
+        let price = self.price();
         let ends_at = timestamp(number + number * 7_919 % 86_400);
         json(&format!(
             "{{\"number\":{number},\"title\":\"Oak writing desk\",\"seller\":\"user-{seller}\",\"bids\":{bids},\
@@ -152,8 +153,12 @@ impl Lot {
 /// Returns a time that grows with `seconds`. It uses only 28 days of each month, so it needs no calendar.
 fn timestamp(seconds: u64) -> String {
     let days = seconds / 86_400;
-    let (year, month, day) = (2030 + days / (28 * 12), 1 + days / 28 % 12, 1 + days % 28);
-    let (hour, minute, second) = (seconds / 3_600 % 24, seconds / 60 % 60, seconds % 60);
+    let year = 2030 + days / (28 * 12);
+    let month = 1 + days / 28 % 12;
+    let day = 1 + days % 28;
+    let hour = seconds / 3_600 % 24;
+    let minute = seconds / 60 % 60;
+    let second = seconds % 60;
     format!("{year}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}Z")
 }
 

@@ -35,7 +35,8 @@ pub(crate) async fn measure(bench: &Bench) -> Result<Vec<Row>, Error> {
     let quota = SetQuotaRequest { system: FLOODING.to_owned(), limits };
     QuotasServiceClient::new(wire::connect(&address).await?).set_quota(quota).await?;
 
-    let (warmup, seconds) = (bench.scale.warmup, bench.scale.seconds);
+    let warmup = bench.scale.warmup;
+    let seconds = bench.scale.seconds;
     let durable = "--mode stream --concurrency 256 --type BenchDurable --action Add";
     let calm = format!("{durable} --rate {CALM_PER_SECOND} --warmup {warmup} --seconds {seconds}");
     let alone = fixture.load(bench, &calm).await?.report;

@@ -55,7 +55,8 @@ pub(crate) async fn measure(bench: &Bench) -> Result<Vec<Row>, Error> {
     fixture.host.stop().await?;
     fixture.node.stop().await?;
     let node = node(bench, &data).await?;
-    let (ready_after, again) = (node.ready_after(), node.resident_bytes()?);
+    let ready_after = node.ready_after();
+    let again = node.resident_bytes()?;
     node.stop().await?;
 
     let count = thousands(pending as f64);
@@ -97,8 +98,9 @@ pub(crate) async fn measure_cluster(bench: &Bench) -> Result<Vec<Row>, Error> {
             bench.scale.warmup, bench.scale.seconds
         )
     };
-    let (first, second, third) =
-        (line(IN_FLIGHT / 3 + 2), line(IN_FLIGHT / 3), line(IN_FLIGHT / 3));
+    let first = line(IN_FLIGHT / 3 + 2);
+    let second = line(IN_FLIGHT / 3);
+    let third = line(IN_FLIGHT / 3);
     let addresses = [cluster.address(0), cluster.address(1), cluster.address(2)];
     let (a, b, c) = tokio::try_join!(
         bench.load(&addresses[0], None, &first),
@@ -129,7 +131,8 @@ async fn start_fixture(bench: &Bench, data: &Path) -> Result<Fixture, Error> {
 }
 
 async fn node(bench: &Bench, data: &Path) -> Result<Node, Error> {
-    let (port, admin_port) = (free_port()?, free_port()?);
+    let port = free_port()?;
+    let admin_port = free_port()?;
     let settings = [
         format!("listen.gateway=127.0.0.1:{port}"),
         format!("listen.admin=127.0.0.1:{admin_port}"),

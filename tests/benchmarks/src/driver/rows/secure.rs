@@ -47,7 +47,8 @@ pub(crate) async fn measure(bench: &Bench) -> Result<Vec<Row>, Error> {
         nodes.push((kind, secured_node(bench, &format!("guarded-{at}"), kind).await?));
     }
     let timing = format!("--warmup 1 --seconds {}", bench.scale.baseline);
-    let (mut unary_us, mut streamed) = ([vec![], vec![], vec![]], [vec![], vec![], vec![]]);
+    let mut unary_us = [vec![], vec![], vec![]];
+    let mut streamed = [vec![], vec![], vec![]];
     for _ in 0..ROUNDS {
         for (kind, node) in &nodes {
             let line = format!("--concurrency 64 --action Echo {timing} {}", node.credentials);
@@ -67,7 +68,8 @@ pub(crate) async fn measure(bench: &Bench) -> Result<Vec<Row>, Error> {
     let [open_us, keys_us, tls_us] = unary_us.map(median);
     let [open_rate, keys_rate, tls_rate] = streamed.map(median);
     let check_us = auth::check_us()?;
-    let (cost, share) = (check_us / open_us, tls_rate / keys_rate);
+    let cost = check_us / open_us;
+    let share = tls_rate / keys_rate;
     let mut rows = vec![
         Row::figure(
             "who calls, and may they: share of a unary call",
@@ -88,7 +90,8 @@ pub(crate) async fn measure(bench: &Bench) -> Result<Vec<Row>, Error> {
 /// Starts a node at the given security level. With authentication, callers need a key but hosts do not.
 async fn secured_node(bench: &Bench, name: &str, kind: usize) -> Result<SecuredNode, Error> {
     let data = bench.folder(name);
-    let (port, admin_port) = (free_port()?, free_port()?);
+    let port = free_port()?;
+    let admin_port = free_port()?;
     let mut settings = vec![
         format!("listen.gateway=127.0.0.1:{port}"),
         format!("listen.admin=127.0.0.1:{admin_port}"),

@@ -87,7 +87,8 @@ pub(crate) async fn measure(bench: &Bench) -> Result<Vec<Row>, Error> {
         row("Connect, JSON of 1 kB", connect),
         row("HTTP/JSON of 1 kB", rest),
     ];
-    let (mut longest, begun) = (Duration::ZERO, measure::now());
+    let mut longest = Duration::ZERO;
+    let begun = measure::now();
     let calling = async {
         loop {
             let sent = measure::now();

@@ -62,7 +62,8 @@ pub(super) async fn idle(bench: &Bench, name: &str, nodes: usize) -> Result<Vec<
             percent(pair[1].1.seconds_since(&pair[0].1), pair[1].0 - pair[0].0)
         });
         rows.push(rounds.row(format!("{name}, {}, per node", variant.name), "%", target.take()));
-        let ((begun, first), (ended, last)) = (&readings[0], &readings[readings.len() - 1]);
+        let (begun, first) = &readings[0];
+        let (ended, last) = &readings[readings.len() - 1];
         for (thread, usage) in last.since(first).into_iter().filter(|it| it.1.seconds > 0.0) {
             let mean = percent(usage.seconds, *ended - *begun);
             rows.push(Row::figure(format!("  {thread}"), format!("{mean:.3} %")));

@@ -115,7 +115,8 @@ fn a_descriptor_set_is_stored_once_and_removed_when_unused() {
     machine.apply(with_descriptors(vec![counter(1)], "old", b"old files"));
     machine.apply(with_descriptors(vec![named("Clock")], "old", b"old files"));
     assert_eq!(machine.descriptors.len(), 1);
-    let (a, b) = (view(&machine, "Counter"), view(&machine, "Clock"));
+    let a = view(&machine, "Counter");
+    let b = view(&machine, "Clock");
     assert!(Arc::ptr_eq(&a.descriptor_set, &b.descriptor_set), "one copy in memory");
 
     machine.apply(with_descriptors(vec![counter(1), named("Clock")], "new", b"new files"));

@@ -87,7 +87,8 @@ fn converge(machine: &mut Machine, budget: usize) -> Vec<Move> {
 }
 
 fn spread(loads: &BTreeMap<NodeId, usize>) -> usize {
-    let (max, min) = (loads.values().max(), loads.values().min());
+    let max = loads.values().max();
+    let min = loads.values().min();
     max.expect("a node") - min.expect("a node")
 }
 

@@ -11,7 +11,8 @@ fn call(due: i64, argument: &str) -> Change {
 }
 
 fn ended(number: u64) -> Change {
-    let (fired_at, error) = (Millis(100), String::new());
+    let fired_at = Millis(100);
+    let error = String::new();
     let ended = Completion {
         schedule: number,
         generation: 1,

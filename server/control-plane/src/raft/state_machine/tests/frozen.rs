@@ -112,7 +112,7 @@ fn batch(id: u128, changes: Vec<Change>) -> Command {
 /// Returns a state that has a type with settings, and one schedule in each condition: new, paused and triggered,
 /// failed, and completed.
 fn scheduled() -> State {
-    let of = |name: &str| ScheduleName { system: "default".into(), name: name.into() };
+    let schedule_name = |name: &str| ScheduleName { system: "default".into(), name: name.into() };
     let mut bell = TypeDefinition::new("Bell");
     bell.shards = 1;
     bell.actions.insert("a".into(), callboard_types::Action::default());
@@ -147,7 +147,7 @@ fn scheduled() -> State {
         Change::Create(paused),
         Change::Create(once),
         Change::Create(create("failed", every, 60)),
-        Change::Trigger(ManualTrigger { schedule: of("paused"), request: 300 }),
+        Change::Trigger(ManualTrigger { schedule: schedule_name("paused"), request: 300 }),
         Change::Completion(ended(3, 1, "", None)),
         Change::Completion(ended(4, 1, "e", next)),
     ];
@@ -167,7 +167,8 @@ fn requested(mut state: State) -> State {
 }
 
 fn with_access(mut state: State) -> State {
-    let (created_at, expires_at) = (Millis(10), Millis(0));
+    let created_at = Millis(10);
+    let expires_at = Millis(0);
     let key = ApiKey { name: "k".into(), hash: [9; 32], created_at, expires_at };
     let rule = Rule::parse(Effect::Allow, "key:k", Role::Caller, ["s", "T", "", ""]);
     let rules = vec![rule.expect("a rule")];
@@ -258,7 +259,8 @@ fn snapshots_with_placeholders_and_annotations_are_frozen() {
         schemas: [("a".to_owned(), schemas)].into(),
         state_schema: "s".into(),
     };
-    let (system, node) = ("default".into(), NodeId(1));
+    let system = "default".into();
+    let node = NodeId(1);
     let registration = RegisterTypes { system, node, types: vec![bell], descriptor_set: None };
     let types = TypesEvolved { groups: vec![(TypesOfferedWith::new(registration), Vec::new())] };
     assert!(state.machine.apply(Command::TypesAnnotated(TypesAnnotated::new(types))).changed);

@@ -39,7 +39,8 @@ fn outcomes_of_a_turns_calls_are_renewed_while_it_runs() {
 #[test]
 fn a_turn_whose_hosts_die_three_times_is_given_up_and_the_rest_of_its_run_goes_on() {
     let mut stage = Fixture::durable();
-    let (mut poison, mut sound) = (stage.call("1", "add"), stage.call("2", "add"));
+    let mut poison = stage.call("1", "add");
+    let mut sound = stage.call("2", "add");
     for _ in 0..limits::TURN_ATTEMPTS_MAX {
         stage.advance(limits::TURN_LAST_ATTEMPT_PAUSE_MS);
         assert_eq!(stage.run().len(), 2);

@@ -5,7 +5,8 @@ use super::*;
 #[test]
 fn a_reply_leaves_only_after_its_commit_and_those_before_it() {
     let mut stage = Fixture::durable();
-    let (mut first, mut second) = (stage.call("1", "add"), stage.call("2", "add"));
+    let mut first = stage.call("1", "add");
+    let mut second = stage.call("2", "add");
     let turns = stage.run();
     stage.reply(turns[0], "one");
     let one = stage.commit().expect("a commit");
@@ -82,7 +83,8 @@ fn a_read_waits_for_the_commits_that_it_saw_but_needs_none_of_its_own() {
 #[test]
 fn a_repeated_call_joins_the_one_in_flight_and_both_get_its_outcome() {
     let mut stage = Fixture::durable();
-    let (mut first, mut again) = (stage.call("1", "add"), stage.call("1", "add"));
+    let mut first = stage.call("1", "add");
+    let mut again = stage.call("1", "add");
     let mut other = stage.call("1", "careful");
     assert_eq!(other.error(), ErrorKind::RequestIdReused);
     let turns = stage.run();
@@ -150,7 +152,7 @@ fn a_member_of_an_earlier_release_finds_the_outcomes_of_a_turns_calls_as_it_stor
     let caller = ActorId::parse("default", "Order", "o").expect("a name");
     let id = crate::call::turn_call_id(&caller, "turn", 3);
     let argument = Payload { data: "5".into(), ..Payload::default() };
-    for (prints_whole, of) in [(true, &argument), (false, &Payload::default())] {
+    for (prints_whole, payload) in [(true, &argument), (false, &Payload::default())] {
         let mut stage = Fixture::durable();
         stage.call_with(&id, "add", |call| {
             call.lineage = Some(Box::default());
@@ -163,14 +165,15 @@ fn a_member_of_an_earlier_release_finds_the_outcomes_of_a_turns_calls_as_it_stor
         });
         let unit = stage.commit().expect("it changed the state");
         let stored = crate::activation::outcome::decode(&unit.commit.record.outcomes);
-        assert_eq!(stored.expect("readable")[0].fingerprint, fingerprint("add", of));
+        assert_eq!(stored.expect("readable")[0].fingerprint, fingerprint("add", payload));
     }
 }
 
 #[test]
 fn discarded_commits_are_run_again_in_their_old_order_from_the_stored_row() {
     let mut stage = Fixture::durable();
-    let (mut first, mut second) = (stage.call("1", "add"), stage.call("2", "add"));
+    let mut first = stage.call("1", "add");
+    let mut second = stage.call("2", "add");
     let turns = stage.run();
     stage.reply(turns[0], "one");
     stage.commit().expect("a commit");
@@ -326,7 +329,8 @@ fn accepted_call_is_acknowledged_when_durable_and_its_commit_deletes_the_row() {
 #[test]
 fn a_state_over_the_limit_discards_its_turn_and_what_was_computed_on_it() {
     let mut stage = Fixture::durable();
-    let (mut big, _after) = (stage.call("1", "add"), stage.call("2", "add"));
+    let mut big = stage.call("1", "add");
+    let _after = stage.call("2", "add");
     let turns = stage.run();
     stage.reply(turns[0], &"x".repeat(limits::STATE_BYTES_MAX + 1));
     assert_eq!(big.error(), ErrorKind::StateTooLarge);
@@ -397,7 +401,8 @@ fn a_call_as_old_as_spilled_outcomes_is_looked_up_before_it_runs() {
     stage.activation = Activation::new(env(&stage.definition, stage.now));
     stage.load(Some(ActorRecord { spilled_until, ..ActorRecord::default() }));
     let old = |call: &mut Call| call.created_at = spilled_until;
-    let (mut known, mut new) = (stage.call_with("k", "add", old), stage.call_with("n", "add", old));
+    let mut known = stage.call_with("k", "add", old);
+    let mut new = stage.call_with("n", "add", old);
     assert!(stage.run().is_empty(), "no turn runs before the lookup completes");
     let found = StoredOutcome {
         request_id: "k".into(),

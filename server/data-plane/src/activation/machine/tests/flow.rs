@@ -278,7 +278,8 @@ fn retry_of_a_failed_accepted_call_receives_the_failure() {
 #[test]
 fn an_invalid_workflow_fails_its_turn_and_later_ones_are_run_again() {
     let mut stage = Fixture::durable();
-    let (mut first, _second) = (stage.call("1", "add"), stage.call("2", "add"));
+    let mut first = stage.call("1", "add");
+    let _second = stage.call("2", "add");
     let turns = stage.run();
     let broken = CallError::new(ErrorKind::InvalidHostAnswer, "no");
     let end = TurnCompletion { workflow: Some(Err(broken.clone())), ..ok("done", Some("bad")) };

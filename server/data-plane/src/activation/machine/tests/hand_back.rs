@@ -5,11 +5,11 @@ use super::*;
 impl Fixture {
     /// Takes the calls that were handed back, as (request id, is asynchronous).
     fn handed_back(&mut self) -> Vec<(String, bool)> {
-        let of = |effect: &Effect| match effect {
+        let select = |effect: &Effect| match effect {
             Effect::HandBack(call) => Some((call.request_id.clone(), call.asynchronous)),
             _ => None,
         };
-        let calls = self.fx.iter().filter_map(of).collect();
+        let calls = self.fx.iter().filter_map(select).collect();
         self.fx.retain(|effect| !matches!(effect, Effect::HandBack(_)));
         calls
     }

@@ -81,7 +81,8 @@ fn an_accepted_call_waits_for_a_host_that_can_read_the_state_however_long_that_t
 #[test]
 fn turn_that_a_host_does_not_understand_tries_another_host_before_failing() {
     let mut stage = Fixture::durable();
-    let (mut first, _second) = (stage.call("1", "add"), stage.call("2", "add"));
+    let mut first = stage.call("1", "add");
+    let _second = stage.call("2", "add");
     let turns = stage.run();
     let answer = |stage: &mut Fixture, turn| {
         stage.with(|a, env, fx| {
@@ -128,7 +129,8 @@ fn action_settings_control_attempts_and_retryable_reasons() {
 #[test]
 fn a_call_that_an_operator_cancels_does_not_come_again() {
     let mut stage = Fixture::durable();
-    let (mut runs, mut waits) = (stage.call("1", "careful"), stage.call("2", "add"));
+    let mut runs = stage.call("1", "careful");
+    let mut waits = stage.call("2", "add");
     let turn = stage.run()[0];
     assert!(stage.with(|a, env, fx| a.stop_call(env, "2", fx)));
     assert!(stage.with(|a, env, fx| a.stop_call(env, "", fx)));
@@ -148,7 +150,8 @@ fn a_call_that_an_operator_cancels_does_not_come_again() {
 #[test]
 fn result_of_a_cancelled_turn_is_ignored() {
     let mut stage = Fixture::durable();
-    let (mut runs, _next) = (stage.call("1", "add"), stage.call("2", "add"));
+    let mut runs = stage.call("1", "add");
+    let _next = stage.call("2", "add");
     let turns = stage.run();
     assert!(stage.with(|a, env, fx| a.stop_call(env, "", fx)));
     stage.result(turns[0], ok("late", Some("changed")));
@@ -163,7 +166,8 @@ fn result_of_a_cancelled_turn_is_ignored() {
 #[test]
 fn a_turn_may_delete_its_actor_and_is_answered_all_the_same() {
     let mut stage = Fixture::durable();
-    let (mut last, _next) = (stage.call("1", "add"), stage.call("2", "add"));
+    let mut last = stage.call("1", "add");
+    let _next = stage.call("2", "add");
     let turns = stage.run();
     let flow = crate::activation::workflow::Workflow { delete: true, ..Default::default() };
     stage.result(

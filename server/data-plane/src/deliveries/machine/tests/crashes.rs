@@ -71,7 +71,8 @@ impl World {
     fn commit(&mut self) {
         let source = format!("s{}", self.rng.roll(2));
         for _ in 0..=self.rng.roll(3) {
-            let (sequence, target) = (self.next, format!("t{}", self.rng.roll(3)));
+            let sequence = self.next;
+            let target = format!("t{}", self.rng.roll(3));
             self.next += 1;
             let delayed = self.rng.roll(5) == 0;
             let due_at = if delayed { self.stage.now.wall.plus(100) } else { Millis(0) };

@@ -61,7 +61,8 @@ impl BacklogHost {
     pub(super) async fn start(server: &str, speed: Speed) -> Result<Self, Error> {
         drop(host::join(server, "", 1, definition(BACKLOG)).await?);
         let session = host::join(server, "", speed.credits, definition(DURABLE)).await?;
-        let (release, (counter, drained)) = (Arc::new(Notify::new()), watch::channel(0));
+        let release = Arc::new(Notify::new());
+        let (counter, drained) = watch::channel(0);
         let turns = Turns {
             speed,
             finished: Vec::new(),

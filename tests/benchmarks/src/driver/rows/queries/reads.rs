@@ -43,7 +43,8 @@ const MESSAGE_TIMEOUT: Duration = Duration::from_secs(60);
 /// Reads pages of 100 whole states from random places in a store, and in a larger store.
 pub(crate) async fn page(bench: &Bench) -> Result<Vec<Row>, Error> {
     let counts = [bench.scale.actors, bench.scale.stored].map(|count| count.max(LOTS_MIN));
-    let (mut auctions, mut builds) = (Vec::new(), Vec::new());
+    let mut auctions = Vec::new();
+    let mut builds = Vec::new();
     for count in counts {
         let mut auction = Auction::start(bench, count).await?;
         builds.push(auction.host(Some(BY_END)).await?);
@@ -72,7 +73,8 @@ pub(crate) async fn page(bench: &Bench) -> Result<Vec<Row>, Error> {
 
 /// Returns the p50 and the p99 in milliseconds.
 async fn read_pages(auction: &Auction, lots: u64) -> Result<(f64, f64), Error> {
-    let (mut gateway, mut times) = (auction.gateway(), Vec::new());
+    let mut gateway = auction.gateway();
+    let mut times = Vec::new();
     for _ in 0..PAGES {
         let request = query(&timestamp(rand::random_range(0..lots - LOTS_MIN / 2)).into());
         let begun = measure::now();

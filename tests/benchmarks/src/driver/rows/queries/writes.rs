@@ -56,7 +56,8 @@ pub(crate) async fn index_build(bench: &Bench) -> Result<Vec<Row>, Error> {
         p99_us: Some(seen.p99_us),
         ..Row::figure(name, format!("{} calls, {} unanswered", seen.calls, seen.unanswered))
     };
-    let (actors, ratio) = (bench.scale.actors as f64, during.p99_us / before.p99_us);
+    let actors = bench.scale.actors as f64;
+    let ratio = during.p99_us / before.p99_us;
     let rate = thousands(actors / took.as_secs_f64());
     Ok(vec![
         Row::figure(
@@ -91,7 +92,8 @@ pub(crate) async fn log_append(bench: &Bench) -> Result<Vec<Row>, Error> {
     };
     let samples = interleave(bench.rounds, auctions.len(), sample).await?;
     Auction::stop_all(auctions).await?;
-    let (empty, long) = (&samples[0], &samples[1]);
+    let empty = &samples[0];
+    let long = &samples[1];
     let entries = thousands((fills * FILL_ENTRIES) as f64);
     Ok(vec![
         medians("log-append, empty log", empty),

@@ -42,11 +42,13 @@ pub(super) async fn measure(bench: &Bench, node: &SecuredNode) -> Result<Vec<Row
         Ok::<_, Error>(report)
     };
     let (beside, returned) = tokio::join!(node.fixture.load(bench, &other), returning);
-    let (beside, returned) = (beside?.report, returned?);
+    let beside = beside?.report;
+    let returned = returned?;
     if returned.errors > 0 {
         return Err(Error::failed(format!("clients were not served: {:?}", returned.error_kinds)));
     }
-    let (took, felt) = (returned.max_us / 1e6, beside.p99_us / alone.p99_us);
+    let took = returned.max_us / 1e6;
+    let felt = beside.p99_us / alone.p99_us;
     Ok(vec![
         Row::figure(format!("{CLIENTS} clients return over TLS"), format!("{took:.1} s"))
             .with_target("≤ 10 s", took <= 10.0),

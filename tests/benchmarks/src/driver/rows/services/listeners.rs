@@ -33,14 +33,16 @@ type Subscriber = BoxStream<'static, Result<Vec<u8>, Error>>;
 pub(crate) async fn measure(bench: &Bench) -> Result<Vec<Row>, Error> {
     let mut rows = Vec::new();
     for version in [2, 1] {
-        let (data, port) = (bench.folder(&format!("listeners-{version}")), free_port()?);
+        let data = bench.folder(&format!("listeners-{version}"));
+        let port = free_port()?;
         let settings = [
             format!("listen.gateway=127.0.0.1:{port}"),
             "listen.admin=127.0.0.1:0".to_owned(),
             format!("listen.connections_per_ip_max={}", 2 * SUBSCRIBERS),
         ];
         let node = Node::serve(&bench.node_bin, &data, port, &settings)?.until_ready(&data).await?;
-        let (mut listeners, before) = (Vec::new(), node.resident_bytes()?);
+        let mut listeners = Vec::new();
+        let before = node.resident_bytes()?;
         let mut channel = wire::connect(node.address()).await?;
         for number in 1..=SUBSCRIBERS {
             let mut listener = if version == 1 {
@@ -63,10 +65,9 @@ pub(crate) async fn measure(bench: &Bench) -> Result<Vec<Row>, Error> {
             }
             took.push((measure::now() - begun).as_secs_f64() * 1e3);
         }
-        let (each, last) = (
-            node.resident_bytes()?.saturating_sub(before) as f64 / 1024.0 / SUBSCRIBERS as f64,
-            median(took),
-        );
+        let each =
+            node.resident_bytes()?.saturating_sub(before) as f64 / 1024.0 / SUBSCRIBERS as f64;
+        let last = median(took);
         let name = format!("10,000 SSE listeners over HTTP/{version}: each");
         rows.push(
             Row::figure(name, format!("{each:.1} KiB")).with_target("≤ 10 KiB", each <= 10.0),
