@@ -13,7 +13,7 @@ use callboard::{
 use callboard_proto::types::v1::{ActionDefinition, ActorTypeDefinition, Kind, Payload};
 use serde::{Serialize, de::DeserializeOwned};
 
-use crate::routing::JSON;
+use crate::event::JSON;
 
 /// The maximum number of concurrent turns of one host.
 const CREDITS: u32 = 4_096;

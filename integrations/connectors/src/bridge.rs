@@ -14,10 +14,10 @@ use callboard_proto::gateway::v1::{
 use futures::StreamExt as _;
 
 use crate::{
-    broker::{Context, SendError, Sink, Source, in_time},
+    broker::{Context, Sink, Source, in_time},
     definition::Definition,
-    error::{Error, Result},
-    routing::{BRIDGE, JSON},
+    error::{Error, Result, SendError},
+    event::{BRIDGE, JSON},
     sink,
     source::{self, queue, target::Target},
     task::Task,

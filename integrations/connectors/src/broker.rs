@@ -3,6 +3,7 @@
 //! An adapter does not hide failures by retrying. It returns an error, and the connector reports the error, drops the
 //! connection, and connects again with the current secrets. Dropping a value must end its tasks and connections.
 
+pub(crate) mod adapters;
 #[cfg(feature = "aws")]
 mod aws;
 #[cfg(feature = "http")]
@@ -27,20 +28,15 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use serde_json::Value;
 
 use crate::{
-    definition::SourceSettings,
-    error::{Error, Result},
+    error::{Error, Result, SendError},
     event::{Event, Mark, Outgoing},
     policy::Policy,
 };
 
 /// The longest time that any operation of an adapter may take. After it, the connector reports a failure.
 pub(crate) const OPERATION_TIMEOUT: Duration = Duration::from_secs(30);
-/// The names of the sections that select a broker.
-pub(crate) const NAMES: [&str; 8] =
-    ["kafka", "rabbitmq", "jetstream", "nats", "sqs", "pubsub", "webhook", "http"];
 
 /// The connector for which an adapter works.
 #[derive(Clone, Copy, Debug)]
@@ -224,75 +220,6 @@ pub(crate) trait Sink: Send + Sync {
     fn timeout(&self) -> Duration {
         OPERATION_TIMEOUT
     }
-}
-
-/// Why an event was not published.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum SendError {
-    /// The broker will never accept this event, which becomes a dead letter.
-    #[error("{0}")]
-    Rejected(String),
-    /// The connection works, and the broker may accept this event later. It may have specified a delay.
-    #[error("{0}")]
-    Retry(String, Option<Duration>),
-    /// The connection or the credentials do not work. Events wait until the sink has connected again.
-    #[error("{0}")]
-    Disconnected(String),
-}
-
-/// Validates the broker section of a source.
-pub(crate) fn source(
-    broker: &str,
-    settings: &Value,
-    common: &SourceSettings,
-    cx: Context<'_>,
-) -> Result<Source> {
-    match broker {
-        #[cfg(feature = "kafka")]
-        "kafka" => kafka::source(settings, cx),
-        #[cfg(feature = "rabbitmq")]
-        "rabbitmq" => rabbitmq::source(settings, cx),
-        #[cfg(feature = "nats")]
-        "jetstream" => nats::jetstream_source(settings, cx),
-        #[cfg(feature = "nats")]
-        "nats" => nats::core_source(settings, cx),
-        #[cfg(feature = "sqs")]
-        "sqs" => sqs::source(settings, cx),
-        #[cfg(feature = "pubsub")]
-        "pubsub" => pubsub::source(settings, cx),
-        #[cfg(feature = "http")]
-        "webhook" => webhook::source(settings, common, cx),
-        "http" => Err(Error::Definition("the section of an HTTP source is named `webhook`".into())),
-        _ => Err(not_built()),
-    }
-}
-
-/// Validates the broker section of a sink.
-pub(crate) fn sink(broker: &str, settings: &Value, cx: Context<'_>) -> Result<Connect<dyn Sink>> {
-    match broker {
-        #[cfg(feature = "kafka")]
-        "kafka" => kafka::sink(settings, cx),
-        #[cfg(feature = "rabbitmq")]
-        "rabbitmq" => rabbitmq::sink(settings, cx),
-        #[cfg(feature = "nats")]
-        "jetstream" => nats::jetstream_sink(settings, cx),
-        #[cfg(feature = "nats")]
-        "nats" => nats::core_sink(settings, cx),
-        #[cfg(feature = "sqs")]
-        "sqs" => sqs::sink(settings, cx),
-        #[cfg(feature = "pubsub")]
-        "pubsub" => pubsub::sink(settings, cx),
-        #[cfg(feature = "http")]
-        "http" => http::sink(settings, cx),
-        "webhook" => Err(Error::Definition("the section of an HTTP sink is named `http`".into())),
-        _ => Err(not_built()),
-    }
-}
-
-fn not_built() -> Error {
-    Error::Definition(
-        "this callboard-connect was built without the cargo feature for this broker".into(),
-    )
 }
 
 /// Runs an operation of an adapter with [`OPERATION_TIMEOUT`], so that a client that hangs cannot stop a connector.

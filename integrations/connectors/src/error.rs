@@ -1,5 +1,7 @@
 //! The errors of connectors.
 
+use std::time::Duration;
+
 /// A result with a connector [`Error`].
 pub(crate) type Result<T, E = Error> = std::result::Result<T, E>;
 
@@ -43,4 +45,18 @@ pub(crate) fn with_causes(error: &(dyn std::error::Error + 'static)) -> String {
         }
     }
     text
+}
+
+/// Why an event was not published.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum SendError {
+    /// The broker will never accept this event, which becomes a dead letter.
+    #[error("{0}")]
+    Rejected(String),
+    /// The connection works, and the broker may accept this event later. It may have specified a delay.
+    #[error("{0}")]
+    Retry(String, Option<Duration>),
+    /// The connection or the credentials do not work. Events wait until the sink has connected again.
+    #[error("{0}")]
+    Disconnected(String),
 }

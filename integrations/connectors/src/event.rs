@@ -11,6 +11,14 @@ pub(crate) const ID: &str = "event-id";
 pub(crate) const KEY: &str = "event-key";
 /// The header that says that [`KEY`] is percent-encoded, and its value.
 pub(crate) const KEY_ENCODING: &str = "event-key-encoding";
+pub(crate) const JSON: &str = "application/json";
+/// The header in which a sink names the message type of a protobuf payload.
+pub(crate) const PROTOBUF_TYPE: &str = "protobuf-type";
+/// The header and metadata entry that marks a message that has crossed a bridge.
+pub(crate) const BRIDGE: &str = "event-bridge";
+/// The metadata entries that do not become headers, because the sink sets them itself.
+pub(crate) const RESERVED_METADATA: [&str; 5] =
+    [ID, KEY, KEY_ENCODING, "content-type", PROTOBUF_TYPE];
 const PERCENT: &str = "percent";
 const ESCAPED: &AsciiSet = &CONTROLS.add(b' ').add(b'%');
 

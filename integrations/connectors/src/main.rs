@@ -1,34 +1,49 @@
 //! `callboard-connect` moves events between brokers and actors. It is an ordinary host and client of a cluster, and keeps
 //! nothing on its own disk. `integrations/connectors/README.md` is a map of the code.
+//!
+//! The modules form layers, listed here from the bottom up. A module may use those of lower layers, and those of its
+//! own layer as long as there is no cycle. The tidy tests enforce this.
 
 #![cfg_attr(
     not(feature = "default"),
     allow(dead_code, unused_variables, reason = "each broker uses only a part of the shared code")
 )]
 
-mod actors;
-mod bridge;
-mod broker;
-mod cluster;
-mod definition;
+// Shared types, settings and limits.
 mod error;
 mod event;
 mod listener;
-mod metrics;
 mod monitor;
-mod options;
 mod policy;
-mod process;
-mod routes;
-mod routing;
-mod schema_registry;
 mod settings;
-mod sink;
-mod source;
-mod supervisor;
-mod task;
 mod template;
 mod tls;
+
+// Turning events into calls, without I/O.
+mod routing;
+
+// The clients of brokers and schema registries, and the definitions that configure them.
+mod broker;
+mod definition;
+mod schema_registry;
+
+// The state of connectors: durable in actors, and live in this process.
+mod actors;
+mod cluster;
+mod directory;
+mod process;
+mod task;
+
+// The loops that move events.
+mod bridge;
+mod sink;
+mod source;
+
+// The command line, the HTTP routes, and the supervisor of the loops.
+mod metrics;
+mod options;
+mod routes;
+mod supervisor;
 
 use std::{io::IsTerminal as _, process::ExitCode, sync::Arc};
 

@@ -12,8 +12,6 @@ use callboard_connect_api::{
 use parking_lot::Mutex;
 use tokio::{sync::Notify, time::Instant};
 
-use crate::actors::status::sum_partitions;
-
 /// The longest error text in a report.
 const TEXT_BYTES_MAX: usize = 700;
 /// The number of one-second samples from which the rate is computed.
@@ -73,6 +71,12 @@ impl Partition {
         };
         (status, Some(self.withheld.clone().unwrap_or_else(unexplained)))
     }
+}
+
+/// Sets the connector's lag and pending events from its partitions.
+pub(crate) fn sum_partitions(status: &mut ConnectorStatus) {
+    status.lag = status.partitions.values().filter_map(|it| it.lag).reduce(u64::saturating_add);
+    status.pending = status.partitions.values().map(|it| it.pending).sum();
 }
 
 fn shortened(text: &str) -> String {

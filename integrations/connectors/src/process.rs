@@ -1,10 +1,6 @@
 //! The values that all connectors of a process share.
 
-use std::{
-    collections::{BTreeMap, HashMap},
-    sync::Arc,
-    time::Duration,
-};
+use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use callboard::Host;
 use parking_lot::Mutex;
@@ -13,12 +9,9 @@ use tokio::sync::{Notify, watch};
 use crate::{
     actors::{self, cursor, status::Share},
     cluster::Cluster,
+    directory::Directory,
     error::{Error, Result},
-    monitor::Monitor,
     policy::Policy,
-    routing::Router,
-    schema_registry::SchemaRegistry,
-    source::webhook::Endpoint,
 };
 
 const REGISTRATION_TIMEOUT: Duration = Duration::from_secs(30);
@@ -88,44 +81,4 @@ pub(crate) async fn registered(host: &Host) -> Result<()> {
             ))
         })?;
     Ok(result?)
-}
-
-/// The parts of a connector that other tasks use. They outlive changes to its definition.
-pub(crate) struct Handle {
-    pub(crate) monitor: Monitor,
-    /// The current router of a source, once its target is registered.
-    pub(crate) router: watch::Sender<Option<Arc<Router>>>,
-    /// The schema registry of a source that has one.
-    pub(crate) schemas: watch::Sender<Option<Arc<SchemaRegistry>>>,
-    /// The receiver of HTTP requests, while a webhook is running.
-    pub(crate) endpoint: watch::Sender<Endpoint>,
-}
-
-/// The handles of the connectors, by name.
-#[derive(Default)]
-pub(crate) struct Directory(Mutex<BTreeMap<String, Arc<Handle>>>);
-
-impl Directory {
-    pub(crate) fn get(&self, name: &str) -> Option<Arc<Handle>> {
-        self.0.lock().get(name).cloned()
-    }
-
-    pub(crate) fn all(&self) -> BTreeMap<String, Arc<Handle>> {
-        self.0.lock().clone()
-    }
-
-    pub(crate) fn get_or_create(&self, name: &str, changed: &Arc<Notify>) -> Arc<Handle> {
-        Arc::clone(self.0.lock().entry(name.to_owned()).or_insert_with(|| {
-            Arc::new(Handle {
-                monitor: Monitor::new(name, Arc::clone(changed)),
-                router: Default::default(),
-                schemas: Default::default(),
-                endpoint: Default::default(),
-            })
-        }))
-    }
-
-    pub(crate) fn retain(&self, keep: impl Fn(&str) -> bool) {
-        self.0.lock().retain(|name, _| keep(name));
-    }
 }

@@ -7,10 +7,11 @@ use http::{Request, Response, StatusCode};
 use hyper::body::Incoming;
 
 use crate::{
+    directory::Endpoint,
     listener::{read_body, text, unavailable},
     metrics,
     process::Process,
-    source::webhook::{self, Endpoint},
+    source::webhook,
 };
 
 pub(crate) async fn public(process: Arc<Process>, request: Request<Incoming>) -> Response<Bytes> {

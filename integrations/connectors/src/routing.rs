@@ -5,8 +5,11 @@ mod form;
 mod key;
 mod metadata;
 mod payload;
+mod rejection;
 mod schema;
+mod schema_id;
 mod selector;
+mod settings;
 #[cfg(test)]
 mod tests;
 
@@ -18,41 +21,24 @@ use prost_reflect::MessageDescriptor;
 
 pub(crate) use self::{
     avro::AvroSchema,
-    key::{KeyFormat, KeySelectors},
+    key::KeyFormat,
     metadata::{HeaderNames, origin},
-    payload::{Format, JSON, PROTOBUF_TYPE},
+    payload::{Format, PAYLOAD_BYTES_MAX},
+    rejection::Rejection,
     schema::{Schema, Schemas},
-    selector::{Condition, Selector},
+    selector::{Condition, KEY_BYTES_MAX, Selector},
+    settings::{IDS_MAX, OnReset, RegistrySettings, SourceSettings},
 };
 use self::{key::MessageKey, payload::Body, selector::Parts};
-use crate::{actors::cursor::Output, definition::SourceSettings, event::Event};
+use crate::event::{BRIDGE, Event};
 
-/// The largest payload. With its metadata, it fits into the 1 MiB argument that carries it to the cursor.
-pub(crate) const PAYLOAD_BYTES_MAX: usize = (1 << 20) - (12 << 10);
-/// The longest actor key that nodes accept.
-pub(crate) const KEY_BYTES_MAX: usize = 512;
-/// The header and metadata entry that marks a message that has crossed a bridge.
-pub(crate) const BRIDGE: &str = "event-bridge";
-
-/// Why an event becomes a dead letter.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Rejection {
-    pub(crate) reason: &'static str,
-    pub(crate) cause: String,
-}
-
-impl Rejection {
-    fn too_large(cause: String) -> Self {
-        Self { reason: "EVENT_TOO_LARGE", cause }
-    }
-
-    fn not_decodable(cause: String) -> Self {
-        Self { reason: "EVENT_NOT_DECODABLE", cause }
-    }
-
-    fn without_key(cause: String) -> Self {
-        Self { reason: "EVENT_WITHOUT_KEY", cause }
-    }
+/// What an event becomes. It is part of the argument of a cursor's `commit`.
+#[derive(Clone, PartialEq, prost::Oneof)]
+pub(crate) enum Output {
+    #[prost(message, tag = "2")]
+    Call(Effect),
+    #[prost(message, tag = "3")]
+    Publish(Broadcast),
 }
 
 /// The settings of a source, combined with the registered definition of its target.
@@ -82,7 +68,7 @@ impl Router {
             && settings.selectors().any(Selector::reads_key);
         let reads_payload = matches!(settings.format, Format::Auto | Format::Avro);
         [(reads_key, &event.key), (reads_payload, &event.payload)]
-            .map(|(is_read, data)| data.as_deref().filter(|_| is_read).and_then(schema::id))
+            .map(|(is_read, data)| data.as_deref().filter(|_| is_read).and_then(schema_id::parse))
     }
 
     /// Routes an event, or returns `None` if it is filtered out. Replaces its id if the source selects another one.
@@ -178,7 +164,7 @@ impl Router {
     ) -> Result<bool, Rejection> {
         let mut problem = None;
         for condition in self.settings.filter.iter().filter(|it| applies(it)) {
-            match parts.key.undecodable(&condition.selector) {
+            match condition.selector.key_error(parts) {
                 // Such an event may be wanted, so it must not be dropped because of this condition.
                 Some(cause) => problem = Some(cause),
                 None if !condition.matches(parts) => return Ok(false),

@@ -11,13 +11,12 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use self::client::Client;
-pub(crate) use self::client::Settings;
 use crate::{
     broker::in_time,
     error::Result,
     event::Event,
     policy::Policy,
-    routing::{AvroSchema, Router, Schema, Schemas},
+    routing::{AvroSchema, RegistrySettings, Router, Schema, Schemas},
 };
 
 /// The limits of one source's cache, in schemas and in bytes of their text. The least recently used ones are dropped.
@@ -29,7 +28,7 @@ const UNUSABLE_FOR: Duration = Duration::from_secs(5);
 const REFERENCES_MAX: usize = 100;
 
 pub(crate) struct SchemaRegistry {
-    settings: Settings,
+    settings: RegistrySettings,
     policy: Arc<Policy>,
     cache: Mutex<Cache>,
     /// Lets the readers of all partitions share one request.
@@ -71,7 +70,7 @@ impl Cache {
 
 impl SchemaRegistry {
     /// Validates the settings, the host and the secrets, without using the network.
-    pub(crate) fn new(settings: Settings, policy: &Arc<Policy>) -> Result<Self> {
+    pub(crate) fn new(settings: RegistrySettings, policy: &Arc<Policy>) -> Result<Self> {
         Client::new(&settings, policy)?;
         Ok(Self {
             settings,

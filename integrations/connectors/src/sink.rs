@@ -21,20 +21,16 @@ use tokio::{
 
 use crate::{
     actors::{self, dead_letter},
-    broker::{SendError, Sink, in_time},
+    broker::{Sink, in_time},
     definition::Definition,
-    error::{Error, Result},
-    event::{self, Outgoing},
+    error::{Error, Result, SendError},
+    event::{self, Outgoing, PROTOBUF_TYPE, RESERVED_METADATA},
     process,
-    routing::PROTOBUF_TYPE,
     task::Task,
 };
 
 /// The second spelling is that of a proto method, through which typed actors emit protobuf.
 const ACTIONS: [&str; 2] = ["emit", "Emit"];
-/// The metadata entries that do not become headers, because the sink sets them itself.
-pub(crate) const RESERVED_METADATA: [&str; 5] =
-    [event::ID, event::KEY, event::KEY_ENCODING, "content-type", PROTOBUF_TYPE];
 /// The maximum number of events that one sink sends concurrently. A pool's size cannot change after its registration.
 const CONCURRENCY: u32 = 128;
 /// The events that may wait at each instance. Each one occupies a delivery slot of a node, which other actors need too.

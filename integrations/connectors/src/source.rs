@@ -3,27 +3,21 @@
 mod capacity;
 mod deduplicator;
 mod log;
+mod open_log;
 mod partition;
 mod position;
 mod progress;
 pub(crate) mod queue;
 mod seek;
 pub(crate) mod target;
+mod timing;
 pub(crate) mod webhook;
 mod writer;
 
-use std::{
-    sync::Arc,
-    time::{Duration, UNIX_EPOCH},
-};
+use std::sync::Arc;
 
 use self::target::Target;
 use crate::{broker::Source, definition::Definition, error::Result, task::Task};
-
-/// How often a source asks its broker for the lag.
-const LAG_INTERVAL: Duration = Duration::from_secs(2);
-/// How often a source that cannot fetch checks whether it may continue.
-const IDLE_INTERVAL: Duration = Duration::from_millis(200);
 
 pub(crate) async fn run(task: &Arc<Task>, definition: &Definition) -> Result<()> {
     let Some(target) = task.unless_stopped(Target::watch(task, &definition.settings)).await? else {
@@ -37,11 +31,6 @@ pub(crate) async fn run(task: &Arc<Task>, definition: &Definition) -> Result<()>
         Source::Queue(_) => stand_by(task).await,
         Source::Webhook(_) => Box::pin(webhook::run(target, definition)).await,
     }
-}
-
-/// Returns the current time in Unix milliseconds.
-fn now_ms() -> i64 {
-    UNIX_EPOCH.elapsed().unwrap_or_default().as_millis().try_into().unwrap_or(i64::MAX)
 }
 
 /// Waits while another process reads the source.

@@ -1,17 +1,21 @@
 //! Keeps the connectors of this process equal to the registry, and reports their status.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, panic::AssertUnwindSafe, sync::Arc, time::Duration};
 
-use callboard_connect_api::{Connector, REGISTRY, Registry, STATUS, State};
+use callboard_connect_api::{Connector, Kind, REGISTRY, Registry, STATUS, State};
+use futures::FutureExt as _;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 
 use crate::{
     actors::status::{INSTANCE_TIMEOUT, Report, Share},
+    bridge::Bridge,
     cluster::management_actor,
-    error::Result,
+    definition::Definition,
+    error::{Error, Result},
     process::Process,
-    task::Task,
+    sink, source,
+    task::{Backoff, DRAIN_TIMEOUT, Task},
 };
 
 /// The shortest and the longest interval between reports.
@@ -117,7 +121,7 @@ impl Supervisor {
         let guard = ended.clone().drop_guard();
         let changed = Arc::clone(&self.process.changed);
         let task = tokio::spawn(async move {
-            Arc::new(task).run().await;
+            run_task(Arc::new(task)).await;
             drop(guard);
             changed.notify_one();
         });
@@ -138,5 +142,32 @@ impl Supervisor {
         for running in self.running.values() {
             running.ended.cancelled().await;
         }
+    }
+}
+
+/// Runs a task until it must stop, and starts it again after every failure.
+async fn run_task(task: Arc<Task>) {
+    let mut backoff = Backoff::default();
+    let mut bridge = Bridge::default();
+    while !task.stop.is_cancelled() {
+        let attempt = AssertUnwindSafe(Box::pin(attempt(&task, &mut bridge))).catch_unwind();
+        let result = tokio::select! {
+            result = attempt => result.unwrap_or(Err(Error::Panic)),
+            () = task.stop.cancelled().then(|()| sleep(DRAIN_TIMEOUT)) => Err(Error::DrainTimeout),
+        };
+        if let Err(error) = result {
+            task.monitor().fail(&error.to_string());
+            task.stop.run_until_cancelled(backoff.wait()).await;
+        }
+    }
+}
+
+/// Connects and works. Returns `Ok` when the task must stop, or its share of the work has changed.
+async fn attempt(task: &Arc<Task>, bridge: &mut Bridge) -> Result<()> {
+    let definition = Definition::parse(task.connector.kind, &task.connector.definition)?;
+    match task.connector.kind {
+        Kind::Source => Box::pin(source::run(task, &definition)).await,
+        Kind::Sink => Box::pin(sink::run(task, &definition)).await,
+        Kind::Bridge => Box::pin(bridge.run(task, &definition)).await,
     }
 }

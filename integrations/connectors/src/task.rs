@@ -1,22 +1,18 @@
-//! Runs one generation of a connector, and starts it again after every failure.
+//! One generation of a connector in this process, as its source, sink or bridge sees it.
 
-use std::{panic::AssertUnwindSafe, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
-use callboard_connect_api::{Connector, Kind};
-use futures::FutureExt as _;
+use callboard_connect_api::Connector;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
     actors::status::cannot_connect,
-    bridge::Bridge,
     broker::Context,
-    definition::Definition,
-    error::{Error, Result},
+    directory::{Endpoint, Handle},
+    error::Result,
     monitor::Monitor,
-    process::{Handle, Process},
-    sink, source,
-    source::webhook::Endpoint,
+    process::Process,
 };
 
 /// How long a connector may take to store and acknowledge the events that it has fetched.
@@ -92,32 +88,6 @@ impl Task {
         step: impl Future<Output = Result<T>>,
     ) -> Result<Option<T>> {
         self.stop.run_until_cancelled(step).await.transpose()
-    }
-
-    pub(crate) async fn run(self: Arc<Self>) {
-        let mut backoff = Backoff::default();
-        let mut bridge = Bridge::default();
-        while !self.stop.is_cancelled() {
-            let attempt = AssertUnwindSafe(Box::pin(self.attempt(&mut bridge))).catch_unwind();
-            let result = tokio::select! {
-                result = attempt => result.unwrap_or(Err(Error::Panic)),
-                () = self.stop.cancelled().then(|()| sleep(DRAIN_TIMEOUT)) => Err(Error::DrainTimeout),
-            };
-            if let Err(error) = result {
-                self.monitor().fail(&error.to_string());
-                self.stop.run_until_cancelled(backoff.wait()).await;
-            }
-        }
-    }
-
-    /// Connects and works. Returns `Ok` when the task must stop, or its share of the work has changed.
-    async fn attempt(self: &Arc<Self>, bridge: &mut Bridge) -> Result<()> {
-        let definition = Definition::parse(self.connector.kind, &self.connector.definition)?;
-        match self.connector.kind {
-            Kind::Source => Box::pin(source::run(self, &definition)).await,
-            Kind::Sink => Box::pin(sink::run(self, &definition)).await,
-            Kind::Bridge => Box::pin(bridge.run(self, &definition)).await,
-        }
     }
 }
 

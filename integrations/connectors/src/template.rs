@@ -2,7 +2,10 @@
 
 use serde::Deserialize;
 
-use crate::{broker::SendError, event::Outgoing, sink::RESERVED_METADATA};
+use crate::{
+    error::SendError,
+    event::{Outgoing, RESERVED_METADATA},
+};
 
 /// Text with the placeholders `{key}`, `{type}` and `{metadata.NAME}`.
 #[derive(Clone, Debug, Default, Deserialize)]

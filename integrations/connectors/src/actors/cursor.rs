@@ -19,18 +19,21 @@ use callboard_proto::{
 use prost::Message;
 
 use self::ids::Segment;
-pub(crate) use self::machine::{Batch, Committed, Cursor, Item, Offset, Output};
+pub(crate) use self::machine::{Batch, Committed, Cursor, Item, Offset};
 use super::{
     action, actor_type, argument, binary, dead_letter, invalid_argument, no_reply, unreadable_state,
 };
-use crate::process::Directory;
+use crate::{
+    directory::Directory,
+    routing::{IDS_MAX, Output},
+};
 
 // Nodes let only connector processes call and host types with this prefix.
 pub(crate) const CURSOR: &str = "callboard.connect.Cursor";
 const SEGMENT: &str = "callboard.connect.Segment";
 /// The number of segment keys per cursor. Keys are reused, because a deleted actor leaves a row in the store.
 const SEGMENT_KEYS: u64 = 32_768;
-const _: () = assert!(crate::definition::IDS_MAX < (SEGMENT_KEYS - 2) * ids::SEGMENT_IDS as u64);
+const _: () = assert!(IDS_MAX < (SEGMENT_KEYS - 2) * ids::SEGMENT_IDS as u64);
 
 pub(crate) fn registration(system: &str) -> Registration {
     let internal = |name| ActionDefinition { internal: true, ..action(name) };

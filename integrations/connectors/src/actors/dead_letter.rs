@@ -12,11 +12,11 @@ use callboard_proto::{
 use prost::Message as _;
 use serde::de::IgnoredAny;
 
-use super::{binary, cursor::Output};
+use super::binary;
 use crate::{
-    event::Event,
-    process::Directory,
-    routing::{self, JSON, PAYLOAD_BYTES_MAX, Rejection, Router, Schemas},
+    directory::Directory,
+    event::{Event, JSON},
+    routing::{self, Output, PAYLOAD_BYTES_MAX, Rejection, Router, Schemas},
 };
 
 pub(crate) const ACTION: &str = "route";

@@ -9,9 +9,9 @@ use callboard_connect_api::{Applied, Apply, Kind, Named, REGISTRY, Registry, STA
 use callboard_proto::types::v1::{self as pb, ActionDefinition};
 use tokio::sync::Notify;
 
-pub(crate) use self::machine::{Resolved, Wanted};
+pub(crate) use self::machine::Resolved;
 use super::{action, actor_type, json, json_argument, json_state, no_reply, status};
-use crate::{definition, policy::Policy};
+use crate::{definition::validation::validate, policy::Policy};
 
 /// The size up to which the registry may grow. It must fit into a 1 MiB reply.
 const REGISTRY_BYTES_MAX: usize = 900 << 10;
@@ -93,12 +93,12 @@ impl Management {
             [(Kind::Source, sources), (Kind::Sink, sinks), (Kind::Bridge, bridges)]
         {
             for (name, definition) in definitions {
-                let valid = definition::validate(&name, kind, definition, &self.policy);
+                let valid = validate(&name, kind, definition, &self.policy);
                 wanted.push(
                     valid.map_err(|error| machine::invalid(format!("{kind} {name:?}: {error}")))?,
                 );
             }
         }
-        machine::apply(registry, wanted, prune, now_ms)
+        machine::apply::apply(registry, wanted, prune, now_ms)
     }
 }

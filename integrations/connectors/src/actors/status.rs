@@ -7,6 +7,7 @@ use callboard_connect_api::{ConnectorStatus, Instance, State, Status};
 use serde::{Deserialize, Serialize};
 
 use super::{json, json_argument, json_state, no_reply};
+use crate::monitor::sum_partitions;
 
 /// How long after its last report a process loses its work to the others.
 pub(crate) const INSTANCE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -110,12 +111,6 @@ fn combine(all: &mut ConnectorStatus, newer: ConnectorStatus) {
     all.last_error = all.last_error.take().max(newer.last_error);
     all.partitions.extend(newer.partitions);
     sum_partitions(all);
-}
-
-/// Sets the connector's lag and pending events from its partitions.
-pub(crate) fn sum_partitions(status: &mut ConnectorStatus) {
-    status.lag = status.partitions.values().filter_map(|it| it.lag).reduce(u64::saturating_add);
-    status.pending = status.partitions.values().map(|it| it.pending).sum();
 }
 
 #[cfg(test)]

@@ -3,7 +3,6 @@
 mod request;
 
 use std::{
-    collections::BTreeMap,
     sync::Arc,
     time::{Duration, UNIX_EPOCH},
 };
@@ -13,20 +12,18 @@ use callboard_http::signature;
 use http::{HeaderMap, header::RETRY_AFTER};
 use parking_lot::Mutex;
 use reqwest::{Client, Response, redirect};
-use serde::Deserialize;
 use serde_json::Value;
 use tokio::net::TcpStream;
 use tokio_rustls::{TlsConnector, rustls::ClientConfig};
 use url::Url;
 
-use self::request::{CloudEvents, Target};
-use super::{Connect, Context, SendError, Sink, webhook::standard::Secrets};
+use self::request::{Settings, Target};
+use super::{Connect, Context, Sink};
 use crate::{
-    error::{Error, Result, with_causes},
+    error::{Error, Result, SendError, with_causes},
     event::Outgoing,
-    policy::{Policy, SecretName, Text},
-    settings::{self, Span},
-    tls::Tls,
+    policy::Policy,
+    settings,
 };
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -36,27 +33,6 @@ const TIMEOUT_MAX: Duration = Duration::from_secs(120);
 /// A response's body is read only so that the connection can be reused.
 const RESPONSE_BYTES_MAX: usize = 64 << 10;
 const IDLE_CONNECTIONS_MAX: usize = 64;
-
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Settings {
-    url: Text,
-    #[serde(default)]
-    headers: BTreeMap<String, Text>,
-    bearer_token: Option<SecretName>,
-    standard_webhooks: Option<Signing>,
-    cloudevents: Option<CloudEvents>,
-    timeout: Option<Span>,
-    #[serde(default)]
-    reject_statuses: Vec<u16>,
-    tls: Option<Tls>,
-}
-
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Signing {
-    key: Secrets,
-}
 
 struct HttpSink {
     client: Client,

@@ -6,7 +6,6 @@ mod auth;
 mod batches;
 mod cluster;
 mod failure;
-mod history;
 mod log;
 mod reader;
 mod sink;

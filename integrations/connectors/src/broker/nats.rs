@@ -17,6 +17,7 @@ use self::{
     reader::StreamLog,
     sink::{CoreSink, StreamSink},
     stream::Stream,
+    subject::check_subject,
     subscription::Subscription,
 };
 use super::{Connect, Context, Log, Sink, Source};
@@ -123,14 +124,4 @@ fn template(subject: String, cx: Context<'_>) -> Result<Template> {
         template.check().map_err(invalid)?;
     }
     Ok(template)
-}
-
-fn check_subject(field: &str, text: &str, forbidden: &[char]) -> Result<()> {
-    let is_invalid = |c: &char| c.is_whitespace() || c.is_control() || forbidden.contains(c);
-    let problem = match text.chars().find(is_invalid) {
-        Some(character) => format!("must not contain {character:?}"),
-        None if text.split('.').any(str::is_empty) => "is empty or has an empty token".into(),
-        None => return Ok(()),
-    };
-    Err(Error::Definition(format!("{field}: {text:?} {problem}")))
 }

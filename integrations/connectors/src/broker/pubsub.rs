@@ -1,8 +1,8 @@
 //! Google Cloud Pub/Sub: the connection to one topic or subscription, and its errors.
 
 mod access;
-mod sink;
-mod source;
+pub(super) mod sink;
+pub(super) mod source;
 
 use std::time::Duration;
 
@@ -11,7 +11,6 @@ use google_cloud_auth::credentials::{CacheableResource, Credentials};
 use serde::Deserialize;
 use tonic::{Code, Request, Response, Status, metadata::MetadataMap, transport::Channel};
 
-pub(super) use self::{sink::sink, source::source};
 use crate::{
     error::{Error, Result, with_causes},
     policy::SecretName,

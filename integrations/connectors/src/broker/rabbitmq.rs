@@ -7,35 +7,21 @@ mod lock;
 mod properties;
 mod publisher;
 
-use std::{num::NonZeroU16, sync::Arc};
+use std::sync::Arc;
 
-use lapin::types::ShortString;
-use serde::{Deserialize, de::DeserializeOwned};
+use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-use self::{consumer::Consumer, endpoint::Endpoint, publisher::Publisher};
+use self::{
+    consumer::{Consumer, SourceSettings},
+    endpoint::Endpoint,
+    publisher::{Publisher, SinkSettings},
+};
 use super::{Connect, Context, Sink, Source};
 use crate::{
     error::{Error, Result},
     settings,
-    template::Template,
 };
-
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct SourceSettings {
-    queue: ShortString,
-    prefetch: Option<NonZeroU16>,
-    exclusive: Option<bool>,
-}
-
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct SinkSettings {
-    #[serde(default)]
-    exchange: ShortString,
-    routing_key: Option<Template>,
-}
 
 pub(super) fn source(section: &Value, cx: Context<'_>) -> Result<Source> {
     let (endpoint, settings) = parse::<SourceSettings>(section, cx)?;

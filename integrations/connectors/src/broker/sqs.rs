@@ -2,8 +2,8 @@
 
 mod batcher;
 mod message;
-mod sink;
-mod source;
+pub(super) mod sink;
+pub(super) mod source;
 
 use std::time::Duration;
 
@@ -23,7 +23,6 @@ use tokio_rustls::rustls::{
     pki_types::{CertificateDer, pem::PemObject as _},
 };
 
-pub(super) use self::{sink::sink, source::source};
 use super::aws;
 use crate::{
     error::{Error, Result, with_causes},

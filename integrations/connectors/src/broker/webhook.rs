@@ -12,19 +12,19 @@ use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode, header
 use serde_json::Value;
 
 pub(super) use self::headers::TRANSPORT_HEADERS;
-use self::{auth::Authenticator, headers::HeaderFilter};
+use self::{
+    auth::Authenticator,
+    headers::{HeaderFilter, Refusal, media_type, text},
+};
 use super::{Context, Received, Source, Webhook};
 use crate::{
-    definition::SourceSettings,
     error::Result,
     event::{self, Event},
-    routing::Format,
+    routing::{Format, SourceSettings},
     settings,
 };
 
 const ID_HEADERS: [&str; 3] = [signature::ID, "idempotency-key", event::ID];
-
-type Refusal = (StatusCode, String);
 
 struct Endpoint {
     name: String,
@@ -143,13 +143,4 @@ fn handshake(request: &Request<Bytes>) -> Response<Bytes> {
         headers.insert("webhook-allowed-rate", HeaderValue::from_static("*"));
     }
     response
-}
-
-/// Returns the value of a header, unless it is empty or not UTF-8.
-fn text<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
-    std::str::from_utf8(headers.get(name)?.as_bytes()).ok().filter(|text| !text.is_empty())
-}
-
-fn media_type(content_type: &str) -> String {
-    content_type.split(';').next().unwrap_or_default().trim().to_ascii_lowercase()
 }

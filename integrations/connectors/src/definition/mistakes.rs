@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use callboard_connect_api::{Logs, Position};
 
-use super::{Definition, SourceSettings};
-use crate::routing::{Condition, Format, KEY_BYTES_MAX, KeyFormat, Selector};
+use super::Definition;
+use crate::routing::{Condition, Format, KEY_BYTES_MAX, KeyFormat, Selector, SourceSettings};
 
 pub(super) fn check(
     name: &str,

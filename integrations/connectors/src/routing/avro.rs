@@ -15,7 +15,7 @@ use base64::{Engine as _, prelude::BASE64_STANDARD};
 use bigdecimal::{BigDecimal, num_bigint::BigInt};
 use jiff::{SignedDuration, civil};
 
-use super::schema;
+use super::schema_id;
 
 /// The memory that one decoded value may take. A few bytes can announce a huge array of nulls.
 const DECODED_BYTES_MAX: usize = 64 << 20;
@@ -101,7 +101,7 @@ impl AvroSchema {
         let invalid = |error: &dyn std::fmt::Display| {
             format!("the data does not fit the Avro schema {}: {error}", self.id)
         };
-        let mut rest = schema::without_id(data).unwrap_or(data);
+        let mut rest = schema_id::strip(data).unwrap_or(data);
         // Confluent's serializers omit the length if the whole value is bytes.
         if self.root == Schema::Bytes {
             return Ok(quoted(BASE64_STANDARD.encode(rest)));

@@ -1,13 +1,12 @@
-//! Decodes an event's message key, and chooses its actor key.
+//! Decodes an event's message key.
 
 use std::cell::OnceCell;
 
 use bytes::Bytes;
 use callboard_proto::json::Json;
 use serde::Deserialize;
-use serde_json::Value;
 
-use super::{KEY_BYTES_MAX, Rejection, Schema, Selector, payload, schema, selector::Parts};
+use super::{payload, schema::Schema, schema_id};
 use crate::event::{self, Event};
 
 /// How the selected bytes become an actor key.
@@ -31,7 +30,7 @@ pub(super) fn hex(bytes: &[u8]) -> String {
 
 impl KeyFormat {
     /// The error completes a sentence about the selected part.
-    fn decode(self, bytes: &[u8]) -> Result<String, &'static str> {
+    pub(super) fn decode(self, bytes: &[u8]) -> Result<String, &'static str> {
         match self {
             Self::Text | Self::Json | Self::Avro => {
                 String::from_utf8(bytes.to_vec()).ok().filter(|text| !text.contains('\0')).ok_or(
@@ -83,10 +82,9 @@ impl<'a> MessageKey<'a> {
             .or_else(|| payload::json_field(payload::in_envelope(json)?, path))
     }
 
-    /// Returns why a selector cannot read the key. A key that is plain text is no error, but has no fields.
-    pub(super) fn undecodable(&self, selector: &Selector) -> Option<&str> {
-        let is_needed = selector.reads_key() && self.is_encoded();
-        is_needed.then(|| self.json())??.as_ref().err().map(String::as_str)
+    /// Returns why the key cannot be decoded. A key that is plain text is no error, but has no fields.
+    pub(super) fn undecodable(&self) -> Option<&str> {
+        self.is_encoded().then(|| self.json())??.as_ref().err().map(String::as_str)
     }
 
     fn is_encoded(&self) -> bool {
@@ -101,9 +99,9 @@ impl<'a> MessageKey<'a> {
     fn framed_json(&self) -> Option<&[u8]> {
         let bytes = self.bytes.as_deref()?;
         let is_known = self.format == KeyFormat::Json || matches!(self.schema, Some(Schema::Json));
-        schema::without_id(bytes).filter(|rest| {
+        schema_id::strip(bytes).filter(|rest| {
             is_known
-                || (schema::id(bytes) != Some(0)
+                || (schema_id::parse(bytes) != Some(0)
                     && matches!(rest, [b'"', .., b'"'] | [b'{', .., b'}']))
         })
     }
@@ -125,55 +123,5 @@ impl<'a> MessageKey<'a> {
             };
             Json::parse(&text).map_err(|error| format!("is not JSON ({error})"))
         }))
-    }
-}
-
-/// The parts that may have the actor key. The first one that has a value applies.
-#[derive(Clone, Debug, Deserialize)]
-#[serde(try_from = "Value")]
-pub(crate) struct KeySelectors(pub(crate) Vec<Selector>);
-
-impl Default for KeySelectors {
-    fn default() -> Self {
-        Self(vec![Selector::MessageKey])
-    }
-}
-
-impl TryFrom<Value> for KeySelectors {
-    type Error = String;
-
-    fn try_from(value: Value) -> Result<Self, String> {
-        let values = match value {
-            Value::Array(values) if !values.is_empty() => values,
-            single => vec![single],
-        };
-        values.into_iter().map(Selector::try_from).collect::<Result<_, _>>().map(Self)
-    }
-}
-
-impl KeySelectors {
-    /// A part that has an unusable value is not passed over, because the event would then reach another actor.
-    pub(super) fn select(&self, parts: &Parts<'_>, format: KeyFormat) -> Result<String, Rejection> {
-        for selector in &self.0 {
-            let problem = |text: &str| Rejection::without_key(format!("{selector} {text}"));
-            if let Some(cause) = parts.key.undecodable(selector) {
-                return Err(Rejection::without_key(format!("the message key {cause}")));
-            }
-            let bytes = match selector.select(parts) {
-                Some(bytes) if !bytes.is_empty() => bytes,
-                None if selector.exists(parts) => return Err(problem("is not a single value")),
-                _ => continue,
-            };
-            let key = format.decode(&bytes).map_err(problem)?;
-            if key.len() > KEY_BYTES_MAX {
-                return Err(problem(&format!(
-                    "has {} bytes, but the limit is {KEY_BYTES_MAX}",
-                    key.len()
-                )));
-            }
-            return Ok(key);
-        }
-        let parts: Vec<_> = self.0.iter().map(|it| format!("{it} is missing or empty")).collect();
-        Err(Rejection::without_key(parts.join(", and ")))
     }
 }

@@ -4,9 +4,9 @@ use base64::{Engine as _, prelude::BASE64_STANDARD};
 use callboard::Metadata;
 use serde::Deserialize;
 
-use super::{BRIDGE, Rejection};
+use super::rejection::Rejection;
 use crate::{
-    event::{Event, ID, KEY},
+    event::{BRIDGE, Event, ID, KEY},
     settings::Names,
 };
 

@@ -10,13 +10,12 @@ use prost_reflect::{
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
-use super::{PAYLOAD_BYTES_MAX, Rejection, Schema, form, schema};
-use crate::event::Event;
+use super::{form, rejection::Rejection, schema::Schema, schema_id};
+use crate::event::{Event, JSON, PROTOBUF_TYPE};
 
-pub(crate) const JSON: &str = "application/json";
+/// The largest payload. With its metadata, it fits into the 1 MiB argument that carries it to the cursor.
+pub(crate) const PAYLOAD_BYTES_MAX: usize = (1 << 20) - (12 << 10);
 const PROTOBUF: &str = "application/protobuf";
-/// The header in which a sink names the message type of a protobuf payload.
-pub(crate) const PROTOBUF_TYPE: &str = "protobuf-type";
 /// The longest message name that nodes accept.
 const TYPE_BYTES_MAX: usize = 512;
 
@@ -94,7 +93,7 @@ pub(super) fn json_scalar(json: &Json) -> Option<Bytes> {
 
 /// Skips the schema id, and the list that says which message of the schema follows.
 fn without_message_indexes(data: &[u8]) -> Option<&[u8]> {
-    let mut rest = schema::without_id(data)?;
+    let mut rest = schema_id::strip(data)?;
     for _ in 0..decode_varint(&mut rest).ok()? / 2 {
         decode_varint(&mut rest).ok()?;
     }
@@ -121,7 +120,7 @@ impl Body {
                 Err("the payload does not start with the id of an Avro schema".into())
             }
             (_, Some(Schema::Json)) => {
-                Self::json(&data.slice_ref(schema::without_id(data).unwrap_or(data)))
+                Self::json(&data.slice_ref(schema_id::strip(data).unwrap_or(data)))
             }
             (Format::Auto | Format::Json, _) if form::is_form(event, data) => {
                 form::to_json(event, data, true).and_then(json)
@@ -198,7 +197,7 @@ impl Body {
             )
         };
         // Avro has the same prefix, and its bytes can look like a JSON number.
-        let framed = schema::without_id(data).filter(|rest| rest.starts_with(b"{"));
+        let framed = schema_id::strip(data).filter(|rest| rest.starts_with(b"{"));
         let text = str::from_utf8(framed.unwrap_or(data)).map_err(|error| invalid(&error))?;
         let text = text.trim_start_matches('\u{feff}');
         let json = Some(Json::parse(text).map_err(|error| invalid(&error))?);

@@ -7,11 +7,14 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use super::{
-    key::MessageKey,
+    key::{KeyFormat, MessageKey},
     payload::{self, Body},
+    rejection::Rejection,
 };
 use crate::event::Event;
 
+/// The longest actor key that nodes accept.
+pub(crate) const KEY_BYTES_MAX: usize = 512;
 const SELECTORS: &str = "message_key, subject, {header: NAME}, {field: PATH}, {key_field: PATH}, \
     {subject_token: NUMBER from 1} or {constant: TEXT}";
 
@@ -109,6 +112,11 @@ impl Selector {
         matches!(self, Self::MessageKey | Self::KeyField(_))
     }
 
+    /// Returns why this selector cannot read the key.
+    pub(super) fn key_error<'a>(&self, parts: &Parts<'a>) -> Option<&'a str> {
+        self.reads_key().then(|| parts.key.undecodable())?
+    }
+
     pub(super) fn exists(&self, parts: &Parts<'_>) -> bool {
         match self {
             Self::Field(path) => parts.body.is_some_and(|body| body.has(path)),
@@ -128,6 +136,56 @@ impl Selector {
             Self::Field(path) => body?.field(path),
             Self::Constant(text) => Some(copy(text)),
         }
+    }
+}
+
+/// The parts that may have the actor key. The first one that has a value applies.
+#[derive(Clone, Debug, Deserialize)]
+#[serde(try_from = "Value")]
+pub(crate) struct KeySelectors(pub(crate) Vec<Selector>);
+
+impl Default for KeySelectors {
+    fn default() -> Self {
+        Self(vec![Selector::MessageKey])
+    }
+}
+
+impl TryFrom<Value> for KeySelectors {
+    type Error = String;
+
+    fn try_from(value: Value) -> Result<Self, String> {
+        let values = match value {
+            Value::Array(values) if !values.is_empty() => values,
+            single => vec![single],
+        };
+        values.into_iter().map(Selector::try_from).collect::<Result<_, _>>().map(Self)
+    }
+}
+
+impl KeySelectors {
+    /// A part that has an unusable value is not passed over, because the event would then reach another actor.
+    pub(super) fn select(&self, parts: &Parts<'_>, format: KeyFormat) -> Result<String, Rejection> {
+        for selector in &self.0 {
+            let problem = |text: &str| Rejection::without_key(format!("{selector} {text}"));
+            if let Some(cause) = selector.key_error(parts) {
+                return Err(Rejection::without_key(format!("the message key {cause}")));
+            }
+            let bytes = match selector.select(parts) {
+                Some(bytes) if !bytes.is_empty() => bytes,
+                None if selector.exists(parts) => return Err(problem("is not a single value")),
+                _ => continue,
+            };
+            let key = format.decode(&bytes).map_err(problem)?;
+            if key.len() > KEY_BYTES_MAX {
+                return Err(problem(&format!(
+                    "has {} bytes, but the limit is {KEY_BYTES_MAX}",
+                    key.len()
+                )));
+            }
+            return Ok(key);
+        }
+        let parts: Vec<_> = self.0.iter().map(|it| format!("{it} is missing or empty")).collect();
+        Err(Rejection::without_key(parts.join(", and ")))
     }
 }
 

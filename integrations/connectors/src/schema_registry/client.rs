@@ -1,4 +1,4 @@
-//! The settings of a schema registry, and the requests to it.
+//! The requests to a schema registry.
 
 use std::{fmt, time::Duration};
 
@@ -9,24 +9,14 @@ use url::Url;
 
 use crate::{
     error::{Error, Result, with_causes},
-    policy::{Policy, SecretName, Text},
-    tls::Tls,
+    policy::Policy,
+    routing::RegistrySettings,
 };
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 const RESPONSE_BYTES_MAX: usize = 4 << 20;
 /// The error codes for a missing subject, version and schema. A wrong URL gives the status 404 without them.
 const NOT_FOUND: [u32; 3] = [40401, 40402, 40403];
-
-#[derive(Clone, Debug, Deserialize)]
-#[serde(deny_unknown_fields, expecting = "a section with `url`")]
-pub(crate) struct Settings {
-    url: String,
-    username: Option<Text>,
-    password: Option<SecretName>,
-    bearer_token: Option<SecretName>,
-    tls: Option<Tls>,
-}
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -59,12 +49,12 @@ pub(super) struct Client {
 }
 
 impl Client {
-    pub(super) fn new(settings: &Settings, policy: &Policy) -> Result<Self> {
+    pub(super) fn new(settings: &RegistrySettings, policy: &Policy) -> Result<Self> {
         Self::build(settings, policy)
             .map_err(|error| Error::Definition(format!("schema_registry: {error}")))
     }
 
-    fn build(settings: &Settings, policy: &Policy) -> Result<Self> {
+    fn build(settings: &RegistrySettings, policy: &Policy) -> Result<Self> {
         let invalid = |text: &str| Error::Definition(text.into());
         let url = policy.url(&settings.url, &[("https", 443), ("http", 80)])?;
         if settings.tls.is_some() && url.scheme() != "https" {

@@ -6,7 +6,13 @@ use callboard_connect_api::{Logs, REGISTRY, State};
 use futures::future::{join_all, select_all, try_join_all};
 use tokio::{sync::watch, task::JoinSet, time::sleep};
 
-use super::{LAG_INTERVAL, partition::PartitionReader, seek, target::Target};
+use super::{
+    open_log::{OpenLog, check_count, open, partitions},
+    partition::PartitionReader,
+    seek,
+    target::Target,
+    timing::LAG_INTERVAL,
+};
 use crate::{
     actors::registry::Resolved,
     broker::{Connect, Log, Partition, in_time},
@@ -14,56 +20,8 @@ use crate::{
     task::Task,
 };
 
-/// The maximum number of partitions of one source. Each one takes space in the registry and in every status report.
-const PARTITIONS_MAX: usize = 2_048;
-
-/// A connected topic or stream.
-pub(super) struct OpenLog {
-    /// Its number among the source's [`Logs`].
-    pub(super) number: u32,
-    pub(super) name: String,
-    pub(super) log: Box<dyn Log>,
-    /// The partitions at the time of connecting.
-    pub(super) partitions: Vec<Partition>,
-}
-
-impl OpenLog {
-    /// Returns `LOG/PARTITION`, which is the start of each event's id.
-    pub(super) fn origin(&self, partition: u32) -> String {
-        format!("{}/{partition}", self.name)
-    }
-
-    pub(super) fn cursor_key(&self, task: &Task, partition: u32) -> String {
-        format!("{}/{}", task.stored_as(), self.origin(partition))
-    }
-}
-
 /// The current extents of the partitions of one log that this process reads.
 type Extents = BTreeMap<u32, watch::Sender<Partition>>;
-
-pub(super) async fn partitions(log: &dyn Log) -> Result<Vec<Partition>> {
-    let partitions = in_time("list the partitions", log.partitions()).await?;
-    check_count(partitions.len()).map(|()| partitions)
-}
-
-fn check_count(partitions: usize) -> Result<()> {
-    if (1..=PARTITIONS_MAX).contains(&partitions) {
-        return Ok(());
-    }
-    Err(Error::Broker(format!(
-        "the source has {partitions} partitions, but needs 1 to {PARTITIONS_MAX}"
-    )))
-}
-
-async fn open(task: &Task, name: String, connect: Connect<dyn Log>) -> Result<Arc<OpenLog>> {
-    let number = task.connector.logs().number(&name).ok_or_else(|| {
-        Error::Definition(format!(
-            "an older callboard-connect has dropped the topic {name}; apply the source again"
-        ))
-    })?;
-    let log = in_time("connect", connect).await?;
-    Ok(Arc::new(OpenLog { number, name, partitions: partitions(&*log).await?, log }))
-}
 
 /// Returns when the partitions or this process's share have changed. The future may be dropped at any time.
 pub(super) async fn run(target: Arc<Target>, logs: Vec<(String, Connect<dyn Log>)>) -> Result<()> {

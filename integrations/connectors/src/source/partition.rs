@@ -9,23 +9,22 @@ use tokio::{
 };
 
 use super::{
-    IDLE_INTERVAL,
-    log::{self, OpenLog},
-    now_ms,
+    open_log::{self, OpenLog},
     position::{self, Plan},
     progress::{Move, Progress},
     target::Target,
+    timing::{IDLE_INTERVAL, now_ms},
     writer::Writer,
 };
 use crate::{
     actors::{
-        cursor::{Batch, Cursor, Item, Offset, Output},
+        cursor::{Batch, Cursor, Item, Offset},
         dead_letter,
     },
     broker::{Entry, Partition, in_time},
     error::{Error, Result},
     event::Event,
-    routing::{Rejection, Schemas},
+    routing::{Output, Rejection, Schemas},
     task::{Backoff, Task},
 };
 
@@ -106,7 +105,7 @@ impl PartitionReader {
         let mut extent = self.extent.borrow_and_update().clone();
         if !matches!(plan(&extent), Plan::Read(_) | Plan::Seek(_)) {
             // The cursor may be newer than the extent.
-            let current = log::partitions(&*self.open.log)
+            let current = open_log::partitions(&*self.open.log)
                 .await?
                 .into_iter()
                 .find(|it| it.index == extent.index);

@@ -2,7 +2,7 @@
 
 use callboard_connect_api::{Connector, Logs, Start};
 
-use crate::{actors::cursor::Offset, broker::Partition, definition::OnReset};
+use crate::{actors::cursor::Offset, broker::Partition, routing::OnReset};
 
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Plan {

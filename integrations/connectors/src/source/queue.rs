@@ -6,7 +6,11 @@ use callboard_connect_api::{Counts, State};
 use futures::FutureExt as _;
 use tokio::time::{Instant, sleep};
 
-use super::{IDLE_INTERVAL, LAG_INTERVAL, deduplicator::Deduplicator, target::Target};
+use super::{
+    deduplicator::Deduplicator,
+    target::Target,
+    timing::{IDLE_INTERVAL, LAG_INTERVAL},
+};
 use crate::{
     broker::{Connect, Queue, in_time},
     error::{Error, Result},

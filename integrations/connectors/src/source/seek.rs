@@ -4,7 +4,11 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use callboard_connect_api::{Connector, Logs, Position, Seek, Start};
 
-use super::{log::OpenLog, now_ms, position};
+use super::{
+    open_log::{self, OpenLog},
+    position,
+    timing::now_ms,
+};
 use crate::{
     actors::cursor::{self, Cursor, Offset},
     broker::{Partition, in_time},
@@ -82,7 +86,7 @@ async fn resolve_log(open: &OpenLog, seek: &Seek) -> Result<Starts> {
         _ => BTreeMap::new(),
     };
     // A group may have committed since the source connected.
-    let mut selected = super::log::partitions(log).await?;
+    let mut selected = open_log::partitions(log).await?;
     selected.retain(|it| seek.partition.is_none_or(|only| only == it.index));
     if selected.is_empty() || (selected.len() > 1 && matches!(seek.to, Position::Offset(_))) {
         let last = open.partitions.len() - 1;

@@ -10,9 +10,8 @@ use parking_lot::Mutex;
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::{
-    definition::SourceSettings,
     error::{Error, Result},
-    routing::{Format, Router},
+    routing::{Format, Router, SourceSettings},
     schema_registry::SchemaRegistry,
     task::Task,
 };

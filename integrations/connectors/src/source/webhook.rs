@@ -3,7 +3,6 @@
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use callboard_connect_api::Connector;
 use http::{Request, Response, StatusCode};
 use tokio::{
     sync::{mpsc, oneshot},
@@ -11,16 +10,17 @@ use tokio::{
 };
 
 use super::{
-    IDLE_INTERVAL, LAG_INTERVAL, deduplicator::Deduplicator, target::Target,
+    deduplicator::Deduplicator,
+    target::Target,
+    timing::{IDLE_INTERVAL, LAG_INTERVAL},
     writer::BATCH_ITEMS_MAX,
 };
 use crate::{
-    broker::{Received, Source, Webhook},
+    broker::{Received, Source},
     definition::Definition,
+    directory::{Endpoint, Handle, Submission},
     error::Result,
-    event::Event,
     listener::{text, unavailable},
-    process::Handle,
 };
 
 /// The maximum number of requests that wait for a commit. Further requests get 503.
@@ -29,30 +29,6 @@ const WAITING_MAX: usize = 1_024;
 const START_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long a request waits for its commit.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(20);
-
-/// The events of one request. Dropping it tells the request that they may not be stored.
-pub(crate) struct Submission {
-    events: Vec<Event>,
-    reply: oneshot::Sender<()>,
-    /// Keeps the request counted against the memory limit, even if its sender has stopped waiting.
-    _body: Bytes,
-}
-
-/// The receiver of a connector's HTTP requests.
-#[derive(Clone, Default)]
-pub(crate) enum Endpoint {
-    /// The connector is not a webhook.
-    #[default]
-    None,
-    Starting,
-    Open(Arc<dyn Webhook>, mpsc::Sender<Submission>),
-}
-
-impl Endpoint {
-    pub(crate) fn before_start(connector: &Connector) -> Self {
-        if connector.broker == "webhook" { Self::Starting } else { Self::None }
-    }
-}
 
 pub(super) async fn run(target: Arc<Target>, definition: &Definition) -> Result<()> {
     let task = Arc::clone(&target.task);

@@ -8,18 +8,18 @@ use prost::Message as _;
 use tokio::time::Instant;
 
 use super::{
-    IDLE_INTERVAL,
     capacity::Capacity,
     target::{Obstacle, Target},
+    timing::IDLE_INTERVAL,
 };
 use crate::{
     actors::{
-        cursor::{self, Batch, Committed, Item, Output, ids},
+        cursor::{self, Batch, Committed, Item, ids},
         dead_letter,
     },
     error::Result,
     event::Event,
-    routing::{Router, Schemas},
+    routing::{Output, Router, Schemas},
 };
 
 /// The largest batch. A turn may have 1,024 side effects and an argument of 1 MiB.

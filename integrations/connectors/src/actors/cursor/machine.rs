@@ -5,10 +5,8 @@
 
 use std::{collections::HashSet, ops::Range};
 
-use callboard_proto::host::v1::{Broadcast, Effect};
-
 use super::ids::{self, ENTRY_BYTES, IdHash, SEGMENT_IDS, Segment};
-use crate::event::Mark;
+use crate::{event::Mark, routing::Output};
 
 /// The maximum number of segments that one turn deletes.
 const EXPIRED_MAX: u64 = 16;
@@ -91,14 +89,6 @@ pub(crate) struct Item {
     pub(crate) id: Vec<u8>,
     #[prost(oneof = "Output", tags = "2, 3")]
     pub(crate) output: Option<Output>,
-}
-
-#[derive(Clone, PartialEq, prost::Oneof)]
-pub(crate) enum Output {
-    #[prost(message, tag = "2")]
-    Call(Effect),
-    #[prost(message, tag = "3")]
-    Publish(Broadcast),
 }
 
 /// The reply to `commit`.
@@ -185,6 +175,7 @@ impl Cursor {
 
 #[cfg(test)]
 mod tests {
+    use callboard_proto::host::v1::Effect;
     use prost::Message as _;
 
     use super::*;

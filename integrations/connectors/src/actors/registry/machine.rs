@@ -1,6 +1,6 @@
 //! The changes to the registry of connectors. It uses no clock and no I/O.
 
-mod apply;
+pub(super) mod apply;
 mod handover;
 #[cfg(test)]
 mod tests;
@@ -12,8 +12,6 @@ use callboard_connect_api::{
     Applied, Change, Connector, Logs, Position, Registry, Seek, SeekRequest, Start,
 };
 use serde::{Deserialize, Serialize};
-
-pub(crate) use self::apply::{Wanted, apply};
 
 /// The maximum number of partitions of all sources, for which the status must fit into an actor's state.
 const PARTITIONS_MAX: usize = 4_096;

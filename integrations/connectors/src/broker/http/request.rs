@@ -1,5 +1,7 @@
 //! Builds the URL and the headers of an HTTP sink's requests.
 
+use std::collections::BTreeMap;
+
 use callboard_http::signature;
 use http::{HeaderMap, HeaderName, HeaderValue};
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
@@ -7,12 +9,13 @@ use ring::hmac;
 use serde::Deserialize;
 use url::Url;
 
-use super::Settings;
 use crate::{
-    broker::{SendError, webhook::TRANSPORT_HEADERS},
-    error::{Error, Result},
+    broker::webhook::{TRANSPORT_HEADERS, standard::Secrets},
+    error::{Error, Result, SendError},
     event::{self, Outgoing},
-    policy::{Policy, Text},
+    policy::{Policy, SecretName, Text},
+    settings::Span,
+    tls::Tls,
 };
 
 /// The ASCII characters that CloudEvents percent-encodes in headers.
@@ -20,9 +23,30 @@ const ESCAPED: &AsciiSet = &CONTROLS.add(b' ').add(b'"').add(b'%');
 const CREDENTIAL_HEADERS: [&str; 4] =
     ["authorization", "cookie", "proxy-authorization", "x-api-key"];
 
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Settings {
+    url: Text,
+    #[serde(default)]
+    headers: BTreeMap<String, Text>,
+    bearer_token: Option<SecretName>,
+    standard_webhooks: Option<Signing>,
+    cloudevents: Option<CloudEvents>,
+    pub(super) timeout: Option<Span>,
+    #[serde(default)]
+    pub(super) reject_statuses: Vec<u16>,
+    pub(super) tls: Option<Tls>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Signing {
+    key: Secrets,
+}
+
 #[derive(Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct CloudEvents {
+struct CloudEvents {
     source: String,
     r#type: String,
 }

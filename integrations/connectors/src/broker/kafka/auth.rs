@@ -13,13 +13,14 @@ use krafka::auth::{
 use serde::Deserialize;
 use tokio::{sync::Mutex, time::Instant};
 
-use super::cluster::REQUEST_TIMEOUT;
 use crate::{
     error::{Error, Result},
     policy::{Policy, SecretName, Text},
     tls::Tls,
 };
 
+/// The time limit of one request to a broker or to the token endpoint.
+pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// krafka would request tokens without a pause if they are valid for less than 30 seconds.
 const TOKEN_INTERVAL_MIN: Duration = Duration::from_secs(1);
 

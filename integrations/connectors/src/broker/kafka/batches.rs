@@ -1,24 +1,30 @@
 //! Turns the record batches of a fetch response into events, without those of aborted transactions.
+//!
+//! Each entry gets a mark, which reveals a partition that has lost records and reused their offsets. The leader epoch shows
+//! an unclean leader election. A cluster that is restored from disk snapshots repeats its epochs, so the mark also has a
+//! digest of the record.
 
 use std::{cmp::Reverse, collections::HashSet};
 
 use bytes::{Buf as _, Bytes};
 use krafka::{
-    __private::protocol::{AbortedTransaction, Record, RecordBatch, RecordBatchHeader},
+    __private::{
+        protocol::{AbortedTransaction, Record, RecordBatch, RecordBatchHeader},
+        util::crc32c,
+    },
     ProtocolErrorKind, TimestampType,
 };
 use prost::Message as _;
 
-use super::history;
 use crate::{
     broker::Entry,
-    event::{Event, Header},
+    event::{Event, Header, Mark},
 };
 
 /// After this many bytes of events, the remaining batches stay compressed until the next call.
 const DECODED_BYTES: usize = 512 << 10;
 /// The largest size of one batch after decompression.
-pub(super) const BATCH_BYTES_MAX: usize = 128 << 20;
+const BATCH_BYTES_MAX: usize = 128 << 20;
 /// The type of the control record that ends an aborted transaction. It follows a two-byte version in the key.
 const ABORT_MARKER: &[u8] = &[0, 0];
 
@@ -55,10 +61,10 @@ impl Batches {
                 Err(cause) => return Err(cause),
             };
             for record in records {
-                let offset = offset(&header, &record);
+                let offset = record_offset(&header, &record);
                 if offset >= next {
                     next = offset + 1;
-                    let mark = Some(history::mark(&header, Some(&record)));
+                    let mark = Some(mark(&header, Some(&record)));
                     let event = (!header.attributes.is_control_batch)
                         .then(|| event(topic, &header, record));
                     size += size_of::<Entry>() + event.as_ref().map_or(0, Event::encoded_len);
@@ -68,11 +74,7 @@ impl Batches {
             // A batch keeps its last offset when compaction removes its last records.
             if end(&header) > next {
                 next = end(&header);
-                entries.push(Entry {
-                    next,
-                    mark: Some(history::mark(&header, None)),
-                    ..Entry::default()
-                });
+                entries.push(Entry { next, mark: Some(mark(&header, None)), ..Entry::default() });
             }
             if !self.has_whole_batch() {
                 *self = Self::default();
@@ -116,15 +118,15 @@ impl Batches {
     }
 }
 
-pub(super) fn end(batch: &RecordBatchHeader) -> u64 {
+fn end(batch: &RecordBatchHeader) -> u64 {
     batch.last_offset().saturating_add(1).try_into().unwrap_or_default()
 }
 
-pub(super) fn offset(batch: &RecordBatchHeader, record: &Record) -> u64 {
+fn record_offset(batch: &RecordBatchHeader, record: &Record) -> u64 {
     batch.base_offset.saturating_add(record.offset_delta.into()) as u64
 }
 
-pub(super) fn time_ms(batch: &RecordBatchHeader, record: &Record) -> i64 {
+fn time_ms(batch: &RecordBatchHeader, record: &Record) -> i64 {
     match batch.attributes.timestamp_type {
         // The broker writes its time only into the header of the batch.
         TimestampType::LogAppendTime => batch.max_timestamp,
@@ -145,4 +147,31 @@ fn event(topic: &str, batch: &RecordBatchHeader, record: Record) -> Event {
         payload: record.value,
         time_ms: (time_ms >= 0).then_some(time_ms),
     }
+}
+
+/// Returns the mark of an offset. Compaction may rewrite a batch, but changes nothing that a mark is derived from.
+fn mark(batch: &RecordBatchHeader, record: Option<&Record>) -> Mark {
+    let digest = record.map(|record| {
+        let checksum = crc32c(record.value.as_deref().unwrap_or_default());
+        time_ms(batch, record).cast_unsigned() ^ (u64::from(checksum) << 32)
+    });
+    Mark { epoch: Some(batch.partition_leader_epoch).filter(|epoch| *epoch >= 0), digest }
+}
+
+/// Returns the mark of an offset from a response that starts there, or `None` if compaction has removed its batch.
+pub(super) fn find_mark(mut response: Bytes, offset: u64) -> Option<Mark> {
+    let header = RecordBatchHeader::peek(&response).ok()?;
+    if !(header.base_offset as u64..end(&header)).contains(&offset) {
+        return None;
+    }
+    // After a seek, the offset may be that of a damaged batch.
+    let batch = RecordBatch::decode_with_limit(&mut response, BATCH_BYTES_MAX).ok();
+    let mut records = batch.iter().flat_map(|batch| &batch.records);
+    Some(mark(&header, records.find(|it| record_offset(&header, it) == offset)))
+}
+
+/// Returns true if two marks cannot be of the same record.
+pub(super) fn marks_differ(a: Mark, b: Mark) -> bool {
+    a.epoch.zip(b.epoch).is_some_and(|(a, b)| a != b)
+        || a.digest.zip(b.digest).is_some_and(|(a, b)| a != b)
 }

@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use tokio::{sync::Semaphore, time::Instant};
 
 use super::{
-    auth::Auth,
+    auth::{Auth, REQUEST_TIMEOUT},
     failure::{explain, omitted},
 };
 use crate::{
@@ -21,7 +21,6 @@ use crate::{
     policy::Policy,
 };
 
-pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long the client repeats a request. That leaves time to ask a second broker if the first does not respond.
 pub(super) const RETRY_TIMEOUT: Duration = Duration::from_secs(15);
 /// The age at which the list of brokers is loaded again.

@@ -23,10 +23,9 @@ use krafka::{
 use tokio::time::{Instant, sleep};
 
 use super::{
-    batches::Batches,
+    batches::{Batches, find_mark, marks_differ},
     cluster::{Cluster, Layout},
     failure::explain,
-    history,
 };
 use crate::{
     broker::{Entry, Fetched, LogReader, Partition},
@@ -218,7 +217,7 @@ impl Reader {
                 Polled::Batches(Batches::default())
             }));
         }
-        let current = history::find_mark(records, last);
+        let current = find_mark(records, last);
         let Some(known) = self.mark else {
             self.mark = current;
             return Ok(None);
@@ -226,7 +225,7 @@ impl Reader {
         if known.epoch.is_some_and(|known| (0..known).contains(&epoch)) {
             return Ok(Some(Polled::Truncated(format!("its leader epoch went back to {epoch}"))));
         }
-        if current.is_none_or(|current| !history::differ(known, current)) {
+        if current.is_none_or(|current| !marks_differ(known, current)) {
             return Ok(None);
         }
         // After an unclean election, the broker knows where the histories part.

@@ -10,10 +10,13 @@ use krafka::{
 };
 use tokio::{runtime::Handle, sync::RwLock};
 
-use super::cluster::{Cluster, REQUEST_TIMEOUT, RETRY_TIMEOUT};
+use super::{
+    auth::REQUEST_TIMEOUT,
+    cluster::{Cluster, RETRY_TIMEOUT},
+};
 use crate::{
-    broker::{SendError, Sink},
-    error::Result,
+    broker::Sink,
+    error::{Result, SendError},
     event::{self, Outgoing},
 };
 

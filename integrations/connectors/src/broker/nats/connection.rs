@@ -6,6 +6,7 @@ use async_nats::{Client, ConnectErrorKind, ConnectOptions, Event, ServerError};
 use serde::Deserialize;
 use tokio::sync::{broadcast, watch};
 
+use super::subject::check_subject;
 use crate::{
     broker::Context,
     error::{Error, Result, with_causes},
@@ -91,7 +92,7 @@ impl Endpoint {
             options = options.tls_first();
         }
         if let Some(prefix) = &settings.inbox_prefix {
-            super::check_subject("inbox_prefix", prefix, &['*', '>'])?;
+            check_subject("inbox_prefix", prefix, &['*', '>'])?;
             options = options.custom_inbox_prefix(prefix);
         }
         Ok(Self { servers, options })

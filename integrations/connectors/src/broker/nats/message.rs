@@ -3,7 +3,7 @@
 use async_nats::{HeaderMap, HeaderName, Message};
 
 use crate::{
-    broker::SendError,
+    error::SendError,
     event::{self, Event, Header, Outgoing},
     template::Template,
 };

@@ -12,8 +12,8 @@ use super::{
     stream::{Response, Stream},
 };
 use crate::{
-    broker::{SendError, Sink},
-    error::{Error, Result},
+    broker::Sink,
+    error::{Error, Result, SendError},
     event::Outgoing,
     template::Template,
 };

@@ -1,4 +1,6 @@
-//! Compares subjects that may have wildcards.
+//! Validates subjects, and compares those that may have wildcards.
+
+use crate::error::{Error, Result};
 
 /// Returns true if some subject matches both patterns.
 pub(super) fn overlap(a: &str, b: &str) -> bool {
@@ -11,6 +13,16 @@ pub(super) fn overlap(a: &str, b: &str) -> bool {
         }
     }
     others.next().is_none()
+}
+
+pub(super) fn check_subject(field: &str, text: &str, forbidden: &[char]) -> Result<()> {
+    let is_invalid = |c: &char| c.is_whitespace() || c.is_control() || forbidden.contains(c);
+    let problem = match text.chars().find(is_invalid) {
+        Some(character) => format!("must not contain {character:?}"),
+        None if text.split('.').any(str::is_empty) => "is empty or has an empty token".into(),
+        None => return Ok(()),
+    };
+    Err(Error::Definition(format!("{field}: {text:?} {problem}")))
 }
 
 #[cfg(test)]

@@ -13,10 +13,10 @@ use tonic::Code;
 use super::{Connection, Resource, Settings, access::Access, invalid};
 use crate::{
     broker::{
-        Connect, Context, SendError, Sink,
+        Connect, Context, Sink,
         polling::{SINK_CHECK_INTERVAL, Throttle},
     },
-    error::Result,
+    error::{Result, SendError},
     event::{self, Outgoing},
     settings,
 };

@@ -1,6 +1,6 @@
 //! An open RabbitMQ connection, and the causes of its failures.
 
-use std::time::Duration;
+use std::{net::Shutdown, time::Duration};
 
 use futures::StreamExt as _;
 use lapin::{
@@ -11,7 +11,6 @@ use lapin::{
 use tokio::sync::watch;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::endpoint::Socket;
 use crate::error::{Error, Result};
 
 pub(super) const REPLY_SUCCESS: u16 = 200;
@@ -22,6 +21,15 @@ pub(super) const PRECONDITION_FAILED: u16 = 406;
 const FRAME_ERROR: u16 = 501;
 /// The time for the client to report why a connection has ended.
 const CAUSE_WAIT: Duration = Duration::from_secs(1);
+
+/// Ends the connection when it is dropped. The client would keep it, and its thread, while the broker does not read.
+pub(super) struct Socket(pub(super) std::net::TcpStream);
+
+impl Drop for Socket {
+    fn drop(&mut self) {
+        let _ = self.0.shutdown(Shutdown::Both);
+    }
+}
 
 pub(super) struct Connection {
     pub(super) client: lapin::Connection,

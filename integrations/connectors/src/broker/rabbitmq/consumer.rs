@@ -1,6 +1,6 @@
 //! Consumes a classic or quorum queue, as its only consumer.
 
-use std::{collections::BTreeSet, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, num::NonZeroU16, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _};
@@ -11,10 +11,10 @@ use lapin::{
     types::{AMQPValue, ShortString},
 };
 use parking_lot::Mutex;
+use serde::Deserialize;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::{
-    SourceSettings,
     connection::{Connection, REPLY_SUCCESS, argument, inspect},
     endpoint::Endpoint,
     lock::{Holder, Lock, OtherConsumers},
@@ -45,6 +45,14 @@ static UNREADABLE: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
 enum Obstacle {
     Lock(Lock),
     Consumers(OtherConsumers),
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct SourceSettings {
+    pub(super) queue: ShortString,
+    prefetch: Option<NonZeroU16>,
+    exclusive: Option<bool>,
 }
 
 pub(super) struct Consumer {

@@ -1,6 +1,6 @@
 //! Connects and authenticates to one of the listed RabbitMQ servers.
 
-use std::{io, net::Shutdown, time::Duration};
+use std::{io, time::Duration};
 
 use async_compat::Compat;
 use lapin::{
@@ -14,7 +14,7 @@ use serde::Deserialize;
 use tokio::net::TcpStream;
 use url::Url;
 
-use super::connection::{ACCESS_REFUSED, Connection, reply_code};
+use super::connection::{ACCESS_REFUSED, Connection, Socket, reply_code};
 use crate::{
     broker::Context,
     error::{Error, Result},
@@ -27,15 +27,6 @@ use crate::{
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(8);
 /// The broker disconnects a frozen process after two to three of these intervals, and another process takes over.
 const HEARTBEAT_SECONDS: u16 = 5;
-
-/// Ends the connection when it is dropped. The client would keep it, and its thread, while the broker does not read.
-pub(super) struct Socket(std::net::TcpStream);
-
-impl Drop for Socket {
-    fn drop(&mut self) {
-        let _ = self.0.shutdown(Shutdown::Both);
-    }
-}
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]

@@ -9,7 +9,7 @@ use lapin::{
 use serde_json::{Value, json};
 
 use crate::{
-    broker::SendError,
+    error::SendError,
     event::{self, Event, Header, Outgoing},
 };
 

@@ -10,22 +10,30 @@ use lapin::{
     types::{FieldTable, ShortString},
 };
 use parking_lot::Mutex;
+use serde::Deserialize;
 use tokio::sync::Semaphore;
 
 use super::{
-    SinkSettings,
     connection::{Connection, PRECONDITION_FAILED, explain, reply_code},
     endpoint::Endpoint,
     properties,
 };
 use crate::{
-    broker::{SendError, Sink},
-    error::Result,
+    broker::Sink,
+    error::{Result, SendError},
     event::Outgoing,
     template::Template,
 };
 
 const CHANNELS_MAX: u16 = 64;
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct SinkSettings {
+    #[serde(default)]
+    pub(super) exchange: ShortString,
+    pub(super) routing_key: Option<Template>,
+}
 
 pub(super) struct Publisher {
     connection: Connection,

@@ -17,7 +17,7 @@ use tokio::{
 use tokio_util::task::AbortOnDropHandle;
 
 use super::Connection;
-use crate::{broker::SendError, error::Error};
+use crate::error::{Error, SendError};
 
 const BATCH_MESSAGES_MAX: usize = 10;
 /// A larger message is sent alone, so that a batch stays below the smallest limit of a request, 256 KiB.

@@ -12,10 +12,10 @@ use super::{
 };
 use crate::{
     broker::{
-        Connect, Context, SendError, Sink,
+        Connect, Context, Sink,
         polling::{SINK_CHECK_INTERVAL, Throttle},
     },
-    error::Result,
+    error::{Result, SendError},
     event::Outgoing,
     settings,
 };

@@ -9,8 +9,8 @@ use ring::{digest, hmac};
 use serde::Deserialize;
 
 use super::{
+    headers::text,
     standard::{BASE64, Secrets},
-    text,
 };
 use crate::{
     error::{Error, Result},

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use percent_encoding::percent_decode;
 use serde_json::value::RawValue;
 
-use super::{media_type, standard::BASE64};
+use super::{headers::media_type, standard::BASE64};
 use crate::event::{Event, Header, without_bom};
 
 const BATCH_EVENTS_MAX: usize = 1000;

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use flate2::read::MultiGzDecoder;
 use http::{HeaderMap, StatusCode};
 
-use super::{Refusal, text};
+use super::headers::{Refusal, text};
 use crate::listener::{self, BODY_BYTES_MAX};
 
 pub(super) fn expand(headers: &HeaderMap, body: &Bytes) -> Result<Bytes, Refusal> {

@@ -1,13 +1,11 @@
-//! Decides which headers of a request become part of its events.
+//! Reads the headers of a request, and decides which become part of its events.
 
 use http::{HeaderMap, HeaderName, StatusCode};
 
-use super::Refusal;
 use crate::{
-    definition::SourceSettings,
     error::{Error, Result},
-    event::{self, Header},
-    routing::{HeaderNames, PROTOBUF_TYPE, Selector},
+    event::{self, Header, PROTOBUF_TYPE},
+    routing::{HeaderNames, Selector, SourceSettings},
 };
 
 /// The headers that describe the HTTP connection instead of the event.
@@ -51,6 +49,9 @@ const CONFIDENTIAL_WORDS: [&str; 2] = ["auth", "sig"];
 const ROUTING_HEADERS: [&str; 4] = ["content-type", event::KEY, event::KEY_ENCODING, PROTOBUF_TYPE];
 /// The limit for the headers that are passed on. Every event of a batch has a copy of them.
 const HEADER_BYTES_MAX: usize = 16 << 10;
+
+/// The status and the text with which a request is refused.
+pub(super) type Refusal = (StatusCode, String);
 
 pub(super) struct HeaderFilter {
     /// The source's setting `headers`.
@@ -125,4 +126,13 @@ impl HeaderFilter {
             || name.starts_with("ce-");
         !self.is_private(name) && (self.is_named(name) || (is_needed && !is_confidential))
     }
+}
+
+/// Returns the value of a header, unless it is empty or not UTF-8.
+pub(super) fn text<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
+    std::str::from_utf8(headers.get(name)?.as_bytes()).ok().filter(|text| !text.is_empty())
+}
+
+pub(super) fn media_type(content_type: &str) -> String {
+    content_type.split(';').next().unwrap_or_default().trim().to_ascii_lowercase()
 }

@@ -6,20 +6,13 @@ use callboard::Result;
 use callboard_connect_api::{Applied, Change, Connector, Kind, Logs, Registry, Storage};
 
 use super::{delete, handover, invalid, store};
+use crate::definition::validation::Wanted;
 
 /// The maximum number of connectors in a cluster.
 const CONNECTORS_MAX: usize = 500;
 
-/// A valid definition.
-pub(crate) struct Wanted {
-    pub(crate) name: String,
-    /// The connector as it would be if it were new.
-    pub(crate) connector: Connector,
-    pub(crate) renamed_from: Option<String>,
-}
-
 /// Applies the definitions of one request. After an error, the registry must be discarded.
-pub(crate) fn apply(
+pub(in crate::actors) fn apply(
     registry: &mut Registry,
     wanted: Vec<Wanted>,
     prune: bool,

@@ -2,7 +2,8 @@
 
 use serde_json::json;
 
-use super::*;
+use super::{apply::apply, *};
+use crate::definition::validation::Wanted;
 
 /// A registry in format 1, which must stay readable.
 const STORED: &str = r#"{"version": 4, "connectors": {"in": {"kind": "source", "uid": "u", "broker": "kafka",
