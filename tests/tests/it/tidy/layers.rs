@@ -1,27 +1,21 @@
-//! Checks the layers of the data plane. A module may import only from its own layer or lower ones, and imports must not
-//! form a cycle.
+//! Checks the layers of the data plane and of the connector process. A module may import only from its own layer or lower
+//! ones, and imports must not form a cycle.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{report, rust};
 
-/// The file that defines the layers: groups of `pub mod` lines separated by blank lines, with the lowest layer first.
-const LIST: &str = "server/data-plane/src/lib.rs";
-
-/// Returns the layer number of every module.
-fn layers() -> BTreeMap<String, usize> {
-    let list = rust().find(|source| source.path == LIST).expect("the data plane has modules");
-    let mut floors = BTreeMap::new();
-    let mut layer = 0;
-    for line in list.text.lines() {
-        if let Some(module) = line.strip_prefix("pub mod ").and_then(|rest| rest.strip_suffix(';'))
-        {
-            floors.insert(module.to_owned(), layer);
-        } else if line.is_empty() {
-            layer += 1;
-        }
+/// Returns the layer number of every module. A crate's root file lists the layers as groups of `mod` lines that are
+/// separated by blank lines, with the lowest layer first.
+fn layers(root: &str) -> BTreeMap<&'static str, usize> {
+    let source = rust().find(|source| source.path == root).expect("the crate's root file exists");
+    let mut layers = BTreeMap::new();
+    for (layer, group) in source.text.split("\n\n").enumerate() {
+        let lines = group.lines().map(|line| line.trim_start_matches("pub "));
+        let modules = lines.filter_map(|line| line.strip_prefix("mod ")?.strip_suffix(';'));
+        layers.extend(modules.map(|module| (module, layer)));
     }
-    floors
+    layers
 }
 
 /// Returns the top-level modules that `code` refers to with `crate::name` or `crate::{...}`.
@@ -52,24 +46,21 @@ fn imported_modules(code: &str) -> BTreeSet<String> {
     found.into_iter().filter_map(first).filter(|name| !name.is_empty()).collect()
 }
 
-#[test]
-fn data_plane_imports_follow_the_layers_and_have_no_cycle() {
-    let floors = layers();
-    assert!(floors.len() > 15, "{floors:?}");
+/// Checks the crate whose root file is `root`.
+fn check_layers(root: &str) {
+    let layers = layers(root);
+    assert!(layers.len() > 15, "{layers:?}");
     let mut violations = Vec::new();
     let mut same_layer_imports = BTreeMap::<_, BTreeSet<String>>::new();
-    let folder = LIST.trim_end_matches("lib.rs");
-    let files = rust().filter(|source| source.path.starts_with(folder) && source.path != LIST);
+    let folder = root.trim_end_matches(|letter| letter != '/');
+    let files = rust().filter(|source| source.path.starts_with(folder) && source.path != root);
     for source in files.filter(|source| !source.path.contains("/tests")) {
         let module = source.path[folder.len()..].split(['/', '.']).next().unwrap_or_default();
-        let code: Vec<_> = source
-            .lines()
-            .take_while(|(number, _)| *number < source.tests_begin())
-            .filter(|(_, line)| !line.trim_start().starts_with("//"))
-            .map(|(_, line)| line)
-            .collect();
+        // The declaration `mod tests;` may come before the imports, so only an inline test module ends the code.
+        let code = source.text.lines().take_while(|line| !line.ends_with("mod tests {"));
+        let code: Vec<_> = code.filter(|line| !line.trim_start().starts_with("//")).collect();
         for other in imported_modules(&code.join(" ")).iter().filter(|other| *other != module) {
-            match floors[module].cmp(&floors[other]) {
+            match layers[module].cmp(&layers[other.as_str()]) {
                 std::cmp::Ordering::Less => {
                     violations
                         .push(format!("{} uses {other}, which is in a higher layer", source.path));
@@ -93,7 +84,17 @@ fn data_plane_imports_follow_the_layers_and_have_no_cycle() {
         (!same_layer_imports.is_empty())
             .then(|| format!("modules use each other: {same_layer_imports:?}")),
     );
-    report("a data plane module must not import from a higher layer or in a cycle", &violations);
+    report("a module must not import from a higher layer or in a cycle", &violations);
+}
+
+#[test]
+fn data_plane_imports_follow_the_layers_and_have_no_cycle() {
+    check_layers("server/data-plane/src/lib.rs");
+}
+
+#[test]
+fn connector_imports_follow_the_layers_and_have_no_cycle() {
+    check_layers("integrations/connectors/src/main.rs");
 }
 
 #[test]
