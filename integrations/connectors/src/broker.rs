@@ -224,12 +224,12 @@ pub(crate) trait Sink: Send + Sync {
 
 /// Runs an operation of an adapter with [`OPERATION_TIMEOUT`], so that a client that hangs cannot stop a connector.
 pub(crate) async fn in_time<T>(
-    what: &str,
+    action: &str,
     operation: impl Future<Output = Result<T>>,
 ) -> Result<T> {
     tokio::time::timeout(OPERATION_TIMEOUT, operation).await.unwrap_or_else(|_| {
         Err(Error::Broker(format!(
-            "cannot {what}: the broker did not respond within {OPERATION_TIMEOUT:?}"
+            "cannot {action}: the broker did not respond within {OPERATION_TIMEOUT:?}"
         )))
     })
 }

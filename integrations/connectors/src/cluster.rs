@@ -146,11 +146,11 @@ impl Cluster {
             self.client.rpc(ListHostsRequest { all_nodes: true }, |channel, request| async move {
                 HostsServiceClient::new(channel).list_hosts(request).await
             });
-        let wanted = format!("{system}/{name}");
+        let type_name = format!("{system}/{name}");
         Ok(Box::pin(response)
             .await?
             .hosts
             .iter()
-            .any(|host| !host.draining && host.types.contains(&wanted)))
+            .any(|host| !host.draining && host.types.contains(&type_name)))
     }
 }

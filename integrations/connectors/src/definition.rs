@@ -30,13 +30,13 @@ fn invalid<T>(text: impl Into<String>) -> Result<T> {
     Err(Error::Definition(text.into()))
 }
 
-fn check_name(what: &str, name: &str, bytes_max: usize, punctuation: &str) -> Result<()> {
+fn check_name(setting: &str, name: &str, bytes_max: usize, punctuation: &str) -> Result<()> {
     let is_plain = |c: char| c.is_ascii_alphanumeric() || punctuation.contains(c);
     if (1..=bytes_max).contains(&name.len()) && name.chars().all(is_plain) {
         return Ok(());
     }
     invalid(format!(
-        "{what} must have 1 to {bytes_max} ASCII letters, digits and characters from {punctuation:?}"
+        "{setting} must have 1 to {bytes_max} ASCII letters, digits and characters from {punctuation:?}"
     ))
 }
 
@@ -52,9 +52,9 @@ fn expand_tls(section: &mut serde_json::Map<String, Value>) {
 impl Definition {
     pub(crate) fn parse(kind: Kind, definition: &Value) -> Result<Self> {
         let mut fields = definition.as_object().cloned().unwrap_or_default();
-        let found: Vec<_> =
+        let sections: Vec<_> =
             adapters::NAMES.into_iter().filter(|name| fields.contains_key(*name)).collect();
-        let [broker] = found[..] else {
+        let [broker] = sections[..] else {
             return invalid(format!(
                 "expected exactly one of the sections {}, but the settings are {:?}",
                 adapters::NAMES.join(", "),
@@ -123,7 +123,7 @@ impl Definition {
 }
 
 fn check_source(settings: &SourceSettings) -> Result<()> {
-    let (what, name) = match (&settings.actor_type, &settings.action, &settings.channel) {
+    let (setting, name) = match (&settings.actor_type, &settings.action, &settings.channel) {
         (Some(actor_type), Some(action), None) => {
             check_name("type", actor_type, TARGET_BYTES_MAX, "._-")?;
             if actor_type.starts_with(SYSTEM) {
@@ -136,7 +136,7 @@ fn check_source(settings: &SourceSettings) -> Result<()> {
     };
     if !(1..=TARGET_BYTES_MAX).contains(&name.len()) || name.contains(char::is_control) {
         return invalid(format!(
-            "{what} must have 1 to {TARGET_BYTES_MAX} bytes and no control characters"
+            "{setting} must have 1 to {TARGET_BYTES_MAX} bytes and no control characters"
         ));
     }
     if !(1..=IDS_MAX).contains(&settings.deduplication.unwrap_or_default().max_ids) {

@@ -132,11 +132,11 @@ async fn serve(options: Options, stop: &CancellationToken) -> Outcome {
         supervisor.run().await;
         Ok::<_, callboard::Error>(())
     };
-    let for_public = Arc::clone(&process);
-    let for_admin = Arc::clone(&process);
+    let public_process = Arc::clone(&process);
+    let admin_process = Arc::clone(&process);
     let listen = futures::future::join(
-        public.serve(stop, move |request| routes::public(Arc::clone(&for_public), request)),
-        admin.serve(stop, move |request| routes::admin(Arc::clone(&for_admin), request)),
+        public.serve(stop, move |request| routes::public(Arc::clone(&public_process), request)),
+        admin.serve(stop, move |request| routes::admin(Arc::clone(&admin_process), request)),
     );
     tokio::select! {
         result = supervise => result?,

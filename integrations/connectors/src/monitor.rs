@@ -91,8 +91,9 @@ impl Monitor {
     /// Starts a new generation of the connector. The counters continue.
     pub(crate) fn restart(&self, connector: &Connector) {
         let mut data = self.data.lock();
-        (data.status.generation, data.status.state, data.status.cause) =
-            (connector.generation, State::Starting, None);
+        data.status.generation = connector.generation;
+        data.status.state = State::Starting;
+        data.status.cause = None;
         data.logs = connector.logs();
         data.partitions.clear();
     }
@@ -103,7 +104,8 @@ impl Monitor {
         if status.state != state {
             self.changed.notify_one();
         }
-        (status.state, status.cause) = (state, cause.map(shortened));
+        status.state = state;
+        status.cause = cause.map(shortened);
     }
 
     /// Records that the connector works, and which partitions this process reads. They now determine the state.
@@ -118,12 +120,16 @@ impl Monitor {
             if partition.status.state != state {
                 self.changed.notify_one();
             }
-            (partition.status.state, partition.cause) = (state, cause.map(shortened));
+            partition.status.state = state;
+            partition.cause = cause.map(shortened);
         });
     }
 
     pub(crate) fn set_lag(&self, index: u32, offset: Option<u64>, lag: Option<u64>) {
-        self.with_partition(index, |it| (it.status.offset, it.status.lag) = (offset, lag));
+        self.with_partition(index, |partition| {
+            partition.status.offset = offset;
+            partition.status.lag = lag;
+        });
     }
 
     pub(crate) fn set_pending(&self, index: u32, pending: u64) {
@@ -132,7 +138,10 @@ impl Monitor {
 
     /// Records that a partition has stored events.
     pub(crate) fn progress(&self, index: u32) {
-        self.with_partition(index, |it| (it.stalled_since, it.silent_since) = (None, None));
+        self.with_partition(index, |partition| {
+            partition.stalled_since = None;
+            partition.silent_since = None;
+        });
     }
 
     pub(crate) fn set_withheld(&self, index: u32, cause: Option<String>) {
@@ -191,7 +200,8 @@ impl Monitor {
         for (index, partition) in &mut data.partitions {
             let (own, cause) = partition.observe(now);
             if own.state > status.state || (own.state == status.state && status.cause.is_none()) {
-                (status.state, status.cause) = (own.state, cause);
+                status.state = own.state;
+                status.cause = cause;
             }
             status.partitions.insert(*index, PartitionStatus { instance: instance.into(), ..own });
         }

@@ -32,15 +32,14 @@ pub(crate) struct Process {
 
 impl Process {
     pub(crate) fn new(name: String, cluster: Cluster, policy: Policy) -> Arc<Self> {
-        let (directory, share, changed, cursor_hosts) = Default::default();
         Arc::new(Self {
             name,
             cluster,
             policy: Arc::new(policy),
-            directory,
-            share,
-            changed,
-            cursor_hosts,
+            directory: Arc::default(),
+            share: watch::Sender::default(),
+            changed: Arc::default(),
+            cursor_hosts: Mutex::default(),
         })
     }
 

@@ -114,8 +114,12 @@ impl Router {
             String::new()
         };
 
-        let mut metadata =
-            metadata::of(&self.source, event, self.bridge.as_deref(), settings.headers.as_ref())?;
+        let mut metadata = metadata::for_event(
+            &self.source,
+            event,
+            self.bridge.as_deref(),
+            settings.headers.as_ref(),
+        )?;
         if is_tombstone {
             metadata.insert(metadata::TOMBSTONE.into(), "true".into());
         }
@@ -133,7 +137,8 @@ impl Router {
 
     /// Checks the settings against the action's protobuf message. A mistake would reject or drop every event.
     pub(crate) fn check(&self) -> Result<(), String> {
-        let (Some(input), settings) = (&self.input, &self.settings) else { return Ok(()) };
+        let Some(input) = &self.input else { return Ok(()) };
+        let settings = &self.settings;
         let name = input.full_name();
         // A wrapper type, such as `StringValue`, is a string in JSON.
         if matches!(settings.format, Format::Text | Format::Bytes)

@@ -48,12 +48,12 @@ struct Cache(VecDeque<Cached>);
 
 impl Cache {
     fn get(&mut self, id: u32) -> Option<Schema> {
-        let found = self.0.remove(self.0.iter().position(|it| it.id == id)?)?;
-        if matches!(found.schema, Schema::Unusable(_)) && found.loaded_at.elapsed() > UNUSABLE_FOR {
+        let entry = self.0.remove(self.0.iter().position(|it| it.id == id)?)?;
+        if matches!(entry.schema, Schema::Unusable(_)) && entry.loaded_at.elapsed() > UNUSABLE_FOR {
             return None;
         }
-        let schema = found.schema.clone();
-        self.0.push_front(found);
+        let schema = entry.schema.clone();
+        self.0.push_front(entry);
         Some(schema)
     }
 

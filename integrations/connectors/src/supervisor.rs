@@ -19,7 +19,8 @@ use crate::{
 };
 
 /// The shortest and the longest interval between reports.
-const REPORT_INTERVAL: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(1));
+const REPORT_INTERVAL_MIN: Duration = Duration::from_millis(100);
+const REPORT_INTERVAL_MAX: Duration = Duration::from_secs(1);
 
 struct Running {
     connector: Connector,
@@ -67,9 +68,10 @@ impl Supervisor {
                     .share
                     .send_if_modified(|old| std::mem::replace(old, share.clone()) != share);
             }
-            sleep(REPORT_INTERVAL.0).await;
-            let _ = timeout(REPORT_INTERVAL.1 - REPORT_INTERVAL.0, self.process.changed.notified())
-                .await;
+            sleep(REPORT_INTERVAL_MIN).await;
+            let _ =
+                timeout(REPORT_INTERVAL_MAX - REPORT_INTERVAL_MIN, self.process.changed.notified())
+                    .await;
         }
     }
 

@@ -19,7 +19,8 @@ use crate::{
 pub(crate) const DRAIN_TIMEOUT: Duration = Duration::from_secs(25);
 /// The first and the longest delay before a retry. The number of retries has no limit, because giving up would stop the
 /// events until somebody notices.
-const RETRY_DELAY: (Duration, Duration) = (Duration::from_millis(200), Duration::from_secs(5));
+const RETRY_DELAY_MIN: Duration = Duration::from_millis(200);
+const RETRY_DELAY_MAX: Duration = Duration::from_secs(5);
 /// The time without a failure after which the delays start over.
 const STABLE_AFTER: Duration = Duration::from_secs(30);
 
@@ -98,7 +99,7 @@ pub(crate) struct Backoff(Option<(Duration, Instant)>);
 impl Backoff {
     pub(crate) async fn wait(&mut self) {
         let recent = self.0.filter(|(_, time)| time.elapsed() < STABLE_AFTER);
-        let delay = recent.map_or(RETRY_DELAY.0, |(delay, _)| RETRY_DELAY.1.min(delay * 2));
+        let delay = recent.map_or(RETRY_DELAY_MIN, |(delay, _)| RETRY_DELAY_MAX.min(delay * 2));
         self.0 = Some((delay, Instant::now()));
         sleep(delay).await;
     }

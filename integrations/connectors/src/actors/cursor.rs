@@ -64,14 +64,14 @@ impl Handler for Cursors {
 impl Cursors {
     async fn turn(&self, input: &TurnInput) -> callboard::Result<TurnOutput> {
         let turn = input.handle.turn();
-        let own = input.handle.actor();
+        let actor = input.handle.actor();
         // Access rules do not apply to calls from other actors of the system.
         let from_cursor =
-            turn.caller.as_ref().is_some_and(|it| it.r#type == CURSOR && it.system == own.system);
+            turn.caller.as_ref().is_some_and(|it| it.r#type == CURSOR && it.system == actor.system);
         match turn.action.as_str() {
             "commit" if turn.caller.is_none() => commit(input).await,
             dead_letter::ACTION if from_cursor => {
-                let output = dead_letter::route_again(&self.0, own, turn).await?;
+                let output = dead_letter::route_again(&self.0, actor, turn).await?;
                 Ok(TurnOutput { workflow: Some(workflow(output)), ..no_reply() })
             }
             "store" if from_cursor => Ok(TurnOutput { state: turn.payload.clone(), ..no_reply() }),
@@ -111,10 +111,10 @@ fn workflow(outputs: impl IntoIterator<Item = Output>) -> Workflow {
 async fn commit(input: &TurnInput) -> callboard::Result<TurnOutput> {
     let mut cursor: Cursor = state(input)?;
     let step = cursor.commit(Batch::decode(argument(input)).map_err(invalid_argument)?);
-    let own = input.handle.actor();
+    let actor = input.handle.actor();
     // The segment must be durable before the cursor drops its ids.
     if let Some(segment) = step.sealed {
-        let target = Some(segment_of(own, segment.number));
+        let target = Some(segment_of(actor, segment.number));
         let payload = Some(binary(segment.encode_to_vec()));
         // A repeated turn may find another segment to seal, so it must not receive the first attempt's outcome.
         let request_id = callboard::raw::request_id();
@@ -130,7 +130,7 @@ async fn commit(input: &TurnInput) -> callboard::Result<TurnOutput> {
     }
     let mut workflow = workflow(step.outputs);
     workflow.effects.extend(step.expired.map(|number| Effect {
-        target: Some(segment_of(own, number)),
+        target: Some(segment_of(actor, number)),
         action: "expire".into(),
         payload: Some(binary(number.encode_to_vec())),
         ..Effect::default()

@@ -120,7 +120,7 @@ pub(super) async fn route_again(
     let is_current = |it: &Router| {
         it.system == cursor.system
             && cursor.key.split('/').next() == Some(&it.stored_as)
-            && entry(GENERATION).parse().is_ok_and(|then| it.generation >= then)
+            && entry(GENERATION).parse().is_ok_and(|generation| it.generation >= generation)
     };
     let source = directory.all().into_values().find_map(|handle| {
         let router = handle.router.borrow().clone().filter(|it| is_current(it))?;

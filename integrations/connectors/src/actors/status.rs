@@ -46,19 +46,19 @@ impl Share {
         })
     }
 
-    fn of(instance: &str, status: &Status) -> Self {
-        let place = |among: Vec<&String>| {
-            among.iter().position(|name| *name == instance).zip(Some(among.len()))
+    fn new(instance: &str, status: &Status) -> Self {
+        let place = |names: Vec<&String>| {
+            names.iter().position(|name| *name == instance).zip(Some(names.len()))
         };
         let exceptions = status.connectors.keys().filter_map(|connector| {
-            let able = status
+            let candidates = status
                 .instances
                 .iter()
                 .filter(|(_, it)| !it.connectors.get(connector).is_some_and(cannot_connect));
-            let able: Vec<_> = able.map(|(name, _)| name).collect();
+            let candidates: Vec<_> = candidates.map(|(name, _)| name).collect();
             (1..status.instances.len())
-                .contains(&able.len())
-                .then(|| (connector.clone(), place(able)))
+                .contains(&candidates.len())
+                .then(|| (connector.clone(), place(candidates)))
         });
         Self { usual: place(status.instances.keys().collect()), exceptions: exceptions.collect() }
     }
@@ -98,12 +98,13 @@ fn record(status: &mut Status, report: Report, now_ms: i64) -> Share {
         let entry = status.connectors.entry(name.clone());
         entry.and_modify(|all| combine(all, part.clone())).or_insert_with(|| part.clone());
     }
-    Share::of(&report.instance, status)
+    Share::new(&report.instance, status)
 }
 
 fn combine(all: &mut ConnectorStatus, newer: ConnectorStatus) {
     if newer.state > all.state {
-        (all.state, all.cause) = (newer.state, newer.cause);
+        all.state = newer.state;
+        all.cause = newer.cause;
     }
     all.generation = all.generation.min(newer.generation);
     all.rate += newer.rate;

@@ -89,10 +89,14 @@ impl AvroSchema {
             references.iter().map(|it| simplified(it)).collect::<Result<Vec<_>, _>>()?;
         let (root, references) = Schema::parse_str_with_list(&simplified(text)?, references)
             .map_err(|error| invalid(&error))?;
-        let all = ResolvedSchema::new_with_schemata(references.iter().chain([&root]).collect());
-        let all = all.map_err(|error| invalid(&error))?;
-        let names =
-            all.get_names().iter().map(|(name, it)| (name.clone(), (*it).clone())).collect();
+        let resolved_schema =
+            ResolvedSchema::new_with_schemata(references.iter().chain([&root]).collect());
+        let resolved_schema = resolved_schema.map_err(|error| invalid(&error))?;
+        let names = resolved_schema
+            .get_names()
+            .iter()
+            .map(|(name, it)| (name.clone(), (*it).clone()))
+            .collect();
         Ok(Self { id, root, references, names })
     }
 
@@ -253,8 +257,9 @@ fn scalar(value: &Value, schema: &Schema) -> Result<String, &'static str> {
         Value::LocalTimestampMicros(it) => quoted(civil_time(micros(*it))?),
         Value::LocalTimestampNanos(it) => quoted(civil_time((*it).into())?),
         Value::Duration(it) => {
-            let [months, days, millis]: [u32; 3] =
-                [it.months().into(), it.days().into(), it.millis().into()];
+            let months = u32::from(it.months());
+            let days = u32::from(it.days());
+            let millis = u32::from(it.millis());
             let calendar = [(months, 'M'), (days, 'D')].into_iter().filter(|(count, _)| *count > 0);
             let calendar: String = calendar.map(|(count, unit)| format!("{count}{unit}")).collect();
             quoted(format!("P{calendar}T{}.{:03}S", millis / 1000, millis % 1000))

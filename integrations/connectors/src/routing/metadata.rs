@@ -80,7 +80,7 @@ pub(crate) fn origin(source: &str, event: &Event) -> Metadata {
     entries.into_iter().flatten().collect()
 }
 
-pub(super) fn of(
+pub(super) fn for_event(
     source: &str,
     event: &Event,
     bridge: Option<&str>,

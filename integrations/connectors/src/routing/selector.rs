@@ -238,11 +238,11 @@ impl Condition {
     }
 
     pub(super) fn matches(&self, parts: &Parts<'_>) -> bool {
-        let found = self.selector.select(parts);
+        let value = self.selector.select(parts);
         let is_boolean = matches!(&self.selector, Selector::Field(path) if parts.body.is_some_and(|it| it.is_boolean(path)));
         match &self.test {
             Test::Exists(expected) => self.selector.exists(parts) == *expected,
-            _ => self.accepts(found.as_deref(), is_boolean),
+            _ => self.accepts(value.as_deref(), is_boolean),
         }
     }
 

@@ -7,7 +7,8 @@ use super::*;
 use crate::event::Header;
 
 fn router(mut settings: Value) -> Router {
-    (settings["type"], settings["action"]) = ("Order".into(), "place".into());
+    settings["type"] = "Order".into();
+    settings["action"] = "place".into();
     Router {
         source: "in".into(),
         settings: serde_json::from_value(settings).unwrap(),

@@ -7,7 +7,8 @@ use callboard_proto::control::v1::GetOutboxResponse;
 
 /// The events in flight for a whole source, and the bounds of one partition's share.
 const SOURCE_WINDOW: u64 = 4_096;
-const PARTITION_WINDOW: (u64, u64) = (128, 2_048);
+const PARTITION_WINDOW_MIN: u64 = 128;
+const PARTITION_WINDOW_MAX: u64 = 2_048;
 /// The number of actors with long queues that fill the window.
 const BUSY_ACTORS: u64 = 16;
 /// The number of events per target that a node keeps in memory, unless the target is stalled. All actors share that memory.
@@ -32,7 +33,7 @@ pub(super) struct Capacity {
 impl Capacity {
     pub(super) fn new(partitions: usize, max_pending: Option<u64>) -> Self {
         let window = (SOURCE_WINDOW / partitions.max(1) as u64)
-            .clamp(PARTITION_WINDOW.0, PARTITION_WINDOW.1);
+            .clamp(PARTITION_WINDOW_MIN, PARTITION_WINDOW_MAX);
         Self {
             window,
             max_pending: max_pending.unwrap_or(PENDING_DEFAULT),

@@ -48,22 +48,25 @@ pub(super) async fn run(target: Arc<Target>, logs: Vec<(String, Connect<dyn Log>
     }
     let mut shares = task.process.share.subscribe();
     let share = shares.borrow_and_update().clone();
-    let own = logs.iter().map(|log| {
-        let own = log.partitions.iter().filter(|it| share.owns(&task.name, log.number + it.index));
-        (log, own.map(|it| (it.index, watch::Sender::new(it.clone()))).collect())
+    let assignment = logs.iter().map(|log| {
+        let partitions =
+            log.partitions.iter().filter(|it| share.owns(&task.name, log.number + it.index));
+        (log, partitions.map(|it| (it.index, watch::Sender::new(it.clone()))).collect())
     });
-    let own: Vec<(_, Extents)> = own.collect();
+    let assignment: Vec<(_, Extents)> = assignment.collect();
     task.monitor().assign(
-        own.iter().flat_map(|(log, extents)| extents.keys().map(|it| Logs::id(log.number, *it))),
+        assignment
+            .iter()
+            .flat_map(|(log, extents)| extents.keys().map(|it| Logs::id(log.number, *it))),
     );
     let mut readers = JoinSet::new();
-    for (log, extents) in &own {
+    for (log, extents) in &assignment {
         for extent in extents.values() {
             readers.spawn(PartitionReader::new(&target, log, extent.subscribe(), count).run());
         }
     }
     let watchers =
-        own.iter().map(|(log, extents)| Box::pin(watch_extents(task, log, extents, count)));
+        assignment.iter().map(|(log, extents)| Box::pin(watch_extents(task, log, extents, count)));
     tokio::select! {
         (result, ..) = select_all(watchers) => result,
         _ = join_all(logs.iter().map(|log| report_offsets(task, log))) => Ok(()),

@@ -73,8 +73,8 @@ impl Target {
         let watcher = AbortOnDropHandle::new(tokio::spawn(async move {
             loop {
                 tokio::time::sleep(POLL_INTERVAL).await;
-                let found = watcher.check().await;
-                *shared.lock() = found;
+                let new_obstacle = watcher.check().await;
+                *shared.lock() = new_obstacle;
             }
         }));
         Ok(Arc::new(Self {
@@ -111,14 +111,14 @@ struct Watcher {
 
 impl Watcher {
     async fn check(&mut self) -> Option<Obstacle> {
-        let found = Box::pin(self.read_type()).await.unwrap_or_else(|error| {
+        let obstacle = Box::pin(self.read_type()).await.unwrap_or_else(|error| {
             self.task.monitor().error(&error.to_string());
             Some(Obstacle::new(State::Failing, error.to_string()))
         });
-        if found.as_ref().is_none_or(|obstacle| obstacle.can_store) {
+        if obstacle.as_ref().is_none_or(|obstacle| obstacle.can_store) {
             self.task.handle.router.send_replace(Some(Arc::new(self.router.clone())));
         }
-        found
+        obstacle
     }
 
     async fn read_type(&mut self) -> Result<Option<Obstacle>> {

@@ -165,7 +165,8 @@ impl Writer {
                 outbox.failing
             ));
         }
-        (self.measured_at, self.busiest) = (Instant::now(), outbox.busiest);
+        self.measured_at = Instant::now();
+        self.busiest = outbox.busiest;
         task.monitor().set_pending(self.partition, self.capacity.pending);
         Ok(())
     }

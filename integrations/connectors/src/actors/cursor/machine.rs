@@ -131,8 +131,8 @@ impl Cursor {
         if is_current && batch.next_segment == self.next_segment && !self.is_stopped_for(&batch) {
             self.accept(batch, &mut step);
         }
-        (step.reply.first_segment, step.reply.next_segment) =
-            (self.first_segment, self.next_segment);
+        step.reply.first_segment = self.first_segment;
+        step.reply.next_segment = self.next_segment;
         step
     }
 

@@ -45,7 +45,8 @@ fn store(registry: &mut Registry, name: &str, mut connector: Connector) -> Appli
     };
     if change != Change::Unchanged {
         registry.version += 1;
-        (connector.generation, connector.seek_error) = (registry.version, None);
+        connector.generation = registry.version;
+        connector.seek_error = None;
     }
     let generation = connector.generation;
     registry.connectors.insert(name.to_owned(), connector);
@@ -104,8 +105,8 @@ fn restart_vanished(starts: &mut BTreeMap<u32, Start>, resolved: &BTreeMap<u32, 
 
 /// Stores the first answer to a seek, so that all processes agree on where `latest` was. Returns false for later answers.
 pub(super) fn resolve(registry: &mut Registry, answer: Resolved) -> Result<bool> {
-    let found = registry.connectors.get_mut(&answer.name);
-    let Some(connector) = found.filter(|it| it.generation == answer.generation) else {
+    let connector = registry.connectors.get_mut(&answer.name);
+    let Some(connector) = connector.filter(|it| it.generation == answer.generation) else {
         return Ok(false);
     };
     registry.version += 1;

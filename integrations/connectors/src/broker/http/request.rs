@@ -101,7 +101,7 @@ impl Target {
                 .map_err(SendError::Rejected)
         };
         let (key, encoding) = event.key_headers(|key| header_value(key).is_some());
-        let mut own = vec![
+        let mut sink_headers = vec![
             ("idempotency-key", event.id.as_str()),
             (event::ID, &event.id),
             (signature::ID, &event.id),
@@ -111,7 +111,7 @@ impl Target {
         ];
         if let Some(CloudEvents { source, r#type }) = &self.cloudevents {
             add("ce-type", r#type)?;
-            own.extend([
+            sink_headers.extend([
                 ("ce-specversion", "1.0"),
                 ("ce-id", &event.id),
                 ("ce-source", source),
@@ -121,7 +121,7 @@ impl Target {
         for (name, value) in &event.headers {
             add(name, value)?;
         }
-        for (name, value) in own.into_iter().filter(|(_, value)| !value.is_empty()) {
+        for (name, value) in sink_headers.into_iter().filter(|(_, value)| !value.is_empty()) {
             add(name, value)?;
         }
         if !self.keys.is_empty() {

@@ -197,11 +197,14 @@ mod msk {
         provider: SharedCredentialsProvider,
         region: String,
     ) -> krafka::Result<AwsMskIamCredentials> {
-        let found = provider.provide_credentials().await;
-        let found = found.map_err(|error| KrafkaError::auth(with_causes(&error)))?;
-        let keys =
-            AwsMskIamCredentials::new(found.access_key_id(), found.secret_access_key(), region);
-        Ok(match found.session_token() {
+        let credentials = provider.provide_credentials().await;
+        let credentials = credentials.map_err(|error| KrafkaError::auth(with_causes(&error)))?;
+        let keys = AwsMskIamCredentials::new(
+            credentials.access_key_id(),
+            credentials.secret_access_key(),
+            region,
+        );
+        Ok(match credentials.session_token() {
             Some(token) => keys.with_session_token(token),
             None => keys,
         })

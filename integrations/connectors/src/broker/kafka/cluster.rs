@@ -119,9 +119,9 @@ impl Cluster {
 
     /// Loads the current layout. Fails if the topic is missing, or if the policy does not allow an advertised broker.
     pub(super) async fn refresh(&self) -> Result<Arc<Layout>> {
-        let called = Instant::now();
+        let called_at = Instant::now();
         let mut refreshed = self.refreshed.lock().await;
-        if let Some((_, result)) = refreshed.as_ref().filter(|(started, _)| *started > called) {
+        if let Some((_, result)) = refreshed.as_ref().filter(|(started, _)| *started > called_at) {
             return result.clone();
         }
         let started = Instant::now();
@@ -161,10 +161,10 @@ impl Cluster {
 
     /// Returns the offset after a partition's last replicated record. A new leader answers only once it knows that.
     pub(super) async fn end(&self, partition: u32) -> krafka::Result<u64> {
-        let wanted =
+        let request =
             [(TopicPartition::new(self.topic.clone(), partition as i32), OffsetSpec::Latest)];
-        let listed = self.admin.list_offsets(wanted, ListOffsetsOptions::default()).await?;
-        Ok(listed.into_values().next().ok_or_else(omitted)??.offset as u64)
+        let offsets = self.admin.list_offsets(request, ListOffsetsOptions::default()).await?;
+        Ok(offsets.into_values().next().ok_or_else(omitted)??.offset as u64)
     }
 
     /// `verb` completes the phrase "cannot ... the topic".

@@ -39,9 +39,9 @@ impl Log for KafkaLog {
 
     async fn offset_at(&self, partition: u32, time_ms: i64) -> Result<Option<u64>> {
         // The admin client treats a time after the last record as an error. The consumer returns -1.
-        let wanted = [(self.cluster.topic.as_str(), partition as i32)];
-        let found = self.cluster.lookup.offsets_for_times(&wanted, time_ms.max(0)).await;
-        let offset = found.into_values().next().unwrap_or_else(|| Err(omitted()));
+        let request = [(self.cluster.topic.as_str(), partition as i32)];
+        let offsets = self.cluster.lookup.offsets_for_times(&request, time_ms.max(0)).await;
+        let offset = offsets.into_values().next().unwrap_or_else(|| Err(omitted()));
         Ok(offset.map_err(|error| self.cluster.explain("find a time in", &error))?.try_into().ok())
     }
 
@@ -58,10 +58,10 @@ impl Log for KafkaLog {
         let Cluster { admin, topic, .. } = &*self.cluster;
         let failed =
             |error| explain(&format!("read the offsets of the Kafka group {group:?}"), &error);
-        let described =
+        let descriptions =
             admin.describe_consumer_groups([group], DescribeConsumerGroupsOptions::default()).await;
         // Members are listed first, so that the offsets include the last commit of a consumer that is just leaving.
-        let members = described
+        let members = descriptions
             .and_then(|it| it.into_values().next().ok_or_else(omitted)?)
             .map(|it| it.members);
         if members.iter().flatten().any(|member| may_read(member, topic)) {
@@ -112,11 +112,11 @@ impl KafkaLog {
 
     /// Returns one offset for each partition, in order. The latest offset is the start of the oldest open transaction.
     async fn offsets(&self, layout: &Layout, spec: OffsetSpec) -> krafka::Result<Vec<u64>> {
-        let wanted: Vec<_> = layout.leaders.keys().map(|&index| (self.key(index), spec)).collect();
+        let request: Vec<_> = layout.leaders.keys().map(|&index| (self.key(index), spec)).collect();
         let options = ListOffsetsOptions::default().read_committed(true);
-        let mut listed = self.cluster.admin.list_offsets(wanted, options).await?;
+        let mut offsets = self.cluster.admin.list_offsets(request, options).await?;
         let offset =
-            |&index| Ok(listed.remove(&self.key(index)).ok_or_else(omitted)??.offset as u64);
+            |&index| Ok(offsets.remove(&self.key(index)).ok_or_else(omitted)??.offset as u64);
         layout.leaders.keys().map(offset).collect()
     }
 }

@@ -56,11 +56,11 @@ pub(super) fn headers(event: &Outgoing) -> Result<HeaderMap, SendError> {
     // An actor that forwards an event's metadata must not forward its id.
     let metadata = metadata.filter(|(name, _)| !name.eq_ignore_ascii_case(MESSAGE_ID));
     if let Some((name, _)) = metadata.clone().find(|(name, _)| name.starts_with("Nats-")) {
-        // For example, Nats-Rollup deletes the other messages of a stream.
-        return Err(rejected(name, "is an instruction to the server, which metadata may not give"));
+        // The server acts on these headers. For example, Nats-Rollup deletes the other messages of a stream.
+        return Err(rejected(name, "is reserved for the server; rename the metadata entry"));
     }
     let (key, encoding) = event.key_headers(is_valid);
-    let own = [
+    let sink_headers = [
         (MESSAGE_ID, event.id.as_str()),
         (event::ID, &event.id),
         (event::KEY, &key),
@@ -68,7 +68,9 @@ pub(super) fn headers(event: &Outgoing) -> Result<HeaderMap, SendError> {
         ("Content-Type", &event.content_type),
     ];
     let mut headers = HeaderMap::new();
-    for (name, value) in metadata.chain(own.into_iter().filter(|(_, value)| !value.is_empty())) {
+    for (name, value) in
+        metadata.chain(sink_headers.into_iter().filter(|(_, value)| !value.is_empty()))
+    {
         let parsed = name.parse::<HeaderName>().ok().filter(|_| !name.is_empty());
         let parsed = parsed
             .ok_or_else(|| rejected(name, "needs an ASCII name without spaces and colons"))?;

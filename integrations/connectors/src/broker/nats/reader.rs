@@ -146,10 +146,10 @@ impl Reader {
         if last < self.info().await?.extent().start {
             return Ok(consumer);
         }
-        let found = stream.next_message(last, None).await?.filter(|it| it.sequence == last);
-        let is_replaced = match (self.time_ns, &found) {
+        let record = stream.next_message(last, None).await?.filter(|it| it.sequence == last);
+        let is_replaced = match (self.time_ns, &record) {
             (None, _) => false,
-            (Some(known), Some(found)) => found.time_ns != known,
+            (Some(known), Some(record)) => record.time_ns != known,
             // The message was deleted. No earlier one may be younger than it was.
             (Some(known), None) => {
                 let younger = self.log.offset_at(0, (known / 1_000_000 + 1).cast_signed()).await?;
@@ -165,7 +165,7 @@ impl Reader {
         if is_replaced {
             return Err(Error::Truncated(format!("offset {last} has another message now")));
         }
-        self.time_ns = self.time_ns.or(found.map(|it| it.time_ns));
+        self.time_ns = self.time_ns.or(record.map(|it| it.time_ns));
         Ok(consumer)
     }
 
@@ -249,7 +249,8 @@ impl LogReader for Reader {
         }
         match entries.last() {
             Some(last) => {
-                (self.next, self.time_ns) = (last.next, last.mark.and_then(|it| it.digest));
+                self.next = last.next;
+                self.time_ns = last.mark.and_then(|it| it.digest);
             }
             // A position from a seek gets its mark before the first event arrives.
             None if self.time_ns != known => {

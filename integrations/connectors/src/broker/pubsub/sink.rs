@@ -66,13 +66,13 @@ impl Publisher {
             return Err(format!("Pub/Sub allows keys of at most {VALUE_BYTES_MAX} bytes"));
         }
         let (ordering_key, key) = if self.ordering { (&*event.key, "") } else { ("", &*event.key) };
-        let own =
+        let sink_attributes =
             [(event::ID, &*event.id), (event::KEY, key), ("content-type", &event.content_type)];
-        let own = own.into_iter().filter(|(_, value)| !value.is_empty());
+        let sink_attributes = sink_attributes.into_iter().filter(|(_, value)| !value.is_empty());
         let mut attributes = HashMap::from_iter(event.headers.clone());
         // Google adds these to received messages, and an action may pass its metadata on.
         attributes.retain(|name, _| !name.starts_with("googclient_"));
-        attributes.extend(own.map(|(name, value)| (name.to_owned(), value.to_owned())));
+        attributes.extend(sink_attributes.map(|(name, value)| (name.to_owned(), value.to_owned())));
         check_attributes(&attributes)?;
         let messages = vec![PubsubMessage {
             data: event.payload.to_vec(),

@@ -119,19 +119,20 @@ pub(super) fn of_event(event: &Outgoing) -> Result<BasicProperties, SendError> {
 }
 
 fn table(event: &Outgoing) -> Result<FieldTable, SendError> {
-    let own = [(event::ID, &event.id), (event::KEY, &event.key)]
+    let sink_headers = [(event::ID, &event.id), (event::KEY, &event.key)]
         .into_iter()
         .filter(|(_, value)| !value.is_empty());
     let mut table = FieldTable::default();
-    for (name, value) in event.headers.iter().map(|(name, value)| (name.as_str(), value)).chain(own)
+    for (name, value) in
+        event.headers.iter().map(|(name, value)| (name.as_str(), value)).chain(sink_headers)
     {
         table.insert(short("header name", name)?, AMQPValue::LongString(value.as_str().into()));
     }
     Ok(table)
 }
 
-pub(super) fn short(what: &str, text: &str) -> Result<ShortString, SendError> {
+pub(super) fn short(field: &str, text: &str) -> Result<ShortString, SendError> {
     ShortString::try_new(text).map_err(|_| {
-        SendError::Rejected(format!("RabbitMQ allows at most 255 bytes for the {what}"))
+        SendError::Rejected(format!("RabbitMQ allows at most 255 bytes for the {field}"))
     })
 }

@@ -71,7 +71,7 @@ pub(super) fn attributes(
     group: Option<&str>,
     base64: bool,
 ) -> Result<HashMap<String, MessageAttributeValue>, String> {
-    let own = [
+    let sink_attributes = [
         (event::ID, event.id.as_str()),
         (event::KEY, if group == Some(&event.key) { "" } else { &event.key }),
         ("content-type", &event.content_type),
@@ -79,7 +79,7 @@ pub(super) fn attributes(
     ];
     let attributes = (event.headers.iter())
         .map(|(name, value)| (name.as_str(), value.as_str()))
-        .chain(own.into_iter().filter(|(_, value)| !value.is_empty()))
+        .chain(sink_attributes.into_iter().filter(|(_, value)| !value.is_empty()))
         .map(|(name, value)| Ok((name.to_owned(), attribute(name, value)?)))
         .collect::<Result<HashMap<_, _>, String>>()?;
     match attributes.len() {

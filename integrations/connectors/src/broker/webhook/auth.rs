@@ -105,8 +105,9 @@ impl Authenticator {
                 .map(|it| hmac::Key::new(algorithm, it.as_bytes()))
                 .collect())
         };
-        let it = settings.unwrap_or_default();
-        match (it.standard_webhooks, it.stripe, it.hmac, it.bearer_token, it.unauthenticated) {
+        let Settings { standard_webhooks, stripe, hmac, bearer_token, unauthenticated } =
+            settings.unwrap_or_default();
+        match (standard_webhooks, stripe, hmac, bearer_token, unauthenticated) {
             (Some(it), None, None, None, false) => {
                 Ok(Self::Standard(it.key.standard_keys(policy)?, it.tolerance))
             }

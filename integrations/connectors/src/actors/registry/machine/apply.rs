@@ -23,22 +23,22 @@ pub(in crate::actors) fn apply(
     let systems: BTreeSet<_> = wanted.iter().map(|it| it.connector.system.clone()).collect();
     let mut renamed = BTreeSet::new();
     let mut changes = Vec::new();
-    for it in &wanted {
-        if let Some(old) = rename(registry, it, &names)? {
-            renamed.insert(it.name.clone());
+    for definition in &wanted {
+        if let Some(old) = rename(registry, definition, &names)? {
+            renamed.insert(definition.name.clone());
             changes.push(old);
         }
     }
-    for it in wanted.iter().filter(|it| !registry.connectors.contains_key(&it.name)) {
-        check_is_no_former_name(registry, it, &names)?;
+    for definition in wanted.iter().filter(|it| !registry.connectors.contains_key(&it.name)) {
+        check_is_no_former_name(registry, definition, &names)?;
     }
     let pruned = (registry.connectors.iter())
         .filter(|(name, it)| prune && systems.contains(&it.system) && !names.contains(*name));
     for name in pruned.map(|(name, _)| name.clone()).collect::<Vec<_>>() {
         changes.push(delete(registry, &name)?);
     }
-    for it in wanted {
-        let applied = create_or_update(registry, it, now_ms)?;
+    for definition in wanted {
+        let applied = create_or_update(registry, definition, now_ms)?;
         let change = if renamed.contains(&applied.name) { Change::Renamed } else { applied.change };
         changes.push(Applied { change, ..applied });
     }
@@ -94,14 +94,14 @@ fn rename(
 /// Returns a stored source that the request lacks, and that delivers the same events to the same target as `new`.
 fn twin<'a>(registry: &'a Registry, new: &Wanted, names: &BTreeSet<String>) -> Option<&'a String> {
     let new = &new.connector;
-    let found = registry.connectors.iter().find(|(name, old)| {
+    let predecessor = registry.connectors.iter().find(|(name, old)| {
         !names.contains(*name)
             && handover::overlap(old, new)
             && ["action", "filter"]
                 .iter()
                 .all(|field| old.definition[field] == new.definition[field])
     });
-    found.map(|(name, _)| name)
+    predecessor.map(|(name, _)| name)
 }
 
 /// Refuses a file from before a rename, which would create a second source for the same events.
@@ -157,15 +157,15 @@ fn create_or_update(registry: &mut Registry, wanted: Wanted, now_ms: i64) -> Res
 
 /// Keeps the numbers and positions of the logs that both definitions read. Only added logs get the start position.
 fn keep_positions(name: &str, old: &Connector, new: &mut Connector) -> Result<()> {
-    let wanted = new.logs();
+    let new_logs = new.logs();
     let mut logs = old.logs();
-    logs.0.retain(|_, log| wanted.number(log).is_some());
+    logs.0.retain(|_, log| new_logs.number(log).is_some());
     if logs.0.is_empty() {
         return Ok(());
     }
     new.starts.clone_from(&old.starts);
     new.starts.retain(|id, _| logs.0.contains_key(&Logs::split(*id).0));
-    let added: Vec<_> = wanted.0.into_values().filter(|log| logs.number(log).is_none()).collect();
+    let added: Vec<_> = new_logs.0.into_values().filter(|log| logs.number(log).is_none()).collect();
     let pending = old.seek.clone().filter(|seek| seek.serial > 0);
     if pending.is_some() && !added.is_empty() {
         return Err(invalid(format!(
