@@ -111,6 +111,15 @@ class Records:
         reasons = sorted(it["reason"] for it in app.wait_for_dead_letters(3))
         assert reasons == ["EVENT_IS_TOMBSTONE", "EVENT_WITHOUT_KEY", "EVENT_WITHOUT_KEY"]
 
+    def test_a_topic_with_log_append_time_gives_the_time_of_the_broker(self, app, broker, name):
+        broker.create(name, 1, {"message.timestamp.type": "LogAppendTime"})
+        broker.publish(name, numbered([0]), timestamp=JANUARY_1_MS)
+        [record] = eventually(lambda: broker.records(name))
+        app.add_connector(broker)
+        app.apply(sources={"in": broker.source(name) | INBOX})
+        [item] = app.wait_for_items("Inbox", "k0")
+        assert int(item["metadata"]["event-time"]) == record.timestamp()[1] > JANUARY_1_MS
+
     def test_a_damaged_batch_is_reported_and_can_be_skipped(self, app, broker, topic):
         for number in range(3):
             broker.publish(topic, numbered([number]))

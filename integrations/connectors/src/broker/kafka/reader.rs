@@ -2,6 +2,9 @@
 //!
 //! The public consumer of krafka 0.28 is not used, because it behaves as follows against Kafka 4.4:
 //!
+//! - On a topic with `LogAppendTime`, it returns the producer's time instead of the broker's. Stored marks contain the time.
+//! - It hides transaction markers. A position after a transaction would have no mark, so a restore would go unnoticed.
+//! - Its error for a damaged batch does not say where the batch ends, so an admin would not know where to seek.
 //! - It returns no error if the broker refuses a fetch. Without the permission Read, a topic appears to be empty.
 //! - It continues a recreated topic at the old offset.
 //! - It waits for the long polls of all brokers. With two brokers and its default settings, events took 270 to 957 ms.
@@ -77,7 +80,7 @@ enum Polled {
 #[async_trait]
 impl LogReader for Reader {
     async fn fetch(&mut self) -> Result<Fetched> {
-        let known = self.mark;
+        let old_mark = self.mark;
         if self.batches.is_empty() {
             self.batches = Box::pin(self.poll_leader()).await?;
         }
@@ -89,9 +92,12 @@ impl LogReader for Reader {
             ))
         })?;
         match entries.last() {
-            Some(last) => (self.next, self.mark) = (last.next, last.mark),
+            Some(last) => {
+                self.next = last.next;
+                self.mark = last.mark;
+            }
             // A position from a seek gets its mark before the first event arrives.
-            None if self.mark != known => {
+            None if self.mark != old_mark => {
                 entries.push(Entry { next, mark: self.mark, ..Entry::default() });
             }
             None => {}
@@ -163,25 +169,25 @@ impl Reader {
             connection.verified_in = Some(leader.epoch);
         }
         let last_epoch = self.mark.and_then(|it| it.epoch);
-        let found =
+        let response =
             connection.fetch(&self.request(layout, leader.epoch, self.next, last_epoch)).await?;
         self.connection = Some(connection);
-        if let Some(diverging) = found.diverging_epoch.filter(|it| it.end_offset >= 0) {
+        if let Some(diverging) = response.diverging_epoch.filter(|it| it.end_offset >= 0) {
             let offset = diverging.end_offset;
             return Ok(Polled::Truncated(format!(
                 "a new leader lacks the records from offset {offset}"
             )));
         }
-        let open = found.high_watermark - found.last_stable_offset;
-        self.withheld = (found.last_stable_offset >= 0 && open > 0).then(|| {
+        let open = response.high_watermark - response.last_stable_offset;
+        self.withheld = (response.last_stable_offset >= 0 && open > 0).then(|| {
             format!(
                 "an open transaction holds up {open} records from offset {} of the Kafka partition {}-{}",
-                found.last_stable_offset, self.cluster.topic, self.partition
+                response.last_stable_offset, self.cluster.topic, self.partition
             )
         });
         Ok(Polled::Batches(Batches::new(
-            found.records.unwrap_or_default(),
-            found.aborted_transactions,
+            response.records.unwrap_or_default(),
+            response.aborted_transactions,
         )))
     }
 
@@ -201,13 +207,13 @@ impl Reader {
         epoch: i32,
     ) -> krafka::Result<Option<Polled>> {
         let Some(last) = self.next.checked_sub(1) else { return Ok(None) };
-        let found = match connection.fetch(&self.request(layout, epoch, last, None)).await {
+        let response = match connection.fetch(&self.request(layout, epoch, last, None)).await {
             // The record has expired. If the log ends before it instead, the next fetch fails too.
             Err(KrafkaError::Broker { code: ErrorCode::OffsetOutOfRange, .. }) => return Ok(None),
-            found => found?,
+            response => response?,
         };
-        let records = found.records.unwrap_or_default();
-        if records.is_empty() && found.last_stable_offset < self.next as i64 {
+        let records = response.records.unwrap_or_default();
+        if records.is_empty() && response.last_stable_offset < self.next as i64 {
             // A new leader shows its last records only once its followers have them. A short log stays short.
             let is_short = self.cluster.end(self.partition).await? < self.next;
             let cause = format!("it ended before offset {}", self.next);
@@ -280,11 +286,11 @@ impl Connection {
         });
         let response = FetchResponse::decode_versioned(self.version, &mut sent.await?)?;
         // The response is empty if the client has exceeded its quota. The connection then delays the next request.
-        let found =
+        let partition =
             response.responses.into_iter().flat_map(|it| it.partitions).next().unwrap_or_default();
-        match [response.error_code, found.error_code].into_iter().find(|it| !it.is_ok()) {
+        match [response.error_code, partition.error_code].into_iter().find(|it| !it.is_ok()) {
             Some(code) => Err(failure(code)),
-            None => Ok(found),
+            None => Ok(partition),
         }
     }
 }
