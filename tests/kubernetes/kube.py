@@ -36,9 +36,11 @@ def run(*command, stdin="", timeout=TIMEOUT, **options):
 
 def eventually(condition, describe=lambda: "the condition did not become true"):
     deadline = time.monotonic() + TIMEOUT
+    pause = 0.05
     while not (value := condition()):
         assert time.monotonic() < deadline, describe()
-        time.sleep(0.7)
+        time.sleep(pause)
+        pause = min(2 * pause, 0.7)
     return value
 
 
@@ -65,12 +67,24 @@ def secret(name, **values):
 
 
 def audit_log(operator_namespace):
-    """Returns the operator's requests to the API server, except those for its Lease."""
+    """Returns the operator's requests to the API server."""
     user = f"system:serviceaccount:{operator_namespace}:callboard-operator"
     lines = (FOLDER / "logs/audit.log").read_text().split("\n")[:-1]
     requests = [json.loads(line) for line in lines if user in line]
     # A request for API discovery names no object.
-    return [it for it in requests if "objectRef" in it and it["objectRef"]["resource"] != "leases"]
+    return [it for it in requests if "objectRef" in it]
+
+
+def idle(operator_namespace, renewals):
+    """Waits until the operator has only watched for this many renewals of its Lease, 4 s each."""
+
+    def latest():
+        requests = [it for it in audit_log(operator_namespace) if it["verb"] != "watch"]
+        updates = [index for index, it in enumerate(requests) if it["verb"] == "update"]
+        start = updates[-renewals - 1] if len(updates) > renewals else 0
+        return [it["requestURI"] for it in requests[start:] if "/leases" not in it["requestURI"]]
+
+    eventually(lambda: not latest(), latest)
 
 
 class Namespace:

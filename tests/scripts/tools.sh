@@ -10,6 +10,7 @@
 #   tests/scripts/tools.sh dotnet             the folder of the .NET SDK, for DOTNET_ROOT and the PATH; needs micromamba
 #   tests/scripts/tools.sh rabbitmq           the programs of RabbitMQ and Erlang; needs micromamba
 #   tests/scripts/tools.sh kubernetes         the programs of Kubernetes, Helm and CoreDNS; needs micromamba
+#   tests/scripts/tools.sh etcd               the programs of etcd, with nss_wrapper in ../lib; needs micromamba
 #   tests/scripts/tools.sh nats               nats-server, built from source with Go
 #   tests/scripts/tools.sh heavy-only WHAT    fails if a core suite or a check of `make verify` is running
 set -euo pipefail
@@ -19,6 +20,7 @@ MYSQL_VERSION=8.4
 ELIXIR_VERSION=1.19.5
 DOTNET_VERSION=10.0.401
 KUBERNETES_VERSION=1.34.3
+ETCD_VERSION=3.4.16
 NATS_VERSION=v2.14.10
 RABBITMQ_VERSION=4.2.5
 SERVICE_POLICY=/usr/sbin/policy-rc.d
@@ -143,9 +145,10 @@ case ${1:-} in
     conda "kubernetes-$KUBERNETES_VERSION" bin/coredns kubernetes-{server,node,client}="$KUBERNETES_VERSION" \
       kubernetes-helm=4.2.0 coredns
     ;;
+  etcd) conda "etcd-$ETCD_VERSION" bin/etcd "etcd=$ETCD_VERSION" nss_wrapper ;;
   grpcurl) go_program grpcurl github.com/fullstorydev/grpcurl/cmd/grpcurl "$GRPCURL_VERSION" ;;
   nats) go_program nats-server github.com/nats-io/nats-server/v2 "$NATS_VERSION" ;;
   venv) [ $# -ge 3 ] || fail "usage: $0 venv NAME PATH..."; venv "${@:2}" ;;
   node) [ $# -eq 2 ] || fail "usage: $0 node FOLDER"; node "$2" >&2 ;;
-  *) fail "usage: $0 grpcurl | venv NAME PATH... | node FOLDER | debian PACKAGE... | mysql | elixir | dotnet | rabbitmq | kubernetes | nats | heavy-only WHAT" ;;
+  *) fail "usage: $0 grpcurl | venv NAME PATH... | node FOLDER | debian PACKAGE... | mysql | elixir | dotnet | rabbitmq | kubernetes | etcd | nats | heavy-only WHAT" ;;
 esac

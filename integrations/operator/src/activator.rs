@@ -9,37 +9,30 @@ mod schedules;
 
 use std::time::Duration;
 
-use serde::Deserialize;
-
 use self::model::{Declared, Model};
 use crate::{
     cluster::Cluster,
-    context::{Context, Pass, Reconciler, demand},
-    kubernetes::kind::Kind,
+    context::{Context, Pass, Reconciler, Tracked, demand},
     names::Owner,
     problem::Result,
-    resources::{
-        activator::{ActivatorSpec, ActivatorStatus},
-        conditions::Conditions,
-    },
+    resources::activator::ActivatorSpec,
 };
 
 pub(crate) struct Activators;
 
 impl Reconciler for Activators {
-    const KIND: Kind = Kind::Activator;
+    /// Only the nodes know whether a run or a connector has failed. Asking them needs no request to Kubernetes.
     const RESYNC: Duration = Duration::from_secs(15);
     type Spec = ActivatorSpec;
-    type Status = ActivatorStatus;
 
-    fn conditions(status: &mut ActivatorStatus) -> &mut Conditions {
-        &mut status.conditions
+    fn tracked(cx: &Context) -> &Tracked<ActivatorSpec> {
+        &cx.activators
     }
 
     async fn reconcile(
         &self,
         spec: &ActivatorSpec,
-        pass: &mut Pass<'_, ActivatorStatus>,
+        pass: &mut Pass<'_, ActivatorSpec>,
     ) -> Result<()> {
         let Pass { cx, owner, .. } = *pass;
         pass.findings.ignored = model::ignored_fields(spec);
@@ -69,13 +62,12 @@ pub(crate) async fn remove_undeclared(
 ) -> Result<()> {
     // An Activator is looked up only after its schedule or connector was seen. It may have been created just before.
     let declares = |name: &str, test: &dyn Fn(&Declared) -> bool| {
-        let Some(activator) = cx.kubernetes.cache.get(Kind::Activator, &system.namespace, name)
-        else {
+        let Some(activator) = cx.activators.cache.get(&system.namespace, name) else {
             return false;
         };
-        let spec = ActivatorSpec::deserialize(&activator.data["spec"]).ok();
+        let spec = activator.spec.as_ref().ok();
         // A mistake in an Activator must not delete anything.
-        spec.and_then(|spec| Model::new(name, &spec).ok())
+        spec.and_then(|spec| Model::new(name, spec).ok())
             .is_none_or(|model| model.system == system.name && test(&model.declared))
     };
     schedules::retain(cluster, |activator, live| {

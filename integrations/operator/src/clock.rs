@@ -13,7 +13,3 @@ pub(crate) fn now() -> Time {
 pub(crate) fn format(time: Time) -> String {
     humantime::format_rfc3339_seconds(UNIX_EPOCH + time).to_string()
 }
-
-pub(crate) fn parse(text: &str) -> Option<Time> {
-    humantime::parse_rfc3339(text).ok()?.duration_since(UNIX_EPOCH).ok()
-}

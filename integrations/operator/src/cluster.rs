@@ -3,7 +3,7 @@
 pub(crate) mod keys;
 
 use std::{
-    collections::HashMap,
+    collections::{BTreeSet, HashMap},
     sync::{
         Arc, Weak,
         atomic::{AtomicUsize, Ordering},
@@ -15,7 +15,7 @@ use callboard::{
     ClientOptions, Code, Connection, Transport,
     proto::control::v1::{
         GetClusterStatusRequest, GetClusterStatusResponse, GetDemandRequest, GetHealthRequest,
-        HealthReport, cluster_service_client::ClusterServiceClient,
+        HealthReport, Node, NodeState, cluster_service_client::ClusterServiceClient,
         demand_service_client::DemandServiceClient, node_service_client::NodeServiceClient,
     },
     raw::{Channel, Client},
@@ -53,6 +53,10 @@ impl Clusters {
         self.0.lock().get(key).cloned()
     }
 
+    pub(crate) fn all(&self) -> HashMap<Key, Arc<Cluster>> {
+        self.0.lock().clone()
+    }
+
     /// Creates or updates a connection with the nodes' Secret. Also returns whether the CA has changed.
     pub(crate) fn connect(
         &self,
@@ -70,6 +74,7 @@ impl Clusters {
             let cluster = Arc::new(Cluster {
                 url: addresses.url(),
                 accepted_id: Mutex::default(),
+                summary: Mutex::default(),
                 health_due_at: Mutex::default(),
                 link,
                 keys: Mutex::default(),
@@ -96,10 +101,25 @@ pub(crate) struct Cluster {
     pub(crate) url: String,
     /// The id in the ActorSystem's status. No other cluster gets API keys.
     pub(crate) accepted_id: Mutex<Option<String>>,
+    /// The last summary, or `None` if the nodes did not answer.
+    pub(crate) summary: Mutex<Option<Summary>>,
     health_due_at: Mutex<Time>,
     link: Mutex<Link>,
     keys: Mutex<keys::KeyList>,
     samples: watch::Sender<Sample>,
+}
+
+/// The part of a cluster's state on which its ActorSystem depends. It does not change with the load or the time.
+#[derive(Clone, PartialEq)]
+pub(crate) struct Summary {
+    cluster_id: String,
+    leader: Option<u64>,
+    /// Each node's id, whether it votes, and whether it is up.
+    nodes: BTreeSet<(u64, bool, bool)>,
+    /// The reasons in the health report, and whether each stops calls.
+    problems: BTreeSet<(String, bool)>,
+    /// The operator's API keys that are old enough to be revoked.
+    pub(crate) keys: BTreeSet<String>,
 }
 
 #[derive(Default)]
@@ -150,6 +170,19 @@ impl Cluster {
             }
             answer => Ok(answer?.health),
         }
+    }
+
+    pub(crate) async fn summarize(&self) -> Result<Summary> {
+        self.demand().await?;
+        let status = self.status().await?;
+        let problems = self.health().await?.unwrap_or_default().problems;
+        Ok(Summary {
+            cluster_id: status.cluster_id,
+            leader: (status.leader_answered && status.lease_held).then_some(status.leader_id),
+            nodes: status.nodes.iter().map(|it| (it.node_id, it.voter, is_up(it))).collect(),
+            problems: problems.into_iter().map(|it| (it.reason, it.blocking)).collect(),
+            keys: keys::settled(self).await?,
+        })
     }
 
     /// Fails if the nodes belong to a cluster that the ActorSystem has not accepted.
@@ -207,6 +240,10 @@ impl Cluster {
             ClientOptions { connection, transport: Transport::Unary, timeout: REQUEST_TIMEOUT };
         Ok((link.client.insert(Client::new(options)?).clone(), index))
     }
+}
+
+pub(crate) fn is_up(node: &Node) -> bool {
+    node.state() != NodeState::Down && !node.unresponsive
 }
 
 /// Turns the error for a missing type, system or schedule into an empty response.

@@ -1,11 +1,10 @@
-//! Runs the reconcilers when something changes, and reports their results as conditions, events and metrics.
+//! Runs the reconcilers for the queued resources, and reports their results as conditions, events and metrics.
 
-use std::{sync::Arc, time::Duration};
+use std::{convert::Infallible, sync::Arc, time::Duration};
 
 use futures::{StreamExt, future::ready, stream};
 use kube::{
-    Client, ResourceExt,
-    api::DynamicObject,
+    ResourceExt,
     runtime::{
         Controller,
         controller::{Action, Config},
@@ -13,27 +12,18 @@ use kube::{
         reflector::ObjectRef,
     },
 };
-use serde::Deserialize;
-use serde_json::json;
 
 use crate::{
     activator::Activators,
+    backoff::DELAY_MIN,
     clock,
-    cluster::Clusters,
-    context::{AllSystems, Context, Pass, Queue, Reconciler, key},
+    context::{Context, History, Pass, Reconciler, key},
     host::Hosts,
-    kubernetes::{
-        Kubernetes,
-        cache::{Cache, Change},
-        kind::Kind,
-    },
-    names::{HOST_LABEL, Owner, PAUSED_ANNOTATION, SYSTEM_LABEL},
-    options::Options,
+    names::{Owner, PAUSED_ANNOTATION},
     problem::{Problem, Result},
-    resources::conditions::{Conditions, Findings},
+    resources::{Custom, Spec, conditions::Findings},
     system::Systems,
-    telemetry::Telemetry,
-    template::PodUser,
+    watches::Watches,
 };
 
 /// The most resources of one kind that are reconciled at a time.
@@ -41,141 +31,92 @@ const CONCURRENCY_MAX: u16 = 16;
 const RECONCILE_TIMEOUT: Duration = Duration::from_secs(60);
 /// The time limit for recording that a reconciliation has failed.
 const FAILURE_TIMEOUT: Duration = Duration::from_secs(10);
-const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
-const RETRY_INTERVAL: Duration = Duration::from_secs(3);
 
 /// Manages one namespace, or all of them.
-pub(crate) async fn run(
-    client: Client,
-    namespace: Option<String>,
-    options: Arc<Options>,
-    pod_user: PodUser,
-    all_systems: Arc<AllSystems>,
-    telemetry: Arc<Telemetry>,
-) {
-    let (cache, changes) = Cache::watch(&client, namespace.as_deref());
-    all_systems.add(cache.store(Kind::ActorSystem));
-    let cx = Arc::new(Context {
-        kubernetes: Kubernetes::new(client, cache),
-        options,
-        pod_user,
-        all_systems,
-        clusters: Clusters::default(),
-        system_queue: Arc::default(),
-        host_queue: Arc::default(),
-        activator_queue: Arc::default(),
-    });
+pub(crate) async fn run(cx: Arc<Context>, namespace: Option<String>) {
+    cx.all_systems.add(cx.systems.cache.store.clone());
     let hosts = Arc::new(Hosts::default());
-    let watch = changes.for_each(|change| {
-        if let (Some(old), None) = (&change.old, &change.new) {
-            forget(&cx, &hosts, &telemetry, change.kind, old);
-        }
-        schedule(&cx, &change);
-        ready(())
-    });
+    let watches = Watches { cx: &cx, namespace: namespace.as_deref() };
     let control = async {
         // With an incomplete cache, keys and schedules would look unused.
-        cx.kubernetes.cache.filled().await;
+        cx.filled().await;
         tokio::join!(
-            control(Arc::new(Systems), &cx.system_queue, &cx, &telemetry),
-            control(Arc::clone(&hosts), &cx.host_queue, &cx, &telemetry),
-            control(Arc::new(Activators), &cx.activator_queue, &cx, &telemetry),
+            control(Arc::new(Systems), &cx),
+            control(Arc::clone(&hosts), &cx),
+            control(Arc::new(Activators), &cx),
         );
     };
-    tokio::join!(watch, control);
+    tokio::join!(Box::pin(watches.run(&hosts)), Box::pin(control));
 }
 
-/// Releases the memory and connections of a deleted resource.
-fn forget(cx: &Context, hosts: &Hosts, telemetry: &Telemetry, kind: Kind, object: &DynamicObject) {
-    let key = key(object);
-    match kind {
-        Kind::ActorSystem => cx.clusters.forget(&key),
-        Kind::ActorHost => hosts.forget(&key),
-        _ => {}
-    }
-    // This fails only if the object has no such metric.
-    let _ = telemetry.resource_ready.remove_label_values(&[&format!("{kind:?}"), &key.0, &key.1]);
-}
-
-/// Queues the resources that a change affects.
-fn schedule(cx: &Context, Change { kind, old, new }: &Change) {
-    let Some(object) = new.as_ref().or(old.as_ref()) else { return };
-    let (namespace, name) = key(object);
-    let queue = match kind {
-        Kind::ActorSystem => &cx.system_queue,
-        Kind::ActorHost => &cx.host_queue,
-        Kind::Activator => &cx.activator_queue,
-        _ => {
-            for (label, queue) in [(SYSTEM_LABEL, &cx.system_queue), (HOST_LABEL, &cx.host_queue)] {
-                if let Some(owner) = object.labels().get(label) {
-                    queue.push((namespace.clone(), owner.clone()));
-                }
-            }
-            return;
-        }
-    };
-    let differs = |part: fn(&DynamicObject) -> serde_json::Value| {
-        old.as_deref().map(part) != new.as_deref().map(part)
-    };
-    // A write of the status must not cause another reconciliation.
-    if differs(|it| json!([it.metadata.generation, it.metadata.annotations])) {
-        queue.push((namespace.clone(), name));
-    }
-    if *kind == Kind::ActorSystem {
-        if differs(|it| {
-            let status = &it.data["status"];
-            let is_down = status["readyReplicas"] == 0;
-            json!([status["clusterId"], status["refusedCluster"], status["image"], is_down])
-        }) {
-            cx.wake_dependents(&namespace);
-        }
-    } else if new.is_none()
-        || (*kind == Kind::Activator && differs(|it| json!(it.metadata.generation)))
-    {
-        // The ActorSystem removes the keys, schedules and connectors that are no longer declared.
-        cx.system_queue.push_all(&cx.kubernetes.cache.list(Kind::ActorSystem, &namespace));
-    }
-}
-
-async fn control<R: Reconciler>(
-    reconciler: Arc<R>,
-    queue: &Arc<Queue>,
-    cx: &Arc<Context>,
-    telemetry: &Arc<Telemetry>,
-) {
-    let triggers = Arc::clone(queue).into_stream();
-    let triggers = triggers
-        .map(|(namespace, name)| ObjectRef::new_with(&name, R::KIND.resource()).within(&namespace));
-    let run = |cached: Arc<DynamicObject>, cx: Arc<Context>| {
+async fn control<R: Reconciler>(reconciler: Arc<R>, cx: &Arc<Context>) {
+    let tracked = R::tracked(cx);
+    let triggers = Arc::clone(&tracked.queue).into_stream();
+    let run = |cached: Arc<Custom<R::Spec>>, cx: Arc<Context>| {
         let reconciler = Arc::clone(&reconciler);
-        let telemetry = Arc::clone(telemetry);
-        Box::pin(async move {
-            let work = reconcile(&*reconciler, &cx, &telemetry, &cached);
-            let result = tokio::time::timeout(RECONCILE_TIMEOUT, work).await;
-            let result = result.unwrap_or_else(|_| Err(timed_out()));
-            if let Err(problem) = &result {
-                let record = record_failure(R::KIND, &cx, &telemetry, &cached, problem);
-                // If Kubernetes is unreachable, only the metric and the log can show the failure.
-                let _ = tokio::time::timeout(FAILURE_TIMEOUT, record).await;
-            }
-            result
-        })
+        Box::pin(async move { Ok(Action::requeue(attempt(&*reconciler, &cx, cached).await)) })
     };
-    let retry = |object: Arc<DynamicObject>, error: &Problem, _| {
-        let (namespace, name) = key(&object);
-        tracing::warn!(kind = ?R::KIND, namespace, name, error = error.message, "the reconciliation failed");
-        Action::requeue(RETRY_INTERVAL)
+    Controller::for_stream(stream::pending(), tracked.cache.store.clone())
+        .with_config(Config::default().concurrency(CONCURRENCY_MAX))
+        .reconcile_on(triggers.map(|(namespace, name)| ObjectRef::new(&name).within(&namespace)))
+        .run(run, |_, never: &Infallible, _| match *never {}, Arc::clone(cx))
+        .for_each(|_| ready(()))
+        .await;
+}
+
+/// How a reconciliation ended.
+#[derive(Default)]
+struct Outcome {
+    problem: Option<Problem>,
+    /// The time until a deadline for which the resource waits.
+    due_in: Option<Duration>,
+    /// The resource's version after the reconciliation, if that is known.
+    version: Option<String>,
+}
+
+/// Reconciles a resource once, and returns the delay before the next time.
+async fn attempt<R: Reconciler>(
+    reconciler: &R,
+    cx: &Context,
+    cached: Arc<Custom<R::Spec>>,
+) -> Duration {
+    let tracked = R::tracked(cx);
+    let key = key(&*cached);
+    let owner = Owner::new(&*cached);
+    let History { mut backoff, version } =
+        tracked.histories.lock().remove(&key).unwrap_or_default();
+    // The status records the progress of rollouts, and the cache may not have the last write yet.
+    let current = (version == cached.resource_version()).then(|| Arc::clone(&cached));
+    let work = Box::pin(reconcile(reconciler, cx, &owner, current));
+    let result = tokio::time::timeout(RECONCILE_TIMEOUT, work).await;
+    let Outcome { problem, due_in, version } = match result.unwrap_or_else(|_| Err(timed_out())) {
+        Ok(outcome) => outcome,
+        Err(problem) => {
+            let Owner { kind, namespace, name, .. } = &owner;
+            tracing::warn!(
+                kind,
+                namespace,
+                name,
+                error = problem.message,
+                "the reconciliation failed"
+            );
+            let record = Box::pin(record_failure::<R::Spec>(cx, &owner, &problem));
+            // If Kubernetes is unreachable, only the metric and the log can show the failure.
+            let _ = tokio::time::timeout(FAILURE_TIMEOUT, record).await;
+            Outcome { problem: Some(problem), ..Outcome::default() }
+        }
     };
-    Controller::for_stream_with(
-        stream::pending(),
-        cx.kubernetes.cache.store(R::KIND),
-        R::KIND.resource(),
-    )
-    .with_config(Config::default().concurrency(CONCURRENCY_MAX))
-    .reconcile_on(triggers)
-    .run(run, retry, Arc::clone(cx))
-    .for_each(|_| ready(()))
-    .await;
+    let generation = cached.metadata.generation.unwrap_or_default();
+    let retry = backoff.next(generation, problem.as_ref(), clock::now());
+    let reason = problem.as_ref().map_or("UpToDate", |it| it.reason);
+    cx.telemetry.reconciliations.with_label_values(&[&owner.kind, reason]).inc();
+    // The resource may have been deleted during this reconciliation.
+    if tracked.cache.get(&key.0, &key.1).is_some() {
+        let labels = [&owner.kind, &owner.namespace, &owner.name];
+        cx.telemetry.resource_ready.with_label_values(&labels).set(problem.is_none().into());
+        tracked.histories.lock().insert(key, History { backoff, version });
+    }
+    retry.into_iter().chain(due_in).fold(R::RESYNC, Duration::min)
 }
 
 fn timed_out() -> Problem {
@@ -188,99 +129,64 @@ fn timed_out() -> Problem {
 }
 
 /// Replaces the conditions after a reconciliation that stored no status. The rest of the status stays.
-async fn record_failure(
-    kind: Kind,
-    cx: &Context,
-    telemetry: &Telemetry,
-    cached: &DynamicObject,
-    problem: &Problem,
-) -> Result<()> {
-    let owner = Owner::of(kind, cached);
-    count(kind, cx, telemetry, &owner, Some(problem));
-    let object = cx.kubernetes.api(kind, &owner.namespace).get(&owner.name).await?;
-    let before = Conditions::deserialize(&object.data["status"]).unwrap_or_default();
-    let mut conditions = before.clone();
-    conditions.abandon(object.metadata.generation.unwrap_or_default(), problem, clock::now());
-    if conditions != before {
-        let mut status = object.data["status"].clone();
-        status["conditions"] = json!(conditions.conditions);
-        status["observedGeneration"] = json!(conditions.observed_generation);
-        cx.kubernetes.write_status(kind, &owner, status).await?;
-        cx.kubernetes.event(&owner, EventType::Warning, problem.reason, &problem.message).await;
+async fn record_failure<S: Spec>(cx: &Context, owner: &Owner, problem: &Problem) -> Result<()> {
+    let object: Custom<S> = cx.kubernetes.api(&owner.namespace).get(&owner.name).await?;
+    let generation = object.metadata.generation.unwrap_or_default();
+    let mut status = object.status.clone();
+    S::conditions(&mut status).abandon(generation, problem, clock::now());
+    if status != object.status {
+        cx.kubernetes.write_status::<S>(owner, &status).await?;
+        cx.kubernetes.event(owner, EventType::Warning, problem.reason, &problem.message).await;
     }
     Ok(())
 }
 
-/// Updates the metrics.
-fn count(
-    kind: Kind,
-    cx: &Context,
-    telemetry: &Telemetry,
-    owner: &Owner,
-    problem: Option<&Problem>,
-) {
-    let reason = problem.map_or("UpToDate", |it| it.reason);
-    telemetry.reconciliations.with_label_values(&[&owner.kind, reason]).inc();
-    if cx.kubernetes.cache.get(kind, &owner.namespace, &owner.name).is_some() {
-        let labels = [&owner.kind, &owner.namespace, &owner.name];
-        telemetry.resource_ready.with_label_values(&labels).set(problem.is_none().into());
-    }
-}
-
+/// Runs the reconciler and stores the status. Reads the resource first, unless `current` has it.
 async fn reconcile<R: Reconciler>(
     reconciler: &R,
     cx: &Context,
-    telemetry: &Telemetry,
-    cached: &DynamicObject,
-) -> Result<Action> {
-    let (namespace, name) = key(cached);
-    // The status records the progress of rollouts, and the cache may not have the last write yet.
-    let object = cx.kubernetes.api(R::KIND, &namespace).get_opt(&name).await?;
+    owner: &Owner,
+    current: Option<Arc<Custom<R::Spec>>>,
+) -> Result<Outcome> {
+    let object = match current {
+        None => cx.kubernetes.api(&owner.namespace).get_opt(&owner.name).await?.map(Arc::new),
+        current => current,
+    };
     let Some(object) = object.filter(|it| it.metadata.deletion_timestamp.is_none()) else {
-        return Ok(Action::await_change());
+        return Ok(Outcome::default());
     };
-    let owner = Owner::of(R::KIND, &object);
-    let before = R::Status::deserialize(&object.data["status"]).unwrap_or_default();
-    let mut pass = Pass {
-        cx,
-        object: &object,
-        owner: &owner,
-        status: before.clone(),
-        findings: Findings::default(),
-    };
-    let is_paused = object
-        .annotations()
-        .get(PAUSED_ANNOTATION)
-        .is_some_and(|it| it.trim().eq_ignore_ascii_case("true"));
-    let problem = match R::Spec::deserialize(&object.data["spec"]) {
-        _ if is_paused => Some(Problem::new(
+    let owner = &Owner::new(&*object);
+    let status = object.status.clone();
+    let mut pass =
+        Pass { cx, object: &object, owner, status, findings: Findings::default(), due_in: None };
+    let paused = object.annotations().get(PAUSED_ANNOTATION);
+    let problem = match &object.spec {
+        _ if paused.is_some_and(|it| it.trim().eq_ignore_ascii_case("true")) => Some(Problem::new(
             "Paused",
             format!("remove the annotation {PAUSED_ANNOTATION} to continue"),
         )),
-        Ok(spec) => Box::pin(reconciler.reconcile(&spec, &mut pass)).await.err(),
-        Err(error) => Some(Problem::invalid(error.to_string())),
+        Ok(spec) => Box::pin(reconciler.reconcile(spec, &mut pass)).await.err(),
+        Err(problem) => Some(problem.clone()),
     };
 
-    let conditions = R::conditions(&mut pass.status);
+    let conditions = R::Spec::conditions(&mut pass.status);
     let reason = problem.as_ref().map_or("UpToDate", |it| it.reason);
     let is_new = conditions.ready().is_none_or(|ready| ready.reason != reason);
-    conditions.update(
-        object.metadata.generation.unwrap_or_default(),
-        problem.as_ref(),
-        &pass.findings,
-        clock::now(),
-    );
-    if pass.status != before {
-        cx.kubernetes.write_status(R::KIND, &owner, json!(pass.status)).await?;
+    let generation = object.metadata.generation.unwrap_or_default();
+    conditions.update(generation, problem.as_ref(), &pass.findings, clock::now());
+    let mut version = object.resource_version();
+    if pass.status != object.status {
+        version = cx.kubernetes.write_status::<R::Spec>(owner, &pass.status).await?;
+        // The status is also an input. For example, a host may scale to zero once its types are recorded.
+        if problem.is_none() {
+            pass.due_in = Some(DELAY_MIN);
+        }
     }
-    let (severity, message, interval) = match &problem {
-        None => (EventType::Normal, "ready", R::RESYNC),
-        Some(it) if it.is_progress => (EventType::Normal, &*it.message, PROGRESS_INTERVAL),
-        Some(it) => (EventType::Warning, &*it.message, RETRY_INTERVAL),
-    };
     if is_new {
-        cx.kubernetes.event(&owner, severity, reason, message).await;
+        let is_normal = problem.as_ref().is_none_or(|it| it.is_progress);
+        let severity = if is_normal { EventType::Normal } else { EventType::Warning };
+        let message = problem.as_ref().map_or("ready", |it| &it.message);
+        cx.kubernetes.event(owner, severity, reason, message).await;
     }
-    count(R::KIND, cx, telemetry, &owner, problem.as_ref());
-    Ok(Action::requeue(interval))
+    Ok(Outcome { problem, due_in: pass.due_in, version })
 }

@@ -10,11 +10,10 @@ mod plan;
 mod pods;
 mod weights;
 
-use std::{collections::HashMap, sync::Arc, time::Duration};
+use std::{collections::HashMap, sync::Arc};
 
 use kube::{ResourceExt, runtime::events::EventType};
 use parking_lot::Mutex;
-use serde_json::json;
 
 pub(crate) use self::model::system_name;
 use self::{
@@ -26,19 +25,15 @@ use self::{
 use crate::{
     clock,
     cluster::{Cluster, keys},
-    context::{Key, Pass, Reconciler, demand, key},
+    context::{Context, Key, Pass, Reconciler, Tracked, demand, key},
     kubernetes::{
-        cache::Cache,
-        kind::Kind,
+        Kubernetes,
         pod::{self, Pod},
         secret::Retention,
     },
     names::{Owner, POOL_LABEL},
     problem::Result,
-    resources::{
-        conditions::Conditions,
-        host::{HostSpec, HostStatus},
-    },
+    resources::host::HostSpec,
     template::Image,
 };
 
@@ -50,16 +45,16 @@ impl Hosts {
         self.0.lock().remove(key);
     }
 
-    fn monitor(&self, pass: &Pass<'_, HostStatus>, cluster: &Cluster) -> Arc<Monitor> {
+    fn monitor(&self, pass: &Pass<'_, HostSpec>, cluster: &Cluster) -> Arc<Monitor> {
         let key = key(pass.object);
         let mut monitors = self.0.lock();
         if let Some(monitor) = monitors.get(&key).filter(|it| it.watches(cluster)) {
             return Arc::clone(monitor);
         }
         let monitor =
-            Arc::new(Monitor::start(cluster, Arc::clone(&pass.cx.host_queue), key.clone()));
+            Arc::new(Monitor::start(cluster, Arc::clone(&pass.cx.hosts.queue), key.clone()));
         // The ActorHost may have been deleted during this reconciliation.
-        if pass.cx.kubernetes.cache.get(Kind::ActorHost, &key.0, &key.1).is_some() {
+        if pass.cx.hosts.cache.get(&key.0, &key.1).is_some() {
             monitors.insert(key, Arc::clone(&monitor));
         }
         monitor
@@ -67,28 +62,21 @@ impl Hosts {
 }
 
 impl Reconciler for Hosts {
-    const KIND: Kind = Kind::ActorHost;
-    const RESYNC: Duration = Duration::from_secs(30);
     type Spec = HostSpec;
-    type Status = HostStatus;
 
-    fn conditions(status: &mut HostStatus) -> &mut Conditions {
-        &mut status.conditions
+    fn tracked(cx: &Context) -> &Tracked<HostSpec> {
+        &cx.hosts
     }
 
-    async fn reconcile(&self, spec: &HostSpec, pass: &mut Pass<'_, HostStatus>) -> Result<()> {
+    async fn reconcile(&self, spec: &HostSpec, pass: &mut Pass<'_, HostSpec>) -> Result<()> {
         let Pass { cx, owner, object, .. } = *pass;
         let kubernetes = &cx.kubernetes;
-        let pods: Vec<Pod> = kubernetes
-            .cache
-            .of(Kind::Pod, owner, COMPONENT)
-            .iter()
-            .map(|it| Pod::from(&**it))
-            .collect();
+        let pods = kubernetes.pods.component(owner, COMPONENT);
+        let pods: Vec<Pod> = pods.iter().map(|it| Pod::from(&**it)).collect();
         let has_ready_pod = plan::count_pods(owner, &pods, &mut pass.status);
         pass.findings.is_available = Some(has_ready_pod);
         pass.findings.ignored = model::ignored_fields(spec, object.annotations());
-        let model = Model::new(object, spec)?;
+        let model = Model::new(&owner.name, spec, object.annotations())?;
 
         pass.findings.is_available = Some(false);
         let (cluster, system) =
@@ -110,25 +98,20 @@ impl Reconciler for Hosts {
         };
         let credentials = keys::ensure(&cluster, &cx.secrets(owner), secret).await?;
 
-        let observed = observe(&kubernetes.cache, owner, &pods, &credentials.key);
+        let observed = observe(kubernetes, owner, &pods, &credentials.key);
         let plan = self
             .monitor(pass, &cluster)
             .with(|usage, demand| Plan::new(&model, &pass.status, &observed, usage, demand))?;
         let previous = pass.status.rollout.clone();
         plan.record(&mut pass.status);
+        pass.due_in = plan.due_in;
         pass.findings.is_available =
             Some((has_ready_pod || plan.starts_on_demand()) && demand.is_ok());
         if previous.is_some() && previous != pass.status.rollout {
             // A decision is stored before it takes effect, so that the next leader cannot decide differently.
-            kubernetes.write_status(Kind::ActorHost, owner, json!(pass.status)).await?;
-            kubernetes
-                .event(
-                    owner,
-                    EventType::Normal,
-                    "Rollout",
-                    &machine_rollout::describe(&plan.rollout),
-                )
-                .await;
+            kubernetes.write_status::<HostSpec>(owner, &pass.status).await?;
+            let message = machine_rollout::describe(&plan.rollout);
+            kubernetes.event(owner, EventType::Normal, "Rollout", &message).await;
         }
 
         // A canary must have its weight before its first Pod connects, or it would receive its full share of the turns.
@@ -140,25 +123,27 @@ impl Reconciler for Hosts {
             weighted.clone()?;
         }
         pods::update(kubernetes, owner, &plan).await?;
-        let image = Image::of(
-            &system,
-            system.data["status"]["image"].as_str().unwrap_or(&cx.options.image),
-        );
+        let image = Image::new(&system, system.status.image.as_ref().unwrap_or(&cx.options.image));
         let user = cx.pod_user;
         let objects = Environment { owner, model: &model, credentials: &credentials, image, user }
             .objects(&plan);
-        let applied = kubernetes.sync(owner, COMPONENT, &objects).await?;
-        let deployments = applied.iter().take(plan.pools.len()).map(|it| pod::deployed(it).err());
+        let applied = Box::pin(kubernetes.sync(owner, COMPONENT, &objects)).await?;
+        let deployments = applied.deployments.iter().map(|it| pod::deployed(it).err());
         let problems = [weighted.err(), plan.problem(&observed)].into_iter().chain(deployments);
         let problems = problems.chain([plan.pool_without_pods(&observed)]).flatten();
         problems.min_by_key(|problem| problem.is_progress).map_or(Ok(()), Err)
     }
 }
 
-fn observe<'a>(cache: &Cache, owner: &Owner, pods: &'a [Pod], key: &'a str) -> Observed<'a> {
-    let deployments = cache.of(Kind::Deployment, owner, COMPONENT);
+fn observe<'a>(
+    kubernetes: &Kubernetes,
+    owner: &Owner,
+    pods: &'a [Pod],
+    key: &'a str,
+) -> Observed<'a> {
+    let deployments = kubernetes.deployments.component(owner, COMPONENT);
     let sizes = deployments.iter().filter_map(|it| {
-        Some((it.labels().get(POOL_LABEL)?.clone(), it.data["replicas"].as_u64()?.try_into().ok()?))
+        Some((it.labels().get(POOL_LABEL)?.clone(), pod::replicas(it)?.try_into().ok()?))
     });
     let can_create_pods = deployments.iter().any(|it| {
         it.name_any() == owner.name && pod::deployed(it).err().is_none_or(|it| it.is_progress)

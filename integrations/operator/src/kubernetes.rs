@@ -1,35 +1,64 @@
 //! Reads and writes Kubernetes objects. Nothing is written unless it differs from what exists.
 
 pub(crate) mod cache;
-pub(crate) mod kind;
 pub(crate) mod pod;
 pub(crate) mod secret;
 
 use std::{collections::HashMap, sync::Arc};
 
-use k8s_openapi::api::core::v1::ObjectReference;
+use k8s_openapi::api::{
+    apps::v1::{Deployment, DeploymentSpec, StatefulSet},
+    autoscaling::v2::HorizontalPodAutoscaler,
+    core::v1::{ConfigMap, ObjectReference, Pod, Service},
+    policy::v1::PodDisruptionBudget,
+};
 use kube::{
     Api, Client, ResourceExt,
-    api::{DeleteParams, DynamicObject, Patch, PatchParams, Preconditions},
+    api::{DeleteParams, ObjectMeta, Patch, PatchParams, Preconditions},
     runtime::events::{Event, EventType, Recorder},
 };
 use parking_lot::Mutex;
-use serde_json::{Value, json};
+use serde::Serialize;
+use serde_json::json;
 
-use self::{cache::Cache, kind::Kind};
+use self::cache::{Cache, Kind};
 use crate::{
     names::{OPERATOR, Owner, hash},
+    overlay::{Manifest, without_nulls},
     problem::{Problem, Result},
-    resources::{API_VERSION, conditions::shorten},
-    template::without_nulls,
+    resources::{API_VERSION, Custom, Spec, conditions::shorten},
 };
 
 /// The most objects whose last apply is remembered. Forgetting them costs one redundant apply each.
 const APPLIED_MAX: usize = 100_000;
 
+/// The objects that one component of a resource should have.
+#[derive(Default)]
+pub(crate) struct Objects {
+    pub(crate) autoscalers: Vec<Manifest<HorizontalPodAutoscaler>>,
+    pub(crate) budgets: Vec<Manifest<PodDisruptionBudget>>,
+    pub(crate) config_maps: Vec<Manifest<ConfigMap>>,
+    pub(crate) deployments: Vec<Manifest<Deployment>>,
+    pub(crate) services: Vec<Manifest<Service>>,
+    pub(crate) stateful_sets: Vec<Manifest<StatefulSet>>,
+}
+
+/// The workloads among [`Objects`], as the API server has stored them.
+pub(crate) struct Workloads {
+    pub(crate) deployments: Vec<Arc<Deployment>>,
+    pub(crate) stateful_sets: Vec<Arc<StatefulSet>>,
+}
+
+/// The caches hold only the objects that have the operator's label.
 pub(crate) struct Kubernetes {
     pub(crate) client: Client,
-    pub(crate) cache: Cache,
+    pub(crate) autoscalers: Cache<HorizontalPodAutoscaler>,
+    pub(crate) budgets: Cache<PodDisruptionBudget>,
+    pub(crate) config_maps: Cache<ConfigMap>,
+    pub(crate) deployments: Cache<Deployment>,
+    pub(crate) pods: Cache<Pod>,
+    pub(crate) services: Cache<Service>,
+    pub(crate) stateful_sets: Cache<StatefulSet>,
     events: Recorder,
     /// For each object's uid, a hash of the last apply and its result. The API server adds defaults and rewrites
     /// quantities, so the desired object cannot be compared with the live one directly.
@@ -37,13 +66,33 @@ pub(crate) struct Kubernetes {
 }
 
 impl Kubernetes {
-    pub(crate) fn new(client: Client, cache: Cache) -> Self {
-        let events = Recorder::new(client.clone(), OPERATOR.into());
-        Self { client, cache, events, applied: Mutex::default() }
+    pub(crate) fn new(client: Client) -> Self {
+        Self {
+            autoscalers: Cache::default(),
+            budgets: Cache::default(),
+            config_maps: Cache::default(),
+            deployments: Cache::default(),
+            pods: Cache::default(),
+            services: Cache::default(),
+            stateful_sets: Cache::default(),
+            events: Recorder::new(client.clone(), OPERATOR.into()),
+            applied: Mutex::default(),
+            client,
+        }
     }
 
-    pub(crate) fn api(&self, kind: Kind, namespace: &str) -> Api<DynamicObject> {
-        Api::namespaced_with(self.client.clone(), namespace, &kind.resource())
+    pub(crate) async fn filled(&self) {
+        self.autoscalers.filled().await;
+        self.budgets.filled().await;
+        self.config_maps.filled().await;
+        self.deployments.filled().await;
+        self.pods.filled().await;
+        self.services.filled().await;
+        self.stateful_sets.filled().await;
+    }
+
+    pub(crate) fn api<K: Kind>(&self, namespace: &str) -> Api<K> {
+        Api::namespaced(self.client.clone(), namespace)
     }
 
     /// Applies the objects, and deletes the owner's other objects of this component.
@@ -51,69 +100,83 @@ impl Kubernetes {
         &self,
         owner: &Owner,
         component: &str,
-        objects: &[Value],
-    ) -> Result<Vec<Arc<DynamicObject>>> {
+        objects: &Objects,
+    ) -> Result<Workloads> {
         // One rejected object must not keep the others from being updated or deleted.
+        let deployments =
+            self.sync_kind(&self.deployments, owner, component, &objects.deployments).await;
+        let others = [
+            self.sync_kind(&self.services, owner, component, &objects.services).await.err(),
+            self.sync_kind(&self.config_maps, owner, component, &objects.config_maps).await.err(),
+            self.sync_kind(&self.budgets, owner, component, &objects.budgets).await.err(),
+            self.sync_kind(&self.autoscalers, owner, component, &objects.autoscalers).await.err(),
+        ];
+        let sets =
+            self.sync_kind(&self.stateful_sets, owner, component, &objects.stateful_sets).await;
+        // A mistake in a Pod template must not keep the existing Deployment from scaling.
+        if deployments.is_err() {
+            for wanted in &objects.deployments {
+                Box::pin(self.scale(owner, &wanted.typed)).await?;
+            }
+        }
+        let deployments = deployments?;
+        others.into_iter().flatten().next().map_or(Ok(()), Err)?;
+        Ok(Workloads { deployments, stateful_sets: sets? })
+    }
+
+    async fn sync_kind<K: Kind + Serialize>(
+        &self,
+        cache: &Cache<K>,
+        owner: &Owner,
+        component: &str,
+        objects: &[Manifest<K>],
+    ) -> Result<Vec<Arc<K>>> {
         let mut results = Vec::new();
         for object in objects {
-            results.push(self.apply(owner, object).await);
+            results.push(Box::pin(self.apply(cache, owner, object)).await);
         }
-        for kind in Kind::OWNED {
-            for live in self.cache.of(kind, owner, component) {
-                let name = live.name_any();
-                let is_wanted =
-                    |it: &Value| Kind::of(it) == Some(kind) && it["metadata"]["name"] == name;
-                let is_ours = live.owner_references().iter().any(|it| it.uid == owner.uid);
-                if is_ours
-                    && live.metadata.deletion_timestamp.is_none()
-                    && !objects.iter().any(is_wanted)
-                {
-                    self.delete(kind, &owner.namespace, &name, &live.uid().unwrap_or_default())
-                        .await?;
-                }
+        for live in cache.component(owner, component) {
+            let name = live.name_any();
+            if live.owner_references().iter().any(|it| it.uid == owner.uid)
+                && live.meta().deletion_timestamp.is_none()
+                && objects.iter().all(|it| it.typed.name_any() != name)
+            {
+                self.delete::<K>(owner, &name, live.uid(), DeleteParams::background()).await?;
             }
         }
         results.into_iter().collect()
     }
 
-    /// Applies an object on the server side, and returns its summary.
-    pub(crate) async fn apply(&self, owner: &Owner, object: &Value) -> Result<Arc<DynamicObject>> {
-        let kind = Kind::of(object)
-            .ok_or_else(|| Problem::invalid("an overlay must not change `kind`"))?;
-        let name = object["metadata"]["name"].as_str().unwrap_or_default();
-        let api = self.api(kind, &owner.namespace);
-        let record = |live: &DynamicObject| hash(&json!([object, live.data["fingerprint"]]));
-        let live = match self.cache.get(kind, &owner.namespace, name) {
-            None => api.get_opt(name).await?.map(Arc::new),
+    /// Applies an object on the server side, and returns the result.
+    pub(crate) async fn apply<K: Kind + Serialize>(
+        &self,
+        cache: &Cache<K>,
+        owner: &Owner,
+        object: &Manifest<K>,
+    ) -> Result<Arc<K>> {
+        let kind = K::kind(&());
+        if object.json["kind"] != *kind {
+            return Err(Problem::invalid("an overlay must not change `kind`"));
+        }
+        let name = object.typed.name_any();
+        let api = self.api::<K>(&owner.namespace);
+        let live = match cache.get(&owner.namespace, &name) {
+            None => api.get_opt(&name).await?.map(Arc::new),
             cached => cached,
         };
-        if let Some(live) = live.clone() {
+        let record = |live: &K| hash(&json!([object.json, fingerprint(live)]));
+        if let Some(live) = live {
             if !owner.matches(live.labels()) {
-                return Err(name_conflict(owner, &format!("{kind:?} {name}")));
+                return Err(name_conflict(owner, &format!("{kind} {name}")));
             }
             if self.applied.lock().get(&live.uid().unwrap_or_default()) == Some(&record(&live)) {
                 return Ok(live);
             }
         }
-        tracing::debug!(?kind, name, "applying");
-        let patch = Patch::Apply(without_nulls(object.clone()));
-        let result = api.patch(name, &apply_params(), &patch).await;
-        // A mistake in a Pod template must not keep the existing Deployment from scaling.
-        let replicas = &object["spec"]["replicas"];
-        if result.is_err()
-            && kind == Kind::Deployment
-            && live.is_some_and(|live| live.data["replicas"] != *replicas)
-        {
-            api.patch(
-                name,
-                &PatchParams::default(),
-                &Patch::Merge(json!({"spec": {"replicas": replicas}})),
-            )
-            .await?;
-        }
-        let mut live =
-            result.map_err(|error| Problem::from(error).about(&format!("{kind:?} {name}")))?;
-        cache::summarize(kind, &mut live);
+        tracing::debug!(%kind, name, "applying");
+        let patch = Patch::Apply(without_nulls(object.json.clone()));
+        let result = api.patch(&name, &apply_params(), &patch).await;
+        let live = result.map_err(|error| Problem::from(error).about(&format!("{kind} {name}")))?;
         let mut applied = self.applied.lock();
         if applied.len() >= APPLIED_MAX {
             applied.clear();
@@ -122,39 +185,44 @@ impl Kubernetes {
         Ok(Arc::new(live))
     }
 
-    /// Deletes an object, unless it is gone or another object has taken its name.
-    pub(crate) async fn delete(
-        &self,
-        kind: Kind,
-        namespace: &str,
-        name: &str,
-        uid: &str,
-    ) -> Result<()> {
-        let preconditions = Preconditions { uid: Some(uid.to_owned()), resource_version: None };
-        let params = DeleteParams::background().preconditions(preconditions);
-        unless_gone(self.api(kind, namespace).delete(name, &params).await)
-    }
-
-    /// Deletes an object, and leaves the objects that it owns running.
-    pub(crate) async fn orphan(&self, kind: Kind, object: &DynamicObject) -> Result<()> {
-        let preconditions = Preconditions { uid: object.uid(), resource_version: None };
-        let params = DeleteParams::orphan().preconditions(preconditions);
-        let api = self.api(kind, &object.namespace().unwrap_or_default());
-        unless_gone(api.delete(&object.name_any(), &params).await)
-    }
-
-    pub(crate) async fn write_status(
-        &self,
-        kind: Kind,
-        owner: &Owner,
-        status: Value,
-    ) -> Result<()> {
-        let patch = Patch::Apply(json!({
-            "apiVersion": API_VERSION, "kind": owner.kind, "metadata": {"uid": owner.uid},
-            "status": without_nulls(status),
-        }));
-        self.api(kind, &owner.namespace).patch_status(&owner.name, &apply_params(), &patch).await?;
+    /// Changes only the size of the owner's Deployment, if that exists.
+    async fn scale(&self, owner: &Owner, wanted: &Deployment) -> Result<()> {
+        let name = wanted.name_any();
+        let replicas = pod::replicas(wanted);
+        let live = self.deployments.get(&owner.namespace, &name);
+        if live.is_some_and(|live| owner.matches(live.labels()) && pod::replicas(&live) != replicas)
+        {
+            let spec = Some(DeploymentSpec { replicas, ..Default::default() });
+            let patch = Patch::Merge(Deployment { spec, ..Default::default() });
+            let api = self.api::<Deployment>(&owner.namespace);
+            api.patch(&name, &PatchParams::default(), &patch).await?;
+        }
         Ok(())
+    }
+
+    /// Deletes an object in the owner's namespace, unless it is gone or another object has taken its name.
+    pub(crate) async fn delete<K: Kind>(
+        &self,
+        owner: &Owner,
+        name: &str,
+        uid: Option<String>,
+        params: DeleteParams,
+    ) -> Result<()> {
+        let params = params.preconditions(Preconditions { uid, resource_version: None });
+        unless_gone(self.api::<K>(&owner.namespace).delete(name, &params).await)
+    }
+
+    /// Returns the resource's new version.
+    pub(crate) async fn write_status<S: Spec>(
+        &self,
+        owner: &Owner,
+        status: &S::Status,
+    ) -> Result<Option<String>> {
+        let metadata = ObjectMeta { uid: Some(owner.uid.clone()), ..Default::default() };
+        let object = json!({"apiVersion": API_VERSION, "kind": owner.kind, "metadata": metadata, "status": status});
+        let patch = Patch::Apply(without_nulls(object));
+        let api = self.api::<Custom<S>>(&owner.namespace);
+        Ok(api.patch_status(&owner.name, &apply_params(), &patch).await?.resource_version())
     }
 
     /// Logs a message and publishes it as an event.
@@ -177,6 +245,13 @@ impl Kubernetes {
             tracing::debug!(%error, "cannot publish an event");
         }
     }
+}
+
+/// Returns the parts of an object that an apply can change. The generation covers fields that k8s-openapi lacks.
+fn fingerprint<K: Kind + Serialize>(object: &K) -> serde_json::Value {
+    let ObjectMeta { generation, labels, owner_references, .. } = object.meta();
+    let fields = json!(object);
+    json!([fields["spec"], fields["data"], generation, labels, owner_references])
 }
 
 pub(crate) fn apply_params() -> PatchParams {

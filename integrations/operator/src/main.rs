@@ -1,6 +1,7 @@
 //! The Kubernetes operator. It manages nodes through their public API; see README.md for a map of the code.
 
 mod activator;
+mod backoff;
 mod clock;
 mod cluster;
 mod context;
@@ -11,11 +12,13 @@ mod kubernetes;
 mod leader;
 mod names;
 mod options;
+mod overlay;
 mod problem;
 mod resources;
 mod system;
 mod telemetry;
 mod template;
+mod watches;
 
 use std::{
     io::{IsTerminal, Write},
@@ -31,7 +34,8 @@ use tokio::{
 };
 
 use self::{
-    context::AllSystems,
+    context::{AllSystems, Context},
+    kubernetes::Kubernetes,
     leader::Election,
     options::{Command, Options},
     telemetry::Telemetry,
@@ -108,16 +112,18 @@ async fn run(options: Arc<Options>) -> Outcome {
             };
             let systems = Arc::new(AllSystems::default());
             let controllers = options.scopes().into_iter().map(|namespace| {
-                let options = Arc::clone(&options);
-                let telemetry = Arc::clone(&telemetry);
-                controller::run(
-                    client.clone(),
-                    namespace,
-                    options,
+                let cx = Context {
+                    kubernetes: Kubernetes::new(client.clone()),
+                    options: Arc::clone(&options),
+                    telemetry: Arc::clone(&telemetry),
                     pod_user,
-                    Arc::clone(&systems),
-                    telemetry,
-                )
+                    all_systems: Arc::clone(&systems),
+                    clusters: Default::default(),
+                    systems: Default::default(),
+                    hosts: Default::default(),
+                    activators: Default::default(),
+                };
+                controller::run(Arc::new(cx), namespace)
             });
             join_all(controllers).await;
             "the controllers stopped"

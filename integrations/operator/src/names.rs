@@ -2,11 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use kube::{ResourceExt, api::DynamicObject};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
+use kube::{Resource, ResourceExt};
 use ring::digest::{SHA256, digest};
-use serde_json::{Value, json};
+use serde_json::Value;
 
-use crate::kubernetes::kind::Kind;
+/// Labels, annotations, or the data of a ConfigMap.
+pub(crate) type StringMap = BTreeMap<String, String>;
 
 /// The field manager, the Lease, and the value of the label [`MANAGED_BY`].
 pub(crate) const OPERATOR: &str = "callboard-operator";
@@ -47,10 +49,10 @@ pub(crate) struct Owner {
 }
 
 impl Owner {
-    pub(crate) fn of(kind: Kind, object: &DynamicObject) -> Self {
+    pub(crate) fn new<K: Resource<DynamicType = ()>>(object: &K) -> Self {
         let namespace = object.namespace().unwrap_or_default();
         let uid = object.uid().unwrap_or_default();
-        Self { kind: format!("{kind:?}"), namespace, name: object.name_any(), uid }
+        Self { kind: K::kind(&()).into(), namespace, name: object.name_any(), uid }
     }
 
     fn label(&self) -> &'static str {
@@ -58,37 +60,57 @@ impl Owner {
     }
 
     /// Returns true if an object with these labels was created for a resource of this kind and name.
-    pub(crate) fn matches(&self, labels: &BTreeMap<String, String>) -> bool {
+    pub(crate) fn matches(&self, labels: &StringMap) -> bool {
         labels.get(self.label()) == Some(&self.name)
     }
 
-    pub(crate) fn selector(&self, component: &str) -> Value {
-        json!({self.label(): self.name, COMPONENT: component})
+    pub(crate) fn selector(&self, component: &str) -> StringMap {
+        string_map([(self.label(), &self.name), (COMPONENT, component)])
     }
 
-    pub(crate) fn labels(&self, component: &str) -> Value {
-        json!({self.label(): self.name, COMPONENT: component, MANAGED_BY: OPERATOR})
+    pub(crate) fn labels(&self, component: &str) -> StringMap {
+        string_map([(self.label(), &self.name), (COMPONENT, component), (MANAGED_BY, OPERATOR)])
     }
 
     /// Returns the metadata of an object that stays when the owner is deleted.
-    pub(crate) fn kept_metadata(&self, name: &str, component: &str) -> Value {
-        json!({"name": name, "namespace": self.namespace, "labels": self.labels(component)})
+    pub(crate) fn kept_metadata(&self, name: &str, component: &str) -> ObjectMeta {
+        ObjectMeta {
+            name: Some(name.into()),
+            namespace: Some(self.namespace.clone()),
+            labels: Some(self.labels(component)),
+            ..Default::default()
+        }
     }
 
     /// Returns the metadata of an object that Kubernetes deletes together with the owner.
-    pub(crate) fn metadata(&self, name: &str, component: &str) -> Value {
-        let mut metadata = self.kept_metadata(name, component);
-        metadata["ownerReferences"] = json!([{
-            "apiVersion": crate::resources::API_VERSION, "kind": self.kind,
-            "name": self.name, "uid": self.uid, "controller": true,
-        }]);
-        metadata
+    pub(crate) fn metadata(&self, name: &str, component: &str) -> ObjectMeta {
+        let reference = OwnerReference {
+            api_version: crate::resources::API_VERSION.into(),
+            kind: self.kind.clone(),
+            name: self.name.clone(),
+            uid: self.uid.clone(),
+            controller: Some(true),
+            block_owner_deletion: None,
+        };
+        ObjectMeta {
+            owner_references: Some(vec![reference]),
+            ..self.kept_metadata(name, component)
+        }
     }
 
     /// Returns the owner's name with a suffix.
     pub(crate) fn child(&self, suffix: &str) -> String {
         format!("{}-{suffix}", self.name)
     }
+}
+
+pub(crate) fn string_map<const N: usize>(entries: [(&str, &str); N]) -> StringMap {
+    entries.map(|(key, value)| (key.into(), value.into())).into()
+}
+
+pub(crate) fn labelled(mut metadata: ObjectMeta, label: &str, value: &str) -> ObjectMeta {
+    metadata.labels.get_or_insert_default().insert(label.into(), value.into());
+    metadata
 }
 
 /// The DNS names of an ActorSystem.

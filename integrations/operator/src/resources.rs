@@ -5,18 +5,86 @@ pub(crate) mod conditions;
 pub(crate) mod host;
 pub(crate) mod system;
 
-use std::{borrow::Cow, time::Duration};
+use std::{borrow::Cow, fmt::Debug, time::Duration};
 
-use kube::CustomResourceExt;
+use k8s_openapi::{
+    NamespaceResourceScope,
+    apiextensions_apiserver::pkg::apis::apiextensions::v1::{
+        CustomResourceColumnDefinition, CustomResourceDefinitionVersion, JSON, ValidationRule,
+    },
+};
+use kube::{CustomResourceExt, Resource, api::ObjectMeta};
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize, de::DeserializeOwned};
 use serde_json::{Map, Value, json};
 
-use crate::problem::{Problem, Result};
+use self::conditions::Conditions;
+use crate::{
+    names::string_map,
+    problem::{Problem, Result},
+};
 
 pub(crate) const API_VERSION: &str = "callboard.io/v1";
 /// The longest name that leaves room for the suffixes of Services, Pods and labels.
 const NAME_LENGTH_MAX: usize = 48;
+
+/// The spec of one of the custom resources.
+pub(crate) trait Spec: Clone + Debug + DeserializeOwned + Send + Sync + 'static {
+    type Resource: Resource<DynamicType = ()>;
+    type Status: Clone + Debug + Default + PartialEq + Serialize + DeserializeOwned + Send + Sync;
+
+    fn conditions(status: &mut Self::Status) -> &mut Conditions;
+}
+
+/// A custom resource as the operator reads it. Reading never fails, because one bad resource would stop the watch of all.
+#[derive(Clone, Debug)]
+pub(crate) struct Custom<S: Spec> {
+    pub(crate) metadata: ObjectMeta,
+    pub(crate) spec: Result<S>,
+    pub(crate) status: S::Status,
+}
+
+impl<'de, S: Spec> Deserialize<'de> for Custom<S> {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let kube::api::DynamicObject { metadata, data, .. } =
+            Deserialize::deserialize(deserializer)?;
+        let spec = S::deserialize(&data["spec"]).map_err(|it| Problem::invalid(it.to_string()));
+        Ok(Self {
+            metadata,
+            spec,
+            status: S::Status::deserialize(&data["status"]).unwrap_or_default(),
+        })
+    }
+}
+
+impl<S: Spec> Resource for Custom<S> {
+    type DynamicType = ();
+    type Scope = NamespaceResourceScope;
+
+    fn kind((): &()) -> Cow<'_, str> {
+        S::Resource::kind(&())
+    }
+
+    fn group((): &()) -> Cow<'_, str> {
+        S::Resource::group(&())
+    }
+
+    fn version((): &()) -> Cow<'_, str> {
+        S::Resource::version(&())
+    }
+
+    fn plural((): &()) -> Cow<'_, str> {
+        S::Resource::plural(&())
+    }
+
+    fn meta(&self) -> &ObjectMeta {
+        &self.metadata
+    }
+
+    fn meta_mut(&mut self) -> &mut ObjectMeta {
+        &mut self.metadata
+    }
+}
 
 /// An object without a schema. The schema of a Pod template would make the definitions too large for `kubectl apply`.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -58,35 +126,54 @@ impl Span {
 
 /// Returns the CustomResourceDefinitions, with the parts that all three have in common.
 pub(crate) fn definitions() -> [Value; 3] {
-    [system::ActorSystem::crd(), host::ActorHost::crd(), activator::Activator::crd()].map(|crd| {
-        let mut crd = json!(crd);
+    let all = [system::ActorSystem::crd(), host::ActorHost::crd(), activator::Activator::crd()];
+    all.map(|mut crd| {
         // Without this, `helm uninstall` would delete every resource of these kinds.
-        crd["metadata"]["annotations"] = json!({"helm.sh/resource-policy": "keep"});
-        crd["spec"]["names"]["categories"] = json!(["callboard"]);
-        let version = &mut crd["spec"]["versions"][0];
-        let ready = |name: &str, field: &str, priority: u8| {
-            let path = format!(".status.conditions[?(@.type==\"Ready\")].{field}");
-            json!({"name": name, "type": "string", "jsonPath": path, "priority": priority})
-        };
-        if let Some(columns) = version["additionalPrinterColumns"].as_array_mut() {
-            columns.splice(..0, [ready("Ready", "status", 0), ready("Status", "reason", 0)]);
-            columns.push(json!({"name": "Age", "type": "date", "jsonPath": ".metadata.creationTimestamp"}));
-            columns.push(ready("Message", "message", 1));
-        }
-        let schema = &mut version["schema"]["openAPIV3Schema"];
-        schema["x-kubernetes-validations"] = json!([{
-            "rule": format!("self.metadata.name.matches('^[a-z][-a-z0-9]{{0,{}}}$')", NAME_LENGTH_MAX - 1),
-            "message": format!("the name must start with a letter, and have no dots and at most {NAME_LENGTH_MAX} characters"),
-        }]);
-        // With this default, a resource that needs no settings needs no `spec`.
-        if schema["title"] == "ActorSystem" {
-            schema["properties"]["spec"]["default"] = json!({});
-        }
-        // Flux would take a resource without a status for ready.
-schema["properties"]["status"]["default"] = json!({"observedGeneration": -1});
-simplify(schema);
+        crd.metadata.annotations = Some(string_map([("helm.sh/resource-policy", "keep")]));
+        crd.spec.names.categories = Some(vec!["callboard".into()]);
+        crd.spec.versions.iter_mut().for_each(add_common_parts);
+        let mut crd = json!(crd);
+        simplify(&mut crd["spec"]["versions"][0]["schema"]);
         crd
     })
+}
+
+fn add_common_parts(version: &mut CustomResourceDefinitionVersion) {
+    let column = |name: &str, type_: &str, path: &str, priority| CustomResourceColumnDefinition {
+        name: name.into(),
+        type_: type_.into(),
+        json_path: path.into(),
+        priority,
+        ..Default::default()
+    };
+    let ready = |name, field, priority| {
+        let path = format!(".status.conditions[?(@.type==\"Ready\")].{field}");
+        column(name, "string", &path, Some(priority))
+    };
+    let columns = version.additional_printer_columns.get_or_insert_default();
+    columns.splice(..0, [ready("Ready", "status", 0), ready("Status", "reason", 0)]);
+    columns.push(column("Age", "date", ".metadata.creationTimestamp", None));
+    columns.push(ready("Message", "message", 1));
+    let schema = version.schema.get_or_insert_default().open_api_v3_schema.get_or_insert_default();
+    schema.x_kubernetes_validations = Some(vec![ValidationRule {
+        rule: format!(
+            "self.metadata.name.matches('^[a-z][-a-z0-9]{{0,{}}}$')",
+            NAME_LENGTH_MAX - 1
+        ),
+        message: Some(format!(
+            "the name must start with a letter, and have no dots and at most {NAME_LENGTH_MAX} characters"
+        )),
+        ..Default::default()
+    }]);
+    for (name, part) in schema.properties.iter_mut().flatten() {
+        if name == "status" {
+            // Flux would take a resource without a status for ready.
+            part.default = Some(JSON(json!({"observedGeneration": -1})));
+        } else if name == "spec" && schema.title.as_deref() == Some("ActorSystem") {
+            // With this default, a resource that needs no settings needs no `spec`.
+            part.default = Some(JSON(json!({})));
+        }
+    }
 }
 
 /// Removes integer formats that Kubernetes warns about, and the line breaks of comments.

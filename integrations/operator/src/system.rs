@@ -12,40 +12,35 @@ mod objects;
 mod secrets;
 mod volumes;
 
-use std::{collections::BTreeSet, time::Duration};
+use std::collections::BTreeSet;
 
 use callboard::proto::control::v1::Role;
+use k8s_openapi::api::core::v1::ConfigMap;
 use kube::ResourceExt;
 
 use self::{database::Database, machine::MAINTENANCE, nodes::Nodes, objects::Layout};
 use crate::{
     activator,
     cluster::{Cluster, keys},
-    context::{Context, Pass, Reconciler, key},
+    context::{Context, Pass, Reconciler, Tracked, key},
     host,
-    kubernetes::{kind::Kind, pod::Pod, secret::Retention},
+    kubernetes::{pod::Pod, secret::Retention},
     names::{KEY_ANNOTATION, Owner},
     problem::{Problem, Result},
-    resources::{
-        conditions::Conditions,
-        system::{SystemSpec, SystemStatus},
-    },
+    resources::system::SystemSpec,
     template::Image,
 };
 
 pub(crate) struct Systems;
 
 impl Reconciler for Systems {
-    const KIND: Kind = Kind::ActorSystem;
-    const RESYNC: Duration = Duration::from_secs(5);
     type Spec = SystemSpec;
-    type Status = SystemStatus;
 
-    fn conditions(status: &mut SystemStatus) -> &mut Conditions {
-        &mut status.conditions
+    fn tracked(cx: &Context) -> &Tracked<SystemSpec> {
+        &cx.systems
     }
 
-    async fn reconcile(&self, spec: &SystemSpec, pass: &mut Pass<'_, SystemStatus>) -> Result<()> {
+    async fn reconcile(&self, spec: &SystemSpec, pass: &mut Pass<'_, SystemSpec>) -> Result<()> {
         let Pass { cx, owner, .. } = *pass;
         let pods = nodes::pods(cx, owner).await?;
         let addresses = cx.addresses(&owner.namespace, &owner.name);
@@ -53,7 +48,7 @@ impl Reconciler for Systems {
         pass.status.address = Some(addresses.url());
         pass.findings.ignored = ignored_fields(spec);
 
-        let database = Database::of(spec.statestore.as_ref())?;
+        let database = Database::new(spec.statestore.as_ref())?;
         let is_formed = pass.status.cluster_id.is_some();
         let sources = secrets::Sources {
             spec,
@@ -97,7 +92,7 @@ impl Reconciler for Systems {
         };
         let nodes =
             Nodes { cx, cluster: &cluster, layout: &layout, identity: &identity, pods: &pods };
-        let nodes_result = nodes.reconcile(&mut pass.status).await;
+        let nodes_result = Box::pin(nodes.reconcile(&mut pass.status)).await;
         cluster.accepted_id.lock().clone_from(&pass.status.cluster_id);
         let is_updated = nodes_result.as_ref().err().is_none_or(|it| it.reason == MAINTENANCE);
         if is_updated && secrets_result.is_ok() {
@@ -130,8 +125,8 @@ impl Reconciler for Systems {
             volumes::allow_eviction(cx, owner, &pods).await,
         ];
         if let (Some(_), Some(image)) = (&pass.status.leader, &pass.status.image) {
-            let image = Image::of(pass.object, image);
-            results.push(reconcile_dependents(cx, owner, &cluster, spec, &image).await);
+            let image = Image::new(pass.object, image);
+            results.push(Box::pin(reconcile_dependents(cx, owner, &cluster, spec, &image)).await);
         }
         results.into_iter().collect()
     }
@@ -161,7 +156,7 @@ async fn reconcile_dependents(
 }
 
 /// Returns the image that the nodes should run.
-async fn image(spec: &SystemSpec, pass: &mut Pass<'_, SystemStatus>) -> Result<String> {
+async fn image(spec: &SystemSpec, pass: &mut Pass<'_, SystemSpec>) -> Result<String> {
     if pass.status.image.is_none() {
         pass.status.image = recorded_image(pass.cx, pass.owner).await?;
     }
@@ -172,11 +167,11 @@ async fn image(spec: &SystemSpec, pass: &mut Pass<'_, SystemStatus>) -> Result<S
 /// Returns the image of an earlier ActorSystem of this name. Applying it again must not upgrade the data on its volumes.
 async fn recorded_image(cx: &Context, owner: &Owner) -> Result<Option<String>> {
     let record =
-        cx.kubernetes.api(Kind::ConfigMap, &owner.namespace).get_opt(&owner.child("nodes")).await?;
-    Ok(record.and_then(|it| Some(it.data["data"]["image"].as_str()?.to_owned())))
+        cx.kubernetes.api::<ConfigMap>(&owner.namespace).get_opt(&owner.child("nodes")).await?;
+    Ok(record.and_then(|it| it.data?.remove("image")))
 }
 
-fn report_pods(pods: &[Pod], pass: &mut Pass<'_, SystemStatus>) {
+fn report_pods(pods: &[Pod], pass: &mut Pass<'_, SystemSpec>) {
     let ready = pods.iter().filter(|pod| pod.is_ready).count();
     pass.status.replicas = Some(pods.len());
     pass.status.ready_replicas = Some(ready);
@@ -206,12 +201,18 @@ async fn revoke_unused_keys(
     cluster: &Cluster,
     spec: &SystemSpec,
 ) -> Result<()> {
-    let list = |kind| cx.kubernetes.cache.list(kind, &owner.namespace).into_iter();
-    let hosts = list(Kind::ActorHost).filter(|it| host::system_name(it) == owner.name);
+    // A mistake in an ActorHost must not revoke its key.
+    let hosts = cx.hosts.cache.list(&owner.namespace).into_iter().filter(|it| {
+        it.spec
+            .as_ref()
+            .ok()
+            .is_none_or(|spec| host::system_name(spec, it.annotations()) == owner.name)
+    });
     let mut secrets: BTreeSet<String> = hosts.map(|it| format!("{}-host", it.name_any())).collect();
     secrets.insert(owner.child("client"));
     secrets.extend(spec.connectors.as_ref().map(|_| owner.child(connectors::COMPONENT)));
+    let pods = cx.kubernetes.pods.list(&owner.namespace);
     let in_use =
-        list(Kind::Pod).filter_map(|pod| pod.annotations().get(KEY_ANNOTATION).cloned()).collect();
+        pods.iter().filter_map(|it| it.annotations().get(KEY_ANNOTATION)).cloned().collect();
     keys::revoke_unused(cluster, &secrets, &in_use).await
 }

@@ -1,16 +1,23 @@
-//! Parts of Pod templates, and the merging of users' overlays into them.
+//! Builders for the parts that several Kubernetes objects have in common.
 
 use std::sync::LazyLock;
 
-use kube::api::DynamicObject;
+use k8s_openapi::{
+    api::{apps::v1 as apps, core::v1, policy::v1 as policy},
+    apimachinery::pkg::{
+        api::resource::Quantity,
+        apis::meta::v1::{LabelSelector, ObjectMeta},
+        util::intstr::IntOrString,
+    },
+};
 use serde_json::{Value, json};
 
-use crate::resources::Object;
+use crate::{names::StringMap, overlay::Manifest, resources::system::System};
 
 /// The user of the Callboard image.
-const USER: u32 = 65532;
+const USER: i64 = 65532;
 /// How long a stopping Pod keeps serving, so that every Kubernetes node stops sending it new connections first.
-pub(crate) const ENDPOINT_REMOVAL_SECONDS: u64 = 5;
+pub(crate) const ENDPOINT_REMOVAL_SECONDS: u32 = 5;
 
 /// Who chooses the user and the groups of a Pod.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
@@ -22,37 +29,58 @@ pub(crate) enum PodUser {
 }
 
 /// Returns the base of a Pod's spec. With [`restricted_container`], it meets the Pod Security Standard `restricted`.
-pub(crate) fn restricted_pod(user: PodUser) -> Value {
+pub(crate) fn restricted_pod(user: PodUser) -> v1::PodSpec {
     let id = (user == PodUser::Fixed).then_some(USER);
-    without_nulls(json!({
-        "automountServiceAccountToken": false,
+    v1::PodSpec {
+        automount_service_account_token: Some(false),
         // A Service named `callboard` would otherwise define variables that start with CALLBOARD_.
-        "enableServiceLinks": false,
-        "securityContext": {
-            "runAsNonRoot": true, "runAsUser": id, "runAsGroup": id,
-            "fsGroup": id, "fsGroupChangePolicy": "OnRootMismatch",
-            "seccompProfile": {"type": "RuntimeDefault"},
-        },
-    }))
+        enable_service_links: Some(false),
+        security_context: Some(v1::PodSecurityContext {
+            run_as_non_root: Some(true),
+            run_as_user: id,
+            run_as_group: id,
+            fs_group: id,
+            fs_group_change_policy: Some("OnRootMismatch".into()),
+            ..default_seccomp()
+        }),
+        ..Default::default()
+    }
 }
 
-pub(crate) fn restricted_container(is_read_only: bool) -> Value {
-    json!({
-        "allowPrivilegeEscalation": false,
-        "capabilities": {"drop": ["ALL"]},
-        "readOnlyRootFilesystem": is_read_only,
-    })
+pub(crate) fn default_seccomp() -> v1::PodSecurityContext {
+    let profile = v1::SeccompProfile { type_: "RuntimeDefault".into(), localhost_profile: None };
+    v1::PodSecurityContext { seccomp_profile: Some(profile), ..Default::default() }
 }
 
-/// Returns a container that runs a program of the Callboard image.
-pub(crate) fn callboard_container(name: &str, image: &str, fields: Value) -> Value {
-    let base = json!({
-        "name": name, "image": image,
-        "securityContext": restricted_container(true),
+pub(crate) fn restricted_container(is_read_only: bool) -> v1::SecurityContext {
+    v1::SecurityContext {
+        allow_privilege_escalation: Some(false),
+        capabilities: Some(v1::Capabilities { add: None, drop: Some(vec!["ALL".into()]) }),
+        read_only_root_filesystem: Some(is_read_only),
+        ..Default::default()
+    }
+}
+
+/// Returns the base of a restricted container with a read-only file system.
+pub(crate) fn container(name: &str, image: &str) -> v1::Container {
+    v1::Container {
+        name: name.into(),
+        image: Some(image.into()),
+        security_context: Some(restricted_container(true)),
         // This puts the last lines of the log into the Pod's status, where the operator finds the cause of a crash.
-        "terminationMessagePolicy": "FallbackToLogsOnError",
-    });
-    merged(base, fields)
+        termination_message_policy: Some("FallbackToLogsOnError".into()),
+        ..Default::default()
+    }
+}
+
+pub(crate) fn pod(
+    labels: StringMap,
+    annotations: StringMap,
+    spec: v1::PodSpec,
+) -> v1::PodTemplateSpec {
+    let metadata =
+        ObjectMeta { labels: Some(labels), annotations: Some(annotations), ..Default::default() };
+    v1::PodTemplateSpec { metadata: Some(metadata), spec: Some(spec) }
 }
 
 /// Returns the wildcard address in the Kubernetes cluster's IP family. Machines without IPv6 cannot bind `[::]`.
@@ -66,158 +94,178 @@ pub(crate) fn listen_address(port: u16) -> String {
 /// An ActorSystem's Callboard image, for the Pods other than its nodes.
 pub(crate) struct Image<'a> {
     pub(crate) name: &'a str,
-    pub(crate) pull_secrets: &'a Value,
+    /// A part of the user's Pod template for the nodes.
+    pub(crate) pull_secrets: Value,
 }
 
 impl<'a> Image<'a> {
-    pub(crate) fn of(system: &'a DynamicObject, name: &'a str) -> Self {
-        Self { name, pull_secrets: &system.data["spec"]["podTemplate"]["spec"]["imagePullSecrets"] }
+    pub(crate) fn new(system: &System, name: &'a str) -> Self {
+        let overlay = system.spec.as_ref().ok().map(|spec| &spec.pod_template);
+        Self { name, pull_secrets: json!(overlay)["spec"]["imagePullSecrets"].clone() }
     }
 }
 
-pub(crate) fn variable(name: &str, value: &str) -> Value {
-    // Kubernetes expands $(NAME) in values.
-    json!({"name": name, "value": value.replace('$', "$$")})
+/// Returns a variable in whose value Kubernetes expands `$(NAME)`.
+pub(crate) fn expanded_variable(name: &str, value: &str) -> v1::EnvVar {
+    v1::EnvVar { name: name.into(), value: Some(value.into()), value_from: None }
 }
 
-pub(crate) fn secret_variable(name: &str, secret: &str, key: &str) -> Value {
-    json!({"name": name, "valueFrom": {"secretKeyRef": {"name": secret, "key": key}}})
+pub(crate) fn variable(name: &str, value: &str) -> v1::EnvVar {
+    expanded_variable(name, &value.replace('$', "$$"))
 }
 
-pub(crate) fn field_variable(name: &str, field: &str) -> Value {
-    json!({"name": name, "valueFrom": {"fieldRef": {"fieldPath": field}}})
+pub(crate) fn variable_from(name: &str, source: v1::EnvVarSource) -> v1::EnvVar {
+    v1::EnvVar { name: name.into(), value: None, value_from: Some(source) }
 }
 
-pub(crate) fn readiness_probe(path: &str, port: u16) -> Value {
-    json!({"httpGet": {"path": path, "port": port}, "periodSeconds": 1, "timeoutSeconds": 3, "failureThreshold": 5})
+pub(crate) fn secret_variable(name: &str, secret: &str, key: &str) -> v1::EnvVar {
+    let key = v1::SecretKeySelector { name: secret.into(), key: key.into(), optional: None };
+    variable_from(name, v1::EnvVarSource { secret_key_ref: Some(key), ..Default::default() })
 }
 
-pub(crate) fn liveness_probe(path: &str, port: u16) -> Value {
-    json!({"httpGet": {"path": path, "port": port}, "periodSeconds": 10, "timeoutSeconds": 5, "failureThreshold": 6})
+pub(crate) fn field_variable(name: &str, path: &str) -> v1::EnvVar {
+    let field = v1::ObjectFieldSelector { field_path: path.into(), api_version: None };
+    variable_from(name, v1::EnvVarSource { field_ref: Some(field), ..Default::default() })
 }
 
-pub(crate) fn wait_for_endpoint_removal() -> Value {
-    json!({"preStop": {"sleep": {"seconds": ENDPOINT_REMOVAL_SECONDS}}})
+pub(crate) fn requests(cpu: &str, memory: &str) -> v1::ResourceRequirements {
+    let requests =
+        [("cpu", cpu), ("memory", memory)].map(|(name, it)| (name.into(), Quantity(it.into())));
+    v1::ResourceRequirements { requests: Some(requests.into()), ..Default::default() }
+}
+
+pub(crate) fn mount(volume: &str, path: &str) -> v1::VolumeMount {
+    v1::VolumeMount { name: volume.into(), mount_path: path.into(), ..Default::default() }
+}
+
+pub(crate) fn read_only_mount(volume: &str, path: &str) -> v1::VolumeMount {
+    v1::VolumeMount { read_only: Some(true), ..mount(volume, path) }
+}
+
+pub(crate) fn empty_volume(name: &str) -> v1::Volume {
+    v1::Volume { name: name.into(), empty_dir: Some(Default::default()), ..Default::default() }
+}
+
+/// Returns a volume with one public entry of a Secret, or with all its entries.
+pub(crate) fn secret_volume(name: &str, secret: &str, public: Option<v1::KeyToPath>) -> v1::Volume {
+    let source = v1::SecretVolumeSource {
+        secret_name: Some(secret.into()),
+        // A node refuses keys that everybody can read.
+        default_mode: public.is_none().then_some(0o440),
+        items: public.map(|entry| vec![entry]),
+        optional: None,
+    };
+    v1::Volume { name: name.into(), secret: Some(source), ..Default::default() }
+}
+
+pub(crate) fn container_port((name, port): (&str, u16)) -> v1::ContainerPort {
+    v1::ContainerPort { name: Some(name.into()), container_port: port.into(), ..Default::default() }
+}
+
+pub(crate) fn service_port((name, port): (&str, u16)) -> v1::ServicePort {
+    v1::ServicePort { name: Some(name.into()), port: port.into(), ..Default::default() }
+}
+
+pub(crate) fn http_get(path: &str, port: u16) -> v1::HTTPGetAction {
+    let port = IntOrString::Int(port.into());
+    v1::HTTPGetAction { path: Some(path.into()), port, ..Default::default() }
+}
+
+pub(crate) fn readiness_probe(path: &str, port: u16) -> v1::Probe {
+    v1::Probe {
+        http_get: Some(http_get(path, port)),
+        period_seconds: Some(1),
+        timeout_seconds: Some(3),
+        failure_threshold: Some(5),
+        ..Default::default()
+    }
+}
+
+pub(crate) fn liveness_probe(path: &str, port: u16) -> v1::Probe {
+    v1::Probe {
+        http_get: Some(http_get(path, port)),
+        period_seconds: Some(10),
+        timeout_seconds: Some(5),
+        failure_threshold: Some(6),
+        ..Default::default()
+    }
+}
+
+pub(crate) fn before_stop(handler: v1::LifecycleHandler) -> v1::Lifecycle {
+    v1::Lifecycle { pre_stop: Some(handler), ..Default::default() }
+}
+
+pub(crate) fn wait_for_endpoint_removal() -> v1::Lifecycle {
+    let sleep = Some(v1::SleepAction { seconds: ENDPOINT_REMOVAL_SECONDS.into() });
+    before_stop(v1::LifecycleHandler { sleep, ..Default::default() })
+}
+
+pub(crate) fn matching(labels: &StringMap) -> LabelSelector {
+    LabelSelector { match_labels: Some(labels.clone()), match_expressions: None }
 }
 
 /// Spreads the selected Pods over machines and zones where possible.
-pub(crate) fn spread(selector: &Value) -> Value {
-    let term = |weight: u8, key: &str| json!({"weight": weight, "podAffinityTerm": {"topologyKey": key, "labelSelector": {"matchLabels": selector}}});
-    let terms = [term(100, "kubernetes.io/hostname"), term(50, "topology.kubernetes.io/zone")];
-    json!({"podAntiAffinity": {"preferredDuringSchedulingIgnoredDuringExecution": terms}})
+pub(crate) fn spread(selector: &StringMap) -> v1::Affinity {
+    let term = |weight, key: &str| v1::WeightedPodAffinityTerm {
+        weight,
+        pod_affinity_term: v1::PodAffinityTerm {
+            topology_key: key.into(),
+            label_selector: Some(matching(selector)),
+            ..Default::default()
+        },
+    };
+    let terms = vec![term(100, "kubernetes.io/hostname"), term(50, "topology.kubernetes.io/zone")];
+    let apart = v1::PodAntiAffinity {
+        preferred_during_scheduling_ignored_during_execution: Some(terms),
+        ..Default::default()
+    };
+    v1::Affinity { pod_anti_affinity: Some(apart), ..Default::default() }
 }
 
-pub(crate) fn disruption_budget(metadata: &Value, selector: &Value) -> Value {
-    json!({
-        "apiVersion": "policy/v1", "kind": "PodDisruptionBudget", "metadata": metadata,
+pub(crate) fn service(
+    metadata: ObjectMeta,
+    selector: &StringMap,
+    ports: Vec<v1::ServicePort>,
+) -> v1::Service {
+    let selector = Some(selector.clone());
+    let spec = v1::ServiceSpec { selector, ports: Some(ports), ..Default::default() };
+    v1::Service { metadata, spec: Some(spec), status: None }
+}
+
+pub(crate) fn disruption_budget(
+    metadata: ObjectMeta,
+    selector: &StringMap,
+) -> Manifest<policy::PodDisruptionBudget> {
+    let spec = policy::PodDisruptionBudgetSpec {
+        max_unavailable: Some(IntOrString::Int(1)),
+        min_available: None,
+        selector: Some(matching(selector)),
         // A Pod that does not work must not block the drain of its machine.
-        "spec": {"maxUnavailable": 1, "selector": {"matchLabels": selector}, "unhealthyPodEvictionPolicy": "AlwaysAllow"},
-    })
+        unhealthy_pod_eviction_policy: Some("AlwaysAllow".into()),
+    };
+    Manifest::new(policy::PodDisruptionBudget { metadata, spec: Some(spec), status: None })
 }
 
 /// Returns a Deployment that stops an old Pod only when its replacement is ready.
 pub(crate) fn deployment(
-    metadata: &Value,
-    selector: &Value,
+    metadata: ObjectMeta,
+    selector: &StringMap,
     replicas: u16,
-    template: &Value,
-) -> Value {
-    json!({
-        "apiVersion": "apps/v1", "kind": "Deployment", "metadata": metadata,
-        "spec": {
-            "replicas": replicas, "revisionHistoryLimit": 2,
-            "selector": {"matchLabels": selector},
-            "strategy": {"type": "RollingUpdate", "rollingUpdate": {"maxUnavailable": 0, "maxSurge": "25%"}},
-            "template": template,
-        },
-    })
-}
-
-/// Merges a user's overlay into an object. The operator finds objects by their metadata, so that can only be extended.
-pub(crate) fn overlaid(object: Value, overlay: Option<&Object>) -> Value {
-    let metadata = json!({"metadata": object["metadata"]});
-    merged(merged(object, json!(overlay.cloned().unwrap_or_default())), metadata)
-}
-
-/// Applies the rules of a strategic merge patch that matter for Pods and Services.
-pub(crate) fn merged(base: Value, overlay: Value) -> Value {
-    let Value::Object(mut overlay) = overlay else { return overlay };
-    let mut fields = match (overlay.remove("$patch"), base) {
-        (Some(directive), _) if directive == "delete" => return Value::Null,
-        (Some(directive), _) if directive == "replace" => serde_json::Map::new(),
-        (_, Value::Object(fields)) => fields,
-        _ => serde_json::Map::new(),
+    template: Value,
+) -> Manifest<apps::Deployment> {
+    let rolling_update = Some(apps::RollingUpdateDeployment {
+        max_unavailable: Some(IntOrString::Int(0)),
+        max_surge: Some(IntOrString::String("25%".into())),
+    });
+    let spec = apps::DeploymentSpec {
+        replicas: Some(replicas.into()),
+        revision_history_limit: Some(2),
+        selector: matching(selector),
+        strategy: Some(apps::DeploymentStrategy {
+            type_: Some("RollingUpdate".into()),
+            rolling_update,
+        }),
+        ..Default::default()
     };
-    for (name, new) in overlay {
-        let value = match (fields.remove(&name).unwrap_or_default(), new) {
-            (Value::Array(old), Value::Array(new)) => merged_list(&name, old, new).into(),
-            (old, new) => merged(old, new),
-        };
-        if !value.is_null() {
-            fields.insert(name, value);
-        }
-    }
-    fields.into()
-}
-
-fn merged_list(name: &str, mut items: Vec<Value>, overlay: Vec<Value>) -> Vec<Value> {
-    let keys: &[&str] = match name {
-        "containers" | "env" | "imagePullSecrets" | "volumes" => &["name"],
-        "ports" => &["containerPort", "port"],
-        "readinessGates" => &["conditionType"],
-        "volumeMounts" => &["mountPath"],
-        _ => return overlay,
-    };
-    // A variable or a volume has exactly one source, so two definitions cannot be combined.
-    let replaces = matches!(name, "env" | "volumes");
-    for new in overlay {
-        match items.iter_mut().find(|old| keys.iter().all(|key| old[key] == new[key])) {
-            Some(old) => *old = merged(if replaces { Value::Null } else { old.take() }, new),
-            None => items.push(merged(Value::Null, new)),
-        }
-        items.retain(|item| !item.is_null());
-    }
-    items
-}
-
-/// Removes the fields that are null, at any depth.
-pub(crate) fn without_nulls(value: Value) -> Value {
-    match value {
-        Value::Object(fields) => {
-            let set = fields.into_iter().filter(|(_, value)| !value.is_null());
-            set.map(|(name, value)| (name, without_nulls(value))).collect()
-        }
-        Value::Array(items) => items.into_iter().map(without_nulls).collect(),
-        other => other,
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn an_overlay_extends_lists_by_key_and_cannot_change_the_operators_labels() {
-        let base = json!({
-            "metadata": {"labels": {"ours": "a"}},
-            "spec": {"affinity": {"x": 1}, "securityContext": {"runAsUser": 1}, "containers": [
-                {"name": "node", "image": "i", "args": ["a"], "env": [{"name": "A", "value": "1"}, {"name": "B"}]},
-            ]},
-        });
-        let overlay = json!({
-            "metadata": {"labels": {"ours": "b", "team": "t"}},
-            "spec": {"affinity": {"$patch": "delete"}, "securityContext": {"$patch": "replace", "fsGroup": 2}, "containers": [
-                {"name": "logs"},
-                {"name": "node", "args": ["b"], "env": [{"name": "A", "valueFrom": {}}]},
-            ]},
-        });
-        let expected = json!({
-            "metadata": {"labels": {"ours": "a", "team": "t"}},
-            "spec": {"securityContext": {"fsGroup": 2}, "containers": [
-                {"name": "node", "image": "i", "args": ["b"], "env": [{"name": "A", "valueFrom": {}}, {"name": "B"}]},
-                {"name": "logs"},
-            ]},
-        });
-        assert_eq!(overlaid(base, Some(&serde_json::from_value(overlay).unwrap())), expected);
-    }
+    Manifest::with_template(apps::Deployment { metadata, spec: Some(spec), status: None }, template)
 }

@@ -11,7 +11,11 @@ use callboard::{
     },
 };
 use callboard_connect_api::{REGISTRY, Registry, STATUS, SYSTEM, State, Status};
-use kube::api::{DynamicObject, Patch, PatchParams};
+use k8s_openapi::api::core::v1::ConfigMap;
+use kube::{
+    ResourceExt,
+    api::{Patch, PatchParams},
+};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
@@ -20,9 +24,10 @@ use crate::{
     clock,
     cluster::{Cluster, or_missing},
     context::Context,
-    kubernetes::kind::Kind,
     names::Owner,
+    overlay::Manifest,
     problem::{Problem, Result},
+    resources::system::System,
 };
 
 const COMPONENT: &str = "activators";
@@ -30,14 +35,14 @@ const COMPONENT: &str = "activators";
 pub(super) async fn apply(
     cx: &Context,
     cluster: &Cluster,
-    system: &DynamicObject,
+    system: &System,
     wanted: &Connector,
 ) -> Result<()> {
     let name = &wanted.name;
-    let owner = Owner::of(Kind::ActorSystem, system);
+    let owner = Owner::new(system);
     let Some(status) = running_status(cluster).await? else {
         let system_name = &owner.name;
-        return Err(if system.data["spec"]["connectors"].is_null() {
+        return Err(if system.spec.as_ref().is_ok_and(|it| it.connectors.is_none()) {
             Problem::new(
                 "NoConnectorProcess",
                 format!("set spec.connectors in ActorSystem {system_name}"),
@@ -49,7 +54,7 @@ pub(super) async fn apply(
             )
         });
     };
-    if !listed(cx, &owner).await?.contains(name) {
+    if !listed(cx, &owner).contains(name) {
         set_listed(cx, &owner, name, true).await?;
     }
     let applying =
@@ -94,7 +99,7 @@ pub(super) async fn retain(
     cluster: &Cluster,
     keep: impl Fn(&str) -> bool,
 ) -> Result<()> {
-    for name in listed(cx, system).await? {
+    for name in listed(cx, system) {
         if keep(&name) || running_status(cluster).await?.is_none() {
             continue;
         }
@@ -112,29 +117,20 @@ pub(super) async fn retain(
     Ok(())
 }
 
-async fn listed(cx: &Context, system: &Owner) -> Result<Vec<String>> {
-    let list = cx
-        .kubernetes
-        .api(Kind::ConfigMap, &system.namespace)
-        .get_opt(&system.child(COMPONENT))
-        .await?;
-    let list =
-        list.filter(|it| it.metadata.labels.as_ref().is_some_and(|labels| system.matches(labels)));
-    Ok(list
-        .and_then(|it| Some(it.data["data"].as_object()?.keys().cloned().collect()))
-        .unwrap_or_default())
+fn listed(cx: &Context, system: &Owner) -> Vec<String> {
+    let list = cx.kubernetes.config_maps.get(&system.namespace, &system.child(COMPONENT));
+    let list = list.filter(|it| system.matches(it.labels()));
+    list.and_then(|it| it.data.clone()).unwrap_or_default().into_keys().collect()
 }
 
 async fn set_listed(cx: &Context, system: &Owner, connector: &str, is_listed: bool) -> Result<()> {
     let name = system.child(COMPONENT);
-    let list = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": system.kept_metadata(&name, COMPONENT)});
-    cx.kubernetes.apply(system, &list).await?;
-    // Activators are reconciled concurrently, so each patches only its own entry.
+    let list = ConfigMap { metadata: system.kept_metadata(&name, COMPONENT), ..Default::default() };
+    cx.kubernetes.apply(&cx.kubernetes.config_maps, system, &Manifest::new(list)).await?;
+    // Activators are reconciled concurrently, so each patches only its own entry. The type cannot express a removal.
     let patch = Patch::Merge(json!({"data": {connector: is_listed.then_some("connector")}}));
-    cx.kubernetes
-        .api(Kind::ConfigMap, &system.namespace)
-        .patch(&name, &PatchParams::default(), &patch)
-        .await?;
+    let api = cx.kubernetes.api::<ConfigMap>(&system.namespace);
+    api.patch(&name, &PatchParams::default(), &patch).await?;
     Ok(())
 }
 

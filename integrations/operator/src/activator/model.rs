@@ -15,9 +15,9 @@ use serde_json::{Value, json};
 
 use crate::{
     names::hash,
+    overlay::without_nulls,
     problem::{Problem, Result},
     resources::activator::{ActivatorSpec, Schedule},
-    template::without_nulls,
 };
 
 /// A schedule is named `k8s:ACTIVATOR`, or `k8s:ACTIVATOR:SOURCE:SINK` for Spawn's bindings.

@@ -9,15 +9,16 @@ use callboard::proto::control::v1::{
     CreateApiKeyRequest, ListApiKeysRequest, RevokeApiKeyRequest, Role, Rule,
     access_service_client::AccessServiceClient,
 };
-use serde_json::{Value, json};
+use k8s_openapi::api::core::v1::{EnvVar, KeyToPath, Volume, VolumeMount};
+use serde_json::json;
 
 use super::Cluster;
 use crate::{
     clock::{self, Time},
     kubernetes::secret::{Retention, Secret, Secrets},
-    names::{KEY_ANNOTATION, SECRETS_ANNOTATION, hash, random_secret},
+    names::{KEY_ANNOTATION, SECRETS_ANNOTATION, StringMap, hash, random_secret, string_map},
     problem::Result,
-    template::{secret_variable, variable},
+    template::{self, secret_variable, variable},
 };
 
 const PREFIX: &str = "k8s.";
@@ -53,11 +54,11 @@ pub(crate) struct Credentials {
 }
 
 impl Credentials {
-    pub(crate) fn annotations(&self) -> Value {
-        json!({KEY_ANNOTATION: self.key, SECRETS_ANNOTATION: self.ca_hash})
+    pub(crate) fn annotations(&self) -> StringMap {
+        string_map([(KEY_ANNOTATION, &self.key), (SECRETS_ANNOTATION, &self.ca_hash)])
     }
 
-    pub(crate) fn variables(&self) -> Vec<Value> {
+    pub(crate) fn variables(&self) -> Vec<EnvVar> {
         vec![
             variable("CALLBOARD_SERVER", &self.url),
             variable("CALLBOARD_CA", &format!("{MOUNT_PATH}/ca.crt")),
@@ -65,12 +66,13 @@ impl Credentials {
         ]
     }
 
-    pub(crate) fn volume(&self) -> Value {
-        json!({"name": "callboard", "secret": {"secretName": self.secret, "items": [{"key": "ca.crt", "path": "ca.crt"}]}})
+    pub(crate) fn volume(&self) -> Volume {
+        let ca = KeyToPath { key: "ca.crt".into(), path: "ca.crt".into(), mode: None };
+        template::secret_volume("callboard", &self.secret, Some(ca))
     }
 
-    pub(crate) fn mount() -> Value {
-        json!({"name": "callboard", "mountPath": MOUNT_PATH, "readOnly": true})
+    pub(crate) fn mount() -> VolumeMount {
+        template::read_only_mount("callboard", MOUNT_PATH)
     }
 }
 
@@ -140,6 +142,13 @@ pub(crate) async fn has_none(cluster: &Cluster) -> Result<bool> {
     // The last list may be that of another cluster.
     *cluster.keys.lock() = KeyList::default();
     Ok(list(cluster).await?.names.is_empty())
+}
+
+/// Returns the operator's keys that every node knows by now.
+pub(super) async fn settled(cluster: &Cluster) -> Result<BTreeSet<String>> {
+    let mut names = list(cluster).await?.names;
+    names.retain(|key| parse(key).is_some_and(|(_, created)| clock::now() > created + PROPAGATION));
+    Ok(names)
 }
 
 async fn is_revoked(cluster: &Cluster, key: &str) -> bool {

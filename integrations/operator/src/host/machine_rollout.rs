@@ -57,6 +57,12 @@ impl Strategy {
         u16::try_from(share).unwrap_or(main).max(1)
     }
 
+    /// Returns the time until the canary's pause ends, or after that, until its Pods must be ready.
+    pub(super) fn due_in(&self, canary: &Canary, elapsed: Duration) -> Option<Duration> {
+        let pause = if canary.started { self.step(canary).1 } else { Duration::ZERO };
+        [pause, pause + self.ready_timeout].into_iter().find_map(|end| end.checked_sub(elapsed))
+    }
+
     fn failure(&self, canary: &Canary, evidence: &Evidence, elapsed: Duration) -> Option<String> {
         let new = evidence.canary;
         let old = evidence.stable.failure_percent();

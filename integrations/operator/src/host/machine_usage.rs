@@ -46,9 +46,8 @@ impl PodUsage {
         name: &str,
         demand: &'a Demand,
     ) -> impl Iterator<Item = &'a SessionLoad> {
-        let [named, unnamed] =
-            [name, ""].map(|name| demand.sessions.get(name).into_iter().flatten());
-        named.chain(unnamed.filter(|session| {
+        let named = |name| demand.sessions.get(name).into_iter().flatten();
+        named(name).chain(named("").filter(|session| {
             let address = session.remote_address.parse::<SocketAddr>();
             address.is_ok_and(|it| self.ip.parse() == Ok(it.ip().to_canonical()))
         }))
@@ -60,7 +59,8 @@ impl PodUsage {
             && demand.nodes.iter().all(|node| self.sessions.iter().any(|it| it.node_id == *node));
         let since = *self.contradicted_since.get_or_insert(now);
         if has_all || has_any == self.is_registered || now.saturating_sub(since) >= SESSION_GRACE {
-            (self.is_registered, self.contradicted_since) = (has_any, None);
+            self.is_registered = has_any;
+            self.contradicted_since = None;
         }
     }
 }
@@ -165,13 +165,13 @@ impl Usage {
         used
     }
 
-    fn outcome(&self) -> (bool, Vec<bool>, Vec<u16>) {
-        let registered = self.pods.values().map(|pod| pod.is_registered).collect();
-        (
-            self.is_reachable,
-            registered,
-            self.pools.values().map(|pool| pool.autoscaler.replicas).collect(),
-        )
+    /// Returns the results of the samples on which a reconciliation depends.
+    fn outcome(&self) -> impl PartialEq + use<> {
+        let registered: Vec<_> = self.pods.values().map(|pod| pod.is_registered).collect();
+        let sizes: Vec<_> = self.pools.values().map(|pool| pool.autoscaler.replicas).collect();
+        let sessions = self.pods.values().flat_map(|pod| &pod.sessions);
+        let types: BTreeSet<_> = sessions.flat_map(|it| &it.types).collect();
+        (self.is_reachable, registered, sizes, types.len(), self.turns.1.failed)
     }
 }
 

@@ -1,25 +1,25 @@
 //! Reads an ActorHost: checks its fields, fills in the defaults, and translates Spawn's annotations.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    time::Duration,
-};
+use std::{collections::BTreeSet, time::Duration};
 
 use callboard::proto::control::v1::{self as control, Rule};
-use kube::{ResourceExt, api::DynamicObject};
+use k8s_openapi::{
+    api::autoscaling::v2::{MetricSpec, MetricTarget, ResourceMetricSource},
+    apimachinery::pkg::api::resource::Quantity,
+};
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::{machine_rollout::Strategy, machine_scaling::Policy};
 use crate::{
     cluster::keys::rule,
-    names::hash,
+    names::{StringMap, hash},
+    overlay::without_nulls,
     problem::{Problem, Result},
     resources::{
         Object, Span,
         host::{Container, HostSpec, Protocol, Revision, Role, Rollout, TaskActor, Topology},
     },
-    template::without_nulls,
 };
 
 const SPAWN_PREFIX: &str = "spawn-eigr.io/";
@@ -30,9 +30,11 @@ const SPAWN_PROTOS_PATH: &str = "spawn-eigr.io/grpc-include-protos-path";
 const DEFAULT_REPLICAS_MAX: u16 = 10;
 
 /// Returns the name of an ActorHost's ActorSystem.
-pub(crate) fn system_name(host: &DynamicObject) -> &str {
-    let annotation = host.annotations().get(SPAWN_SYSTEM).map(String::as_str);
-    host.data["spec"]["actorSystem"].as_str().or(annotation).unwrap_or("spawn-system").trim()
+pub(crate) fn system_name<'a>(spec: &'a HostSpec, annotations: &'a StringMap) -> &'a str {
+    spec.actor_system
+        .as_ref()
+        .or(annotations.get(SPAWN_SYSTEM))
+        .map_or("spawn-system", |it| it.trim())
 }
 
 /// The fields that define a version. The status stores them, so a field that is added later must be optional.
@@ -57,7 +59,7 @@ pub(super) enum Scaling {
     Resources {
         replicas: u16,
         policy: Policy,
-        metrics: Vec<Value>,
+        metrics: Vec<MetricSpec>,
     },
 }
 
@@ -80,7 +82,7 @@ pub(super) struct Model {
 }
 
 impl Model {
-    pub(super) fn new(object: &DynamicObject, spec: &HostSpec) -> Result<Self> {
+    pub(super) fn new(name: &str, spec: &HostSpec, annotations: &StringMap) -> Result<Self> {
         if spec.host.embedded == Some(true) {
             let advice =
                 "the image contains Spawn itself; port the application to Callboard's Elixir SDK";
@@ -94,15 +96,15 @@ impl Model {
                 advice,
             ));
         }
-        let system = system_name(object);
-        let workload = workload(spec, object.annotations())?;
+        let system = system_name(spec, annotations);
+        let workload = workload(spec, annotations)?;
         let mut stored = without_nulls(json!(workload));
         // A null in the overlay removes a field.
         stored["overlay"] = json!(workload.overlay);
         Ok(Self {
             system: system.to_owned(),
             revision: Revision {
-                version: format!("{}-{}", object.name_any(), hash(&stored)),
+                version: format!("{name}-{}", hash(&stored)),
                 workload: stored.to_string(),
             },
             scaling: scaling(spec)?,
@@ -114,7 +116,7 @@ impl Model {
     }
 }
 
-fn workload(spec: &HostSpec, annotations: &BTreeMap<String, String>) -> Result<Workload> {
+fn workload(spec: &HostSpec, annotations: &StringMap) -> Result<Workload> {
     let port = |name: &str| {
         let port = annotations.get(name).map(|text| text.trim().parse::<u16>()).transpose();
         port.map_err(|_| Problem::invalid(format!("the annotation {name} must be a port number")))
@@ -145,17 +147,20 @@ fn workload(spec: &HostSpec, annotations: &BTreeMap<String, String>) -> Result<W
 fn scaling(spec: &HostSpec) -> Result<Scaling> {
     let replicas = spec.replicas.unwrap_or(1);
     let Some(autoscaler) = &spec.autoscaler else { return Ok(Scaling::Fixed(replicas)) };
-    let metric = |name: &str, target: Value| json!({"type": "Resource", "resource": {"name": name, "target": target}});
+    let metric = |name: &str, type_: &str, average_utilization, average_value| {
+        let target =
+            MetricTarget { type_: type_.into(), average_utilization, average_value, value: None };
+        let resource = Some(ResourceMetricSource { name: name.into(), target });
+        MetricSpec { type_: "Resource".into(), resource, ..Default::default() }
+    };
     let cpu = autoscaler.average_cpu_utilization_percentage;
-    let cpu = cpu.map(|percent| {
-        metric("cpu", json!({"type": "Utilization", "averageUtilization": percent}))
-    });
+    let cpu = cpu.map(|percent| metric("cpu", "Utilization", Some(percent.into()), None));
     let memory = autoscaler.average_memory_utilization_value.as_ref().map(|value| {
         let text = value.as_str().map_or_else(|| value.to_string(), |text| text.trim().to_owned());
         let quantity = if text.parse::<u64>().is_ok() { format!("{text}Mi") } else { text };
-        metric("memory", json!({"type": "AverageValue", "averageValue": quantity}))
+        metric("memory", "AverageValue", None, Some(Quantity(quantity)))
     });
-    let metrics: Vec<Value> = cpu.into_iter().chain(memory).collect();
+    let metrics: Vec<MetricSpec> = cpu.into_iter().chain(memory).collect();
     let min = autoscaler.min.unwrap_or(if metrics.is_empty() { replicas } else { 1 });
     let max = autoscaler.max.unwrap_or(DEFAULT_REPLICAS_MAX.max(min));
     let policy = Policy {
@@ -229,10 +234,7 @@ fn rules(spec: &HostSpec, protocol: Protocol, actor_system: &str) -> Vec<Rule> {
 }
 
 /// Returns the fields and annotations of Spawn that are set and have no effect.
-pub(super) fn ignored_fields(
-    spec: &HostSpec,
-    annotations: &BTreeMap<String, String>,
-) -> Vec<String> {
+pub(super) fn ignored_fields(spec: &HostSpec, annotations: &StringMap) -> Vec<String> {
     let is_ignored = |name: &&String| {
         name.starts_with(SPAWN_PREFIX)
             && ![SPAWN_SYSTEM, SPAWN_APP_PORT, SPAWN_PROXY_PORT, SPAWN_PROTOS_PATH]

@@ -1,19 +1,25 @@
 //! The Kubernetes objects of an ActorHost.
 
+use k8s_openapi::api::{apps::v1::Deployment, autoscaling::v2 as hpa, core::v1};
 use serde_json::{Value, json};
 
 use super::{
+    machine_scaling::Policy,
     machine_usage::MAIN_POOL,
     model::{Model, Scaling, Workload},
     plan::{Plan, Pool},
 };
 use crate::{
     cluster::keys::Credentials,
-    names::{EVICTABLE_VOLUMES_ANNOTATION, Owner, POOL_LABEL, REGISTERED_CONDITION, VERSION_LABEL},
+    kubernetes::Objects,
+    names::{
+        EVICTABLE_VOLUMES_ANNOTATION, Owner, POOL_LABEL, REGISTERED_CONDITION, StringMap,
+        VERSION_LABEL, labelled, string_map,
+    },
+    overlay::{Manifest, merged, overlaid, with_pod_fields, without_nulls},
     resources::{API_VERSION, host::Protocol},
     template::{
-        self, ENDPOINT_REMOVAL_SECONDS, Image, PodUser, field_variable, merged, overlaid,
-        secret_variable, variable, without_nulls,
+        self, ENDPOINT_REMOVAL_SECONDS, Image, PodUser, field_variable, secret_variable, variable,
     },
 };
 
@@ -44,135 +50,170 @@ pub(super) struct Environment<'a> {
 }
 
 impl Environment<'_> {
-    /// Returns all objects, starting with the Deployment of each pool.
-    pub(super) fn objects(&self, plan: &Plan<'_>) -> Vec<Value> {
+    pub(super) fn objects(&self, plan: &Plan<'_>) -> Objects {
         let metadata = self.owner.metadata(&self.owner.name, COMPONENT);
         let selector = self.selector(MAIN_POOL);
-        let mut objects: Vec<Value> = plan.pools.iter().map(|pool| self.deployment(pool)).collect();
+        let deployments = plan.pools.iter().map(|pool| self.deployment(pool)).collect();
+        let mut objects = Objects { deployments, ..Objects::default() };
         let ports = plan.pools[0].workload.container.ports.iter().flatten().map(|port| {
             let name = port.name.clone().unwrap_or_else(|| format!("port-{}", port.container_port));
-            json!({"name": name, "port": port.container_port, "protocol": port.protocol})
+            let base = template::service_port((&name, port.container_port));
+            v1::ServicePort { protocol: port.protocol.clone(), ..base }
         });
-        let ports: Vec<Value> = ports.collect();
+        let ports: Vec<_> = ports.collect();
         if !ports.is_empty() {
-            let spec = json!({"selector": selector, "ports": ports});
-            objects.push(
-                json!({"apiVersion": "v1", "kind": "Service", "metadata": metadata, "spec": spec}),
-            );
+            objects.services.push(Manifest::new(template::service(
+                metadata.clone(),
+                &selector,
+                ports,
+            )));
         }
         if self.model.has_budget && plan.pools[0].replicas > 1 {
-            objects.push(template::disruption_budget(&metadata, &selector));
+            objects.budgets.push(template::disruption_budget(metadata.clone(), &selector));
         }
         if let Scaling::Resources { policy, metrics, .. } = &self.model.scaling {
-            objects.push(json!({
-                "apiVersion": "autoscaling/v2", "kind": "HorizontalPodAutoscaler", "metadata": metadata,
-                "spec": {
-                    // The HPA scales the ActorHost, so the operator stays the only writer of the Deployment.
-                    "scaleTargetRef": {"apiVersion": API_VERSION, "kind": self.owner.kind, "name": self.owner.name},
-                    "minReplicas": policy.min, "maxReplicas": policy.max, "metrics": metrics,
-                    // An hour is the most that Kubernetes allows.
-                    "behavior": {"scaleDown": {"stabilizationWindowSeconds": policy.delay.as_secs().min(3_600)}},
-                },
+            let spec = Some(self.autoscaler(policy, metrics));
+            objects.autoscalers.push(Manifest::new(hpa::HorizontalPodAutoscaler {
+                metadata,
+                spec,
+                status: None,
             }));
         }
         objects
     }
 
-    fn selector(&self, pool: &str) -> Value {
-        merged(self.owner.selector(COMPONENT), json!({POOL_LABEL: pool}))
+    fn autoscaler(
+        &self,
+        policy: &Policy,
+        metrics: &[hpa::MetricSpec],
+    ) -> hpa::HorizontalPodAutoscalerSpec {
+        // An hour is the most that Kubernetes allows.
+        let stabilization_window_seconds = policy.delay.as_secs().min(3_600).try_into().ok();
+        let scale_down =
+            Some(hpa::HPAScalingRules { stabilization_window_seconds, ..Default::default() });
+        hpa::HorizontalPodAutoscalerSpec {
+            // The HPA scales the ActorHost, so the operator stays the only writer of the Deployment.
+            scale_target_ref: hpa::CrossVersionObjectReference {
+                api_version: Some(API_VERSION.into()),
+                kind: self.owner.kind.clone(),
+                name: self.owner.name.clone(),
+            },
+            min_replicas: Some(policy.min.into()),
+            max_replicas: policy.max.into(),
+            metrics: Some(metrics.into()),
+            behavior: Some(hpa::HorizontalPodAutoscalerBehavior { scale_down, scale_up: None }),
+        }
     }
 
-    fn deployment(&self, pool: &Pool<'_>) -> Value {
+    fn selector(&self, pool: &str) -> StringMap {
+        self.owner.selector(COMPONENT).into_iter().chain(string_map([(POOL_LABEL, pool)])).collect()
+    }
+
+    fn deployment(&self, pool: &Pool<'_>) -> Manifest<Deployment> {
         let name = if pool.name == MAIN_POOL {
             self.owner.name.clone()
         } else {
             self.owner.child(pool.name)
         };
-        let metadata = merged(
-            self.owner.metadata(&name, COMPONENT),
-            json!({"labels": {POOL_LABEL: pool.name}}),
-        );
-        let mut labels = merged(metadata["labels"].clone(), json!({VERSION_LABEL: pool.version}));
+        let metadata = labelled(self.owner.metadata(&name, COMPONENT), POOL_LABEL, pool.name);
+        let mut labels = self.owner.labels(COMPONENT);
+        labels.extend(string_map([(POOL_LABEL, pool.name), (VERSION_LABEL, &pool.version)]));
         if pool.workload.protocol == Protocol::Spawn && pool.name == MAIN_POOL {
             // Users' Services and policies select Spawn's Pods by these labels.
-            labels = merged(labels, json!({"app": name, "actor-system": self.model.system}));
+            labels.extend(string_map([("app", &name), ("actor-system", &self.model.system)]));
         }
-        let mut annotations = merged(
-            self.credentials.annotations(),
-            json!({"kubectl.kubernetes.io/default-container": "host"}),
-        );
+        let mut annotations = self.credentials.annotations();
+        let mut annotate = |name: &str, value: &str| annotations.insert(name.into(), value.into());
+        annotate("kubectl.kubernetes.io/default-container", "host");
         if pool.workload.protocol == Protocol::Spawn {
-            annotations[EVICTABLE_VOLUMES_ANNOTATION] =
-                format!("{PROXY_VOLUME},{SHARED_VOLUME}").into();
+            annotate(EVICTABLE_VOLUMES_ANNOTATION, &format!("{PROXY_VOLUME},{SHARED_VOLUME}"));
         }
         if pool.task.is_some() {
             // The autoscalers of machines would not wait for a task to finish.
-            annotations["cluster-autoscaler.kubernetes.io/safe-to-evict"] = "false".into();
-            annotations["karpenter.sh/do-not-disrupt"] = "true".into();
+            annotate("cluster-autoscaler.kubernetes.io/safe-to-evict", "false");
+            annotate("karpenter.sh/do-not-disrupt", "true");
         }
-        let pod = json!({"metadata": {"labels": labels, "annotations": annotations}, "spec": self.pod(pool)});
-        let pod = merged(overlaid(pod, pool.workload.overlay.as_ref()), pool_overlay(pool));
-        template::deployment(&metadata, &self.selector(pool.name), pool.replicas, &pod)
+        let pod = template::pod(labels, annotations, self.pod(pool));
+        let pod =
+            overlaid(self.with_user_fields(pod, &pool.workload), pool.workload.overlay.as_ref());
+        let pod = merged(pod, pool_overlay(pool));
+        template::deployment(metadata, &self.selector(pool.name), pool.replicas, pod)
     }
 
-    fn pod(&self, pool: &Pool<'_>) -> Value {
-        let Workload { container, protocol, topology, .. } = &pool.workload;
-        let mut volumes = vec![self.credentials.volume()];
-        volumes.extend(pool.workload.volumes.iter().flatten().map(|it| json!(it)));
-        let mut pod = template::restricted_pod(self.user);
-        if *protocol == Protocol::Spawn {
-            volumes.push(json!({"name": PROXY_VOLUME, "emptyDir": {}}));
-            if volumes.iter().all(|it| it["name"] != SHARED_VOLUME) {
-                volumes.push(json!({"name": SHARED_VOLUME, "emptyDir": {}}));
-            }
+    fn pod(&self, pool: &Pool<'_>) -> v1::PodSpec {
+        let spread = || template::spread(&self.selector(pool.name));
+        let gate = v1::PodReadinessGate { condition_type: REGISTERED_CONDITION.into() };
+        let mut pod = v1::PodSpec {
+            // The proxy starts first, because a Spawn application registers with it right away.
+            containers: self.proxy(pool).into_iter().chain([self.host(pool)]).collect(),
+            readiness_gates: Some(vec![gate]),
+            node_selector: pool.workload.topology.node_selector.clone(),
+            affinity: pool.workload.topology.affinity.is_none().then(spread),
+            ..template::restricted_pod(self.user)
+        };
+        if pool.workload.protocol == Protocol::Spawn {
             // Spawn runs an image as its own user, which is often root.
-            pod["securityContext"] = json!({"seccompProfile": {"type": "RuntimeDefault"}});
+            pod.security_context = Some(template::default_seccomp());
         }
-        if *protocol != Protocol::Grpc {
-            pod["imagePullSecrets"] = self.image.pull_secrets.clone();
+        pod
+    }
+
+    /// Adds the free-form fields of the spec, and the lists in which they are mixed with the operator's items.
+    fn with_user_fields(&self, pod: v1::PodTemplateSpec, workload: &Workload) -> Value {
+        let Workload { container, protocol, topology, .. } = workload;
+        let mounts = application_mounts(workload);
+        let mut volumes = vec![json!(self.credentials.volume())];
+        volumes.extend(workload.volumes.iter().flatten().map(|it| json!(it)));
+        let mut containers = vec![json!({
+            "name": "host", "env": container.env, "envFrom": container.env_from, "ports": container.ports,
+            "resources": container.resources, "volumeMounts": mounts,
+        })];
+        if *protocol == Protocol::Spawn {
+            containers.push(json!({"name": "proxy", "volumeMounts": mounts}));
+            volumes.push(json!(template::empty_volume(PROXY_VOLUME)));
+            if volumes.iter().all(|it| it["name"] != SHARED_VOLUME) {
+                volumes.push(json!(template::empty_volume(SHARED_VOLUME)));
+            }
         }
-        if let Some(name) = &container.pull_secrets_ref {
-            pod = merged(pod, json!({"imagePullSecrets": [{"name": name}]}));
-        }
-        // The proxy starts first, because a Spawn application registers with it right away.
-        let containers: Vec<Value> =
-            self.proxy(pool).into_iter().chain([self.host(pool)]).collect();
-        let spread = template::spread(&self.selector(pool.name));
-        merged(
+        let pod = with_pod_fields(
             pod,
             json!({
-                "containers": containers, "volumes": volumes,
-                "readinessGates": [{"conditionType": REGISTERED_CONDITION}],
-                "nodeSelector": topology.node_selector, "tolerations": topology.tolerations,
-                "affinity": topology.affinity.as_ref().map_or(spread, |it| json!(it)),
+                "containers": containers, "volumes": volumes, "tolerations": topology.tolerations, "affinity": topology.affinity,
+                "imagePullSecrets": (*protocol != Protocol::Grpc).then_some(&self.image.pull_secrets),
             }),
+        );
+        let secret =
+            container.pull_secrets_ref.clone().map(|name| vec![v1::LocalObjectReference { name }]);
+        with_pod_fields(
+            pod,
+            json!(v1::PodSpec { image_pull_secrets: secret, ..Default::default() }),
         )
     }
 
-    fn host(&self, pool: &Pool<'_>) -> Value {
+    fn host(&self, pool: &Pool<'_>) -> v1::Container {
         let Workload { container, protocol, .. } = &pool.workload;
-        let default_resources = json!({"requests": {"cpu": "100m", "memory": "80Mi"}});
-        let ours = json!({
-            "name": "host", "image": container.image, "env": self.variables(pool), "volumeMounts": [Credentials::mount()],
-            "resources": container.resources.as_ref().map_or(default_resources, |it| json!(it)),
-            "securityContext": (*protocol != Protocol::Spawn).then(|| template::restricted_container(false)),
-            "terminationMessagePolicy": "FallbackToLogsOnError",
-            "lifecycle": match protocol {
-                Protocol::Grpc => leave_service(pool),
-                // The program must outlive the proxy's last turn.
-                _ => json!({"preStop": {"httpGet": {"path": "/health/stopped", "port": PROXY_HEALTH_PORT}}}),
+        // The program must outlive the proxy's last turn.
+        let http_get = Some(template::http_get("/health/stopped", PROXY_HEALTH_PORT));
+        let wait_for_proxy =
+            template::before_stop(v1::LifecycleHandler { http_get, ..Default::default() });
+        v1::Container {
+            command: container.command.clone(),
+            args: container.args.clone(),
+            env: Some(self.variables(pool)),
+            volume_mounts: Some(vec![Credentials::mount()]),
+            resources: container.resources.is_none().then(|| template::requests("100m", "80Mi")),
+            security_context: (*protocol != Protocol::Spawn)
+                .then(|| template::restricted_container(false)),
+            lifecycle: if *protocol == Protocol::Grpc {
+                leave_service(pool)
+            } else {
+                Some(wait_for_proxy)
             },
-        });
-        merged(
-            ours,
-            without_nulls(json!({
-                "command": container.command, "args": container.args, "env": container.env, "envFrom": container.env_from,
-                "ports": container.ports, "volumeMounts": application_mounts(&pool.workload),
-            })),
-        )
+            ..template::container("host", &container.image)
+        }
     }
 
-    fn proxy(&self, pool: &Pool<'_>) -> Option<Value> {
+    fn proxy(&self, pool: &Pool<'_>) -> Option<v1::Container> {
         let workload = &pool.workload;
         let mut mounts = vec![Credentials::mount()];
         let mut env = self.variables(pool);
@@ -181,13 +222,8 @@ impl Environment<'_> {
         match workload.protocol {
             Protocol::Grpc => return None,
             Protocol::Http => {
-                let path = workload
-                    .container
-                    .endpoint_path
-                    .as_deref()
-                    .unwrap_or_default()
-                    .trim()
-                    .trim_start_matches('/');
+                let path = workload.container.endpoint_path.as_deref().unwrap_or_default();
+                let path = path.trim().trim_start_matches('/');
                 command.push(format!("http://127.0.0.1:{}/{path}", endpoint_port(workload)));
             }
             Protocol::Spawn => {
@@ -195,27 +231,26 @@ impl Environment<'_> {
                     "--spawn".to_owned(),
                     format!("--registration-file={PROXY_DATA_PATH}/registration"),
                 ]);
-                mounts.push(json!({"name": PROXY_VOLUME, "mountPath": PROXY_DATA_PATH}));
-                mounts.extend(application_mounts(workload));
+                mounts.push(template::mount(PROXY_VOLUME, PROXY_DATA_PATH));
                 let protos = workload.protos_path.as_deref().unwrap_or(PROTOS_PATH);
                 env.push(variable("PROXY_GRPC_INCLUDE_PROTOS_PATH", protos));
             }
         }
-        Some(template::callboard_container(
-            "proxy",
-            self.image.name,
-            json!({
-                "command": command, "env": env, "volumeMounts": mounts,
-                "resources": {"requests": {"cpu": "50m", "memory": "32Mi"}},
-                "livenessProbe": template::liveness_probe("/health/liveness", PROXY_HEALTH_PORT),
-                "lifecycle": leave_service(pool),
-            }),
-        ))
+        Some(v1::Container {
+            command: Some(command),
+            env: Some(env),
+            volume_mounts: Some(mounts),
+            resources: Some(template::requests("50m", "32Mi")),
+            liveness_probe: Some(template::liveness_probe("/health/liveness", PROXY_HEALTH_PORT)),
+            lifecycle: leave_service(pool),
+            ..template::container("proxy", self.image.name)
+        })
     }
 
     /// Returns the environment of both containers.
-    fn variables(&self, pool: &Pool<'_>) -> Vec<Value> {
-        let drain = grace_seconds(pool).saturating_sub(2 * ENDPOINT_REMOVAL_SECONDS).max(1);
+    fn variables(&self, pool: &Pool<'_>) -> Vec<v1::EnvVar> {
+        let drain =
+            grace_seconds(pool).saturating_sub(2 * u64::from(ENDPOINT_REMOVAL_SECONDS)).max(1);
         let mut variables = self.credentials.variables();
         variables.extend([
             field_variable("CALLBOARD_HOST_NAME", "metadata.name"),
@@ -269,7 +304,7 @@ fn application_mounts(workload: &Workload) -> Vec<Value> {
         it["mountPath"].as_str().is_some_and(|path| path.trim_end_matches('/') == SHARED_PATH)
     };
     if workload.protocol == Protocol::Spawn && !mounts.iter().any(is_shared) {
-        mounts.insert(0, json!({"name": SHARED_VOLUME, "mountPath": SHARED_PATH}));
+        mounts.insert(0, json!(template::mount(SHARED_VOLUME, SHARED_PATH)));
     }
     mounts
 }
@@ -310,8 +345,8 @@ fn endpoint_port(workload: &Workload) -> u16 {
 }
 
 /// Delays the shutdown of a Pod that is behind a Service.
-fn leave_service(pool: &Pool<'_>) -> Value {
+fn leave_service(pool: &Pool<'_>) -> Option<v1::Lifecycle> {
     let has_service = pool.name == MAIN_POOL
         && pool.workload.container.ports.as_ref().is_some_and(|it| !it.is_empty());
-    json!(has_service.then(template::wait_for_endpoint_removal))
+    has_service.then(template::wait_for_endpoint_removal)
 }

@@ -79,6 +79,8 @@ pub(super) struct Plan<'a> {
     pub(super) gates: Vec<(&'a Pod, bool)>,
     /// The new deletion costs in the pools that are about to shrink.
     pub(super) costs: Vec<(&'a Pod, String)>,
+    /// The time until the next deadline of the canary.
+    pub(super) due_in: Option<Duration>,
     task_problem: Option<Problem>,
 }
 
@@ -145,6 +147,7 @@ impl<'a> Plan<'a> {
                 .filter(|(pod, is_registered)| pod.is_registered != *is_registered)
                 .collect(),
             costs: deletion_costs(&pools, observed, usage),
+            due_in: model.strategy.as_ref().and_then(|it| it.due_in(canary?, elapsed?)),
             task_problem: task_problem(model, &types, usage),
             rollout,
             pools,

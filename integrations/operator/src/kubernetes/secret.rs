@@ -1,15 +1,14 @@
-//! Reads and writes Secrets by name. The operator has no permission to list or watch them.
+//! Reads and writes Secrets by name. They are never cached, and their watch receives only metadata.
 
 use std::collections::BTreeMap;
 
 use k8s_openapi::{ByteString, api::core::v1};
 use kube::{Api, Client, ResourceExt, api::Patch};
 use parking_lot::Mutex;
-use serde_json::{Value, json};
 
 use super::{apply_params, name_conflict};
 use crate::{
-    names::Owner,
+    names::{Owner, string_map},
     problem::{Problem, Result},
 };
 
@@ -22,10 +21,7 @@ pub(crate) struct Secret {
 
 impl Secret {
     pub(crate) fn new<const N: usize>(name: &str, values: [(&str, &str); N]) -> Self {
-        Self {
-            name: name.to_owned(),
-            values: values.map(|(key, value)| (key.into(), value.into())).into(),
-        }
+        Self { name: name.to_owned(), values: string_map(values) }
     }
 
     /// Returns a value without the line break and byte-order mark that `echo` and editors add. Blank means unset.
@@ -137,14 +133,9 @@ impl<'a> Secrets<'a> {
                 Retention::Delete => self.owner.metadata(&name, suffix),
             };
             // The version keeps this write from undoing a user's edit.
-            if let Some(version) = live.and_then(|live| live.resource_version()) {
-                metadata["resourceVersion"] = version.into();
-            }
-            let data = new
-                .values
-                .iter()
-                .map(|(key, value)| (key, json!(ByteString(value.clone().into_bytes()))));
-            let secret = json!({"apiVersion": "v1", "kind": "Secret", "metadata": metadata, "data": data.collect::<Value>()});
+            metadata.resource_version = live.and_then(|live| live.resource_version());
+            let data = new.values.clone().into_iter().map(|(key, it)| (key, ByteString(it.into())));
+            let secret = v1::Secret { metadata, data: Some(data.collect()), ..Default::default() };
             self.record(&self.api.patch(&name, &apply_params(), &Patch::Apply(secret)).await?);
         }
         Ok(new)

@@ -5,7 +5,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::{Object, Span, any_value, conditions::Conditions};
+use super::{Object, Span, Spec, any_value, conditions::Conditions};
 
 #[derive(Clone, Debug, Default, CustomResource, Serialize, Deserialize, JsonSchema)]
 #[kube(group = "callboard.io", version = "v1", kind = "Activator", namespaced)]
@@ -40,6 +40,15 @@ pub(crate) struct ActivatorSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "any_value")]
     pub(crate) bindings: Option<Value>,
+}
+
+impl Spec for ActivatorSpec {
+    type Resource = Activator;
+    type Status = ActivatorStatus;
+
+    fn conditions(status: &mut ActivatorStatus) -> &mut Conditions {
+        &mut status.conditions
+    }
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]

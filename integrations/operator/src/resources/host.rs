@@ -8,7 +8,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::{Object, Span, any_value, conditions::Conditions};
+use super::{Object, Span, Spec, any_value, conditions::Conditions};
 
 #[derive(Clone, Debug, Default, CustomResource, Serialize, Deserialize, JsonSchema)]
 #[kube(group = "callboard.io", version = "v1", kind = "ActorHost", namespaced)]
@@ -53,6 +53,15 @@ pub(crate) struct HostSpec {
     pub(crate) topology: Option<Topology>,
     /// How long a Pod may take to finish its turns. Default: 60, or 405 for Spawn. In a task pool, it is at least 3660.
     pub(crate) termination_grace_period_seconds: Option<u32>,
+}
+
+impl Spec for HostSpec {
+    type Resource = ActorHost;
+    type Status = HostStatus;
+
+    fn conditions(status: &mut HostStatus) -> &mut Conditions {
+        &mut status.conditions
+    }
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]

@@ -7,7 +7,9 @@ use kube::CustomResource;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::{Object, conditions::Conditions};
+use super::{Custom, Object, Spec, conditions::Conditions};
+
+pub(crate) type System = Custom<SystemSpec>;
 
 #[derive(Clone, Debug, Default, CustomResource, Serialize, Deserialize, JsonSchema)]
 #[kube(group = "callboard.io", version = "v1", kind = "ActorSystem", namespaced)]
@@ -65,6 +67,29 @@ pub(crate) struct SystemSpec {
     pub(crate) mesh: Option<Object>,
     /// Spawn's settings for calls through NATS. Ignored.
     pub(crate) external_invocation: Option<Object>,
+}
+
+impl Spec for SystemSpec {
+    type Resource = ActorSystem;
+    type Status = SystemStatus;
+
+    fn conditions(status: &mut SystemStatus) -> &mut Conditions {
+        &mut status.conditions
+    }
+}
+
+impl SystemSpec {
+    /// Returns true if a field refers to this Secret.
+    pub(crate) fn names_secret(&self, name: &str) -> bool {
+        let references = [
+            self.keys_secret_ref.as_ref(),
+            self.statestore.as_ref().and_then(|it| it.credentials_secret_ref.as_ref()),
+            self.tls.as_ref().and_then(|it| it.secret_ref.as_ref()),
+            self.tls.as_ref().and_then(|it| it.ca_secret_ref.as_ref()),
+            self.connectors.as_ref().and_then(|it| it.secret_ref.as_ref()),
+        ];
+        references.into_iter().flatten().any(|it| it.trim() == name)
+    }
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
@@ -140,6 +165,12 @@ pub(crate) struct SystemStatus {
     pub(crate) leader: Option<String>,
     /// How many more voters the cluster can lose and keep working.
     pub(crate) losses_tolerated: Option<usize>,
+}
+
+impl SystemStatus {
+    pub(crate) fn is_down(&self) -> bool {
+        self.ready_replicas == Some(0) || self.refused_cluster.is_some()
+    }
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]

@@ -1,7 +1,8 @@
 //! Runs the connector processes of an ActorSystem.
 
 use callboard::proto::control::v1::Role;
-use serde_json::{Value, json};
+use k8s_openapi::api::core::v1;
+use serde_json::json;
 
 use crate::{
     cluster::{
@@ -10,19 +11,21 @@ use crate::{
     },
     context::Context,
     kubernetes::{
-        kind::Kind,
+        Objects,
         pod::{self, Pod},
         secret::Retention,
     },
-    names::{JOB_LABEL, Owner},
+    names::{JOB_LABEL, Owner, labelled},
+    overlay::{Manifest, overlaid, with_pod_fields},
     problem::Result,
     resources::system::Connectors,
-    template::{self, Image, PodUser, merged, overlaid, variable},
+    template::{self, Image, PodUser, variable},
 };
 
 pub(super) const COMPONENT: &str = "connect";
 const WEBHOOK_PORT: u16 = 7073;
 const ADMIN_PORT: u16 = 7074;
+const PORTS: [(&str, u16); 2] = [("webhooks", WEBHOOK_PORT), ("admin", ADMIN_PORT)];
 const SECRETS_PATH: &str = "/etc/callboard-connect";
 
 pub(super) async fn reconcile(
@@ -32,7 +35,9 @@ pub(super) async fn reconcile(
     spec: Option<&Connectors>,
     image: &Image<'_>,
 ) -> Result<()> {
-    let Some(spec) = spec else { return cx.kubernetes.sync(owner, COMPONENT, &[]).await.map(drop) };
+    let Some(spec) = spec else {
+        return cx.kubernetes.sync(owner, COMPONENT, &Objects::default()).await.map(drop);
+    };
     let secrets = cx.secrets(owner);
     if let Some(name) = &spec.secret_ref {
         secrets.require(name, "spec.connectors.secretRef").await?;
@@ -48,13 +53,11 @@ pub(super) async fn reconcile(
         generated: &[],
     };
     let credentials = keys::ensure(cluster, &secrets, secret).await?;
-    let applied = cx
-        .kubernetes
-        .sync(owner, COMPONENT, &objects(owner, spec, image, cx.pod_user, &credentials))
-        .await?;
-    let pods = cx.kubernetes.cache.of(Kind::Pod, owner, COMPONENT);
+    let objects = objects(owner, spec, image, cx.pod_user, &credentials);
+    let applied = Box::pin(cx.kubernetes.sync(owner, COMPONENT, &objects)).await?;
+    let pods = cx.kubernetes.pods.component(owner, COMPONENT);
     let problem = pods.iter().find_map(|it| Pod::from(&**it).problem);
-    problem.map_or_else(|| pod::deployed(&applied[0]), Err)
+    problem.map_or_else(|| pod::deployed(&applied.deployments[0]), Err)
 }
 
 fn objects(
@@ -63,7 +66,7 @@ fn objects(
     image: &Image<'_>,
     user: PodUser,
     credentials: &Credentials,
-) -> [Value; 2] {
+) -> Objects {
     let name = owner.child(COMPONENT);
     let metadata = owner.metadata(&name, COMPONENT);
     let selector = owner.selector(COMPONENT);
@@ -76,31 +79,40 @@ fn objects(
     env.extend(allowed.map(|hosts| variable("CALLBOARD_CONNECT_ALLOW_HOSTS", &hosts.join(","))));
     if let Some(secret) = &spec.secret_ref {
         env.push(variable("CALLBOARD_CONNECT_SECRETS_DIR", SECRETS_PATH));
-        mounts.push(json!({"name": "secrets", "mountPath": SECRETS_PATH, "readOnly": true}));
-        volumes.push(json!({"name": "secrets", "secret": {"secretName": secret.trim(), "defaultMode": 0o440}}));
+        mounts.push(template::read_only_mount("secrets", SECRETS_PATH));
+        volumes.push(template::secret_volume("secrets", secret.trim(), None));
     }
-    let container = json!({
-        "command": ["callboard-connect"], "env": env, "volumeMounts": mounts,
-        "ports": [{"name": "webhooks", "containerPort": WEBHOOK_PORT}, {"name": "admin", "containerPort": ADMIN_PORT}],
-        "resources": {"requests": {"cpu": "50m", "memory": "128Mi"}},
-        "readinessProbe": template::readiness_probe("/readyz", ADMIN_PORT),
-        "livenessProbe": template::liveness_probe("/healthz", ADMIN_PORT),
-        "lifecycle": template::wait_for_endpoint_removal(),
-    });
-    let pod = json!({
-        "containers": [template::callboard_container(COMPONENT, image.name, container)],
-        "imagePullSecrets": image.pull_secrets,
-        "volumes": volumes, "affinity": template::spread(&selector), "terminationGracePeriodSeconds": 90,
-    });
-    let pod = json!({
-        "metadata": {"labels": owner.labels(COMPONENT), "annotations": credentials.annotations()},
-        "spec": merged(template::restricted_pod(user), pod),
-    });
+    let container = v1::Container {
+        command: Some(vec!["callboard-connect".into()]),
+        env: Some(env),
+        volume_mounts: Some(mounts),
+        ports: Some(PORTS.map(template::container_port).into()),
+        resources: Some(template::requests("50m", "128Mi")),
+        readiness_probe: Some(template::readiness_probe("/readyz", ADMIN_PORT)),
+        liveness_probe: Some(template::liveness_probe("/healthz", ADMIN_PORT)),
+        lifecycle: Some(template::wait_for_endpoint_removal()),
+        ..template::container(COMPONENT, image.name)
+    };
+    let pod = v1::PodSpec {
+        containers: vec![container],
+        volumes: Some(volumes),
+        affinity: Some(template::spread(&selector)),
+        termination_grace_period_seconds: Some(90),
+        ..template::restricted_pod(user)
+    };
+    let pod = template::pod(owner.labels(COMPONENT), credentials.annotations(), pod);
+    let pod = with_pod_fields(pod, json!({"imagePullSecrets": image.pull_secrets}));
     let pod = overlaid(pod, spec.pod_template.as_ref());
-    let deployment = template::deployment(&metadata, &selector, spec.replicas.unwrap_or(1), &pod);
-    let service = json!({
-        "apiVersion": "v1", "kind": "Service", "metadata": merged(metadata, json!({"labels": {JOB_LABEL: name}})),
-        "spec": {"selector": selector, "ports": [{"name": "webhooks", "port": WEBHOOK_PORT}, {"name": "admin", "port": ADMIN_PORT}]},
-    });
-    [deployment, service]
+    let ports = PORTS.map(template::service_port).into();
+    let service = template::service(labelled(metadata.clone(), JOB_LABEL, &name), &selector, ports);
+    Objects {
+        deployments: vec![template::deployment(
+            metadata,
+            &selector,
+            spec.replicas.unwrap_or(1),
+            pod,
+        )],
+        services: vec![Manifest::new(service)],
+        ..Objects::default()
+    }
 }

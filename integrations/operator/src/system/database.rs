@@ -19,7 +19,7 @@ pub(super) struct Database {
 
 impl Database {
     /// Returns `None` for SQLite.
-    pub(super) fn of(statestore: Option<&Statestore>) -> Result<Option<Self>> {
+    pub(super) fn new(statestore: Option<&Statestore>) -> Result<Option<Self>> {
         let Some(statestore) = statestore else { return Ok(None) };
         let name = statestore.r#type.as_deref().unwrap_or("postgres").trim();
         let (scheme, is_serializable) = match name.to_lowercase().as_str() {
@@ -117,7 +117,7 @@ mod tests {
             credentials_secret_ref: Some("db".into()),
             pool: None,
         };
-        Database::of(Some(&store))?.unwrap().url(&Secret::new("db", values))
+        Database::new(Some(&store))?.unwrap().url(&Secret::new("db", values))
     }
 
     #[test]

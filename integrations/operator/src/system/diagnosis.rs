@@ -7,7 +7,7 @@ use futures::future::join_all;
 use http_body_util::{BodyExt, Limited};
 use hyper_util::{client::legacy::Client, rt::TokioExecutor};
 use k8s_openapi::api::core::v1::Event;
-use kube::{Api, api::ListParams};
+use kube::api::ListParams;
 
 use crate::{
     clock::Time,
@@ -63,7 +63,7 @@ async fn health_report(pod: &Pod) -> (String, String) {
 /// Returns why the StatefulSet cannot create a Pod. Unlike a Deployment, it reports that only in an event.
 pub(super) async fn missing_pods(cx: &Context, owner: &Owner) -> Option<Problem> {
     let selector = format!("involvedObject.kind=StatefulSet,involvedObject.name={}", owner.name);
-    let api = Api::<Event>::namespaced(cx.kubernetes.client.clone(), &owner.namespace);
+    let api = cx.kubernetes.api::<Event>(&owner.namespace);
     let events = api.list(&ListParams::default().fields(&selector).limit(EVENTS_MAX)).await.ok()?;
     let last = events.into_iter().max_by_key(|event| event.last_timestamp.clone())?;
     (last.reason? == "FailedCreate")

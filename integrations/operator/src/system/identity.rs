@@ -1,6 +1,6 @@
 //! Gathers the inputs for the decisions about an ActorSystem's cluster id, and records the result.
 
-use kube::{ResourceExt, api::DynamicObject, runtime::events::EventType};
+use kube::{ResourceExt, runtime::events::EventType};
 
 use super::machine_identity::{Claim, Identity};
 use crate::{
@@ -8,25 +8,26 @@ use crate::{
     context::{Context, key},
     names::{Owner, REPLACE_ANNOTATION},
     problem::Result,
-    resources::system::{FoundCluster, SystemStatus},
+    resources::system::{FoundCluster, System, SystemStatus},
 };
 
 pub(super) fn observe(
     cx: &Context,
-    system: &DynamicObject,
+    system: &System,
     status: &SystemStatus,
     has_database: bool,
 ) -> Identity {
-    let age = |it: &DynamicObject| (it.metadata.creation_timestamp.clone(), key(it));
+    let age = |it: &System| (it.metadata.creation_timestamp.clone(), key(it));
     let all = cx.all_systems.list();
-    let claims = all.iter().filter(|other| key(other) != key(system)).filter_map(|other| {
-        let (namespace, name) = key(other);
-        Some(Claim {
-            cluster_id: other.data["status"]["clusterId"].as_str()?.to_owned(),
-            system: format!("{namespace}/{name}"),
-            is_older: age(other) < age(system),
-        })
-    });
+    let claims =
+        all.iter().map(|it| &**it).filter(|it| key(*it) != key(system)).filter_map(|other| {
+            let (namespace, name) = key(other);
+            Some(Claim {
+                cluster_id: other.status.cluster_id.clone()?,
+                system: format!("{namespace}/{name}"),
+                is_older: age(other) < age(system),
+            })
+        });
     Identity {
         name: system.name_any(),
         known: status.cluster_id.clone(),

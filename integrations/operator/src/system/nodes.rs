@@ -6,13 +6,17 @@ use std::{
 };
 
 use callboard::proto::control::v1::{
-    NodeState, RemoveNodeRequest, cluster_service_client::ClusterServiceClient,
+    RemoveNodeRequest, cluster_service_client::ClusterServiceClient,
+};
+use k8s_openapi::{
+    api::{apps::v1::StatefulSet, core::v1, policy::v1::Eviction},
+    apimachinery::pkg::apis::meta::v1::{DeleteOptions, ObjectMeta, Preconditions},
 };
 use kube::{
-    api::{DynamicObject, ListParams, PostParams},
+    api::{DeleteParams, ListParams, PostParams},
     runtime::events::EventType,
 };
-use serde_json::{Value, json};
+use serde::de::IgnoredAny;
 
 use super::{
     diagnosis, identity,
@@ -22,10 +26,10 @@ use super::{
 };
 use crate::{
     clock,
-    cluster::{Cluster, or_missing},
+    cluster::{Cluster, is_up, or_missing},
     context::Context,
     demand::Demand,
-    kubernetes::{kind::Kind, pod::Pod, unless_gone},
+    kubernetes::{pod::Pod, unless_gone},
     names::{self, Owner, SYSTEM_LABEL},
     problem::{Problem, Result},
     resources::system::SystemStatus,
@@ -34,11 +38,8 @@ use crate::{
 /// Lists the node Pods. The cache is not used, because a stale answer could stop a second node.
 pub(super) async fn pods(cx: &Context, owner: &Owner) -> Result<Vec<Pod>> {
     let selector = format!("{SYSTEM_LABEL}={},{}={COMPONENT}", owner.name, names::COMPONENT);
-    let pods = cx
-        .kubernetes
-        .api(Kind::Pod, &owner.namespace)
-        .list(&ListParams::default().labels(&selector))
-        .await?;
+    let api = cx.kubernetes.api::<v1::Pod>(&owner.namespace);
+    let pods = api.list(&ListParams::default().labels(&selector)).await?;
     Ok(pods.iter().map(Pod::from).collect())
 }
 
@@ -54,24 +55,22 @@ impl Nodes<'_> {
     pub(super) async fn reconcile(&self, status: &mut SystemStatus) -> Result<()> {
         let Layout { owner, replicas: wanted, .. } = *self.layout;
         let members = self.members(status).await;
-        let sets = self.cx.kubernetes.api(Kind::StatefulSet, &owner.namespace);
-        let live = sets.get_opt(&owner.name).await?;
+        let sets = self.cx.kubernetes.api::<StatefulSet>(&owner.namespace);
+        let live = sets.get_opt(&owner.name).await?.map(Box::new);
         if live.as_ref().is_some_and(|it| it.metadata.deletion_timestamp.is_some()) {
             return Err(Problem::progress("Updating", "waiting until the old StatefulSet is gone"));
         }
-        let claims = live.as_ref().map(|it| &it.data["spec"]["volumeClaimTemplates"]);
-        let size =
-            live.as_ref().and_then(|it| it.data["spec"]["replicas"].as_u64()?.try_into().ok());
+        let spec = live.as_ref().and_then(|it| it.spec.as_ref());
+        let claims = spec.and_then(|it| it.volume_claim_templates.as_deref());
+        let size = spec.and_then(|it| it.replicas?.try_into().ok());
         let size = size.unwrap_or_else(|| initial_size(wanted, status.members));
         let status = &*status;
         let apply = |size| async move {
-            self.cx
-                .kubernetes
-                .sync(owner, COMPONENT, &self.layout.objects(size, status, claims)?)
-                .await
+            let objects = self.layout.objects(size, status, claims)?;
+            Box::pin(self.cx.kubernetes.sync(owner, COMPONENT, &objects)).await
         };
         let applied = apply(size).await?;
-        let revision = applied.last().and_then(|set| current_revision(set));
+        let revision = applied.stateful_sets.first().and_then(|set| current_revision(set));
         let observed = Observed {
             name: owner.name.clone(),
             wanted,
@@ -110,14 +109,18 @@ impl Nodes<'_> {
                 let name = owner.child(&ordinal.to_string());
                 return Err(progress(&format!("waiting for Pod {name} to become ready")));
             }
-            Step::Recreate => self.recreate(live.as_ref()).await?,
+            Step::Recreate => self.recreate(live.as_deref()).await?,
             Step::Resize(new) => {
                 apply(new).await.map(|_| format!("scaling from {size} to {new} nodes"))?
             }
             Step::Evict(ordinal) => self.evict(self.pod(ordinal)?).await?,
             Step::Replace(ordinal) => {
                 let Pod { name, uid, .. } = self.pod(ordinal)?;
-                self.cx.kubernetes.delete(Kind::Pod, &owner.namespace, name, uid).await?;
+                let params = DeleteParams::background();
+                self.cx
+                    .kubernetes
+                    .delete::<v1::Pod>(owner, name, Some(uid.clone()), params)
+                    .await?;
                 format!("replacing Pod {name}")
             }
             Step::Remove(id) => self.remove(id).await?,
@@ -148,7 +151,7 @@ impl Nodes<'_> {
             ordinal: node.address.split_once(&domain).and_then(|(pod, _)| self.ordinal(pod)),
             is_voter: node.voter,
             is_leader: node.node_id == cluster.leader_id,
-            is_up: node.state() != NodeState::Down && !node.unresponsive,
+            is_up: is_up(node),
         });
         let members: Vec<Member> = members.collect();
         let leader = members.iter().find(|it| it.is_leader).and_then(|it| it.ordinal);
@@ -178,15 +181,14 @@ impl Nodes<'_> {
 
     /// Uses the eviction API, so that the drain of a Kubernetes node cannot stop a second Pod at the same time.
     async fn evict(&self, Pod { name, uid, .. }: &Pod) -> Result<String> {
-        let eviction = json!({
-            "apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": name},
-            "deleteOptions": {"preconditions": {"uid": uid}},
-        });
-        let api = self.cx.kubernetes.api(Kind::Pod, &self.layout.owner.namespace);
-        match api
-            .create_subresource::<_, Value>("eviction", name, &PostParams::default(), &eviction)
-            .await
-        {
+        let preconditions = Some(Preconditions { uid: Some(uid.clone()), resource_version: None });
+        let eviction = Eviction {
+            metadata: ObjectMeta { name: Some(name.clone()), ..Default::default() },
+            delete_options: Some(DeleteOptions { preconditions, ..Default::default() }),
+        };
+        let api = self.cx.kubernetes.api::<v1::Pod>(&self.layout.owner.namespace);
+        let params = PostParams::default();
+        match api.create_subresource::<_, IgnoredAny>("eviction", name, &params, &eviction).await {
             Err(kube::Error::Api(status)) if status.code == 429 => Err(Problem::progress(
                 "Updating",
                 format!("a disruption budget does not allow restarting Pod {name} yet"),
@@ -195,9 +197,14 @@ impl Nodes<'_> {
         }
     }
 
-    async fn recreate(&self, set: Option<&DynamicObject>) -> Result<String> {
+    async fn recreate(&self, set: Option<&StatefulSet>) -> Result<String> {
         if let Some(set) = set {
-            self.cx.kubernetes.orphan(Kind::StatefulSet, set).await?;
+            let owner = self.layout.owner;
+            let uid = set.metadata.uid.clone();
+            self.cx
+                .kubernetes
+                .delete::<StatefulSet>(owner, &owner.name, uid, DeleteParams::orphan())
+                .await?;
         }
         let size = self.layout.claim_size();
         Ok(format!(
@@ -231,11 +238,12 @@ impl Nodes<'_> {
 }
 
 /// Returns the revision of a StatefulSet's template, once Kubernetes has computed it.
-fn current_revision(set: &DynamicObject) -> Option<&str> {
-    let status = &set.data["status"];
-    status["updateRevision"]
-        .as_str()
-        .filter(|_| status["observedGeneration"].as_i64() == set.metadata.generation)
+fn current_revision(set: &StatefulSet) -> Option<&str> {
+    let status = set.status.as_ref()?;
+    status
+        .update_revision
+        .as_deref()
+        .filter(|_| status.observed_generation == set.metadata.generation)
 }
 
 fn node_pod(pod: &Pod, revision: Option<&str>) -> NodePod {

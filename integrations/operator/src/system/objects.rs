@@ -4,24 +4,34 @@
 
 use std::collections::BTreeMap;
 
+use k8s_openapi::api::{
+    apps::v1 as apps,
+    core::v1::{self, PersistentVolumeClaim as Claim},
+};
 use serde_json::{Map, Value, json};
 
 use super::{secrets, volumes};
 use crate::{
-    kubernetes::secret::Secret,
-    names::{ADMIN_PORT, Addresses, GATEWAY_PORT, JOB_LABEL, Owner, PEER_PORT, SECRETS_ANNOTATION},
+    kubernetes::{Objects, secret::Secret},
+    names::{
+        ADMIN_PORT, Addresses, GATEWAY_PORT, JOB_LABEL, Owner, PEER_PORT, SECRETS_ANNOTATION,
+        labelled, string_map,
+    },
+    overlay::{Manifest, merged, overlaid, with_pod_fields},
     problem::{Problem, Result},
     resources::system::{SystemSpec, SystemStatus},
-    template::{self, PodUser, field_variable, merged, overlaid, secret_variable, variable},
+    template::{self, PodUser, expanded_variable, field_variable, secret_variable, variable},
 };
 
+const PORTS: [(&str, u16); 3] =
+    [("gateway", GATEWAY_PORT), ("admin", ADMIN_PORT), ("peer", PEER_PORT)];
 pub(super) const COMPONENT: &str = "node";
 pub(super) const MAINTENANCE_LABEL: &str = "callboard.io/maintenance";
 pub(super) const SECRETS_PATH: &str = "/etc/callboard";
 /// The name of the nodes' emptyDir volume.
 pub(super) const TMP_VOLUME: &str = "tmp";
 /// The endpoint removal, the node's drain of 20 s, and a margin.
-const GRACE_SECONDS: u32 = 45;
+const GRACE_SECONDS: i64 = 45;
 /// The node's own timeouts suit local disks. Network volumes and CPU limits cause longer pauses, which must not cost a
 /// lease. After a failed transfer of the leadership, an election can take four times `election_max_ms`, so the lease is
 /// twice that long.
@@ -66,60 +76,79 @@ pub(super) struct Layout<'a> {
 }
 
 impl Layout<'_> {
-    /// Returns all objects, the StatefulSet last. `claims` are the claim templates of an existing StatefulSet.
+    /// Returns all objects. `claims` are the claim templates of an existing StatefulSet.
     pub(super) fn objects(
         &self,
         running: u16,
         status: &SystemStatus,
-        claims: Option<&Value>,
-    ) -> Result<Vec<Value>> {
+        claims: Option<&[Claim]>,
+    ) -> Result<Objects> {
         let Self { owner, spec, .. } = self;
         let metadata = owner.metadata(&owner.name, COMPONENT);
         let selector = owner.selector(COMPONENT);
-        let nodes = owner.metadata(&owner.child("nodes"), COMPONENT);
-        let port = |name: &str, port: u16| json!({"name": name, "port": port, "protocol": "TCP"});
-        let service = json!({
-            "apiVersion": "v1", "kind": "Service", "metadata": metadata,
-            "spec": {"selector": selector, "ports": [port("gateway", GATEWAY_PORT)]},
+        let nodes = owner.child("nodes");
+        let ports = PORTS.map(|it| v1::ServicePort {
+            protocol: Some("TCP".into()),
+            ..template::service_port(it)
         });
-        let headless = json!({
-            "apiVersion": "v1", "kind": "Service",
-            "metadata": merged(nodes.clone(), json!({"labels": {JOB_LABEL: owner.name}})),
-            "spec": {
-                // Nodes must find each other before any of them can become ready.
-                "clusterIP": "None", "publishNotReadyAddresses": true, "selector": selector,
-                "ports": [port("gateway", GATEWAY_PORT), port("admin", ADMIN_PORT), port("peer", PEER_PORT)],
-            },
-        });
+        let service = template::service(metadata.clone(), &selector, ports[..1].into());
+        let service = Manifest { json: overlaid(&service, spec.service.as_ref()), typed: service };
+        let monitored = labelled(owner.metadata(&nodes, COMPONENT), JOB_LABEL, &owner.name);
+        let mut headless = template::service(monitored, &selector, ports.into());
+        headless.spec.get_or_insert_default().cluster_ip = Some("None".into());
+        // Nodes must find each other before any of them can become ready.
+        headless.spec.get_or_insert_default().publish_not_ready_addresses = Some(true);
         // Once the cluster exists, nodes with empty volumes must join it instead of creating another.
         let expect = if status.cluster_id.is_some() { 0 } else { self.replicas }.to_string();
-        let bootstrap = json!({
-            "apiVersion": "v1", "kind": "ConfigMap", "metadata": owner.kept_metadata(&owner.child("nodes"), COMPONENT),
-            "data": {"bootstrapExpect": expect, "image": status.image},
-        });
-        let mut objects = vec![overlaid(service, spec.service.as_ref()), headless, bootstrap];
-        if running > 1 && spec.disruption_budget != Some(false) {
-            objects.push(template::disruption_budget(&metadata, &selector));
-        }
-        objects.push(json!({
-            "apiVersion": "apps/v1", "kind": "StatefulSet", "metadata": metadata,
-            "spec": {
-                "replicas": running, "serviceName": nodes["name"], "selector": {"matchLabels": selector},
-                "podManagementPolicy": "Parallel",
-                // The operator restarts the Pods itself, because only it knows when the cluster can spare one.
-                "updateStrategy": {"type": "OnDelete"},
-                "persistentVolumeClaimRetentionPolicy": {"whenDeleted": "Retain", "whenScaled": "Retain"},
-                "template": self.pod_template()?,
-                // Kubernetes rejects any change of these templates.
-                "volumeClaimTemplates": claims.cloned().unwrap_or_else(|| self.claim_templates()),
-            },
-        }));
-        Ok(objects)
+        let mut data = string_map([("bootstrapExpect", &expect)]);
+        data.extend(status.image.clone().map(|image| ("image".into(), image)));
+        let bootstrap = v1::ConfigMap {
+            metadata: owner.kept_metadata(&nodes, COMPONENT),
+            data: Some(data),
+            ..Default::default()
+        };
+        let has_budget = running > 1 && spec.disruption_budget != Some(false);
+        let budget = has_budget.then(|| template::disruption_budget(metadata.clone(), &selector));
+        let set = apps::StatefulSet {
+            metadata,
+            spec: Some(self.set_spec(running, claims)),
+            status: None,
+        };
+        Ok(Objects {
+            services: vec![service, Manifest::new(headless)],
+            config_maps: vec![Manifest::new(bootstrap)],
+            budgets: Vec::from_iter(budget),
+            stateful_sets: vec![Manifest::with_template(set, self.pod_template()?)],
+            ..Objects::default()
+        })
     }
 
-    pub(super) fn check_storage_class(&self, claims: Option<&Value>) -> Result<()> {
-        let class = |claims: &Value| claims[0]["spec"]["storageClassName"].clone();
-        if claims.is_none_or(|live| class(live) == class(&self.claim_templates())) {
+    fn set_spec(&self, running: u16, claims: Option<&[Claim]>) -> apps::StatefulSetSpec {
+        let retention = apps::StatefulSetPersistentVolumeClaimRetentionPolicy {
+            when_deleted: Some("Retain".into()),
+            when_scaled: Some("Retain".into()),
+        };
+        // The operator restarts the Pods itself, because only it knows when the cluster can spare one.
+        let strategy = apps::StatefulSetUpdateStrategy {
+            type_: Some("OnDelete".into()),
+            rolling_update: None,
+        };
+        apps::StatefulSetSpec {
+            replicas: Some(running.into()),
+            service_name: Some(self.owner.child("nodes")),
+            selector: template::matching(&self.owner.selector(COMPONENT)),
+            pod_management_policy: Some("Parallel".into()),
+            update_strategy: Some(strategy),
+            persistent_volume_claim_retention_policy: Some(retention),
+            // Kubernetes rejects any change of these templates.
+            volume_claim_templates: Some(claims.map_or_else(|| vec![self.claim()], Vec::from)),
+            ..Default::default()
+        }
+    }
+
+    pub(super) fn check_storage_class(&self, claims: Option<&[Claim]>) -> Result<()> {
+        let class = |claim: &Claim| claim.spec.as_ref()?.storage_class_name.clone();
+        if claims.is_none_or(|live| live.first().and_then(class) == class(&self.claim())) {
             return Ok(());
         }
         let name = &self.owner.name;
@@ -138,55 +167,50 @@ impl Layout<'_> {
     }
 
     /// Returns true if these claim templates need a new size. A new storage class is left to the user.
-    pub(super) fn has_other_size(&self, claims: &Value) -> bool {
-        volumes::compare(&claims[0], self.claim_size()).is_ne()
+    pub(super) fn has_other_size(&self, claims: &[Claim]) -> bool {
+        claims.first().is_some_and(|it| volumes::compare(it, self.claim_size()).is_ne())
             && self.check_storage_class(Some(claims)).is_ok()
     }
 
-    fn claim_templates(&self) -> Value {
-        json!([{
-            "metadata": {"name": "data"},
-            "spec": {
-                "accessModes": ["ReadWriteOnce"],
-                "storageClassName": self.spec.storage.as_ref().map(|it| &it.storage_class_name),
-                "resources": {"requests": {"storage": self.claim_size()}},
-            },
-        }])
+    fn claim(&self) -> Claim {
+        let mut claim = volumes::claim(self.claim_size());
+        claim.metadata.name = Some("data".into());
+        let spec = claim.spec.get_or_insert_default();
+        spec.access_modes = Some(vec!["ReadWriteOnce".into()]);
+        spec.storage_class_name = self.spec.storage.clone().and_then(|it| it.storage_class_name);
+        claim
     }
 
     fn pod_template(&self) -> Result<Value> {
-        let port = |name: &str, port: u16| json!({"name": name, "containerPort": port});
-        let default_resources = json!({"requests": {"cpu": "100m", "memory": "256Mi"}});
-        let container = json!({
-            "command": ["callboard", "serve"],
-            "env": self.environment()?,
-            "ports": [port("gateway", GATEWAY_PORT), port("admin", ADMIN_PORT), port("peer", PEER_PORT)],
-            "resources": self.spec.resources.as_ref().map_or(default_resources, |it| json!(it)),
-            "readinessProbe": template::readiness_probe("/readyz", ADMIN_PORT),
-            "livenessProbe": template::liveness_probe("/healthz", ADMIN_PORT),
+        let container = v1::Container {
+            command: Some(vec!["callboard".into(), "serve".into()]),
+            env: Some(self.environment()?),
+            ports: Some(PORTS.map(template::container_port).into()),
+            resources: self.spec.resources.is_none().then(|| template::requests("100m", "256Mi")),
+            readiness_probe: Some(template::readiness_probe("/readyz", ADMIN_PORT)),
+            liveness_probe: Some(template::liveness_probe("/healthz", ADMIN_PORT)),
             // No other node could take the connections of a node on SQLite.
-            "lifecycle": self.secret.get("storeUrl").map(|_| template::wait_for_endpoint_removal()),
-            "volumeMounts": [
-                {"name": "data", "mountPath": "/data"},
-                {"name": "secrets", "mountPath": SECRETS_PATH, "readOnly": true},
-                {"name": TMP_VOLUME, "mountPath": "/tmp"},
-            ],
-        });
-        let pod = json!({
-            "containers": [template::callboard_container("node", self.image, container)],
-            "affinity": template::spread(&self.owner.selector(COMPONENT)),
-            "terminationGracePeriodSeconds": GRACE_SECONDS,
-            "volumes": [
-                // A node refuses keys that everybody can read.
-                {"name": "secrets", "secret": {"secretName": self.secret.name, "defaultMode": 0o440}},
-                {"name": TMP_VOLUME, "emptyDir": {}},
-            ],
-        });
-        let annotations = json!({SECRETS_ANNOTATION: secrets::hash(self.secret)});
-        let metadata = json!({"labels": self.owner.labels(COMPONENT), "annotations": annotations});
-        let template =
-            json!({"metadata": metadata, "spec": merged(template::restricted_pod(self.user), pod)});
-        let template = overlaid(template, self.spec.pod_template.as_ref());
+            lifecycle: self.secret.get("storeUrl").map(|_| template::wait_for_endpoint_removal()),
+            volume_mounts: Some(vec![
+                template::mount("data", "/data"),
+                template::read_only_mount("secrets", SECRETS_PATH),
+                template::mount(TMP_VOLUME, "/tmp"),
+            ]),
+            ..template::container("node", self.image)
+        };
+        let secrets = template::secret_volume("secrets", &self.secret.name, None);
+        let pod = v1::PodSpec {
+            containers: vec![container],
+            affinity: Some(template::spread(&self.owner.selector(COMPONENT))),
+            termination_grace_period_seconds: Some(GRACE_SECONDS),
+            volumes: Some(vec![secrets, template::empty_volume(TMP_VOLUME)]),
+            ..template::restricted_pod(self.user)
+        };
+        let annotations = string_map([(SECRETS_ANNOTATION, &secrets::hash(self.secret))]);
+        let pod = template::pod(self.owner.labels(COMPONENT), annotations, pod);
+        let fields = json!({"containers": [{"name": "node", "resources": self.spec.resources}]});
+        let pod = overlaid(with_pod_fields(pod, fields), self.spec.pod_template.as_ref());
+        // This is an overlay, because it must also replace and remove the user's fields.
         let idle = json!({
             "metadata": {"labels": {MAINTENANCE_LABEL: "true"}},
             "spec": {
@@ -194,13 +218,13 @@ impl Layout<'_> {
                 "containers": [{"name": "node", "command": ["sleep", "infinity"], "livenessProbe": null, "lifecycle": null}],
             },
         });
-        Ok(if self.is_idle { merged(template, idle) } else { template })
+        Ok(if self.is_idle { merged(pod, idle) } else { pod })
     }
 
-    fn environment(&self) -> Result<Vec<Value>> {
+    fn environment(&self) -> Result<Vec<v1::EnvVar>> {
         let secret = self.secret;
         let nodes = &self.addresses.nodes;
-        let set = |name: &str, value: &str| json!({"name": setting(name), "value": value});
+        let set = |name: &str, value: &str| expanded_variable(&setting(name), value);
         let file = |name: &str, key: &str| set(name, &format!("{SECRETS_PATH}/{key}"));
         let gateway = format!("$(POD_NAME).{nodes}:{GATEWAY_PORT}");
         let mut variables = vec![
@@ -214,18 +238,24 @@ impl Layout<'_> {
             set("access.required", "true"),
             file("access.admin_key_file", "adminKey"),
             // These three let `kubectl exec` run the CLI.
-            json!({"name": "CALLBOARD_SERVER", "value": format!("https://{gateway}")}),
+            expanded_variable("CALLBOARD_SERVER", &format!("https://{gateway}")),
             variable("CALLBOARD_CA", &format!("{SECRETS_PATH}/ca.crt")),
             secret_variable("CALLBOARD_TOKEN", &secret.name, "adminKey"),
         ];
         if secret.get("storeUrl").is_some() {
-            let expect = json!({"configMapKeyRef": {"name": self.owner.child("nodes"), "key": "bootstrapExpect"}});
+            let expect = v1::ConfigMapKeySelector {
+                name: self.owner.child("nodes"),
+                key: "bootstrapExpect".into(),
+                optional: None,
+            };
+            let expect =
+                v1::EnvVarSource { config_map_key_ref: Some(expect), ..Default::default() };
             variables.extend([
                 secret_variable(&setting("store.url"), &secret.name, "storeUrl"),
                 set("listen.peer", &template::listen_address(PEER_PORT)),
                 set("listen.advertise_peer", &format!("$(POD_NAME).{nodes}:{PEER_PORT}")),
                 set("cluster.peers", &format!("dns:{nodes}:{PEER_PORT}")),
-                json!({"name": setting("cluster.bootstrap_expect"), "valueFrom": expect}),
+                template::variable_from(&setting("cluster.bootstrap_expect"), expect),
                 file("cluster.secret_file", "clusterSecret"),
                 file("cluster.previous_secret_file", "previousClusterSecret"),
                 set("cluster.rejoin_after_removal", "true"),

@@ -150,12 +150,15 @@ fn next(old: &Secret, mut new: Secret, pods: &[Pod], is_formed: bool) -> Result<
     Ok(new)
 }
 
+fn encryption_keys(secret: &Secret) -> Vec<&str> {
+    let lines = secret.get("encryptionKeys").unwrap_or_default().lines().map(str::trim);
+    lines.filter(|line| !line.is_empty() && !line.starts_with('#')).collect()
+}
+
 /// Rejects a change after which one node would write what another cannot read.
 fn check_encryption_keys(old: &Secret, new: &Secret, is_rolling: bool) -> Result<()> {
-    let [old, new] = [old, new].map(|secret| {
-        let lines = secret.get("encryptionKeys").unwrap_or_default().lines().map(str::trim);
-        lines.filter(|line| !line.is_empty() && !line.starts_with('#')).collect::<Vec<_>>()
-    });
+    let old = encryption_keys(old);
+    let new = encryption_keys(new);
     let cause = if old.is_empty() != new.is_empty() {
         "encryption cannot be turned on or off while nodes run; undo the change, or scale to 0 and back"
     } else if old.first() != new.first() && (is_rolling || !old.contains(&new[0])) {
@@ -200,8 +203,8 @@ mod tests {
     #[test]
     fn an_encryption_key_is_rotated_in_two_rolls() {
         let is_safe = |old, new, is_rolling| {
-            let [old, new] = [old, new].map(|keys| Secret::new("node", [("encryptionKeys", keys)]));
-            check_encryption_keys(&old, &new, is_rolling).is_ok()
+            let secret = |keys| Secret::new("node", [("encryptionKeys", keys)]);
+            check_encryption_keys(&secret(old), &secret(new), is_rolling).is_ok()
         };
         assert!(is_safe("a:1", "a:1\r\nb:2", false) && is_safe("a:1\nb:2", "b:2\na:1", false));
         assert!(!is_safe("a:1", "b:2\na:1", false) && !is_safe("a:1\nb:2", "b:2\na:1", true));
