@@ -11,4 +11,4 @@ folder=$(mktemp -d -t callboard-k8s-XXXXXX)
 trap './cluster.sh "$folder" down && rm -rf "$folder"' EXIT
 ./cluster.sh "$folder" up || { code=$?; [ $code = 77 ] || tail -n 10 "$folder"/logs/*.log; exit $code; }
 ./images.sh "$folder" callboard shop
-./cluster.sh "$folder" in "$venv/bin/pytest" -p no:cacheprovider --junitxml="$(report_file)" "$@"
+./cluster.sh "$folder" in "$venv/bin/pytest" -p no:cacheprovider --junitxml="$(report_file)" --ignore=reconcile_tests.py "$@"

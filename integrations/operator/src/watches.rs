@@ -33,7 +33,7 @@ impl Watches<'_> {
         tokio::join!(
             self.custom(&cx.systems, |old, new| self.on_system(old, new)),
             self.custom(&cx.hosts, |old, new| {
-                if let (Some(old), None) = (old, new) {
+                if let Some(old) = deleted(old, new) {
                     hosts.forget(&key(old));
                     // The ActorSystem revokes the host's key.
                     cx.systems.wake_namespace(&key(old).0);
@@ -70,7 +70,7 @@ impl Watches<'_> {
                 if let Some(object) = changed(old, new, inputs) {
                     tracked.wake(key(object));
                 }
-                if let (Some(old), None) = (old, new) {
+                if let Some(old) = deleted(old, new) {
                     let key = key(old);
                     tracked.histories.lock().remove(&key);
                     let labels = [Custom::<S>::kind(&()).into_owned(), key.0, key.1];
@@ -84,7 +84,7 @@ impl Watches<'_> {
 
     fn on_system(&self, old: Option<&System>, new: Option<&System>) {
         let cx = self.cx;
-        if let (Some(old), None) = (old, new) {
+        if let Some(old) = deleted(old, new) {
             cx.clusters.forget(&key(old));
         }
         let inputs = |System { metadata, status, .. }: &System| {
@@ -157,13 +157,10 @@ impl Watches<'_> {
             let polls = cx.clusters.all().into_iter().map(|(key, cluster)| async move {
                 let new = Box::pin(cluster.summarize()).await.ok();
                 let old = std::mem::replace(&mut *cluster.summary.lock(), new.clone());
-                // A host whose key was revoked needs a new one.
-                if old
-                    .as_ref()
-                    .zip(new.as_ref())
-                    .is_some_and(|(old, new)| !old.keys.is_subset(&new.keys))
-                {
-                    cx.hosts.wake_namespace(&key.0);
+                // The nodes answer again, or a key is gone and its host needs a new one.
+                let known = old.as_ref().map(|it| &it.keys);
+                if new.as_ref().is_some_and(|new| known.is_none_or(|it| !it.is_subset(&new.keys))) {
+                    cx.wake_dependents(&key.0);
                 }
                 if old != new {
                     cx.systems.wake(key);
@@ -172,6 +169,10 @@ impl Watches<'_> {
             join_all(polls).await;
         }
     }
+}
+
+fn deleted<'a, K>(old: Option<&'a K>, new: Option<&K>) -> Option<&'a K> {
+    old.filter(|_| new.is_none())
 }
 
 /// Returns the object if it was created or deleted, or if this part of it has changed.

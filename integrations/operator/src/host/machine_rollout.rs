@@ -60,7 +60,8 @@ impl Strategy {
     /// Returns the time until the canary's pause ends, or after that, until its Pods must be ready.
     pub(super) fn due_in(&self, canary: &Canary, elapsed: Duration) -> Option<Duration> {
         let pause = if canary.started { self.step(canary).1 } else { Duration::ZERO };
-        [pause, pause + self.ready_timeout].into_iter().find_map(|end| end.checked_sub(elapsed))
+        let ends = [pause, pause + self.ready_timeout];
+        ends.into_iter().find(|end| *end > elapsed).map(|end| end - elapsed)
     }
 
     fn failure(&self, canary: &Canary, evidence: &Evidence, elapsed: Duration) -> Option<String> {
@@ -165,16 +166,14 @@ mod tests {
 
     const MINUTE: Duration = Duration::from_secs(60);
 
-    fn advance(status: &RolloutStatus, version: &str, evidence: &Evidence) -> RolloutStatus {
+    fn strategy() -> Strategy {
         let steps = vec![(10, MINUTE), (100, Duration::ZERO)];
-        let strategy =
-            Strategy { steps, max_failure_percent: 5.0, min_turns: 20, ready_timeout: MINUTE };
-        next(
-            Some(status),
-            &Revision { version: version.into(), workload: String::new() },
-            Some(&strategy),
-            evidence,
-        )
+        Strategy { steps, max_failure_percent: 5.0, min_turns: 20, ready_timeout: MINUTE }
+    }
+
+    fn advance(status: &RolloutStatus, version: &str, evidence: &Evidence) -> RolloutStatus {
+        let wanted = Revision { version: version.into(), workload: String::new() };
+        next(Some(status), &wanted, Some(&strategy()), evidence)
     }
 
     fn healthy(elapsed: Duration) -> Evidence {
@@ -198,6 +197,11 @@ mod tests {
         let mut status = first_step();
         assert_eq!(describe(&status), "version v2 runs 10% of the actors");
         assert_eq!(advance(&status, "v2", &healthy(MINUTE / 2)), status);
+        let due_in = |elapsed| strategy().due_in(status.canary.as_ref()?, elapsed);
+        assert_eq!(
+            [MINUTE / 2, MINUTE, MINUTE * 2].map(due_in),
+            [Some(MINUTE / 2), Some(MINUTE), None]
+        );
         assert_eq!(advance(&status, "v2", &Evidence { elapsed: None, ..healthy(MINUTE) }), status);
         assert_eq!(
             advance(&status, "v2", &Evidence { has_long_turn: true, ..healthy(MINUTE) }),

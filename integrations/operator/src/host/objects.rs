@@ -175,19 +175,15 @@ impl Environment<'_> {
                 volumes.push(json!(template::empty_volume(SHARED_VOLUME)));
             }
         }
-        let pod = with_pod_fields(
-            pod,
-            json!({
-                "containers": containers, "volumes": volumes, "tolerations": topology.tolerations, "affinity": topology.affinity,
-                "imagePullSecrets": (*protocol != Protocol::Grpc).then_some(&self.image.pull_secrets),
-            }),
-        );
-        let secret =
-            container.pull_secrets_ref.clone().map(|name| vec![v1::LocalObjectReference { name }]);
-        with_pod_fields(
-            pod,
-            json!(v1::PodSpec { image_pull_secrets: secret, ..Default::default() }),
-        )
+        let fields = json!({
+            "containers": containers, "volumes": volumes,
+            "tolerations": topology.tolerations, "affinity": topology.affinity,
+            "imagePullSecrets": (*protocol != Protocol::Grpc).then_some(&self.image.pull_secrets),
+        });
+        let name = container.pull_secrets_ref.clone();
+        let image_pull_secrets = name.map(|name| vec![v1::LocalObjectReference { name }]);
+        let own_secret = json!(v1::PodSpec { image_pull_secrets, ..Default::default() });
+        with_pod_fields(with_pod_fields(pod, fields), own_secret)
     }
 
     fn host(&self, pool: &Pool<'_>) -> v1::Container {
