@@ -1,5 +1,5 @@
-//! The database schema, as a list of migrations. They are applied in order, under the store's lock, when a store is
-//! opened.
+//! The database schema: the [`entities`], and the migrations that create their tables. The migrations are applied in order,
+//! under the store's lock, when a store is opened.
 //!
 //! # Policy: expand first
 //! A migration may only add things that the previous release can ignore: tables, columns with defaults, and indexes.
@@ -12,19 +12,18 @@
 //! [`SCHEMA_VERSION`] is the number of migrations. [`MINIMUM_VERSION`] is the schema version of the oldest code that
 //! can work with this schema. Both are recorded in the database, and older code fails with [`MigrateError::Newer`].
 
-use sea_orm_migration::{
-    prelude::*,
-    sea_orm::{ConnectionTrait, DbErr, ExprTrait},
-};
+use sea_orm::{ConnectionTrait, DbErr, ExprTrait};
+use sea_orm_migration::prelude::*;
 
-mod dialect;
+pub mod entities;
 mod m20261120_000001_create_tables;
 mod m20261120_000002_create_outbox;
 mod m20261229_000003_create_indexes_and_logs;
-pub mod tables;
+mod table;
 
+use entities::store_meta;
 pub use sea_orm_migration::MigratorTrait;
-use tables::StoreMeta;
+pub use table::{Column, Kind, SPILL_TABLES, Table, size_column, spill_table};
 
 /// The number of migrations.
 pub const SCHEMA_VERSION: i64 = 3;
@@ -136,9 +135,9 @@ pub async fn conflicting_table<'a>(
 
 async fn version(db: &SchemaManagerConnection<'_>, name: &str) -> Result<Option<i64>, DbErr> {
     let query = Query::select()
-        .column(StoreMeta::Value)
-        .from(StoreMeta::Table)
-        .and_where(Expr::col(StoreMeta::Name).eq(name))
+        .column(store_meta::Column::Value)
+        .from(store_meta::Entity)
+        .and_where(Expr::col(store_meta::Column::Name).eq(name))
         .take();
     let Some(row) = db.query_one(&query).await? else {
         return Ok(None);
@@ -149,10 +148,12 @@ async fn version(db: &SchemaManagerConnection<'_>, name: &str) -> Result<Option<
 }
 
 async fn record(db: &SchemaManagerConnection<'_>, name: &str, value: i64) -> Result<(), DbErr> {
-    let replace = OnConflict::column(StoreMeta::Name).update_column(StoreMeta::Value).to_owned();
+    let replace = OnConflict::column(store_meta::Column::Name)
+        .update_column(store_meta::Column::Value)
+        .to_owned();
     let insert = Query::insert()
-        .into_table(StoreMeta::Table)
-        .columns([StoreMeta::Name, StoreMeta::Value])
+        .into_table(store_meta::Entity)
+        .columns([store_meta::Column::Name, store_meta::Column::Value])
         .values_panic([name.into(), value.to_string().into()])
         .on_conflict(replace)
         .take();

@@ -3,11 +3,13 @@
 //! Building the index over existing actors takes a few seconds per million actors. Meanwhile PostgreSQL blocks the
 //! commits of nodes that run the previous release, and those nodes retry the commits that time out.
 
-use sea_orm_migration::{prelude::*, sea_orm::ExprTrait};
+use sea_orm::{DbBackend, ExprTrait as _};
+use sea_orm_migration::prelude::*;
 
 use crate::{
-    dialect::{Dialect, number},
-    tables::{Actors, Broadcast, BroadcastDone, DeadLetter, History, Outbox},
+    Column, Table,
+    entities::{actors, broadcast, broadcast_done, dead_letter, history, outbox},
+    table::index,
 };
 
 /// The number and SQLSTATE of MySQL's "duplicate key name" error.
@@ -28,30 +30,29 @@ impl MigrationTrait for Migration {
     }
 
     async fn up(&self, manager: &SchemaManager) -> Result<(), DbErr> {
-        let dialect = Dialect(manager.get_database_backend());
+        let backend = manager.get_database_backend();
         // SQLite does not support IF NOT EXISTS for columns.
         if !manager.has_column("actors", "deleted").await? {
-            let add = Table::alter()
-                .table(Actors::Table)
-                .add_column(number(Actors::Deleted).default(0))
-                .take();
+            let deleted = Column::of(actors::Column::Deleted).define(backend);
+            let add = TableAlterStatement::new().table(actors::Entity).add_column(deleted).take();
             manager.alter_table(add).await?;
         }
         let tables = [
-            dialect.with_size(dialect.outbox(), Outbox::Item),
-            dialect.with_size(dialect.dead_letter(), DeadLetter::Letter),
-            dialect.with_size(dialect.broadcast(), Broadcast::Item),
-            dialect.broadcast_done(),
-            dialect.with_size(dialect.history(), History::State),
+            Table::of(outbox::Entity).create_with_size(outbox::Column::Item, backend),
+            Table::of(dead_letter::Entity).create_with_size(dead_letter::Column::Letter, backend),
+            Table::of(broadcast::Entity).create_with_size(broadcast::Column::Item, backend),
+            Table::of(broadcast_done::Entity).create(backend),
+            Table::of(history::Entity).create_with_size(history::Column::State, backend),
         ];
         for table in tables {
             manager.create_table(table).await?;
         }
-        for index in indexes(dialect) {
+        for index in indexes(backend) {
             match manager.create_index(index).await {
                 // An interrupted migration may already have created the index, because MySQL has no transactional DDL.
                 // MySQL has no IF NOT EXISTS for indexes either, so ignore the error.
-                Err(error) if dialect.is_mysql() && error.to_string().contains(INDEX_EXISTS) => {}
+                Err(error)
+                    if backend == DbBackend::MySql && error.to_string().contains(INDEX_EXISTS) => {}
                 made => made?,
             }
         }
@@ -67,150 +68,35 @@ impl MigrationTrait for Migration {
     }
 }
 
-impl Dialect {
-    fn outbox(self) -> TableCreateStatement {
-        let mut key = Index::create()
-            .col(Outbox::System)
-            .col(Outbox::Type)
-            .col(Outbox::Shard)
-            .col(Outbox::Sequence)
-            .primary()
-            .take();
-        self.table(Outbox::Table)
-            .col(self.name(Outbox::System))
-            .col(self.name(Outbox::Type))
-            .col(number(Outbox::Shard))
-            .col(number(Outbox::Sequence))
-            .col(number(Outbox::DueAt))
-            .col(self.name(Outbox::Key))
-            .col(self.bytes(Outbox::Item))
-            .primary_key(&mut key)
-            .take()
-    }
-
-    fn dead_letter(self) -> TableCreateStatement {
-        self.table(DeadLetter::Table)
-            .col(self.name(DeadLetter::Id).primary_key())
-            .col(self.name(DeadLetter::System))
-            .col(self.name(DeadLetter::Type))
-            .col(self.name(DeadLetter::Key))
-            .col(number(DeadLetter::DiedAt))
-            .col(self.bytes(DeadLetter::Letter))
-            .take()
-    }
-
-    fn broadcast(self) -> TableCreateStatement {
-        let mut key = Index::create()
-            .col(Broadcast::System)
-            .col(Broadcast::Type)
-            .col(Broadcast::Shard)
-            .col(Broadcast::Id)
-            .primary()
-            .take();
-        self.table(Broadcast::Table)
-            .col(self.name(Broadcast::System))
-            .col(self.name(Broadcast::Type))
-            .col(number(Broadcast::Shard))
-            .col(self.name(Broadcast::Id))
-            .col(number(Broadcast::Sequence))
-            .col(number(Broadcast::CameAt))
-            .col(self.name(Broadcast::Cursor))
-            .col(self.bytes(Broadcast::Item))
-            .primary_key(&mut key)
-            .take()
-    }
-
-    fn broadcast_done(self) -> TableCreateStatement {
-        let mut key = Index::create()
-            .col(BroadcastDone::System)
-            .col(BroadcastDone::Type)
-            .col(BroadcastDone::Shard)
-            .col(BroadcastDone::Id)
-            .primary()
-            .take();
-        self.table(BroadcastDone::Table)
-            .col(self.name(BroadcastDone::System))
-            .col(self.name(BroadcastDone::Type))
-            .col(number(BroadcastDone::Shard))
-            .col(self.name(BroadcastDone::Id))
-            .col(number(BroadcastDone::CameAt))
-            .primary_key(&mut key)
-            .take()
-    }
-
-    fn history(self) -> TableCreateStatement {
-        let mut key = Index::create()
-            .col(History::System)
-            .col(History::Type)
-            .col(History::Key)
-            .col(History::Revision)
-            .primary()
-            .take();
-        self.table(History::Table)
-            .col(self.name(History::System))
-            .col(self.name(History::Type))
-            .col(self.name(History::Key))
-            .col(number(History::Revision))
-            .col(number(History::SettledAt))
-            .col(self.untrusted_text(History::ContentType))
-            .col(self.untrusted_text(History::TypeUrl).not_null())
-            .col(self.bytes(History::Tags))
-            .col(self.nullable_bytes(History::State))
-            .primary_key(&mut key)
-            .take()
-    }
-}
-
 /// Returns the secondary indexes.
 ///
 /// PostgreSQL plans statements before it has statistics for a table, and may then pick any index whose leading columns
 /// appear in the statement. Indexes therefore start with different columns wherever picking the wrong one would be
 /// slow.
-fn indexes(dialect: Dialect) -> [IndexCreateStatement; 6] {
-    let mut due = index(Outbox::Table, "outbox_due")
-        .col(Outbox::System)
-        .col(Outbox::Type)
-        .col(Outbox::Shard)
-        .col(Outbox::DueAt)
-        .col(Outbox::Sequence)
-        .take();
+fn indexes(backend: DbBackend) -> [IndexCreateStatement; 6] {
+    use actors::Column as Actor;
+    use dead_letter::Column as Letter;
+    use history::Column as Past;
+    use outbox::Column::{DueAt, Sequence, Shard, System, Type};
+    let mut due = index("outbox_due", &[System, Type, Shard, DueAt, Sequence]);
     // Index only the delayed rows, if the database supports partial indexes. Nearly all rows are due immediately and
     // are read by primary key, so they do not need a second index entry.
-    if !dialect.is_mysql() {
-        due.and_where(Expr::col(Outbox::DueAt).gt(0));
+    if backend != DbBackend::MySql {
+        due.and_where(Expr::col(DueAt).gt(0));
     }
     [
         // These columns never change, so updating a row adds no index entry. The shard comes first, so that the planner
         // does not choose this index over the primary key for a lookup by actor id.
-        index(Actors::Table, "actors_shard")
-            .col(Actors::Shard)
-            .col(Actors::System)
-            .col(Actors::Type)
-            .col(Actors::Key)
-            .take(),
+        index("actors_shard", &[Actor::Shard, Actor::System, Actor::Type, Actor::Key]),
         due,
-        index(DeadLetter::Table, "dead_letter_system")
-            .col(DeadLetter::System)
-            .col(DeadLetter::Id)
-            .take(),
-        index(DeadLetter::Table, "dead_letter_type")
-            .col(DeadLetter::System)
-            .col(DeadLetter::Type)
-            .col(DeadLetter::Id)
-            .take(),
-        index(BroadcastDone::Table, "broadcast_done_age").col(BroadcastDone::CameAt).take(),
+        index("dead_letter_system", &[Letter::System, Letter::Id]),
+        index("dead_letter_type", &[Letter::System, Letter::Type, Letter::Id]),
+        index("broadcast_done_age", &[broadcast_done::Column::CameAt]),
         // This index has the same prefix as the primary key. If the planner picks the wrong one, it scans at most one
         // actor's history.
-        index(History::Table, "history_time")
-            .col(History::System)
-            .col(History::Type)
-            .col(History::Key)
-            .col(History::SettledAt)
-            .col(History::Revision)
-            .take(),
+        index(
+            "history_time",
+            &[Past::System, Past::Type, Past::Key, Past::SettledAt, Past::Revision],
+        ),
     ]
-}
-
-fn index(table: impl IntoIden, name: &str) -> IndexCreateStatement {
-    Index::create().name(name).if_not_exists().table(table.into_iden()).take()
 }

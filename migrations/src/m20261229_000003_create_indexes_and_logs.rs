@@ -1,14 +1,13 @@
 //! Creates the tables for index entries and actor logs. It does not touch existing tables, so it blocks no commit.
 
-use sea_orm_migration::{prelude::*, sea_orm::ExprTrait};
+use sea_orm::{DbBackend, ExprTrait as _};
+use sea_orm_migration::prelude::*;
 
 use crate::{
-    dialect::{Dialect, number},
-    tables::{IndexEntry, LogEntry, LogTrim},
+    Table,
+    entities::{index_entry, log_entry, log_trim},
+    table::index,
 };
-
-/// The width of an index value in MySQL. A scan bound can be slightly longer than the longest value, and must fit too.
-const MYSQL_VALUE_BYTES: u32 = 1_280;
 
 #[derive(DeriveMigrationName)]
 pub(crate) struct Migration;
@@ -25,18 +24,30 @@ impl MigrationTrait for Migration {
     }
 
     async fn up(&self, manager: &SchemaManager) -> Result<(), DbErr> {
-        let dialect = Dialect(manager.get_database_backend());
-        for table in [dialect.index_entry(), dialect.log_entry(), dialect.log_trim()] {
+        use log_entry::Column::{AppendedAt, DataBytes, Position, System, Type};
+        let backend = manager.get_database_backend();
+        let mut entries = Table::of(index_entry::Entity).create(backend);
+        if backend == DbBackend::Sqlite {
+            // All columns are in the key, so a table with row ids would store each entry twice.
+            entries.extra("WITHOUT ROWID");
+        }
+        let mut log = Table::of(log_entry::Entity).create(backend);
+        // The index for expiry. With the position, entries of the same age expire in order. With the size, a type's total
+        // can be computed from the index alone.
+        let mut age = index("log_entry_age", &[System, Type, AppendedAt, Position, DataBytes]);
+        if backend == DbBackend::MySql {
+            // MySQL has no IF NOT EXISTS for a separate index.
+            log.index(&mut age);
+        }
+        for table in [entries, log, Table::of(log_trim::Entity).create(backend)] {
             manager.create_table(table).await?;
         }
-        if dialect.is_mysql() {
+        if backend == DbBackend::MySql {
             return Ok(());
         }
         // The condition is always true, but only statements that repeat it can use the index. A planner without statistics
         // could otherwise prefer this index to the primary key, and read a whole type to find one actor's entries.
-        manager
-            .create_index(log_age().and_where(Expr::col(LogEntry::DataBytes).gte(0)).take())
-            .await
+        manager.create_index(age.and_where(Expr::col(DataBytes).gte(0)).take()).await
     }
 
     async fn down(&self, _: &SchemaManager) -> Result<(), DbErr> {
@@ -46,92 +57,4 @@ impl MigrationTrait for Migration {
                 .to_owned(),
         ))
     }
-}
-
-impl Dialect {
-    fn index_entry(self) -> TableCreateStatement {
-        let mut key = Index::create()
-            .col(IndexEntry::IndexId)
-            .col(IndexEntry::Value)
-            .col(IndexEntry::Key)
-            .primary()
-            .take();
-        let value = match self.is_mysql() {
-            true => {
-                ColumnDef::new(IndexEntry::Value).var_binary(MYSQL_VALUE_BYTES).not_null().take()
-            }
-            false => self.bytes(IndexEntry::Value),
-        };
-        let mut table = self
-            .table(IndexEntry::Table)
-            .col(number(IndexEntry::IndexId))
-            .col(value)
-            .col(self.name(IndexEntry::Key))
-            .primary_key(&mut key)
-            .take();
-        if !self.is_shared() {
-            // All columns are in the key, so a table with row ids would store each entry twice.
-            table.extra("WITHOUT ROWID");
-        }
-        table
-    }
-
-    fn log_entry(self) -> TableCreateStatement {
-        let mut key = Index::create()
-            .col(LogEntry::System)
-            .col(LogEntry::Type)
-            .col(LogEntry::Key)
-            .col(LogEntry::Position)
-            .primary()
-            .take();
-        let mut table = self
-            .table(LogEntry::Table)
-            .col(self.name(LogEntry::System))
-            .col(self.name(LogEntry::Type))
-            .col(self.name(LogEntry::Key))
-            .col(number(LogEntry::Position))
-            .col(number(LogEntry::AppendedAt))
-            .col(number(LogEntry::DataBytes))
-            .col(self.bytes(LogEntry::Data))
-            .primary_key(&mut key)
-            .take();
-        if self.is_mysql() {
-            // MySQL has no IF NOT EXISTS for a separate index.
-            table.index(&mut log_age());
-        }
-        table
-    }
-
-    fn log_trim(self) -> TableCreateStatement {
-        let mut key = Index::create()
-            .col(LogTrim::System)
-            .col(LogTrim::Type)
-            .col(LogTrim::Key)
-            .col(LogTrim::EndPosition)
-            .primary()
-            .take();
-        self.table(LogTrim::Table)
-            .col(self.name(LogTrim::System))
-            .col(self.name(LogTrim::Type))
-            .col(self.name(LogTrim::Key))
-            .col(number(LogTrim::StartPosition))
-            .col(number(LogTrim::EndPosition))
-            .primary_key(&mut key)
-            .take()
-    }
-}
-
-/// Defines the index for expiry. With the position, entries of the same age expire in order. With the size, a type's total
-/// can be computed from the index alone.
-fn log_age() -> IndexCreateStatement {
-    Index::create()
-        .name("log_entry_age")
-        .if_not_exists()
-        .table(LogEntry::Table)
-        .col(LogEntry::System)
-        .col(LogEntry::Type)
-        .col(LogEntry::AppendedAt)
-        .col(LogEntry::Position)
-        .col(LogEntry::DataBytes)
-        .take()
 }

@@ -30,13 +30,18 @@ impl Budget {
     }
 
     /// Returns the number of rows to select. It includes one extra row, which shows whether more rows follow.
-    pub(crate) fn limit(&self) -> i64 {
-        signed(self.rows as u64).saturating_add(1)
+    pub(crate) fn limit(&self) -> usize {
+        self.rows.saturating_add(1)
     }
 
     /// Returns the row size up to which all remaining rows would fit.
     pub(crate) fn bytes_per_row(&self) -> i64 {
         signed(self.bytes.checked_div(self.rows).unwrap_or(0) as u64)
+    }
+
+    /// Keeps the leading rows that fit. Each row is paired with its size.
+    pub(crate) fn take<T>(&mut self, rows: Vec<(i64, T)>) -> Vec<T> {
+        rows.into_iter().take_while(|(size, _)| self.admit(*size)).map(|(_, row)| row).collect()
     }
 
     /// Counts a row of the given size. Returns false if it does not fit.

@@ -5,9 +5,15 @@
 
 mod load;
 mod snapshot;
-mod tables;
 
 use bytes::Bytes;
+use callboard_migrations::{
+    SCHEMA_VERSION, SPILL_TABLES, Table,
+    entities::{
+        actors, broadcast, broadcast_done, dead_letter, history, inbox, log_entry, log_trim,
+        outbox, shard_fence, spill_slot,
+    },
+};
 use callboard_statestore::Error;
 use serde::{Deserialize, Serialize};
 
@@ -30,6 +36,31 @@ enum Cell {
     Null,
     Number(i64),
     Bytes(Bytes),
+}
+
+/// Returns the tables of a dump. Data that is specific to one database, or to one process that opened it, is left out. So are
+/// index entries, because a restore rebuilds all indexes.
+fn tables() -> Vec<Table> {
+    const {
+        assert!(
+            SCHEMA_VERSION == 3,
+            "add the new migration's tables here, or backups will omit them"
+        )
+    };
+    let others = [
+        Table::of(spill_slot::Entity),
+        Table::of(shard_fence::Entity).without(shard_fence::Column::Writes),
+        Table::of(actors::Entity).without(actors::Column::PrevRevision),
+        Table::of(history::Entity),
+        Table::of(inbox::Entity),
+        Table::of(outbox::Entity),
+        Table::of(dead_letter::Entity),
+        Table::of(broadcast::Entity),
+        Table::of(broadcast_done::Entity),
+        Table::of(log_entry::Entity),
+        Table::of(log_trim::Entity),
+    ];
+    (0..SPILL_TABLES).map(Table::spill).chain(others).collect()
 }
 
 fn failed(error: impl std::fmt::Display) -> Error {

@@ -87,11 +87,6 @@ impl Fences {
         self.0.get(shard).map_or(Epoch::ZERO, |row| row.epoch)
     }
 
-    /// Returns every shard with its epoch.
-    pub(crate) fn epochs(&self) -> Vec<(ShardId, Epoch)> {
-        self.0.iter().map(|(shard, row)| (shard.clone(), row.epoch)).collect()
-    }
-
     /// Returns the lowest low-water mark of all shards, or the minimum time if there are no shards.
     pub(crate) fn low_water(&self) -> Millis {
         let lowest = self.0.values().map(|row| row.low_water).min();

@@ -1,5 +1,5 @@
 //! The state store on SQL databases: SQLite for a single node, and PostgreSQL, MariaDB or MySQL for nodes that share a
-//! database. Commits and reads run on rusqlite or sqlx. sea-orm connects, migrates and builds statement text.
+//! database. Statements run on rusqlite, tokio-postgres or sqlx.
 //!
 //! # Structure
 //! Tasks on the store's own thread own the connections to a shared database. Each SQLite connection has a thread.
@@ -10,10 +10,14 @@
 //! The requests are defined in `requests.rs`, and handled in `sqlite/` and `shared/`. `shared/` uses the dialects in
 //! `postgres/` and `mysql/`. Snapshots and log reads use a separate pool of connections (`queries.rs`).
 //!
-//! # Statements of a commit
-//! `plan.rs` lists the rows that a batch writes. PostgreSQL normally writes them all in one statement
-//! (`postgres/single_statement.rs`). Otherwise, a transaction runs separate statements for each kind of row that the
-//! batch has. All databases share the code that decodes rows (`columns.rs`).
+//! # Statements
+//! All statements take their tables and columns from the entities in `callboard_migrations`.
+//!
+//! * sea-orm builds the listings (`reads.rs`), the maintenance (`maintenance.rs`) and the backups (`dump/`), once for all
+//!   databases.
+//! * Commits, loads and query scans use tuned SQL, which is in the `sql.rs` of each database. `plan.rs` lists the rows that
+//!   a batch writes, and `writes.rs` describes them by column. PostgreSQL normally writes them all in one statement
+//!   (`postgres/single_statement.rs`).
 //!
 //! # Commit safety
 //! * Commits are checked against fence rows (`fences.rs`). With SQLite, a single process writes: it holds the data
@@ -36,7 +40,7 @@ use bytes::Bytes;
 use callboard_statestore::{
     ActorRecord, ActorSummary, BroadcastRow, ClaimResult, CommitBatch, CommitResult, DeadLetterRow,
     Error, HistoryAt, HistoryRow, InboxEntry, InboxRow, IndexBackfill, LogEntry, LogRead,
-    OutboxRow, ShardClaim, Snapshot, StateStore,
+    OutboxRow, ShardClaim, Snapshot, StateStore, is_full_page,
 };
 use callboard_types::{ActorId, Epoch, Millis, ShardId};
 use tokio::sync::{mpsc, oneshot, watch};
@@ -47,6 +51,7 @@ mod counter;
 pub mod dump;
 mod fences;
 mod health;
+mod maintenance;
 mod marks;
 mod metric_names;
 mod mysql;
@@ -54,20 +59,27 @@ mod own_thread;
 mod plan;
 mod postgres;
 mod queries;
+mod reads;
 mod requests;
 mod ring;
+mod rows;
+mod select;
 mod shared;
 pub mod spawn_snapshots;
 mod sqlite;
+mod writes;
 
 pub use marks::MarkRecord;
 pub use shared::{SharedOptions, address::without_password};
 pub use sqlite::{SqliteOptions, vacuum};
 
 use health::Health;
-use marks::Marks;
-use queries::{Pool, QueryRequest, ReadTransaction, Total};
-use requests::{DeadLetterQuery, Listing, OutboxQuery, ReadRequest, Reply, WriteRequest};
+use maintenance::Task;
+use marks::{CLUSTER_ROW, Marks};
+use queries::{Pool, QueryRequest, ReadTransaction};
+use reads::Reads;
+use requests::{ReadRequest, Reply, WriteRequest};
+use select::Select;
 use shared::{
     Dialect,
     address::{Address, Family},
@@ -89,6 +101,7 @@ pub struct SqlStore {
     write_partitions: usize,
     readers: Vec<mpsc::Sender<ReadRequest>>,
     next_reader: AtomicUsize,
+    reads: Reads,
     queries: Pool,
     health: Arc<Health>,
     ended: watch::Receiver<bool>,
@@ -143,7 +156,7 @@ impl SqlStore {
     /// Fails if the store cannot be read.
     #[boxed]
     pub async fn cluster_id(&self) -> Result<Option<String>, Error> {
-        self.read(ReadRequest::Cluster).await
+        Ok(self.select(self.reads.meta(&[CLUSTER_ROW])).await?.pop().map(|(_, id)| id))
     }
 
     /// Returns the stored epoch of every shard that was ever claimed, in no particular order. A control plane that is
@@ -153,7 +166,8 @@ impl SqlStore {
     /// Fails if the store cannot be read.
     #[boxed]
     pub async fn highest_epochs(&self) -> Result<Vec<(ShardId, Epoch)>, Error> {
-        self.read(ReadRequest::Epochs).await
+        let fences = self.select(self.reads.fences()).await?;
+        Ok(fences.into_iter().map(|(shard, fence)| (shard, fence.epoch)).collect())
     }
 
     /// Returns the size in bytes that the database reports. For a shared database, this includes any tables that are
@@ -163,7 +177,7 @@ impl SqlStore {
     /// Fails if the store cannot be read.
     #[boxed]
     pub async fn size(&self) -> Result<u64, Error> {
-        self.read(ReadRequest::Size).await
+        Ok(self.select(self.reads.size()).await?.pop().unwrap_or(0))
     }
 
     /// Finishes the queued requests, closes the database and unlocks the data directory. Later calls fail with
@@ -188,11 +202,20 @@ impl SqlStore {
         self.queries.begin(&self.health).await
     }
 
-    async fn total(&self, total: Total, system: &str, actor_type: &str) -> Result<u64, Error> {
+    /// Runs a query that reads all rows of a type, on a connection that no activation waits for.
+    async fn total(&self, Select { statement, decoder }: Select<u64>) -> Result<u64, Error> {
         let transaction = self.begin_read().await?;
-        transaction
-            .read(|reply| QueryRequest::Total(total, system.into(), actor_type.into(), reply))
-            .await
+        let rows = transaction.read(|reply| QueryRequest::Select(statement, reply)).await?;
+        Ok(decoder.decode(&rows).map_err(health::read_error)?.pop().unwrap_or(0))
+    }
+
+    async fn select<T>(&self, Select { statement, decoder }: Select<T>) -> Result<Vec<T>, Error> {
+        let rows = self.read(|reply| ReadRequest::Select(statement, reply)).await?;
+        decoder.decode(&rows).map_err(health::read_error)
+    }
+
+    async fn maintain(&self, task: Task) -> Result<bool, Error> {
+        self.write(|reply| WriteRequest::Maintain(task, reply)).await
     }
 
     async fn write<T>(&self, job: impl FnOnce(Reply<T>) -> WriteRequest) -> Result<T, Error> {
@@ -254,7 +277,7 @@ impl StateStore for SqlStore {
         after: u64,
         limit: usize,
     ) -> Result<Vec<InboxRow>, Error> {
-        self.read(|reply| ReadRequest::Inbox(shard.clone(), after, limit, reply)).await
+        self.select(self.reads.inbox(shard, after, limit)).await
     }
 
     async fn inbox_index(
@@ -263,7 +286,7 @@ impl StateStore for SqlStore {
         after: u64,
         limit: usize,
     ) -> Result<Vec<InboxEntry>, Error> {
-        self.read(|reply| ReadRequest::InboxIndex(shard.clone(), after, limit, reply)).await
+        self.select(self.reads.inbox_index(shard, after, limit)).await
     }
 
     async fn raise_low_water(&self, claims: &[ShardClaim], to: Millis) -> Result<(), Error> {
@@ -282,14 +305,10 @@ impl StateStore for SqlStore {
         after: &str,
         limit: usize,
     ) -> Result<Vec<ActorSummary>, Error> {
-        let listing = Listing {
-            system: system.into(),
-            actor_type: actor_type.into(),
-            prefix: prefix.to_owned(),
-            after: after.to_owned(),
-            limit,
-        };
-        self.read(|reply| ReadRequest::List(listing, reply)).await
+        let mut actors =
+            self.select(self.reads.actors((system, actor_type), prefix, after, limit)).await?;
+        actors.retain(|actor| actor.id.key.starts_with(prefix));
+        Ok(actors)
     }
 
     async fn outbox(
@@ -299,8 +318,16 @@ impl StateStore for SqlStore {
         until: Millis,
         limit: usize,
     ) -> Result<Vec<OutboxRow>, Error> {
-        let deliveries = OutboxQuery { shard: shard.clone(), after, until, limit };
-        self.read(|reply| ReadRequest::Outbox(deliveries, reply)).await
+        let mut rows = Vec::new();
+        if self.reads.has_partial_indexes() && after.0 <= Millis(0) && until >= Millis(0) {
+            rows = self.select(self.reads.immediate(shard, after.1, limit)).await?;
+        }
+        if !is_full_page(limit, rows.iter().map(|row| row.item.len())) {
+            rows.extend(
+                self.select(self.reads.due(shard, after, until, limit - rows.len())).await?,
+            );
+        }
+        Ok(rows)
     }
 
     async fn outbox_of(
@@ -309,11 +336,8 @@ impl StateStore for SqlStore {
         key: &str,
         limit: usize,
     ) -> Result<(Vec<OutboxRow>, bool), Error> {
-        let rows = self
-            .read(|reply| ReadRequest::OutboxOf(shard.clone(), key.to_owned(), limit, reply))
-            .await?;
-        let is_full =
-            callboard_statestore::is_full_page(limit, rows.iter().map(|row| row.item.len()));
+        let rows = self.select(self.reads.outbox_of(shard, key, limit)).await?;
+        let is_full = is_full_page(limit, rows.iter().map(|row| row.item.len()));
         Ok((rows, is_full))
     }
 
@@ -322,7 +346,7 @@ impl StateStore for SqlStore {
         shard: &ShardId,
         after: Millis,
     ) -> Result<(Option<Millis>, u64), Error> {
-        self.read(|reply| ReadRequest::OutboxBounds(shard.clone(), after, reply)).await
+        Ok(self.select(self.reads.outbox_bounds(shard, after)).await?.pop().unwrap_or_default())
     }
 
     async fn broadcasts(
@@ -331,11 +355,11 @@ impl StateStore for SqlStore {
         after: u64,
         limit: usize,
     ) -> Result<Vec<BroadcastRow>, Error> {
-        self.read(|reply| ReadRequest::Broadcasts(shard.clone(), after, limit, reply)).await
+        self.select(self.reads.broadcasts(shard, after, limit)).await
     }
 
     async fn keys(&self, shard: &ShardId, after: &str, limit: usize) -> Result<Vec<String>, Error> {
-        self.read(|reply| ReadRequest::Keys(shard.clone(), after.to_owned(), limit, reply)).await
+        self.select(self.reads.keys(shard, after, limit)).await
     }
 
     async fn history(
@@ -344,7 +368,7 @@ impl StateStore for SqlStore {
         at: HistoryAt,
         limit: usize,
     ) -> Result<Vec<HistoryRow>, Error> {
-        self.read(|reply| ReadRequest::History(id.clone(), at, limit, reply)).await
+        self.select(self.reads.history(id, at, limit)).await
     }
 
     async fn dead_letters(
@@ -354,28 +378,23 @@ impl StateStore for SqlStore {
         after: &str,
         limit: usize,
     ) -> Result<Vec<DeadLetterRow>, Error> {
-        let system = system.into();
-        let source_type = source_type.into();
-        let dead_letters = DeadLetterQuery { system, source_type, after: after.to_owned(), limit };
-        self.read(|reply| ReadRequest::DeadLetters(dead_letters, reply)).await
+        self.select(self.reads.dead_letters((system, source_type), after, limit)).await
     }
 
     async fn dead_letter(&self, id: &str) -> Result<Option<DeadLetterRow>, Error> {
-        self.read(|reply| ReadRequest::DeadLetter(id.to_owned(), reply)).await
+        Ok(self.select(self.reads.dead_letter(id)).await?.pop())
     }
 
     async fn forget_shards(&self, system: &str, actor_type: &str) -> Result<(), Error> {
-        let system = system.to_owned();
-        let actor_type = actor_type.to_owned();
-        self.write(|reply| WriteRequest::ForgetShards(system, actor_type, reply)).await
+        self.maintain(Task::ForgetShards(system.to_owned(), actor_type.to_owned())).await.map(drop)
     }
 
     async fn insert_dead_letters(&self, dead_letters: Vec<DeadLetterRow>) -> Result<(), Error> {
-        self.write(|reply| WriteRequest::InsertDeadLetters(dead_letters, reply)).await
+        self.maintain(Task::InsertDeadLetters(dead_letters)).await.map(drop)
     }
 
     async fn drop_dead_letter(&self, id: &str) -> Result<bool, Error> {
-        self.write(|reply| WriteRequest::DropDeadLetter(id.to_owned(), reply)).await
+        self.maintain(Task::DropDeadLetter(id.to_owned())).await
     }
 
     async fn snapshot(&self) -> Result<Box<dyn Snapshot>, Error> {
@@ -383,7 +402,7 @@ impl StateStore for SqlStore {
     }
 
     async fn count_actors(&self, system: &str, actor_type: &str) -> Result<u64, Error> {
-        self.total(Total::Actors, system, actor_type).await
+        self.total(self.reads.count_actors(system, actor_type)).await
     }
 
     async fn backfill_index(&self, rows: Vec<IndexBackfill>) -> Result<(), Error> {
@@ -408,16 +427,14 @@ impl StateStore for SqlStore {
         actor_type: &str,
         before: Millis,
     ) -> Result<bool, Error> {
-        let system = system.to_owned();
-        let actor_type = actor_type.to_owned();
-        self.write(|reply| WriteRequest::ExpireLog(system, actor_type, before, reply)).await
+        self.maintain(Task::ExpireLog(system.to_owned(), actor_type.to_owned(), before)).await
     }
 
     async fn delete_trimmed_logs(&self) -> Result<bool, Error> {
-        self.write(WriteRequest::ContinueTrims).await
+        self.maintain(Task::ContinueTrims).await
     }
 
     async fn log_bytes(&self, system: &str, actor_type: &str) -> Result<u64, Error> {
-        self.total(Total::LogBytes, system, actor_type).await
+        self.total(self.reads.log_bytes(system, actor_type)).await
     }
 }

@@ -20,12 +20,13 @@ use tokio::sync::oneshot;
 
 use crate::{
     SqlStore,
-    columns::Columns,
+    reads::Reads,
     requests::{Reply, WriteRequest},
+    select::Select,
 };
 
 /// The row that holds the cluster id.
-const CLUSTER_ROW: &str = "cluster_id";
+pub(crate) const CLUSTER_ROW: &str = "cluster_id";
 /// The row that holds the time at which a node last resumed after a restore.
 const RESTORED_ROW: &str = "restored_at";
 
@@ -41,13 +42,14 @@ pub struct MarkRecord {
 }
 
 impl MarkRecord {
-    /// Decodes rows of name and value.
-    pub(crate) fn decode(
-        rows: impl IntoIterator<Item = Result<(String, String), Error>>,
-    ) -> Result<Self, Error> {
+    /// Reads the cluster's rows of `store_meta`, and the mark in the row with this name.
+    pub(crate) fn select(backend: sea_orm::DbBackend, row: &str) -> Select<(String, String)> {
+        Reads(backend).meta(&[CLUSTER_ROW, RESTORED_ROW, row])
+    }
+
+    pub(crate) fn decode(rows: Vec<(String, String)>) -> Result<Self, Error> {
         let mut record = Self::default();
-        for row in rows {
-            let (name, value) = row?;
+        for (name, value) in rows {
             let damaged = |_| Error::Rejected(format!("store_meta.{name} is not a number"));
             match name.as_str() {
                 CLUSTER_ROW => record.cluster = Some(value),
@@ -193,11 +195,6 @@ impl Marks {
 
 fn row_of(node: NodeId) -> String {
     format!("mark_{node}")
-}
-
-/// Decodes a row of name and value into owned text.
-pub(crate) fn name_and_value(row: &impl Columns) -> Result<(String, String), Error> {
-    Ok((row.text(0)?.to_owned(), row.text(1)?.to_owned()))
 }
 
 impl SqlStore {

@@ -4,11 +4,10 @@ mod classify;
 mod session;
 mod settings;
 mod sql;
-mod template;
 
 use async_trait::async_trait;
 use callboard_statestore::Error;
-use sea_orm::ConnectOptions;
+use sea_orm::{ConnectOptions, DbBackend};
 use sqlx::Executor;
 
 use crate::shared::{
@@ -31,6 +30,10 @@ pub(crate) struct MySql;
 
 #[async_trait]
 impl Dialect for MySql {
+    fn backend(&self) -> DbBackend {
+        DbBackend::MySql
+    }
+
     async fn connect(&self, target: &Target) -> Result<Box<dyn Session>, ConnectError> {
         Ok(Box::new(settings::open(target).await?))
     }

@@ -24,8 +24,8 @@ use log::LogChanges;
 pub(crate) struct CommitPlan<'a> {
     /// The actor rows to write. They are sorted by id, which is the lock order and keeps adjacent index entries together.
     pub(crate) actors: Vec<&'a ActorCommit>,
-    /// The actors whose `deleted` column must be set (true) or cleared (false). See [`tombstone`].
-    pub(crate) tombstones: Vec<(&'a ActorId, bool)>,
+    /// The actors whose `deleted` column must be written.
+    pub(crate) tombstones: Vec<&'a ActorCommit>,
     /// The accepted calls to insert.
     pub(crate) inbox: Vec<&'a InboxInsert>,
     /// The sequence numbers of the accepted calls to delete, each with the commit that completed the call.
@@ -102,7 +102,10 @@ impl<'a> CommitPlan<'a> {
 
     /// Adds the rows that are written if and only if the actor's own row is written.
     fn add_dependent_rows(&mut self, item: &'a ActorCommit, ring: &Ring) {
-        self.tombstones.extend(tombstone(item).map(|deleted| (&item.id, deleted)));
+        // A deletion marker applies to one revision, so only a commit that keeps the revision has to clear it.
+        if item.record.deleted || item.record.revision == item.previous {
+            self.tombstones.push(item);
+        }
         self.inbox_done.extend(item.inbox_done.iter().map(|sequence| (item, *sequence)));
         self.outbox.extend(item.outbox.iter().map(|row| (item, row)));
         self.history.add(item);
@@ -115,13 +118,6 @@ impl<'a> CommitPlan<'a> {
             spill.packs.push((&item.id, pack));
         }
     }
-}
-
-/// Returns whether an actor's `deleted` column must be set (true) or cleared (false), or `None` if it can stay as it is. A
-/// deletion flag applies to one revision, so a new revision cancels the flag implicitly. Only a commit that keeps the
-/// revision has to clear the column.
-fn tombstone(item: &ActorCommit) -> Option<bool> {
-    (item.record.deleted || item.record.revision == item.previous).then_some(item.record.deleted)
 }
 
 impl<'a> HistoryChanges<'a> {

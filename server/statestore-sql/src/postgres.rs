@@ -1,15 +1,16 @@
 //! The dialect for PostgreSQL and for databases that use its protocol.
 
 mod classify;
+mod connection;
+mod login;
 mod session;
 mod settings;
 mod single_statement;
 mod sql;
-mod warnings;
 
 use async_trait::async_trait;
 use callboard_statestore::Error;
-use sea_orm::ConnectOptions;
+use sea_orm::{ConnectOptions, DbBackend};
 use sqlx::{Executor, postgres::PgConnectOptions};
 
 use crate::shared::{
@@ -18,8 +19,8 @@ use crate::shared::{
     dialect::{ConnectError, Session, Target},
 };
 
-/// The size of each connection's prepared statement cache. Some statements in `sql.rs` exist once per spill table.
-const STATEMENTS: usize = 256;
+/// The name of the node's sessions, unless the URL sets one.
+const APPLICATION_NAME: &str = "callboard";
 
 /// Builds a statement that turns off the time limits. It applies to the transaction if `$local` is true, and otherwise
 /// to the session. Selecting from `pg_settings` skips the settings that an older server does not have.
@@ -44,9 +45,12 @@ pub(crate) struct Postgres;
 
 #[async_trait]
 impl Dialect for Postgres {
+    fn backend(&self) -> DbBackend {
+        DbBackend::Postgres
+    }
+
     async fn connect(&self, target: &Target) -> Result<Box<dyn Session>, ConnectError> {
-        let options = target.url.parse().map_err(|error| classify::connect_error(&error))?;
-        Ok(Box::new(settings::open(&adjusted(options, &target.url, target.modes), target).await?))
+        Ok(Box::new(settings::open(target).await?))
     }
 
     /// Configures the pool to roll back every connection that is released. A cancelled `begin` can return a connection
@@ -74,11 +78,11 @@ impl Dialect for Postgres {
     }
 
     fn classify_migration_error(&self, error: &sqlx::Error) -> Error {
-        classify::migration_error(error)
+        classify::sqlx_migration_error(error)
     }
 }
 
-/// Adjusts the connection options to work with PgBouncer, which rejects startup parameters and, in transaction mode,
+/// Adjusts the options of sea-orm's connections to work with PgBouncer, which rejects startup parameters and, in transaction mode,
 /// loses prepared statements.
 fn adjusted(mut options: PgConnectOptions, url: &str, modes: Modes) -> PgConnectOptions {
     if !url.contains("&sslrootcert=") {
@@ -86,11 +90,9 @@ fn adjusted(mut options: PgConnectOptions, url: &str, modes: Modes) -> PgConnect
         // as a file name. Whenever the variable applies, its value has already been added to the URL.
         options = options.ssl_root_cert_from_pem(Vec::new());
     }
-    let name = options.get_application_name().unwrap_or("callboard").to_owned();
-    options
-        .application_name(&name)
-        .extra_float_digits(None)
-        .statement_cache_capacity(if modes.pooled { 0 } else { STATEMENTS })
+    let name = options.get_application_name().unwrap_or(APPLICATION_NAME).to_owned();
+    let options = options.application_name(&name).extra_float_digits(None);
+    if modes.pooled { options.statement_cache_capacity(0) } else { options }
 }
 
 #[cfg(test)]

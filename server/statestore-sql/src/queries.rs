@@ -6,7 +6,7 @@ use callboard_statestore::{Error, LogEntry, LogRead, Scan, ScanPage, Snapshot};
 use callboard_types::{ActorId, limits};
 use tokio::sync::{mpsc, oneshot};
 
-use crate::requests::Reply;
+use crate::{columns::Row, requests::Reply};
 
 mod pool;
 mod ranges;
@@ -14,20 +14,11 @@ mod ranges;
 pub(crate) use pool::{EXTRA_CONNECTIONS, Pool, QueryConnection};
 pub(crate) use ranges::{ScanBy, ScanRange, ranges};
 
-/// A number that is computed from all rows of a type.
-#[derive(Clone, Copy, Debug)]
-pub(crate) enum Total {
-    Actors,
-    LogBytes,
-}
-
 /// A read within a transaction.
-#[derive(Debug)]
 pub(crate) enum QueryRequest {
     Scan(Scan, Reply<ScanPage>),
     Log(ActorId, LogRead, Reply<(Vec<LogEntry>, bool)>),
-    /// Computes a total for the given system and type.
-    Total(Total, String, String, Reply<u64>),
+    Select(sea_orm::Statement, Reply<Vec<Row>>),
 }
 
 /// The handle of an open read transaction. The pool ends the transaction when the handle is dropped.

@@ -16,7 +16,7 @@ use std::{
     time::Duration,
 };
 
-use callboard_migrations::tables::SPILL_TABLES;
+use callboard_migrations::SPILL_TABLES;
 use callboard_types::Millis;
 
 /// The longest time span of the calls in a "narrow" pack, in milliseconds. A pack with a longer span is "wide".

@@ -8,8 +8,8 @@
 //! (`server.rs`). If the connection was lost after a commit was sent, its status is looked up
 //! (`commit_status.rs`).
 //!
-//! Each kind of database provides a [`Dialect`]. It configures sessions, classifies errors, and supplies the statements
-//! (`sql.rs`) that have no efficient form in standard SQL.
+//! Each kind of database provides a [`Dialect`]. It configures sessions, classifies errors, and builds the tuned
+//! statements: the writes, and the lookups of `lookup.rs`.
 //!
 //! Locks are always taken in the same order: fence rows by key, actor rows by key, then the spill table's row. Once a
 //! transaction has locked its fence rows, it either sees all writes of the shard's earlier owners, or fails with a
@@ -25,19 +25,15 @@ mod expire;
 pub(crate) mod fence_versions;
 mod fences;
 mod index_maintenance;
-mod log_maintenance;
+pub(crate) mod lookup;
 mod options;
 mod query_reader;
 mod reader;
 mod reconnect;
-pub(crate) mod rows;
 mod schema;
 mod server;
-mod socket;
-pub(crate) mod sql;
 mod thread;
 mod writer;
-pub(crate) mod writes;
 
 pub(crate) use dialect::Dialect;
 pub(crate) use dispatch::write_partition_of;

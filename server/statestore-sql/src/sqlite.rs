@@ -12,7 +12,7 @@ mod classify;
 mod connect;
 mod connection;
 mod data_dir;
-mod fences;
+mod executor;
 mod options;
 mod query_reader;
 mod reader;

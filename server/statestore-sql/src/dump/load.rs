@@ -4,19 +4,21 @@
 //! cluster, so no node can use the partly restored data.
 
 use async_recursion::async_recursion as boxed;
-use callboard_migrations::tables::{SpillSlot, StoreMeta};
+use callboard_migrations::{
+    Kind, Table,
+    entities::{spill_slot, store_meta},
+};
 use callboard_statestore::Error;
 use sea_orm::{
-    ConnectionTrait as _, DatabaseConnection, DbBackend, QueryResult, StatementBuilder,
-    TransactionTrait as _, Value,
+    ConnectionTrait as _, DatabaseConnection, DbBackend, EntityName as _, QueryResult,
+    StatementBuilder, TransactionTrait as _, Value,
     sea_query::{Asterisk, Expr, ExprTrait as _, OnConflict, Query},
 };
 
-use super::{
-    Cell, Chunk, failed,
-    tables::{self, Kind, Table},
+use super::{Cell, Chunk, failed, tables};
+use crate::{
+    SqlStore, marks::CLUSTER_ROW, postgres::NO_TIME_LIMITS_IN_TRANSACTION, requests::ReadRequest,
 };
-use crate::{SqlStore, postgres::NO_TIME_LIMITS_IN_TRANSACTION, requests::ReadRequest};
 
 /// The placeholder cluster id of a store whose restore has not finished.
 pub(crate) const UNFINISHED: &str = "(unfinished restore)";
@@ -48,10 +50,10 @@ impl Loader {
             return Err(in_use(&format!("cluster {cluster}")));
         }
         let loader =
-            Self { pool: store.read(ReadRequest::Orm).await?, tables: tables::all(), loaded: 0 };
+            Self { pool: store.read(ReadRequest::Orm).await?, tables: tables(), loaded: 0 };
         if cluster.is_some() {
-            for table in loader.tables.iter().filter(|table| !table.is_slots()) {
-                let delete = Query::delete().from_table(table.name.clone()).take();
+            for table in loader.tables.iter().filter(|table| !is_slots(table)) {
+                let delete = Query::delete().from_table(table.name).take();
                 run(&loader.pool, &delete).await?;
             }
         } else if loader.count().await? > 0 {
@@ -74,19 +76,19 @@ impl Loader {
                  that made the backup"
             ))
         };
-        let table = self.tables.iter().find(|table| table.name.to_string() == piece.table);
+        let table = self.tables.iter().find(|table| table.name == piece.table);
         let table = table.ok_or_else(|| newer(&piece.table))?;
         let column = |name: &String| {
-            let known = table.columns.iter().find(|(known, _)| known.to_string() == *name);
-            known.cloned().ok_or_else(|| newer(name))
+            let known = table.columns.iter().find(|known| known.name == name);
+            known.map(|known| (known.name, known.kind)).ok_or_else(|| newer(name))
         };
         let (columns, kinds): (Vec<_>, Vec<_>) =
             piece.columns.iter().map(column).collect::<Result<_, _>>()?;
         let mut insert = Query::insert();
-        insert.into_table(table.name.clone()).columns(columns);
-        if table.is_slots() {
-            let mut known = OnConflict::column(SpillSlot::Slot);
-            known.update_column(SpillSlot::HoldsUntil);
+        insert.into_table(table.name).columns(columns);
+        if is_slots(table) {
+            let mut known = OnConflict::column(spill_slot::Column::Slot);
+            known.update_column(spill_slot::Column::HoldsUntil);
             insert.on_conflict(known);
         } else {
             self.loaded += piece.rows.len() as u64;
@@ -119,9 +121,8 @@ impl Loader {
 
     async fn count(&self) -> Result<u64, Error> {
         let mut rows = 0;
-        for table in self.tables.iter().filter(|table| !table.is_slots()) {
-            let count =
-                Query::select().expr(Expr::col(Asterisk).count()).from(table.name.clone()).take();
+        for table in self.tables.iter().filter(|table| !is_slots(table)) {
+            let count = Query::select().expr(Expr::col(Asterisk).count()).from(table.name).take();
             for row in run(&self.pool, &count).await? {
                 rows += row.try_get_by_index::<i64>(0).map_err(failed)?.unsigned_abs();
             }
@@ -139,10 +140,10 @@ impl SqlStore {
     pub async fn finish_restore(&self, cluster: &str) -> Result<(), Error> {
         let pool = self.read(ReadRequest::Orm).await?;
         let update = Query::update()
-            .table(StoreMeta::Table)
-            .value(StoreMeta::Value, cluster)
-            .and_where(Expr::col(StoreMeta::Name).eq("cluster_id"))
-            .and_where(Expr::col(StoreMeta::Value).eq(UNFINISHED))
+            .table(store_meta::Entity)
+            .value(store_meta::Column::Value, cluster)
+            .and_where(Expr::col(store_meta::Column::Name).eq(CLUSTER_ROW))
+            .and_where(Expr::col(store_meta::Column::Value).eq(UNFINISHED))
             .take();
         run(&pool, &update).await?;
         pool.close().await.map_err(failed)?;
@@ -185,11 +186,13 @@ fn value(cell: Cell, kind: Kind, backend: DbBackend) -> Result<Expr, Error> {
         Cell::Null => None,
         Cell::Bytes(bytes) => Some(Vec::from(bytes)),
     };
-    Ok(Expr::val(match (kind, backend) {
-        (Kind::Name | Kind::UntrustedText, DbBackend::Sqlite)
-        | (Kind::Name, DbBackend::Postgres) => {
-            Value::from(bytes.map(String::from_utf8).transpose().map_err(failed)?)
-        }
-        _ => Value::from(bytes),
+    Ok(Expr::val(match kind.is_text(backend) {
+        true => Value::from(bytes.map(String::from_utf8).transpose().map_err(failed)?),
+        false => Value::from(bytes),
     }))
+}
+
+/// Returns true for the metadata of the spill tables. It may have rows even in an empty store.
+fn is_slots(table: &Table) -> bool {
+    table.name == spill_slot::Entity.table_name()
 }

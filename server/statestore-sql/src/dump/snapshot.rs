@@ -3,7 +3,9 @@
 
 use async_recursion::async_recursion as boxed;
 use bytes::Bytes;
-use callboard_migrations::{SCHEMA_VERSION, tables::StoreMeta};
+use callboard_migrations::{
+    Kind, SCHEMA_VERSION, SPILL_TABLES, Table, entities::store_meta, spill_table,
+};
 use callboard_statestore::Error;
 use callboard_types::limits;
 use futures::{StreamExt as _, TryStreamExt as _, stream::BoxStream};
@@ -14,10 +16,7 @@ use sea_orm::{
 use sqlx::{AssertSqlSafe, Connection as _, Executor as _, Row as _};
 use tokio::sync::mpsc;
 
-use super::{
-    Cell, Chunk, failed,
-    tables::{self, Kind, Table},
-};
+use super::{Cell, Chunk, failed, tables};
 use crate::{SqlStore, postgres::NO_TIME_LIMITS_IN_TRANSACTION, requests::ReadRequest};
 
 /// The maximum number of rows in a chunk. A chunk is loaded with one statement, which can have at most 32,766
@@ -129,9 +128,9 @@ impl Snapshot {
         }
         // The database takes the snapshot at the first read, not at BEGIN.
         let select = Query::select()
-            .column(StoreMeta::Value)
-            .from(StoreMeta::Table)
-            .and_where(Expr::col(StoreMeta::Name).eq("schema_version"))
+            .column(store_meta::Column::Value)
+            .from(store_meta::Entity)
+            .and_where(Expr::col(store_meta::Column::Name).eq("schema_version"))
             .take();
         let rows = self.connection.rows(self.backend.build(&select).to_string(), &[Kind::Name]);
         match rows.try_concat().await.map_err(failed)?.as_slice() {
@@ -151,11 +150,11 @@ impl Snapshot {
         if self.backend == DbBackend::Postgres {
             // Read from every spill table now, which takes a lock that blocks TRUNCATE. In PostgreSQL, a concurrent
             // TRUNCATE would remove the rows from this snapshot too.
-            let touch = |table: Table| format!("SELECT 1 FROM {} WHERE 1 = 0", table.name);
-            let all: Vec<String> = tables::spills().map(touch).collect();
+            let touch = |slot| format!("SELECT 1 FROM {} WHERE 1 = 0", spill_table(slot));
+            let all: Vec<String> = (0..SPILL_TABLES).map(touch).collect();
             self.connection.execute(&all.join(" UNION ALL ")).await?;
         }
-        for table in tables::all() {
+        for table in tables() {
             self.send_table(table, &to).await?;
         }
         self.connection.execute("COMMIT").await?;
@@ -163,7 +162,8 @@ impl Snapshot {
     }
 
     async fn send_table(&mut self, table: Table, to: &mpsc::Sender<Vec<u8>>) -> Result<(), Error> {
-        let (columns, kinds): (Vec<_>, Vec<_>) = table.columns.into_iter().unzip();
+        let (columns, kinds): (Vec<_>, Vec<_>) =
+            table.columns.iter().map(|column| (column.name, column.kind)).unzip();
         let mut piece = Chunk {
             table: table.name.to_string(),
             columns: columns.iter().map(ToString::to_string).collect(),

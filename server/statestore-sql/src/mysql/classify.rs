@@ -58,7 +58,12 @@ pub(super) fn connect_error(error: &sqlx::Error) -> ConnectError {
             "the database user's authentication plugin is not supported ({error}). Give the user a password with \
              caching_sha2_password, sha256_password or mysql_native_password"
         )),
-        None => ConnectError::from_driver_error(error),
+        None => match error {
+            sqlx::Error::Tls(why) => ConnectError::tls(&why.to_string(), ""),
+            sqlx::Error::Io(why) => ConnectError::io(why),
+            sqlx::Error::Configuration(why) => ConnectError::Refused(why.to_string()),
+            _ => ConnectError::Unavailable(error.to_string()),
+        },
     }
 }
 

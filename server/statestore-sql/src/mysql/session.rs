@@ -1,18 +1,26 @@
 //! Statements and transactions on one connection to MariaDB or MySQL.
 
 use async_trait::async_trait;
+use callboard_migrations::spill_table;
 use callboard_statestore::{ActorCommit, Error};
 use callboard_types::{Revision, limits::QUERY_TIME_MAX_MS};
-use sqlx::{AssertSqlSafe, Connection, MySqlConnection};
+use sea_orm::{DbBackend, Statement};
+use sqlx::{AssertSqlSafe, Connection, MySqlConnection, Row as _, mysql::MySqlRow};
 
-use super::{NO_TIME_LIMITS, classify, sql, template};
+use super::{
+    NO_TIME_LIMITS, classify,
+    sql::{self, Sql},
+};
 use crate::{
-    columns::Columns,
+    columns::{Columns, Row},
+    marks::CLUSTER_ROW,
+    reads::Reads,
+    rows::{Action, Cell, Rows, Write, cells},
     shared::{
         dialect::{CommitError, Failure, SCHEMA_LOCK_TABLE, Session, Transaction},
-        rows::{self, Parameters, Row},
-        sql::{CLUSTER, Statement},
+        lookup::{Lookup, RangeRead},
     },
+    writes,
 };
 
 /// Commits, and restores the server's default idle timeout for the time between transactions.
@@ -31,7 +39,7 @@ pub(super) struct MySqlSession {
     pub(super) packet_bytes: usize,
 }
 
-/// Runs trusted SQL: fixed statements, or templates that `template.rs` has filled in.
+/// Runs trusted SQL: fixed statements, or those of `sql.rs`.
 pub(super) async fn script(
     connection: &mut MySqlConnection,
     text: String,
@@ -40,29 +48,45 @@ pub(super) async fn script(
     Ok(rows
         .map_err(|error| classify::statement_error(&error))?
         .into_iter()
-        .map(Row::MySql)
+        .map(|row| Box::new(row) as Row)
         .collect())
 }
 
+/// The columns' SQL types are not checked, because they differ between the servers. A value that fails to decode is still an
+/// error.
+impl Columns for MySqlRow {
+    fn nullable_number(&self, index: usize) -> Result<Option<i64>, Error> {
+        self.try_get_unchecked(index).map_err(|error| Error::Rejected(error.to_string()))
+    }
+
+    fn nullable_bytes(&self, index: usize) -> Result<Option<&[u8]>, Error> {
+        self.try_get_unchecked(index).map_err(|error| Error::Rejected(error.to_string()))
+    }
+}
+
 impl MySqlSession {
-    async fn query(
-        &mut self,
-        text: &str,
-        parameters: &Parameters<'_>,
-    ) -> Result<Vec<Row>, Failure> {
-        let mut rows = vec![];
-        for piece in template::chunks(parameters) {
-            let text = template::fill(text, parameters, &piece, self.is_mariadb);
-            if text.len() + 1 >= self.packet_bytes {
-                let why = format!(
-                    "a row of {} bytes exceeds the database server's max_allowed_packet setting",
-                    text.len()
-                );
-                return Err(Error::Rejected(why).into());
-            }
-            rows.extend(script(&mut self.connection, text).await?);
+    async fn run(&mut self, text: String) -> Result<Vec<Row>, Failure> {
+        if text.len() + 1 >= self.packet_bytes {
+            let bytes = text.len();
+            let why = format!(
+                "a row of {bytes} bytes exceeds the database server's max_allowed_packet setting"
+            );
+            return Err(Error::Rejected(why).into());
         }
-        Ok(rows)
+        script(&mut self.connection, text).await
+    }
+
+    /// Runs one statement for each chunk of the rows.
+    async fn run_rows(
+        &mut self,
+        rows: &Rows<'_>,
+        text: impl Fn(Sql<'_>) -> String,
+    ) -> Result<Vec<Row>, Failure> {
+        let mut found = Vec::new();
+        for range in sql::chunks(rows) {
+            found.extend(self.run(text(Sql { rows, range, is_mariadb: self.is_mariadb })).await?);
+        }
+        Ok(found)
     }
 }
 
@@ -78,7 +102,7 @@ impl Session for MySqlSession {
 
     /// Runs a read to check the server. A Galera member that has lost contact with its cluster rejects reads.
     async fn confirm(&mut self) -> Result<(), Failure> {
-        self.run(CLUSTER, &Parameters::default()).await.map(drop)
+        self.query(&Reads(DbBackend::MySql).meta(&[CLUSTER_ROW]).statement).await.map(drop)
     }
 
     async fn lock_schema(&mut self) -> Result<(), Failure> {
@@ -131,19 +155,46 @@ impl Session for MySqlSession {
         script(&mut self.connection, ROLLBACK.into()).await.map(drop)
     }
 
-    async fn run(
+    async fn query(&mut self, statement: &Statement) -> Result<Vec<Row>, Failure> {
+        self.run(sql::inline(&statement.sql, &Vec::from_iter(cells(statement)))).await
+    }
+
+    async fn write(&mut self, write: &Write<'_>) -> Result<(), Failure> {
+        self.run_rows(&write.rows, |sql| sql.write(write.action)).await.map(drop)
+    }
+
+    async fn look_up(&mut self, lookup: Lookup, keys: &Rows<'_>) -> Result<Vec<Row>, Failure> {
+        let is_galera = self.is_galera;
+        self.run_rows(keys, |sql| sql.look_up(lookup, is_galera)).await
+    }
+
+    async fn read_range(
         &mut self,
-        statement: Statement,
-        parameters: &Parameters<'_>,
+        read: RangeRead,
+        cells: &[Cell<'_>],
     ) -> Result<Vec<Row>, Failure> {
-        self.query(&sql::template(statement, self.is_galera), parameters).await
+        self.run(sql::inline(&sql::range_read(read), cells)).await
+    }
+
+    /// Avoids TRUNCATE, which would commit the transaction and block every member of a Galera cluster.
+    async fn empty_spill_table(
+        &mut self,
+        slot: usize,
+        before: i64,
+        limit: i64,
+    ) -> Result<bool, Failure> {
+        let table = spill_table(slot);
+        let delete = format!(
+            "DELETE FROM {table} WHERE until_ms < {before} ORDER BY id LIMIT {limit}; SELECT ROW_COUNT()"
+        );
+        Ok(self.run(delete).await?.first().map_or(Ok(0), |row| row.number(0))? < limit)
     }
 
     /// Checks revisions with a locking read before writing. An upsert's affected-row count cannot be used: it adds 0, 1
     /// or 2 per row, and does not identify the rows.
     async fn write_actors(&mut self, items: &[&ActorCommit]) -> Result<Vec<bool>, Failure> {
         let ids: Vec<_> = items.iter().map(|item| &item.id).collect();
-        let found = self.run(Statement::Revisions, &rows::keys(&ids)).await?;
+        let found = self.look_up(Lookup::Revisions, &writes::actor_keys(&ids)).await?;
         let mut fits: Vec<bool> =
             items.iter().map(|item| item.previous == Revision::ZERO).collect();
         for row in found {
@@ -153,8 +204,8 @@ impl Session for MySqlSession {
             }
         }
         let fitting = items.iter().zip(&fits).filter_map(|(item, fits)| fits.then_some(*item));
-        let parameters = rows::actors(&fitting.collect::<Vec<_>>());
-        self.query(sql::UPSERT, &parameters).await?;
+        let rows = writes::new_actors(&Vec::from_iter(fitting)).write(Action::CreateActors);
+        self.write(&rows).await?;
         Ok(fits)
     }
 

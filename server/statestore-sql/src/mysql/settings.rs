@@ -1,13 +1,13 @@
 //! Checks that a MariaDB or MySQL server meets the store's requirements, and configures sessions.
 
 use callboard_types::shard::key_hash;
-use sqlx::{ConnectOptions, mysql::MySqlConnectOptions};
+use sqlx::{ConnectOptions, MySqlConnection, mysql::MySqlConnectOptions};
 
 use super::{
     classify,
     session::{MySqlSession, script},
 };
-use crate::shared::dialect::{ConnectError, OR_STORAGE_SYNCS, ServerSettings, Target};
+use crate::shared::dialect::{ConnectError, Failure, OR_STORAGE_SYNCS, ServerSettings, Target};
 
 /// The first MariaDB release with `SKIP LOCKED`.
 const MARIADB_MIN: [u32; 3] = [10, 6, 0];
@@ -23,6 +23,13 @@ const SETTINGS_QUERY: &str = "SHOW VARIABLES WHERE Variable_name IN ('version', 
     'innodb_lock_wait_timeout', 'lock_wait_timeout', 'net_read_timeout', 'net_write_timeout', 'wsrep_sync_wait', \
     'information_schema_stats_expiry')";
 
+async fn read_settings(connection: &mut MySqlConnection) -> Result<ServerSettings, Failure> {
+    let rows = script(connection, SETTINGS_QUERY.into()).await?;
+    let pairs =
+        rows.iter().filter_map(|row| Some((row.text(0).ok()?.into(), row.text(1).ok()?.into())));
+    Ok(ServerSettings(pairs.collect()))
+}
+
 /// Connects, verifies the server, and sets the session up.
 pub(super) async fn open(target: &Target) -> Result<MySqlSession, ConnectError> {
     let connecting = async {
@@ -30,7 +37,7 @@ pub(super) async fn open(target: &Target) -> Result<MySqlSession, ConnectError> 
         target.url.parse::<MySqlConnectOptions>()?.disable_statement_logging().connect().await
     };
     let mut connection = connecting.await.map_err(|error| classify::connect_error(&error))?;
-    let facts = ServerSettings::new(&script(&mut connection, SETTINGS_QUERY.into()).await?);
+    let facts = read_settings(&mut connection).await?;
     let is_mariadb = facts.get("version").contains("MariaDB");
     let is_galera = facts.get("wsrep_on") == "ON";
     let packet_bytes = facts.get("max_allowed_packet").parse().unwrap_or(0);
@@ -61,7 +68,7 @@ pub(super) async fn open(target: &Target) -> Result<MySqlSession, ConnectError> 
             .to_owned();
     set.extend(settings.iter().map(|(name, value)| format!(", {name} = {value}")));
     script(&mut connection, set).await?;
-    let facts = ServerSettings::new(&script(&mut connection, SETTINGS_QUERY.into()).await?);
+    let facts = read_settings(&mut connection).await?;
     let isolation =
         if facts.get("tx_isolation").is_empty() { "transaction_isolation" } else { "tx_isolation" };
     facts.check_applied(isolation, "READ-COMMITTED")?;

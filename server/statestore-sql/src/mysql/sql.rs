@@ -1,221 +1,251 @@
-//! The SQL statements for MariaDB and MySQL, as templates for `template.rs`.
+//! The tuned statements for MariaDB and MySQL.
+//!
+//! These databases have no array parameters. A prepared statement would need a different text for each number of rows,
+//! and an extra round trip to prepare each text. Values are therefore inlined, always as decimal or hexadecimal digits.
+//! Nothing needs escaping, and no character set or `sql_mode` changes their meaning.
 //!
 //! Every join forces its order and its index. InnoDB locks each row that it scans, so a full scan of a small table
 //! would wait for other nodes' commits.
 
-use std::borrow::Cow;
+use std::{fmt, ops::Range};
 
-use callboard_migrations::tables::spill_table;
+use callboard_migrations::entities::broadcast_done;
+use sea_orm::{EntityName as _, Iterable as _};
 
-use crate::shared::sql::Statement;
+use crate::{
+    queries::ScanBy,
+    rows::{Action, Cell, Role, Rows, stored},
+    shared::lookup::{Lookup, RangeRead, log_range, scan_range},
+};
 
-mod queries;
+/// The maximum number of rows in one statement.
+const ROWS_MAX: usize = 512;
+/// The maximum bytes of values in one statement. A single larger row gets its own statement.
+const BYTES_MAX: usize = 512 * 1024;
 
-/// Returns the template of a statement.
-pub(super) fn template(statement: Statement, is_galera: bool) -> Cow<'static, str> {
-    Cow::Borrowed(match statement {
-        Statement::Standard(text) => return with_stored_size(text),
-        Statement::Query(statement) => return queries::template(statement),
-        Statement::FencesShared if is_galera => FENCES_EXCLUSIVE,
-        Statement::FencesShared => FENCES_SHARED,
-        Statement::FencesExclusive => FENCES_EXCLUSIVE,
-        Statement::FencesNew => FENCES_NEW,
-        Statement::FencesSet => FENCES_SET,
-        Statement::Revisions => REVISIONS,
-        Statement::Load => LOAD,
-        Statement::Tombstones => TOMBSTONES,
-        Statement::InsertInbox => INSERT_INBOX,
-        Statement::DeleteInbox => DELETE_INBOX,
-        Statement::InsertOutbox => INSERT_OUTBOX,
-        Statement::DeleteOutbox => DELETE_OUTBOX,
-        Statement::Deliveries => DELIVERIES,
-        Statement::DeliveriesOfActor => DELIVERIES_OF_ACTOR,
-        Statement::InsertDeadLetters => INSERT_DEAD_LETTERS,
-        Statement::DeadLetters => DEAD_LETTERS,
-        Statement::DeadLettersOfType => DEAD_LETTERS_OF_TYPE,
-        Statement::RecordBroadcast => RECORD_BROADCAST,
-        Statement::AdvanceBroadcast => ADVANCE_BROADCAST,
-        Statement::FinishBroadcast => FINISH_BROADCAST,
-        Statement::Broadcasts => BROADCASTS,
-        Statement::ExpireBroadcastIds => EXPIRE_BROADCAST_IDS,
-        Statement::InsertHistory => INSERT_HISTORY,
-        Statement::PruneHistoryByRevision => PRUNE_HISTORY_BY_REVISION,
-        Statement::PruneHistoryByTime => PRUNE_HISTORY_BY_TIME,
-        Statement::SlotsShared => SLOTS_SHARED,
-        Statement::SlotsExtend => SLOTS_EXTEND,
-        Statement::ClusterRecord => CLUSTER_RECORD,
-        Statement::MetaSet => META_SET,
-        Statement::Size => SIZE,
-        Statement::InsertPacks(slot) => return spill(&spill_table(slot)).into(),
-        Statement::FindPacks(slot) => return spilled(&spill_table(slot)).into(),
-        Statement::EmptySpillTable(slot) => return empty(&spill_table(slot)).into(),
-    })
-}
+/// A value as SQL.
+struct Literal<'a>(Cell<'a>);
 
-/// Replaces `octet_length(column)` with the column's stored size. InnoDB would read the whole blob to compute its
-/// length.
-fn with_stored_size(text: &'static str) -> Cow<'static, str> {
-    match text.split_once("octet_length(") {
-        Some((front, rest)) => format!("{front}{}", rest.replacen(')', "_bytes", 1)).into(),
-        None => text.into(),
+impl fmt::Display for Literal<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.0 {
+            Cell::Null => f.write_str("NULL"),
+            Cell::Number(number) => write!(f, "{number}"),
+            Cell::Text(text) => write!(f, "x'{}'", hex::encode(text)),
+            Cell::Bytes(bytes) => write!(f, "x'{}'", hex::encode(bytes)),
+        }
     }
 }
 
-/// Writes actor rows without checking their revisions. Takes the columns that [`crate::shared::rows::actors`] builds.
-pub(super) const UPSERT: &str = "\
-INSERT INTO actors (`system`, type, `key`, shard, revision, updated_at, spilled_until, outcomes, tags, content_type, \
-type_url, state) VALUES @values ON DUPLICATE KEY UPDATE shard = VALUES(shard), revision = VALUES(revision), updated_at = \
-VALUES(updated_at), spilled_until = VALUES(spilled_until), outcomes = VALUES(outcomes), tags = VALUES(tags), \
-content_type = VALUES(content_type), type_url = VALUES(type_url), state = VALUES(state)";
+/// Replaces each placeholder with its value. `?` is the next value, and `$1` to `$9` are the values at those positions.
+pub(super) fn inline(text: &str, cells: &[Cell<'_>]) -> String {
+    let mut inlined = String::new();
+    let mut next = 0..;
+    let mut characters = text.chars();
+    while let Some(character) = characters.next() {
+        let position = match character {
+            '?' => next.next(),
+            '$' => characters.next().and_then(|digit| digit.to_digit(10)).map(|at| at as usize - 1),
+            _ => None,
+        };
+        match position {
+            Some(at) => inlined += &Literal(cells[at]).to_string(),
+            None => inlined.push(character),
+        }
+    }
+    inlined
+}
 
-const FENCES_SHARED: &str = "\
-SELECT w.n, r.epoch, r.node, r.low_water FROM @rows STRAIGHT_JOIN shard_fence r FORCE INDEX (PRIMARY) ON r.system = w.c1 \
-AND r.type = w.c2 AND r.shard = w.c3 LOCK IN SHARE MODE";
+/// Splits rows into ranges, one per statement.
+pub(super) fn chunks(rows: &Rows<'_>) -> Vec<Range<usize>> {
+    let mut chunks = Vec::<Range<usize>>::new();
+    let mut bytes = 0;
+    for row in 0..rows.len() {
+        let sizes = rows.columns.iter().map(|column| match column.cells[row] {
+            Cell::Text(text) => text.len(),
+            Cell::Bytes(bytes) => bytes.len(),
+            Cell::Null | Cell::Number(_) => 0,
+        });
+        let size: usize = sizes.sum();
+        bytes += size;
+        match chunks.last_mut() {
+            Some(last) if last.len() < ROWS_MAX && bytes <= BYTES_MAX => last.end += 1,
+            _ => {
+                chunks.push(row..row + 1);
+                bytes = size;
+            }
+        }
+    }
+    chunks
+}
 
-/// Locks fence rows by updating them, because a plain lock is local to one server. An update reaches the other servers:
-/// Galera checks it for conflicts on every member, and a semisynchronous primary waits for it to replicate.
-const FENCES_EXCLUSIVE: &str = "\
-UPDATE @rows STRAIGHT_JOIN shard_fence r FORCE INDEX (PRIMARY) ON r.system = w.c1 AND r.type = w.c2 AND r.shard = w.c3 \
-SET r.writes = r.writes + 1; SELECT w.n, r.epoch, r.node, r.low_water FROM @rows STRAIGHT_JOIN shard_fence r FORCE INDEX \
-(PRIMARY) ON r.system = w.c1 AND r.type = w.c2 AND r.shard = w.c3 FOR UPDATE";
+fn value(position: usize) -> String {
+    format!("w.c{position}")
+}
 
-const FENCES_NEW: &str = "\
-INSERT INTO shard_fence (`system`, type, shard, epoch, node, low_water) SELECT c1, c2, c3, 0, 0, 0 FROM @rows ON \
-DUPLICATE KEY UPDATE writes = writes + 1";
+/// Builds the SQL for one range of [`chunks`].
+pub(super) struct Sql<'a> {
+    pub(super) rows: &'a Rows<'a>,
+    pub(super) range: Range<usize>,
+    pub(super) is_mariadb: bool,
+}
 
-const FENCES_SET: &str = "\
-UPDATE @rows STRAIGHT_JOIN shard_fence r FORCE INDEX (PRIMARY) ON r.system = w.c1 AND r.type = w.c2 AND r.shard = w.c3 \
-SET r.epoch = w.c4, r.node = w.c5, r.low_water = w.c6 WHERE r.epoch <= w.c4";
+impl Sql<'_> {
+    fn literal(&self, position: usize, row: usize) -> String {
+        Literal(self.rows.columns[position - 1].cells[row]).to_string()
+    }
 
-const REVISIONS: &str = "\
-SELECT w.n, r.revision FROM @rows STRAIGHT_JOIN actors r FORCE INDEX (PRIMARY) ON r.system = w.c1 AND r.type = w.c2 AND \
-r.key = w.c3 FOR UPDATE";
+    fn literals(&self, row: usize) -> String {
+        self.rows.values(&|at| self.literal(at, row))
+    }
 
-const LOAD: &str = "\
-SELECT w.n, r.revision, r.updated_at, r.spilled_until, r.content_type, r.type_url, r.tags, r.outcomes, r.state, \
-r.deleted FROM @rows STRAIGHT_JOIN actors r FORCE INDEX (PRIMARY) ON r.system = w.c1 AND r.type = w.c2 AND r.key = w.c3";
+    /// Returns the rows as the table `w`, with the row number `n`. The first row is a SELECT, which is the only way to name
+    /// the columns in both databases.
+    fn source(&self) -> String {
+        let first = self.range.start;
+        let named = self.rows.values(&|at| format!("{} c{at}", self.literal(at, first)));
+        let keyword = if self.is_mariadb { "" } else { "ROW" };
+        let row = |row: usize| format!("{keyword}({}, {})", row + 1, self.literals(row));
+        let others = Vec::from_iter(self.range.clone().skip(1).map(row)).join(", ");
+        let union = if others.is_empty() { "" } else { " UNION ALL VALUES " };
+        format!("(SELECT {} n, {named}{union}{others}) w", first + 1)
+    }
 
-const TOMBSTONES: &str = "\
-UPDATE @rows STRAIGHT_JOIN actors r FORCE INDEX (PRIMARY) ON r.system = w.c1 AND r.type = w.c2 AND r.key = w.c3 SET \
-r.deleted = (r.revision + 1) * w.c4";
+    /// Pairs each row with its stored rows `r`.
+    fn join(&self, index: &str) -> String {
+        let Rows { table, .. } = self.rows;
+        format!(
+            "{} STRAIGHT_JOIN {table} r FORCE INDEX ({index}) ON {}",
+            self.source(),
+            self.rows.condition(&value)
+        )
+    }
 
-const INSERT_INBOX: &str = "\
-INSERT INTO inbox (`system`, type, shard, sequence, `key`, `call`) VALUES @values";
+    pub(super) fn write(&self, action: Action) -> String {
+        let Rows { table, index, columns } = self.rows;
+        let done = broadcast_done::Entity.table_name();
+        let names = self.rows.join(", ", &|_, column| Some(format!("`{}`", column.name)));
+        let insert = || {
+            let rows = Vec::from_iter(self.range.clone().map(|row| self.literals(row)));
+            format!("INSERT INTO {table} ({names}) VALUES ({})", rows.join("), ("))
+        };
+        let key = columns[0].name;
+        let keep = |table: &str| format!("ON DUPLICATE KEY UPDATE {table}.{key} = {table}.{key}");
+        match action {
+            Action::Insert | Action::Append => insert(),
+            Action::InsertMissing => format!("{} {}", insert(), keep(table)),
+            // The caller has checked the revisions.
+            Action::CreateActors => {
+                let assignments =
+                    self.rows.assignments(&|name, _| format!("{name} = VALUES({name})"));
+                format!("{} ON DUPLICATE KEY UPDATE {assignments}", insert())
+            }
+            Action::Update | Action::Tombstone => format!(
+                "UPDATE {}{} SET {}",
+                self.join(index),
+                self.rows.checks("r", &value),
+                self.rows.assignments(&|name, at| format!("r.{name} = {}", value(at)))
+            ),
+            Action::Delete if columns.iter().all(|column| column.role == Role::Find("=")) => {
+                format!("DELETE r FROM {}", self.join(index))
+            }
+            // A join would use the index only for the equality conditions, and would scan beyond each range.
+            Action::Delete => {
+                let condition = |row| self.rows.condition(&|at| self.literal(at, row));
+                let ranges = Vec::from_iter(self.range.clone().map(condition)).join(" OR ");
+                format!("DELETE r FROM {table} r FORCE INDEX ({index}) WHERE {ranges}")
+            }
+            Action::RecordBroadcasts => format!(
+                "INSERT INTO {table} ({names}) SELECT {} FROM {} LEFT JOIN {done} r FORCE INDEX (PRIMARY) ON {} WHERE r.id \
+                 IS NULL {}",
+                self.rows.values(&value),
+                self.source(),
+                self.rows.condition(&value),
+                keep(table)
+            ),
+            Action::FinishBroadcasts => {
+                let columns = stored(broadcast_done::Column::iter());
+                format!(
+                    "INSERT INTO {done} SELECT {columns} FROM {} {}",
+                    self.join(index),
+                    keep(done)
+                )
+            }
+        }
+    }
 
-const DELETE_INBOX: &str = "\
-DELETE r FROM @rows STRAIGHT_JOIN inbox r FORCE INDEX (PRIMARY) ON r.system = w.c1 AND r.type = w.c2 AND r.shard = w.c3 \
-AND r.sequence = w.c4";
+    pub(super) fn look_up(&self, lookup: Lookup, is_galera: bool) -> String {
+        let join = match lookup {
+            Lookup::FindPacks => self.join(&format!("{}_find", self.rows.table)),
+            _ => self.join(self.rows.index),
+        };
+        let select = format!("SELECT w.n, {} FROM {join}", lookup.columns());
+        match lookup {
+            Lookup::Load => select,
+            Lookup::Revisions | Lookup::LockActors { wait: true } => select + " FOR UPDATE",
+            Lookup::LockActors { wait: false } => select + " FOR UPDATE SKIP LOCKED",
+            // InnoDB's writes always see the newest rows, so the lock is enough.
+            Lookup::RewriteActors => "DO 0".to_owned(),
+            Lookup::SlotsShared => select + " LOCK IN SHARE MODE",
+            Lookup::FencesShared if !is_galera => select + " LOCK IN SHARE MODE",
+            // A plain lock is local to one server. An update reaches the other servers: Galera checks it for conflicts on
+            // every member, and a semisynchronous primary waits for it to replicate.
+            Lookup::FencesShared | Lookup::FencesExclusive => {
+                format!("UPDATE {join} SET r.writes = r.writes + 1; {select} FOR UPDATE")
+            }
+            Lookup::FindPacks => select + " AND (r.wide = 1 OR r.until_ms <= w.c1)",
+        }
+    }
+}
 
-const INSERT_OUTBOX: &str = "\
-INSERT INTO outbox (`system`, type, shard, sequence, due_at, `key`, item) VALUES @values";
+/// The contents are fetched with a conditional subquery. InnoDB reads every blob that the outer query names, even if the
+/// row's result does not use it.
+pub(super) fn range_read(read: RangeRead) -> String {
+    match read {
+        RangeRead::Scan { by, descending } => scan(by, descending),
+        RangeRead::Log { descending } => format!(
+            "SELECT l.data_bytes, l.position, l.appended_at, CASE WHEN l.data_bytes <= $2 THEN (SELECT r.data FROM \
+             log_entry r FORCE INDEX (PRIMARY) WHERE r.system = l.system AND r.type = l.type AND r.key = l.key AND \
+             r.position = l.position) END FROM log_entry l FORCE INDEX (PRIMARY) WHERE {}",
+            log_range(descending)
+        ),
+    }
+}
 
-const DELETE_OUTBOX: &str = "\
-DELETE r FROM @rows STRAIGHT_JOIN outbox r FORCE INDEX (PRIMARY) ON r.system = w.c1 AND r.type = w.c2 AND r.shard = w.c3 \
-AND r.sequence = w.c4";
-
-/// Reads a page of outbox rows. The byte limit is applied to the stored size column, so blobs beyond the page are not
-/// read.
-const DELIVERIES: &str = "\
-SELECT r.key, r.sequence, r.due_at, r.item FROM (SELECT due_at, sequence, sum(size) OVER (ORDER BY due_at, sequence) - \
-size AS earlier FROM (SELECT r.due_at, r.sequence, r.item_bytes AS size FROM outbox r FORCE INDEX (outbox_due) WHERE \
-r.system = $1 AND r.type = $2 AND r.shard = $3 AND (r.due_at > $4 OR r.due_at = $4 AND r.sequence > $5) AND r.due_at <= \
-$6 ORDER BY r.due_at, r.sequence LIMIT $7) l) p STRAIGHT_JOIN outbox r FORCE INDEX (PRIMARY) ON r.system = $1 AND r.type \
-= $2 AND r.shard = $3 AND r.sequence = p.sequence WHERE p.earlier < $8 ORDER BY p.due_at, p.sequence";
-
-const DELIVERIES_OF_ACTOR: &str = "\
-SELECT r.key, r.sequence, r.due_at, r.item FROM (SELECT due_at, sequence, sum(size) OVER (ORDER BY due_at, sequence) - \
-size AS earlier FROM (SELECT r.due_at, r.sequence, r.item_bytes AS size FROM outbox r FORCE INDEX (PRIMARY) WHERE \
-r.system = $1 AND r.type = $2 AND r.shard = $3 AND r.key = $4 ORDER BY r.due_at, r.sequence LIMIT $5) l) p STRAIGHT_JOIN \
-outbox r FORCE INDEX (PRIMARY) ON r.system = $1 AND r.type = $2 AND r.shard = $3 AND r.sequence = p.sequence WHERE \
-p.earlier < $6 ORDER BY p.due_at, p.sequence";
-
-const INSERT_DEAD_LETTERS: &str = "\
-INSERT INTO dead_letter (id, `system`, type, `key`, died_at, letter) VALUES @values ON DUPLICATE KEY UPDATE id = id";
-
-const DEAD_LETTERS: &str = "\
-SELECT r.id, r.system, r.type, r.key, r.died_at, r.letter FROM (SELECT id, sum(size) OVER (ORDER BY id) - size AS \
-earlier FROM (SELECT r.id, r.letter_bytes AS size FROM dead_letter r FORCE INDEX (dead_letter_system) WHERE r.system = \
-$1 AND r.id > $2 ORDER BY r.id LIMIT $3) l) p STRAIGHT_JOIN dead_letter r FORCE INDEX (PRIMARY) ON r.id = p.id WHERE \
-p.earlier < $4 ORDER BY p.id";
-
-const DEAD_LETTERS_OF_TYPE: &str = "\
-SELECT r.id, r.system, r.type, r.key, r.died_at, r.letter FROM (SELECT id, sum(size) OVER (ORDER BY id) - size AS \
-earlier FROM (SELECT r.id, r.letter_bytes AS size FROM dead_letter r FORCE INDEX (dead_letter_type) WHERE r.system = $1 \
-AND r.type = $5 AND r.id > $2 ORDER BY r.id LIMIT $3) l) p STRAIGHT_JOIN dead_letter r FORCE INDEX (PRIMARY) ON r.id = \
-p.id WHERE p.earlier < $4 ORDER BY p.id";
-
-const RECORD_BROADCAST: &str = "\
-INSERT INTO broadcast (`system`, type, shard, id, sequence, came_at, `cursor`, item) SELECT c1, c2, c3, c4, c5, c6, '', \
-c7 FROM @rows LEFT JOIN broadcast_done r FORCE INDEX (PRIMARY) ON r.system = w.c1 AND r.type = w.c2 AND r.shard = w.c3 \
-AND r.id = w.c4 WHERE r.id IS NULL ON DUPLICATE KEY UPDATE sequence = sequence";
-
-const ADVANCE_BROADCAST: &str = "\
-UPDATE @rows STRAIGHT_JOIN broadcast r FORCE INDEX (PRIMARY) ON r.system = w.c1 AND r.type = w.c2 AND r.shard = w.c3 AND \
-r.id = w.c4 SET r.cursor = w.c5";
-
-const FINISH_BROADCAST: &str = "\
-INSERT INTO broadcast_done (`system`, type, shard, id, came_at) SELECT c1, c2, c3, c4, r.came_at FROM @rows \
-STRAIGHT_JOIN broadcast r FORCE INDEX (PRIMARY) ON r.system = w.c1 AND r.type = w.c2 AND r.shard = w.c3 AND r.id = w.c4 \
-ON DUPLICATE KEY UPDATE came_at = broadcast_done.came_at; DELETE r FROM @rows STRAIGHT_JOIN broadcast r FORCE INDEX \
-(PRIMARY) ON r.system = w.c1 AND r.type = w.c2 AND r.shard = w.c3 AND r.id = w.c4";
-
-const BROADCASTS: &str = "\
-SELECT r.id, r.sequence, r.cursor, r.item FROM (SELECT sequence, id, sum(size) OVER (ORDER BY sequence, id) - size AS \
-earlier FROM (SELECT r.sequence, r.id, r.item_bytes AS size FROM broadcast r WHERE r.system = $1 AND r.type = $2 AND \
-r.shard = $3 AND r.sequence > $4 ORDER BY r.sequence, r.id LIMIT $5) l) p STRAIGHT_JOIN broadcast r FORCE INDEX \
-(PRIMARY) ON r.system = $1 AND r.type = $2 AND r.shard = $3 AND r.id = p.id WHERE p.earlier < $6 ORDER BY p.sequence, \
-p.id";
-
-const EXPIRE_BROADCAST_IDS: &str = "\
-DELETE FROM broadcast_done WHERE came_at < $1 ORDER BY came_at LIMIT $2; SELECT ROW_COUNT()";
-
-const INSERT_HISTORY: &str = "\
-INSERT INTO history (`system`, type, `key`, revision, settled_at, tags, content_type, type_url, state) VALUES @values ON \
-DUPLICATE KEY UPDATE revision = revision";
-
-/// Uses `@any` instead of a join. A join would use the index only for the equality conditions, and would scan each
-/// actor's whole history.
-const PRUNE_HISTORY_BY_REVISION: &str = "\
-DELETE r FROM history r FORCE INDEX (PRIMARY) WHERE @any(r.system = $1 AND r.type = $2 AND r.key = $3 AND r.revision < \
-$4)";
-
-const PRUNE_HISTORY_BY_TIME: &str = "\
-DELETE r FROM history r FORCE INDEX (history_time) WHERE @any(r.system = $1 AND r.type = $2 AND r.key = $3 AND \
-r.settled_at < $4)";
-
-const SLOTS_SHARED: &str = "\
-SELECT r.slot, r.holds_until FROM @rows STRAIGHT_JOIN spill_slot r FORCE INDEX (PRIMARY) ON r.slot = w.c1 LOCK IN SHARE \
-MODE";
-
-const SLOTS_EXTEND: &str = "\
-INSERT INTO spill_slot (slot, holds_until) VALUES @values ON DUPLICATE KEY UPDATE holds_until = greatest(holds_until, \
-VALUES(holds_until))";
-
-const SIZE: &str = "\
-SELECT CAST(COALESCE(SUM(data_length + index_length), 0) AS SIGNED) FROM information_schema.tables WHERE table_schema = DATABASE()";
-
-const META_SET: &str = "\
-INSERT INTO store_meta (name, value) VALUES ($1, $2) ON DUPLICATE KEY UPDATE value = $2";
-
-const CLUSTER_RECORD: &str = "\
-INSERT INTO store_meta (name, value) VALUES ('cluster_id', $1) ON DUPLICATE KEY UPDATE name = name";
-
-fn spill(table: &str) -> String {
+fn scan(by: ScanBy, descending: bool) -> String {
+    const SIZE: &str = "coalesce(a.state_bytes, 0) + length(a.tags)";
+    let source = match by {
+        ScanBy::Actors => "x'' FROM actors a FORCE INDEX (PRIMARY)",
+        ScanBy::Values | ScanBy::Keys => {
+            "e.value FROM index_entry e FORCE INDEX (PRIMARY) STRAIGHT_JOIN actors a FORCE INDEX (PRIMARY) ON a.key = e.key"
+        }
+    };
     format!(
-        "INSERT INTO {table} (key_hash, wide, until_ms, from_ms, `system`, type, `key`, data) VALUES @values"
+        "SELECT {SIZE}, a.key, a.revision, a.content_type, a.type_url, CASE WHEN {SIZE} <= $2 THEN a.tags END, CASE WHEN \
+         {SIZE} <= $2 THEN (SELECT r.state FROM actors r FORCE INDEX (PRIMARY) WHERE r.system = a.system AND r.type = \
+         a.type AND r.key = a.key) END, {source} WHERE a.system = $3 AND a.type = $4 AND a.deleted <> a.revision + 1 AND {}",
+        scan_range(by, descending)
     )
 }
 
-fn spilled(table: &str) -> String {
-    format!(
-        "SELECT w.n, r.data FROM @rows STRAIGHT_JOIN {table} r FORCE INDEX ({table}_find) ON r.key_hash = w.c1 \
-         AND r.until_ms >= w.c2 AND (r.wide = 1 OR r.until_ms <= w.c3) AND r.from_ms <= w.c4 \
-         AND r.system = w.c5 AND r.type = w.c6 AND r.key = w.c7"
-    )
-}
+#[cfg(test)]
+mod tests {
+    use callboard_migrations::entities::index_entry;
 
-/// Returns a statement that deletes expired rows from a spill table. It avoids TRUNCATE, which would commit the
-/// transaction and block every member of a Galera cluster.
-fn empty(table: &str) -> String {
-    format!("DELETE FROM {table} WHERE until_ms < $1 ORDER BY id LIMIT $2; SELECT ROW_COUNT()")
+    use super::*;
+
+    #[test]
+    fn values_are_inlined_only_as_digits() {
+        let cells = [Cell::Text("'\\"), Cell::Text("$1?"), Cell::Number(-1)];
+        assert_eq!(inline("?, ?, $3, $1", &cells), "x'275c', x'24313f', -1, x'275c'");
+    }
+
+    #[test]
+    fn a_large_row_gets_its_own_statement() {
+        let large = vec![0; BYTES_MAX + 1];
+        let values: [&[u8]; 4] = [b"a", b"b", &large, b"c"];
+        let rows =
+            Rows::of(index_entry::Entity, &values).value(index_entry::Column::Value, |it| it);
+        assert_eq!(chunks(&rows.rows), [0..2, 2..3, 3..4]);
+    }
 }

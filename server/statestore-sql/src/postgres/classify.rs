@@ -1,34 +1,34 @@
 //! Classifies PostgreSQL errors.
 
+use std::{error::Error as _, io};
+
 use callboard_statestore::Error;
-use sqlx::postgres::{PgDatabaseError, PgSeverity};
+use tokio_postgres::error::{Severity, SqlState};
 
 use crate::shared::dialect::{CommitError, ConnectError, Failure};
 
-fn server_error(error: &sqlx::Error) -> Option<&PgDatabaseError> {
-    error.as_database_error()?.try_downcast_ref()
-}
-
 /// Classifies the error of a statement.
-pub(super) fn statement_error(error: &sqlx::Error) -> Failure {
-    match server_error(error) {
-        Some(answer) => classify_code(answer.code(), answer.severity(), answer.message()),
-        None => Failure::from_driver_error(error),
-    }
+pub(super) fn statement_error(error: &tokio_postgres::Error) -> Failure {
+    let Some(answer) = error.as_db_error() else {
+        let cause = error.source().unwrap_or(error);
+        return Failure::Lost(format!("the connection to the database was lost: {cause}"));
+    };
+    let ends_session = matches!(answer.parsed_severity(), Some(Severity::Fatal | Severity::Panic));
+    classify_code(answer.code().code(), ends_session, answer.message())
 }
 
 /// Classifies an error that arrived instead of the result row of a single-statement commit.
 ///
 /// The server queues that row before it commits, so its own errors prove a rollback. A pooler's errors prove nothing,
 /// because it may have lost the server's response. Only the codes of known server errors are therefore trusted.
-pub(super) fn error_before_result(error: &sqlx::Error) -> CommitError {
+pub(super) fn error_before_result(error: &tokio_postgres::Error) -> CommitError {
     // Invalid data, a constraint, a read-only server, conflicts, the schema or a privilege, disk and memory, a size limit,
     // timeouts, and a terminated session.
     const ROLLED_BACK: [&str; 13] = [
         "22", "23", "25006", "40001", "40P01", "42", "53100", "53200", "54", "55P03", "57014",
         "57P01", "57P05",
     ];
-    let code = server_error(error).map_or("", PgDatabaseError::code);
+    let code = error.code().map_or("", SqlState::code);
     match ROLLED_BACK.iter().any(|known| code.starts_with(known)) {
         true => CommitError::RolledBack(statement_error(error)),
         false => CommitError::Unknown(statement_error(error)),
@@ -36,12 +36,19 @@ pub(super) fn error_before_result(error: &sqlx::Error) -> CommitError {
 }
 
 /// Classifies the error of a connection attempt.
-pub(super) fn connect_error(error: &sqlx::Error) -> ConnectError {
-    let Some(answer) = server_error(error) else { return ConnectError::from_driver_error(error) };
+pub(super) fn connect_error(error: &tokio_postgres::Error) -> ConnectError {
+    let Some(answer) = error.as_db_error() else {
+        return match error.source().map(|cause| (cause, cause.downcast_ref::<io::Error>())) {
+            None => ConnectError::Unavailable(error.to_string()),
+            Some((_, Some(cause))) => ConnectError::io(cause),
+            // For example, the server has no TLS, or it asks for a password and the URL has none.
+            Some((cause, None)) => ConnectError::Refused(format!("{error}: {cause}")),
+        };
+    };
     let text = answer.message().to_owned();
     let pooler_refuses =
         ["authentication failed", "no such", "unsupported startup", "SSL required"];
-    match answer.code() {
+    match answer.code().code() {
         // pg_hba.conf can have different rules for connections with and without TLS.
         "28000" => ConnectError::Tls(text),
         // Wrong password, unknown database, no CONNECT privilege, or an unknown or invalid setting.
@@ -54,22 +61,31 @@ pub(super) fn connect_error(error: &sqlx::Error) -> ConnectError {
     }
 }
 
-/// Classifies the error of a migration.
-pub(super) fn migration_error(error: &sqlx::Error) -> Error {
-    match server_error(error).map(|answer| (answer.code(), answer.message())) {
-        Some(("42501" | "3F000", text)) => Error::Refused(format!(
-            "the role may not change the schema: {text}. Make the role the database's owner, or grant it CREATE on \
-             the schema"
-        )),
-        _ => statement_error(error).into_error(),
-    }
+/// Classifies the error of a migration, which runs on sea-orm's driver.
+pub(super) fn sqlx_migration_error(error: &sqlx::Error) -> Error {
+    let Some(answer) = error.as_database_error() else {
+        return Failure::from_driver_error(error).into_error();
+    };
+    let code = answer.code().unwrap_or_default();
+    may_not_migrate(&code, answer.message())
+        .unwrap_or_else(|| classify_code(&code, false, answer.message()).into_error())
 }
 
-fn classify_code(code: &str, severity: PgSeverity, message: &str) -> Failure {
+/// Returns the error for a role that lacks the privileges for a migration, if that is what the server reported.
+pub(super) fn may_not_migrate(code: &str, text: &str) -> Option<Error> {
+    matches!(code, "42501" | "3F000").then(|| {
+        Error::Refused(format!(
+            "the role may not change the schema: {text}. Make the role the database's owner, or grant it CREATE on \
+             the schema"
+        ))
+    })
+}
+
+fn classify_code(code: &str, ends_session: bool, message: &str) -> Failure {
     let text = format!("{message} (SQLSTATE {code})");
     let transient = |what: &str| Failure::transient(what, &text);
     match code {
-        _ if matches!(severity, PgSeverity::Fatal | PgSeverity::Panic) => Failure::Lost(text),
+        _ if ends_session => Failure::Lost(text),
         // The server is stopping, starting or recovering, or the session was terminated.
         "57P01" | "57P02" | "57P03" | "57P05" => Failure::Lost(text),
         "40001" | "40P01" => Failure::Conflict(text),
@@ -94,8 +110,8 @@ fn classify_code(code: &str, severity: PgSeverity, message: &str) -> Failure {
 mod tests {
     use super::*;
 
-    fn class(code: &str, severity: PgSeverity) -> &'static str {
-        match classify_code(code, severity, "") {
+    fn class(code: &str, ends_session: bool) -> &'static str {
+        match classify_code(code, ends_session, "") {
             Failure::Lost(_) => "lost",
             Failure::Conflict(_) => "conflict",
             Failure::Server(Error::Unavailable(_)) => "unavailable",
@@ -108,20 +124,20 @@ mod tests {
     #[test]
     fn transient_errors_are_retryable() {
         for code in ["55P03", "57014", "53100", "53200", "53300", "42P01", "42703", "42501"] {
-            assert_eq!(class(code, PgSeverity::Error), "unavailable", "{code}");
+            assert_eq!(class(code, false), "unavailable", "{code}");
         }
         for code in ["40001", "40P01"] {
-            assert_eq!(class(code, PgSeverity::Error), "conflict", "{code}");
+            assert_eq!(class(code, false), "conflict", "{code}");
         }
     }
 
     #[test]
     fn a_terminated_or_broken_session_is_lost() {
         for code in ["57P01", "57P02", "25P03", "08006", "53300", "40P01", "XX001"] {
-            assert_eq!(class(code, PgSeverity::Fatal), "lost", "{code}");
+            assert_eq!(class(code, true), "lost", "{code}");
         }
         for code in ["25006", "25P02", "26000", "0A000", "08006"] {
-            assert_eq!(class(code, PgSeverity::Error), "lost", "{code}");
+            assert_eq!(class(code, false), "lost", "{code}");
         }
     }
 
@@ -129,8 +145,8 @@ mod tests {
     fn bad_requests_are_rejected_and_only_a_duplicate_key_is_fatal() {
         // A NUL, a text that is too long, a number out of range, a row too wide, a damaged page, an unknown code.
         for code in ["22021", "22001", "22003", "54000", "XX001", "XX002", "58030", "XX000", "?"] {
-            assert_eq!(class(code, PgSeverity::Error), "rejected", "{code}");
+            assert_eq!(class(code, false), "rejected", "{code}");
         }
-        assert_eq!(class("23505", PgSeverity::Error), "fatal");
+        assert_eq!(class("23505", false), "fatal");
     }
 }

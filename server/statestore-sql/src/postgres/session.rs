@@ -1,32 +1,27 @@
 //! Statements and transactions on one connection to PostgreSQL.
 
-use std::{borrow::Cow, sync::Arc};
-
 use async_trait::async_trait;
+use callboard_migrations::entities::actors;
 use callboard_statestore::{ActorCommit, Error};
 use callboard_types::{Revision, ShardId, limits::QUERY_TIME_MAX_MS};
-use futures::TryStreamExt as _;
-use sqlx::{
-    AssertSqlSafe, Connection, PgConnection, Postgres, SqlSafeStr, postgres::PgArguments,
-    query::Query,
-};
+use sea_orm::Statement;
 
 use super::{
     NO_TIME_LIMITS_IN_TRANSACTION, classify,
-    single_statement::{self, Shape},
-    sql,
-    warnings::Warnings,
+    connection::{Connection, Parameter, array, scalar},
+    single_statement::{Commit, Shape},
+    sql::{self, Sql},
 };
 use crate::{
-    columns::Columns,
-    counter::signed,
+    columns::Row,
     plan::CommitPlan,
+    rows::{Action, Cell, Rows, Write, cells},
     shared::{
         dialect::{CommitError, Failure, SCHEMA_LOCK_TABLE, Session, Timeline, Transaction},
         fence_versions::FenceVersion,
-        rows::{self, Parameters, Row, Value},
-        sql::Statement,
+        lookup::{Lookup, RangeRead},
     },
+    writes,
 };
 
 /// Commits with the statement timeout off. The timeout would cancel the wait for synchronous standbys, and COMMIT would
@@ -57,7 +52,7 @@ const SHAPES_MAX: usize = 64;
 
 #[derive(Debug)]
 pub(super) struct PgSession {
-    pub(super) connection: PgConnection,
+    pub(super) connection: Connection,
     pub(super) primary: u64,
     pub(super) timeline: Option<Timeline>,
     /// The SQL that starts a transaction. Behind a pooler, it also applies all settings.
@@ -68,67 +63,30 @@ pub(super) struct PgSession {
     pub(super) occupies_pooler_slot: bool,
     pub(super) serializable: bool,
     pub(super) in_transaction: bool,
-    /// The texts of the prepared single-statement commits.
-    pub(super) shapes: Vec<(Shape, Arc<str>)>,
-    pub(super) warnings: Warnings,
-}
-
-/// Runs trusted SQL without parameters and without preparing it.
-pub(super) async fn script(connection: &mut PgConnection, text: &str) -> Result<Vec<Row>, Failure> {
-    let rows = sqlx::raw_sql(AssertSqlSafe(text)).fetch_all(connection).await;
-    Ok(rows
-        .map_err(|error| classify::statement_error(&error))?
-        .into_iter()
-        .map(Row::Postgres)
-        .collect())
-}
-
-fn bind(text: impl SqlSafeStr, values: &[Value<'_>]) -> Query<'static, Postgres, PgArguments> {
-    let mut query = sqlx::query(text);
-    for value in values {
-        query = match value {
-            Value::Number(one) => query.bind(one),
-            Value::Text(one) => query.bind(one),
-            Value::Blob(one) => query.bind(one),
-            Value::Numbers(column) => query.bind(column),
-            Value::Texts(column) => query.bind(column),
-            Value::Blobs(column) => query.bind(column),
-            Value::NullableBlobs(column) => query.bind(column),
-        };
-    }
-    query
+    /// The prepared single-statement commits.
+    pub(super) shapes: Vec<(Shape, tokio_postgres::Statement)>,
 }
 
 impl PgSession {
-    /// Returns the text of a single-statement commit.
-    async fn text_of(&mut self, shape: Shape) -> Result<Arc<str>, Failure> {
-        if let Some((_, text)) = self.shapes.iter().find(|(known, _)| *known == shape) {
-            return Ok(Arc::clone(text));
+    async fn run(&mut self, text: &str, parameters: &[Parameter<'_>]) -> Result<Vec<Row>, Failure> {
+        if self.in_transaction || !self.pooled {
+            return self.connection.query(text, parameters).await;
         }
-        if self.shapes.len() >= SHAPES_MAX {
-            // The driver cannot close individual statements.
-            let cleared = self.connection.clear_cached_statements().await;
-            cleared.map_err(|error| classify::statement_error(&error))?;
-            self.shapes.clear();
+        // Wrap the statement in a transaction, because behind a pooler the session's settings last only that long.
+        let alone = async {
+            self.connection.script(&self.begin).await?;
+            let rows = self.connection.query(text, parameters).await?;
+            self.connection.script(COMMIT).await.map(|_| rows)
+        };
+        let answer = alone.await;
+        if answer.is_err() {
+            self.roll_back().await?;
         }
-        let text: Arc<str> = shape.text().into();
-        self.shapes.push((shape, Arc::clone(&text)));
-        Ok(text)
+        answer
     }
 
-    async fn query(
-        &mut self,
-        text: Cow<'static, str>,
-        parameters: &Parameters<'_>,
-    ) -> Result<Vec<Row>, Failure> {
-        // Only spill table numbers are formatted into the text. All values are bound as parameters.
-        let query = bind(AssertSqlSafe(text), &parameters.0);
-        let rows = query.fetch_all(&mut self.connection).await;
-        Ok(rows
-            .map_err(|error| classify::statement_error(&error))?
-            .into_iter()
-            .map(Row::Postgres)
-            .collect())
+    async fn run_rows(&mut self, text: &str, rows: &Rows<'_>) -> Result<Vec<Row>, Failure> {
+        self.run(text, &Vec::from_iter(rows.columns.iter().map(array))).await
     }
 }
 
@@ -142,13 +100,17 @@ impl Session for PgSession {
         self.timeline
     }
 
+    fn has_keepalive(&self) -> bool {
+        true
+    }
+
     fn occupies_pooler_slot(&self) -> bool {
         self.occupies_pooler_slot
     }
 
     async fn confirm(&mut self) -> Result<(), Failure> {
         let text = format!("{}; {REPLICATION_PROBE}; {COMMIT};", self.begin);
-        match script(&mut self.connection, &text).await {
+        match self.connection.script(&text).await {
             Err(Failure::Server(Error::Unavailable(why))) => Err(Failure::transient(
                 "a commit was not confirmed; check that the synchronous standby is connected",
                 &why,
@@ -162,22 +124,23 @@ impl Session for PgSession {
         if self.serializable {
             // If several nodes create the table at once, all but one fail. That is harmless, because the table then
             // exists.
-            let made = sqlx::raw_sql(SCHEMA_LOCK_TABLE).execute(&mut self.connection).await;
-            if let Err(refused @ Error::Refused(_)) =
-                made.map_err(|error| classify::migration_error(&error))
+            let made = self.connection.try_script(SCHEMA_LOCK_TABLE).await;
+            if let Some(answer) = made.as_ref().err().and_then(|error| error.as_db_error())
+                && let Some(refused) =
+                    classify::may_not_migrate(answer.code().code(), answer.message())
             {
                 return Err(refused.into());
             }
             lock = "INSERT INTO schema_lock VALUES (1)";
         }
-        script(&mut self.connection, &format!("{}; {lock}", begin_for_migration())).await.map(drop)
+        self.connection.script(&format!("{}; {lock}", begin_for_migration())).await.map(drop)
     }
 
     async fn begin(&mut self, kind: Transaction) -> Result<(), Failure> {
         self.in_transaction = true;
         let Self { begin, range_settings, .. } = &*self;
         let text = match kind {
-            Transaction::Write => return script(&mut self.connection, &self.begin).await.map(drop),
+            Transaction::Write => return self.connection.script(&self.begin).await.map(drop),
             Transaction::Maintenance => format!("{begin}{range_settings}"),
             // The first SELECT takes the snapshot.
             Transaction::Snapshot => format!(
@@ -185,20 +148,12 @@ impl Session for PgSession {
                  {QUERY_TIME_MAX_MS}; SET LOCAL idle_in_transaction_session_timeout = {QUERY_TIME_MAX_MS}; SELECT 1"
             ),
         };
-        script(&mut self.connection, &text).await.map(drop)
+        self.connection.script(&text).await.map(drop)
     }
 
     async fn commit(&mut self) -> Result<(), CommitError> {
         self.in_transaction = false;
-        let answer = self.warnings.capture(script(&mut self.connection, COMMIT)).await;
-        answer.map_err(|failure| match failure {
-            // The server responded with an error, which it never does for a commit that was applied.
-            Failure::Conflict(_) | Failure::Server(Error::Unavailable(_)) => {
-                CommitError::RolledBack(failure)
-            }
-            Failure::Server(_) | Failure::Lost(_) => CommitError::Unknown(failure),
-        })?;
-        self.warnings.check_commit()
+        self.connection.commit(COMMIT).await
     }
 
     /// Behind a pooler in transaction mode, settings and prepared statements last only for an explicit transaction. The
@@ -215,77 +170,84 @@ impl Session for PgSession {
         if !self.has_single_statement_commit() {
             return Ok(false);
         }
-        let (shape, values) = single_statement::build(fences, plan);
-        let text = self.text_of(shape).await.map_err(CommitError::RolledBack)?;
-        let mut rows = bind(AssertSqlSafe(text), &values).fetch(&mut self.connection);
-        let result = rows.try_next().await.and_then(|row| row.ok_or(sqlx::Error::RowNotFound));
-        let result = Row::Postgres(result.map_err(|error| classify::error_before_result(&error))?);
-        // The server commits after the result row, when the statement timeout no longer applies. Only the end of the
-        // response confirms the commit.
-        let end = self.warnings.capture(rows.try_collect::<Vec<_>>()).await;
-        end.map_err(|error| CommitError::Unknown(classify::statement_error(&error)))?;
-        self.warnings.check_commit()?;
-        Ok(result.number(0).map_err(|error| CommitError::Unknown(error.into()))? == 1)
+        let commit = Commit::new(fences, plan);
+        let parameters = Vec::from_iter(commit.parameters().into_iter().map(array));
+        let shape = commit.shape();
+        let statement = match self.shapes.iter().find(|(known, _)| *known == shape) {
+            Some((_, statement)) => statement.clone(),
+            None => {
+                let prepared = self.connection.prepare(&commit.text(), &parameters).await;
+                let statement = prepared.map_err(CommitError::RolledBack)?;
+                if self.shapes.len() >= SHAPES_MAX {
+                    self.shapes.remove(0);
+                }
+                self.shapes.push((shape, statement.clone()));
+                statement
+            }
+        };
+        Ok(self.connection.run_and_commit(&statement, &parameters).await? == 1)
     }
 
     async fn roll_back(&mut self) -> Result<(), Failure> {
         self.in_transaction = false;
-        script(&mut self.connection, "ROLLBACK").await.map(drop)
+        self.connection.script("ROLLBACK").await.map(drop)
     }
 
-    async fn run(
+    async fn query(&mut self, statement: &Statement) -> Result<Vec<Row>, Failure> {
+        let cells = Vec::from_iter(cells(statement));
+        self.run(&statement.sql, &Vec::from_iter(cells.iter().map(scalar))).await
+    }
+
+    async fn write(&mut self, Write { action, rows }: &Write<'_>) -> Result<(), Failure> {
+        self.run_rows(&Sql::new(rows, !self.serializable).write(*action), rows).await.map(drop)
+    }
+
+    async fn look_up(&mut self, lookup: Lookup, keys: &Rows<'_>) -> Result<Vec<Row>, Failure> {
+        self.run_rows(&Sql::new(keys, !self.serializable).look_up(lookup), keys).await
+    }
+
+    async fn read_range(
         &mut self,
-        statement: Statement,
-        parameters: &Parameters<'_>,
+        read: RangeRead,
+        cells: &[Cell<'_>],
     ) -> Result<Vec<Row>, Failure> {
-        if let (Statement::EmptySpillTable(slot), false) = (statement, self.serializable) {
-            return script(&mut self.connection, &sql::truncate(slot)).await;
+        self.run(&sql::range_read(read), &Vec::from_iter(cells.iter().map(scalar))).await
+    }
+
+    async fn empty_spill_table(
+        &mut self,
+        slot: usize,
+        before: i64,
+        limit: i64,
+    ) -> Result<bool, Failure> {
+        if !self.serializable {
+            return self.connection.script(&sql::truncate(slot)).await.map(|_| true);
         }
-        let text = sql::text(statement, self.serializable);
-        if self.in_transaction || !self.pooled {
-            return self.query(text, parameters).await;
-        }
-        // Wrap the statement in a transaction, because behind a pooler the session's settings last only that long.
-        let alone = async {
-            script(&mut self.connection, &self.begin).await?;
-            let rows = self.query(text, parameters).await?;
-            script(&mut self.connection, COMMIT).await.map(|_| rows)
-        };
-        let answer = alone.await;
-        if answer.is_err() {
-            self.roll_back().await?;
-        }
-        answer
+        let deleted = self.connection.script(&sql::delete_packs(slot, before, limit)).await?;
+        Ok(deleted.get("count").parse().is_ok_and(|count: i64| count < limit))
     }
 
     async fn write_actors(&mut self, items: &[&ActorCommit]) -> Result<Vec<bool>, Failure> {
-        let (new, known): (Vec<usize>, Vec<usize>) =
-            (0..items.len()).partition(|at| items[*at].previous == Revision::ZERO);
-        let rows = |places: &[usize]| {
-            rows::actors(&places.iter().map(|at| items[*at]).collect::<Vec<_>>())
-        };
-        let mut places = Vec::with_capacity(items.len());
-        if !known.is_empty() {
-            let parameters = rows(&known)
-                .and(known.iter().map(|at| signed(items[*at].previous.0)).collect::<Vec<_>>())
-                .and(known.iter().map(|at| signed(*at as u64)).collect::<Vec<_>>());
-            for row in self.query(sql::UPDATE.into(), &parameters).await? {
-                places.push(row.position(0)?);
+        let (new, known): (Vec<&ActorCommit>, Vec<&ActorCommit>) =
+            items.iter().partition(|item| item.previous == Revision::ZERO);
+        let updated = writes::known_actors(&known).value(actors::Column::Shard, |item| item.shard);
+        let both =
+            [updated.write(Action::Update), writes::new_actors(&new).write(Action::CreateActors)];
+        let mut written = vec![false; items.len()];
+        for Write { action, rows } in both.iter().filter(|write| !write.rows.is_empty()) {
+            // The rows are not locked yet, so a backfill may give them a new `ctid`.
+            let text = Sql::new(rows, false).write(*action) + " RETURNING system, type, key";
+            for row in self.run_rows(&text, rows).await? {
+                let id = row.actor_id(0)?;
+                if let Ok(at) = items.binary_search_by(|item| item.id.cmp(&id)) {
+                    written[at] = true;
+                }
             }
         }
-        if !new.is_empty() {
-            for row in self.query(sql::INSERT.into(), &rows(&new)).await? {
-                let key = (row.text(0)?, row.text(1)?, row.text(2)?);
-                places.extend(items.binary_search_by_key(&key, |ActorCommit { id, .. }| {
-                    (&*id.system, &*id.actor_type, &*id.key)
-                }));
-            }
-        }
-        places.sort_unstable();
-        Ok((0..items.len()).map(|at| places.binary_search(&at).is_ok()).collect())
+        Ok(written)
     }
 
     async fn close(self: Box<Self>) {
-        let _ignored = self.connection.close().await;
+        self.connection.close().await;
     }
 }

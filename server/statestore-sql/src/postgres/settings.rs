@@ -1,13 +1,8 @@
 //! Checks that a PostgreSQL server meets the store's requirements, and configures sessions.
 
 use callboard_types::shard::key_hash;
-use sqlx::{ConnectOptions as _, Connection, PgConnection, postgres::PgConnectOptions};
 
-use super::{
-    classify,
-    session::{PgSession, script},
-    warnings::Warnings,
-};
+use super::{connection::Connection, login::connect, session::PgSession};
 use crate::shared::dialect::{ConnectError, OR_STORAGE_SYNCS, ServerSettings, Target, Timeline};
 
 /// The oldest supported release. PostgreSQL 12 is the first to have all of `tcp_user_timeout`, `data_sync_retry` and
@@ -20,9 +15,10 @@ const SETTINGS_QUERY: &str = "SELECT 'version', version(); SELECT name, setting 
 
 const STARTED: &str = "SELECT 'started', pg_postmaster_start_time()::text";
 
-/// Detects a pooler. The driver sends `DateStyle` when it logs in, so the server reports the source `client`. A pooler logs
+/// Detects a pooler. The driver sends `client_encoding` when it logs in, so the server reports the source `client`. A pooler logs
 /// in by itself, and passes the client's settings on with SET, if at all.
-const LOGIN_SOURCE: &str = "SELECT 'source', source FROM pg_settings WHERE name = 'DateStyle'";
+const LOGIN_SOURCE: &str =
+    "SELECT 'source', source FROM pg_settings WHERE name = 'client_encoding'";
 
 const TIMELINE: &str = "SELECT 'system', system_identifier::text FROM pg_control_system(); \
     SELECT 'number', left(pg_walfile_name(pg_current_wal_insert_lsn()), 8)";
@@ -48,12 +44,9 @@ const RANGE_SETTINGS: &str = "; SET LOCAL enable_sort = off; SET LOCAL enable_bi
     SET LOCAL max_parallel_workers_per_gather = 0";
 
 /// Connects, verifies the server, and sets the session up.
-pub(super) async fn open(
-    options: &PgConnectOptions,
-    target: &Target,
-) -> Result<PgSession, ConnectError> {
-    let mut connection = connect(options).await?;
-    let facts = ServerSettings::new(&script(&mut connection, SETTINGS_QUERY).await?);
+pub(super) async fn open(target: &Target) -> Result<PgSession, ConnectError> {
+    let mut connection = connect(target).await?;
+    let facts = connection.script(SETTINGS_QUERY).await?;
     if facts.get("transaction_read_only") == "on" {
         return Err(ConnectError::Standby(
             "the server is a standby or read-only, and does not accept writes".into(),
@@ -72,16 +65,15 @@ pub(super) async fn open(
     if !is_distributed {
         check(&facts, target.modes.storage_syncs)?;
         if target.is_first && !pooled {
-            let login = ServerSettings::new(&script(&mut connection, LOGIN_SOURCE).await?);
+            let login = connection.script(LOGIN_SOURCE).await?;
             occupies_pooler_slot = login.get("source") != "client";
-            check_own_session(&mut connection, options).await?;
+            check_own_session(&mut connection, target).await?;
         }
         settings.extend(PLANNER);
         settings.push(("tcp_user_timeout", &limit));
         // A higher level would hide the warning that a commit was not replicated.
         settings.push(("client_min_messages", "warning"));
-        primary =
-            key_hash(ServerSettings::new(&script(&mut connection, STARTED).await?).get("started"));
+        primary = key_hash(connection.script(STARTED).await?.get("started"));
         timeline = read_timeline(&mut connection).await;
     }
     let isolation = if serializable { "serializable" } else { "read committed" };
@@ -93,12 +85,10 @@ pub(super) async fn open(
         format!("BEGIN ISOLATION LEVEL {isolation}, READ WRITE{}", set("LOCAL"))
     } else {
         let all = format!("SET default_transaction_isolation = '{isolation}'{}", set("SESSION"));
-        script(&mut connection, &all).await?;
+        connection.script(&all).await?;
         "BEGIN".to_owned()
     };
-    let facts = ServerSettings::new(
-        &script(&mut connection, &format!("{begin}; {SETTINGS_QUERY}; ROLLBACK")).await?,
-    );
+    let facts = connection.script(&format!("{begin}; {SETTINGS_QUERY}; ROLLBACK")).await?;
     facts.check_applied("transaction_isolation", isolation)?;
     LIMITS.iter().try_for_each(|name| facts.check_applied(name, &limit))?;
     Ok(PgSession {
@@ -112,22 +102,15 @@ pub(super) async fn open(
         serializable,
         in_transaction: false,
         shapes: Vec::new(),
-        warnings: Warnings::new(),
     })
 }
 
 /// Reads the server's timeline. Returns `None` on any error, because some managed databases do not expose it. A lost
 /// connection is reported by the next statement.
-async fn read_timeline(connection: &mut PgConnection) -> Option<Timeline> {
-    let facts = ServerSettings::new(&script(connection, TIMELINE).await.ok()?);
+async fn read_timeline(connection: &mut Connection) -> Option<Timeline> {
+    let facts = connection.script(TIMELINE).await.ok()?;
     let number = u32::from_str_radix(facts.get("number"), 16).ok()?;
     Some(Timeline { system: key_hash(facts.get("system")), number })
-}
-
-async fn connect(options: &PgConnectOptions) -> Result<PgConnection, ConnectError> {
-    // Otherwise the driver logs every slow lock wait as a warning, including the statement.
-    let options = options.clone().disable_statement_logging();
-    PgConnection::connect_with(&options).await.map_err(|error| classify::connect_error(&error))
 }
 
 /// Rejects a server that could lose an acknowledged commit, or that does not meet the store's other requirements.
@@ -160,18 +143,15 @@ fn check(facts: &ServerSettings, storage_syncs: bool) -> Result<(), ConnectError
 ///
 /// Reading the settings back does not reveal such a pooler: when it is idle, it reuses one server session, so the
 /// settings appear to persist. This check opens a second connection instead, and fails if both get the same session.
-async fn check_own_session(
-    first: &mut PgConnection,
-    options: &PgConnectOptions,
-) -> Result<(), ConnectError> {
-    async fn process(connection: &mut PgConnection) -> Result<String, ConnectError> {
-        let rows = script(connection, "SELECT 'process', pg_backend_pid()::text").await?;
-        Ok(ServerSettings::new(&rows).get("process").to_owned())
+async fn check_own_session(first: &mut Connection, target: &Target) -> Result<(), ConnectError> {
+    async fn process(connection: &mut Connection) -> Result<String, ConnectError> {
+        let facts = connection.script("SELECT 'process', pg_backend_pid()::text").await?;
+        Ok(facts.get("process").to_owned())
     }
-    let mut second = connect(options).await?;
+    let mut second = connect(target).await?;
     let ours = process(first).await?;
     let is_own = process(&mut second).await? != ours && process(first).await? == ours;
-    let _unheard = second.close().await;
+    second.close().await;
     if is_own {
         return Ok(());
     }

@@ -1,285 +1,229 @@
-//! The SQL statements for PostgreSQL. Each column is passed as an array and expanded with `unnest`, so a statement has
+//! The tuned statements for PostgreSQL. Each column is passed as an array and expanded with `unnest`, so a statement has
 //! the same text for any number of rows, and is prepared once per connection.
 //!
-//! `single_statement.rs` embeds the statements of a commit. Each of them must have all its parameters in one `unnest` call.
+//! Many tables are often empty. For a join, the planner would assume that such a table stays tiny, and compare every stored
+//! row with every requested row. A lateral subquery with `OFFSET 0` forces one index lookup per row instead. The statement
+//! then finds the row again by its `ctid`, which is safe because the row is locked or belongs to the node's own shard.
 
-use std::borrow::Cow;
+use callboard_migrations::{entities::broadcast_done, spill_table};
+use sea_orm::{EntityName as _, Iterable as _};
 
-use callboard_migrations::tables::spill_table;
+use crate::{
+    queries::ScanBy,
+    rows::{Action, Rows, stored},
+    shared::lookup::{Lookup, RangeRead, log_range, scan_range},
+};
 
-use crate::shared::sql::Statement;
+/// The version of a stored row: the id of the transaction that last wrote it.
+pub(super) const VERSION: &str = "xmin::text::int8";
 
-mod queries;
-
-/// Returns the text of a statement. If `serializable` is set, it uses only the features that docs/databases.md lists
-/// for CockroachDB and YugabyteDB.
-pub(super) fn text(statement: Statement, serializable: bool) -> Cow<'static, str> {
-    Cow::Borrowed(match statement {
-        Statement::Standard(text) => text,
-        Statement::Query(statement) => return queries::text(statement, serializable),
-        Statement::FencesShared | Statement::FencesExclusive if serializable => FENCES_WRITTEN,
-        Statement::DeleteInbox if serializable => DELETE_INBOX_BY_KEY,
-        Statement::DeleteOutbox if serializable => DELETE_OUTBOX_BY_KEY,
-        Statement::AdvanceBroadcast if serializable => ADVANCE_BROADCAST_BY_KEY,
-        Statement::FinishBroadcast if serializable => FINISH_BROADCAST_BY_KEY,
-        Statement::FencesShared => FENCES_SHARED,
-        Statement::FencesExclusive => FENCES_EXCLUSIVE,
-        Statement::FencesNew => FENCES_NEW,
-        Statement::FencesSet => FENCES_SET,
-        Statement::Revisions => REVISIONS,
-        Statement::Load => LOAD,
-        Statement::Tombstones => TOMBSTONES,
-        Statement::InsertInbox => INSERT_INBOX,
-        Statement::DeleteInbox => DELETE_INBOX,
-        Statement::InsertOutbox => INSERT_OUTBOX,
-        Statement::DeleteOutbox => DELETE_OUTBOX,
-        Statement::Deliveries => DELIVERIES,
-        Statement::DeliveriesOfActor => DELIVERIES_OF_ACTOR,
-        Statement::InsertDeadLetters => INSERT_DEAD_LETTERS,
-        Statement::DeadLetters => DEAD_LETTERS,
-        Statement::DeadLettersOfType => DEAD_LETTERS_OF_TYPE,
-        Statement::RecordBroadcast => RECORD_BROADCAST,
-        Statement::AdvanceBroadcast => ADVANCE_BROADCAST,
-        Statement::FinishBroadcast => {
-            return format!("WITH gone AS ({DELETE_BROADCAST}) {INSERT_BROADCAST_DONE}").into();
-        }
-        Statement::Broadcasts => BROADCASTS,
-        Statement::ExpireBroadcastIds => EXPIRE_BROADCAST_IDS,
-        Statement::InsertHistory => INSERT_HISTORY,
-        Statement::PruneHistoryByRevision => return prune_history("revision", serializable).into(),
-        Statement::PruneHistoryByTime => return prune_history("settled_at", serializable).into(),
-        Statement::SlotsShared => SLOTS_SHARED,
-        Statement::SlotsExtend => SLOTS_EXTEND,
-        Statement::ClusterRecord => CLUSTER_RECORD,
-        Statement::MetaSet => META_SET,
-        // Querying the sizes of individual tables would wait for their locks.
-        Statement::Size => "SELECT pg_database_size(current_database())",
-        Statement::InsertPacks(slot) => return spill(&spill_table(slot)).into(),
-        Statement::FindPacks(slot) => return spilled(&spill_table(slot)).into(),
-        Statement::EmptySpillTable(slot) => return empty(&spill_table(slot)).into(),
-    })
+fn value(position: usize) -> String {
+    format!("w.c{position}")
 }
 
-/// Updates existing actor rows that have the expected revision. Takes the columns of [`crate::shared::rows::actors`],
-/// the expected revision and a row number. Returns the numbers of the rows that were written.
-pub(super) const UPDATE: &str = "\
-UPDATE actors AS a SET shard = w.shard, revision = w.revision, updated_at = w.updated_at, spilled_until = \
-w.spilled_until, outcomes = w.outcomes, tags = w.tags, content_type = w.content_type, type_url = w.type_url, state = \
-w.state FROM unnest($1::text[], $2::text[], $3::text[], $4::int8[], $5::int8[], $6::int8[], $7::int8[], $8::bytea[], \
-$9::bytea[], $10::bytea[], $11::bytea[], $12::bytea[], $13::int8[], $14::int8[]) AS w(s, t, k, shard, revision, \
-updated_at, spilled_until, outcomes, tags, content_type, type_url, state, previous, n) WHERE a.system = w.s AND a.type = \
-w.t AND a.key = w.k AND a.revision = w.previous RETURNING w.n";
+/// Builds the SQL for one set of rows, which it names `w`.
+pub(super) struct Sql<'a> {
+    pub(super) rows: &'a Rows<'a>,
+    /// The number of parameters before those of the rows.
+    pub(super) offset: usize,
+    /// A condition without which there are no rows.
+    pub(super) guard: Option<&'a str>,
+    /// False for CockroachDB and YugabyteDB, which have no `ctid`, and wherever rows may change concurrently.
+    pub(super) by_ctid: bool,
+}
 
-/// Inserts the rows of new actors. Returns the keys of the rows that were written.
-pub(super) const INSERT: &str = "\
-INSERT INTO actors AS a (system, type, key, shard, revision, updated_at, spilled_until, outcomes, tags, content_type, \
-type_url, state) SELECT * FROM unnest($1::text[], $2::text[], $3::text[], $4::int8[], $5::int8[], $6::int8[], \
-$7::int8[], $8::bytea[], $9::bytea[], $10::bytea[], $11::bytea[], $12::bytea[]) ON CONFLICT (system, type, key) DO \
-UPDATE SET shard = excluded.shard, revision = excluded.revision, updated_at = excluded.updated_at, spilled_until = \
-excluded.spilled_until, outcomes = excluded.outcomes, tags = excluded.tags, content_type = excluded.content_type, \
-type_url = excluded.type_url, state = excluded.state WHERE a.revision = 0 RETURNING system, type, key";
-
-const FENCES_SHARED: &str = "\
-SELECT w.n, f.epoch, f.node, f.low_water, f.xmin::text::int8 FROM unnest($1::text[], $2::text[], $3::int8[]) WITH \
-ORDINALITY AS w(s, t, h, n) JOIN shard_fence f ON f.system = w.s AND f.type = w.t AND f.shard = w.h ORDER BY f.system, \
-f.type, f.shard FOR SHARE OF f";
-
-/// Locks the rows before it rewrites them, because UPDATE alone would lock them in no particular order.
-const FENCES_EXCLUSIVE: &str = "\
-WITH locked AS MATERIALIZED (SELECT w.* FROM unnest($1::text[], $2::text[], $3::int8[]) WITH ORDINALITY AS w(s, t, h, n) \
-JOIN shard_fence f ON f.system = w.s AND f.type = w.t AND f.shard = w.h ORDER BY f.system, f.type, f.shard FOR UPDATE OF \
-f) UPDATE shard_fence AS f SET epoch = f.epoch FROM locked AS w WHERE f.system = w.s AND f.type = w.t AND f.shard = w.h \
-RETURNING w.n, f.epoch, f.node, f.low_water, f.xmin::text::int8";
-
-/// Locks fence rows by updating them. This is needed at the SERIALIZABLE isolation level: a transaction that waited for
-/// a plain lock would continue with its old snapshot, and miss the lock holder's writes. An update causes a
-/// serialization conflict instead.
-const FENCES_WRITTEN: &str = "\
-UPDATE shard_fence AS f SET epoch = f.epoch FROM unnest($1::text[], $2::text[], $3::int8[]) WITH ORDINALITY AS w(s, t, \
-h, n) WHERE f.system = w.s AND f.type = w.t AND f.shard = w.h RETURNING w.n, f.epoch, f.node, f.low_water";
-
-const FENCES_NEW: &str = "\
-INSERT INTO shard_fence (system, type, shard, epoch, node, low_water) SELECT s, t, h, 0, 0, 0 FROM unnest($1::text[], \
-$2::text[], $3::int8[]) AS w(s, t, h) ORDER BY s COLLATE \"C\", t COLLATE \"C\", h ON CONFLICT (system, type, shard) DO \
-NOTHING";
-
-const FENCES_SET: &str = "\
-UPDATE shard_fence AS f SET epoch = w.e, node = w.o, low_water = w.l FROM unnest($1::text[], $2::text[], $3::int8[], \
-$4::int8[], $5::int8[], $6::int8[]) AS w(s, t, h, e, o, l) WHERE f.system = w.s AND f.type = w.t AND f.shard = w.h AND \
-f.epoch <= w.e";
-
-const REVISIONS: &str = "\
-SELECT w.n, a.revision FROM unnest($1::text[], $2::text[], $3::text[]) WITH ORDINALITY AS w(s, t, k, n) JOIN actors a ON \
-a.system = w.s AND a.type = w.t AND a.key = w.k";
-
-const LOAD: &str = "\
-SELECT w.n, a.revision, a.updated_at, a.spilled_until, a.content_type, a.type_url, a.tags, a.outcomes, a.state, \
-a.deleted FROM unnest($1::text[], $2::text[], $3::text[]) WITH ORDINALITY AS w(s, t, k, n) JOIN actors a ON a.system = \
-w.s AND a.type = w.t AND a.key = w.k";
-
-const TOMBSTONES: &str = "\
-UPDATE actors AS a SET deleted = (a.revision + 1) * w.d FROM unnest($1::text[], $2::text[], $3::text[], $4::int8[]) AS \
-w(s, t, k, d) WHERE a.system = w.s AND a.type = w.t AND a.key = w.k";
-
-const INSERT_INBOX: &str = "\
-INSERT INTO inbox (system, type, shard, sequence, key, call) SELECT * FROM unnest($1::text[], $2::text[], $3::int8[], \
-$4::int8[], $5::text[], $6::bytea[])";
-
-/// Deletes completed inbox rows, with a separate index lookup for each row. The table is often empty, so for a join the
-/// planner would assume that it is tiny and compare every stored row with every requested row. Using `ctid` is safe
-/// because only the shard's owner modifies these rows.
-const DELETE_INBOX: &str = "\
-DELETE FROM inbox WHERE ctid = ANY(ARRAY(SELECT (SELECT i.ctid FROM inbox AS i WHERE i.system = w.s AND i.type = w.t AND \
-i.shard = w.h AND i.sequence = w.q) FROM unnest($1::text[], $2::text[], $3::int8[], $4::int8[]) AS w(s, t, h, q)))";
-
-const DELETE_INBOX_BY_KEY: &str = "\
-DELETE FROM inbox AS r USING unnest($1::text[], $2::text[], $3::int8[], $4::int8[]) AS w(s, t, h, q) WHERE r.system = \
-w.s AND r.type = w.t AND r.shard = w.h AND r.sequence = w.q";
-
-const INSERT_OUTBOX: &str = "\
-INSERT INTO outbox (system, type, shard, sequence, due_at, key, item) SELECT * FROM unnest($1::text[], $2::text[], \
-$3::int8[], $4::int8[], $5::int8[], $6::text[], $7::bytea[])";
-
-const DELETE_OUTBOX: &str = "\
-DELETE FROM outbox WHERE ctid = ANY(ARRAY(SELECT (SELECT o.ctid FROM outbox AS o WHERE o.system = w.s AND o.type = w.t \
-AND o.shard = w.h AND o.sequence = w.q) FROM unnest($1::text[], $2::text[], $3::int8[], $4::int8[]) AS w(s, t, h, q)))";
-
-const DELETE_OUTBOX_BY_KEY: &str = "\
-DELETE FROM outbox AS r USING unnest($1::text[], $2::text[], $3::int8[], $4::int8[]) AS w(s, t, h, q) WHERE r.system = \
-w.s AND r.type = w.t AND r.shard = w.h AND r.sequence = w.q";
-
-/// Reads a page of outbox rows. Immediate rows are found by the primary key, and delayed rows by their own index.
-const DELIVERIES: &str = "\
-SELECT key, sequence, due_at, item FROM (SELECT *, sum(octet_length(item)) OVER (ORDER BY due_at, sequence) - \
-octet_length(item) AS before FROM ((SELECT key, sequence, due_at, item FROM outbox WHERE system = $1 AND type = $2 AND \
-shard = $3 AND due_at <= 0 AND due_at <= $6 AND sequence > $5 AND $4::int8 <= 0 ORDER BY sequence LIMIT $7) UNION ALL \
-(SELECT key, sequence, due_at, item FROM outbox WHERE system = $1 AND type = $2 AND shard = $3 AND due_at > 0 AND \
-(due_at, sequence) > ($4, $5) AND due_at <= $6 ORDER BY due_at, sequence LIMIT $7)) AS r ORDER BY due_at, sequence LIMIT \
-$7) AS p WHERE before < $8 ORDER BY due_at, sequence";
-
-const DELIVERIES_OF_ACTOR: &str = "\
-SELECT key, sequence, due_at, item FROM (SELECT *, sum(octet_length(item)) OVER (ORDER BY due_at, sequence) - \
-octet_length(item) AS before FROM (SELECT key, sequence, due_at, item FROM outbox WHERE system = $1 AND type = $2 AND \
-shard = $3 AND key = $4 ORDER BY due_at, sequence LIMIT $5) AS r) AS p WHERE before < $6 ORDER BY due_at, sequence";
-
-const INSERT_DEAD_LETTERS: &str = "\
-INSERT INTO dead_letter (id, system, type, key, died_at, letter) SELECT * FROM unnest($1::text[], $2::text[], \
-$3::text[], $4::text[], $5::int8[], $6::bytea[]) ON CONFLICT DO NOTHING";
-
-const DEAD_LETTERS: &str = "\
-SELECT id, system, type, key, died_at, letter FROM (SELECT *, sum(octet_length(letter)) OVER (ORDER BY id) - \
-octet_length(letter) AS before FROM (SELECT id, system, type, key, died_at, letter FROM dead_letter WHERE system = $1 \
-AND id > $2 ORDER BY id LIMIT $3) AS r) AS p WHERE before < $4 ORDER BY id";
-
-const DEAD_LETTERS_OF_TYPE: &str = "\
-SELECT id, system, type, key, died_at, letter FROM (SELECT *, sum(octet_length(letter)) OVER (ORDER BY id) - \
-octet_length(letter) AS before FROM (SELECT id, system, type, key, died_at, letter FROM dead_letter WHERE system = $1 \
-AND id > $2 AND type = $5 ORDER BY id LIMIT $3) AS r) AS p WHERE before < $4 ORDER BY id";
-
-/// Here and below, `OFFSET 0` keeps the planner from turning a subquery into a join. See [`DELETE_INBOX`] for the reason.
-const RECORD_BROADCAST: &str = "\
-INSERT INTO broadcast (system, type, shard, id, sequence, came_at, cursor, item) SELECT s, t, h, i, q, c, '', m FROM \
-unnest($1::text[], $2::text[], $3::int8[], $4::text[], $5::int8[], $6::int8[], $7::bytea[]) AS w(s, t, h, i, q, c, m) \
-WHERE NOT EXISTS (SELECT 1 FROM broadcast_done d WHERE d.system = w.s AND d.type = w.t AND d.shard = w.h AND d.id = w.i \
-OFFSET 0) ON CONFLICT DO NOTHING";
-
-const ADVANCE_BROADCAST: &str = "\
-UPDATE broadcast AS b SET cursor = w.c FROM unnest($1::text[], $2::text[], $3::int8[], $4::text[], $5::text[]) AS w(s, \
-t, h, i, c), LATERAL (SELECT r.ctid FROM broadcast AS r WHERE r.system = w.s AND r.type = w.t AND r.shard = w.h AND r.id \
-= w.i OFFSET 0) AS r WHERE b.ctid = r.ctid";
-
-const ADVANCE_BROADCAST_BY_KEY: &str = "\
-UPDATE broadcast AS b SET cursor = w.c FROM unnest($1::text[], $2::text[], $3::int8[], $4::text[], $5::text[]) AS w(s, \
-t, h, i, c) WHERE b.system = w.s AND b.type = w.t AND b.shard = w.h AND b.id = w.i";
-
-/// The first half of [`Statement::FinishBroadcast`]. The second half reads its result under the name `gone`.
-pub(super) const DELETE_BROADCAST: &str = "\
-DELETE FROM broadcast WHERE ctid = ANY(ARRAY(SELECT (SELECT b.ctid FROM broadcast AS b WHERE b.system = w.s AND b.type = \
-w.t AND b.shard = w.h AND b.id = w.i) FROM unnest($1::text[], $2::text[], $3::int8[], $4::text[]) AS w(s, t, h, i))) \
-RETURNING system, type, shard, id, came_at";
-
-pub(super) const INSERT_BROADCAST_DONE: &str = "\
-INSERT INTO broadcast_done (system, type, shard, id, came_at) SELECT * FROM gone ON CONFLICT DO NOTHING";
-
-const FINISH_BROADCAST_BY_KEY: &str = "\
-WITH gone AS (DELETE FROM broadcast AS r USING unnest($1::text[], $2::text[], $3::int8[], $4::text[]) AS w(s, t, h, q) \
-WHERE r.system = w.s AND r.type = w.t AND r.shard = w.h AND r.id = w.q RETURNING r.system, r.type, r.shard, r.id, \
-r.came_at) INSERT INTO broadcast_done (system, type, shard, id, came_at) SELECT * FROM gone ON CONFLICT DO NOTHING";
-
-const BROADCASTS: &str = "\
-SELECT id, sequence, cursor, item FROM (SELECT *, sum(octet_length(item)) OVER (ORDER BY sequence) - octet_length(item) \
-AS before FROM (SELECT id, sequence, cursor, item FROM broadcast WHERE system = $1 AND type = $2 AND shard = $3 AND \
-sequence > $4 ORDER BY sequence LIMIT $5) AS r) AS p WHERE before < $6 ORDER BY sequence";
-
-/// Deletes the ids of old broadcasts, skipping rows that another node is deleting.
-const EXPIRE_BROADCAST_IDS: &str = "\
-WITH old AS (SELECT system, type, shard, id FROM broadcast_done WHERE came_at < $1 ORDER BY came_at LIMIT $2 FOR UPDATE \
-SKIP LOCKED), gone AS (DELETE FROM broadcast_done AS d USING old WHERE d.system = old.system AND d.type = old.type AND \
-d.shard = old.shard AND d.id = old.id RETURNING 1) SELECT count(*) FROM gone";
-
-const INSERT_HISTORY: &str = "\
-INSERT INTO history (system, type, key, revision, settled_at, tags, content_type, type_url, state) SELECT * FROM \
-unnest($1::text[], $2::text[], $3::text[], $4::int8[], $5::int8[], $6::bytea[], $7::bytea[], $8::bytea[], $9::bytea[]) \
-ON CONFLICT DO NOTHING";
-
-const SLOTS_SHARED: &str = "\
-SELECT slot, holds_until FROM spill_slot WHERE slot = ANY($1::int8[]) ORDER BY slot FOR KEY SHARE";
-
-const SLOTS_EXTEND: &str = "\
-INSERT INTO spill_slot AS o (slot, holds_until) SELECT s, e FROM unnest($1::int8[], $2::int8[]) AS w(s, e) ORDER BY s ON \
-CONFLICT (slot) DO UPDATE SET holds_until = greatest(o.holds_until, excluded.holds_until)";
-
-const META_SET: &str = "\
-INSERT INTO store_meta (name, value) VALUES ($1, $2) ON CONFLICT (name) DO UPDATE SET value = $2";
-
-const CLUSTER_RECORD: &str = "\
-INSERT INTO store_meta (name, value) VALUES ('cluster_id', $1) ON CONFLICT (name) DO NOTHING";
-
-fn prune_history(column: &str, serializable: bool) -> String {
-    let rows = "unnest($1::text[], $2::text[], $3::text[], $4::int8[]) AS w(s, t, k, b)";
-    let is_old = format!("p.system = w.s AND p.type = w.t AND p.key = w.k AND p.{column} < w.b");
-    if serializable {
-        return format!("DELETE FROM history AS p USING {rows} WHERE {is_old}");
+impl<'a> Sql<'a> {
+    pub(super) fn new(rows: &'a Rows<'a>, by_ctid: bool) -> Self {
+        Self { rows, offset: 0, guard: None, by_ctid }
     }
-    format!(
-        "DELETE FROM history WHERE ctid = ANY(ARRAY(SELECT p.ctid FROM {rows}, LATERAL (SELECT p.ctid FROM history AS p \
-         WHERE {is_old} OFFSET 0) AS p))"
-    )
-}
 
-fn spill(table: &str) -> String {
-    format!(
-        "INSERT INTO {table} (key_hash, wide, until_ms, from_ms, system, type, key, data) SELECT * FROM \
-         unnest($1::int8[], $2::int8[], $3::int8[], $4::int8[], $5::text[], $6::text[], $7::text[], $8::bytea[])"
-    )
-}
+    fn arrays(&self) -> String {
+        format!("unnest({})", self.rows.values(&|at| format!("${}", self.offset + at)))
+    }
 
-fn spilled(table: &str) -> String {
-    // Search the two kinds of pack separately (see `ring.rs`). Narrow packs need only a short index range. For wide
-    // packs, scan all that end at or after the call's creation time; an actor has few of them.
-    let part = |range: &str| {
+    fn source(&self) -> String {
+        let names = self.rows.values(&|at| format!("c{at}"));
+        match self.guard {
+            Some(guard) => format!("(SELECT * FROM {} WHERE {guard}) AS w({names})", self.arrays()),
+            None => format!("{} AS w({names})", self.arrays()),
+        }
+    }
+
+    /// Like `source`, with the row number `n`.
+    fn numbered(&self) -> String {
+        let names = self.rows.values(&|at| format!("c{at}"));
+        format!("{} WITH ORDINALITY AS w({names}, n)", self.arrays())
+    }
+
+    /// Returns the number of rows.
+    pub(super) fn count(&self) -> String {
+        format!("cardinality(${})", self.offset + 1)
+    }
+
+    /// Returns a FROM list that pairs each row with some columns of its stored rows `r`. `end` follows the condition.
+    pub(super) fn each_stored(&self, columns: &str, end: &str) -> String {
+        let condition = self.rows.condition(&value);
+        let table = self.rows.table;
         format!(
-            "SELECT w.n, s.data FROM w JOIN {table} s ON s.key_hash = w.hash AND {range} AND s.from_ms <= w.latest \
-             AND s.system = w.s AND s.type = w.t AND s.key = w.k"
+            "{}, LATERAL (SELECT {columns} FROM {table} AS r WHERE {condition} {end}) AS r",
+            self.source()
         )
-    };
-    let narrow = part("s.wide = 0 AND s.until_ms BETWEEN w.created AND w.narrow_end");
-    let wide = part("s.wide = 1 AND s.until_ms >= w.created");
+    }
+
+    pub(super) fn write(&self, action: Action) -> String {
+        let table = self.rows.table;
+        let done = broadcast_done::Entity.table_name();
+        let condition = self.rows.condition(&value);
+        let insert =
+            format!("INSERT INTO {table} ({}) SELECT * FROM {}", self.rows.names(), self.source());
+        match action {
+            Action::Insert | Action::Append => insert,
+            Action::InsertMissing => insert + " ON CONFLICT DO NOTHING",
+            Action::CreateActors => format!(
+                "{insert} ON CONFLICT (system, type, key) DO UPDATE SET {} WHERE {table}.revision = 0",
+                self.rows.assignments(&|name, _| format!("{name} = excluded.{name}"))
+            ),
+            Action::Update | Action::Tombstone => self.update(false),
+            Action::Delete if self.by_ctid => format!(
+                "DELETE FROM {table} WHERE ctid = ANY(ARRAY(SELECT r.ctid FROM {}))",
+                self.each_stored("r.ctid", "OFFSET 0")
+            ),
+            Action::Delete => {
+                format!("DELETE FROM {table} AS r USING {} WHERE {condition}", self.source())
+            }
+            Action::RecordBroadcasts => format!(
+                "{insert} WHERE NOT EXISTS (SELECT 1 FROM {done} AS r WHERE {condition} OFFSET 0) ON CONFLICT DO NOTHING"
+            ),
+            Action::FinishBroadcasts => format!(
+                "INSERT INTO {done} SELECT r.* FROM {} ON CONFLICT DO NOTHING",
+                self.each_stored(&stored(broadcast_done::Column::iter()), "OFFSET 0")
+            ),
+        }
+    }
+
+    /// With `skips_rewritten`, an update by `ctid` skips a row that was rewritten after the statement began.
+    pub(super) fn update(&self, skips_rewritten: bool) -> String {
+        let table = self.rows.table;
+        let assignments = self.rows.assignments(&|name, at| format!("{name} = {}", value(at)));
+        if !self.by_ctid {
+            let condition = self.rows.condition(&value) + &self.rows.checks("r", &value);
+            return format!(
+                "UPDATE {table} AS r SET {assignments} FROM {} WHERE {condition}",
+                self.source()
+            );
+        }
+        let (found, same_version) = match skips_rewritten {
+            true => ("r.ctid, r.xmin", " AND t.xmin = r.xmin"),
+            false => ("r.ctid", ""),
+        };
+        format!(
+            "UPDATE {table} AS t SET {assignments} FROM {} WHERE t.ctid = r.ctid{same_version}{}",
+            self.each_stored(found, "OFFSET 0"),
+            self.rows.checks("t", &value)
+        )
+    }
+
+    pub(super) fn look_up(&self, lookup: Lookup) -> String {
+        let table = self.rows.table;
+        let source = self.numbered();
+        let condition = self.rows.condition(&value);
+        let columns = lookup.columns();
+        let join = format!("{source} JOIN {table} AS r ON {condition}");
+        let select = format!("SELECT w.n, {columns} FROM {join}");
+        let rewrite_fences = |rows: &str| {
+            format!(
+                "UPDATE {table} AS r SET epoch = r.epoch FROM {rows} WHERE {condition} RETURNING w.n, {columns}"
+            )
+        };
+        let in_key_order = "ORDER BY r.system, r.type, r.shard";
+        let actor = one_actor("w.c1", "w.c2", "w.c3");
+        match lookup {
+            Lookup::Load | Lookup::Revisions => select,
+            Lookup::LockActors { wait } => format!(
+                "SELECT w.n, {columns} FROM {source}, LATERAL (SELECT a.* {actor} FOR UPDATE{}) AS r",
+                if wait { "" } else { " SKIP LOCKED" }
+            ),
+            Lookup::RewriteActors if self.by_ctid => format!(
+                "UPDATE {table} SET revision = revision WHERE ctid = ANY(ARRAY(SELECT (SELECT a.ctid {actor}) FROM {source}))"
+            ),
+            Lookup::RewriteActors => {
+                format!(
+                    "UPDATE {table} AS r SET revision = r.revision FROM {source} WHERE {condition}"
+                )
+            }
+            // At the SERIALIZABLE isolation level, a transaction that waited for a plain lock would continue with its old
+            // snapshot, and miss the lock holder's writes. An update causes a serialization conflict instead.
+            Lookup::FencesShared | Lookup::FencesExclusive if !self.by_ctid => {
+                rewrite_fences(&source)
+            }
+            Lookup::FencesShared => {
+                format!(
+                    "SELECT w.n, {columns}, r.{VERSION} FROM {join} {in_key_order} FOR SHARE OF r"
+                )
+            }
+            // The rows are locked first, because UPDATE alone would lock them in no particular order.
+            Lookup::FencesExclusive => format!(
+                "WITH locked AS MATERIALIZED (SELECT w.* FROM {join} {in_key_order} FOR UPDATE OF r) {}, r.{VERSION}",
+                rewrite_fences("locked AS w")
+            ),
+            Lookup::SlotsShared => format!("{select} ORDER BY r.slot FOR KEY SHARE OF r"),
+            // Narrow packs need only a short index range. An actor has few wide packs.
+            Lookup::FindPacks => {
+                format!(
+                    "{select} AND r.wide = 0 AND r.until_ms <= w.c1 UNION ALL {select} AND r.wide = 1"
+                )
+            }
+        }
+    }
+}
+
+/// Returns the end of a subquery that looks up one actor. It asks for an ordered range, which only the primary key provides.
+/// With an equality, a plan that was made for an empty table could read all of `actors_shard` for each row.
+fn one_actor(system: &str, actor_type: &str, key: &str) -> String {
     format!(
-        "WITH w AS (SELECT * FROM unnest($1::int8[], $2::int8[], $3::int8[], $4::int8[], $5::text[], $6::text[], \
-         $7::text[]) WITH ORDINALITY AS w(hash, created, narrow_end, latest, s, t, k, n)) {narrow} UNION ALL {wide}"
+        "FROM actors a WHERE a.system = {system} AND a.type = {actor_type} AND a.key BETWEEN {key} AND {key} ORDER BY \
+         a.key LIMIT 1"
     )
 }
 
-fn empty(table: &str) -> String {
+pub(super) fn range_read(read: RangeRead) -> String {
+    match read {
+        RangeRead::Scan { by, descending } => scan(by, descending),
+        RangeRead::Log { descending } => format!(
+            "SELECT l.data_bytes, l.position, l.appended_at, CASE WHEN l.data_bytes <= $2 THEN l.data END FROM log_entry l \
+             WHERE {}",
+            log_range(descending)
+        ),
+    }
+}
+
+fn scan(by: ScanBy, descending: bool) -> String {
+    const SIZE: &str = "(coalesce(octet_length(a.state), 0) + octet_length(a.tags))::int8";
+    let source = match by {
+        ScanBy::Actors => "''::bytea FROM actors a WHERE a.system = $3 AND a.type = $4 AND".into(),
+        ScanBy::Values | ScanBy::Keys => format!(
+            "e.value FROM index_entry e, LATERAL (SELECT * {}) AS a WHERE",
+            one_actor("$3", "$4", "e.key")
+        ),
+    };
+    format!(
+        "SELECT {SIZE}, a.key, a.revision, a.content_type, a.type_url, CASE WHEN {SIZE} <= $2 THEN a.tags END, CASE WHEN \
+         {SIZE} <= $2 THEN a.state END, {source} a.deleted <> a.revision + 1 AND {}",
+        scan_range(by, descending)
+    )
+}
+
+/// Deletes up to `limit` packs that end before a time, and returns the count.
+pub(super) fn delete_packs(slot: usize, before: i64, limit: i64) -> String {
+    let table = spill_table(slot);
     format!(
         "WITH gone AS (DELETE FROM {table} WHERE (key_hash, wide, until_ms) IN (SELECT key_hash, wide, until_ms \
-         FROM {table} WHERE until_ms < $1 LIMIT $2) RETURNING 1) SELECT count(*) FROM gone"
+         FROM {table} WHERE until_ms < {before} LIMIT {limit}) RETURNING 1) SELECT 'count', count(*) FROM gone"
     )
 }
 
-/// Returns SQL that truncates a spill table. The lock timeout is short, so that a long reader such as a backup does not
-/// cause all other statements to queue behind the TRUNCATE.
+/// Truncates a spill table. The lock timeout is short, so that a long reader such as a backup does not cause all other
+/// statements to queue behind the TRUNCATE.
 pub(super) fn truncate(slot: usize) -> String {
     format!("SET LOCAL lock_timeout = '50ms'; TRUNCATE {}", spill_table(slot))
 }

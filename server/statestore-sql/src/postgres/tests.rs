@@ -14,9 +14,14 @@ use super::*;
 async fn a_cancelled_begin_takes_no_later_write_with_it() {
     const ROUNDS: u64 = 400;
     let url = server::Postgres::shared().database();
-    let (modes, statement_timeout) = Default::default();
-    let mut options =
-        Postgres.pool(&Target { url: url.clone(), modes, statement_timeout, is_first: true });
+    let (modes, statement_timeout, lease) = Default::default();
+    let mut options = Postgres.pool(&Target {
+        url: url.clone(),
+        modes,
+        statement_timeout,
+        lease,
+        is_first: true,
+    });
     options.max_connections(2);
     let pool = Database::connect(options).await.expect("connect");
     pool.execute_unprepared("CREATE TABLE acknowledged (n bigint)").await.expect("create");

@@ -115,11 +115,6 @@ impl Address {
         self.ssl_mode == tls::PREFER
     }
 
-    pub(crate) fn port(&self, host: usize) -> u16 {
-        let usual = if self.family == Family::Postgres { 5432 } else { 3306 };
-        split_port(&self.hosts[host]).1.parse().unwrap_or(usual)
-    }
-
     /// Returns the parameters that name files, each with its path.
     pub(crate) fn files(&self) -> impl Iterator<Item = (&str, String)> {
         FILES.into_iter().filter_map(|name| Some((name, decoded(self.for_driver.get(name)?))))

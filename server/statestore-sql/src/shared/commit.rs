@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeSet, HashMap};
 
+use callboard_migrations::entities::spill_slot;
 use callboard_statestore::{ActorCommit, CommitBatch, CommitResult, Error};
 use callboard_types::{ActorId, Revision, ShardId};
 
@@ -12,15 +13,14 @@ use super::{
     commit_status::Checks,
     dialect::{CommitError, Failure},
     fences::lock,
-    rows::{Parameters, keys},
-    sql::{Statement, queries::QueryStatement},
+    lookup::Lookup,
     writer::Writer,
-    writes,
 };
 use crate::{
-    columns::Columns,
-    counter::{signed, unsigned},
+    maintenance::{Executor as _, extend_slot},
     plan::{CommitPlan, log::position_in_use},
+    rows::{Action, Rows},
+    writes,
 };
 
 mod unordered;
@@ -145,18 +145,14 @@ impl Writer {
             }
             plan = CommitPlan::new(batch, &results, &self.ring);
         }
-        self.link.write(Statement::Tombstones, writes::tombstones(&plan)).await?;
-        for feature in writes::by_feature(&plan) {
-            for (statement, rows) in feature {
-                match self.link.write(statement, rows).await {
-                    // A duplicate key is the only fatal error of a statement.
-                    Err(Failure::Server(Error::Fatal(_)))
-                        if statement == QueryStatement::AppendLog.into() =>
-                    {
-                        return Err(position_in_use().into());
-                    }
-                    written => written?,
+        self.link.write(&writes::tombstones(&plan)).await?;
+        for write in writes::dependent_rows(&plan) {
+            match self.link.write(&write).await {
+                // A duplicate key is the only fatal error of a statement.
+                Err(Failure::Server(Error::Fatal(_))) if write.action == Action::Append => {
+                    return Err(position_in_use().into());
                 }
+                written => written?,
             }
         }
         if self.spill(&plan).await? {
@@ -171,7 +167,7 @@ impl Writer {
     async fn check_fences(&mut self, batch: &CommitBatch) -> Result<Vec<CommitResult>, Failure> {
         let shards = shards(batch);
         let shards: BTreeSet<&ShardId> = shards.iter().collect();
-        let fences = lock(&mut self.link, Statement::FencesShared, &shards).await?;
+        let fences = lock(&mut self.link, Lookup::FencesShared, &shards).await?;
         // A restore changes the versions of the fence rows, so the first commit after it is never a single statement.
         // Where every commit is stepwise, the check would slow all of them down, so it runs only after a sign of trouble.
         if self.link.has_single_statement_commit() || self.link.server.marks.is_in_doubt() {
@@ -188,9 +184,6 @@ impl Writer {
         let written = self.link.write_actors(items).await?;
         let missed = items.iter().zip(written).filter(|(_, is_written)| !is_written);
         let ids: Vec<&ActorId> = missed.map(|(item, _)| &item.id).collect();
-        if ids.is_empty() {
-            return Ok(HashMap::new());
-        }
         let stored = self.revisions(&ids).await?;
         Ok(ids.into_iter().zip(stored).collect())
     }
@@ -198,10 +191,8 @@ impl Writer {
     /// Returns the stored revisions of actors, or zero for an actor without a row.
     pub(super) async fn revisions(&mut self, ids: &[&ActorId]) -> Result<Vec<Revision>, Failure> {
         let mut stored = vec![Revision::ZERO; ids.len()];
-        for row in self.link.rows(Statement::Revisions, keys(ids)).await? {
-            if let Some(place) = stored.get_mut(row.position(0)?.wrapping_sub(1)) {
-                *place = Revision(unsigned(row.number(1)?));
-            }
+        for (at, row) in self.link.look_up(Lookup::Revisions, &writes::actor_keys(ids)).await? {
+            stored[at] = Revision(row.counter(1)?);
         }
         Ok(stored)
     }
@@ -213,11 +204,12 @@ impl Writer {
         if tables.is_empty() {
             return Ok(true);
         }
-        let slots: Vec<i64> = tables.keys().map(|slot| signed(*slot as u64)).collect();
+        let slots = Rows::of(spill_slot::Entity, &Vec::from_iter(tables.keys()))
+            .equal(spill_slot::Column::Slot, |slot| *slot as u64)
+            .rows;
         let mut held = HashMap::new();
-        let parameters = Parameters::default().and(slots);
-        for row in self.link.rows(Statement::SlotsShared, parameters).await? {
-            held.insert(row.position(0)?, row.number(1)?);
+        for (_, row) in self.link.look_up(Lookup::SlotsShared, &slots).await? {
+            held.insert(row.position(1)?, row.number(2)?);
         }
         for (slot, spill) in tables {
             let stored = held.get(slot).copied().unwrap_or(0);
@@ -227,7 +219,7 @@ impl Writer {
             }
         }
         for (slot, spill) in tables {
-            self.link.write(Statement::InsertPacks(*slot), writes::packs(&spill.packs)).await?;
+            self.link.write(&writes::packs(*slot, &spill.packs)).await?;
         }
         Ok(true)
     }
@@ -238,24 +230,16 @@ impl Writer {
     /// This runs in a separate transaction before the batch, once per table and period. If the batch then fails, the
     /// bound is too high, which is harmless.
     async fn extend_spill_tables(&mut self, plan: &CommitPlan<'_>) -> Result<(), Failure> {
-        let ends = plan.raised_bounds(&self.slots);
-        if ends.is_empty() {
-            return Ok(());
-        }
-        let parameters = || {
-            Parameters::default()
-                .column(&ends, |(slot, _)| signed(slot as u64))
-                .column(&ends, |(_, end)| end)
-        };
-        let used = self.link.ready().await?;
-        match self.link.rows(Statement::SlotsExtend, parameters()).await {
-            Err(Failure::Lost(_)) if used => {
-                self.link.ready().await?;
-                self.link.rows(Statement::SlotsExtend, parameters()).await?;
+        for (slot, end) in plan.raised_bounds(&self.slots) {
+            let extend = extend_slot(self.link.backend(), slot, end);
+            let used = self.link.ready().await?;
+            match self.link.query(&extend).await {
+                Err(Failure::Lost(_)) if used => {
+                    self.link.ready().await?;
+                    self.link.query(&extend).await?;
+                }
+                done => drop(done?),
             }
-            done => drop(done?),
-        }
-        for (slot, end) in ends {
             self.slots[slot] = end;
         }
         Ok(())

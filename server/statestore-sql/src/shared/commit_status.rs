@@ -19,19 +19,8 @@ use callboard_statestore::{ActorCommit, CommitBatch, CommitResult, Error};
 use callboard_types::{ActorId, Revision, ShardId};
 use tokio::time::{Instant, sleep};
 
-use super::{
-    commit::shards,
-    dialect::Failure,
-    fences::lock,
-    rows::{Parameters, keys},
-    sql::{self, Statement},
-    writer::Writer,
-};
-use crate::{
-    columns::{self, Columns},
-    counter::signed,
-    fences::shard_of,
-};
+use super::{commit::shards, dialect::Failure, fences::lock, lookup::Lookup, writer::Writer};
+use crate::{columns, fences::shard_of, maintenance::Executor as _, reads::Reads, writes};
 
 /// How long to keep trying to determine the status while the database accepts connections. After the timeout, the batch's
 /// actors are reloaded from their rows, and an actor with snapshot durability loses its unsaved changes.
@@ -115,7 +104,7 @@ impl Writer {
         self.link.begin().await?;
         let all = shards(batch);
         let all: BTreeSet<&ShardId> = all.iter().collect();
-        let fences = lock(&mut self.link, Statement::FencesExclusive, &all).await?;
+        let fences = lock(&mut self.link, Lookup::FencesExclusive, &all).await?;
         let (of_actors, of_inbox) = results.split_at(batch.actors.len());
         let written = |result: &CommitResult| *result == CommitResult::Committed;
         let mut actors: Vec<_> = batch.actors.iter().zip(of_actors).collect();
@@ -142,6 +131,7 @@ impl Writer {
             });
         }
         // No actor got a new revision. Look for an outbox row instead, which such a commit may still have written.
+        let reads = Reads(self.link.backend());
         let sender = batch
             .actors
             .iter()
@@ -149,9 +139,10 @@ impl Writer {
             .find(|(item, result)| written(result) && !item.outbox.is_empty() && is_ours(item));
         if let Some((item, _)) = sender {
             let first = &item.outbox[0];
-            let is_sent = self
-                .has_row(sql::OUTBOX_ROW, &item.id, (item.shard, first.sequence), &first.item)
-                .await?;
+            let select = reads.outbox_row(&shard_of(&item.id, item.shard), first.sequence);
+            let stored = self.link.select(select).await?;
+            let is_sent =
+                stored.iter().any(|row| *row.key == *item.id.key && row.item == first.item);
             return Ok(if is_sent { CommitStatus::Committed } else { CommitStatus::RolledBack });
         }
         let call = batch.inbox.iter().zip(of_inbox).find(|(item, result)| {
@@ -159,8 +150,10 @@ impl Writer {
         });
         match call {
             Some((item, _)) => {
-                let place = (item.shard, item.sequence);
-                let is_accepted = self.has_row(sql::INBOX_ROW, &item.id, place, &item.call).await?;
+                let select = reads.inbox_row(&shard_of(&item.id, item.shard), item.sequence);
+                let stored = self.link.select(select).await?;
+                let is_accepted =
+                    stored.iter().any(|row| row.id == item.id && row.call == item.call);
                 Ok(if is_accepted { CommitStatus::Committed } else { CommitStatus::RolledBack })
             }
             // The batch changed no row that can be checked, so report a rollback, which makes the caller retry. That is
@@ -175,28 +168,8 @@ impl Writer {
 
     /// Returns true if an actor's row has exactly the contents that this commit writes.
     async fn has_record(&mut self, item: &ActorCommit) -> Result<bool, Failure> {
-        match self.link.rows(Statement::Load, keys(&[&item.id])).await?.first() {
-            Some(row) => Ok(columns::actor(row)? == item.record),
-            None => Ok(false),
-        }
-    }
-
-    /// Returns true if the inbox or outbox has a row at this shard and sequence number, with the given actor and
-    /// content.
-    async fn has_row(
-        &mut self,
-        table: Statement,
-        id: &ActorId,
-        (shard, sequence): (u32, u64),
-        content: &[u8],
-    ) -> Result<bool, Failure> {
-        let parameters = Parameters::default()
-            .and(&*id.system)
-            .and(&*id.actor_type)
-            .and(i64::from(shard))
-            .and(signed(sequence));
-        match self.link.rows(table, parameters).await?.first() {
-            Some(row) => Ok(row.text(0)? == &*id.key && row.bytes(1)? == content),
+        match self.link.look_up(Lookup::Load, &writes::actor_keys(&[&item.id])).await?.first() {
+            Some((_, row)) => Ok(columns::actor(&**row)? == item.record),
             None => Ok(false),
         }
     }

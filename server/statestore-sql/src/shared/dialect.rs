@@ -3,26 +3,32 @@
 use std::{
     collections::HashMap,
     fmt::{self, Debug},
-    io::ErrorKind,
+    io::{self, ErrorKind},
     time::Duration,
 };
 
 use async_trait::async_trait;
 use callboard_statestore::{ActorCommit, Error};
 use callboard_types::ShardId;
-use sea_orm::ConnectOptions;
+use sea_orm::{ConnectOptions, DbBackend, Statement};
 
 use super::{
     address::Modes,
     fence_versions::FenceVersion,
-    rows::{Parameters, Row},
-    sql::Statement,
+    lookup::{Lookup, RangeRead},
 };
-use crate::{columns::Columns, health::is_conversion_error, plan::CommitPlan};
+use crate::{
+    columns::Row,
+    health::is_conversion_error,
+    plan::CommitPlan,
+    rows::{Cell, Rows, Write},
+};
 
 /// A kind of database.
 #[async_trait]
 pub(crate) trait Dialect: Debug + Send + Sync {
+    fn backend(&self) -> DbBackend;
+
     /// Connects to one host, configures the session, and reads the settings back to verify them.
     async fn connect(&self, target: &Target) -> Result<Box<dyn Session>, ConnectError>;
 
@@ -48,6 +54,11 @@ pub(crate) trait Session: Debug + Send {
 
     /// Returns true if other servers accept writes too, and do not see this server's row locks.
     fn is_multi_primary(&self) -> bool {
+        false
+    }
+
+    /// Returns true if the operating system closes the connection when its server stops responding.
+    fn has_keepalive(&self) -> bool {
         false
     }
 
@@ -86,11 +97,26 @@ pub(crate) trait Session: Debug + Send {
 
     async fn roll_back(&mut self) -> Result<(), Failure>;
 
-    async fn run(
+    /// Runs a statement that sea-orm has built.
+    async fn query(&mut self, statement: &Statement) -> Result<Vec<Row>, Failure>;
+
+    async fn write(&mut self, write: &Write<'_>) -> Result<(), Failure>;
+
+    async fn look_up(&mut self, lookup: Lookup, keys: &Rows<'_>) -> Result<Vec<Row>, Failure>;
+
+    async fn read_range(
         &mut self,
-        statement: Statement,
-        parameters: &Parameters<'_>,
+        read: RangeRead,
+        cells: &[Cell<'_>],
     ) -> Result<Vec<Row>, Failure>;
+
+    /// Empties a spill table whose packs all end before a time, or deletes `limit` of them. Returns true if it is empty.
+    async fn empty_spill_table(
+        &mut self,
+        slot: usize,
+        before: i64,
+        limit: i64,
+    ) -> Result<bool, Failure>;
 
     /// Writes the rows of the actors whose stored revision is the expected one. `items` must be sorted by id. Returns
     /// whether each row was written.
@@ -127,6 +153,8 @@ pub(crate) struct Target {
     pub(crate) modes: Modes,
     /// The server-side time limit for a statement, a lock wait or an idle transaction.
     pub(crate) statement_timeout: Duration,
+    /// How long a server may stay silent before it counts as dead.
+    pub(crate) lease: Duration,
     /// True for a store's first connection, when the schema may not exist yet.
     pub(crate) is_first: bool,
 }
@@ -167,24 +195,21 @@ pub(crate) enum ConnectError {
 }
 
 impl ConnectError {
-    /// Classifies a connection error that did not come from the server.
-    pub(crate) fn from_driver_error(error: &sqlx::Error) -> Self {
-        match error {
-            sqlx::Error::Tls(why) => Self::tls(&why.to_string(), ""),
-            // rustls reports a failed handshake as `InvalidData`.
-            sqlx::Error::Io(why) if why.kind() == ErrorKind::InvalidData => Self::tls(
-                &why.to_string(),
+    /// Classifies an I/O error of a connection attempt.
+    pub(crate) fn io(error: &io::Error) -> Self {
+        match error.kind() {
+            // This is how rustls reports a failed handshake.
+            ErrorKind::InvalidData => Self::tls(
+                &error.to_string(),
                 ". Check sslrootcert and sslcert, and that the host name matches the certificate",
             ),
-            sqlx::Error::Io(why) => Self::Unavailable(why.to_string()),
-            sqlx::Error::Configuration(why) => Self::Refused(why.to_string()),
             _ => Self::Unavailable(error.to_string()),
         }
     }
 
     /// Builds the error for a failed handshake, with advice. It matches on text, because the driver passes on only the
     /// text of rustls's errors.
-    fn tls(why: &str, general_advice: &str) -> Self {
+    pub(crate) fn tls(why: &str, general_advice: &str) -> Self {
         let known = CERTIFICATE_ADVICE.iter().find(|(error, _)| why.contains(error));
         let advice = known.map_or(general_advice, |(_, advice)| advice);
         Self::Tls(format!("TLS failed: {why}{advice}"))
@@ -288,15 +313,9 @@ pub(crate) enum CommitError {
 
 /// The settings that a server reports for itself and for a session, by name.
 #[derive(Debug)]
-pub(crate) struct ServerSettings(HashMap<String, String>);
+pub(crate) struct ServerSettings(pub(crate) HashMap<String, String>);
 
 impl ServerSettings {
-    /// Collects settings from rows of name and value.
-    pub(crate) fn new(rows: &[Row]) -> Self {
-        let fact = |row: &Row| Some((row.text(0).ok()?.to_owned(), row.text(1).ok()?.to_owned()));
-        Self(rows.iter().filter_map(fact).collect())
-    }
-
     /// Returns a setting's value, or an empty string if the server does not have the setting.
     pub(crate) fn get(&self, name: &str) -> &str {
         self.0.get(name).map_or("", String::as_str)

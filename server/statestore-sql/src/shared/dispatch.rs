@@ -113,13 +113,9 @@ fn reservation(job: &WriteRequest) -> Reservation {
         WriteRequest::Expire(_)
         | WriteRequest::BindCluster(..)
         | WriteRequest::Mark(..)
-        | WriteRequest::ForgetShards(..)
-        | WriteRequest::InsertDeadLetters(..)
-        | WriteRequest::DropDeadLetter(..)
+        | WriteRequest::Maintain(..)
         | WriteRequest::BackfillIndex(..)
         | WriteRequest::DropIndex(..)
-        | WriteRequest::ExpireLog(..)
-        | WriteRequest::ContinueTrims(_)
         | WriteRequest::Close => Reservation::from([None]),
     }
 }

@@ -5,19 +5,18 @@
 //! the same row. Expiry therefore skips a table that is in use, and commits do not write to a table that is being
 //! emptied.
 
+use callboard_migrations::entities::{shard_fence, spill_slot};
 use callboard_statestore::Error;
-use callboard_types::limits::DELIVERED_WINDOW_MS;
+use callboard_types::Millis;
+use sea_orm::ColumnTrait as _;
 
-use super::{
-    dialect::Failure,
-    rows::Parameters,
-    sql::{self, Statement},
-    writer::Writer,
+use super::{dialect::Failure, writer::Writer};
+use crate::{
+    maintenance::{Executor as _, clear_slot, expire_broadcast_ids, skip_locked},
+    reads::filled_slots,
+    select::{Select, SelectExt as _, from},
 };
-use crate::columns::Columns;
 
-/// The maximum number of broadcast ids to delete at a time.
-const IDS_MAX: i64 = 1_000;
 /// The maximum number of packs to delete at a time, on databases that cannot truncate a table in a transaction.
 const PACKS_MAX: i64 = 500;
 
@@ -30,43 +29,34 @@ impl Writer {
 
     async fn delete_expired(&mut self) -> Result<bool, Failure> {
         self.link.begin().await?;
-        let rows = self.link.rows(sql::LOW_WATER, Parameters::default()).await?;
-        let Some(low_water) = rows.first().map_or(Ok(None), |row| row.nullable_number(0))? else {
+        let lowest = from(shard_fence::Entity).expr(shard_fence::Column::LowWater.min()).take();
+        let lowest = Select::new(self.link.backend(), &lowest, |row| row.nullable_number(0));
+        let Some(low_water) = self.link.select(lowest).await?.pop().flatten() else {
             return Ok(false);
         };
-        let before = low_water.saturating_sub(DELIVERED_WINDOW_MS);
-        let more_ids = self.delete_batch(Statement::ExpireBroadcastIds, before, IDS_MAX).await?;
+        let more_ids = expire_broadcast_ids(&mut self.link, Millis(low_water)).await?;
         Ok(self.empty_one(low_water).await? || more_ids)
     }
 
     /// Empties one expired spill table. Returns true if more remains to be deleted.
     async fn empty_one(&mut self, low_water: i64) -> Result<bool, Failure> {
-        let over = self.link.rows(sql::SLOTS_EXPIRED, Parameters::default().and(low_water)).await?;
-        let Some(first) = over.first() else {
-            return Ok(false);
-        };
-        let slot = first.position(0)?;
+        use spill_slot::Column::HoldsUntil;
+        let mut oldest =
+            filled_slots().and_where(HoldsUntil.lte(low_water)).first(2, &[HoldsUntil]).take();
+        let oldest = Select::new(self.link.backend(), skip_locked(&mut oldest), |row| {
+            Ok((row.position(0)?, row.number(1)?))
+        });
+        let expired = self.link.select(oldest).await?;
+        let Some(&(slot, holds_until)) = expired.first() else { return Ok(false) };
         if slot >= self.slots.len() {
             let text =
                 format!("the spill_slot table refers to spill table {slot}, which does not exist");
             return Err(Error::Fatal(text).into());
         }
-        if self.delete_batch(Statement::EmptySpillTable(slot), first.number(1)?, PACKS_MAX).await? {
+        if !self.link.empty_spill_table(slot, holds_until, PACKS_MAX).await? {
             return Ok(true);
         }
-        self.link.rows(sql::SLOT_EMPTY, Parameters::default().and(first.number(0)?)).await?;
-        metrics::counter!(crate::metric_names::SPILL_TABLES_EMPTIED_TOTAL).increment(1);
-        Ok(over.len() > 1)
-    }
-
-    /// Deletes up to `most` rows that are older than `before`. Returns true if it reached that limit.
-    async fn delete_batch(
-        &mut self,
-        of: Statement,
-        before: i64,
-        most: i64,
-    ) -> Result<bool, Failure> {
-        let rows = self.link.rows(of, Parameters::default().and(before).and(most)).await?;
-        Ok(rows.first().map_or(Ok(0), |row| row.number(0))? >= most)
+        clear_slot(&mut self.link, slot).await?;
+        Ok(expired.len() > 1)
     }
 }

@@ -6,22 +6,20 @@
 
 use std::collections::BTreeSet;
 
-use callboard_statestore::{ClaimResult, Error, ShardClaim};
+use callboard_migrations::entities::shard_fence;
+use callboard_statestore::{ClaimResult, ShardClaim};
 use callboard_types::{Epoch, Millis, NodeId, ShardId};
 
 use super::{
-    dialect::Failure,
-    fence_versions::FenceVersion,
-    reconnect::ReconnectingSession,
-    rows::{Parameters, Row},
-    sql::{self, Statement},
+    dialect::Failure, fence_versions::FenceVersion, lookup::Lookup, reconnect::ReconnectingSession,
     writer::Writer,
-    writes,
 };
 use crate::{
-    columns::Columns,
-    counter::{bits, id, signed, unsigned},
     fences::{Changes, Fence, Fences},
+    maintenance::Executor as _,
+    reads::decode_fence,
+    rows::{Action, Rows},
+    writes,
 };
 
 impl Writer {
@@ -36,13 +34,15 @@ impl Writer {
     async fn claim_locked(&mut self, claims: &[ShardClaim]) -> Result<Vec<ClaimResult>, Failure> {
         let shards: BTreeSet<&ShardId> = claims.iter().map(|claim| &claim.shard).collect();
         self.link.begin().await?;
-        let mut fences = lock(&mut self.link, Statement::FencesExclusive, &shards).await?;
+        let mut fences = lock(&mut self.link, Lookup::FencesExclusive, &shards).await?;
         let absent: BTreeSet<&ShardId> =
             shards.iter().copied().filter(|shard| !fences.0.contains_key(shard)).collect();
         if !absent.is_empty() {
-            self.link.rows(Statement::FencesNew, names(&absent)).await?;
+            let unclaimed = Fence { epoch: Epoch::ZERO, node: NodeId::ZERO, low_water: Millis(0) };
+            let rows = Vec::from_iter(absent.iter().map(|shard| (*shard, &unclaimed)));
+            self.link.write(&writes::fences(Action::InsertMissing, &rows)).await?;
             // Another node may have inserted the row first, so read it again before comparing.
-            fences.0.extend(lock(&mut self.link, Statement::FencesExclusive, &absent).await?.0);
+            fences.0.extend(lock(&mut self.link, Lookup::FencesExclusive, &absent).await?.0);
         }
         let (mut answers, mut changes) = fences.claim(claims);
         // Reject a claim if another node already holds the same epoch, because the fence could not tell their commits
@@ -78,69 +78,31 @@ impl Writer {
     async fn raise_locked(&mut self, claims: &[ShardClaim], to: Millis) -> Result<(), Failure> {
         let shards: BTreeSet<&ShardId> = claims.iter().map(|claim| &claim.shard).collect();
         self.link.begin().await?;
-        let fences = lock(&mut self.link, Statement::FencesExclusive, &shards).await?;
+        let fences = lock(&mut self.link, Lookup::FencesExclusive, &shards).await?;
         self.write_fences(&fences.raise(claims, to)).await
     }
 
-    pub(super) async fn forget_shards(
-        &mut self,
-        system: &str,
-        actor_type: &str,
-    ) -> Result<(), Failure> {
-        let work = async {
-            self.link.begin().await?;
-            let parameters = Parameters::default().and(system).and(actor_type);
-            self.link.rows(sql::FENCES_FORGET, parameters).await.map(|_| ())
-        };
-        let work = work.await;
-        self.finish(work).await
-    }
-
     async fn write_fences(&mut self, changes: &Changes) -> Result<(), Failure> {
-        if changes.is_empty() {
-            return Ok(());
-        }
-        let shards: Vec<&ShardId> = changes.keys().collect();
-        let number = |of: fn(&Fence) -> i64| -> Vec<i64> { changes.values().map(of).collect() };
-        let parameters = names(&shards)
-            .and(number(|row| signed(row.epoch.0)))
-            .and(number(|row| bits(row.node.0)))
-            .and(number(|row| row.low_water.0));
-        self.link.rows(Statement::FencesSet, parameters).await.map(|_| ())
+        self.link.write(&writes::fences(Action::Update, &Vec::from_iter(changes))).await
     }
 }
 
 /// Locks the existing fence rows of the given shards, in key order, and caches their versions.
 pub(super) async fn lock(
     link: &mut ReconnectingSession,
-    how: Statement,
+    how: Lookup,
     shards: &BTreeSet<&ShardId>,
 ) -> Result<Fences, Failure> {
     let mut fences = Fences::default();
     let asked: Vec<&ShardId> = shards.iter().copied().collect();
-    for row in link.rows(how, names(shards)).await? {
-        // Row numbers start at 1.
-        if let Some(shard) = asked.get(row.position(0)?.wrapping_sub(1)) {
-            let fence = fence(&row)?;
-            if link.has_single_statement_commit() {
-                let read = FenceVersion { epoch: fence.epoch, version: row.number(4)? };
-                link.server.fence_versions().record(shard, read);
-            }
-            fences.0.insert((*shard).clone(), fence);
+    let keys = Rows::of(shard_fence::Entity, &asked).shard(|shard| shard).rows;
+    for (at, row) in link.look_up(how, &keys).await? {
+        let fence = decode_fence(&*row)?;
+        if link.has_single_statement_commit() {
+            let read = FenceVersion { epoch: fence.epoch, version: row.number(4)? };
+            link.server.fence_versions().record(asked[at], read);
         }
+        fences.0.insert(asked[at].clone(), fence);
     }
     Ok(fences)
-}
-
-fn fence(row: &Row) -> Result<Fence, Error> {
-    Ok(Fence {
-        epoch: Epoch(unsigned(row.number(1)?)),
-        node: NodeId(id(row.number(2)?)),
-        low_water: Millis(row.number(3)?),
-    })
-}
-
-/// Builds the three parameter columns that identify shards.
-fn names<'a>(shards: impl IntoIterator<Item = &'a &'a ShardId>) -> Parameters<'a> {
-    writes::shards(&Vec::from_iter(shards), |shard| *shard)
 }

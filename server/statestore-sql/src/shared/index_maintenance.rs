@@ -10,35 +10,23 @@
 //!
 //! A transaction that has locked actor rows never waits for another one, so it cannot deadlock with a commit.
 
-use bytes::Bytes;
 use callboard_statestore::{Error, IndexBackfill};
 use callboard_types::Revision;
 
 use super::{
     dialect::{Failure, Transaction},
     fences::lock,
+    lookup::Lookup,
     reconnect::retry_on_conflict,
-    rows::{Parameters, keys},
-    sql::{Statement, queries::QueryStatement},
     writer::Writer,
-    writes,
 };
 use crate::{
-    budget::DELETE_ROWS_MAX,
-    columns::Columns,
-    counter::{bits, signed},
     fences::shard_of,
+    maintenance::{Executor as _, drop_index_part},
     plan::index::backfill_rows,
+    rows::Action,
+    writes,
 };
-
-/// The last entry that dropping an index has deleted. Deleted rows stay in the B-tree until the database cleans them up, so
-/// starting each step at the beginning would take quadratic time.
-#[derive(Clone, Debug, Default)]
-pub(super) struct DropCursor {
-    index: u64,
-    value: Bytes,
-    key: String,
-}
 
 /// Inserts the entries of the actors that have not changed since they were read.
 pub(super) async fn backfill(writer: &mut Writer, actors: &[IndexBackfill]) -> Result<(), Error> {
@@ -55,8 +43,9 @@ async fn backfill_once<'a>(
     actors: &[&'a IndexBackfill],
 ) -> Result<Vec<&'a IndexBackfill>, Failure> {
     let link = &mut writer.link;
-    let ids =
-        |actors: &[&'a IndexBackfill]| keys(&Vec::from_iter(actors.iter().map(|actor| &actor.id)));
+    let ids = |actors: &[&'a IndexBackfill]| {
+        writes::actor_keys(&Vec::from_iter(actors.iter().map(|actor| &actor.id)))
+    };
     let work = async {
         link.begin_as(Transaction::Maintenance).await?;
         let needs_fence =
@@ -67,22 +56,23 @@ async fn backfill_once<'a>(
             .map(|actor| shard_of(&actor.id, actor.shard))
             .collect();
         if !shards.is_empty() {
-            lock(link, Statement::FencesExclusive, &shards.iter().collect()).await?;
+            lock(link, Lookup::FencesExclusive, &shards.iter().collect()).await?;
         }
         let mut unlocked: Vec<_> = actors.iter().copied().map(Some).collect();
         let mut unchanged = Vec::new();
-        let statement = QueryStatement::LockActors { wait: actors.len() == 1 };
-        for row in link.rows(statement.into(), ids(actors)).await? {
-            let actor = unlocked.get_mut(row.position(0)?.wrapping_sub(1)).and_then(Option::take);
+        for (at, row) in
+            link.look_up(Lookup::LockActors { wait: actors.len() == 1 }, &ids(actors)).await?
+        {
+            let actor = unlocked[at].take();
             let revision = row.counter(1)?;
             let deleted = row.counter(2)?;
             unchanged.extend(
                 actor.filter(|actor| actor.revision.0 == revision && deleted != revision + 1),
             );
         }
-        link.write(QueryStatement::RewriteActors.into(), ids(&unchanged)).await?;
+        link.look_up(Lookup::RewriteActors, &ids(&unchanged)).await?;
         for part in backfill_rows(&unchanged).chunks(writes::ENTRIES_MAX) {
-            link.write(QueryStatement::InsertEntries.into(), writes::index_entries(part)).await?;
+            link.write(&writes::index_entries(Action::InsertMissing, part)).await?;
         }
         Ok(unlocked.into_iter().flatten().collect())
     };
@@ -93,29 +83,16 @@ async fn backfill_once<'a>(
 /// Deletes some entries of an index. Returns true if more may remain.
 pub(super) async fn drop_part(writer: &mut Writer, index: u64) -> Result<bool, Failure> {
     let link = &mut writer.link;
-    let cursor = link.server.drop_cursor().clone().filter(|cursor| cursor.index == index);
+    let cursor = link.server.drop_cursor().clone().filter(|(dropped, _)| *dropped == index);
     let is_resumed = cursor.is_some();
     let work = async {
         link.begin_as(Transaction::Maintenance).await?;
-        let DropCursor { value, key, .. } = cursor.unwrap_or_default();
-        let parameters = Parameters::default()
-            .and(bits(index))
-            .and(&*value)
-            .and(&*key)
-            .and(signed(DELETE_ROWS_MAX as u64));
-        let mut entries = Vec::new();
-        for row in link.rows(QueryStatement::LockEntries.into(), parameters).await? {
-            entries.push(DropCursor { index, value: row.bytes(0)?, key: row.text(1)?.to_owned() });
-        }
-        let rows: Vec<_> =
-            entries.iter().map(|entry| (bits(index), &*entry.value, &*entry.key)).collect();
-        link.write(QueryStatement::DeleteEntries.into(), writes::index_entries(&rows)).await?;
-        Ok(entries.into_iter().nth(DELETE_ROWS_MAX - 1))
+        drop_index_part(link, index, cursor.map(|(_, position)| position)).await
     };
     let work = work.await;
     let next = writer.finish(work).await?;
     // The last step starts at the beginning again, to find the entries that were in use earlier.
     let more = next.is_some() || is_resumed;
-    *writer.link.server.drop_cursor() = next;
+    *writer.link.server.drop_cursor() = next.map(|position| (index, position));
     Ok(more)
 }

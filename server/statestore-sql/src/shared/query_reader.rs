@@ -6,15 +6,14 @@ use callboard_types::ActorId;
 
 use super::{
     dialect::{Failure, Transaction},
-    reconnect::ReconnectingSession,
-    rows::{self, Parameters, Row},
-    sql::queries::{COUNT_ACTORS, QueryStatement},
+    lookup::RangeRead,
+    reconnect::{ReconnectingSession, SnapshotRead},
 };
 use crate::{
     budget::Budget,
-    columns::{self, Columns},
-    counter::signed,
-    queries::{QueryConnection, QueryRequest, ScanBy, ScanRange, Total, ranges},
+    columns::{self, Row},
+    queries::{QueryConnection, QueryRequest, ScanBy, ScanRange, ranges},
+    rows::Cell,
 };
 
 pub(super) struct QueryReader {
@@ -34,8 +33,8 @@ impl QueryConnection for QueryReader {
         match request {
             QueryRequest::Scan(scan, reply) => drop(reply.send(self.scan(&scan).await)),
             QueryRequest::Log(id, read, reply) => drop(reply.send(self.read_log(&id, read).await)),
-            QueryRequest::Total(total, system, actor_type, reply) => {
-                let _gone = reply.send(self.total(total, &system, &actor_type).await);
+            QueryRequest::Select(statement, reply) => {
+                drop(reply.send(self.link.in_snapshot(SnapshotRead::Select(&statement)).await));
             }
         }
     }
@@ -54,19 +53,29 @@ impl QueryReader {
         let mut rows = Vec::new();
         let mut budget = Budget::page(scan.limit.max(1));
         for range in &ranges(scan) {
-            let names = Parameters::default().and(&*scan.system).and(&*scan.actor_type);
-            let (by, parameters) = match range {
-                ScanRange::Actors { from, to } => (ScanBy::Actors, names.and(&**from).and(&**to)),
+            let mut cells = vec![Cell::Text(&scan.system), Cell::Text(&scan.actor_type)];
+            let by = match range {
+                ScanRange::Actors { from, to } => {
+                    cells.extend([Cell::Text(from), Cell::Text(to)]);
+                    ScanBy::Actors
+                }
                 ScanRange::Values { index, from, to } => {
-                    (ScanBy::Values, names.and(&**from).and(*to).and(*index))
+                    cells.extend([Cell::Bytes(from), Cell::Bytes(to), Cell::Number(*index)]);
+                    ScanBy::Values
                 }
                 ScanRange::Keys { index, value, from, to } => {
-                    (ScanBy::Keys, names.and(&**from).and(&**to).and(*index).and(*value))
+                    cells.extend([
+                        Cell::Text(from),
+                        Cell::Text(to),
+                        Cell::Number(*index),
+                        Cell::Bytes(value),
+                    ]);
+                    ScanBy::Keys
                 }
             };
-            let statement = QueryStatement::Scan { by, descending: scan.descending };
-            for row in self.page(statement, parameters, &mut budget).await? {
-                rows.push(columns::scanned(&row)?);
+            let read = RangeRead::Scan { by, descending: scan.descending };
+            for row in self.page(read, cells, &mut budget).await? {
+                rows.push(columns::scanned(&*row)?);
             }
             if budget.is_exceeded {
                 break;
@@ -81,21 +90,13 @@ impl QueryReader {
         read: LogRead,
     ) -> Result<(Vec<LogEntry>, bool), Error> {
         let mut budget = Budget::page(read.limit);
-        let parameters =
-            rows::key(id).and(signed(read.after)).and(signed(read.before)).and(read.not_before.0);
-        let statement = QueryStatement::ReadLog { descending: read.newest_first };
-        let rows = self.page(statement, parameters, &mut budget).await?;
-        Ok((rows.iter().map(columns::log_entry).collect::<Result<_, _>>()?, budget.is_exceeded))
-    }
-
-    async fn total(&mut self, total: Total, system: &str, actor_type: &str) -> Result<u64, Error> {
-        let statement = match total {
-            Total::Actors => COUNT_ACTORS,
-            Total::LogBytes => QueryStatement::LogBytes.into(),
-        };
-        let parameters = Parameters::default().and(system).and(actor_type);
-        let rows = self.link.snapshot_rows(statement, &parameters).await?;
-        rows.first().map_or(Ok(0), |row| row.counter(0))
+        let mut cells =
+            vec![Cell::Text(&id.system), Cell::Text(&id.actor_type), Cell::Text(&id.key)];
+        cells.extend([Cell::from(read.after), read.before.into(), read.not_before.into()]);
+        let rows =
+            self.page(RangeRead::Log { descending: read.newest_first }, cells, &mut budget).await?;
+        let entries: Result<_, _> = rows.iter().map(|row| columns::log_entry(&**row)).collect();
+        Ok((entries?, budget.is_exceeded))
     }
 
     /// Reads the rows that fit into a budget.
@@ -104,18 +105,20 @@ impl QueryReader {
     /// has larger rows, a second read of the same snapshot fetches exactly the rows that fit.
     async fn page(
         &mut self,
-        statement: QueryStatement,
-        mut parameters: Parameters<'_>,
+        read: RangeRead,
+        mut cells: Vec<Cell<'_>>,
         budget: &mut Budget,
     ) -> Result<Vec<Row>, Error> {
         let small = budget.bytes_per_row();
-        parameters.0.splice(..0, [budget.limit().into(), small.into()]);
-        let found = self.link.snapshot_rows(statement.into(), &parameters).await?;
-        let found = rows::within(budget, found)?;
+        cells.splice(..0, [(budget.limit() as u64).into(), small.into()]);
+        let found = self.link.in_snapshot(SnapshotRead::Range(read, &cells)).await?;
+        let sized: Result<_, Error> =
+            found.into_iter().map(|row| Ok((row.number(0)?, row))).collect();
+        let found = budget.take(sized?);
         if found.iter().all(|row| row.number(0).is_ok_and(|size| size <= small)) {
             return Ok(found);
         }
-        parameters.0.splice(..2, [signed(found.len() as u64).into(), i64::MAX.into()]);
-        self.link.snapshot_rows(statement.into(), &parameters).await
+        cells.splice(..2, [(found.len() as u64).into(), i64::MAX.into()]);
+        self.link.in_snapshot(SnapshotRead::Range(read, &cells)).await
     }
 }

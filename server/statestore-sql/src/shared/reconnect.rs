@@ -4,24 +4,33 @@
 //! connection that is lost inside a transaction is never replaced, because the remaining statements would run outside
 //! the transaction.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
 
 use callboard_statestore::{ActorCommit, Error};
 use callboard_types::ShardId;
-use tokio::time::{error::Elapsed, sleep, timeout};
+use futures::future::BoxFuture;
+use sea_orm::{DbBackend, Statement};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::{
     dialect::{CommitError, Failure, Session, Transaction},
     fence_versions::FenceVersion,
-    rows::{Parameters, Row},
+    lookup::{Lookup, RangeRead},
     server::{Server, Stage},
-    sql::{self, Statement},
 };
 use crate::{
-    marks::{MarkRecord, name_and_value},
+    columns::{Row, wrong_type},
+    maintenance::{Executor, read_mark},
     plan::CommitPlan,
+    rows::{Cell, Rows, Write},
 };
 
+/// How long a connection without keepalive may be idle before it is replaced. Firewalls and load balancers silently drop
+/// connections that are idle for a few minutes.
+const IDLE_MAX: Duration = Duration::from_secs(180);
 /// The maximum number of retries after conflicts. After that, the caller gets a "database is busy" error.
 const CONFLICTS_MAX: u32 = 24;
 /// The maximum delay before a retry, in milliseconds.
@@ -63,6 +72,9 @@ pub(crate) struct ReconnectingSession {
     stage: Stage,
     /// The node's mark before the current transaction began. Its snapshot need not have a later one.
     mark_at_begin: u64,
+    last_used: Instant,
+    /// The server's count of timeouts at that time.
+    timeouts: u64,
 }
 
 impl ReconnectingSession {
@@ -74,18 +86,19 @@ impl ReconnectingSession {
 
     /// Creates a session that connects when it is first used.
     pub(crate) fn lazy(server: &Arc<Server>) -> Self {
-        Self { server: Arc::clone(server), session: None, stage: Stage::Running, mark_at_begin: 0 }
+        Self {
+            server: Arc::clone(server),
+            session: None,
+            stage: Stage::Running,
+            mark_at_begin: 0,
+            last_used: Instant::now(),
+            timeouts: 0,
+        }
     }
 
     /// Like [`lazy`](Self::lazy), but the session stays usable after a restore of the database.
     pub(crate) fn for_monitoring(server: &Arc<Server>) -> Self {
         Self { stage: Stage::Monitoring, ..Self::lazy(server) }
-    }
-
-    /// Reads the record with the mark in the row `name`.
-    pub(crate) async fn read_mark(&mut self, name: &str) -> Result<MarkRecord, Failure> {
-        let rows = self.rows(sql::MARK, Parameters::default().and(name)).await?;
-        Ok(MarkRecord::decode(rows.iter().map(name_and_value))?)
     }
 
     /// Checks that the open transaction sees this cluster's database, with all of this node's commits.
@@ -94,7 +107,7 @@ impl ReconnectingSession {
             return Ok(());
         }
         let row = self.server.marks.own_row();
-        let record = self.read_mark(&row).await?;
+        let record = read_mark(self, &row).await?;
         Ok(self.server.marks.verify(self.mark_at_begin, &record)?)
     }
 
@@ -104,7 +117,15 @@ impl ReconnectingSession {
         if self.stage != Stage::Monitoring {
             self.server.marks.check_open()?;
         }
-        self.session.take_if(|session| !self.server.is_current(&**session));
+        // After a timeout on any connection, the server may be dead. Each connection would otherwise find that out by
+        // waiting for its own timeout.
+        let timeouts = self.server.timeouts.load(Ordering::Relaxed);
+        let may_be_dead = timeouts != self.timeouts || self.last_used.elapsed() > IDLE_MAX;
+        self.timeouts = timeouts;
+        self.last_used = Instant::now();
+        self.session.take_if(|session| {
+            !self.server.is_current(&**session) || may_be_dead && !session.has_keepalive()
+        });
         if self.session.is_some() {
             return Ok(true);
         }
@@ -122,8 +143,7 @@ impl ReconnectingSession {
         self.mark_at_begin = self.server.marks.known();
         loop {
             let used = self.ready().await?;
-            let answer = timeout(self.server.response_timeout(), self.session()?.begin(kind)).await;
-            match self.check_result(answer) {
+            match self.run(|session| session.begin(kind)).await {
                 Err(Failure::Lost(_)) if used => {}
                 // Report the store as unavailable instead of rejecting the request, since none of its statements has
                 // run.
@@ -149,9 +169,8 @@ impl ReconnectingSession {
 
     /// Commits the open transaction. Drops the connection if the transaction may still be open.
     pub(crate) async fn commit(&mut self) -> Result<(), CommitError> {
-        let wait = self.server.response_timeout();
-        let session = self.session().map_err(CommitError::RolledBack)?;
-        let answer = timeout(wait, session.commit()).await.unwrap_or_else(commit_timed_out);
+        let session = self.session.as_mut().ok_or_else(|| CommitError::RolledBack(lost()))?;
+        let answer = in_time(&self.server, session.commit()).await.unwrap_or_else(commit_timed_out);
         match &answer {
             Ok(()) => {}
             Err(CommitError::RolledBack(_) | CommitError::Unknown(Failure::Conflict(_))) => {
@@ -173,47 +192,55 @@ impl ReconnectingSession {
         fences: &[(ShardId, FenceVersion)],
         plan: &CommitPlan<'_>,
     ) -> Result<bool, CommitError> {
-        let wait = self.server.response_timeout();
-        let session = self.session().map_err(CommitError::RolledBack)?;
+        let session = self.session.as_mut().ok_or_else(|| CommitError::RolledBack(lost()))?;
         let commit = session.commit_single_statement(fences, plan);
-        let answer = timeout(wait, commit).await.unwrap_or_else(commit_timed_out);
+        let answer = in_time(&self.server, commit).await.unwrap_or_else(commit_timed_out);
         if let Err(CommitError::Unknown(_) | CommitError::RolledBack(Failure::Lost(_))) = answer {
             self.session = None;
         }
         answer
     }
 
-    /// Runs a statement that writes rows, unless there are none.
-    pub(crate) async fn write(
+    /// Runs a lookup. Returns each result row with the position of its key.
+    pub(crate) async fn look_up(
         &mut self,
-        statement: Statement,
-        rows: Parameters<'_>,
-    ) -> Result<(), Failure> {
-        if rows.has_rows() {
-            self.rows(statement, rows).await?;
+        lookup: Lookup,
+        keys: &Rows<'_>,
+    ) -> Result<Vec<(usize, Row)>, Failure> {
+        if keys.is_empty() {
+            return Ok(Vec::new());
         }
-        Ok(())
+        let mut found = Vec::new();
+        for row in self.run(|session| session.look_up(lookup, keys)).await? {
+            match row.position(0)?.checked_sub(1).filter(|at| *at < keys.len()) {
+                Some(at) => found.push((at, row)),
+                None => return Err(wrong_type(0, "the number of a row").into()),
+            }
+        }
+        Ok(found)
     }
 
-    /// Runs a statement and returns all rows.
-    pub(crate) async fn rows(
+    /// See [`Session::empty_spill_table`].
+    pub(crate) async fn empty_spill_table(
         &mut self,
-        statement: Statement,
-        parameters: Parameters<'_>,
-    ) -> Result<Vec<Row>, Failure> {
-        let wait = self.server.response_timeout();
-        let answer = timeout(wait, self.session()?.run(statement, &parameters)).await;
-        self.check_result(answer)
+        slot: usize,
+        before: i64,
+        limit: i64,
+    ) -> Result<bool, Failure> {
+        self.run(|session| session.empty_spill_table(slot, before, limit)).await
     }
 
-    /// Runs a statement in a snapshot. The query pool limits its duration.
-    pub(crate) async fn snapshot_rows(
-        &mut self,
-        statement: Statement,
-        parameters: &Parameters<'_>,
-    ) -> Result<Vec<Row>, Error> {
-        let answer = self.session().map_err(Failure::into_error)?.run(statement, parameters).await;
-        self.check_result(Ok(answer)).map_err(Failure::into_error)
+    /// Runs a read in a snapshot. The query pool limits its duration.
+    pub(crate) async fn in_snapshot(&mut self, read: SnapshotRead<'_>) -> Result<Vec<Row>, Error> {
+        let answer = match (&mut self.session, read) {
+            (None, _) => Err(lost()),
+            (Some(session), SnapshotRead::Select(statement)) => session.query(statement).await,
+            (Some(session), SnapshotRead::Range(read, cells)) => {
+                session.read_range(read, cells).await
+            }
+        };
+        self.session.take_if(|_| matches!(answer, Err(Failure::Lost(_))));
+        answer.map_err(Failure::into_error)
     }
 
     /// See [`Session::is_multi_primary`].
@@ -226,9 +253,7 @@ impl ReconnectingSession {
         &mut self,
         items: &[&ActorCommit],
     ) -> Result<Vec<bool>, Failure> {
-        let answer =
-            timeout(self.server.response_timeout(), self.session()?.write_actors(items)).await;
-        self.check_result(answer)
+        self.run(|session| session.write_actors(items)).await
     }
 
     /// Closes the connection gracefully.
@@ -238,25 +263,55 @@ impl ReconnectingSession {
         }
     }
 
-    fn session(&mut self) -> Result<&mut Box<dyn Session>, Failure> {
-        let lost = || Failure::Lost("the connection to the database was lost".into());
-        self.session.as_mut().ok_or_else(lost)
-    }
-
-    /// Converts a timeout to a failure, and drops the connection if it was lost.
-    fn check_result<T>(
+    /// Runs a request with the response timeout, and drops the connection if it was lost.
+    async fn run<'a, T>(
         &mut self,
-        answer: Result<Result<T, Failure>, Elapsed>,
+        request: impl for<'s> FnOnce(&'s mut (dyn Session + 'a)) -> BoxFuture<'s, Result<T, Failure>>,
     ) -> Result<T, Failure> {
-        let late = |_| Err(Failure::Lost("the database did not respond in time".into()));
-        let answer = answer.unwrap_or_else(late);
-        if matches!(answer, Err(Failure::Lost(_))) {
-            self.session = None;
-        }
+        let session = self.session.as_mut().ok_or_else(lost)?;
+        let late = || Err(Failure::Lost("the database did not respond in time".into()));
+        let answer = in_time(&self.server, request(&mut **session)).await.unwrap_or_else(late);
+        self.session.take_if(|_| matches!(answer, Err(Failure::Lost(_))));
         answer
     }
 }
 
-fn commit_timed_out<T>(_: Elapsed) -> Result<T, CommitError> {
+impl Executor for ReconnectingSession {
+    type Error = Failure;
+
+    fn backend(&self) -> DbBackend {
+        self.server.dialect.backend()
+    }
+
+    async fn query(&mut self, statement: &Statement) -> Result<Vec<Row>, Failure> {
+        self.run(|session| session.query(statement)).await
+    }
+
+    async fn write(&mut self, write: &Write<'_>) -> Result<(), Failure> {
+        if write.rows.is_empty() {
+            return Ok(());
+        }
+        self.run(|session| session.write(write)).await
+    }
+}
+
+/// A statement of a snapshot.
+pub(crate) enum SnapshotRead<'a> {
+    Select(&'a Statement),
+    Range(RangeRead, &'a [Cell<'a>]),
+}
+
+/// Waits for a response. Returns `None` after the response timeout.
+async fn in_time<T>(server: &Server, response: impl Future<Output = T>) -> Option<T> {
+    let answer = timeout(server.response_timeout(), response).await.ok();
+    server.timeouts.fetch_add(answer.is_none().into(), Ordering::Relaxed);
+    answer
+}
+
+fn lost() -> Failure {
+    Failure::Lost("the connection to the database was lost".into())
+}
+
+fn commit_timed_out<T>() -> Result<T, CommitError> {
     Err(CommitError::Unknown(Failure::Lost("the database did not respond to a commit".into())))
 }

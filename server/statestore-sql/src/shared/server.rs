@@ -18,12 +18,10 @@ use super::{
     address::Address,
     dialect::{ConnectError, Failure, Session, Target, Timeline},
     fence_versions::FenceVersions,
-    index_maintenance::DropCursor,
-    rows::Parameters,
-    socket, sql,
 };
 use crate::{
-    marks::{MarkRecord, Marks, name_and_value},
+    maintenance::IndexPosition,
+    marks::{MarkRecord, Marks},
     metric_names,
     requests::wrong_cluster,
 };
@@ -66,10 +64,12 @@ pub(crate) struct Server {
     host: AtomicUsize,
     /// The id of the primary that the newest connection reached.
     primary: AtomicU64,
+    /// The number of statements that got no response in time.
+    pub(super) timeouts: AtomicU64,
     /// The latest timeline that this node has used.
     timeline: Mutex<Option<Timeline>>,
     fence_versions: Mutex<FenceVersions>,
-    drop_cursor: Mutex<Option<DropCursor>>,
+    drop_cursor: Mutex<Option<(u64, IndexPosition)>>,
     /// Whether the fallback to plain text has been logged.
     warned_of_plain_text: AtomicBool,
     lease: Duration,
@@ -103,6 +103,7 @@ impl Server {
             marks: Arc::default(),
             host: AtomicUsize::new(0),
             primary: AtomicU64::new(0),
+            timeouts: AtomicU64::new(0),
             timeline: Mutex::default(),
             fence_versions: Mutex::default(),
             drop_cursor: Mutex::default(),
@@ -129,8 +130,9 @@ impl Server {
         self.fence_versions.lock().expect("the lock is not poisoned")
     }
 
-    /// Returns the progress of dropping an index, which any writer may continue.
-    pub(super) fn drop_cursor(&self) -> MutexGuard<'_, Option<DropCursor>> {
+    /// Returns the last entry that dropping an index has deleted. Any writer may continue there. Deleted rows stay in the
+    /// B-tree until the database cleans them up, so starting each step at the beginning would take quadratic time.
+    pub(super) fn drop_cursor(&self) -> MutexGuard<'_, Option<(u64, IndexPosition)>> {
         self.drop_cursor.lock().expect("the lock is not poisoned")
     }
 
@@ -170,7 +172,6 @@ impl Server {
     }
 
     fn record_primary(&self, host: usize, session: &dyn Session, stage: Stage) {
-        socket::tune(self.address.port(host), self.lease);
         self.primary.store(session.primary(), Ordering::Relaxed);
         if self.host.swap(host, Ordering::Relaxed) != host && stage.is_open() {
             let host = &self.address.hosts[host];
@@ -202,6 +203,7 @@ impl Server {
             url: self.address.url(host, plain),
             modes: self.address.modes,
             statement_timeout: self.statement_timeout,
+            lease: self.lease,
             is_first: stage == Stage::First,
         };
         let asked = target(false);
@@ -251,14 +253,14 @@ impl Server {
             return Ok(());
         };
         let known = self.marks.known();
-        let row = self.marks.own_row();
-        let rows = session.run(sql::MARK, &Parameters::default().and(row.as_str())).await?;
-        let verified = MarkRecord::decode(rows.iter().map(name_and_value)).and_then(|record| {
-            match record.cluster.as_deref().unwrap_or("nobody") {
+        let select = MarkRecord::select(self.dialect.backend(), &self.marks.own_row());
+        let rows = session.query(&select.statement).await?;
+        let verified = select.decoder.decode(&rows).and_then(MarkRecord::decode).and_then(
+            |record| match record.cluster.as_deref().unwrap_or("nobody") {
                 stored if stored != ours => Err(wrong_cluster("it", stored, ours)),
                 _ => self.marks.verify(known, &record),
-            }
-        });
+            },
+        );
         Ok(verified.map_err(Failure::from)?)
     }
 

@@ -17,6 +17,7 @@ use crate::{
     health::Health,
     own_thread,
     queries::Pool,
+    reads::Reads,
     requests::{ReadRequest, WriteRequest},
     ring::Ring,
 };
@@ -77,6 +78,7 @@ async fn open(options: &SharedOptions, server: Arc<Server>) -> Result<Parts, Err
     let monitoring = vec![Writer::for_monitoring(&server, &ring)];
     tasks.push(tokio::spawn(Dispatcher::new(monitoring, Arc::clone(&health)).run(steps)));
     let marks = Arc::clone(&server.marks);
+    let reads = Reads(server.dialect.backend());
     let mut readers = vec![];
     for link in links {
         let (ask, asked) = mpsc::channel::<ReadRequest>(QUEUE_CAPACITY);
@@ -96,6 +98,7 @@ async fn open(options: &SharedOptions, server: Arc<Server>) -> Result<Parts, Err
         write_partitions: connections.writers,
         readers,
         next_reader: AtomicUsize::new(0),
+        reads,
         queries,
         health,
         ended: has_ended,

@@ -3,23 +3,20 @@
 
 use std::sync::Arc;
 
-use callboard_migrations::tables::SPILL_TABLES;
-use callboard_statestore::{DeadLetterRow, Error};
+use callboard_migrations::SPILL_TABLES;
+use callboard_statestore::Error;
 use callboard_types::Tick;
 
 use super::{
-    dialect::{CommitError, Failure},
-    index_maintenance, log_maintenance,
+    dialect::{CommitError, Failure, Transaction},
+    index_maintenance,
     reconnect::{ReconnectingSession, retry_on_conflict},
-    rows::Parameters,
     server::Server,
-    sql::{self, Statement},
-    writes,
 };
 use crate::{
-    columns::Columns,
     dump::UNFINISHED,
     health::Health,
+    maintenance::{self, Task},
     marks::{MarkRecord, MarkStep},
     requests::{Reply, WriteRequest, wrong_cluster},
     ring::Ring,
@@ -97,16 +94,11 @@ impl Writer {
                 });
                 self.respond(reply, done);
             }
-            WriteRequest::ForgetShards(system, actor_type, reply) => {
-                let done = retry_on_conflict!(self.forget_shards(&system, &actor_type));
-                self.respond(reply, done);
-            }
-            WriteRequest::InsertDeadLetters(dead_letters, reply) => {
-                let done = retry_on_conflict!(self.insert_dead_letters(&dead_letters));
-                self.respond(reply, done);
-            }
-            WriteRequest::DropDeadLetter(id, reply) => {
-                let done = retry_on_conflict!(self.drop_dead_letter(&id));
+            WriteRequest::Maintain(task, reply) => {
+                let done = retry_on_conflict!(async {
+                    let work = self.maintain(&task).await;
+                    self.finish(work).await
+                });
                 self.respond(reply, done);
             }
             WriteRequest::BackfillIndex(actors, reply) => {
@@ -115,21 +107,6 @@ impl Writer {
             }
             WriteRequest::DropIndex(index, reply) => {
                 let done = retry_on_conflict!(index_maintenance::drop_part(self, index));
-                self.respond(reply, done);
-            }
-            WriteRequest::ExpireLog(system, actor_type, before, reply) => {
-                let done = retry_on_conflict!(async {
-                    let work =
-                        log_maintenance::expire(&mut self.link, &system, &actor_type, before).await;
-                    self.finish(work).await
-                });
-                self.respond(reply, done);
-            }
-            WriteRequest::ContinueTrims(reply) => {
-                let done = retry_on_conflict!(async {
-                    let work = log_maintenance::continue_trims(&mut self.link).await;
-                    self.finish(work).await
-                });
                 self.respond(reply, done);
             }
             WriteRequest::Close => {}
@@ -172,39 +149,16 @@ impl Writer {
         }
     }
 
-    /// Inserts dead letters in a transaction of their own.
-    async fn insert_dead_letters(&mut self, dead_letters: &[DeadLetterRow]) -> Result<(), Failure> {
-        let inserted = async {
-            self.link.begin().await?;
-            let rows = writes::dead_letters(&dead_letters.iter().collect::<Vec<_>>());
-            self.link.write(Statement::InsertDeadLetters, rows).await
-        };
-        let inserted = inserted.await;
-        self.finish(inserted).await
-    }
-
-    /// Removes a dead letter.
-    async fn drop_dead_letter(&mut self, id: &str) -> Result<bool, Failure> {
-        let dropped = async {
-            self.link.begin().await?;
-            let rows = self.link.rows(sql::LOCK_DEAD_LETTER, Parameters::default().and(id)).await?;
-            self.link.rows(sql::DROP_DEAD_LETTER, Parameters::default().and(id)).await?;
-            Ok(!rows.is_empty())
-        };
-        let dropped = dropped.await;
-        self.finish(dropped).await
+    async fn maintain(&mut self, task: &Task) -> Result<bool, Failure> {
+        self.link.begin_as(Transaction::Maintenance).await?;
+        task.run(&mut self.link).await
     }
 
     async fn mark(&mut self, step: &MarkStep) -> Result<MarkRecord, Failure> {
         let marks = Arc::clone(&self.link.server.marks);
         let known = marks.known();
         self.link.begin().await?;
-        let mut record = self.link.read_mark(&marks.row_for(step)).await?;
-        for (name, value) in marks.apply(step, known, &mut record) {
-            let row = Parameters::default().and(name.as_str()).and(value.as_str());
-            self.link.rows(Statement::MetaSet, row).await?;
-        }
-        Ok(record)
+        maintenance::mark(&mut self.link, &marks, step, known).await
     }
 
     async fn bind_cluster(&mut self, cluster: &str) -> Result<(), Failure> {
@@ -221,14 +175,6 @@ impl Writer {
 
     async fn record_cluster(&mut self, cluster: &str) -> Result<String, Failure> {
         self.link.begin().await?;
-        self.link.rows(Statement::ClusterRecord, Parameters::default().and(cluster)).await?;
-        let rows = self.link.rows(sql::CLUSTER, Parameters::default()).await?;
-        let row = rows.first().ok_or_else(|| {
-            Error::Fatal(
-                "the cluster id was not stored; check the database's triggers and row-level policies on \
-                     store_meta".into(),
-            )
-        })?;
-        Ok(row.text(0)?.to_owned())
+        maintenance::record_cluster(&mut self.link, cluster).await
     }
 }

@@ -3,9 +3,12 @@
 use std::path::Path;
 
 use async_recursion::async_recursion as boxed;
-use callboard_migrations::{MigrateError, SCHEMA_VERSION, migrate};
+use callboard_migrations::{MigrateError, SCHEMA_VERSION, entities::writer_epoch, migrate};
 use callboard_statestore::Error;
-use sea_orm::{ConnectOptions, Database, DatabaseConnection};
+use sea_orm::{
+    ConnectOptions, Database, DatabaseConnection, DbBackend,
+    sea_query::{Expr, ExprTrait as _, Query},
+};
 use sqlx::{
     ConnectOptions as _,
     sqlite::{SqliteAutoVacuum, SqliteConnectOptions},
@@ -18,6 +21,7 @@ use crate::{
         classify,
         connection::{BUSY_TIMEOUT, StoreConnection},
         data_dir::DataDir,
+        executor,
     },
 };
 
@@ -175,14 +179,16 @@ pub(crate) fn connection(
 /// Increments the writer epoch. Commits from a process that opened the store earlier then fail, even if the file lock
 /// did not exclude it.
 pub(crate) fn raise_epoch(connection: &StoreConnection) -> Result<u64, Error> {
-    let mut raise = connection.prepare(
-        "UPDATE \"writer_epoch\" SET \"epoch\" = \"epoch\" + 1 WHERE \"id\" = 1 RETURNING \"epoch\"",
-    )?;
-    raise.row((), |row| row.counter(0))?.ok_or_else(|| {
+    use writer_epoch::Column::Epoch;
+    let mut raise = Query::update().table(writer_epoch::Entity).take();
+    raise.value(Epoch, Expr::col(Epoch).add(1)).returning_col(Epoch);
+    let raised = executor::query(connection, &DbBackend::Sqlite.build(&raise))?;
+    let row = raised.first().ok_or_else(|| {
         Error::Fatal(
             "the writer_epoch row is missing; restore the data directory from a backup".into(),
         )
-    })
+    })?;
+    row.counter(0)
 }
 
 /// Rejects an existing file that is not a SQLite database, without modifying it.

@@ -2,20 +2,10 @@
 
 use std::{cell::Cell, path::Path, ptr, time::Duration};
 
-use bytes::Bytes;
 use callboard_statestore::Error;
-use rusqlite::{
-    CachedStatement, Connection, OpenFlags, Params, Row, config::DbConfig, ffi, types::ValueRef,
-};
+use rusqlite::{CachedStatement, Connection, OpenFlags, Params, Row, config::DbConfig, ffi};
 
-use crate::{
-    budget::Budget,
-    columns::Columns,
-    sqlite::{
-        classify,
-        sql::{Sql, Texts},
-    },
-};
+use crate::{budget::Budget, columns::Columns, sqlite::classify};
 
 /// How long a connection waits for a lock held by another connection of this process. Only commits and the end of a
 /// checkpoint hold locks, and only briefly.
@@ -32,7 +22,6 @@ thread_local! {
 #[derive(Debug)]
 pub(crate) struct StoreConnection {
     connection: Connection,
-    texts: Texts,
 }
 
 impl StoreConnection {
@@ -45,38 +34,21 @@ impl StoreConnection {
         // Without stable query plans, SQLite compiles a statement again whenever a parameter such as its LIMIT is bound.
         let stable_plans = DbConfig::SQLITE_DBCONFIG_ENABLE_QPSG;
         connection.set_db_config(stable_plans, true).map_err(classify::native)?;
-        Ok(Self { connection, texts: Texts::default() })
+        Ok(Self { connection })
     }
 
     /// Returns a prepared statement from the cache.
-    pub(crate) fn prepare(&self, sql: impl Into<Sql>) -> Result<Statement<'_>, Error> {
-        let prepared = match sql.into() {
-            Sql::Text(text) => self.connection.prepare_cached(text),
-            Sql::Built(shape) => self.connection.prepare_cached(&self.texts.get(shape)),
-        };
-        prepared.map(Statement).map_err(classify::native)
+    pub(crate) fn prepare(&self, sql: &str) -> Result<Statement<'_>, Error> {
+        self.connection.prepare_cached(sql).map(Statement).map_err(classify::native)
     }
 
     /// Runs a statement that returns no rows. Returns how many rows it changed.
-    pub(crate) fn execute(&self, sql: impl Into<Sql>, values: impl Params) -> Result<usize, Error> {
+    pub(crate) fn execute(&self, sql: &str, values: impl Params) -> Result<usize, Error> {
         self.prepare(sql)?.execute(values)
     }
 
-    /// Runs a statement once for each list of values.
-    pub(crate) fn execute_each(
-        &self,
-        sql: impl Into<Sql>,
-        mut rows: impl ExactSizeIterator<Item: Params>,
-    ) -> Result<(), Error> {
-        if rows.len() == 0 {
-            return Ok(());
-        }
-        let mut statement = self.prepare(sql)?;
-        rows.try_for_each(|values| statement.execute(values).map(drop))
-    }
-
     /// Runs a query for a single number. Returns 0 if there is no row.
-    pub(crate) fn counter(&self, sql: impl Into<Sql>, values: impl Params) -> Result<u64, Error> {
+    pub(crate) fn counter(&self, sql: &str, values: impl Params) -> Result<u64, Error> {
         Ok(self.prepare(sql)?.row(values, |row| row.counter(0))?.unwrap_or(0))
     }
 
@@ -194,34 +166,5 @@ impl Statement<'_> {
         decode: impl FnMut(&Row<'_>) -> Result<T, Error>,
     ) -> Result<Option<T>, Error> {
         Ok(self.rows(values, decode)?.pop())
-    }
-}
-
-impl Columns for Row<'_> {
-    fn number(&self, index: usize) -> Result<i64, Error> {
-        self.get(index).map_err(classify::native)
-    }
-
-    fn nullable_number(&self, index: usize) -> Result<Option<i64>, Error> {
-        self.get(index).map_err(classify::native)
-    }
-
-    fn text(&self, index: usize) -> Result<&str, Error> {
-        let text = self.get_ref(index).map_err(classify::native)?.as_str();
-        text.map_err(|error| Error::Rejected(format!("column {index} is not text: {error}")))
-    }
-
-    fn bytes(&self, index: usize) -> Result<Bytes, Error> {
-        match self.get_ref(index).map_err(classify::native)? {
-            ValueRef::Blob(bytes) | ValueRef::Text(bytes) => Ok(Bytes::copy_from_slice(bytes)),
-            ValueRef::Null => Ok(Bytes::new()),
-            ValueRef::Integer(_) | ValueRef::Real(_) => {
-                Err(Error::Rejected(format!("column {index} holds a number instead of bytes")))
-            }
-        }
-    }
-
-    fn untrusted_text(&self, index: usize) -> Result<Option<String>, Error> {
-        self.get(index).map_err(classify::native)
     }
 }

@@ -14,15 +14,16 @@ use super::{
     connect,
     connection::StoreConnection,
     data_dir::{DataDir, OpenFiles},
-    sql::{Shape, queries},
-    writer::read_mark,
+    executor::{self, now},
+    sql,
 };
 use crate::{
     budget::Budget,
     columns,
     counter::signed,
+    maintenance::read_mark,
     marks::Marks,
-    queries::{QueryConnection, QueryRequest, ScanBy, ScanRange, Total, ranges},
+    queries::{QueryConnection, QueryRequest, ScanBy, ScanRange, ranges},
 };
 
 pub(super) struct QueryReader {
@@ -73,7 +74,7 @@ impl QueryConnection for QueryReader {
             connection.execute("BEGIN", ())?;
             let known = marks.known();
             // SQLite takes the snapshot at the first read.
-            let record = read_mark(&connection, &marks.own_row())?;
+            let record = now(read_mark(&mut &connection, &marks.own_row()))?;
             marks.verify(known, &record).map(|()| connection)
         });
         let failed =
@@ -103,12 +104,8 @@ fn serve(connection: &StoreConnection, request: QueryRequest) {
     match request {
         QueryRequest::Scan(asked, reply) => drop(reply.send(scan(connection, &asked))),
         QueryRequest::Log(id, read, reply) => drop(reply.send(read_log(connection, &id, read))),
-        QueryRequest::Total(total, system, actor_type, reply) => {
-            let statement = match total {
-                Total::Actors => queries::COUNT_ACTORS,
-                Total::LogBytes => queries::LOG_BYTES,
-            };
-            let _gone = reply.send(connection.counter(statement, (system, actor_type)));
+        QueryRequest::Select(statement, reply) => {
+            drop(reply.send(executor::query(connection, &statement)))
         }
     }
 }
@@ -128,7 +125,7 @@ fn scan(connection: &StoreConnection, scan: &Scan) -> Result<ScanPage, Error> {
                 (ScanBy::Keys, vec![system, actor_type, from, to, index, value])
             }
         };
-        let mut statement = connection.prepare(Shape::Scan { by, descending: scan.descending })?;
+        let mut statement = connection.prepare(&sql::scan(by, scan.descending))?;
         rows.extend(statement.rows_within(&mut budget, &*values, |row| columns::scanned(row))?);
         if budget.is_exceeded {
             break;
@@ -146,7 +143,7 @@ fn read_log(
     let after = signed(read.after);
     let before = signed(read.before);
     let values = (&*id.system, &*id.actor_type, &*id.key, after, before, read.not_before.0);
-    let mut statement = connection.prepare(Shape::ReadLog { descending: read.newest_first })?;
+    let mut statement = connection.prepare(&sql::read_log(read.newest_first))?;
     let entries = statement.rows_within(&mut budget, values, |row| columns::log_entry(row))?;
     Ok((entries, budget.is_exceeded))
 }

@@ -7,6 +7,7 @@ use std::{
 };
 
 use callboard_statestore::Error;
+use sea_orm::DbBackend;
 use tokio::{
     runtime,
     sync::{mpsc, oneshot, watch},
@@ -18,6 +19,7 @@ use crate::{
     health::Health,
     own_thread,
     queries::{EXTRA_CONNECTIONS, Pool},
+    reads::Reads,
     ring::Ring,
     sqlite::{
         checkpoint::Checkpointer,
@@ -136,6 +138,7 @@ async fn open(options: &SqliteOptions) -> Result<(Threads, SqlStore), Error> {
         write_partitions: 1,
         readers: read_queues,
         next_reader: AtomicUsize::new(0),
+        reads: Reads(DbBackend::Sqlite),
         queries,
         health,
         ended: has_ended,

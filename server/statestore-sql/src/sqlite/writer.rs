@@ -13,6 +13,7 @@ use tokio::sync::mpsc;
 
 use crate::{
     health::Health,
+    maintenance,
     marks::Marks,
     metric_names,
     requests::{Reply, WriteRequest},
@@ -20,16 +21,15 @@ use crate::{
         checkpoint::{Checkpoints, save_log},
         connection::{StoreConnection, take_log_frames},
         data_dir::OpenFiles,
+        executor::now,
     },
 };
 
 mod commit;
 mod database;
-mod index;
-mod log;
 mod shrink;
 
-pub(crate) use database::{Database, cluster_id, read_mark};
+pub(crate) use database::Database;
 use shrink::Shrinker;
 
 /// Wakes the writer's thread. The thread waits for a request, a checkpoint and a deadline at once, which `blocking_recv`
@@ -121,28 +121,14 @@ impl Writer {
                 let in_place = self.check_files();
                 self.respond(reply, |db| in_place.and_then(|()| db.mark(&marks, &step)));
             }
-            WriteRequest::ForgetShards(system, actor_type, reply) => {
-                self.respond(reply, |db| db.forget_shards(&system, &actor_type));
-            }
-            WriteRequest::InsertDeadLetters(dead_letters, reply) => {
-                self.respond(reply, |db| db.insert_dead_letters(&dead_letters));
-            }
-            WriteRequest::DropDeadLetter(id, reply) => {
-                self.respond(reply, |db| db.drop_dead_letter(&id));
-            }
+            WriteRequest::Maintain(task, reply) => self.respond(reply, |db| db.maintain(&task)),
             WriteRequest::BackfillIndex(actors, reply) => {
-                self.respond(reply, |db| db.write(|sql| index::backfill(sql, &actors)));
+                self.respond(reply, |db| db.write(|sql| commit::backfill(sql, &actors)));
             }
-            WriteRequest::DropIndex(id, reply) => {
-                self.respond(reply, |db| db.write(|sql| index::drop_part(sql, id)));
-            }
-            WriteRequest::ExpireLog(system, actor_type, before, reply) => {
-                self.respond(reply, |db| {
-                    db.write(|sql| log::expire(sql, &system, &actor_type, before))
-                });
-            }
-            WriteRequest::ContinueTrims(reply) => self.respond(reply, |db| {
-                Ok(log::has_deferred_trims(&db.connection)? && db.write(log::continue_trims)?)
+            WriteRequest::DropIndex(id, reply) => self.respond(reply, |db| {
+                Ok(db
+                    .write(|mut sql| now(maintenance::drop_index_part(&mut sql, id, None)))?
+                    .is_some())
             }),
             WriteRequest::Close => {}
         }

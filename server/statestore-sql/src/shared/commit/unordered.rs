@@ -5,7 +5,7 @@ use std::collections::HashSet;
 use callboard_statestore::ActorCommit;
 use callboard_types::{ActorId, limits::OUTCOME_WINDOW_MS};
 
-use crate::{plan::CommitPlan, shared::writes::has_many_entries};
+use crate::{plan::CommitPlan, writes::ENTRIES_MAX};
 
 /// How much longer than necessary a pack may be stored, because it shares a table with newer packs.
 const EXPIRY_DELAY_MS_MAX: i64 = OUTCOME_WINDOW_MS;
@@ -13,7 +13,8 @@ const EXPIRY_DELAY_MS_MAX: i64 = OUTCOME_WINDOW_MS;
 /// Returns an equivalent plan whose writes can run in any order and that uses at most one spill table. Returns `None` for
 /// the rare batches that need a stepwise transaction.
 pub(super) fn rewrite(mut plan: CommitPlan<'_>) -> Option<CommitPlan<'_>> {
-    if has_many_entries(&plan)
+    let entries = plan.index.delete.len().max(plan.index.insert.len()).max(plan.log.append.len());
+    if entries > ENTRIES_MAX
         || changes_own_rows(&plan)
         || plan.actors.iter().copied().any(may_replace_past_state)
     {

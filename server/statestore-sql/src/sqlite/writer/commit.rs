@@ -2,17 +2,20 @@
 
 use std::collections::BTreeMap;
 
-use callboard_statestore::{ActorCommit, DeadLetterRow, Error, StateBlob};
-use callboard_types::{ActorId, Revision, shard::key_hash};
+use callboard_migrations::entities::actors::Column;
+use callboard_statestore::{ActorCommit, Error, IndexBackfill};
+use callboard_types::{ActorId, Revision};
 
 use crate::{
-    counter::signed,
-    plan::{BroadcastSteps, CommitPlan, HistoryChanges},
-    ring,
+    columns::Columns as _,
+    plan::{CommitPlan, index::backfill_rows},
+    rows::{Action, stored},
     sqlite::{
         connection::StoreConnection,
-        sql::{Flow, Shape},
+        executor::{parameters, write},
+        sql,
     },
+    writes,
 };
 
 /// Writes the actor rows that have the expected revision. Returns the other actors with their stored revisions.
@@ -20,37 +23,35 @@ pub(super) fn write_actors<'a>(
     connection: &StoreConnection,
     actors: &[&'a ActorCommit],
 ) -> Result<BTreeMap<&'a ActorId, Revision>, Error> {
-    let mut mismatches = BTreeMap::new();
-    for (shape, is_new) in [(Shape::UpdateActor, false), (Shape::InsertActor, true)] {
-        let mut items =
-            actors.iter().filter(|item| (item.previous == Revision::ZERO) == is_new).peekable();
-        if items.peek().is_none() {
-            continue;
-        }
-        let mut statement = connection.prepare(shape)?;
-        for ActorCommit { id, shard, previous, record, .. } in items.copied() {
-            let (content_type, type_url, state) = state_columns(record.state.as_ref());
-            let written = statement.execute((
-                signed(record.revision.0),
-                record.updated_at.0,
-                record.spilled_until.0,
-                content_type,
-                type_url,
-                &*record.tags,
-                &*record.outcomes,
-                state,
-                &*id.system,
-                &*id.actor_type,
-                &*id.key,
-                if is_new { i64::from(*shard) } else { signed(previous.0) },
-            ))?;
-            if written == 0 {
-                let key = (&*id.system, &*id.actor_type, &*id.key);
-                mismatches.insert(id, Revision(connection.counter(Shape::Revision, key)?));
-            }
-        }
+    let (new, known): (Vec<&ActorCommit>, Vec<&ActorCommit>) =
+        actors.iter().partition(|item| item.previous == Revision::ZERO);
+    let not_updated = write(connection, &writes::known_actors(&known).write(Action::Update))?;
+    let mut missed = Vec::from_iter(not_updated.into_iter().map(|at| &known[at].id));
+    if !new.is_empty() {
+        let not_created = write(connection, &writes::new_actors(&new).write(Action::CreateActors))?;
+        missed.extend(not_created.into_iter().map(|at| &new[at].id));
     }
-    Ok(mismatches)
+    let revisions = revisions(connection, &missed)?.into_iter();
+    let revisions = revisions.map(|row| row.map_or(Revision::ZERO, |(revision, _)| revision));
+    Ok(missed.into_iter().zip(revisions).collect())
+}
+
+/// Returns the revision of each actor that has a row, and whether the actor is deleted.
+fn revisions(
+    connection: &StoreConnection,
+    ids: &[&ActorId],
+) -> Result<Vec<Option<(Revision, bool)>>, Error> {
+    if ids.is_empty() {
+        return Ok(Vec::new());
+    }
+    let keys = writes::actor_keys(ids);
+    let columns = stored([Column::Revision, Column::Deleted]);
+    let mut statement = connection.prepare(&sql::look_up(&columns, &keys))?;
+    let decode = |row: &rusqlite::Row<'_>| {
+        let revision = row.counter(0)?;
+        Ok((Revision(revision), row.counter(1)? == revision + 1))
+    };
+    (0..ids.len()).map(|at| statement.row(parameters(&keys, at), decode)).collect()
 }
 
 /// Writes everything in the plan except the actor rows.
@@ -58,108 +59,20 @@ pub(super) fn write_other_rows(
     connection: &StoreConnection,
     plan: &CommitPlan<'_>,
 ) -> Result<(), Error> {
-    let tombstones = plan
-        .tombstones
-        .iter()
-        .map(|(id, deleted)| (*deleted, &*id.system, &*id.actor_type, &*id.key));
-    connection.execute_each(Flow::Tombstone, tombstones)?;
-    write_inbox(connection, plan)?;
-    write_outbox(connection, plan)?;
-    write_history(connection, &plan.history)?;
-    write_dead_letters(connection, plan.dead_letters.iter().copied())?;
-    write_broadcasts(connection, &plan.broadcasts)?;
-    super::index::write(connection, &plan.index)?;
-    super::log::write(connection, &plan.log)?;
-    for (&slot, spill) in &plan.spill {
-        let packs = spill.packs.iter().map(|(id, pack)| {
-            let hash = key_hash(&id.key).cast_signed();
-            let wide = ring::is_wide(pack.from, pack.until);
-            let until = pack.until.0;
-            let from = pack.from.0;
-            (hash, wide, until, from, &*id.system, &*id.actor_type, &*id.key, &*pack.data)
-        });
-        connection.execute_each(Shape::InsertPack { slot }, packs)?;
-    }
-    Ok(())
+    let tombstones = (!plan.tombstones.is_empty()).then(|| writes::tombstones(plan));
+    let packs = plan.spill.iter().map(|(slot, spill)| writes::packs(*slot, &spill.packs));
+    let mut all = tombstones.into_iter().chain(writes::dependent_rows(plan)).chain(packs);
+    all.try_for_each(|rows| write(connection, &rows).map(drop))
 }
 
-fn write_inbox(connection: &StoreConnection, plan: &CommitPlan<'_>) -> Result<(), Error> {
-    let accepted = plan.inbox.iter().map(|row| {
-        let id = &row.id;
-        (&*id.system, &*id.actor_type, row.shard, signed(row.sequence), &*id.key, &*row.call)
-    });
-    connection.execute_each(Shape::InsertInbox, accepted)?;
-    let completed = plan.inbox_done.iter().map(|(item, sequence)| {
-        (&*item.id.system, &*item.id.actor_type, item.shard, signed(*sequence))
-    });
-    connection.execute_each(Shape::DeleteInbox, completed)
-}
-
-fn write_outbox(connection: &StoreConnection, plan: &CommitPlan<'_>) -> Result<(), Error> {
-    let sent = plan.outbox.iter().map(|(item, row)| {
-        let id = &item.id;
-        let sequence = signed(row.sequence);
-        (&*id.system, &*id.actor_type, item.shard, sequence, row.due_at.0, &*id.key, &*row.item)
-    });
-    connection.execute_each(Flow::InsertOutbox, sent)?;
-    let completed = plan.outbox_done.iter().map(|done| {
-        (&*done.shard.system, &*done.shard.actor_type, done.shard.number, signed(done.sequence))
-    });
-    connection.execute_each(Flow::DeleteOutbox, completed)
-}
-
-fn write_history(connection: &StoreConnection, history: &HistoryChanges<'_>) -> Result<(), Error> {
-    let below = history
-        .prune_below
-        .iter()
-        .map(|(id, below)| (&*id.system, &*id.actor_type, &*id.key, signed(below.0)));
-    connection.execute_each(Flow::PruneHistoryByRevision, below)?;
-    let before = history
-        .prune_before
-        .iter()
-        .map(|(id, before)| (&*id.system, &*id.actor_type, &*id.key, before.0));
-    connection.execute_each(Flow::PruneHistoryByTime, before)?;
-    let kept = history.keep.iter().map(|(id, past)| {
-        let (content_type, type_url, state) = state_columns(past.state.as_ref());
-        let revision = signed(past.revision.0);
-        let at = past.at.0;
-        let tags = &*past.tags;
-        (&*id.system, &*id.actor_type, &*id.key, revision, at, content_type, type_url, tags, state)
-    });
-    connection.execute_each(Flow::InsertHistory, kept)
-}
-
-pub(super) fn write_dead_letters<'a>(
+/// Inserts the index entries of the actors that have not changed since they were read.
+pub(super) fn backfill(
     connection: &StoreConnection,
-    dead_letters: impl ExactSizeIterator<Item = &'a DeadLetterRow>,
+    actors: &[IndexBackfill],
 ) -> Result<(), Error> {
-    let rows = dead_letters.map(|DeadLetterRow { id, source, died_at, payload }| {
-        (id, &*source.system, &*source.actor_type, &*source.key, died_at.0, &**payload)
-    });
-    connection.execute_each(Flow::InsertDeadLetter, rows)
-}
-
-fn write_broadcasts(connection: &StoreConnection, steps: &BroadcastSteps<'_>) -> Result<(), Error> {
-    let records = steps.records.iter().map(|&(shard, id, sequence, at, item)| {
-        (&*shard.system, &*shard.actor_type, shard.number, id, signed(sequence), at.0, &**item)
-    });
-    connection.execute_each(Flow::RecordBroadcast, records)?;
-    let cursors = steps.cursors.iter().map(|(&(shard, id), &cursor)| {
-        (cursor, &*shard.system, &*shard.actor_type, shard.number, id)
-    });
-    connection.execute_each(Flow::AdvanceBroadcast, cursors)?;
-    let done = steps
-        .done
-        .iter()
-        .map(|&(shard, id)| (&*shard.system, &*shard.actor_type, shard.number, id));
-    connection.execute_each(Flow::FinishBroadcast, done.clone())?;
-    connection.execute_each(Flow::DeleteBroadcast, done)
-}
-
-/// Returns the content type, type URL and data of a state.
-fn state_columns(state: Option<&StateBlob>) -> (Option<&str>, &str, Option<&[u8]>) {
-    match state {
-        Some(state) => (Some(&state.content_type), &state.type_url, Some(&state.data)),
-        None => (None, "", None),
-    }
+    let stored = revisions(connection, &Vec::from_iter(actors.iter().map(|actor| &actor.id)))?;
+    let unchanged =
+        actors.iter().zip(stored).filter(|(actor, row)| *row == Some((actor.revision, false)));
+    let rows = backfill_rows(&Vec::from_iter(unchanged.map(|(actor, _)| actor)));
+    write(connection, &writes::index_entries(Action::InsertMissing, &rows)).map(drop)
 }

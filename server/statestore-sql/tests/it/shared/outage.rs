@@ -47,8 +47,10 @@ async fn a_commit_that_is_stalled_by_an_outage_names_the_cause() {
     let server = Kind::Postgres.start();
     let store = open_with(options(server.url())).await;
     commit(&store, vec![turn("a", 0, b"1")]).await;
+    // This prepares the statement for existing actors. A failure to prepare it would prove that nothing was committed.
+    commit(&store, vec![turn("a", 1, b"2")]).await;
     server.crash();
-    let committing = start_commit(&store, batch(vec![turn("a", 1, b"2")]));
+    let committing = start_commit(&store, batch(vec![turn("a", 2, b"3")]));
     let is_named = || {
         store.stall_cause().is_some_and(|why| why.starts_with("no database host accepts writes:"))
     };
@@ -57,7 +59,7 @@ async fn a_commit_that_is_stalled_by_an_outage_names_the_cause() {
     let answer = committing.await.expect("commit");
     assert!(matches!(answer, Err(Error::Unavailable(_))), "{answer:?}");
     assert_eq!(store.stall_cause(), None);
-    commit(&store, vec![turn("a", 1, b"2")]).await;
+    commit(&store, vec![turn("a", 2, b"3")]).await;
 }
 
 /// A restart between two requests causes no failure, except that a single-statement commit is retried once.

@@ -167,16 +167,20 @@ async fn turns_write_no_index_of_the_actors_table() {
     assert!(in_place * 10 >= updates * 9, "{in_place} of {updates}");
 }
 
-/// Without `TCP_NODELAY`, every commit that spans several packets waits 40 ms for an acknowledgement.
+/// Without `TCP_NODELAY`, every commit that spans several packets waits 40 ms for an acknowledgement. Without keepalive,
+/// an idle connection to a dead machine stays open for hours.
 #[tokio::test]
-async fn every_connection_has_tcp_nodelay() {
+async fn every_connection_has_tcp_nodelay_and_keepalive() {
+    let is_tuned = |socket: &TcpStream| {
+        socket.nodelay().expect("open") && socket2::SockRef::from(socket).keepalive().expect("open")
+    };
     // Only this store connects to the proxy's port, so these are its sockets.
     let (proxy, url) = Proxy::start(&Postgres::shared().database()).await;
     let store = open(&url).await;
     let options = SharedOptions::new(url);
     let sockets = sockets_connected_to(proxy.port());
     assert_eq!(sockets.len(), options.writers + options.readers);
-    assert!(sockets.iter().all(|socket| socket.nodelay().expect("open")));
+    assert!(sockets.iter().all(is_tuned));
     // Reopened connections have the same setting.
     drop(sockets);
     proxy.cut_all();
@@ -184,7 +188,7 @@ async fn every_connection_has_tcp_nodelay() {
     assert_eq!(revision(&store, "a").await, 1);
     let sockets = sockets_connected_to(proxy.port());
     assert!(!sockets.is_empty());
-    assert!(sockets.iter().all(|socket| socket.nodelay().expect("open")));
+    assert!(sockets.iter().all(is_tuned));
 }
 
 /// Returns this process's connections to a port.
