@@ -22,7 +22,7 @@ from callboard.protocol.callboard.gateway.v1.gateway_pb2 import (
 from callboard.protocol.callboard.type.v1.type_pb2 import NodeAddress
 from cart import Cart
 from certificates import Certificates
-from fake_node import NOBODY, FakeNode, json_payload
+from fake_node import NOBODY, FakeNode, echo, json_payload
 from loop import time_out_in_the_first_pause
 
 SECRET = "cb_s3cret"
@@ -34,15 +34,11 @@ def made(tmp_path_factory: pytest.TempPathFactory) -> Certificates:
     return Certificates(tmp_path_factory.mktemp("certificates"))
 
 
-async def _echo(request: InvokeRequest) -> InvokeResponse:
-    return InvokeResponse(payload=request.payload)
-
-
 async def a_host_and_a_client_connect_with_tls_and_authenticate(
     made: Certificates, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async with FakeNode(made.node(asks_clients=True)) as node:
-        node.answer, node.token = _echo, SECRET
+        node.token = SECRET
         monkeypatch.setenv("CALLBOARD_SERVER", f"https://localhost:{node.port}")
         monkeypatch.setenv("CALLBOARD_CA", made.path("ca.pem"))
         monkeypatch.setenv("CALLBOARD_CERT", made.path("shop.pem"))
@@ -56,8 +52,7 @@ async def a_host_and_a_client_connect_with_tls_and_authenticate(
             other = NodeAddress(node_id=2, address=node.address)
             await session.welcome(node_id=1, nodes=[other])
             await host.ready()
-            second = await node.sessions.get()
-            await second.welcome(node_id=2)
+            second = await node.accept(node_id=2)
             session.end()
             second.end()
             assert node.callers == [(f"Bearer {SECRET}", "shop")] * 5
@@ -69,7 +64,6 @@ async def the_system_trust_store_is_used_to_verify_a_node(
     monkeypatch.delenv("GRPC_DEFAULT_SSL_ROOTS_FILE_PATH", raising=False)
     monkeypatch.setenv("SSL_CERT_FILE", made.path("ca.pem"))
     async with FakeNode(made.node()) as node, Client(f"https://{node.address}") as client:
-        node.answer = _echo
         assert await client.call("T", "k", "a", 7) == 7
 
 
@@ -78,7 +72,7 @@ async def the_grpc_credentials_override_files_and_still_send_the_token(
 ) -> None:
     own = grpc.ssl_channel_credentials(made.read("ca.pem"))
     async with FakeNode(made.node()) as node:
-        node.answer, node.token = _echo, SECRET
+        node.token = SECRET
         async with Client(node.address, credentials=own, ca="nowhere", token=SECRET) as client:
             assert await client.call("T", "k", "a", 7) == 7
 
@@ -101,7 +95,7 @@ async def a_tls_misconfiguration_is_explained(
 @pytest.mark.parametrize("transport", ["stream", "unary"])
 async def a_call_with_a_rejected_token_is_not_retried(transport: Any) -> None:
     async with FakeNode() as node:
-        node.answer, node.token = _echo, "another"
+        node.token = "another"
         async with Client(node.address, transport=transport, token=lambda: SECRET) as client:
             with pytest.raises(CallError, match="this key is not known") as refused:
                 await client.call("T", "k", "a")
@@ -111,7 +105,7 @@ async def a_call_with_a_rejected_token_is_not_retried(transport: Any) -> None:
 
 async def a_token_renewal_loses_no_call_or_message() -> None:
     async with FakeNode() as node:
-        node.answer, node.token = _echo, "monday"
+        node.token = "monday"
         node.said = [
             SubscribeResponse(subscribed=Subscribed(resume_token="t0")),
             SubscribeResponse(message=ChannelMessage(channel="c", payload=json_payload("1"))),
@@ -123,7 +117,7 @@ async def a_token_renewal_loses_no_call_or_message() -> None:
                 if request.action == "slow":
                     taken.set()
                     await held.wait()
-                return await _echo(request)
+                return await echo(request)
 
             node.answer = slow
             assert await client.call("T", "k", "a", 1) == 1
@@ -151,7 +145,7 @@ async def a_pending_call_survives_the_expiry_of_a_renewed_token() -> None:
                 node.token = "tuesday"
                 node.expired.set()
                 await asyncio.Event().wait()
-            return await _echo(request)
+            return await echo(request)
 
         node.answer, node.token = answer, "monday"
         async with Client(node.address, token=lambda: str(node.token)) as client:
@@ -185,16 +179,14 @@ async def a_host_whose_key_is_changed_logs_the_error_and_reconnects(
     async with FakeNode() as node:
         node.token = SECRET
         async with Host(Cart, server=node.address, token=SECRET) as host:
-            session = await node.sessions.get()
-            await session.welcome()
+            session = await node.accept()
             await host.ready()
             node.token = "another"
             session.end()
             for _ in range(3):
                 await node.refused.get()
             node.token = SECRET
-            session = await node.sessions.get()
-            await session.welcome()
+            session = await node.accept()
             session.end()
     assert caplog.text.count("this key is not known") == 1
     assert SECRET not in caplog.text
@@ -207,8 +199,7 @@ async def a_token_is_not_sent_in_plaintext_to_a_discovered_node(
         # This address is local, but is not recognized as loopback.
         told = NodeAddress(node_id=2, address=f"0.0.0.0:{other.port}")
         async with Host(Cart, server=node.address, token=SECRET) as host:
-            session = await node.sessions.get()
-            await session.welcome(node_id=1, nodes=[told])
+            session = await node.accept(node_id=1, nodes=[told])
             await host.ready()
             session.run("Cart", "c", ("items", b""))
             assert (await session.result()).reply.data == b"{}"
@@ -253,7 +244,6 @@ def edited(made: Certificates, tmp_path: Path) -> Path:
 async def a_pem_file_with_editor_artifacts_is_accepted(made: Certificates, edited: Path) -> None:
     pair = edited / "both.pem"
     async with FakeNode(made.node(asks_clients=True)) as node:
-        node.answer = _echo
         for name in ("dos.pem", "wide.pem"):
             async with Client(node.address, ca=edited / name, cert=pair, cert_key=pair) as client:
                 assert await client.call("T", "k", "a", 7) == 7

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import json
-from collections.abc import Callable
 from uuid import UUID
 
 import pytest
@@ -24,30 +23,24 @@ from callboard.protocol.callboard.gateway.v1.gateway_pb2 import (
 )
 from callboard.protocol.callboard.type.v1 import type_pb2
 from callboard.transport import Nodes
-from fake_node import NOBODY, FakeNode, json_payload
+from fake_node import NOBODY, FakeNode, echo, json_payload
 from loop import LOOP, time_out_in_the_first_pause
 
 
-async def _echo(request: InvokeRequest) -> InvokeResponse:
-    return InvokeResponse(payload=request.payload, request_id=request.request_id, durable=True)
-
-
-def _fails_first(times: int, **error: object) -> Callable[..., object]:
+def _fail_first(node: FakeNode, times: int, error: type_pb2.CallError) -> list[InvokeRequest]:
+    """Makes a node fail its first calls. Returns the list in which it records all requests."""
     seen: list[InvokeRequest] = []
 
     async def answer(request: InvokeRequest) -> InvokeResponse | type_pb2.CallError:
         seen.append(request)
-        if len(seen) <= times:
-            return type_pb2.CallError(**error)  # type: ignore[arg-type]
-        return InvokeResponse(payload=json_payload(str(len(seen))))
+        return error if len(seen) <= times else InvokeResponse(payload=json_payload(str(len(seen))))
 
-    answer.seen = seen  # type: ignore[attr-defined]
-    return answer
+    node.answer = answer
+    return seen
 
 
 async def calls_of_one_loop_cycle_share_a_message() -> None:
     async with FakeNode() as node, Client(node.address) as client:
-        node.answer = _echo
         values = await asyncio.gather(*(client.call("T", "k", "a", n) for n in range(300)))
         assert values == list(range(300))
         assert sum(node.stream_messages) == 300
@@ -56,23 +49,22 @@ async def calls_of_one_loop_cycle_share_a_message() -> None:
 
 async def a_retry_keeps_the_request_id_and_the_time_of_the_call() -> None:
     async with FakeNode() as node, Client(node.address) as client:
-        answer = _fails_first(2, code=8, reason="MAILBOX_FULL", retry=2)
-        node.answer = answer  # type: ignore[assignment]
+        error = type_pb2.CallError(code=8, reason="MAILBOX_FULL", retry=2)
+        seen = _fail_first(node, 2, error)
         assert await client.call("T", "k", "a") == 3
-        seen: list[InvokeRequest] = answer.seen  # type: ignore[attr-defined]
         assert len({(one.request_id, one.created_at_ms) for one in seen}) == 1
         assert UUID(seen[0].request_id).version == 7
 
 
 async def a_non_retryable_error_is_raised_immediately_with_its_details() -> None:
     async with FakeNode() as node, Client(node.address) as client:
-        answer = _fails_first(9, code=9, reason="CLOSED", from_actor=True, metadata={"a": "b"})
-        node.answer = answer  # type: ignore[assignment]
+        error = type_pb2.CallError(code=9, reason="CLOSED", from_actor=True, metadata={"a": "b"})
+        seen = _fail_first(node, 9, error)
         with pytest.raises(CallError) as refused:
             await client.call("T", "k", "a", idempotency_key="mine")
         assert (refused.value.reason, refused.value.from_actor) == ("CLOSED", True)
         assert (refused.value.metadata, refused.value.request_id) == ({"a": "b"}, "mine")
-        assert len(answer.seen) == 1  # type: ignore[attr-defined]
+        assert len(seen) == 1
 
 
 async def a_call_past_its_timeout_is_cancelled_at_the_node() -> None:
@@ -105,7 +97,7 @@ async def a_cancelled_task_cancels_its_call_and_no_other() -> None:
                 started.set()
                 await asyncio.Event().wait()
             await go_on.wait()
-            return await _echo(request)
+            return await echo(request)
 
         node.answer = answer
         slow = asyncio.create_task(client.call("T", "k", "slow"))
@@ -150,7 +142,6 @@ async def a_closed_client_ends_the_calls_in_flight() -> None:
 
 async def a_one_way_call_reports_whether_it_is_durable() -> None:
     async with FakeNode() as node, Client(node.address) as client:
-        node.answer = _echo
         accepted = await client.send("T", "k", "a", idempotency_key="mine")
         assert (accepted.request_id, accepted.durable) == ("mine", True)
 
@@ -171,12 +162,12 @@ async def a_client_fails_over_from_a_stopping_node() -> None:
             arrived.set()
             if request.action == "held":
                 await held.wait()
-                return await _echo(request)
+                return await echo(request)
             return type_pb2.CallError(code=14, reason="SHUTTING_DOWN", retry=2)
 
         async def takes(request: InvokeRequest) -> InvokeResponse:
             ids.append(request.request_id)
-            return await _echo(request)
+            return await echo(request)
 
         async with Client([one.address, two.address]) as client:
             # A client starts at a random node, so stop the node that gets the first call.
@@ -225,7 +216,6 @@ def a_client_fails_over_only_when_its_node_is_unavailable() -> None:
 
 async def a_blocking_client_calls_without_an_event_loop() -> None:
     async with FakeNode() as node:
-        node.answer = _echo
 
         def program() -> object:
             with BlockingClient(node.address) as client:
@@ -302,7 +292,6 @@ async def a_state_can_be_read_by_type_name_or_by_definition() -> None:
 
 async def a_call_is_a_coroutine_that_begins_when_it_is_awaited() -> None:
     async with FakeNode() as node, Client(node.address) as client:
-        node.answer = _echo
         call = client.call("T", "k", "a", 7)
         assert await asyncio.wait_for(asyncio.create_task(call), 120) == 7
         with pytest.raises(RuntimeError, match="already awaited"):

@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 import asyncio
+import os
 import socket
+import sys
 from collections.abc import AsyncIterator, Awaitable, Callable
-from types import TracebackType
+from contextlib import asynccontextmanager
 from typing import Any
 
 import grpc.aio
 
+from callboard import Actor, Host
 from callboard.protocol.callboard.gateway.v1.gateway_pb2 import (
     GetStateRequest,
     GetStateResponse,
@@ -20,9 +23,11 @@ from callboard.protocol.callboard.gateway.v1.gateway_pb2 import (
     SubscribeRequest,
     SubscribeResponse,
 )
+from callboard.protocol.callboard.gateway.v1.gateway_rpc import GatewayService
 from callboard.protocol.callboard.host.v1.host_pb2 import (
     ConnectRequest,
     ConnectResponse,
+    Drained,
     HostFrame,
     NodeFrame,
     Ping,
@@ -33,7 +38,9 @@ from callboard.protocol.callboard.host.v1.host_pb2 import (
     TurnRun,
     Welcome,
 )
+from callboard.protocol.callboard.host.v1.host_rpc import HostService
 from callboard.protocol.callboard.type.v1.type_pb2 import ActorId, CallError, Payload
+from callboard.rpc import Rpc
 
 Answer = Callable[[InvokeRequest], Awaitable[InvokeResponse | CallError]]
 
@@ -42,11 +49,41 @@ _HELD.bind(("127.0.0.1", 0))
 #: An address that refuses connections: this process holds its port, and does not listen.
 NOBODY = f"127.0.0.1:{_HELD.getsockname()[1]}"
 
-#: Disables SO_REUSEPORT, which gRPC enables by default. With it, binding port 0 may pick another
-#: server's port.
-OWN_PORT = [("grpc.so_reuseport", 0)]
 #: Frames that may arrive at any time. A host sends `alive` when a turn had to wait.
 _ASIDE = ("credit", "alive")
+
+
+async def echo(request: InvokeRequest) -> InvokeResponse:
+    """Replies with the call's argument."""
+    return InvokeResponse(payload=request.payload, request_id=request.request_id, durable=True)
+
+
+def add_method(server: grpc.aio.Server, rpc: Rpc[Any, Any], kind: Any, handle: Any) -> None:
+    """Serves a method. `kind` is a function such as `grpc.unary_unary_rpc_method_handler`."""
+    _, service, method = rpc.path.split("/")
+    handlers = {method: kind(handle, rpc.request.FromString, rpc.reply.SerializeToString)}
+    server.add_generic_rpc_handlers([grpc.method_handlers_generic_handler(service, handlers)])
+
+
+def new_server() -> grpc.aio.Server:
+    """Creates a server without SO_REUSEPORT, with which port 0 may pick another server's port."""
+    return grpc.aio.server(options=[("grpc.so_reuseport", 0)])
+
+
+@asynccontextmanager
+async def scripted_server(methods: dict[Rpc[Any, Any], Any]) -> AsyncIterator[str]:
+    """Serves each method with an async generator, and yields the address. On the wire, a unary
+    call is a stream of one message.
+    """
+    server = new_server()
+    for rpc, handle in methods.items():
+        add_method(server, rpc, grpc.unary_stream_rpc_method_handler, handle)
+    port = server.add_insecure_port("127.0.0.1:0")
+    await server.start()
+    try:
+        yield f"127.0.0.1:{port}"
+    finally:
+        await server.stop(None)
 
 
 class FakeSession:
@@ -140,6 +177,13 @@ class FakeSession:
         """The next frame, which must be a result."""
         return (await self.next("result")).result
 
+    async def finish_drain(self) -> None:
+        """Waits for the host's Drain, confirms it, and ends the stream after the host has."""
+        await self.next("drain")
+        self.send(NodeFrame(drained=Drained()))
+        await self.closed()
+        self.end()
+
     def end(self) -> None:
         """Ends the node's side of the stream."""
         self.outgoing.put_nowait(None)
@@ -159,7 +203,7 @@ class FakeNode:
         #: Set this event to end the open call streams, as a node does when their token expires.
         self.expired = asyncio.Event()
         self.sessions: asyncio.Queue[FakeSession] = asyncio.Queue()
-        self.answer: Answer | None = None
+        self.answer: Answer = echo
         self.stream_messages: list[int] = []
         self.cancels: list[int] = []
         self.routes_wanted = False
@@ -171,7 +215,7 @@ class FakeNode:
         #: The resume tokens of the subscriptions so far.
         self.resumed: list[str] = []
         self.port = 0
-        self._server = grpc.aio.server(options=OWN_PORT)
+        self._server = new_server()
 
     @property
     def address(self) -> str:
@@ -179,42 +223,14 @@ class FakeNode:
         return f"127.0.0.1:{self.port}"
 
     async def __aenter__(self) -> FakeNode:
-        handlers = {
-            "Connect": grpc.stream_stream_rpc_method_handler(
-                self._connect,
-                request_deserializer=ConnectRequest.FromString,
-                response_serializer=ConnectResponse.SerializeToString,
-            )
-        }
-        calls = {
-            "Invoke": grpc.unary_unary_rpc_method_handler(
-                self._invoke,
-                request_deserializer=InvokeRequest.FromString,
-                response_serializer=InvokeResponse.SerializeToString,
-            ),
-            "GetState": grpc.unary_unary_rpc_method_handler(
-                self._get_state,
-                request_deserializer=GetStateRequest.FromString,
-                response_serializer=GetStateResponse.SerializeToString,
-            ),
-            "InvokeStream": grpc.stream_stream_rpc_method_handler(
-                self._invoke_stream,
-                request_deserializer=InvokeStreamRequest.FromString,
-                response_serializer=InvokeStreamResponse.SerializeToString,
-            ),
-            "Subscribe": grpc.unary_stream_rpc_method_handler(
-                self._subscribe,
-                request_deserializer=SubscribeRequest.FromString,
-                response_serializer=SubscribeResponse.SerializeToString,
-            ),
-        }
-        generic = grpc.method_handlers_generic_handler
-        self._server.add_generic_rpc_handlers(
-            (
-                generic("callboard.host.v1.HostService", handlers),
-                generic("callboard.gateway.v1.GatewayService", calls),
-            )
-        )
+        for rpc, kind, handle in (
+            (HostService.CONNECT, grpc.stream_stream_rpc_method_handler, self._connect),
+            (GatewayService.INVOKE, grpc.unary_unary_rpc_method_handler, self._invoke),
+            (GatewayService.GET_STATE, grpc.unary_unary_rpc_method_handler, self._get_state),
+            (GatewayService.INVOKE_STREAM, grpc.stream_stream_rpc_method_handler, self._stream),
+            (GatewayService.SUBSCRIBE, grpc.unary_stream_rpc_method_handler, self._subscribe),
+        ):
+            add_method(self._server, rpc, kind, handle)
         if self._credentials is None:
             self.port = self._server.add_insecure_port(self.address)
         else:
@@ -222,13 +238,30 @@ class FakeNode:
         await self._server.start()
         return self
 
-    async def __aexit__(
-        self,
-        kind: type[BaseException] | None,
-        error: BaseException | None,
-        trace: TracebackType | None,
-    ) -> None:
+    async def __aexit__(self, *_: object) -> None:
         await self._server.stop(None)
+
+    async def accept(self, **fields: Any) -> FakeSession:
+        """Returns the next session after its handshake. `fields` are those of the Welcome."""
+        session = await self.sessions.get()
+        await session.welcome(**fields)
+        return session
+
+    @asynccontextmanager
+    async def program(
+        self, *arguments: object, **options: Any
+    ) -> AsyncIterator[asyncio.subprocess.Process]:
+        """Runs a Python program against this node, and kills it when the block exits."""
+        environment = {**os.environ, "CALLBOARD_SERVER": self.address}
+        process = await asyncio.create_subprocess_exec(
+            sys.executable, *map(str, arguments), env=environment, **options
+        )
+        try:
+            yield process
+        finally:
+            if process.returncode is None:
+                process.kill()
+                await process.wait()
 
     async def _admit(self, context: Any) -> str:
         """Returns the caller's token. Aborts the RPC if the token is not accepted."""
@@ -264,7 +297,6 @@ class FakeNode:
 
     async def _invoke(self, request: InvokeRequest, context: Any) -> InvokeResponse:
         await self._admit(context)
-        assert self.answer is not None
         outcome = await self.answer(request)
         if isinstance(outcome, CallError):
             await context.abort(_STATUS[outcome.code], outcome.message)
@@ -284,9 +316,7 @@ class FakeNode:
         if self.holds:
             await asyncio.Event().wait()
 
-    async def _invoke_stream(
-        self, requests: AsyncIterator[InvokeStreamRequest], context: Any
-    ) -> None:
+    async def _stream(self, requests: AsyncIterator[InvokeStreamRequest], context: Any) -> None:
         # Read the first message before authenticating. If the stream ended while the client was
         # writing, the client could get gRPC's INTERNAL instead of the authentication error.
         messages = aiter(requests)
@@ -300,7 +330,6 @@ class FakeNode:
                 await context.write(response)
 
         async def one(stream_id: int, request: InvokeRequest) -> None:
-            assert self.answer is not None
             if self._takes(token):
                 outcome = await self.answer(request)
             else:
@@ -342,6 +371,15 @@ class FakeNode:
             # Cancel the remaining tasks, or they would be logged during an unrelated test.
             for task in (reading, ending, *tasks.values()):
                 task.cancel()
+
+
+@asynccontextmanager
+async def hosted(*actors: type[Actor[Any, Any]], **fields: Any) -> AsyncIterator[FakeSession]:
+    """Connects a host to a fake node, and yields its session after the handshake."""
+    async with FakeNode() as node, Host(*actors, server=node.address):
+        session = await node.accept(**fields)
+        yield session
+        session.end()
 
 
 _STATUS = {code.value[0]: code for code in grpc.StatusCode}

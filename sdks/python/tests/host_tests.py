@@ -4,9 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
-import os
 import signal
-import sys
 import threading
 from collections.abc import Iterator
 from pathlib import Path
@@ -37,7 +35,7 @@ from callboard.protocol.callboard.host.v1.host_pb2 import (
 )
 from callboard.protocol.callboard.type.v1.type_pb2 import CallError, NodeAddress
 from cart import Cart, Stock
-from fake_node import FakeNode, json_payload
+from fake_node import FakeNode, hosted, json_payload
 from loop import LOOP
 from real_node import POLL
 
@@ -99,9 +97,7 @@ async def a_type_is_registered_with_its_actions_and_read_only_marks() -> None:
 
 
 async def every_turn_of_a_run_sees_the_state_of_the_previous_turn() -> None:
-    async with FakeNode() as node, Host(Cart, server=node.address):
-        session = await node.sessions.get()
-        await session.welcome()
+    async with hosted(Cart) as session:
         pen = b'{"name":"pen","count":6}'
         session.run("Cart", "c", ("put", pen), ("put", pen), ("items", b""))
         first, second, third = [await session.result() for _ in range(3)]
@@ -110,50 +106,38 @@ async def every_turn_of_a_run_sees_the_state_of_the_previous_turn() -> None:
         assert second.error.reason == "TOO_MANY" and second.error.from_actor
         assert third.reply.data == b'{"pen":6}'
         assert not third.HasField("state")
-        session.end()
 
 
 async def all_results_of_one_loop_cycle_share_a_message() -> None:
-    async with FakeNode() as node, Host(Cart, server=node.address):
-        session = await node.sessions.get()
-        await session.welcome()
+    async with hosted(Cart) as session:
         before = session.messages
         for number in range(200):
             session.run("Cart", f"c{number}", ("put", b'{"name":"pen"}'))
         for _ in range(200):
             await session.result()
         assert session.messages - before < 20
-        session.end()
 
 
 async def a_cancelled_thread_sees_it_and_the_turn_is_answered_once(gate: Gate) -> None:
-    async with FakeNode() as node, Host(gate.actor, server=node.address):
-        session = await node.sessions.get()
-        await session.welcome()
+    async with hosted(gate.actor) as session:
         [turn] = session.run("Slow", "s", ("watch", b"true"))
         await gate.reached.get()
         await session.heard()
         session.send(NodeFrame(cancel=CancelTurn(turn_id=turn)))
         assert (await session.result()).error.reason == "STOPPED"
         await session.heard()
-        session.end()
 
 
 async def a_cancelled_thread_that_returns_early_commits_nothing(gate: Gate) -> None:
-    async with FakeNode() as node, Host(gate.actor, server=node.address):
-        session = await node.sessions.get()
-        await session.welcome()
+    async with hosted(gate.actor) as session:
         [turn] = session.run("Slow", "s", ("watch", b"false"))
         await gate.reached.get()
         session.send(NodeFrame(cancel=CancelTurn(turn_id=turn)))
         assert (await session.result()).HasField("cancelled")
-        session.end()
 
 
 async def a_turn_past_its_timeout_is_answered_even_if_its_thread_goes_on(gate: Gate) -> None:
-    async with FakeNode() as node, Host(Cart, gate.actor, server=node.address):
-        session = await node.sessions.get()
-        await session.welcome()
+    async with hosted(Cart, gate.actor) as session:
         session.run("Slow", "s", ("work", b""), timeout_ms=60)
         session.run("Cart", "d", ("hang", b""), timeout_ms=60)
         answers = [await session.result(), await session.result()]
@@ -161,20 +145,16 @@ async def a_turn_past_its_timeout_is_answered_even_if_its_thread_goes_on(gate: G
         gate.open.set()
         session.run("Slow", "s", ("show", b""), state=json_payload('["ink"]'))
         assert (await session.result()).reply.data == b'["ink"]'
-        session.end()
 
 
 async def a_reply_over_the_limit_fails_its_turn() -> None:
-    async with FakeNode() as node, Host(Cart, server=node.address):
-        session = await node.sessions.get()
-        await session.welcome(limits=Limits(payload_bytes_max=16, state_bytes_max=20))
+    async with hosted(Cart, limits=Limits(payload_bytes_max=16, state_bytes_max=20)) as session:
         state = json_payload('{"items":{"a long name of a thing":1},"opened":0}')
         session.run("Cart", "c", ("items", b""), ("put", b'{"name":"x"}'), state=state)
         assert (await session.result()).error.reason == "PAYLOAD_TOO_LARGE"
         assert (await session.result()).error.reason == "PAYLOAD_TOO_LARGE"
         session.run("Cart", "d", ("put", b'{"name":"pen"}'))
         assert (await session.result()).error.reason == "STATE_TOO_LARGE"
-        session.end()
 
 
 async def a_request_that_would_wait_for_its_own_turn_is_refused() -> None:
@@ -188,8 +168,7 @@ async def a_request_that_would_wait_for_its_own_turn_is_refused() -> None:
                 return await getattr(client.actors, what)("Link", ctx.self.key)
 
         async with Host(Link, server=node.address):
-            session = await node.sessions.get()
-            await session.welcome()
+            session = await node.accept()
             for what in ("delete", "deactivate", "checkpoint", "call"):
                 session.run("Link", "l", ("ask", json.dumps(what).encode()))
                 error = (await session.result()).error
@@ -198,24 +177,19 @@ async def a_request_that_would_wait_for_its_own_turn_is_refused() -> None:
 
 
 async def a_state_that_cannot_be_read_fails_the_turn_and_is_not_replaced() -> None:
-    async with FakeNode() as node, Host(Cart, server=node.address):
-        session = await node.sessions.get()
-        await session.welcome()
+    async with hosted(Cart) as session:
         session.run("Cart", "c", ("put", b'{"name":"x"}'), state=json_payload('{"items":7}'))
         result = await session.result()
         assert result.HasField("error") and not result.HasField("state")
-        session.end()
 
 
 async def a_draining_node_gets_its_results_while_a_new_session_opens(gate: Gate) -> None:
     async with FakeNode() as node, Host(gate.actor, server=node.address):
-        old = await node.sessions.get()
-        await old.welcome()
+        old = await node.accept()
         old.run("Slow", "s", ("work", b""), timeout_ms=0)
         await gate.reached.get()
         old.send(NodeFrame(draining=Draining(grace_ms=600_000)))
-        new = await node.sessions.get()
-        await new.welcome()
+        new = await node.accept()
         gate.open.set()
         assert (await old.result()).reply.data == b"1"
         new.run("Slow", "s", ("show", b""))
@@ -226,13 +200,11 @@ async def a_draining_node_gets_its_results_while_a_new_session_opens(gate: Gate)
 
 async def a_broken_session_is_opened_again_and_its_turns_are_dropped(gate: Gate) -> None:
     async with FakeNode() as node, Host(gate.actor, server=node.address):
-        first = await node.sessions.get()
-        await first.welcome()
+        first = await node.accept()
         first.run("Slow", "s", ("work", b""), timeout_ms=0)
         dropped = await gate.reached.get()
         first.end()
-        second = await node.sessions.get()
-        await second.welcome()
+        second = await node.accept()
         assert dropped.cancelled
         second.run("Slow", "s", ("show", b""))
         assert (await second.result()).reply.data == b"[]"
@@ -257,8 +229,7 @@ async def a_draining_host_finishes_its_turns_and_half_closes_the_stream(gate: Ga
     async with FakeNode() as node:
         host = Host(gate.actor, server=node.address, drain_timeout=120)
         async with host:
-            session = await node.sessions.get()
-            await session.welcome()
+            session = await node.accept()
             await host.ready()
             session.run("Slow", "s", ("work", b""), timeout_ms=0)
             await gate.reached.get()
@@ -275,22 +246,11 @@ async def a_draining_host_finishes_its_turns_and_half_closes_the_stream(gate: Ga
 
 async def a_host_drains_on_a_signal_and_exits_with_zero() -> None:
     program = Path(__file__).with_name("cart_host.py")
-    async with FakeNode() as node:
-        environment = {**os.environ, "CALLBOARD_SERVER": node.address}
-        process = await asyncio.create_subprocess_exec(sys.executable, program, env=environment)
-        try:
-            session = await node.sessions.get()
-            await session.welcome()
-            process.send_signal(signal.SIGTERM)
-            await session.next("drain")
-            session.send(NodeFrame(drained=Drained()))
-            await session.closed()
-            session.end()
-            assert await process.wait() == 0
-        finally:
-            if process.returncode is None:
-                process.kill()
-                await process.wait()
+    async with FakeNode() as node, node.program(program) as process:
+        session = await node.accept()
+        process.send_signal(signal.SIGTERM)
+        await session.finish_drain()
+        assert await process.wait() == 0
 
 
 def _addresses(*nodes: FakeNode) -> list[NodeAddress]:
@@ -324,8 +284,7 @@ async def a_host_splits_its_credits_among_all_nodes() -> None:
 
 async def a_host_keeps_running_if_only_one_node_rejects_its_types() -> None:
     async with FakeNode() as one, FakeNode() as two, Host(Cart, server=one.address) as host:
-        first = await one.sessions.get()
-        await first.welcome(node_id=1, nodes=_addresses(one, two))
+        first = await one.accept(node_id=1, nodes=_addresses(one, two))
         await host.ready()
         for _ in range(2):
             second = await two.sessions.get()

@@ -28,7 +28,7 @@ from callboard.protocol.callboard.control.v1.control_rpc import ActorsService
 from callboard.protocol.callboard.control.v1.insight_rpc import InsightService
 from callboard.rpc import Rpc
 from callboard.stacktraces import stack_trace
-from fake_node import OWN_PORT
+from fake_node import scripted_server
 from real_node import TIMEOUT, served, until
 
 HELD, OPEN = asyncio.Event(), asyncio.Event()
@@ -174,22 +174,12 @@ async def a_blocking_client_lists_and_traces(server: str) -> None:
 async def scripted(
     rpc: Rpc[Any, Any], answer: Callable[[Any, Any], AsyncIterator[Any]]
 ) -> AsyncIterator[Client]:
-    """A client of a server that has one method. On the wire a unary call is a stream of one."""
-    _, service, method = rpc.path.split("/")
-    handler = grpc.unary_stream_rpc_method_handler(
-        answer, rpc.request.FromString, rpc.reply.SerializeToString
-    )
-    node = grpc.aio.server(
-        handlers=[grpc.method_handlers_generic_handler(service, {method: handler})],
-        options=OWN_PORT,
-    )
-    port = node.add_insecure_port("127.0.0.1:0")
-    await node.start()
-    try:
-        async with Client(f"127.0.0.1:{port}", timeout=TIMEOUT) as client:
-            yield client
-    finally:
-        await node.stop(None)
+    """A client of a server that has one method."""
+    async with (
+        scripted_server({rpc: answer}) as address,
+        Client(address, timeout=TIMEOUT) as client,
+    ):
+        yield client
 
 
 async def a_listing_skips_empty_pages_and_sorts_by_size_across_pages() -> None:

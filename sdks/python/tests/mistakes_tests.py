@@ -154,21 +154,24 @@ async def a_schedule_accepts_a_time_zone_name_or_object() -> None:
     assert When(cron="0 9 * * *", time_zone=zone).spec() == named.spec()
 
 
-async def a_non_string_idempotency_key_is_rejected_with_advice() -> None:
-    key: Any = UUID(int=7)
+@pytest.mark.parametrize(
+    ("options", "error", "advice"),
+    [
+        ({"idempotency_key": UUID(int=7)}, TypeError, r"use str\(00000000-"),
+        ({"idempotency_key": ""}, ValueError, "omit it to generate one"),
+        (
+            {"request_id": "order-17"},
+            TypeError,
+            "no option 'request_id' here; the options are idem",
+        ),
+    ],
+)
+async def an_invalid_call_option_is_rejected_with_advice(
+    options: Any, error: type[Exception], advice: str
+) -> None:
     async with Client(NOBODY) as client:
         for caller in (TestKit(Sitter).ref, client.ref("Sitter", "s")):
-            with pytest.raises(TypeError, match=r"use str\(00000000-"):
-                await caller.call("sit", idempotency_key=key)
-
-
-async def an_unknown_call_option_is_rejected() -> None:
-    options: Any = {"request_id": "order-17"}
-    async with Client(NOBODY) as client:
-        for caller in (TestKit(Sitter).ref, client.ref("Sitter", "s")):
-            with pytest.raises(
-                TypeError, match="no option 'request_id' here; the options are idem"
-            ):
+            with pytest.raises(error, match=advice):
                 await caller.call("sit", **options)
 
 
@@ -184,13 +187,6 @@ async def a_delay_is_rejected_for_a_request_reply_call() -> None:
         ):
             with pytest.raises(TypeError, match=r"no option 'delay' here; .* client\.send"):
                 await attempt()
-
-
-async def an_empty_idempotency_key_is_rejected() -> None:
-    async with Client(NOBODY) as client:
-        for caller in (TestKit(Sitter).ref, client.ref("Sitter", "s")):
-            with pytest.raises(ValueError, match="omit it to generate one"):
-                await caller.call("sit", idempotency_key="")
 
 
 async def an_action_that_is_not_marked_is_named_by_the_error() -> None:

@@ -4,9 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-import os
 import random
-import sys
 from pathlib import Path
 from typing import Any
 
@@ -15,7 +13,6 @@ import pytest
 from callboard import CallError, Code, Context, Host, HostError, JsonActor, Retry, action
 from callboard.backoff import Backoff
 from callboard.connectionconfig import ConnectionConfig
-from callboard.protocol.callboard.host.v1.host_pb2 import Drained, NodeFrame
 from callboard.retries import retried
 from callboard.testing import TestKit
 from cart import Cart
@@ -48,37 +45,23 @@ async def the_health_of_a_host_follows_its_session() -> None:
 
 
 async def a_host_drains_after_the_web_server_of_its_process() -> None:
-    async with FakeNode() as node:
-        program = await asyncio.create_subprocess_exec(
-            sys.executable,
-            Path(__file__).with_name("beside_web.py"),
-            env={**os.environ, "CALLBOARD_SERVER": node.address},
-            stdout=asyncio.subprocess.PIPE,
-        )
+    path = Path(__file__).with_name("beside_web.py")
+    async with FakeNode() as node, node.program(path, stdout=asyncio.subprocess.PIPE) as program:
         assert program.stdout
-        try:
-            session = await node.sessions.get()
-            await session.welcome()
-            port = int(await program.stdout.readline())
-            reader, writer = await asyncio.open_connection("127.0.0.1", port)
-            await reader.readline()
-            program.terminate()
-            assert await program.stdout.readline() == b"stopped listening\n"
-            for _ in range(3):  # a Drain frame would come before one of the results
-                session.run("Cart", "c", ("items", b""))
-                await session.result()
-            writer.write(b"\n")
-            assert await reader.readline() == b"True\n"
-            writer.close()
-            await session.next("drain")
-            session.send(NodeFrame(drained=Drained()))
-            await session.closed()
-            session.end()
-            assert await program.wait() == 0
-        finally:
-            if program.returncode is None:
-                program.kill()
-                await program.wait()
+        session = await node.accept()
+        port = int(await program.stdout.readline())
+        reader, writer = await asyncio.open_connection("127.0.0.1", port)
+        await reader.readline()
+        program.terminate()
+        assert await program.stdout.readline() == b"stopped listening\n"
+        for _ in range(3):  # a Drain frame would come before one of the results
+            session.run("Cart", "c", ("items", b""))
+            await session.result()
+        writer.write(b"\n")
+        assert await reader.readline() == b"True\n"
+        writer.close()
+        await session.finish_drain()
+        assert await program.wait() == 0
 
 
 @pytest.fixture

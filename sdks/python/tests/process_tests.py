@@ -5,35 +5,21 @@ from __future__ import annotations
 import asyncio
 import os
 import signal
-import sys
 from pathlib import Path
+from subprocess import PIPE
 
 import pytest
 
 from callboard import Client
-from callboard.protocol.callboard.gateway.v1.gateway_pb2 import InvokeRequest, InvokeResponse
 from callboard.signals import on_shutdown_signal
 from fake_node import NOBODY, FakeNode
 
-
-async def _echo(request: InvokeRequest) -> InvokeResponse:
-    return InvokeResponse(payload=request.payload)
+FORKING = Path(__file__).with_name("forking.py")
 
 
 async def _forking(how: str) -> list[str]:
-    program = Path(__file__).with_name("forking.py")
-    async with FakeNode() as node:
-        node.answer = _echo
-        environment = {**os.environ, "CALLBOARD_SERVER": node.address}
-        process = await asyncio.create_subprocess_exec(
-            sys.executable, program, how, env=environment, stdout=-1, stderr=-1
-        )
-        try:
-            printed, complaints = await process.communicate()
-        finally:
-            if process.returncode is None:
-                process.kill()
-                await process.wait()
+    async with FakeNode() as node, node.program(FORKING, how, stdout=PIPE, stderr=PIPE) as process:
+        printed, complaints = await process.communicate()
         assert (process.returncode, complaints) == (0, b"")
         return printed.decode().splitlines()
 
@@ -50,29 +36,19 @@ async def a_forked_process_pool_leaves_the_connections_alone() -> None:
 
 
 async def a_killed_host_disconnects_immediately_despite_forked_children() -> None:
-    program = Path(__file__).with_name("forking.py")
-    async with FakeNode() as node:
-        environment = {**os.environ, "CALLBOARD_SERVER": node.address}
-        host = await asyncio.create_subprocess_exec(
-            sys.executable, program, "host", env=environment
-        )
-        worker = 0
+    async with FakeNode() as node, node.program(FORKING, "host") as host:
+        session = await node.accept()
+        session.run("Renderer", "r", ("work", b""))
+        worker = int((await session.result()).reply.data)
         try:
-            session = await node.sessions.get()
-            await session.welcome()
-            session.run("Renderer", "r", ("work", b""))
-            worker = int((await session.result()).reply.data)
             gone = asyncio.Event()
             session.context.add_done_callback(lambda _: gone.set())
             host.kill()
             await gone.wait()
             os.kill(worker, 0)  # it is still there
-        finally:
-            if host.returncode is None:
-                host.kill()
-            if worker:
-                os.kill(worker, signal.SIGKILL)
             await host.wait()
+        finally:
+            os.kill(worker, signal.SIGKILL)
 
 
 async def a_client_is_cleaned_up_with_its_event_loop() -> None:
@@ -100,7 +76,6 @@ async def a_loopback_connection_bypasses_the_proxy(
     monkeypatch.setenv("http_proxy", f"http://{NOBODY}")
     monkeypatch.setenv("grpc_proxy", f"http://{NOBODY}")
     async with FakeNode() as node:
-        node.answer = _echo
         for address in (node.address, f"localhost:{node.port}", f"LocalHost:{node.port}"):
             async with Client(address) as client:
                 assert await client.call("T", "k", "a", 7) == 7

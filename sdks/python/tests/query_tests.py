@@ -35,7 +35,7 @@ from callboard import (
 )
 from callboard.protocol.callboard.host.v1.host_pb2 import NodeFrame, Welcome
 from callboard.testing import TestKit
-from fake_node import FakeNode
+from fake_node import FakeNode, hosted
 from generated_queries import lots_actor as lots
 from generated_queries.lots_pb2 import (
     BidRequest,
@@ -376,11 +376,6 @@ async def an_old_node_gets_no_declarations(actor: Any) -> None:
 
 
 async def an_old_node_gets_no_log_entries() -> None:
-    async with FakeNode() as node:
-        serving = asyncio.create_task(Host(Diary, server=node.address).serve())
-        session = await node.sessions.get()
-        await session.welcome()
+    async with hosted(Diary) as session:
         session.run("Diary", "a", ("write", b"[1]"))
         assert (await session.result()).error.reason == "PROTOCOL_VERSION"
-        serving.cancel()
-    await asyncio.gather(serving, return_exceptions=True)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import importlib
 import os
 import re
@@ -25,8 +24,8 @@ MARKED = re.compile(r"<!-- test: (\S+) -->\n```python\n(.*?)```", re.DOTALL)
 
 
 @pytest.fixture
-def programs(tmp_path: Path) -> Path:
-    """A folder with the README's programs."""
+def programs(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+    """A folder with the README's programs, which tests can also import."""
     found = MARKED.findall(README.read_text())
     assert {name for name, _ in found} == {
         "greeter.py",
@@ -44,6 +43,7 @@ def programs(tmp_path: Path) -> Path:
     }
     for name, text in found:
         (tmp_path / name).write_text(text)
+    monkeypatch.syspath_prepend(tmp_path)
     return tmp_path
 
 
@@ -67,10 +67,7 @@ def the_readme_reports_sample_survives_ctrl_c(programs: Path) -> None:
     subprocess.run([sys.executable, program], cwd=programs, check=True, timeout=300)
 
 
-async def the_readme_actors_behave_as_documented(
-    programs: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.syspath_prepend(str(programs))
+async def the_readme_actors_behave_as_documented(programs: Path) -> None:
     queue = TestKit(importlib.import_module("jobs").Queue, state=["wash", "dry"])
     assert [job async for job in queue.ref.stream("drain")] == ["wash", "dry"]
     lot = TestKit(importlib.import_module("lots").Lot)
@@ -97,35 +94,23 @@ async def the_readme_actors_behave_as_documented(
 
 
 async def the_host_and_the_caller_of_the_readme_work_together(programs: Path) -> None:
-    async with FakeNode() as node:
-        environment = {**os.environ, "CALLBOARD_SERVER": node.address}
-        host = await asyncio.create_subprocess_exec(
-            sys.executable, "greeter.py", cwd=programs, env=environment
-        )
-        try:
-            session = await node.sessions.get()
-            await session.welcome()
+    async with FakeNode() as node, node.program("greeter.py", cwd=programs):
+        session = await node.accept()
 
-            async def forward(request: InvokeRequest) -> InvokeResponse:
-                session.run(request.actor.type, "en", (request.action, request.payload.data))
-                return InvokeResponse(payload=(await session.result()).reply)
+        async def forward(request: InvokeRequest) -> InvokeResponse:
+            session.run(request.actor.type, "en", (request.action, request.payload.data))
+            return InvokeResponse(payload=(await session.result()).reply)
 
-            node.answer = forward
-            caller = await asyncio.create_subprocess_exec(
-                sys.executable, "caller.py", cwd=programs, env=environment, stdout=-1
-            )
+        node.answer = forward
+        async with node.program("caller.py", cwd=programs, stdout=subprocess.PIPE) as caller:
             printed, _ = await caller.communicate()
-            assert printed == b"Hello Ada, you are number 1\n"
-        finally:
-            host.kill()
-            await host.wait()
+        assert printed == b"Hello Ada, you are number 1\n"
 
 
 @pytest.mark.parametrize("booking_is_lost", [False, True])
 async def a_compensation_frees_a_room_only_if_it_was_booked(
-    programs: Path, monkeypatch: pytest.MonkeyPatch, booking_is_lost: bool
+    programs: Path, booking_is_lost: bool
 ) -> None:
-    monkeypatch.syspath_prepend(str(programs))
     sample = importlib.import_module("trips")
     kit = TestKit(sample.Trips, "t1")
     kit.add(sample.Hotel)
@@ -142,10 +127,7 @@ async def a_compensation_frees_a_room_only_if_it_was_booked(
     assert kit.state_of(kit.actor_id("Hotel", "h")) == sample.Rooms(0, {"t1": "cancelled"})
 
 
-async def a_read_only_action_commits_nothing(
-    programs: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.syspath_prepend(str(programs))
+async def a_read_only_action_commits_nothing(programs: Path) -> None:
     kit = TestKit(importlib.import_module("greeter").Greeter)
     await kit.call("greet", "Ada")
     assert (await kit.call("count"), kit.revision) == (1, 1)

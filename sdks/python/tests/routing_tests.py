@@ -152,12 +152,8 @@ async def a_direct_stream_that_cannot_be_opened_is_no_error_and_is_tried_later()
 async def the_option_or_the_variable_turns_routing_off(
     variable: str, option: bool | None, expected: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    async def answer(_: InvokeRequest) -> InvokeResponse:
-        return InvokeResponse(payload=json_payload("1"))
-
     monkeypatch.setenv("CALLBOARD_ROUTING", variable)
     async with FakeNode() as node, Client(node.address, routing=option) as client:
-        node.answer = answer
         await client.call("Cart", "k", "get")
     assert node.routes_wanted == expected
 

@@ -465,11 +465,7 @@ async def the_text_of_an_exception_goes_to_the_log_and_not_into_the_progress(
         raise error
 
     class Failing(JsonActor[Order]):
-        steps: Saga[Order, Any] = Saga(
-            [Step("one", fail)],
-            load=lambda state: state.saga,
-            save=lambda state, progress: setattr(state, "saga", progress),
-        )
+        steps: Saga[Order, Any] = Saga([Step("one", fail)], load=_load, save=_save)
 
         @action()
         async def start(self, ctx: Context[Order]) -> None:

@@ -11,7 +11,7 @@ import grpc.aio
 import pytest
 
 from callboard import CallError, Code, ServiceClient
-from fake_node import OWN_PORT
+from fake_node import scripted_server
 from generated.actors_pb2 import Reply, Request
 from generated.actors_rpc import Plain, Scratch
 
@@ -23,9 +23,9 @@ async def served(
     """Yields a client, and an event that is set when one of the server's streams ends."""
     over = asyncio.Event()
 
-    async def write(request: Request, context: Any) -> Reply:
+    async def write(request: Request, context: Any) -> AsyncIterator[Reply]:
         headers = dict(context.invocation_metadata())
-        return Reply(text=" ".join(headers[name] for name in request.text.split()))
+        yield Reply(text=" ".join(headers[name] for name in request.text.split()))
 
     async def down(request: Request, context: Any) -> AsyncIterator[Reply]:
         context.add_done_callback(lambda _: over.set())
@@ -37,22 +37,11 @@ async def served(
                 await over.wait()
             yield Reply(text=word)
 
-    codecs = Request.FromString, Reply.SerializeToString
-    services = {
-        "matrix.actors.v1.Scratch": {"Write": grpc.unary_unary_rpc_method_handler(write, *codecs)},
-        "matrix.actors.v1.Plain": {"Down": grpc.unary_stream_rpc_method_handler(down, *codecs)},
-    }
-    server = grpc.aio.server(
-        handlers=[grpc.method_handlers_generic_handler(*one) for one in services.items()],
-        options=OWN_PORT,
-    )
-    port = server.add_insecure_port("127.0.0.1:0")
-    await server.start()
-    try:
-        async with ServiceClient(f"127.0.0.1:{port}", system="shop", token="t") as client:
-            yield client, over
-    finally:
-        await server.stop(None)
+    async with (
+        scripted_server({Scratch.WRITE: write, Plain.DOWN: down}) as address,
+        ServiceClient(address, system="shop", token="t") as client,
+    ):
+        yield client, over
 
 
 async def a_call_of_an_actor_service_carries_key_system_token_and_metadata() -> None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import socket
+import time
 from dataclasses import dataclass, field
 from datetime import timedelta
 from typing import Any
@@ -49,6 +50,22 @@ class SecondAccount(JsonActor[DailyBalance]):
     async def add(self, ctx: Context[DailyBalance], cents: int) -> DailyBalance:
         ctx.state.by_day["monday"] = cents
         return ctx.state
+
+
+class Watch(JsonActor[None]):
+    @action()
+    async def read(self, ctx: Context[None]) -> list[float]:
+        return [ctx.now().timestamp(), ctx.deadline.timestamp()]
+
+
+async def the_time_and_the_deadline_follow_the_test_clock() -> None:
+    day = timedelta(days=1).total_seconds()
+    async with TestNode(Watch) as node:
+        await node.advance(day)
+        before = time.time()
+        now, deadline = await node.client.call("Watch", "w", "read")
+        assert before <= now - day <= time.time()
+        assert deadline > now
 
 
 async def a_deploy_keeps_the_states() -> None:

@@ -31,7 +31,7 @@ from callboard import (
 from callboard.protocol.callboard.host.v1.host_pb2 import NodeFrame, Welcome
 from callboard.protocol.callboard.options.v1 import options_pb2
 from callboard.testing import START, PendingTimer, TestKit
-from fake_node import FakeNode
+from fake_node import FakeNode, hosted
 from real_node import served, until
 
 HOUR = 3600
@@ -200,16 +200,10 @@ def the_method_option_of_a_proto_makes_its_action_internal() -> None:
 
 
 async def a_node_of_protocol_1_0_gets_no_timers_and_no_internal_actions() -> None:
-    async with FakeNode() as node:
-        host = Host(Public, server=node.address)
-        serving = asyncio.create_task(host.serve())
-        session = await node.sessions.get()
-        await session.welcome()
+    async with hosted(Public) as session:
         session.run("Public", "a", ("change", b'[["a"]]'))
         result = await session.result()
         assert (result.error.reason, result.HasField("workflow")) == ("PROTOCOL_VERSION", False)
-        serving.cancel()
-    await asyncio.gather(serving, return_exceptions=True)
     async with FakeNode() as node:
         serving = asyncio.create_task(Host(Alarm, server=node.address).serve())
         (await node.sessions.get()).send(NodeFrame(welcome=Welcome(protocol_major=1)))

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any, Generic, TypeVar
 from .codec import any_value
 from .definition import ActorDef
 from .ids import ActorId
+from .insight import name_of
 from .listing import ActorInfo, ListOptions, list_actors, read_actor
 from .protocol.callboard.control.v1 import control_pb2 as pb
 from .protocol.callboard.control.v1.control_rpc import ActorsService
@@ -71,8 +72,7 @@ class ActorTools:
         """Yields the actors of a type in key order, fetching one page at a time. The list includes
         stored actors, and actors that have calls or a state in memory.
         """
-        name = actor if isinstance(actor, str) else actor.name
-        return list_actors(self._unary, self._system, name, options)
+        return list_actors(self._unary, self._system, name_of(actor), options)
 
     async def get(self, actor: str | ActorDef[Any], key: str) -> ActorInfo:
         """Returns an actor's status: its running call, its waiting calls and any blocking error."""
@@ -176,8 +176,7 @@ class ActorTools:
         return found
 
     def _actor(self, actor: str | ActorDef[Any], key: str) -> type_pb2.ActorId:
-        name = actor if isinstance(actor, str) else actor.name
-        named = ActorId(name, key, self._system)
+        named = ActorId(name_of(actor), key, self._system)
         return type_pb2.ActorId(system=named.system, type=named.type, key=named.key)
 
 

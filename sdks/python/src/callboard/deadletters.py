@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any, TypedDict
 from .codec import any_value
 from .errors import CallError
 from .ids import ActorId
+from .livetrace import read_id
 from .protocol.callboard.control.v1 import dead_letters_pb2 as letters_pb
 from .protocol.callboard.control.v1.dead_letters_rpc import DeadLettersService
 from .schedules import Unary
@@ -174,11 +175,10 @@ def _name(letter: DeadLetter | str) -> str:
 
 
 def _letter(letter: letters_pb.DeadLetter) -> DeadLetter:
-    source, target = letter.source, letter.target
     return DeadLetter(
         id=letter.id,
-        source=ActorId(source.type, source.key, source.system or "default"),
-        target=ActorId(target.type, target.key, target.system or "default"),
+        source=read_id(letter.source),
+        target=read_id(letter.target),
         action=letter.action,
         argument=any_value(letter.payload),
         request_id=letter.request_id,

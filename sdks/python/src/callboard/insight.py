@@ -138,14 +138,14 @@ class Insight(abc.ABC):
         Nodes keep only a few failures per action and reason, in memory.
         """
         request = pb.ListFailuresRequest(
-            system=self._system, type=_name(actor), key=key, limit=limit
+            system=self._system, type=name_of(actor), key=key, limit=limit
         )
         found = await self._unary(InsightService.LIST_FAILURES, request, None)
         return Failures(tuple(map(read_turn, found.failures)), tuple(found.silent_nodes))
 
     async def activity(self, actor: str | ActorDef[Any] = "") -> Activity:
         """Returns actor counts, turn timings and failure counts for all types or one type."""
-        request = pb.GetActivityRequest(system=self._system, type=_name(actor))
+        request = pb.GetActivityRequest(system=self._system, type=name_of(actor))
         found = await self._unary(InsightService.GET_ACTIVITY, request, None)
         return Activity(
             at=from_millis(found.at_ms) or EPOCH,
@@ -190,7 +190,7 @@ class Insight(abc.ABC):
         """
         request = pb.TraceTurnsRequest(
             system=self._system,
-            type=_name(actor),
+            type=name_of(actor),
             key=key,
             action=action,
             errors=errors,
@@ -206,7 +206,8 @@ class Insight(abc.ABC):
         )
 
 
-def _name(actor: str | ActorDef[Any]) -> str:
+def name_of(actor: str | ActorDef[Any]) -> str:
+    """Returns the name of a type that is given by its name or its definition."""
     return actor if isinstance(actor, str) else actor.name
 
 

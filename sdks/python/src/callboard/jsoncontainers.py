@@ -17,7 +17,6 @@ from .jsontimes import same_instant
 _EXTRA = ("Required", "NotRequired", "ReadOnly", "Final")
 #: Types that are decoded as a list. The abstract ones also accept a tuple for encoding.
 _LISTS = (list, Sequence, Collection, Iterable)
-_MAPS = (dict, Mapping, Counter, OrderedDict, defaultdict)
 
 
 def build(kind: Any, converter_for: Resolver) -> Converter | None:

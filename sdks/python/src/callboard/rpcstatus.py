@@ -19,7 +19,6 @@ _DETAILS_KEY = "grpc-status-details-bin"
 _FIELD = descriptor_pb2.FieldDescriptorProto
 _ERROR_INFO = "google.rpc.ErrorInfo"
 _RETRY_INFO = "google.rpc.RetryInfo"
-DOMAIN = "callboard.io"
 
 #: Matches the connection errors that occur when only one side uses TLS.
 _TLS_MISMATCH = re.compile(r"^failed to connect.*(Socket closed|reset by peer|WRONG_VERSION)")

@@ -12,12 +12,11 @@ import grpc.aio
 
 from .client import DEFAULT_TIMEOUT
 from .connectionconfig import ConnectionConfig, Token
-from .errors import CallError, Code
 from .pem import FilePath
 from .rpc import Rep, Req, Rpc, StreamRpc
 from .rpcstatus import call_error
 from .telemetry import with_active_trace
-from .transport import Nodes
+from .transport import Nodes, client_closed
 
 #: The punctuation that is not escaped. Headers allow only ASCII, so other characters in an actor
 #: key or system name are percent-encoded.
@@ -129,7 +128,7 @@ class ServiceClient:
             wanted, given = method.request.__name__, type(request).__name__
             raise TypeError(f"{method.path} takes {wanted}, not {given}")
         if self._closed:
-            raise CallError(Code.CANCELLED, "CANCELLED", "the client was closed")
+            raise client_closed()
         address = self._nodes.address
         if address not in self._channels:
             self._channels[address] = self._access.open(address, failover=self._nodes.many)

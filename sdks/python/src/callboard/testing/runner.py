@@ -6,7 +6,6 @@ import asyncio
 import math
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass
-from typing import Any
 
 from ..actor import BoundActor
 from ..actorlog import READ_LOG
@@ -15,7 +14,6 @@ from ..context import PRINCIPAL_ENTRY
 from ..errors import CallError, Code, Retry
 from ..executor import Executor
 from ..features import QUERIES_MINOR
-from ..ids import ActorId
 from ..protocol.callboard.host.v1.host_pb2 import (
     ConnectRequest,
     HostFrame,
@@ -25,6 +23,7 @@ from ..protocol.callboard.host.v1.host_pb2 import (
     TurnRun,
 )
 from ..protocol.callboard.type.v1.type_pb2 import Payload
+from ..sideeffects import fill_target
 from ..transport import deadline_exceeded
 from . import limits
 from .chains import crashed_host
@@ -169,7 +168,7 @@ class TurnRunner:
 def _run_of(record: ActorRecord, request: Request, earlier: int, timeout: float) -> TurnRun:
     """Builds the frame for an attempt. `earlier` is the number of previous attempts."""
     run = TurnRun(activation_id=record.activations, epoch=1, tags=record.tags)
-    _fill(run.actor, request.target)
+    fill_target(run.actor, request.target)
     if record.state is not None:
         run.state_full.CopyFrom(record.state)
     action = record.bound.actions.get(request.action)
@@ -189,9 +188,9 @@ def _run_of(record: ActorRecord, request: Request, earlier: int, timeout: float)
     if request.payload is not None:
         turn.payload.CopyFrom(request.payload)
     if request.caller is not None:
-        _fill(turn.caller, request.caller)
+        fill_target(turn.caller, request.caller)
     for one in request.chain:
-        _fill(turn.chain.add(), one)
+        fill_target(turn.chain.add(), one)
     return run
 
 
@@ -199,7 +198,3 @@ def _metadata(request: Request) -> dict[str, str]:
     """Returns the turn's metadata. Only the node may set the principal."""
     given = {name: one for name, one in request.metadata.items() if name != PRINCIPAL_ENTRY}
     return {**given, PRINCIPAL_ENTRY: request.principal} if request.principal else given
-
-
-def _fill(message: Any, actor: ActorId) -> None:
-    message.system, message.type, message.key = actor.system, actor.type, actor.key
