@@ -8,16 +8,16 @@ import { inspect } from "node:util";
 import { create } from "@bufbuild/protobuf";
 
 import type { CallboardError, Client, ServeOptions } from "@callboard/sdk";
-import { Code, connect, defineActor, jsonAction, serve, silentLogger } from "@callboard/sdk";
+import { Code, connect, defineActor, jsonAction, serve } from "@callboard/sdk";
 import type { InvokeStreamRequest, InvokeStreamResponse } from "#sdk/gen/callboard/gateway/v1/gateway_pb";
 import { InvokeStreamResponseSchema } from "#sdk/gen/callboard/gateway/v1/gateway_pb";
 import { ChannelFactory } from "#sdk/wire/channel-factory";
 import { certify, folder, serverTls } from "./support/certificates.js";
-import type { AuthOptions, Peer } from "./support/fake-node.js";
-import { FakeNode } from "./support/fake-node.js";
+import type { AuthOptions, FakeNode, Peer } from "./support/fake-node.js";
 import { reply, runOf } from "./support/frames.js";
 import { startProxy } from "./support/proxy.js";
-import { hosts, nodes } from "./support/hosted.js";
+import { hosts, serveQuietly, startNode } from "./support/hosted.js";
+import { setVariables } from "./support/variables.js";
 
 const echo = { type: "Echo", actions: { say: jsonAction<string, string>("say") } };
 const who = defineActor({
@@ -48,8 +48,7 @@ async function start(auth: AuthOptions = {}): Promise<{ node: FakeNode; server: 
     peers.push(peer);
     return auth.refuses?.(peer);
   };
-  const node = await FakeNode.start(answer, { credentials: serverTls(ofNode), ...auth, refuses });
-  nodes.push(node);
+  const node = await startNode(answer, { credentials: serverTls(ofNode), ...auth, refuses });
   return { node, server: `https://${node.address}`, peers };
 }
 
@@ -63,8 +62,7 @@ const say = (from: Client, text = "hello"): Promise<string> => from.ref(echo, "k
 
 test("a host serves all nodes of a cluster with TLS and authentication, and actors see the principal", async () => {
   const [one, two] = [await start(), await start()];
-  const options = { actors: [who], logger: silentLogger, handleSignals: false };
-  const serving = serve({ ...options, server: one.server, ca, token: "of-the-host" });
+  const serving = serveQuietly({ actors: [who], server: one.server, ca, token: "of-the-host" });
   const first = await one.node.session();
   await first.accept(1n, one.node, two.node);
   hosts.push(await serving);
@@ -100,20 +98,13 @@ test("stream and unary calls authenticate by token or certificate", async () => 
   );
 });
 
-test("all connection options can come from the environment", async () => {
+test("all connection options can come from the environment", async (t) => {
   const { node, peers } = await start();
-  const given = { SERVER: node.address, CA: ca, TOKEN: "Bearer of-the-environment\r\n" };
-  const names = Object.entries(given).map(([name, value]) => [`CALLBOARD_${name}`, value] as const);
-  const before = names.map(([name]) => [name, process.env[name]] as const);
-  names.forEach(([name, value]) => (process.env[name] = value));
-  try {
-    assert.equal(await say(client(undefined)), "hello");
-    assert.throws(() => new ChannelFactory({ ca: "missing.pem" }), /missing\.pem \(set by ca\) .*no such file/);
-    process.env["CALLBOARD_CA"] = "missing.pem";
-    assert.throws(() => new ChannelFactory({}), /missing\.pem \(set by CALLBOARD_CA\)/);
-  } finally {
-    before.forEach(([name, value]) => (value === undefined ? delete process.env[name] : (process.env[name] = value)));
-  }
+  setVariables(t, { CALLBOARD_SERVER: node.address, CALLBOARD_CA: ca, CALLBOARD_TOKEN: "Bearer of-the-environment\r\n" });
+  assert.equal(await say(client(undefined)), "hello");
+  assert.throws(() => new ChannelFactory({ ca: "missing.pem" }), /missing\.pem \(set by ca\) .*no such file/);
+  process.env["CALLBOARD_CA"] = "missing.pem";
+  assert.throws(() => new ChannelFactory({}), /missing\.pem \(set by CALLBOARD_CA\)/);
   assert.equal(peers[0]?.authorization, "Bearer of-the-environment");
 });
 
@@ -239,8 +230,7 @@ test("a token that is not a valid header value is rejected without revealing it"
 });
 
 test("a token is sent unencrypted only to loopback or to an explicit http:// address", async () => {
-  const node = await FakeNode.start(answer);
-  nodes.push(node);
+  const node = await startNode(answer);
   assert.equal(await say(client({ server: node.address, token: "t" })), "hello");
   assert.throws(() => new ChannelFactory({ server: "callboard.example:7070", token: "t" }), /Prefix the address with https:/);
   assert.throws(() => new ChannelFactory({ server: "127.0.0.1:1", token: "t" }).open("callboard.example:7070"), /with https:/);
@@ -250,8 +240,7 @@ test("a token is sent unencrypted only to loopback or to an explicit http:// add
 
 test("a TLS mismatch or an untrusted certificate is reported with advice", async () => {
   const [{ node, server }, asking] = [await start(), await start({ credentials: serverTls(ofNode, authority) })];
-  const plain = await FakeNode.start(answer);
-  nodes.push(plain);
+  const plain = await startNode(answer);
   const cases = [
     [{ server: node.address }, /prefix its address with https:/],
     [{ server: `https://${plain.address}`, ca }, /prefix its address with http:/],

@@ -12,25 +12,21 @@ import type { InvokeStreamRequest, InvokeStreamResponse } from "#sdk/gen/callboa
 import { InvokeMode, InvokeStreamResponseSchema } from "#sdk/gen/callboard/gateway/v1/gateway_pb";
 import type { ServerOptions } from "#sdk/wire/channel-factory";
 import { ChannelFactory } from "#sdk/wire/channel-factory";
-import { FakeNode } from "./support/fake-node.js";
+import { startNode } from "./support/hosted.js";
 import { startProxy } from "./support/proxy.js";
+import { setVariables } from "./support/variables.js";
 
 const echo = { type: "Echo", actions: { say: jsonAction<string, string>("say") } };
-const nodes: FakeNode[] = [];
 const clients: Client[] = [];
 
-after(() => {
-  clients.forEach((client) => client.close());
-  nodes.forEach((node) => node.stop());
-});
+after(() => clients.forEach((client) => client.close()));
 
 /** Starts a gateway that echoes each call's argument, and a client for it. */
 async function start(seen: InvokeStreamRequest[] = []): Promise<Client> {
-  const node = await FakeNode.start((batch) => {
+  const node = await startNode((batch) => {
     seen.push(batch);
     return answer(batch);
   });
-  nodes.push(node);
   const client = connect({ server: node.address, metadata: { tenant: "t" }, timeout: "2m" });
   clients.push(client);
   return client;
@@ -123,22 +119,17 @@ test("a call too large for the stream fails without affecting others", async () 
   unary.close();
 });
 
-test("a loopback connection bypasses the proxy", async () => {
-  const node = await FakeNode.start(answer);
-  nodes.push(node);
+test("a loopback connection bypasses the proxy", async (t) => {
+  const node = await startNode(answer);
   const port = node.address.split(":")[1] ?? "";
   const proxy = await startProxy();
-  process.env["http_proxy"] = `http://${proxy.address}`;
-  try {
-    for (const host of ["127.0.0.1", "localhost", "LocalHost", "0.0.0.0", "dns:127.0.0.1", "dns:///localhost", "ipv4:127.0.0.1"]) {
-      const client = connect(`${host}:${port}`);
-      clients.push(client);
-      assert.equal(await client.ref(echo, "k").say(host, { timeout: "2m" }), host);
-    }
-    assert.equal(proxy.connections, 0);
-  } finally {
-    delete process.env["http_proxy"];
+  setVariables(t, { http_proxy: `http://${proxy.address}` });
+  for (const host of ["127.0.0.1", "localhost", "LocalHost", "0.0.0.0", "dns:127.0.0.1", "dns:///localhost", "ipv4:127.0.0.1"]) {
+    const client = connect(`${host}:${port}`);
+    clients.push(client);
+    assert.equal(await client.ref(echo, "k").say(host, { timeout: "2m" }), host);
   }
+  assert.equal(proxy.connections, 0);
 });
 
 test("a timed-out call fails with the node's own error", async (t) => {
@@ -159,8 +150,7 @@ test("a timed-out call fails with the node's own error", async (t) => {
 });
 
 test("a closed client rejects new and pending calls", async () => {
-  const node = await FakeNode.start();
-  nodes.push(node);
+  const node = await startNode();
   const client = connect(node.address);
   const waiting = assert.rejects(client.ref(echo, "k").say("x"), { reason: "CLIENT_CLOSED" });
   client.close();
@@ -192,17 +182,11 @@ test("a client fails over only when its node is unavailable", () => {
 
 const serverAddresses = (options: ServerOptions): readonly string[] => new ChannelFactory(options).addresses;
 
-test("addresses come from a list, a comma-separated string or the environment", () => {
+test("addresses come from a list, a comma-separated string or the environment", (t) => {
   assert.deepEqual(serverAddresses({ server: ["a:1", " http://b:2/ ", "a:1"] }), ["a:1", "b:2"]);
   assert.deepEqual(serverAddresses({ server: "a:1,, b:2" }), ["a:1", "b:2"]);
-  const before = process.env["CALLBOARD_SERVER"];
-  process.env["CALLBOARD_SERVER"] = "c:3,d:4";
+  setVariables(t, { CALLBOARD_SERVER: "c:3,d:4" });
   assert.deepEqual(serverAddresses({}), ["c:3", "d:4"]);
   process.env["CALLBOARD_SERVER"] = "";
   assert.deepEqual(serverAddresses({}), ["127.0.0.1:7070"]);
-  if (before === undefined) {
-    delete process.env["CALLBOARD_SERVER"];
-  } else {
-    process.env["CALLBOARD_SERVER"] = before;
-  }
 });

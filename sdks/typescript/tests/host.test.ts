@@ -2,16 +2,13 @@ import assert from "node:assert/strict";
 import { EventEmitter, once } from "node:events";
 import { test } from "node:test";
 
-import { create } from "@bufbuild/protobuf";
-
 import type { ServeOptions } from "@callboard/sdk";
-import { ActorError, Code, defineActor, jsonAction, serve, silentLogger } from "@callboard/sdk";
-import { RegisteredSchema } from "#sdk/gen/callboard/host/v1/host_pb";
-import { FakeNode, welcome } from "./support/fake-node.js";
+import { ActorError, Code, defineActor, jsonAction, serve } from "@callboard/sdk";
+import { welcome } from "./support/fake-node.js";
 import type { TurnRequest } from "./support/frames.js";
 import { reason, reply, runOf } from "./support/frames.js";
 import { startProxy } from "./support/proxy.js";
-import { hosts, nodes, startHost } from "./support/hosted.js";
+import { hosts, serveQuietly, startHost, startNode } from "./support/hosted.js";
 
 const events = new EventEmitter();
 
@@ -123,8 +120,8 @@ test("a stopping host finishes its running turns first", async () => {
   await once(events, "begun");
   const stopped = host.stop({ permanent: true });
   assert.equal((await session.next("drain")).permanent, true);
-  session.send({ case: "drained", value: { $typeName: "callboard.host.v1.Drained" } });
-  session.send({ case: "ping", value: { $typeName: "callboard.host.v1.Ping", nonce: 1n } });
+  session.send({ case: "drained", value: {} });
+  session.send({ case: "ping", value: { nonce: 1n } });
   await session.next("pong");
   events.emit("finish");
   assert.equal(reply(await session.next("result")), "request-1");
@@ -138,7 +135,7 @@ test("turns still running after the drain timeout are left to the server", async
   session.send(run("k", [[1n, "deaf"]]));
   const [signal] = (await once(events, "begun")) as [AbortSignal];
   // Not awaited: on a busy machine, the timeout may expire before the host has sent its Drain frame.
-  void session.next("drain").then(() => session.send({ case: "drained", value: { $typeName: "callboard.host.v1.Drained" } }));
+  void session.next("drain").then(() => session.send({ case: "drained", value: {} }));
   await host.stop();
   assert.equal(signal.aborted, true);
 });
@@ -153,15 +150,9 @@ test("a host reconnects after losing its session", async () => {
 });
 
 test("a host splits its credits among all nodes, and losing one does not affect the others", async () => {
-  const [one, two] = [await FakeNode.start(), await FakeNode.start()];
-  nodes.push(one, two);
-  const serving = serve({
-    actors: [subject],
-    server: one.address,
-    maxConcurrentTurns: 90,
-    logger: silentLogger,
-    handleSignals: false,
-  });
+  const one = await startNode();
+  const two = await startNode();
+  const serving = serveQuietly({ actors: [subject], server: one.address, maxConcurrentTurns: 90 });
   const first = await one.session();
   assert.equal(await first.accept(1n, one, two), 90);
   const host = await serving;
@@ -188,9 +179,9 @@ test("a sidecar host accepts only one address", async () => {
 });
 
 test("a host keeps running if only one node rejects its types", async () => {
-  const [one, two] = [await FakeNode.start(), await FakeNode.start()];
-  nodes.push(one, two);
-  const serving = serve({ actors: [subject], server: one.address, logger: silentLogger, handleSignals: false });
+  const one = await startNode();
+  const two = await startNode();
+  const serving = serveQuietly({ actors: [subject], server: one.address });
   const first = await one.session();
   await first.accept(1n, one, two);
   hosts.push(await serving);
@@ -200,7 +191,7 @@ test("a host keeps running if only one node rejects its types", async () => {
   for (let attempt = 0; attempt < 2; attempt += 1) {
     const { registerId } = await second.next("register");
     const error = { code: Code.FAILED_PRECONDITION, reason: "INCOMPATIBLE_TYPE", message: "older" };
-    second.send({ case: "registered", value: create(RegisteredSchema, { registerId, error }) });
+    second.send({ case: "registered", value: { registerId, error } });
   }
   first.send(run("k", [[1n, "grow", 4]]));
   assert.equal(reply(await first.next("result")), 4);

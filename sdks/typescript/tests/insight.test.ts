@@ -1,18 +1,16 @@
 /** Tests the client's inspection APIs against a real node, and their paging and stream failures against a fake one. */
 import assert from "node:assert/strict";
 import { EventEmitter, once } from "node:events";
-import { after, test } from "node:test";
+import { test } from "node:test";
 
-import type { DescMethod, MessageInitShape } from "@bufbuild/protobuf";
-import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
-import type { ServerWritableStream } from "@grpc/grpc-js";
-import { Server, ServerCredentials, status } from "@grpc/grpc-js";
+import { status } from "@grpc/grpc-js";
 
 import type { Client, ListOptions } from "@callboard/sdk";
-import { ActorError, Code, connect, defineActor } from "@callboard/sdk";
+import { ActorError, Code, defineActor } from "@callboard/sdk";
 import type { ListActorsRequest } from "#sdk/gen/callboard/control/v1/control_pb";
 import { ActorFilter, ActorOrder, ActorsService } from "#sdk/gen/callboard/control/v1/control_pb";
 import { InsightService } from "#sdk/gen/callboard/control/v1/insight_pb";
+import { scripted } from "./support/grpc-server.js";
 import { all, realNode, until } from "./support/real-node.js";
 
 const latch = new EventEmitter();
@@ -137,31 +135,12 @@ test("closing or aborting a trace wakes its reader", async () => {
   await assert.rejects(aborted, { reason: "CANCELLED" });
 });
 
-/** Creates a client of a server with one method. On the wire, a unary call is a stream of one message. */
-async function scripted<M extends DescMethod>(
-  method: M,
-  answer: (call: ServerWritableStream<any, MessageInitShape<M["output"]>>) => void,
-): Promise<Client> {
-  const server = new Server();
-  const write = (message: Record<string, unknown>): Buffer => Buffer.from(toBinary(method.output, create(method.output, message)));
-  server.register(`/${method.parent.typeName}/${method.name}`, answer, write, (bytes) => fromBinary(method.input, bytes), "serverStream");
-  const port = await new Promise<number>((resolve, reject) => {
-    server.bindAsync("127.0.0.1:0", ServerCredentials.createInsecure(), (error, bound) => (error === null ? resolve(bound) : reject(error)));
-  });
-  const made = connect({ server: `127.0.0.1:${port}`, timeout: "2m" });
-  ends.push(() => (made.close(), server.forceShutdown()));
-  return made;
-}
-
-const ends: (() => void)[] = [];
-after(() => ends.forEach((end) => end()));
-
-test("listing continues past empty pages, and sorts the largest states across all pages", async () => {
+test("listing continues past empty pages, and sorts the largest states across all pages", async (t) => {
   const pages = [{ a: 5, b: 3 }, {}, { c: 9, d: 1 }];
   const asked: ListActorsRequest[] = [];
-  const paged = await scripted(ActorsService.method.listActors, (call) => {
-    const page = Number((call.request as ListActorsRequest).pageToken);
-    asked.push(call.request as ListActorsRequest);
+  const paged = await scripted(t, ActorsService.method.listActors, (call) => {
+    const page = Number(call.request.pageToken);
+    asked.push(call.request);
     const actors = Object.entries(pages[page] ?? {}).map(([key, size]) => ({ actor: { key }, stateBytes: BigInt(size as number) }));
     call.write({ actors, nextPageToken: page < 2 ? String(page + 1) : "", silentNodes: page === 1 ? [4n] : [] });
     call.end();
@@ -174,9 +153,9 @@ test("listing continues past empty pages, and sorts the largest states across al
   assert.deepEqual([asked[2]?.only, asked[5]?.only, asked[8]?.order], [ActorFilter.STUCK, ActorFilter.FAILING, ActorOrder.STATE]);
 });
 
-test("a trace is retried until it starts, and reports missing turns and a broken stream", async () => {
+test("a trace is retried until it starts, and reports missing turns and a broken stream", async (t) => {
   let attempts = 0;
-  const breaking = await scripted(InsightService.method.traceTurns, (call) => {
+  const breaking = await scripted(t, InsightService.method.traceTurns, (call) => {
     if (++attempts === 2) {
       call.write({});
       call.write({ turns: [{ action: "put" }], dropped: 7n, silentNodes: [4n] });

@@ -10,7 +10,7 @@ import { createInterface } from "node:readline";
 import { test } from "node:test";
 
 import type { AnyActor, Change, Client, Ctx, Page, Row } from "@callboard/sdk";
-import { ActorError, Code, codecs, connect, defineActor, ExactNumber, serve, silentLogger } from "@callboard/sdk";
+import { ActorError, Code, codecs, connect, defineActor, ExactNumber } from "@callboard/sdk";
 import { TestKit } from "@callboard/sdk/testing";
 
 import { debt, invoice } from "../samples/invoices.js";
@@ -18,9 +18,9 @@ import type { LotCtx, SellerCtx } from "./gen/lots_actor.js";
 import { LotActor, LotClient, LotDef, LotQueries, SellerActor, SellerQueries } from "./gen/lots_actor.js";
 import type { BidRequest, LotChange, LotState, OfferRequest } from "./gen/lots_pb.js";
 import { BidRequestSchema } from "./gen/lots_pb.js";
-import { FakeNode, welcome } from "./support/fake-node.js";
+import { welcome } from "./support/fake-node.js";
 import { reason, runOf } from "./support/frames.js";
-import { nodes, startHost } from "./support/hosted.js";
+import { serveQuietly, startHost, startNode } from "./support/hosted.js";
 import { all, callboard, realNode, until } from "./support/real-node.js";
 
 const LIMIT = { timeout: 120_000 };
@@ -82,7 +82,7 @@ class Seller extends SellerActor {
 }
 
 const { client, server } = await realNode(ware, invoice, debt, Lot, Seller);
-const host = (address: string, actor: AnyActor) => serve({ actors: [actor], server: address, logger: silentLogger, handleSignals: false });
+const host = (address: string, actor: AnyActor) => serveQuietly({ actors: [actor], server: address });
 
 function keys({ rows }: Page<Row<unknown>>): string {
   return rows.map(({ key }) => key).join(" ");
@@ -303,8 +303,7 @@ test("an old node gets no declarations and no log entries", async () => {
   session.send(runOf("Diary", "a", [[1n, "write", [1]]]));
   assert.equal(reason(await session.next("result")), "PROTOCOL_VERSION");
   for (const actor of [ware, debt, Lot]) {
-    const node = await FakeNode.start();
-    nodes.push(node);
+    const node = await startNode();
     const serving = host(node.address, actor);
     (await node.session()).send({ case: "welcome", value: { ...welcome(1n), protocolMinor: 1 } });
     await assert.rejects(serving, { reason: "PROTOCOL_VERSION", message: /indexes.*upgrade the node/ });

@@ -25,7 +25,8 @@ import {
   RoutesSchema,
 } from "#sdk/gen/callboard/gateway/v1/gateway_pb";
 import { ActorIdSchema } from "#sdk/gen/callboard/type/v1/type_pb";
-import { FakeNode } from "./support/fake-node.js";
+import type { FakeNode } from "./support/fake-node.js";
+import { startNode } from "./support/hosted.js";
 
 type RoutesInit = MessageInitShape<typeof RoutesSchema>;
 
@@ -116,11 +117,10 @@ test("calls wait until a retired stream has drained, and then follow its retries
 
 test("the option or CALLBOARD_ROUTING turns routing off", async (t) => {
   let asked = false;
-  const primary = await FakeNode.start((batch) => {
+  const primary = await startNode((batch) => {
     asked = batch.wantRoutes;
     return answer(batch, 1n);
   });
-  t.after(() => primary.stop());
   t.after(() => delete process.env["CALLBOARD_ROUTING"]);
   const asksForRoutes = async (variable: string, options = {}): Promise<boolean> => {
     process.env["CALLBOARD_ROUTING"] = variable;
@@ -140,15 +140,14 @@ test("the option or CALLBOARD_ROUTING turns routing off", async (t) => {
 });
 
 for (const closes of [true, false]) {
-  test(`a process with a direct stream exits after ${closes ? "close" : "its primary stream has ended"}`, async (t) => {
-    const owner: FakeNode = await FakeNode.start((batch) => {
+  test(`a process with a direct stream exits after ${closes ? "close" : "its primary stream has ended"}`, async () => {
+    const owner: FakeNode = await startNode((batch) => {
       if (!closes && batch.calls.length > 0) {
         primary.sendAway();
       }
       return answer(batch, 2n);
     });
-    const primary = await FakeNode.start((batch) => answer(batch, 1n, { nodes: [node(2n, owner.address)], types: carts(2n) }));
-    t.after(() => [owner, primary].forEach((one) => one.stop()));
+    const primary = await startNode((batch) => answer(batch, 1n, { nodes: [node(2n, owner.address)], types: carts(2n) }));
     const program = `
       import { connect, jsonAction } from "${import.meta.resolve("@callboard/sdk")}";
       const client = connect("${primary.address}");
@@ -188,8 +187,7 @@ test("a process exits after close if packets to an owner are dropped", async (t)
   t.after(() => queued.forEach((socket) => socket.destroy()));
   t.after(() => worker.terminate());
   await Promise.all(queued.map((socket) => once(socket, "connect")));
-  const primary = await FakeNode.start((batch) => answer(batch, 1n, { nodes: [node(2n, `127.0.0.1:${port}`)], types: carts(2n) }));
-  t.after(() => primary.stop());
+  const primary = await startNode((batch) => answer(batch, 1n, { nodes: [node(2n, `127.0.0.1:${port}`)], types: carts(2n) }));
   const program = `
     import { connect, jsonAction } from "${import.meta.resolve("@callboard/sdk")}";
     const client = connect("${primary.address}");

@@ -23,14 +23,17 @@ const counter = {
   actions: { add: jsonAction<number, number>("add"), take: jsonAction<number, number>("take") },
 };
 
+/** Keeps a saga's progress in the field `saga` of the state. */
+const storage = {
+  load: <Data>(state: { saga?: SagaProgress<Data> }) => state.saga,
+  save: <Data>(state: { saga?: SagaProgress<Data> }, progress: SagaProgress<Data>) => void (state.saga = progress),
+};
+
 /** The failures that a test injects. */
 let trouble: (step: Step, undo: boolean) => void = () => undefined;
 
 const travel = defineSaga<Travel, Trip>({
-  load: (state) => state.saga,
-  save: (state, progress) => {
-    state.saga = progress;
-  },
+  ...storage,
   steps: STEPS.map((name) => ({
     name,
     async action(ctx: Ctx<Travel>, data: Trip) {
@@ -64,6 +67,11 @@ class Counters {
   readonly #outcomes = new Map<string, () => number>();
   /** Injects a failure before or after a call is applied. */
   fault: (action: "add" | "take", key: string, when: "before" | "after") => void = () => undefined;
+
+  /** Sets `fault` to run `fail` for one action of one counter. */
+  failAt(action: "add" | "take", key: string, when: "before" | "after", fail: () => void): void {
+    this.fault = (...now) => (now.join() === [action, key, when].join() ? fail() : undefined);
+  }
 
   stubs() {
     const apply =
@@ -163,11 +171,7 @@ for (const fault of [undefined, "before-commit", "after-commit"] as const) {
   STEPS.forEach((step, place) => {
     test(`a rejection of ${step} compensates the earlier steps, ${crash}`, async () => {
       const { kit, counters } = staged();
-      counters.fault = (action, key, when) => {
-        if (action === "add" && key === step && when === "before") {
-          refusal();
-        }
-      };
+      counters.failAt("add", step, "before", refusal);
       await kit.book(3);
       assert.equal(await settle(kit, fault), "compensated");
       assert.deepEqual(counters.totals, Object.fromEntries(STEPS.slice(0, place).map((name) => [name, 0])));
@@ -181,12 +185,7 @@ for (const fault of [undefined, "before-commit", "after-commit"] as const) {
 
     test(`a step ${step} of unknown outcome is applied once, ${crash}`, async () => {
       const { kit, counters } = staged();
-      const lost = times(2, unknown);
-      counters.fault = (action, key, when) => {
-        if (action === "add" && key === step && when === "after") {
-          lost();
-        }
-      };
+      counters.failAt("add", step, "after", times(2, unknown));
       await kit.book(3);
       assert.equal(await settle(kit, fault), "done");
       assert.deepEqual(counters.totals, { flight: 3, hotel: 3, car: 3 });
@@ -213,12 +212,7 @@ for (const fault of [undefined, "before-commit", "after-commit"] as const) {
   test(`a call that crashed or returned a retryable error is retried, ${crash}`, async () => {
     for (const [error, id] of [[crashed, "ID/hotel/0/2"], [busy, "ID/hotel/0"]] as const) {
       const { kit, counters } = staged();
-      const twice = times(2, error);
-      counters.fault = (action, key, when) => {
-        if (action === "add" && key === "hotel" && when === "before") {
-          twice();
-        }
-      };
+      counters.failAt("add", "hotel", "before", times(2, error));
       await kit.book(3);
       assert.equal(await settle(kit, fault), "done");
       assert.deepEqual(counters.totals, { flight: 3, hotel: 3, car: 3 });
@@ -228,11 +222,7 @@ for (const fault of [undefined, "before-commit", "after-commit"] as const) {
 
   test(`a step whose called actor always crashes is also compensated, ${crash}`, async () => {
     const { kit, counters } = staged();
-    counters.fault = (action, key, when) => {
-      if (action === "add" && key === "hotel" && when === "before") {
-        crashed();
-      }
-    };
+    counters.failAt("add", "hotel", "before", crashed);
     await kit.book(3);
     assert.equal(await settle(kit, fault), "compensated");
     assert.deepEqual(counters.totals, { flight: 0, hotel: -3 }, "the hotel was asked to take back whatever it had done");
@@ -281,8 +271,7 @@ for (const fault of [undefined, "before-commit", "after-commit"] as const) {
 
 test("a step waits for its calls, so an unawaited ActorError starts compensation", async () => {
   const hasty = defineSaga<Travel, Trip>({
-    load: (state) => state.saga,
-    save: (state, progress) => (state.saga = progress),
+    ...storage,
     steps: [
       {
         name: "bank",
@@ -365,19 +354,15 @@ test("a saga cannot be started while it is running", async () => {
 });
 
 test("a saga without steps, or with two of one name, is refused", () => {
-  const { load, save } = { load: (state: Travel) => state.saga, save: () => undefined };
-  assert.throws(() => defineSaga<Travel, Trip>({ load, save, steps: [] }), TypeError);
+  assert.throws(() => defineSaga<Travel, Trip>({ ...storage, steps: [] }), TypeError);
   const step = { name: "one", action: () => undefined };
-  assert.throws(() => defineSaga<Travel, Trip>({ load, save, steps: [step, step] }), TypeError);
+  assert.throws(() => defineSaga<Travel, Trip>({ ...storage, steps: [step, step] }), TypeError);
 });
 
 /** Creates a coordinator from another code version with the given steps. */
 function version(steps: readonly { name: string; formerly?: string[] }[], add: (ctx: Ctx<Travel>, name: string) => unknown) {
   const saga = defineSaga<Travel, Trip>({
-    load: (state) => state.saga,
-    save: (state, progress) => {
-      state.saga = progress;
-    },
+    ...storage,
     steps: steps.map((step) => ({ ...step, action: async (ctx: Ctx<Travel>) => void (await add(ctx, step.name)) })),
   });
   return defineActor({
@@ -422,10 +407,7 @@ test("a saga waits at an unknown step, and continues on a host that defines it, 
 test("unstorable data fails its step, and amounts of every size stay exact", async () => {
   const amounts: unknown[] = [];
   const saga = defineSaga<{ saga?: SagaProgress<{ amount: bigint; bad?: unknown }> }, { amount: bigint; bad?: unknown }>({
-    load: (state) => state.saga,
-    save: (state, progress) => {
-      state.saga = progress;
-    },
+    ...storage,
     steps: [
       { name: "pay", action: (_ctx, { amount }) => void amounts.push(amount) },
       { name: "note", action: (_ctx, data) => ({ ...data, bad: new Map() }) },
@@ -461,8 +443,7 @@ test("the text of an exception goes to the log and not into the progress", async
     type State = { saga?: SagaProgress<null> };
     const saga = defineSaga<State, null>({
       steps: [{ name: "one", action: () => Promise.reject(thrown) }],
-      load: (state) => state.saga,
-      save: (state, progress) => void (state.saga = progress),
+      ...storage,
     });
     const actor = defineActor({
       type: "Failing",

@@ -3,16 +3,16 @@ import assert from "node:assert/strict";
 import { EventEmitter, once } from "node:events";
 import type { TestContext } from "node:test";
 import { test } from "node:test";
-import { promisify } from "node:util";
 
 import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
 import type { handleServerStreamingCall, handleUnaryCall } from "@grpc/grpc-js";
-import { Server, ServerCredentials } from "@grpc/grpc-js";
+import { Server } from "@grpc/grpc-js";
 
 import { Code, ServiceClient } from "@callboard/sdk";
 
 import { Gauge } from "./gen/explicit_pb.js";
 import { Page, RenderRequestSchema, Search } from "./gen/routes_pb.js";
+import { listen } from "./support/grpc-server.js";
 
 /** Starts a server and returns a client, and a way to wait for the end of a stream. */
 async function served(t: TestContext): Promise<{ client: ServiceClient; events: EventEmitter }> {
@@ -33,8 +33,7 @@ async function served(t: TestContext): Promise<{ client: ServiceClient; events: 
   };
   server.register("/matrix.routes.Page/Render", render, write, read, "unary");
   server.register("/matrix.routes.Search/Find", find, write, read, "serverStream");
-  const port = await promisify(server.bindAsync.bind(server))("127.0.0.1:0", ServerCredentials.createInsecure());
-  const client = new ServiceClient({ server: `127.0.0.1:${port}`, system: "shop", token: "t" });
+  const client = new ServiceClient({ server: await listen(server), system: "shop", token: "t" });
   t.after(() => {
     client.close();
     server.forceShutdown();

@@ -5,11 +5,10 @@ import { once } from "node:events";
 import { test } from "node:test";
 import { fileURLToPath } from "node:url";
 
-import { FakeNode } from "./support/fake-node.js";
+import { startNode } from "./support/hosted.js";
 
 test("after SIGTERM a host stays connected until the web server beside it has finished", async (t) => {
-  const node = await FakeNode.start();
-  t.after(() => node.stop());
+  const node = await startNode();
   const program = fileURLToPath(new URL("support/beside-web.js", import.meta.url));
   const child = fork(program, { env: { ...process.env, CALLBOARD_SERVER: node.address } });
   t.after(() => child.kill("SIGKILL"));
@@ -25,15 +24,14 @@ test("after SIGTERM a host stays connected until the web server beside it has fi
   child.send("finish");
   assert.equal(await (await page).text(), "connected: true");
   await session.next("drain");
-  session.send({ case: "drained", value: { $typeName: "callboard.host.v1.Drained" } });
+  session.send({ case: "drained", value: {} });
   await session.closed;
   session.end();
   assert.deepEqual(await exit, [0, null]);
 });
 
 test("a process logs a warning if it exits while a web server is still open", async (t) => {
-  const node = await FakeNode.start();
-  t.after(() => node.stop());
+  const node = await startNode();
   const program = fileURLToPath(new URL("support/beside-web.js", import.meta.url));
   const child = fork(program, ["100"], { env: { ...process.env, CALLBOARD_SERVER: node.address }, silent: true });
   t.after(() => child.kill("SIGKILL"));

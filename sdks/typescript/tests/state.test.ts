@@ -9,11 +9,13 @@ import { defineActor, jsonAction } from "@callboard/sdk";
 import { TestKit } from "@callboard/sdk/testing";
 
 import { payload } from "#sdk/codec";
+import type { Payload } from "#sdk/gen/callboard/type/v1/type_pb";
 import { stateFormat } from "#sdk/state";
 import type { Everything } from "../typetests/gen/acme/v1/matrix_pb.js";
 import { EverythingSchema, PartSchema } from "../typetests/gen/acme/v1/matrix_pb.js";
 
 const json = (text: string, contentType = "application/json") => payload(contentType, "", Buffer.from(text));
+const textOf = (written: Payload | undefined): string => Buffer.from(written?.data ?? []).toString();
 
 test("a turn that changed nothing writes nothing, however the state was encoded", () => {
   const format = stateFormat({ settings: {} });
@@ -23,7 +25,7 @@ test("a turn that changed nothing writes nothing, however the state was encoded"
   }
   const read = format.read(json('{ "total": 1, "new": {"by": "v2"} }'));
   (read.value as { total: number }).total = 2;
-  assert.equal(Buffer.from(format.write(read.value, read)?.payload?.data ?? []).toString(), '{"total":2,"new":{"by":"v2"}}');
+  assert.equal(textOf(format.write(read.value, read)?.payload), '{"total":2,"new":{"by":"v2"}}');
 });
 
 interface Event {
@@ -129,7 +131,7 @@ test("list elements keep their unknown fields when they move", () => {
   const write = (change: (list: Item[]) => Item[]): unknown => {
     const read = format.read(json('[{"sku":"a","count":1,"new":1},{"sku":"b","count":1,"new":2}]'));
     const { payload: written } = format.write(change(read.value as Item[]), read) ?? {};
-    return JSON.parse(Buffer.from(written?.data ?? []).toString());
+    return JSON.parse(textOf(written));
   };
   const a = { sku: "a", count: 1, new: 1 };
   const b = { sku: "b", count: 1, new: 2 };
@@ -165,7 +167,7 @@ test("unknown fields never move to another element", () => {
     const list = read.value as Guest[];
     change(list);
     const { payload: written, lost } = format.write(list, read) ?? {};
-    const notes = (JSON.parse(Buffer.from(written?.data ?? []).toString()) as { who: string; note?: string }[])
+    const notes = (JSON.parse(textOf(written)) as { who: string; note?: string }[])
       .filter(({ note }) => note !== undefined)
       .map(({ who, note }) => [who, note]);
     assert.deepEqual(notes.sort(), kept.map((who) => [who, `of ${who}`]), name);
@@ -191,7 +193,7 @@ test("unknown fields never move to another object, or to an element that only sh
     const read = format.read(json(JSON.stringify({ card, lines })));
     change(read.value as Order);
     const { payload: written, lost } = format.write(read.value, read) ?? {};
-    return [JSON.parse(Buffer.from(written?.data ?? []).toString()), lost];
+    return [JSON.parse(textOf(written)), lost];
   };
   const old = { last4: "1111", token: "tok_1111" };
   const lines = [{ sku: "shirt", size: "S", note: "for ben" }, { sku: "shirt", size: "M", note: "for anna" }];
@@ -216,10 +218,7 @@ test("elements with an id keep their unknown fields through any change", () => {
   const format = stateFormat({ settings: { codec: byId } });
   const read = format.read(json('[{"id":1,"n":1,"new":1},{"id":2,"n":2,"new":2},{"id":3,"n":3,"new":3}]'));
   const written = format.write([{ id: 3, n: 1 }, { id: 4, n: 2 }, { id: 1, n: 3 }], read);
-  assert.equal(
-    Buffer.from(written?.payload?.data ?? []).toString(),
-    '[{"id":3,"n":1,"new":3},{"id":4,"n":2},{"id":1,"n":3,"new":1}]',
-  );
+  assert.equal(textOf(written?.payload), '[{"id":3,"n":1,"new":3},{"id":4,"n":2},{"id":1,"n":3,"new":1}]');
   assert.equal(written?.lost, undefined);
 });
 
@@ -233,7 +232,7 @@ test("a Map stored as entries keeps unknown fields by key", () => {
   const after = (stored: string, change: (seats: Seats) => void): string => {
     const read = format.read(json(stored));
     change(read.value as Seats);
-    return Buffer.from(format.write(read.value, read)?.payload?.data ?? []).toString();
+    return textOf(format.write(read.value, read)?.payload);
   };
   const named = '[["a",{"n":1,"new":1}],["b",{"n":1,"new":2}]]';
   assert.equal(
@@ -255,7 +254,7 @@ test("nested lists keep unknown fields", () => {
   const [[first] = []] = read.value as { n: number }[][];
   (first as { n: number }).n = 7;
   const written = format.write(read.value, read)?.payload;
-  assert.equal(Buffer.from(written?.data ?? []).toString(), '[[{"n":7,"new":1},{"n":2,"new":2}],[{"n":3,"new":3}]]');
+  assert.equal(textOf(written), '[[{"n":7,"new":1},{"n":2,"new":2}],[{"n":3,"new":3}]]');
 });
 
 test("the log has the path at which unknown fields were lost", async () => {
@@ -349,7 +348,7 @@ test("the initial state is stored by the first turn, so later changes to initial
   assert.equal(await next.greet(), "hello");
   const format = stateFormat({});
   const written = format.write({ greeting: "hello" }, undefined)?.payload;
-  assert.equal(Buffer.from(written?.data ?? []).toString(), '{"greeting":"hello"}');
+  assert.equal(textOf(written), '{"greeting":"hello"}');
 });
 
 test("a missing new field is named in the action's error, and once by a state check", async () => {

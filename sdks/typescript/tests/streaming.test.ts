@@ -13,14 +13,7 @@ import { queue } from "../samples/queue.js";
 import type { TickerCtx } from "../typetests/gen/acme/v1/matrix_actor.js";
 import { TickerActor, TickerClient, TickerDef } from "../typetests/gen/acme/v1/matrix_actor.js";
 import type { Tick } from "../typetests/gen/acme/v1/matrix_pb.js";
-
-async function all<T>(messages: AsyncIterable<T>): Promise<T[]> {
-  const read: T[] = [];
-  for await (const message of messages) {
-    read.push(message);
-  }
-  return read;
-}
+import { all } from "./support/real-node.js";
 
 const cleaned: string[] = [];
 

@@ -3,47 +3,26 @@ import assert from "node:assert/strict";
 import { once } from "node:events";
 import { test } from "node:test";
 
-import { create, fromBinary, fromJson, toBinary } from "@bufbuild/protobuf";
+import { create, fromJson, toBinary } from "@bufbuild/protobuf";
 import { ValueSchema } from "@bufbuild/protobuf/wkt";
-import type { ServerWritableStream } from "@grpc/grpc-js";
-import { Server, ServerCredentials } from "@grpc/grpc-js";
 
-import { Code, codecs, connect, defineChannel } from "@callboard/sdk";
-import type { SubscribeRequest, SubscribeResponse } from "#sdk/gen/callboard/gateway/v1/gateway_pb";
-import { SubscribeRequestSchema, SubscribeResponseSchema } from "#sdk/gen/callboard/gateway/v1/gateway_pb";
+import { Code, codecs, defineChannel } from "@callboard/sdk";
+import type { SubscribeResponse } from "#sdk/gen/callboard/gateway/v1/gateway_pb";
+import { GatewayService, SubscribeResponseSchema } from "#sdk/gen/callboard/gateway/v1/gateway_pb";
 import { LoneSchema } from "../typetests/gen/unpackaged_pb.js";
+import type { ScriptedCall } from "./support/grpc-server.js";
+import { scripted } from "./support/grpc-server.js";
 
-type Stream = ServerWritableStream<SubscribeRequest, SubscribeResponse>;
-
-/** Starts a gateway that passes its subscriptions to `serve`, and a client for it. */
-async function gateway(serve: (stream: Stream) => void) {
-  const server = new Server();
-  const subscribe = {
-    path: "/callboard.gateway.v1.GatewayService/Subscribe",
-    requestStream: false,
-    responseStream: true,
-    requestSerialize: (request: SubscribeRequest) => Buffer.from(toBinary(SubscribeRequestSchema, request)),
-    requestDeserialize: (bytes: Buffer) => fromBinary(SubscribeRequestSchema, bytes),
-    responseSerialize: (item: SubscribeResponse) => Buffer.from(toBinary(SubscribeResponseSchema, item)),
-    responseDeserialize: (bytes: Buffer) => fromBinary(SubscribeResponseSchema, bytes),
-  } as const;
-  server.addService({ subscribe }, { subscribe: serve });
-  const port = await new Promise<number>((resolve, reject) => {
-    server.bindAsync("127.0.0.1:0", ServerCredentials.createInsecure(), (error, bound) =>
-      error === null ? resolve(bound) : reject(error),
-    );
-  });
-  return { client: connect(`127.0.0.1:${port}`), stop: () => server.forceShutdown() };
-}
+const { subscribe } = GatewayService.method;
 
 function said(id: string, data: Uint8Array, contentType: string): SubscribeResponse {
   const value = { channel: "c", id, resumeToken: id, body: { case: "payload", value: { contentType, data } } } as const;
   return create(SubscribeResponseSchema, { item: { case: "message", value } });
 }
 
-test("a loop that ends early closes its stream, and a client that is closed ends its subscriptions", async () => {
-  const streams: Stream[] = [];
-  const { client, stop } = await gateway((stream) => {
+test("a loop that ends early closes its stream, and a client that is closed ends its subscriptions", async (t) => {
+  const streams: ScriptedCall<typeof subscribe>[] = [];
+  const client = await scripted(t, subscribe, (stream) => {
     streams.push(stream);
     stream.write(said("m1", Buffer.from('"hello"'), "application/json"));
   });
@@ -61,12 +40,11 @@ test("a loop that ends early closes its stream, and a client that is closed ends
   client.close();
   await assert.rejects(next, { reason: "CLIENT_CLOSED" });
   await assert.rejects(client.subscribe("c").next(), { reason: "CLIENT_CLOSED" });
-  stop();
 });
 
-test("a subscription survives token expiry only if the token was renewed", async () => {
+test("a subscription survives token expiry only if the token was renewed", async (t) => {
   let streams = 0;
-  const { client, stop } = await gateway((stream) => {
+  const client = await scripted(t, subscribe, (stream) => {
     streams += 1;
     if (streams < 3) {
       stream.write(said(`m${streams}`, Buffer.from("1"), "application/json"));
@@ -81,12 +59,10 @@ test("a subscription survives token expiry only if the token was renewed", async
   })();
   await assert.rejects(hearing, { reason: "UNAUTHENTICATED", message: "The token has expired." });
   assert.deepEqual(heard, ["m1", "m2"]);
-  client.close();
-  stop();
 });
 
-test("an undecodable message does not end the subscription", async () => {
-  const { client, stop } = await gateway((stream) => {
+test("an undecodable message does not end the subscription", async (t) => {
+  const client = await scripted(t, subscribe, (stream) => {
     stream.write(said("m1", Buffer.from("{}"), "application/json"));
     stream.write(said("m2", toBinary(LoneSchema, create(LoneSchema)), "application/protobuf"));
     stream.write(said("m3", Buffer.from([1, 2]), "image/png"));
@@ -103,12 +79,10 @@ test("an undecodable message does not end the subscription", async () => {
   const third = (await named.next()).value;
   assert.deepEqual(third?.kind === "message" && new Uint8Array(third.message as Uint8Array), new Uint8Array([1, 2]));
   await named.return();
-  client.close();
-  stop();
 });
 
-test("JSON is decoded by its channel's codec, even if an older node sends it as a Value", async () => {
-  const { client, stop } = await gateway((stream) => {
+test("JSON is decoded by its channel's codec, even if an older node sends it as a Value", async (t) => {
+  const client = await scripted(t, subscribe, (stream) => {
     assert.ok(stream.request.asJsonText);
     const text = '{"at":"2026-12-18T09:30:00.123Z","cents":9007199254740993}';
     // Integers that a double cannot hold arrive as strings in a protobuf `Value`.
@@ -129,6 +103,4 @@ test("JSON is decoded by its channel's codec, even if an older node sends it as 
     assert.deepEqual(item?.kind === "message" && item.message, expected);
   }
   await sales.return();
-  client.close();
-  stop();
 });

@@ -1,22 +1,17 @@
 /** Tests the kit that starts a real node. The README's samples cover queries, projections and timers. */
 import assert from "node:assert/strict";
-import type { TestContext } from "node:test";
 import { test } from "node:test";
 
 import { ActorError, Code, connect, defineActor, jsonAction, silentLogger, to } from "@callboard/sdk";
 import { TestNode } from "@callboard/sdk/testing";
+
+import { setVariables } from "./support/variables.js";
 
 const first = defineActor({
   type: "Account",
   initial: () => ({ cents: 0 }),
   actions: { add: (ctx, cents: number) => (ctx.state.cents += cents) },
 });
-
-function setVariables(t: TestContext, variables: Record<string, string>): void {
-  const before = process.env;
-  process.env = { ...before, ...variables };
-  t.after(() => void (process.env = before));
-}
 
 test("a deploy keeps the states, and a stored actor gets the added fields", async (t) => {
   const second = defineActor({
@@ -31,6 +26,21 @@ test("a deploy keeps the states, and a stored actor gets the added fields", asyn
   await node.deploy([second]);
   assert.deepEqual((await node.client.getState(second, "a")).state, { cents: 5, limit: 10, byDay: {} });
   assert.equal(await node.client.ref(second, "a").add(50), 15);
+});
+
+test("now and the deadline follow the test clock", async (t) => {
+  const dayMs = 86_400_000;
+  const watch = defineActor({
+    type: "Watch",
+    actions: { read: (ctx) => ({ now: ctx.now().getTime(), deadline: ctx.deadline.getTime() }) },
+  });
+  const node = await TestNode.start({ actors: [watch] });
+  t.after(() => node.stop());
+  await node.advance(dayMs);
+  const before = Date.now();
+  const { now, deadline } = await node.client.ref(watch, "w").read();
+  assert.ok(before <= now - dayMs && now - dayMs <= Date.now(), `${now - before} ms ahead`);
+  assert.ok(deadline > now);
 });
 
 test("the variables that point to another cluster are ignored", async (t) => {

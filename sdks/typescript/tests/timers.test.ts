@@ -8,15 +8,15 @@ import { create, createFileRegistry, setExtension } from "@bufbuild/protobuf";
 import { FileDescriptorProtoSchema, MethodOptionsSchema, file_google_protobuf_empty } from "@bufbuild/protobuf/wkt";
 
 import type { Ctx, TellOptions } from "@callboard/sdk";
-import { ActorError, Code, defineActor, jsonAction, serve, silentLogger, to } from "@callboard/sdk";
+import { ActorError, Code, defineActor, jsonAction, to } from "@callboard/sdk";
 import { TestKit } from "@callboard/sdk/testing";
 
 import { definitionOf } from "#sdk/binding";
 import { action, ActionOptionsSchema } from "#sdk/gen/callboard/options/v1/options_pb";
 import { lot } from "../samples/lot.js";
 import { reason, runOf } from "./support/frames.js";
-import { FakeNode, welcome } from "./support/fake-node.js";
-import { nodes, startHost } from "./support/hosted.js";
+import { welcome } from "./support/fake-node.js";
+import { serveQuietly, startHost, startNode } from "./support/hosted.js";
 import { realNode, until } from "./support/real-node.js";
 
 /** Sets a timer with a delay in milliseconds, or cancels it without one. */
@@ -166,9 +166,8 @@ test("a node of protocol 1.0 gets no timers and no internal actions", async () =
   const result = await session.next("result");
   assert.deepEqual([reason(result), result.workflow], ["PROTOCOL_VERSION", undefined]);
 
-  const node = await FakeNode.start();
-  nodes.push(node);
-  const serving = serve({ actors: [alarm], server: node.address, logger: silentLogger, handleSignals: false });
+  const node = await startNode();
+  const serving = serveQuietly({ actors: [alarm], server: node.address });
   (await node.session()).send({ case: "welcome", value: welcome(1n) });
   await assert.rejects(serving, { reason: "PROTOCOL_VERSION", message: /Alarm\.ring.*upgrade the node/ });
 });

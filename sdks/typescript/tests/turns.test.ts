@@ -6,16 +6,13 @@ import { test } from "node:test";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 
-import { create } from "@bufbuild/protobuf";
-
 import type { LogFields, Logger } from "@callboard/sdk";
 import { ActorError, Code, defineActor, jsonAction } from "@callboard/sdk";
 import { TestKit } from "@callboard/sdk/testing";
 import type { CallError } from "#sdk/gen/callboard/type/v1/type_pb";
-import { CallErrorSchema, Retry } from "#sdk/gen/callboard/type/v1/type_pb";
-import { FakeNode } from "./support/fake-node.js";
+import { Retry } from "#sdk/gen/callboard/type/v1/type_pb";
 import { json, reply, runOf } from "./support/frames.js";
-import { nodes, startHost } from "./support/hosted.js";
+import { startHost, startNode } from "./support/hosted.js";
 
 const other = { type: "Other", actions: { take: jsonAction<void, string>("take") } };
 
@@ -77,11 +74,8 @@ test("a failed turn reports the source of its error and whether it may be retrie
   assert.deepEqual(await facts(), ["BANK_AWAY", true, false, Retry.SAFE, 5_000]);
   assert.deepEqual(await facts(), ["ACTION_ERROR", true, true, Retry.NEVER, 0]);
   const { turnId, callIndex } = await session.next("call");
-  const crash = create(CallErrorSchema, { code: 13, reason: "ACTION_ERROR", message: "boom", fromActor: true, crashed: true });
-  session.send({
-    case: "callResult",
-    value: { $typeName: "callboard.host.v1.TurnCallResult", turnId, callIndex, outcome: { case: "error", value: crash } },
-  });
+  const crash = { code: 13, reason: "ACTION_ERROR", message: "boom", fromActor: true, crashed: true };
+  session.send({ case: "callResult", value: { turnId, callIndex, outcome: { case: "error", value: crash } } });
   assert.deepEqual(await facts(), ["ACTION_ERROR", true, true, Retry.NEVER, 0], "the crash of a called actor is one too");
 });
 
@@ -151,8 +145,7 @@ test("a turn's timeout starts with the turn, and waiting turns get heartbeats", 
 });
 
 test("a blocking action's result is sent before the next action runs, and a timeout is logged", async (t) => {
-  const node = await FakeNode.start();
-  nodes.push(node);
+  const node = await startNode();
   const program = fileURLToPath(new URL("support/spinning.js", import.meta.url));
   const host = spawn(process.execPath, [program, node.address], { stdio: ["ignore", "inherit", "pipe"] });
   t.after(() => host.kill("SIGKILL"));

@@ -171,7 +171,8 @@ test("a timer or channel that refers to an unknown action is rejected", () => {
 });
 
 test("a missing or invalid key is rejected, and a numeric key is converted to a string", async () => {
-  const { unknown, found } = { unknown: {} as { id: string }, found: { id: 7 as unknown as string } };
+  const unknown = {} as { id: string };
+  const found = { id: 7 as unknown as string };
   const seat = { type: "Seat", settings: {}, actions: { hold: jsonAction("hold") } };
   const keyed = defineActor({
     type: "Keyed",

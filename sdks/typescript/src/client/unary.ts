@@ -111,13 +111,11 @@ export class UnaryTransport implements Transport {
 
   /** Converts the error of a call or stream to a `CallboardError`, and fails over to another node if that may help. */
   explain(address: string, error: unknown): CallboardError {
-    let explained: CallboardError;
     if (this.#closed) {
-      explained = clientClosed(error);
-    } else {
-      explained = errorOf(address, error);
-      this.#nodes.failed(address, explained);
+      return clientClosed(error);
     }
+    const explained = errorOf(address, error);
+    this.#nodes.failed(address, explained);
     return explained;
   }
 

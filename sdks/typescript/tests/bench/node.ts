@@ -2,8 +2,8 @@
  * The fake node of the echo benchmark, which runs as a separate process. It keeps `window` turns in flight and prints
  * the turns per second. Each turn is for a different actor and has a 100-byte payload.
  */
-import type { NodeSession } from "../support/fake-node.js";
 import { FakeNode } from "../support/fake-node.js";
+import { json, runOf } from "../support/frames.js";
 
 const [window = 64, seconds = 4] = process.argv.slice(2).map(Number);
 
@@ -13,45 +13,13 @@ const session = await node.session();
 await session.accept();
 
 let next = 1n;
-const argument = {
-  $typeName: "callboard.type.v1.Payload",
-  contentType: "application/json",
-  typeUrl: "",
-  data: new TextEncoder().encode(JSON.stringify("x".repeat(98))),
-} as const;
+const text = "x".repeat(98);
+const state = json(text);
 
-function turns(count: number): Parameters<NodeSession["send"]> {
+function turns(count: number) {
   return Array.from({ length: count }, () => {
     const turnId = next++;
-    return {
-      case: "run",
-      value: {
-        $typeName: "callboard.host.v1.TurnRun",
-        actor: { $typeName: "callboard.type.v1.ActorId", system: "default", type: "Echo", key: `k${turnId % 1000n}` },
-        activationId: turnId % 1000n,
-        epoch: 1n,
-        clockOffsetMs: 0n,
-        state: { case: "stateFull", value: argument },
-        tags: {},
-        turns: [
-          {
-            $typeName: "callboard.host.v1.Turn",
-            turnId,
-            action: "echo",
-            payload: argument,
-            requestId: "0190b5a4-0000-7000-8000-000000000000",
-            createdAtMs: 1n,
-            attempt: 1,
-            timeoutMs: 30_000,
-            metadata: {},
-            chain: [],
-            revision: 1n,
-            readOnly: false,
-            windowBytes: 0,
-          },
-        ],
-      },
-    };
+    return runOf("Echo", `k${turnId % 1000n}`, [[turnId, "echo", text, 30_000]], state);
   });
 }
 

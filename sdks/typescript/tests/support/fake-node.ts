@@ -2,28 +2,25 @@
  * An in-process node for tests that need a real gRPC stream. It uses the host protocol, and the test controls what it
  * sends. The conformance suite checks protocol requirements; this node is for SDK-specific behaviour.
  */
-import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
-import type { sendUnaryData, ServerDuplexStream, ServerUnaryCall } from "@grpc/grpc-js";
-import { Metadata, Server, ServerCredentials } from "@grpc/grpc-js";
+import type { MessageInitShape } from "@bufbuild/protobuf";
+import { create } from "@bufbuild/protobuf";
+import type { sendUnaryData, ServerCredentials, ServerDuplexStream, ServerUnaryCall } from "@grpc/grpc-js";
+import { Metadata, Server } from "@grpc/grpc-js";
 
 import { Code } from "@callboard/sdk";
-import type { ConnectRequest, HostFrame, NodeFrame, Welcome } from "#sdk/gen/callboard/host/v1/host_pb";
-import { ConnectRequestSchema, ConnectResponseSchema, HostService, WelcomeSchema } from "#sdk/gen/callboard/host/v1/host_pb";
+import type { ConnectRequest, HostFrame, NodeFrameSchema, Welcome } from "#sdk/gen/callboard/host/v1/host_pb";
+import { HostService, WelcomeSchema } from "#sdk/gen/callboard/host/v1/host_pb";
 import type {
   InvokeRequest,
   InvokeResponse,
   InvokeStreamRequest,
   InvokeStreamResponse,
 } from "#sdk/gen/callboard/gateway/v1/gateway_pb";
-import {
-  GatewayService,
-  InvokeRequestSchema,
-  InvokeResponseSchema,
-  InvokeStreamRequestSchema,
-  InvokeStreamResponseSchema,
-} from "#sdk/gen/callboard/gateway/v1/gateway_pb";
+import { GatewayService } from "#sdk/gen/callboard/gateway/v1/gateway_pb";
+import { addMethod, listen } from "./grpc-server.js";
 
-type Frame = NodeFrame["frame"];
+/** A frame that a node sends. Omitted fields have their defaults. */
+type Frame = NonNullable<MessageInitShape<typeof NodeFrameSchema>["frame"]>;
 type Kind = NonNullable<HostFrame["frame"]["case"]>;
 type ValueOf<K extends Kind> = NonNullable<Extract<HostFrame["frame"], { case: K }>["value"]>;
 
@@ -33,13 +30,13 @@ export class NodeSession {
   messages = 0;
   /** If set, receives the number of results in each message, and the results are not kept. */
   onResults: ((count: number) => void) | undefined;
-  readonly #stream: ServerDuplexStream<ConnectRequest, Buffer>;
+  readonly #stream: ServerDuplexStream<ConnectRequest, object>;
   readonly #received: HostFrame["frame"][] = [];
   #wake: (() => void) | undefined;
   /** Resolves when the host has closed or cancelled the stream. */
   readonly closed: Promise<void>;
 
-  constructor(stream: ServerDuplexStream<ConnectRequest, Buffer>) {
+  constructor(stream: ServerDuplexStream<ConnectRequest, object>) {
     this.#stream = stream;
     this.closed = new Promise((resolve) => stream.once("end", resolve).once("close", resolve));
     stream.on("data", (message: ConnectRequest) => {
@@ -56,11 +53,7 @@ export class NodeSession {
 
   /** Sends frames in one message. */
   send(...frames: Frame[]): void {
-    const message = toBinary(ConnectResponseSchema, {
-      $typeName: "callboard.host.v1.ConnectResponse",
-      frames: frames.map((frame) => ({ $typeName: "callboard.host.v1.NodeFrame" as const, frame })),
-    });
-    this.#stream.write(Buffer.from(message));
+    this.#stream.write({ frames: frames.map((frame) => ({ frame })) });
   }
 
   /** Returns the next frame of this kind, and drops the frames before it. */
@@ -80,17 +73,10 @@ export class NodeSession {
   /** Replies to Hello and Register as the given node of a cluster. Returns the credits from Hello. */
   async accept(nodeId = 1n, ...nodes: FakeNode[]): Promise<number> {
     const { credits } = await this.next("hello");
-    const named = nodes.map(({ address }, index) => ({
-      $typeName: "callboard.type.v1.NodeAddress" as const,
-      nodeId: BigInt(index + 1),
-      address,
-    }));
+    const named = nodes.map(({ address }, index) => ({ nodeId: BigInt(index + 1), address }));
     this.send({ case: "welcome", value: welcome(nodeId, named) });
     const { registerId } = await this.next("register");
-    this.send({
-      case: "registered",
-      value: { $typeName: "callboard.host.v1.Registered", registerId, viewVersion: 1n },
-    });
+    this.send({ case: "registered", value: { registerId, viewVersion: 1n } });
     return credits;
   }
 
@@ -101,7 +87,7 @@ export class NodeSession {
 }
 
 /** The Welcome of a node. */
-export function welcome(nodeId: bigint, nodes: Welcome["nodes"] = []): Welcome {
+export function welcome(nodeId: bigint, nodes: { nodeId: bigint; address: string }[] = []): Welcome {
   return create(WelcomeSchema, {
     sessionId: 1n,
     nodeId,
@@ -144,59 +130,47 @@ type Stream = Call & Pick<ServerDuplexStream<unknown, unknown>, "sendMetadata"> 
 /** A listening node. */
 export class FakeNode {
   /** host:port. */
-  readonly address: string;
-  readonly #server: Server;
+  address = "";
+  readonly #server = new Server();
   readonly #sessions: NodeSession[] = [];
   #wake: (() => void) | undefined;
-  /** @internal */
-  readonly callers: NodeJS.EventEmitter[] = [];
+  readonly #callers: NodeJS.EventEmitter[] = [];
 
-  private constructor(server: Server, port: number) {
-    this.#server = server;
-    this.address = `127.0.0.1:${port}`;
+  private constructor(gateway: GatewayScript, auth: AuthOptions) {
+    addMethod(this.#server, HostService.method.connect, "bidi", (stream: ServerDuplexStream<ConnectRequest, object>) => {
+      if (authenticate(stream, auth)) {
+        this.#sessions.push(new NodeSession(stream));
+        this.#wake?.();
+      }
+    });
+    const invoke = async (call: ServerUnaryCall<InvokeRequest, InvokeResponse>, done: sendUnaryData<InvokeResponse>): Promise<void> => {
+      const refused = refusalOf(call, auth);
+      const calls = [{ streamId: 1n, call: call.request }] as unknown as InvokeStreamRequest["calls"];
+      const answer = refused === undefined ? await gateway({ calls } as InvokeStreamRequest) : undefined;
+      const outcome = answer?.replies[0]?.outcome;
+      done(refused ?? null, outcome?.case === "response" ? outcome.value : undefined);
+    };
+    const invokeStream = (stream: ServerDuplexStream<InvokeStreamRequest, InvokeStreamResponse>): void => {
+      if (!authenticate(stream, auth)) {
+        return;
+      }
+      this.#callers.push(stream);
+      stream.on("data", async (batch: InvokeStreamRequest) => {
+        const answer = gateway(batch);
+        if (answer !== undefined) {
+          stream.write(await answer);
+        }
+      });
+      stream.on("end", () => stream.end());
+    };
+    addMethod(this.#server, GatewayService.method.invoke, "unary", invoke);
+    addMethod(this.#server, GatewayService.method.invokeStream, "bidi", invokeStream);
   }
 
   /** Starts a node. */
   static async start(gateway: GatewayScript = () => undefined, auth: AuthOptions = {}): Promise<FakeNode> {
-    const server = new Server();
-    let node: FakeNode | undefined;
-    server.addService(CONNECT, {
-      connect: (stream: ServerDuplexStream<ConnectRequest, Buffer>) => {
-        if (authenticate(stream, auth)) {
-          node?.joined(new NodeSession(stream));
-        }
-      },
-    });
-    server.addService(INVOKE, {
-      invoke: async (call: ServerUnaryCall<InvokeRequest, InvokeResponse>, done: sendUnaryData<InvokeResponse>) => {
-        const refused = refusalOf(call, auth);
-        const calls = [{ streamId: 1n, call: call.request }] as unknown as InvokeStreamRequest["calls"];
-        const answer = refused === undefined ? await gateway({ calls } as InvokeStreamRequest) : undefined;
-        const outcome = answer?.replies[0]?.outcome;
-        done(refused ?? null, outcome?.case === "response" ? outcome.value : undefined);
-      },
-    });
-    server.addService(INVOKE_STREAM, {
-      invokeStream: (stream: ServerDuplexStream<InvokeStreamRequest, InvokeStreamResponse>) => {
-        if (!authenticate(stream, auth)) {
-          return;
-        }
-        node?.callers.push(stream);
-        stream.on("data", async (batch: InvokeStreamRequest) => {
-          const answer = gateway(batch);
-          if (answer !== undefined) {
-            stream.write(await answer);
-          }
-        });
-        stream.on("end", () => stream.end());
-      },
-    });
-    const port = await new Promise<number>((resolve, reject) => {
-      server.bindAsync("127.0.0.1:0", auth.credentials ?? ServerCredentials.createInsecure(), (error, bound) =>
-        error === null ? resolve(bound) : reject(error),
-      );
-    });
-    node = new FakeNode(server, port);
+    const node = new FakeNode(gateway, auth);
+    node.address = await listen(node.#server, auth.credentials);
     return node;
   }
 
@@ -215,7 +189,7 @@ export class FakeNode {
 
   /** Ends the streams of admitted callers. */
   sendAway(): void {
-    this.callers.splice(0).forEach((stream) => stream.emit("error", refusal(Code.UNAUTHENTICATED)));
+    this.#callers.splice(0).forEach((stream) => stream.emit("error", refusal(Code.UNAUTHENTICATED)));
   }
 
   /** Stops the node after all connections have closed. */
@@ -226,12 +200,6 @@ export class FakeNode {
   /** Stops the node immediately. */
   stop(): void {
     this.#server.forceShutdown();
-  }
-
-  /** @internal */
-  joined(session: NodeSession): void {
-    this.#sessions.push(session);
-    this.#wake?.();
   }
 }
 
@@ -257,39 +225,3 @@ function refusalOf(call: Call, { refuses }: AuthOptions): { code: number; detail
 function refusal(code: number): { code: number; details: string } {
   return { code, details: "The key is not known; nothing was run." };
 }
-
-const stream = { requestStream: true, responseStream: true } as const;
-
-const CONNECT = {
-  connect: {
-    ...stream,
-    path: `/${HostService.typeName}/Connect`,
-    requestSerialize: () => Buffer.alloc(0),
-    requestDeserialize: (bytes: Buffer) => fromBinary(ConnectRequestSchema, bytes),
-    responseSerialize: (bytes: Buffer) => bytes,
-    responseDeserialize: () => undefined,
-  },
-};
-
-const INVOKE = {
-  invoke: {
-    requestStream: false,
-    responseStream: false,
-    path: `/${GatewayService.typeName}/Invoke`,
-    requestSerialize: () => Buffer.alloc(0),
-    requestDeserialize: (bytes: Buffer) => fromBinary(InvokeRequestSchema, bytes),
-    responseSerialize: (answer: InvokeResponse) => Buffer.from(toBinary(InvokeResponseSchema, answer)),
-    responseDeserialize: () => undefined,
-  },
-};
-
-const INVOKE_STREAM = {
-  invokeStream: {
-    ...stream,
-    path: `/${GatewayService.typeName}/InvokeStream`,
-    requestSerialize: () => Buffer.alloc(0),
-    requestDeserialize: (bytes: Buffer) => fromBinary(InvokeStreamRequestSchema, bytes),
-    responseSerialize: (answer: InvokeStreamResponse) => Buffer.from(toBinary(InvokeStreamResponseSchema, answer)),
-    responseDeserialize: () => undefined,
-  },
-};

@@ -1,17 +1,16 @@
 /** Builds the turns that a fake node sends, and reads their results. */
 import assert from "node:assert/strict";
 
+import { create } from "@bufbuild/protobuf";
+
+import { payload } from "#sdk/codec";
 import type { NodeFrame, TurnResult } from "#sdk/gen/callboard/host/v1/host_pb";
+import { TurnRunSchema } from "#sdk/gen/callboard/host/v1/host_pb";
 import type { Payload } from "#sdk/gen/callboard/type/v1/type_pb";
 
 /** A JSON payload. */
 export function json(value: unknown): Payload {
-  return {
-    $typeName: "callboard.type.v1.Payload",
-    contentType: "application/json",
-    typeUrl: "",
-    data: Buffer.from(JSON.stringify(value)),
-  };
+  return payload("application/json", "", Buffer.from(JSON.stringify(value)));
 }
 
 /** The description of one turn for `runOf`. */
@@ -19,33 +18,22 @@ export type TurnRequest = readonly [id: bigint, action: string, argument?: unkno
 
 /** Builds a run of turns for one actor, with an optional state. */
 export function runOf(type: string, key: string, turns: readonly TurnRequest[], state?: Payload): NodeFrame["frame"] {
-  return {
-    case: "run",
-    value: {
-      $typeName: "callboard.host.v1.TurnRun",
-      actor: { $typeName: "callboard.type.v1.ActorId", system: "default", type, key },
-      activationId: 1n,
-      epoch: 1n,
-      clockOffsetMs: 0n,
-      state: state === undefined ? { case: undefined } : { case: "stateFull", value: state },
-      tags: {},
-      turns: turns.map(([turnId, action, argument, timeoutMs = 600_000]) => ({
-        $typeName: "callboard.host.v1.Turn",
-        turnId,
-        action,
-        ...(argument === undefined ? {} : { payload: json(argument) }),
-        requestId: `request-${turnId}`,
-        createdAtMs: 0n,
-        attempt: 1,
-        timeoutMs,
-        metadata: {},
-        chain: [],
-        revision: turnId,
-        readOnly: false,
-        windowBytes: 0,
-      })),
-    },
-  };
+  const value = create(TurnRunSchema, {
+    actor: { system: "default", type, key },
+    activationId: 1n,
+    epoch: 1n,
+    ...(state && { state: { case: "stateFull", value: state } }),
+    turns: turns.map(([turnId, action, argument, timeoutMs = 600_000]) => ({
+      turnId,
+      action,
+      ...(argument !== undefined && { payload: json(argument) }),
+      requestId: `request-${turnId}`,
+      attempt: 1,
+      timeoutMs,
+      revision: turnId,
+    })),
+  });
+  return { case: "run", value };
 }
 
 /** Returns a turn's reply. */

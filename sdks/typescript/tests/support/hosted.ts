@@ -1,4 +1,4 @@
-/** Starts a host that is connected to a fake node. */
+/** Starts fake nodes and their hosts, and stops them after the tests. */
 import { after } from "node:test";
 
 import type { Host, ServeOptions } from "@callboard/sdk";
@@ -6,8 +6,7 @@ import { serve, silentLogger } from "@callboard/sdk";
 import type { NodeSession } from "./fake-node.js";
 import { FakeNode } from "./fake-node.js";
 
-/** The nodes to stop after the tests. */
-export const nodes: FakeNode[] = [];
+const nodes: FakeNode[] = [];
 /** The hosts to stop after the tests. */
 export const hosts: Host[] = [];
 
@@ -16,18 +15,22 @@ after(async () => {
   await Promise.all(hosts.map((host) => host.stop()));
 });
 
-/** Starts a fake node and a host, and waits until the node has accepted the host's registration. */
-export async function startHost(
-  options: Pick<ServeOptions, "actors"> & Partial<ServeOptions>,
-): Promise<{ host: Host; session: NodeSession; node: FakeNode }> {
-  const node = await FakeNode.start();
+/** Starts a fake node. */
+export async function startNode(...settings: Parameters<typeof FakeNode.start>): Promise<FakeNode> {
+  const node = await FakeNode.start(...settings);
   nodes.push(node);
-  const serving = serve({
-    server: node.address,
-    logger: silentLogger,
-    handleSignals: false,
-    ...options,
-  });
+  return node;
+}
+
+/** Calls `serve` without a log and without signal handlers. */
+export function serveQuietly(options: ServeOptions): Promise<Host> {
+  return serve({ logger: silentLogger, handleSignals: false, ...options });
+}
+
+/** Starts a fake node and a host, and waits until the node has accepted the host's registration. */
+export async function startHost(options: ServeOptions): Promise<{ host: Host; session: NodeSession; node: FakeNode }> {
+  const node = await startNode();
+  const serving = serveQuietly({ server: node.address, ...options });
   const session = await node.session();
   await session.accept();
   const host = await serving;
