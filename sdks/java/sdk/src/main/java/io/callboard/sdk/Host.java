@@ -5,11 +5,11 @@ import io.callboard.sdk.internal.HostEnvironment;
 import io.callboard.sdk.internal.HostRunner;
 import io.callboard.sdk.internal.HostSettings;
 import io.callboard.sdk.internal.Registration;
-import io.callboard.sdk.internal.StrictLimit;
 import io.callboard.sdk.internal.Signals;
+import io.callboard.sdk.internal.StrictLimit;
 import io.callboard.sdk.internal.Token;
 import io.callboard.sdk.internal.TurnEngine;
-import io.callboard.sdk.internal.TurnExecutors;
+import io.callboard.sdk.internal.TurnExecutor;
 import io.callboard.sdk.internal.Wire;
 import java.time.Duration;
 import java.util.LinkedHashMap;
@@ -368,7 +368,7 @@ public final class Host implements AutoCloseable {
               addresses,
               mode == HostMode.CLUSTER,
               settings,
-              TurnExecutors.create(turnThreads, settings.credits()));
+              new TurnExecutor(turnThreads, settings.credits()));
       if (drainOnSignal) {
         Signals.drainOnSignal(runner);
       }

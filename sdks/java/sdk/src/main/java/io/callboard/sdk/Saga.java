@@ -4,6 +4,7 @@ import com.fasterxml.jackson.databind.JsonNode;
 import io.callboard.sdk.internal.RequestIds;
 import io.callboard.sdk.internal.SagaCallIds;
 import io.callboard.sdk.internal.TurnContext;
+import io.callboard.sdk.internal.TurnEngine;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
@@ -11,8 +12,6 @@ import java.util.Map;
 import java.util.Objects;
 import java.util.Optional;
 import java.util.Set;
-import java.util.concurrent.CompletionException;
-import java.util.concurrent.ExecutionException;
 import java.util.function.BiFunction;
 import java.util.function.Function;
 
@@ -263,7 +262,7 @@ public final class Saga<S, D> {
     } catch (Throwable e) { // The saga must continue after any throwable, even an Error such as a missing class.
       turn.undoStep();
       context.cancellation().throwIfCancelled();
-      Throwable cause = cause(e);
+      Throwable cause = TurnEngine.unwrap(e);
       log(context, progress, cause);
       SagaProgress next = failed(progress, names.again(), cause);
       save(context, next);
@@ -390,15 +389,6 @@ public final class Saga<S, D> {
 
   private void scheduleWatchdog(Context<S> context, SagaProgress progress) {
     context.tell(call.apply(new SagaTurn(progress.id(), 0, progress.turn())).apply(context.self()), watch);
-  }
-
-  private static Throwable cause(Throwable thrown) {
-    Throwable cause = thrown;
-    while ((cause instanceof CompletionException || cause instanceof ExecutionException)
-        && cause.getCause() != null) {
-      cause = cause.getCause();
-    }
-    return cause;
   }
 
   /** Returns whether the error guarantees that the step had no effect. */

@@ -1,5 +1,7 @@
 package io.callboard.sdk;
 
+import static io.callboard.sdk.support.Errors.assertFails;
+import static io.callboard.sdk.support.Handlers.noReply;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
@@ -50,24 +52,14 @@ class ActorLogTest {
     return JsonActor.define("Chat", Void.class)
         .action(POST, ActorLogTest::post)
         .readOnly(PEEK, (context, text) -> post((Context<Void>) context, text))
-        .action(
-            PLAIN,
-            (context, none) -> {
-              VALUES.forEach(context::appendLog);
-              return Reply.of(null);
-            })
-        .action(
-            DELETE,
-            (context, none) -> {
-              context.delete();
-              return Reply.of(null);
-            });
+        .action(PLAIN, noReply((context, none) -> VALUES.forEach(context::appendLog)))
+        .action(DELETE, noReply((context, none) -> context.delete()));
   }
 
   private static void appendAndRead(Caller caller) {
-    assertEquals("EMPTY", assertThrows(CallException.class, () -> caller.call(CHAT, POST, "")).reason());
+    assertFails("EMPTY", () -> caller.call(CHAT, POST, ""));
     assertTrue(assertThrows(CallException.class, () -> caller.call(CHAT, PEEK, "x")).getMessage().contains("read-only"));
-    assertEquals("PAYLOAD_TOO_LARGE", assertThrows(CallException.class, () -> caller.call(CHAT, POST, "x".repeat(300_000))).reason());
+    assertFails("PAYLOAD_TOO_LARGE", () -> caller.call(CHAT, POST, "x".repeat(300_000)));
     var replies = Stream.of("a", "b", "c", "d").map(text -> caller.call(CHAT, POST, text)).toList();
     assertEquals(List.of("", "1a", "2b1a", "3c2b1a"), replies);
     assertEquals("2b3c+", texts(caller.readLog(CHAT, Event.class, LogRange.oldest(2))));
@@ -121,7 +113,7 @@ class ActorLogTest {
   @Test
   void aTurnFailsIfAnOlderNodeWouldDropItsEntries() throws Exception {
     FakeNode node = new FakeNode();
-    Host host = Host.builder().server(node.address()).drainOnSignal(false).actor(chat().build()).start();
+    Host host = node.hostBuilder().actor(chat().build()).start();
     try (host; node) {
       FakeSession session = node.session();
       session.send(FakeSession.run("Chat", "c", 1, "plain", "null"));

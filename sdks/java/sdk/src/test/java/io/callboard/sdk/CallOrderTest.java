@@ -12,7 +12,7 @@ import java.util.List;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CountDownLatch;
 import java.util.stream.IntStream;
-import org.junit.jupiter.api.AfterAll;
+import org.junit.jupiter.api.AutoClose;
 import org.junit.jupiter.api.BeforeAll;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
@@ -30,7 +30,7 @@ class CallOrderTest {
 
   private static final CountDownLatch ASKED_TWICE = new CountDownLatch(2);
   private static volatile CountDownLatch unblock;
-  private static RealNode node;
+  @AutoClose private static RealNode node;
 
   static final class Feed implements Actor<Seen> {
     private static final ActorDefinition<Feed, Seen> DEFINITION =
@@ -69,11 +69,6 @@ class CallOrderTest {
   @BeforeAll
   static void start() throws Exception {
     node = new RealNode(Host.builder().actor(Feed::new));
-  }
-
-  @AfterAll
-  static void stop() {
-    node.close();
   }
 
   private static Client client(Transport transport) {

@@ -1,6 +1,10 @@
 package io.callboard.sdk;
 
-import static io.callboard.sdk.support.FakeSession.json;
+import static io.callboard.sdk.support.Adder.ADD;
+import static io.callboard.sdk.support.Adder.U1;
+import static io.callboard.sdk.support.Adder.total;
+import static io.callboard.sdk.support.Errors.assertFails;
+import static io.callboard.sdk.support.Errors.failure;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertInstanceOf;
 import static org.junit.jupiter.api.Assertions.assertNotEquals;
@@ -16,6 +20,8 @@ import io.callboard.gateway.v1.InvokeResponse;
 import io.callboard.gateway.v1.StreamReply;
 import io.callboard.sdk.internal.ClientCore;
 import io.callboard.sdk.internal.ConnectionSettings;
+import io.callboard.sdk.support.Adder.Add;
+import io.callboard.sdk.support.Adder.Total;
 import io.callboard.sdk.support.FakeNode;
 import io.callboard.sdk.support.FakeNode.Cancellation;
 import io.callboard.sdk.support.FakeNode.StreamedCall;
@@ -36,36 +42,17 @@ import java.util.Map;
 import java.util.Optional;
 import java.util.UUID;
 import java.util.concurrent.CompletableFuture;
-import java.util.concurrent.CompletionException;
 import java.util.concurrent.TimeUnit;
 import java.util.function.Supplier;
 import java.util.stream.IntStream;
-import org.junit.jupiter.api.AfterEach;
+import org.junit.jupiter.api.AutoClose;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
 
 @Timeout(180)
 class ClientTest {
-  record Add(long amount) {}
-
-  record Total(long total) {}
-
-  private static final Action<Add, Total> ADD = Action.json("add", Add.class, Total.class);
-  private static final ActorId U1 = ActorId.of("T", "u1");
-
-  private final FakeNode node = new FakeNode();
-  private final Client client = FakeNode.clientBuilder().server(node.address()).build();
-
-  @AfterEach
-  void close() {
-    client.close();
-    node.close();
-  }
-
-  private static StreamReply.Builder total(long total) {
-    return StreamReply.newBuilder()
-        .setResponse(InvokeResponse.newBuilder().setPayload(json("{\"total\":" + total + "}")));
-  }
+  @AutoClose private final FakeNode node = new FakeNode();
+  @AutoClose private final Client client = FakeNode.clientBuilder().server(node.address()).build();
 
   private static StreamReply.Builder error(int code, String reason, Retry retry, int afterMs) {
     return StreamReply.newBuilder()
@@ -103,10 +90,9 @@ class ClientTest {
       }
       streamed().answer(error(8, "MAILBOX_FULL", Retry.RETRY_SAFE, 0));
       streamed().answer(error(8, "MAILBOX_FULL", Retry.RETRY_SAFE, 3_600_000));
-      Throwable cause = assertThrows(CompletionException.class, reply::join).getCause();
-      CallException failure = assertInstanceOf(CallException.class, cause);
-      assertEquals("MAILBOX_FULL", failure.reason());
-      assertEquals(advice, failure.retry());
+      CallException error = failure(reply);
+      assertEquals("MAILBOX_FULL", error.reason());
+      assertEquals(advice, error.retry());
     }
   }
 
@@ -134,8 +120,7 @@ class ClientTest {
   void aFinalErrorIsNotRetried() throws Exception {
     CompletableFuture<Total> reply = client.callAsync(U1, ADD, new Add(1));
     streamed().answer(error(9, "COUNTER_STOPPED", Retry.RETRY_NEVER, 0));
-    CompletionException error = assertThrows(CompletionException.class, reply::join);
-    assertEquals("COUNTER_STOPPED", assertInstanceOf(CallException.class, error.getCause()).reason());
+    assertEquals("COUNTER_STOPPED", failure(reply).reason());
     assertEquals(null, node.callWithin(200));
   }
 
@@ -148,8 +133,7 @@ class ClientTest {
     CompletableFuture<Total> reply = client.callAsync(U1, ADD, new Add(1), options);
     StreamedCall call = streamed();
     assertTrue(call.request().getTimeoutMs() <= 150);
-    CompletionException error = assertThrows(CompletionException.class, reply::join);
-    assertEquals("DEADLINE_EXCEEDED", ((CallException) error.getCause()).reason());
+    assertEquals("DEADLINE_EXCEEDED", failure(reply).reason());
     assertEquals(new Cancellation(call.call().getStreamId()), node.call());
   }
 
@@ -245,8 +229,7 @@ class ClientTest {
     CompletableFuture<Total> reply = client.callAsync(U1, ADD, new Add(1));
     streamed();
     client.close();
-    CompletionException error = assertThrows(CompletionException.class, reply::join);
-    assertEquals("CLIENT_CLOSED", ((CallException) error.getCause()).reason());
+    assertEquals("CLIENT_CLOSED", failure(reply).reason());
     assertThrows(IllegalStateException.class, () -> client.callAsync(U1, ADD, new Add(1)));
   }
 
@@ -261,8 +244,7 @@ class ClientTest {
       assertEquals(first.request().getRequestId(), request.getRequestId());
       assertNotEquals(0, request.getTimeoutMs());
       refuse(second, "RETRY_NEVER", "STATE_TOO_LARGE");
-      CompletionException error = assertThrows(CompletionException.class, reply::join);
-      CallException cause = (CallException) error.getCause();
+      CallException cause = failure(reply);
       assertEquals("STATE_TOO_LARGE", cause.reason());
       assertEquals("9", cause.metadata().get("limit"));
     }
@@ -288,20 +270,17 @@ class ClientTest {
   @Test
   void theNodesErrorIsPreferredToATimeout() throws Exception {
     CompletableFuture<Total> reply = client.callAsync(U1, ADD, new Add(1));
-    ((StreamedCall) node.call()).answer(error(14, "NO_HOST", Retry.RETRY_SAFE, 150_000));
-    CallException last = assertInstanceOf(CallException.class, assertThrows(CompletionException.class, reply::join).getCause());
-    assertEquals("NO_HOST", last.reason());
+    streamed().answer(error(14, "NO_HOST", Retry.RETRY_SAFE, 150_000));
+    assertEquals("NO_HOST", failure(reply).reason());
   }
 
   @Test
   void anOversizedArgumentIsRejectedImmediately() {
     Action<String, Void> note = Action.json("note", String.class, Void.class);
     String large = "x".repeat(5_000_000);
-    CallException refused = assertThrows(CallException.class, () -> client.call(U1, note, large));
-    assertEquals("PAYLOAD_TOO_LARGE", refused.reason());
-    assertTrue(refused.getMessage().contains("5000002 bytes"), refused.getMessage());
+    assertFails("PAYLOAD_TOO_LARGE", () -> client.call(U1, note, large), "5000002 bytes");
     Channel<String> news = Channel.json("news", String.class);
-    assertEquals("PAYLOAD_TOO_LARGE", assertThrows(CallException.class, () -> client.publish(news, large)).reason());
+    assertFails("PAYLOAD_TOO_LARGE", () -> client.publish(news, large));
   }
 
   @Test
@@ -314,7 +293,7 @@ class ClientTest {
     proxy.forEach(System::setProperty);
     try (deaf; Client behind = FakeNode.clientBuilder().server(node.address()).build()) {
       CompletableFuture<Total> reply = behind.callAsync(U1, ADD, new Add(1));
-      ((StreamedCall) node.call()).answer(total(1));
+      streamed().answer(total(1));
       assertEquals(1, reply.get().total());
     } finally {
       proxy.keySet().forEach(System::clearProperty);
@@ -326,8 +305,8 @@ class ClientTest {
     CompletableFuture<Total> reply = client.callAsync(U1, ADD, new Add(1));
     StreamReply.Builder busy = error(14, "BUSY", Retry.RETRY_SAFE, 1);
     busy.getErrorBuilder().setFromActor(true);
-    ((StreamedCall) node.call()).answer(busy);
-    ((StreamedCall) node.call()).answer(total(1));
+    streamed().answer(busy);
+    streamed().answer(total(1));
     assertEquals(1, reply.get().total());
   }
 }

@@ -1,6 +1,7 @@
 package io.callboard.sdk;
 
-import static io.callboard.sdk.support.FakeSession.json;
+import static io.callboard.sdk.support.Adder.ADD;
+import static io.callboard.sdk.support.Adder.total;
 import static io.callboard.sdk.support.FakeSession.run;
 import static io.callboard.sdk.support.FakeSession.text;
 import static org.junit.jupiter.api.Assertions.assertEquals;
@@ -8,13 +9,15 @@ import static org.junit.jupiter.api.Assertions.assertNotEquals;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
-import io.callboard.gateway.v1.InvokeResponse;
 import io.callboard.gateway.v1.StreamReply;
 import io.callboard.host.v1.Drained;
 import io.callboard.host.v1.NodeFrame;
 import io.callboard.host.v1.Topology;
 import io.callboard.host.v1.Welcome;
 import io.callboard.sdk.internal.NodeSelector;
+import io.callboard.sdk.support.Adder;
+import io.callboard.sdk.support.Adder.Add;
+import io.callboard.sdk.support.Adder.Total;
 import io.callboard.sdk.support.FakeNode;
 import io.callboard.sdk.support.FakeNode.StreamedCall;
 import io.callboard.sdk.support.FakeSession;
@@ -32,12 +35,6 @@ import org.junit.jupiter.api.Timeout;
 /** Tests hosts and clients with two nodes. */
 @Timeout(180)
 class ClusterTest {
-  record State(long total) {}
-
-  record Add(long amount) {}
-
-  private static final Action<Add, State> ADD = Action.json("add", Add.class, State.class);
-
   private final FakeNode one = new FakeNode();
   private final FakeNode two = new FakeNode();
   private final List<AutoCloseable> open = new ArrayList<>(List.of(one, two));
@@ -50,13 +47,7 @@ class ClusterTest {
   }
 
   private Host host(int credits) {
-    JsonActor<State> actor =
-        JsonActor.define("T", State.class)
-            .initial(() -> new State(0))
-            .action(ADD, (c, add) -> c.reply(c.update(s -> new State(s.total() + add.amount()))))
-            .build();
-    Host host =
-        Host.builder().server(one.address()).credits(credits).drainOnSignal(false).actor(actor).start();
+    Host host = one.hostBuilder().credits(credits).actor(Adder.define().build()).start();
     open.add(host);
     return host;
   }
@@ -115,9 +106,7 @@ class ClusterTest {
 
   @Test
   void aSidecarHostAcceptsOnlyOneAddress() {
-    Host.Builder sidecar =
-        Host.builder().server("a:1,b:1").mode(HostMode.SIDECAR).actor(JsonActor.define("T", State.class)
-            .initial(() -> new State(0)).build());
+    Host.Builder sidecar = Host.builder().server("a:1,b:1").mode(HostMode.SIDECAR).actor(Adder.define().build());
     assertThrows(IllegalStateException.class, sidecar::start);
   }
 
@@ -125,7 +114,7 @@ class ClusterTest {
   void aClientFailsOverFromAStoppingNodeAndStillReceivesItsReplies() throws Exception {
     Client client = FakeNode.clientBuilder().server(one.address(), two.address()).build();
     open.add(client);
-    CompletableFuture<State> held = client.callAsync(ActorId.of("T", "k"), ADD, new Add(1));
+    CompletableFuture<Total> held = client.callAsync(ActorId.of("T", "k"), ADD, new Add(1));
     FakeNode stopping = one;
     FakeNode other = two;
     StreamedCall first = null;
@@ -135,7 +124,7 @@ class ClusterTest {
       other = next;
       first = (StreamedCall) stopping.callWithin(50);
     }
-    CompletableFuture<State> moved = client.callAsync(ActorId.of("T", "k"), ADD, new Add(2));
+    CompletableFuture<Total> moved = client.callAsync(ActorId.of("T", "k"), ADD, new Add(2));
     StreamedCall refused = (StreamedCall) stopping.call();
     refused.answer(
         StreamReply.newBuilder()
@@ -143,15 +132,10 @@ class ClusterTest {
                 CallError.newBuilder().setCode(14).setReason("SHUTTING_DOWN").setRetry(Retry.RETRY_SAFE)));
     StreamedCall again = (StreamedCall) other.call();
     assertEquals(refused.request().getRequestId(), again.request().getRequestId());
-    again.answer(reply(2));
-    assertEquals(new State(2), moved.get());
-    first.answer(reply(1));
-    assertEquals(new State(1), held.get());
-  }
-
-  private static StreamReply.Builder reply(long total) {
-    return StreamReply.newBuilder()
-        .setResponse(InvokeResponse.newBuilder().setPayload(json("{\"total\":" + total + "}")));
+    again.answer(total(2));
+    assertEquals(new Total(2), moved.get());
+    first.answer(total(1));
+    assertEquals(new Total(1), held.get());
   }
 
   @Test

@@ -2,8 +2,8 @@ package io.callboard.sdk;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
-import static org.junit.jupiter.api.Assertions.assertTrue;
 import static org.junit.jupiter.api.Assertions.assertNotNull;
+import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import java.io.IOException;
 import java.net.URI;
@@ -33,11 +33,6 @@ class GeneratedCodeTest {
   private static final Path GOLDEN = Path.of("../../../sdk-gen/tests/golden/java");
 
   @TempDir Path output;
-
-  @Test
-  void generatedCodeCompilesWithoutAWarning() throws IOException {
-    assertEquals(List.of(), compile("-Xlint:all", "-Werror"));
-  }
 
   @Test
   void theGoldenFilesCompileWithoutAWarning() throws IOException {
@@ -170,10 +165,6 @@ class GeneratedCodeTest {
         }
         """
         .replace("LOOK", look);
-  }
-
-  private List<String> compile(String... options) throws IOException {
-    return compileAll(List.of(), options);
   }
 
   private List<String> compileWith(String source, String... options) throws IOException {

@@ -1,5 +1,6 @@
 package io.callboard.sdk;
 
+import static io.callboard.sdk.support.Errors.assertFails;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertThrows;
@@ -120,11 +121,9 @@ class GeneratedQueriesTest {
   void declarationsAreNotRegisteredWithAnOlderNode() throws Exception {
     JsonActor<Price> indexed = JsonActor.define("Indexed", Price.class).index("price", "price").build();
     try (FakeNode node = new FakeNode();
-        Host host = Host.builder().server(node.address()).drainOnSignal(false).actor(Seller::new).actor(indexed).start()) {
+        Host host = node.hostBuilder().actor(Seller::new).actor(indexed).start()) {
       assertFalse(node.registersAfter(Welcome.newBuilder().setProtocolMajor(1).setProtocolMinor(1)));
-      CallException refused = assertThrows(CallException.class, () -> host.awaitReady(FakeNode.TIMEOUT));
-      assertEquals("PROTOCOL_VERSION", refused.reason());
-      assertTrue(refused.getMessage().contains("Seller") && refused.getMessage().contains("Indexed"), refused.getMessage());
+      assertFails("PROTOCOL_VERSION", () -> host.awaitReady(FakeNode.TIMEOUT), "Seller", "Indexed");
     }
   }
 }

@@ -1,8 +1,12 @@
 package io.callboard.sdk;
 
+import static io.callboard.sdk.support.Adder.ADD;
+import static io.callboard.sdk.support.Adder.total;
+import static io.callboard.sdk.support.Errors.assertFails;
 import static io.callboard.sdk.support.FakeSession.json;
 import static io.callboard.sdk.support.FakeSession.run;
 import static io.callboard.sdk.support.FakeSession.text;
+import static io.callboard.sdk.support.Handlers.noReply;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertThrows;
@@ -18,6 +22,9 @@ import io.callboard.host.v1.TurnCall;
 import io.callboard.host.v1.TurnCallResult;
 import io.callboard.host.v1.TurnResult;
 import io.callboard.host.v1.Welcome;
+import io.callboard.sdk.support.Adder;
+import io.callboard.sdk.support.Adder.Add;
+import io.callboard.sdk.support.Adder.Total;
 import io.callboard.sdk.support.FakeNode;
 import io.callboard.sdk.support.FakeSession;
 import io.callboard.type.v1.CallError;
@@ -37,18 +44,11 @@ import org.junit.jupiter.api.Timeout;
 
 @Timeout(180)
 class HostTest {
-  record State(long total) {}
-
-  record Add(long amount) {}
-
-  private static final Action<Add, State> ADD = Action.json("add", Add.class, State.class);
-
   private final CountDownLatch release = new CountDownLatch(1);
   private final CompletableFuture<Void> printing = new CompletableFuture<>();
   private final CompletableFuture<Void> mayPrint = new CompletableFuture<>();
   private final FakeNode node = new FakeNode();
-  private final Host host =
-      Host.builder().server(node.address()).drainOnSignal(false).drainTimeout(FakeNode.TIMEOUT).actor(actor()).start();
+  private final Host host = node.hostBuilder().drainTimeout(FakeNode.TIMEOUT).actor(actor()).start();
 
   /** Blocks its turn just before the result is sent, while the stack trace is being formatted for the node. */
   private final class SlowToPrint extends Exception {
@@ -63,29 +63,22 @@ class HostTest {
     }
   }
 
-  private JsonActor<State> actor() {
-    Action<Add, State> later = Action.json("later", Add.class, State.class);
-    return JsonActor.define("T", State.class)
-        .initial(() -> new State(0))
-        .action(ADD, (c, add) -> c.reply(c.update(s -> new State(s.total() + add.amount()))))
+  private JsonActor<Total> actor() {
+    Action<Add, Total> later = Action.json("later", Add.class, Total.class);
+    return Adder.define()
         .action(
-            Action.json("crash", Add.class, State.class),
+            Action.json("crash", Add.class, Total.class),
             (c, add) -> {
-              c.update(s -> new State(99));
+              c.update(s -> new Total(99));
               throw new IllegalStateException("boom");
             })
-        .action(
-            Action.json("block", Add.class, Void.class),
-            (c, add) -> {
-              release.await();
-              return c.reply(null);
-            })
+        .action(Action.json("block", Add.class, Void.class), noReply((c, add) -> release.await()))
         .action(
             later,
             (c, add) ->
                 c.reply(
                     CompletableFuture.supplyAsync(
-                        () -> c.update(s -> new State(s.total() + add.amount())),
+                        () -> c.update(s -> new Total(s.total() + add.amount())),
                         CompletableFuture.delayedExecutor(20, TimeUnit.MILLISECONDS))))
         .action(
             Action.json("fail_slowly", Add.class, Void.class),
@@ -94,21 +87,18 @@ class HostTest {
             })
         .action(
             Action.json("wait", Add.class, Void.class),
-            (c, add) -> {
-              c.cancellation().sleep(Duration.ofMinutes(5));
-              return c.reply(null);
-            })
+            noReply((c, add) -> c.cancellation().sleep(Duration.ofMinutes(5))))
         .action(
             Action.json("big", Add.class, String.class),
             (c, add) -> {
-              c.update(s -> new State(s.total() + 1));
+              c.update(s -> new Total(s.total() + 1));
               return c.reply("x".repeat((int) add.amount()));
             })
         .action(
-            Action.json("ask", Add.class, State.class),
+            Action.json("ask", Add.class, Total.class),
             (c, add) -> c.reply(c.call(ActorId.of("Other", c.self().key()), ADD, add)))
         .action(
-            Action.json("ask_later", Add.class, State.class),
+            Action.json("ask_later", Add.class, Total.class),
             (c, add) -> c.reply(c.callAsync(ActorId.of("Other", c.self().key()), ADD, add)))
         .build();
   }
@@ -316,7 +306,6 @@ class HostTest {
     FakeSession session = node.welcome(Welcome.newBuilder().setProtocolMajor(1));
     assertEquals("T", session.register().getTypes(0).getName());
     session.refuse(CallError.newBuilder().setCode(9).setReason("INCOMPATIBLE_TYPE").setMessage("other actions"));
-    CallException error = assertThrows(CallException.class, host::awaitShutdown);
-    assertEquals("INCOMPATIBLE_TYPE", error.reason());
+    assertFails("INCOMPATIBLE_TYPE", host::awaitShutdown);
   }
 }

@@ -11,7 +11,6 @@ import io.callboard.control.v1.InsightServiceMethods;
 import io.callboard.control.v1.ListActorsResponse;
 import io.callboard.control.v1.TraceTurnsResponse;
 import io.callboard.sdk.support.RealNode;
-import io.callboard.sdk.testkit.Difference.What;
 import io.grpc.Metadata;
 import io.grpc.MethodDescriptor;
 import io.grpc.Server;
@@ -32,7 +31,7 @@ import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.atomic.AtomicInteger;
 import java.util.function.Consumer;
 import java.util.function.Function;
-import org.junit.jupiter.api.AfterAll;
+import org.junit.jupiter.api.AutoClose;
 import org.junit.jupiter.api.BeforeAll;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
@@ -76,7 +75,7 @@ class InsightTest {
               })
           .build();
 
-  private static RealNode node;
+  @AutoClose private static RealNode node;
 
   private static Exception readPrices(String message, int depth) {
     return depth == 0 ? new ArithmeticException(message) : readPrices(message, depth - 1);
@@ -85,11 +84,6 @@ class InsightTest {
   @BeforeAll
   static void start() throws Exception {
     node = new RealNode(Host.builder().actor(SHELF));
-  }
-
-  @AfterAll
-  static void stop() {
-    node.close();
   }
 
   private static ActorId shelf(String key) {

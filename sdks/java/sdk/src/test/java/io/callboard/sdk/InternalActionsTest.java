@@ -1,10 +1,10 @@
 package io.callboard.sdk;
 
 import static io.callboard.sdk.support.Alarms.RING;
+import static io.callboard.sdk.support.Errors.assertFails;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertThrows;
-import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import com.google.protobuf.Empty;
 import io.callboard.host.v1.Welcome;
@@ -60,7 +60,7 @@ class InternalActionsTest {
             .build();
     var type = Alarms.define().internal(RING).retry(RING, RetryPolicy.DEFAULT).turnTimeout(RING, Duration.ofMinutes(1));
     TestKit<Alarms.Rung> kit = TestKit.of(type.channel(news, RING).build(), "a");
-    assertEquals("PERMISSION_DENIED", assertThrows(CallException.class, () -> kit.call(alarms, RING, "outside")).reason());
+    assertFails("PERMISSION_DENIED", () -> kit.call(alarms, RING, "outside"));
     kit.add(other, "o").call(relay, null);
     kit.publish(news, "published");
     assertEquals(List.of("none:asked", "none:told", "none:published"), kit.state().calls());
@@ -69,11 +69,9 @@ class InternalActionsTest {
   @Test
   void internalActionsAreNotRegisteredWithANodeOfProtocol10() throws Exception {
     try (FakeNode node = new FakeNode();
-        Host host = Host.builder().server(node.address()).drainOnSignal(false).actor(Wallet::new).start()) {
+        Host host = node.hostBuilder().actor(Wallet::new).start()) {
       assertFalse(node.registersAfter(Welcome.newBuilder().setProtocolMajor(1)));
-      CallException refused = assertThrows(CallException.class, () -> host.awaitReady(FakeNode.TIMEOUT));
-      assertEquals("PROTOCOL_VERSION", refused.reason());
-      assertTrue(refused.getMessage().contains("Wallet.Refund"), refused.getMessage());
+      assertFails("PROTOCOL_VERSION", () -> host.awaitReady(FakeNode.TIMEOUT), "Wallet.Refund");
     }
   }
 }

@@ -1,5 +1,6 @@
 package io.callboard.sdk;
 
+import static io.callboard.sdk.support.Handlers.noReply;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
@@ -186,12 +187,7 @@ class JsonTest {
     JsonActor<Plan> actor =
         JsonActor.define("Plans", Plan.class)
             .initial(() -> new Plan(null, null))
-            .action(
-                plan,
-                (context, given) -> {
-                  context.setState(given);
-                  return context.reply((Void) null);
-                })
+            .action(plan, noReply((context, given) -> context.setState(given)))
             .build();
     Map<Map<String, Object>, String> wrong =
         Map.of(

@@ -1,5 +1,6 @@
 package io.callboard.sdk;
 
+import static io.callboard.sdk.support.Errors.assertFails;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertThrows;
@@ -57,7 +58,7 @@ class KitLimitsTest {
   }
 
   private static void assertDiscarded(String reason, TestKit<String> kit, String argument, TestCall how) {
-    assertEquals(reason, assertThrows(CallException.class, () -> kit.call(GO, argument, how)).reason());
+    assertFails(reason, () -> kit.call(GO, argument, how));
     assertFalse(kit.hasState());
     assertEquals(List.of(), kit.effects());
   }
@@ -91,7 +92,7 @@ class KitLimitsTest {
     assertDiscarded("CALL_CYCLE", doing(context -> context.call(ActorId.of("Subject", context.self().key() + "k"), GO, "")));
     assertDiscarded("CALL_CYCLE", context -> context.pipe(context.self().action(GO).with("")));
     TestKit<String> far = kit(context -> context.pipe(ActorId.of("Subject", context.self().key() + "k").action(GO).with("")), "k");
-    assertEquals("CHAIN_TOO_LONG", assertThrows(CallException.class, () -> far.call(GO, "")).reason());
+    assertFails("CHAIN_TOO_LONG", () -> far.call(GO, ""));
   }
 
   @Test

@@ -1,8 +1,7 @@
 package io.callboard.sdk;
 
+import static io.callboard.sdk.support.Errors.assertFails;
 import static org.junit.jupiter.api.Assertions.assertEquals;
-import static org.junit.jupiter.api.Assertions.assertThrows;
-import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import com.google.protobuf.ByteString;
 import com.google.protobuf.BytesValue;
@@ -36,9 +35,7 @@ class MigrationTest {
   }
 
   private static void assertRefused(String said, TestKit<?> kit, Action<Void, Void> action) {
-    CallException error = assertThrows(CallException.class, () -> kit.call(action, null));
-    assertEquals("STATE_UNREADABLE", error.reason());
-    assertTrue(error.getMessage().contains(said), error.getMessage());
+    assertFails("STATE_UNREADABLE", () -> kit.call(action, null), said);
   }
 
   @Test

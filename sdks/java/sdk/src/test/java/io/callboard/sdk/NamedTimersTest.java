@@ -4,6 +4,8 @@ import static io.callboard.sdk.support.Alarms.CANCEL;
 import static io.callboard.sdk.support.Alarms.RING;
 import static io.callboard.sdk.support.Alarms.RUNG;
 import static io.callboard.sdk.support.Alarms.SET;
+import static io.callboard.sdk.support.Errors.assertFails;
+import static io.callboard.sdk.support.Handlers.noReply;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertThrows;
@@ -34,12 +36,7 @@ class NamedTimersTest {
 
   private JsonActor.Builder<Rung> scripted() {
     return Alarms.define()
-        .action(
-            SCRIPT,
-            (context, none) -> {
-              script.accept(context);
-              return Reply.of(null);
-            });
+        .action(SCRIPT, noReply((context, none) -> script.accept(context)));
   }
 
   private void turn(Consumer<Context<Rung>> code) {
@@ -129,7 +126,7 @@ class NamedTimersTest {
           }
         });
     kit.call(SET, new Alarm("t0", "replaced", 5));
-    assertEquals("QUOTA_EXCEEDED", assertThrows(CallException.class, () -> kit.call(SET, new Alarm("x", "", 5))).reason());
+    assertFails("QUOTA_EXCEEDED", () -> kit.call(SET, new Alarm("x", "", 5)));
     assertEquals(1_024, pending().size());
   }
 
@@ -154,7 +151,7 @@ class NamedTimersTest {
   @Test
   void aNodeOfProtocol10FailsTheTurn() throws Exception {
     FakeNode node = new FakeNode();
-    Host host = Host.builder().server(node.address()).drainOnSignal(false).actor(Alarms.define().build()).start();
+    Host host = node.hostBuilder().actor(Alarms.define().build()).start();
     try (host; node) {
       FakeSession session = node.session();
       session.send(FakeSession.run("Alarms", "a", 1, "set", "{\"name\": \"t\"}"));

@@ -4,9 +4,9 @@ import static io.callboard.sdk.support.Alarms.CANCEL;
 import static io.callboard.sdk.support.Alarms.RING;
 import static io.callboard.sdk.support.Alarms.RUNG;
 import static io.callboard.sdk.support.Alarms.SET;
+import static io.callboard.sdk.support.Errors.assertFails;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
-import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import io.callboard.control.v1.ActorTypesServiceMethods;
@@ -18,7 +18,7 @@ import java.time.Instant;
 import java.util.List;
 import java.util.Optional;
 import java.util.stream.Collectors;
-import org.junit.jupiter.api.AfterAll;
+import org.junit.jupiter.api.AutoClose;
 import org.junit.jupiter.api.BeforeAll;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
@@ -32,7 +32,7 @@ class NodeFeaturesTest {
   private static final Action<Void, Void> PRINT = Action.json("print", Void.class, Void.class);
 
   private static volatile boolean repaired;
-  private static RealNode node;
+  @AutoClose private static RealNode node;
 
   private static Reply<Void> failUnlessRepaired(Context<Void> context, Void none) {
     if (!repaired) {
@@ -62,11 +62,6 @@ class NodeFeaturesTest {
     node = new RealNode(Host.builder().actor(Alarms.define().internal(RING).build()).actor(mail));
   }
 
-  @AfterAll
-  static void stop() {
-    node.close();
-  }
-
   @Test
   void timersAreListedReplacedAndCancelledAndReachAnInternalAction() throws Exception {
     ActorId actor = ActorId.of("Alarms", "a");
@@ -88,8 +83,8 @@ class NodeFeaturesTest {
   @Test
   void clientsCannotCallAnInternalAction() {
     ActorId actor = ActorId.of("Alarms", "b");
-    assertEquals("PERMISSION_DENIED", assertThrows(CallException.class, () -> node.client.call(actor, RING, "")).reason());
-    assertEquals("PERMISSION_DENIED", assertThrows(CallException.class, () -> node.client.tell(actor, RING, "")).reason());
+    assertFails("PERMISSION_DENIED", () -> node.client.call(actor, RING, ""));
+    assertFails("PERMISSION_DENIED", () -> node.client.tell(actor, RING, ""));
   }
 
   @Test

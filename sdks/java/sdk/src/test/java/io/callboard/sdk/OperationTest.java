@@ -39,7 +39,7 @@ class OperationTest {
           .build();
 
   private static Host host(FakeNode node) {
-    return Host.builder().server(node.address()).drainOnSignal(false).drainTimeout(Duration.ofMillis(1)).actor(NOISY).start();
+    return node.hostBuilder().drainTimeout(Duration.ofMillis(1)).actor(NOISY).start();
   }
 
   @Test

@@ -1,5 +1,6 @@
 package io.callboard.sdk;
 
+import static io.callboard.sdk.support.Handlers.noReply;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
@@ -63,12 +64,7 @@ class PlayTest {
             (context, none) -> {
               throw new ActorError(ErrorCode.FAILED_PRECONDITION, changed ? "LOCKED" : "CLOSED", "no");
             })
-        .action(
-            LEAVE,
-            (context, none) -> {
-              context.delete();
-              return Reply.of(null);
-            })
+        .action(LEAVE, noReply((context, none) -> context.delete()))
         .build();
   }
 
@@ -139,12 +135,7 @@ class PlayTest {
     JsonActor<Int64Value> till =
         JsonActor.define("Till", number)
             .initial(Int64Value::getDefaultInstance)
-            .action(
-                SELL,
-                (context, price) -> {
-                  context.setState(Int64Value.of(price));
-                  return Reply.of(null);
-                })
+            .action(SELL, noReply((context, price) -> context.setState(Int64Value.of(price))))
             .build();
     ObjectNode turn = (ObjectNode) new ObjectMapper().readTree(lines.get(lineOf("sell") - 1));
     // Record the states 5 and 6 in an unusual encoding: the field appears twice, and the last value

@@ -1,5 +1,6 @@
 package io.callboard.sdk;
 
+import static io.callboard.sdk.support.Errors.assertFails;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertThrows;
@@ -17,7 +18,7 @@ import java.util.List;
 import java.util.Map;
 import java.util.concurrent.CompletableFuture;
 import java.util.stream.LongStream;
-import org.junit.jupiter.api.AfterAll;
+import org.junit.jupiter.api.AutoClose;
 import org.junit.jupiter.api.BeforeAll;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
@@ -38,7 +39,7 @@ class QueriesTest {
   private static final Query<Object, Row<Lot>> EXACTLY = Query.states("Lot", "exactly", Object.class, Lot.class);
   private static final QueryOptions TWO = QueryOptions.DEFAULT.withPageSize(2);
 
-  private static RealNode node;
+  @AutoClose private static RealNode node;
 
   private static JsonActor.Builder<Lot> lots() {
     return JsonActor.define("Lot", Lot.class)
@@ -75,18 +76,9 @@ class QueriesTest {
     offer(key, new Lot(seller, price, null, null));
   }
 
-  private static String reason(Runnable call) {
-    return assertThrows(CallException.class, call::run).reason();
-  }
-
   @BeforeAll
   static void start(@TempDir Path data) throws Exception {
     node = new RealNode(Host.builder().actor(lots().build()), data);
-  }
-
-  @AfterAll
-  static void stop() {
-    node.close();
   }
 
   @Test
@@ -98,12 +90,12 @@ class QueriesTest {
     assertEquals("321", keys(node.client.queryAll(BY_SELLER, ann, TWO.withCursor(first.nextCursor().orElseThrow())).toList()));
     assertEquals("54321", node.client.call(ActorId.of("Lot", "1"), LIST, ann));
     assertEquals(5, node.client.call(ActorId.of("Lot", "1"), COUNT, null));
-    assertEquals("INVALID_CURSOR", reason(() -> node.client.watch(BY_SELLER, ann, TWO.withCursor("damaged")).next()));
-    assertEquals("INVALID_ARGUMENT", reason(() -> node.client.query(BY_SELLER, null)));
+    assertFails("INVALID_CURSOR", () -> node.client.watch(BY_SELLER, ann, TWO.withCursor("damaged")).next());
+    assertFails("INVALID_ARGUMENT", () -> node.client.query(BY_SELLER, null));
 
     String sum = "SELECT SUM(price) FROM Lot WHERE _tags.owner = 'ann'";
-    assertEquals("INDEX_REQUIRED", reason(() -> node.client.sql(sum, Map.of(), TWO)));
-    assertEquals("SCAN_BUDGET_EXCEEDED", reason(() -> node.client.sql(sum, Map.of(), TWO.withAllowScan().withScanBudget(2))));
+    assertFails("INDEX_REQUIRED", () -> node.client.sql(sum, Map.of(), TWO));
+    assertFails("SCAN_BUDGET_EXCEEDED", () -> node.client.sql(sum, Map.of(), TWO.withAllowScan().withScanBudget(2)));
     Page<JsonNode> total = node.client.sql(sum, Map.of(), TWO.withAllowScan());
     assertEquals(List.of("sum"), total.columns());
     assertEquals(15, total.rows().get(0).get("sum").asInt());
@@ -155,7 +147,7 @@ class QueriesTest {
     try (var pages = client.watch(BY_SELLER, new Seller("nobody"))) {
       pages.next();
       client.close();
-      assertEquals("CLIENT_CLOSED", reason(pages::next));
+      assertFails("CLIENT_CLOSED", pages::next);
     }
   }
 
@@ -165,9 +157,7 @@ class QueriesTest {
     for (var bad : Map.of("SELECT * WHERE", "INVALID_QUERY", "SELECT * WHERE colour = 1", "INDEX_REQUIRED").entrySet()) {
       JsonActor<Lot> type = lots().query(broken, bad.getKey()).build();
       try (Host host = Host.builder().server(node.server).drainOnSignal(false).actor(type).start()) {
-        CallException error = assertThrows(CallException.class, () -> host.awaitReady(Duration.ofSeconds(RealNode.TIMEOUT_S)));
-        assertEquals(bad.getValue(), error.reason());
-        assertTrue(error.getMessage().contains("broken"), error.getMessage());
+        assertFails(bad.getValue(), () -> host.awaitReady(Duration.ofSeconds(RealNode.TIMEOUT_S)), "broken");
       }
     }
     assertThrows(IllegalStateException.class, () -> JsonActor.define("Other", Lot.class).query(broken, "SELECT *").build());

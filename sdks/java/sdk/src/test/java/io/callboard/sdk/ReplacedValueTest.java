@@ -1,5 +1,6 @@
 package io.callboard.sdk;
 
+import static io.callboard.sdk.support.Handlers.noReply;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 
 import io.callboard.sdk.testkit.TestKit;
@@ -18,12 +19,7 @@ class ReplacedValueTest {
   static final JsonActor<Till> TILL =
       JsonActor.define("Till", Till.class)
           .initial(() -> new Till(null, Map.of(), List.of()))
-          .action(
-              PUT,
-              (context, till) -> {
-                context.setState(till);
-                return context.reply((Void) null);
-              })
+          .action(PUT, noReply((context, till) -> context.setState(till)))
           .build();
 
   private static final String NEW = ",\"authorized\":true";

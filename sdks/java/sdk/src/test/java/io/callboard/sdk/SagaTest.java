@@ -1,5 +1,6 @@
 package io.callboard.sdk;
 
+import static io.callboard.sdk.support.Handlers.noReply;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertNotEquals;
 import static org.junit.jupiter.api.Assertions.assertNull;
@@ -81,12 +82,7 @@ class SagaTest {
           .initial(() -> new Order(null, 0))
           .action(START, (context, work) -> context.reply(saga.start(context, work)))
           .action(Saga.ACTION, saga::turn)
-          .action(
-              RESUME,
-              (context, none) -> {
-                saga.resume(context);
-                return Reply.of(null);
-              })
+          .action(RESUME, noReply((context, none) -> saga.resume(context)))
           .build();
 
   private TestKit<Order> kit = fresh();

@@ -28,7 +28,7 @@ import matrix.keyed.CartMethods;
 import matrix.keyed.Keyed.PutReply;
 import matrix.keyed.Keyed.PutRequest;
 import matrix.keyed.PlainMethods;
-import org.junit.jupiter.api.AfterEach;
+import org.junit.jupiter.api.AutoClose;
 import org.junit.jupiter.api.BeforeEach;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
@@ -39,8 +39,8 @@ import org.junit.jupiter.api.function.Executable;
 class ServiceClientTest {
   private final CountDownLatch cancelled = new CountDownLatch(1);
   private volatile Metadata received;
-  private Server server;
-  private ServiceClient client;
+  @AutoClose("shutdownNow") private Server server;
+  @AutoClose private ServiceClient client;
 
   @BeforeEach
   void start() throws IOException {
@@ -51,12 +51,6 @@ class ServiceClientTest {
             .build()
             .start();
     client = FakeNode.clientBuilder().server("127.0.0.1:" + server.getPort()).system("shop").token("t").buildServiceClient();
-  }
-
-  @AfterEach
-  void stop() {
-    client.close();
-    server.shutdownNow();
   }
 
   @Test

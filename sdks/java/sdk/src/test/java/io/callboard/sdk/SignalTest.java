@@ -3,9 +3,7 @@ package io.callboard.sdk;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
-import java.io.BufferedReader;
 import java.io.IOException;
-import java.io.InputStreamReader;
 import java.io.UncheckedIOException;
 import java.net.InetAddress;
 import java.net.ServerSocket;
@@ -89,7 +87,7 @@ class SignalTest {
   @Test
   void aMainThatOutlivesItsHostDoesNotDelayExit() throws IOException, InterruptedException {
     Process program = program("goes on").redirectErrorStream(true).start();
-    try (var output = new BufferedReader(new InputStreamReader(program.getInputStream(), StandardCharsets.UTF_8))) {
+    try (var output = program.inputReader(StandardCharsets.UTF_8)) {
       assertTrue(output.lines().anyMatch("going on"::equals));
       program.toHandle().destroy();
       assertEquals(List.of(), output.lines().filter(line -> line.contains("is still running")).toList());
@@ -102,7 +100,7 @@ class SignalTest {
   @Test
   void aHostDrainsAfterTheShutdownHookOfAWebServer() throws IOException, InterruptedException {
     Process program = program("web").redirectError(ProcessBuilder.Redirect.INHERIT).start();
-    try (var output = new BufferedReader(new InputStreamReader(program.getInputStream(), StandardCharsets.UTF_8))) {
+    try (var output = program.inputReader(StandardCharsets.UTF_8)) {
       assertEquals("waiting", output.readLine());
       program.toHandle().destroy();
       assertEquals("stopping", output.readLine());
@@ -117,7 +115,7 @@ class SignalTest {
   @Test
   void cleanupInMainFinishesBeforeTheProcessExits() throws IOException, InterruptedException {
     Process program = program().redirectError(ProcessBuilder.Redirect.INHERIT).start();
-    try (var output = new BufferedReader(new InputStreamReader(program.getInputStream(), StandardCharsets.UTF_8))) {
+    try (var output = program.inputReader(StandardCharsets.UTF_8)) {
       assertEquals("waiting", output.readLine());
       // Unlike Process.destroy(), this leaves the output stream open.
       program.toHandle().destroy();

@@ -1,5 +1,7 @@
 package io.callboard.sdk;
 
+import static io.callboard.sdk.support.Errors.assertFails;
+import static io.callboard.sdk.support.Handlers.noReply;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertThrows;
@@ -61,9 +63,7 @@ class StateTest {
   void aStateCheckReportsUnknownFields() {
     Action<Void, Void> check = Action.json("$check", Void.class, Void.class);
     TestKit<Cart> kit = TestKit.of(cart().build(), "c").withStored("{\"sum\":5,\"items\":[{\"sku\":\"a\",\"pieces\":2}]}", 0);
-    CallException error = assertThrows(CallException.class, () -> kit.call(check, null));
-    assertEquals("STATE_UNREADABLE", error.reason());
-    assertTrue(error.getMessage().contains("does not read: pieces, sum;"), error.getMessage());
+    assertFails("STATE_UNREADABLE", () -> kit.call(check, null), "does not read: pieces, sum;");
     kit.withStored("{\"total\":5}", 0).call(check, null);
   }
 
@@ -95,12 +95,7 @@ class StateTest {
     for (Codec<Purse> codec : List.of(Codecs.json(Purse.class), Codecs.<Purse>json(new ObjectMapper(), Purse.class))) {
       JsonActor<Purse> purse =
           JsonActor.define("Purse", codec)
-              .action(
-                  spend,
-                  (context, none) -> {
-                    context.update(state -> new Purse(state.cents() - 1));
-                    return context.reply((Void) null);
-                  })
+              .action(spend, noReply((context, none) -> context.update(state -> new Purse(state.cents() - 1))))
               .build();
       TestKit<Purse> kit = TestKit.of(purse, "p").withStored("{\"cents\":5,\"owner\":{\"name\":\"Ada\"}}", 0);
       kit.call(spend, null);
@@ -169,10 +164,7 @@ class StateTest {
                 })
             .build();
     assertEquals(43, TestKit.of(second, "c").withStored(kit.stored()).call(ADD, 1L));
-    CallException unreadable =
-        assertThrows(
-            CallException.class, () -> TestKit.of(counter().build(), "c").withStored("{\"total\":1}", 0).call(ADD, 1L));
-    assertEquals("STATE_UNREADABLE", unreadable.reason());
+    assertFails("STATE_UNREADABLE", () -> TestKit.of(counter().build(), "c").withStored("{\"total\":1}", 0).call(ADD, 1L));
   }
 
   @Test
@@ -232,9 +224,7 @@ class StateTest {
     assertFalse(newer.fromActor());
     assertTrue(newer.getMessage().contains("version 3"), newer.getMessage());
     kit.withStored("{\"total\":\"five\"}", 0);
-    CallException broken = assertThrows(CallException.class, () -> kit.call(LOOK, null));
-    assertEquals("STATE_UNREADABLE", broken.reason());
-    assertTrue(broken.getMessage().contains(".total"), broken.getMessage());
+    assertFails("STATE_UNREADABLE", () -> kit.call(LOOK, null), ".total");
     assertEquals("{\"total\":\"five\"}", stored(kit));
   }
 
@@ -262,10 +252,7 @@ class StateTest {
             .initial(() -> new Box(null))
             .action(
                 put,
-                (context, good) -> {
-                  context.setState(new Box(List.of(0, Map.of("price", good ? 1.5 : Double.NaN))));
-                  return context.reply((Void) null);
-                })
+                noReply((context, good) -> context.setState(new Box(List.of(0, Map.of("price", good ? 1.5 : Double.NaN))))))
             .build();
     TestKit<Box> kit = TestKit.of(actor, "b");
     kit.call(put, true);

@@ -1,5 +1,6 @@
 package io.callboard.sdk;
 
+import static io.callboard.sdk.support.Handlers.noReply;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertThrows;
@@ -32,8 +33,8 @@ import java.util.TreeMap;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.Semaphore;
 import java.util.function.Supplier;
-import org.junit.jupiter.api.AfterAll;
 import org.junit.jupiter.api.AfterEach;
+import org.junit.jupiter.api.AutoClose;
 import org.junit.jupiter.api.BeforeAll;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
@@ -57,12 +58,7 @@ class TelemetryTest {
       JsonActor.define("Clerk", String.class)
           .initial(() -> "")
           .action(ASK, (context, none) -> Reply.of(new TreeMap<>(context.metadata()).values().toString()))
-          .action(
-              NOTE,
-              (context, none) -> {
-                NOTES.release();
-                return Reply.of(null);
-              })
+          .action(NOTE, noReply((context, none) -> NOTES.release()))
           .action(
               CRASH,
               (context, none) -> {
@@ -87,7 +83,7 @@ class TelemetryTest {
               })
           .build();
 
-  private static RealNode node;
+  @AutoClose private static RealNode node;
 
   private static OpenTelemetrySdk sdk(SpanProcessor processor) {
     return OpenTelemetrySdk.builder().setTracerProvider(SdkTracerProvider.builder().addSpanProcessor(processor).build()).build();
@@ -111,11 +107,6 @@ class TelemetryTest {
   @BeforeAll
   static void start() throws Exception {
     node = new RealNode(Host.builder().actor(CLERK).actor(DESK));
-  }
-
-  @AfterAll
-  static void stop() {
-    node.close();
   }
 
   @AfterEach

@@ -1,5 +1,7 @@
 package io.callboard.sdk;
 
+import static io.callboard.sdk.support.Errors.assertFails;
+import static io.callboard.sdk.support.Handlers.noReply;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertInstanceOf;
@@ -101,8 +103,7 @@ class TestKitTest {
     TestCall once = TestCall.plain().withRequestId("r1");
     assertEquals(1, kit.call(PUT, new Put("a"), once));
     assertEquals(1, kit.call(PUT, new Put("a"), once));
-    CallException reused = assertThrows(CallException.class, () -> kit.call(PUT, new Put("b"), once));
-    assertEquals("REQUEST_ID_REUSED", reused.reason());
+    assertFails("REQUEST_ID_REUSED", () -> kit.call(PUT, new Put("b"), once));
     TestCall failing = TestCall.plain().withRequestId("r2");
     for (int i = 0; i < 2; i++) {
       assertEquals(
@@ -170,10 +171,7 @@ class TestKitTest {
 
   @Test
   void cancellationAndLateRepliesWorkAsInAHost() {
-    CallException cancelled =
-        assertThrows(
-            CallException.class, () -> kit.call(LATER, new Put("x"), TestCall.plain().withCancellation()));
-    assertEquals("CANCELLED", cancelled.reason());
+    assertFails("CANCELLED", () -> kit.call(LATER, new Put("x"), TestCall.plain().withCancellation()));
     kit.call(LATER, new Put("x"));
     assertEquals("x", kit.tags().get("later"));
   }
@@ -186,12 +184,7 @@ class TestKitTest {
     JsonActor<String> bank =
         JsonActor.define("Bank", String.class)
             .initial(() -> "")
-            .action(
-                deposit,
-                (context, one) -> {
-                  Objects.requireNonNull(one.money().amount());
-                  return context.reply((Void) null);
-                })
+            .action(deposit, noReply((context, one) -> Objects.requireNonNull(one.money().amount())))
             .build();
     CallException refused =
         assertThrows(

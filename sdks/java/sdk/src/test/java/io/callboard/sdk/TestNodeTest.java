@@ -1,5 +1,6 @@
 package io.callboard.sdk;
 
+import static io.callboard.sdk.support.Handlers.noReply;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertNull;
 import static org.junit.jupiter.api.Assertions.assertThrows;
@@ -48,12 +49,7 @@ class TestNodeTest {
 
   private static final JsonActor<Old> FIRST =
       JsonActor.define("Card", Old.class)
-          .action(
-              SET,
-              (context, state) -> {
-                context.setState(state);
-                return context.reply(null);
-              })
+          .action(SET, noReply((context, state) -> context.setState(state)))
           .build();
 
   @Test

@@ -1,16 +1,19 @@
 package io.callboard.sdk;
 
-import static io.callboard.sdk.support.FakeSession.json;
+import static io.callboard.sdk.support.Adder.ADD;
+import static io.callboard.sdk.support.Adder.U1;
+import static io.callboard.sdk.support.Adder.total;
+import static io.callboard.sdk.support.Errors.failure;
 import static io.callboard.sdk.support.FakeSession.run;
 import static io.callboard.sdk.support.FakeSession.text;
 import static org.junit.jupiter.api.Assertions.assertEquals;
-import static org.junit.jupiter.api.Assertions.assertInstanceOf;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
-import io.callboard.gateway.v1.InvokeResponse;
-import io.callboard.gateway.v1.StreamReply;
 import io.callboard.host.v1.Welcome;
+import io.callboard.sdk.support.Adder;
+import io.callboard.sdk.support.Adder.Add;
+import io.callboard.sdk.support.Adder.Total;
 import io.callboard.sdk.support.Certificates;
 import io.callboard.sdk.support.FakeAuthenticator;
 import io.callboard.sdk.support.FakeNode;
@@ -35,7 +38,6 @@ import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.concurrent.CompletableFuture;
-import java.util.concurrent.CompletionException;
 import java.util.concurrent.atomic.AtomicInteger;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.BeforeAll;
@@ -46,18 +48,6 @@ import org.junit.jupiter.api.io.TempDir;
 /** Tests hosts and clients against nodes with TLS and authentication. */
 @Timeout(180)
 class TlsTest {
-  record State(long total) {}
-
-  record Add(long amount) {}
-
-  private static final Action<Add, State> ADD = Action.json("add", Add.class, State.class);
-  private static final ActorId U1 = ActorId.of("T", "u1");
-  private static final JsonActor<State> ACTOR =
-      JsonActor.define("T", State.class)
-          .initial(() -> new State(0))
-          .action(ADD, (c, add) -> c.reply(c.update(s -> new State(s.total() + add.amount()))))
-          .build();
-
   @TempDir static Path folder;
   private static Certificates files;
 
@@ -100,22 +90,13 @@ class TlsTest {
   }
 
   private Host host(Host.Builder builder) {
-    return opened(builder.drainOnSignal(false).actor(ACTOR).start());
-  }
-
-  private static StreamReply.Builder total(long total) {
-    return StreamReply.newBuilder()
-        .setResponse(InvokeResponse.newBuilder().setPayload(json("{\"total\":" + total + "}")));
-  }
-
-  private static CallException failure(CompletableFuture<?> reply) {
-    return assertInstanceOf(CallException.class, assertThrows(CompletionException.class, reply::join).getCause());
+    return opened(builder.drainOnSignal(false).actor(Adder.define().build()).start());
   }
 
   private static void works(Client client, FakeNode node) throws Exception {
-    CompletableFuture<State> reply = client.callAsync(U1, ADD, new Add(1));
+    CompletableFuture<Total> reply = client.callAsync(U1, ADD, new Add(1));
     ((StreamedCall) node.call()).answer(total(1));
-    assertEquals(new State(1), reply.get());
+    assertEquals(new Total(1), reply.get());
   }
 
   @Test
@@ -126,7 +107,7 @@ class TlsTest {
     works(opened(builder.build()), node);
     assertEquals("InvokeStream Bearer k1", auth.next());
     Client unary = opened(builder.transport(Transport.UNARY).build());
-    CompletableFuture<State> reply = unary.callAsync(U1, ADD, new Add(1));
+    CompletableFuture<Total> reply = unary.callAsync(U1, ADD, new Add(1));
     ((UnaryCall) node.call()).answer(total(1).getResponse());
     reply.get();
     assertEquals("Invoke Bearer k1", auth.next());
@@ -189,7 +170,7 @@ class TlsTest {
     wrong.forEach((way, advice) -> lost.put(opened(way.token("k1").build()), advice));
     long end = System.nanoTime() + FakeNode.TIMEOUT.toNanos();
     while (!lost.isEmpty()) {
-      Map<Client, CompletableFuture<State>> replies = new HashMap<>();
+      Map<Client, CompletableFuture<Total>> replies = new HashMap<>();
       lost.keySet().forEach(client -> replies.put(client, client.callAsync(U1, ADD, new Add(1), soon)));
       replies.forEach(
           (client, reply) -> {
@@ -212,7 +193,7 @@ class TlsTest {
     AtomicInteger asked = new AtomicInteger();
     Client client =
         opened(FakeNode.clientBuilder().server(node.address()).token(() -> "t" + asked.incrementAndGet()).build());
-    CompletableFuture<State> reply = client.callAsync(U1, ADD, new Add(1));
+    CompletableFuture<Total> reply = client.callAsync(U1, ADD, new Add(1));
     ((StreamedCall) node.call()).breakStream(Status.UNAUTHENTICATED.withDescription("the token has ended"));
     ((StreamedCall) node.call()).answer(total(1));
     reply.get();
@@ -287,10 +268,7 @@ class TlsTest {
       host.awaitReady(FakeNode.TIMEOUT);
       auth.refuse("Bearer k1", Status.UNAUTHENTICATED.withDescription("the key has ended"));
       session.close(Status.UNAVAILABLE);
-      String line = "";
-      while (!line.contains("the key has ended")) {
-        line = log.next();
-      }
+      log.await("the key has ended");
       auth.admit("Bearer k1");
       node.session();
     }

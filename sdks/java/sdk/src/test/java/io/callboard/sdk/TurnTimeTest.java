@@ -5,7 +5,7 @@ import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import io.callboard.host.v1.NodeFrame;
-import io.callboard.sdk.internal.TurnExecutors;
+import io.callboard.sdk.internal.TurnExecutor;
 import io.callboard.sdk.support.FakeNode;
 import io.callboard.sdk.support.FakeSession;
 import io.callboard.sdk.support.HostLog;
@@ -13,7 +13,6 @@ import java.net.URL;
 import java.net.URLClassLoader;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CountDownLatch;
-import java.util.concurrent.ExecutorService;
 import java.util.concurrent.TimeUnit;
 import java.util.regex.Matcher;
 import java.util.regex.Pattern;
@@ -29,9 +28,7 @@ class TurnTimeTest {
   private final FakeNode node = new FakeNode();
   private final HostLog log = new HostLog();
   private final Host host =
-      Host.builder()
-          .server(node.address())
-          .drainOnSignal(false)
+      node.hostBuilder()
           .actor(
               JsonActor.define("T", String.class)
                   .initial(() -> "")
@@ -68,14 +65,6 @@ class TurnTimeTest {
     return run;
   }
 
-  private String line(String part) throws InterruptedException {
-    String line = "";
-    while (!line.contains(part)) {
-      line = log.next();
-    }
-    return line;
-  }
-
   @Test
   void aWaitingTurnSendsKeepalives() throws Exception {
     FakeSession session = node.session();
@@ -106,19 +95,12 @@ class TurnTimeTest {
   }
 
   @Test
-  void aTurnThatTakesTooLongIsInTheLogWhileItRuns() throws Exception {
+  void aTurnThatOutlastsItsCallersTimeoutIsInTheLogWhileItRuns() throws Exception {
     FakeSession session = node.session();
     session.send(hasty(run("T", "a", 1, "block", "")));
-    String line = line("has run for");
+    String line = log.await("has run for");
     Matcher said = Pattern.compile("default:T/a block \\(attempt 1\\) has run for (\\d+) ms, over the timeout of 300 ms.*").matcher(line);
     assertTrue(said.matches() && Integer.parseInt(said.group(1)) >= 300, line);
-  }
-
-  @Test
-  void anExpiredCallerTimeoutIsLoggedAsSuch() throws Exception {
-    FakeSession session = node.session();
-    session.send(hasty(run("T", "a", 1, "block", "")));
-    String line = line("has run for");
     assertTrue(line.contains("over the timeout of 300 ms of its caller, which has stopped waiting"), line);
   }
 
@@ -127,18 +109,18 @@ class TurnTimeTest {
     FakeSession session = node.session();
     session.send(run("T", "a", 1, "gone", ""));
     assertEquals("UNKNOWN_ACTION", session.result().getError().getReason());
-    line("default:T/a gone (attempt 1) failed: UNKNOWN_ACTION");
+    log.await("default:T/a gone (attempt 1) failed: UNKNOWN_ACTION");
     NodeFrame.Builder unreadable = run("T", "a", 2, "block", "");
     unreadable.getRunBuilder().setStateFull(FakeSession.json("{\"total\":1}"));
     session.send(unreadable);
     assertEquals("STATE_UNREADABLE", session.result().getError().getReason());
-    line("default:T/a block (attempt 1) failed: STATE_UNREADABLE");
+    log.await("default:T/a block (attempt 1) failed: STATE_UNREADABLE");
   }
 
   @Test
   void blockedTurnsDoNotStarveOthersWhileOneIsCpuBound() throws Exception {
     int turns = 60;
-    ExecutorService threads = TurnExecutors.create(2, turns);
+    TurnExecutor threads = new TurnExecutor(2, turns);
     CountDownLatch allRun = new CountDownLatch(turns);
     threads.execute(
         () -> {
@@ -166,7 +148,7 @@ class TurnTimeTest {
     ClassLoader before = Thread.currentThread().getContextClassLoader();
     try (URLClassLoader application = new URLClassLoader("application", new URL[0], before)) {
       Thread.currentThread().setContextClassLoader(application);
-      ExecutorService threads = TurnExecutors.create(2, 2);
+      TurnExecutor threads = new TurnExecutor(2, 2);
       CompletableFuture<ClassLoader> seen = new CompletableFuture<>();
       threads.execute(() -> seen.complete(Thread.currentThread().getContextClassLoader()));
       assertEquals(application, seen.get(FakeNode.TIMEOUT_S, TimeUnit.SECONDS));

@@ -1,5 +1,6 @@
 package io.callboard.sdk;
 
+import static io.callboard.sdk.support.Errors.assertFails;
 import static io.callboard.sdk.support.FakeSession.run;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
@@ -77,9 +78,8 @@ class UncaughtTest {
     List<LogRecord> records = new CopyOnWriteArrayList<>();
     Logger logger = Logger.getLogger("io.callboard.host");
     logger.setFilter(record -> !records.add(record));
-    Host.Builder builder = Host.builder().drainOnSignal(false).drainTimeout(Duration.ofMillis(1)).actor(vet(type));
     try (FakeNode node = new FakeNode();
-        Host host = builder.server(node.address()).start()) {
+        Host host = node.hostBuilder().drainTimeout(Duration.ofMillis(1)).actor(vet(type)).start()) {
       FakeSession session = node.session();
       session.send(run("Vet", "v", 1, "take", argument));
       session.result();
@@ -172,9 +172,7 @@ class UncaughtTest {
   void anyExceptionMakesAStoredStateUnreadable() {
     JsonActor<Booking> vet = JsonActor.define("Vet", Booking.class).action(TAKE, (context, amount) -> null).build();
     TestKit<Booking> kit = TestKit.of(vet, "v").withStored("{\"breed\":\"down\"}", 0);
-    CallException error = assertThrows(CallException.class, () -> kit.call(TAKE, 1L));
-    assertEquals("STATE_UNREADABLE", error.reason());
-    assertTrue(error.getMessage().contains("no such breed"), error.getMessage());
+    assertFails("STATE_UNREADABLE", () -> kit.call(TAKE, 1L), "no such breed");
   }
 
   @Test

@@ -1,5 +1,7 @@
 package io.callboard.sdk;
 
+import static io.callboard.sdk.support.Errors.assertFails;
+import static io.callboard.sdk.support.Handlers.noReply;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertThrows;
@@ -70,12 +72,7 @@ class WorkflowTest {
                 tellAll(context, note);
                 throw new ActorError(ErrorCode.ABORTED, "NO", "no");
               })
-          .action(
-              Action.json("all", Note.class, Void.class),
-              (context, note) -> {
-                tellAll(context, note);
-                return context.reply((Void) null);
-              })
+          .action(Action.json("all", Note.class, Void.class), noReply((context, note) -> tellAll(context, note)))
           .timer(TICK, Duration.ofSeconds(20))
           .timer(TOCK, Duration.ofSeconds(30))
           .channel(NEWS, HEAR)
@@ -202,8 +199,7 @@ class WorkflowTest {
                 .build(),
             "k");
     teller.call(many, 1_024);
-    CallException refused = assertThrows(CallException.class, () -> teller.call(many, 1_025));
-    assertEquals("INVALID_ARGUMENT", refused.reason());
+    assertFails("INVALID_ARGUMENT", () -> teller.call(many, 1_025));
     assertEquals(1_024, teller.effects().size());
   }
 }

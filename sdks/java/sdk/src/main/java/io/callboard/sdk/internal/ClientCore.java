@@ -59,7 +59,7 @@ public final class ClientCore {
     this.streaming = streaming;
     List<String> addresses = access.addresses();
     boolean failover = addresses.size() > 1;
-    nodes = new NodeSelector<>(addresses, address -> new NodeChannel(loop, access, address, failover));
+    nodes = new NodeSelector<>(addresses, address -> NodeChannel.create(loop, access, address, failover));
     router = new CallRouter(nodes, new DirectStreams(loop, access), routing);
   }
 

@@ -42,7 +42,7 @@ final class DirectStreams {
   private void connect(RouteTable.Node node, NodeState state) {
     NodeChannel link;
     try {
-      link = new NodeChannel(loop, access, node.address(), true);
+      link = NodeChannel.create(loop, access, node.address(), true);
     } catch (RuntimeException unusable) {
       // The address is invalid, or may not receive the token. The primary stream still serves the calls.
       state.cooldown.start(System.nanoTime());

@@ -3,13 +3,12 @@ package io.callboard.sdk.internal;
 import java.lang.management.ManagementFactory;
 import java.lang.management.ThreadMXBean;
 import java.util.HashMap;
-import java.util.List;
 import java.util.Map;
 import java.util.Queue;
 import java.util.Set;
-import java.util.concurrent.AbstractExecutorService;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.ConcurrentLinkedQueue;
+import java.util.concurrent.Executor;
 import java.util.concurrent.ForkJoinPool;
 import java.util.concurrent.ForkJoinWorkerThread;
 import java.util.concurrent.TimeUnit;
@@ -24,7 +23,7 @@ import java.util.concurrent.atomic.AtomicInteger;
  * the thread is blocked, and adds a thread immediately. Other blocking is detected by a monitor
  * thread, which samples each thread's CPU time while turns are waiting.
  */
-final class GrowingPool extends AbstractExecutorService {
+final class GrowingPool implements Executor {
   private static final long SAMPLE_MS = 50;
   /** A thread that used less CPU time than this between two samples is considered blocked. */
   private static final long CPU_BOUND_NANOS = TimeUnit.MILLISECONDS.toNanos(SAMPLE_MS) / 20;
@@ -176,30 +175,7 @@ final class GrowingPool extends AbstractExecutorService {
     }
   }
 
-  // === shutdown ===
-
-  @Override
-  public void shutdown() {
+  void shutdown() {
     pool.shutdown();
-  }
-
-  @Override
-  public List<Runnable> shutdownNow() {
-    return pool.shutdownNow();
-  }
-
-  @Override
-  public boolean isShutdown() {
-    return pool.isShutdown();
-  }
-
-  @Override
-  public boolean isTerminated() {
-    return pool.isTerminated();
-  }
-
-  @Override
-  public boolean awaitTermination(long timeout, TimeUnit unit) throws InterruptedException {
-    return pool.awaitTermination(timeout, unit);
   }
 }

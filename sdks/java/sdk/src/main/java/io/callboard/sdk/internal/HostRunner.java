@@ -27,7 +27,7 @@ public final class HostRunner implements NodeLink.Owner {
 
   private final IoLoop loop = new IoLoop("callboard-host");
   private final HostSettings settings;
-  private final ExecutorService executor;
+  private final TurnExecutor executor;
   private final ExecutorService callbackRunner;
   /**
    * A future that is complete while the host has a session. It is replaced by a new future when the
@@ -55,7 +55,7 @@ public final class HostRunner implements NodeLink.Owner {
    * @param settings the host's settings
    * @param executor runs the turns
    */
-  public HostRunner(List<String> addresses, boolean discovers, HostSettings settings, ExecutorService executor) {
+  public HostRunner(List<String> addresses, boolean discovers, HostSettings settings, TurnExecutor executor) {
     this.planner = new SessionPlanner(addresses, discovers);
     this.settings = settings;
     this.executor = executor;
@@ -149,13 +149,13 @@ public final class HostRunner implements NodeLink.Owner {
   }
 
   @Override
-  public void registered(NodeLink link) {
+  public void registered() {
     everRegistered = true;
     publishHealth();
   }
 
   @Override
-  public void failed(NodeLink link) {
+  public void failed() {
     publishHealth();
   }
 

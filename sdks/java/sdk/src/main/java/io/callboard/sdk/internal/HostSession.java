@@ -32,9 +32,12 @@ import io.grpc.ClientCall;
 import io.grpc.Metadata;
 import io.grpc.Status;
 import java.util.ArrayList;
+import java.util.Collections;
+import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Optional;
+import java.util.Set;
 import java.util.concurrent.CancellationException;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
@@ -60,13 +63,13 @@ final class HostSession {
   /** Callbacks for the owner of a session. They run on the event loop. */
   interface Owner {
     /** Called when the node replies to Hello. Returns false to end the session before the types are registered. */
-    boolean welcomed(HostSession session, Welcome welcome);
+    boolean welcomed(Welcome welcome);
 
     /** Called when the cluster's membership changes. */
     void topology(Topology topology);
 
     /** Called when the node has accepted the registration and may send turns. */
-    void sessionReady(HostSession session);
+    void sessionReady();
 
     /** Called when the session has ended. */
     void sessionEnded(HostSession session, CallException cause, boolean permanent);
@@ -80,7 +83,14 @@ final class HostSession {
   private final ClientCall<ConnectRequest, ConnectResponse> call;
   private final FrameSendBuffer sendBuffer;
   private final RunQueues runQueues;
-  private final RecentIds seen = new RecentIds(TURN_IDS_REMEMBERED);
+  private final Set<Long> seen =
+      Collections.newSetFromMap(
+          new LinkedHashMap<>() {
+            @Override
+            protected boolean removeEldestEntry(Map.Entry<Long, Boolean> eldest) {
+              return size() > TURN_IDS_REMEMBERED;
+            }
+          });
   private final Map<Long, RunningTurn> turns = new ConcurrentHashMap<>();
   private volatile Limits limits = Limits.getDefaultInstance();
   private volatile NodeFeatures features = new NodeFeatures(0);
@@ -250,7 +260,7 @@ final class HostSession {
           + Version.PROTOCOL_MAJOR + "; use compatible versions of the node and the SDK");
       return;
     }
-    if (!owner.welcomed(this, welcome)) {
+    if (!owner.welcomed(welcome)) {
       end(Statuses.exception(Status.OK.withDescription("the host already has a session with this node"), null), false);
       abandon();
       return;
@@ -284,7 +294,7 @@ final class HostSession {
       return;
     }
     registered = true;
-    owner.sessionReady(this);
+    owner.sessionReady();
   }
 
   private void run(TurnRun run) {

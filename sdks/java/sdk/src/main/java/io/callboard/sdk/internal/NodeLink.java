@@ -28,13 +28,13 @@ final class NodeLink implements HostSession.Owner {
     void topology(Topology topology);
 
     /** Called when the node has accepted the registration. */
-    void registered(NodeLink link);
+    void registered();
 
     /** Called when a session has ended. {@code answered} is true if the node had sent Welcome. */
     void lost(NodeLink link, boolean answered);
 
     /** Called when a session could not be created. */
-    void failed(NodeLink link);
+    void failed();
 
     /**
      * Called when the node has rejected the host permanently. Returns true to stop the host, or false to keep retrying.
@@ -109,11 +109,11 @@ final class NodeLink implements HostSession.Owner {
     pendingConnect = null;
     try {
       // An old channel would keep its cached DNS result, and its connection to one node behind a load balancer.
-      link = new NodeChannel(loop, settings.access(), address, false);
+      link = NodeChannel.create(loop, settings.access(), address, false);
       session = new HostSession(link, settings, executor, callbackRunner, this, owner.credits());
     } catch (IllegalArgumentException e) {
       problem = String.valueOf(e.getMessage());
-      owner.failed(this);
+      owner.failed();
       scheduleReconnect(new CallException(ErrorCode.INVALID_ARGUMENT, "INVALID_ADDRESS", problem, RetryAdvice.SAFE), true);
       return;
     }
@@ -139,7 +139,7 @@ final class NodeLink implements HostSession.Owner {
   }
 
   @Override
-  public boolean welcomed(HostSession welcomed, Welcome welcome) {
+  public boolean welcomed(Welcome welcome) {
     answered = owner.welcomed(this, welcome);
     if (!answered) {
       draining = true;
@@ -153,7 +153,7 @@ final class NodeLink implements HostSession.Owner {
   }
 
   @Override
-  public void sessionReady(HostSession ready) {
+  public void sessionReady() {
     failures = 0;
     problem = null;
     loggedReasons.clear();
@@ -162,7 +162,7 @@ final class NodeLink implements HostSession.Owner {
         "connected to {0}, serving {1}",
         address,
         String.join(", ", settings.engines().keySet()));
-    owner.registered(this);
+    owner.registered();
   }
 
   @Override

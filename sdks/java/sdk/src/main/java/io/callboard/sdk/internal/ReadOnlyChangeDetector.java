@@ -1,7 +1,6 @@
 package io.callboard.sdk.internal;
 
 import io.callboard.sdk.Codec;
-import io.callboard.sdk.internal.json.JsonCodec;
 import io.callboard.sdk.internal.json.JsonDiff;
 import io.callboard.type.v1.Payload;
 import java.util.Map;
@@ -47,7 +46,7 @@ final class ReadOnlyChangeDetector {
 
   private static <S> Payload written(Codec<S> codec, S state) {
     try {
-      return codec instanceof JsonCodec<S> json ? json.write(state) : codec.encode(state);
+      return StateCell.write(codec, state);
     } catch (RuntimeException e) {
       // Skip the check. The encoding error is reported when a turn tries to store this state.
       return null;

@@ -35,7 +35,7 @@ public final class ServiceCalls {
    */
   public ServiceCalls(ConnectionSettings access) {
     boolean failover = access.addresses().size() > 1;
-    nodes = new NodeSelector<>(access.addresses(), address -> new NodeChannel(loop, access, address, failover));
+    nodes = new NodeSelector<>(access.addresses(), address -> NodeChannel.create(loop, access, address, failover));
   }
 
   /**

@@ -149,7 +149,8 @@ public final class StateCell<S> {
     }
   }
 
-  private Payload write(S state) {
+  /** Encodes a state without checking that it can be decoded again. */
+  static <S> Payload write(Codec<S> codec, S state) {
     return codec instanceof JsonCodec<S> json ? json.write(state) : codec.encode(state);
   }
 
@@ -173,7 +174,7 @@ public final class StateCell<S> {
     }
     Payload written;
     try {
-      written = write(next);
+      written = write(codec, next);
     } catch (InvalidValueException refusal) {
       throw refusal.named("state");
     }
@@ -209,7 +210,7 @@ public final class StateCell<S> {
   private Payload baseline() {
     if (baseline == null) {
       try {
-        baseline = write(value);
+        baseline = write(codec, value);
       } catch (IllegalArgumentException e) {
         // An earlier version stored a value that this codec can decode but refuses to encode. Use
         // the stored bytes as the baseline instead of failing, because the turn may fix the value.

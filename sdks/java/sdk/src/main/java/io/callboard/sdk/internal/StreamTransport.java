@@ -15,7 +15,6 @@ import io.grpc.Status;
 import java.util.ArrayDeque;
 import java.util.ArrayList;
 import java.util.HashMap;
-import java.util.List;
 import java.util.Map;
 import java.util.function.BiConsumer;
 
@@ -26,8 +25,6 @@ import java.util.function.BiConsumer;
 final class StreamTransport {
   private static final int MESSAGE_BYTES_MAX = 1024 * 1024;
   private static final int MESSAGES_AHEAD = 4;
-
-  private record Pending(BiConsumer<InvokeResponse, CallException> done) {}
 
   /** Sees the events of a stream before its calls do. */
   interface Observer {
@@ -41,7 +38,7 @@ final class StreamTransport {
   private final boolean wantsRoutes;
   private final Observer observer;
   private final IoLoop loop;
-  private final Map<Long, Pending> pending = new HashMap<>();
+  private final Map<Long, BiConsumer<InvokeResponse, CallException>> pending = new HashMap<>();
   private final ArrayDeque<StreamCall> calls = new ArrayDeque<>();
   private final ArrayDeque<Long> cancels = new ArrayDeque<>();
   private ClientCall<InvokeStreamRequest, InvokeStreamResponse> stream;
@@ -60,7 +57,7 @@ final class StreamTransport {
   /** Adds the call to the next batch. Returns a callback that cancels it. */
   Runnable send(InvokeRequest request, BiConsumer<InvokeResponse, CallException> done) {
     long streamId = ++lastStreamId;
-    pending.put(streamId, new Pending(done));
+    pending.put(streamId, done);
     calls.add(StreamCall.newBuilder().setStreamId(streamId).setCall(request).build());
     schedule();
     return () -> {
@@ -148,9 +145,9 @@ final class StreamTransport {
     wantsIdentity = false;
     calls.clear();
     cancels.clear();
-    List<Pending> lost = new ArrayList<>(pending.values());
+    var lost = new ArrayList<>(pending.values());
     pending.clear();
-    lost.forEach(call -> call.done().accept(null, cause));
+    lost.forEach(done -> done.accept(null, cause));
   }
 
   private final class Listener extends ClientCall.Listener<InvokeStreamResponse> {
@@ -183,11 +180,11 @@ final class StreamTransport {
             }
             observer.received(message);
             for (StreamReply reply : message.getRepliesList()) {
-              Pending call = pending.remove(reply.getStreamId());
-              if (call != null && reply.hasError()) {
-                call.done().accept(null, Wire.exception(reply.getError()));
-              } else if (call != null) {
-                call.done().accept(reply.getResponse(), null);
+              var done = pending.remove(reply.getStreamId());
+              if (done != null && reply.hasError()) {
+                done.accept(null, Wire.exception(reply.getError()));
+              } else if (done != null) {
+                done.accept(reply.getResponse(), null);
               }
             }
             mine.request(1);

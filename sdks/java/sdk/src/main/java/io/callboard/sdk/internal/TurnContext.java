@@ -232,20 +232,20 @@ public final class TurnContext<S> implements Context<S> {
 
   @Override
   public void setTag(String name, String value) {
-    checkWritable();
-    if (changedTags == null) {
-      changedTags = new HashMap<>(input.tags());
-    }
-    changedTags.put(name, value);
+    writableTags().put(name, value);
   }
 
   @Override
   public void removeTag(String name) {
+    writableTags().remove(name);
+  }
+
+  private Map<String, String> writableTags() {
     checkWritable();
     if (changedTags == null) {
       changedTags = new HashMap<>(input.tags());
     }
-    changedTags.remove(name);
+    return changedTags;
   }
 
   @Override

@@ -275,11 +275,7 @@ public final class TurnEngine<A, S> {
     if (input.token().isCancelled()) {
       return new TurnOutcome.Cancelled();
     }
-    Throwable cause = thrown;
-    while ((cause instanceof CompletionException || cause instanceof ExecutionException)
-        && cause.getCause() != null) {
-      cause = cause.getCause();
-    }
+    Throwable cause = unwrap(thrown);
     String why = cause instanceof InvalidValueException ? cause.getMessage() : named(cause);
     if (cause instanceof CallException error) {
       boolean declared = error.fromActor() && !error.crashed();
@@ -301,6 +297,12 @@ public final class TurnEngine<A, S> {
             .setCrashed(true)
             .build();
     return new TurnOutcome.Failed(error, cause);
+  }
+
+  /** Returns the exception without the wrappers that futures add. */
+  public static Throwable unwrap(Throwable thrown) {
+    boolean isWrapper = thrown instanceof CompletionException || thrown instanceof ExecutionException;
+    return isWrapper && thrown.getCause() != null ? unwrap(thrown.getCause()) : thrown;
   }
 
   private TurnOutcome unknownAction(TurnInput input) {

@@ -54,7 +54,7 @@ final class TurnOutputs {
     workflowBuilder().addTimers(TimerChange.newBuilder().setName(name));
   }
 
-  private <I> Effect.Builder effect(ActorCall<I, ?> call, Duration delay, Instant at) {
+  private Effect.Builder effect(ActorCall<?, ?> call, Duration delay, Instant at) {
     if (delay.isNegative()) {
       throw new IllegalArgumentException("a delay must not be negative, got " + delay);
     }
@@ -65,7 +65,7 @@ final class TurnOutputs {
             .setDelayMs(delay.toMillis())
             .setDueAtMs(at == null ? 0 : at.toEpochMilli())
             .putAllMetadata(traced(call.metadata()));
-    Payload payload = InvalidValueException.encode(call.action().input(), call.argument(), "argument");
+    Payload payload = encoded(call);
     if (!payload.getContentType().isEmpty()) {
       effect.setPayload(payload);
     }

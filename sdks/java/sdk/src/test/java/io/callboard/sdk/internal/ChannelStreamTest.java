@@ -20,7 +20,7 @@ import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.LinkedBlockingQueue;
 import java.util.concurrent.TimeUnit;
 import java.util.function.Consumer;
-import org.junit.jupiter.api.AfterEach;
+import org.junit.jupiter.api.AutoClose;
 import org.junit.jupiter.api.Test;
 
 /** Tests the flow control, resumption and termination of subscriptions. */
@@ -54,7 +54,7 @@ class ChannelStreamTest {
     }
   }
 
-  private final IoLoop loop = new IoLoop("test");
+  @AutoClose private final IoLoop loop = new IoLoop("test");
   private final BlockingQueue<Stream> opened = new LinkedBlockingQueue<>();
   private final ChannelStream subscription =
       new ChannelStream(
@@ -66,11 +66,6 @@ class ChannelStreamTest {
             return stream;
           },
           over -> {});
-
-  @AfterEach
-  void closeTheLoop() {
-    loop.close();
-  }
 
   private void onLoop(Runnable task) throws InterruptedException {
     CountDownLatch ran = new CountDownLatch(1);

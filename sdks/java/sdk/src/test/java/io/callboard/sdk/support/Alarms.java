@@ -1,5 +1,7 @@
 package io.callboard.sdk.support;
 
+import static io.callboard.sdk.support.Handlers.noReply;
+
 import io.callboard.sdk.Action;
 import io.callboard.sdk.Context;
 import io.callboard.sdk.JsonActor;
@@ -28,18 +30,8 @@ public final class Alarms {
     return JsonActor.define("Alarms", Rung.class)
         .initial(() -> new Rung(new ArrayList<>()))
         .action(SET, Alarms::set)
-        .action(
-            CANCEL,
-            (context, name) -> {
-              context.cancelTimer(name);
-              return Reply.of(null);
-            })
-        .action(
-            RING,
-            (context, note) -> {
-              context.state().calls().add(context.timer().orElse("none") + ":" + note);
-              return Reply.of(null);
-            })
+        .action(CANCEL, noReply((context, name) -> context.cancelTimer(name)))
+        .action(RING, noReply((context, note) -> context.state().calls().add(context.timer().orElse("none") + ":" + note)))
         .readOnly(RUNG, (context, none) -> Reply.of(context.state()));
   }
 

@@ -14,11 +14,11 @@ import io.callboard.host.v1.ConnectResponse;
 import io.callboard.host.v1.HostServiceMethods;
 import io.callboard.host.v1.Welcome;
 import io.callboard.sdk.Client;
+import io.callboard.sdk.Host;
 import io.grpc.InsecureServerCredentials;
 import io.grpc.Metadata;
 import io.grpc.Server;
 import io.grpc.ServerCall;
-import io.grpc.ServerCallHandler;
 import io.grpc.ServerCredentials;
 import io.grpc.ServerServiceDefinition;
 import io.grpc.Status;
@@ -44,12 +44,7 @@ public final class FakeNode implements AutoCloseable {
 
   /** Starts on a free port. */
   public FakeNode() {
-    this(0);
-  }
-
-  /** Starts on this port. */
-  public FakeNode(int port) {
-    this(port, InsecureServerCredentials.create(), new FakeAuthenticator());
+    this(0, InsecureServerCredentials.create(), new FakeAuthenticator());
   }
 
   /** Starts on this port with the given transport credentials and authenticator. */
@@ -63,8 +58,6 @@ public final class FakeNode implements AutoCloseable {
             .addMethod(GatewayServiceMethods.INVOKE_STREAM, this::invokeStream)
             .addMethod(GatewayServiceMethods.INVOKE, this::invoke)
             .addMethod(GatewayServiceMethods.SUBSCRIBE, this::subscribe)
-            .addMethod(GatewayServiceMethods.SPAWN, unimplemented())
-            .addMethod(GatewayServiceMethods.GET_STATE, unimplemented())
             .build();
     try {
       server =
@@ -101,6 +94,11 @@ public final class FakeNode implements AutoCloseable {
   /** Returns a client builder whose call timeout is the test timeout. */
   public static Client.Builder clientBuilder() {
     return Client.builder().timeout(TIMEOUT);
+  }
+
+  /** Returns a builder for a host that connects to this node, and that does not drain on a signal. */
+  public Host.Builder hostBuilder() {
+    return Host.builder().server(address()).drainOnSignal(false);
   }
 
   /** Accepts the next host session and its registration. */
@@ -206,13 +204,6 @@ public final class FakeNode implements AutoCloseable {
     call.sendHeaders(new Metadata());
     calls.add(new SubscribeCall(call));
     return new ServerCall.Listener<>() {};
-  }
-
-  private static <Q, P> ServerCallHandler<Q, P> unimplemented() {
-    return (call, headers) -> {
-      call.close(Status.UNIMPLEMENTED, new Metadata());
-      return new ServerCall.Listener<>() {};
-    };
   }
 
   /** A request from a client. */

@@ -177,16 +177,10 @@ public final class FakeSession {
 
   /** Builds a run for one actor from pairs of action name and JSON argument. */
   public static NodeFrame.Builder run(String type, String key, long firstTurn, String... actions) {
-    return run(type, key, 1, firstTurn, actions);
-  }
-
-  /** Builds a run for one activation. */
-  public static NodeFrame.Builder run(
-      String type, String key, long activation, long firstTurn, String... actions) {
     TurnRun.Builder run =
         TurnRun.newBuilder()
             .setActor(ActorId.newBuilder().setSystem("default").setType(type).setKey(key))
-            .setActivationId(activation)
+            .setActivationId(1)
             .setEpoch(3);
     for (int i = 0; i < actions.length; i += 2) {
       long id = firstTurn + i / 2;

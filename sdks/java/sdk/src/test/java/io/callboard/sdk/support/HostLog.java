@@ -25,9 +25,13 @@ public final class HostLog extends Handler implements AutoCloseable {
     return lines;
   }
 
-  /** Waits for the next formatted line. */
-  public String next() throws InterruptedException {
-    return FakeNode.takeOrFail(lines, "a line of the log");
+  /** Waits for a line that contains the text, and discards the lines before it. */
+  public String await(String text) throws InterruptedException {
+    String line = "";
+    while (!line.contains(text)) {
+      line = FakeNode.takeOrFail(lines, "a log line with " + text);
+    }
+    return line;
   }
 
   @Override

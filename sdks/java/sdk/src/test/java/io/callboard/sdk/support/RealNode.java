@@ -12,7 +12,7 @@ import java.util.List;
 import java.util.function.Predicate;
 import java.util.function.Supplier;
 
-/** A real node with a host and a client, and access to the CLI. */
+/** A real node with a host and a client. Unlike TestNode, it can restart, has the CLI, and its client routes calls. */
 public final class RealNode implements AutoCloseable {
   /** The test timeout in seconds. It is many times what any operation takes on a busy machine. */
   public static final int TIMEOUT_S = 120;
@@ -22,7 +22,6 @@ public final class RealNode implements AutoCloseable {
   private static String binary = System.getenv("CALLBOARD");
 
   public final String server;
-  public final String admin;
   public final Client client;
   private final Host host;
   private final String storage;
@@ -44,7 +43,6 @@ public final class RealNode implements AutoCloseable {
     try {
       var started = new ObjectMapper().readTree(node.inputReader().readLine());
       server = started.get("address").asText();
-      admin = started.get("adminAddress").asText();
       host = actors.server(server).version("v7").drainOnSignal(false).start().awaitReady(Duration.ofSeconds(TIMEOUT_S));
     } catch (Exception e) {
       node.destroy();
@@ -53,7 +51,7 @@ public final class RealNode implements AutoCloseable {
     client = Client.builder().server(server).timeout(Duration.ofSeconds(TIMEOUT_S)).build();
   }
 
-  /** Stops the node gracefully or kills it, and starts it at the same address. The admin address changes. */
+  /** Stops the node gracefully or kills it, and starts it at the same address. */
   public void restart(boolean kill) throws Exception {
     if (kill) {
       node.destroyForcibly();
