@@ -242,13 +242,7 @@ final class HostProgram {
   private static void tell(Context<State> context, Tell oneWay) {
     Map<String, String> metadata = oneWay.metadata() == null ? Map.of() : oneWay.metadata();
     ActorId target = ActorId.of(oneWay.type(), oneWay.key());
-    ActorCall<?, ?> call =
-        oneWay.argument() == null
-            ? target.action(Action.json(oneWay.action(), Void.class, Void.class)).with(null).withMetadata(metadata)
-            : target
-                .action(Action.json(oneWay.action(), JsonNode.class, Void.class))
-                .with(oneWay.argument())
-                .withMetadata(metadata);
+    ActorCall<?, ?> call = Tools.oneWayCall(target, oneWay.action(), oneWay.argument()).withMetadata(metadata);
     if (oneWay.delayMs() != null) {
       context.tell(call, Duration.ofMillis(oneWay.delayMs()));
     } else if (oneWay.atMs() != null) {

@@ -52,63 +52,48 @@ final class Tools {
   private static Object schedules(Client client, String op, JsonNode command) {
     var schedules = client.schedules();
     String name = command.path("name").asText();
-    switch (op) {
+    JsonNode spec = command.get("spec");
+    return switch (op) {
       case "create_schedule" -> {
-        ActorCall<?, ?> call = call(command.get("spec"));
-        When when = when(command.get("spec"));
+        ActorCall<?, ?> call = call(spec);
+        When when = when(spec);
         if (name.isEmpty()) {
-          return describe(schedules.create(call, when));
+          yield describe(schedules.create(call, when));
         }
         boolean paused = command.path("paused").asBoolean();
-        return describe(
-            paused ? schedules.createPaused(name, call, when) : schedules.create(name, call, when));
+        yield describe(paused ? schedules.createPaused(name, call, when) : schedules.create(name, call, when));
       }
-      case "update_schedule" -> {
-        long generation = command.path("if_generation").asLong();
-        return describe(
-            schedules.update(name, call(command.get("spec")), when(command.get("spec")), generation));
-      }
-      case "get_schedule" -> {
-        return describe(schedules.get(name));
-      }
-      case "pause_schedule" -> {
-        return describe(schedules.pause(name));
-      }
-      case "resume_schedule" -> {
-        return describe(schedules.resume(name));
-      }
-      case "trigger_schedule" -> {
-        return describe(schedules.trigger(name));
-      }
-      case "list_schedules" -> {
-        return schedules.list(command.path("prefix").asText()).map(Tools::describe).toList();
-      }
+      case "update_schedule" -> describe(schedules.update(name, call(spec), when(spec), command.path("if_generation").asLong()));
+      case "get_schedule" -> describe(schedules.get(name));
+      case "pause_schedule" -> describe(schedules.pause(name));
+      case "resume_schedule" -> describe(schedules.resume(name));
+      case "trigger_schedule" -> describe(schedules.trigger(name));
+      case "list_schedules" -> schedules.list(command.path("prefix").asText()).map(Tools::describe).toList();
       case "delete_schedule" -> {
         schedules.delete(name);
-        return null;
+        yield null;
       }
       case "preview_schedule" -> {
-        JsonNode spec = command.get("spec");
         Instant after = Instant.ofEpochMilli(command.path("after_ms").asLong());
-        return schedules.preview(call(spec), when(spec), command.path("count").asInt(), after).stream()
+        yield schedules.preview(call(spec), when(spec), command.path("count").asInt(), after).stream()
             .map(Instant::toEpochMilli)
             .toList();
       }
       default -> throw new IllegalArgumentException("unknown command " + op);
-    }
+    };
   }
 
   private static ActorCall<?, ?> call(JsonNode spec) {
     ActorId target = ActorId.of(spec.get("type").asText(), spec.get("key").asText());
-    String action = spec.get("action").asText();
-    Map<String, String> metadata = ClientProgram.metadata(spec);
-    if (!spec.has("argument")) {
-      return target.action(Action.json(action, Void.class, Void.class)).with(null).withMetadata(metadata);
+    return oneWayCall(target, spec.get("action").asText(), spec.get("argument")).withMetadata(ClientProgram.metadata(spec));
+  }
+
+  /** Returns a call whose reply is ignored. If {@code argument} is null, the call has no payload. */
+  static ActorCall<?, ?> oneWayCall(ActorId target, String action, JsonNode argument) {
+    if (argument == null) {
+      return target.action(Action.json(action, Void.class, Void.class)).with(null);
     }
-    return target
-        .action(Action.json(action, JsonNode.class, Void.class))
-        .with(spec.get("argument"))
-        .withMetadata(metadata);
+    return target.action(Action.json(action, JsonNode.class, Void.class)).with(argument);
   }
 
   private static When when(JsonNode spec) {
