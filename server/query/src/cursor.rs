@@ -1,20 +1,29 @@
 //! Seals and opens cursors.
 //!
-//! A cursor can contain values of rows that its holder may not see, so it is encrypted. The construction is SIV: an HMAC
-//! of the query and the content authenticates the cursor, and also selects the key stream. It needs no random numbers,
-//! and every node produces the same cursor for the same page.
+//! A cursor can contain values of rows that its holder may not see, so it is encrypted with AES-256-GCM-SIV (RFC 8452). That
+//! cipher is safe with a fixed nonce, so every node produces the same cursor for the same page. The query is the associated
+//! data.
 
+mod legacy;
+
+use aes_gcm_siv::{
+    Aes256GcmSiv, KeyInit as _, Nonce,
+    aead::{Aead as _, Payload},
+};
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use callboard_types::{CallError, ErrorKind, queries::Secret};
-use ring::{digest, hmac};
+use ring::digest;
 use serde::{Deserialize, Serialize};
 
-use crate::{error::Result, index::derive_key};
+use crate::{error::Result, index::derive_bytes};
+use legacy::LegacyKeys;
 
 /// The longest sort key in a cursor. It fits an index value and an actor key.
 pub(crate) const SORT_KEY_BYTES_MAX: usize = 2_100;
 const CURSOR_CHARS_MAX: usize = 4_096;
-const TAG_BYTES: usize = digest::SHA256_OUTPUT_LEN;
+/// The first character names the format, and keeps a cursor from looking like a command-line option or a number.
+const PREFIX: &str = "d";
+const LEGACY_PREFIX: &str = "c";
 /// The content is padded to a multiple of this size, which hides the exact length of its values.
 const PADDING_BYTES: usize = 32;
 
@@ -43,8 +52,8 @@ pub(crate) enum Position {
 
 #[derive(Debug)]
 pub(crate) struct CursorKeys {
-    authentication: hmac::Key,
-    encryption: hmac::Key,
+    key: Secret,
+    legacy: LegacyKeys,
 }
 
 pub(crate) fn invalid_cursor(reason: &str) -> CallError {
@@ -56,30 +65,38 @@ pub(crate) fn invalid_cursor(reason: &str) -> CallError {
 
 impl CursorKeys {
     pub(crate) fn new(secret: &Secret) -> Self {
-        Self {
-            authentication: derive_key(secret, "cursor 1 authentication"),
-            encryption: derive_key(secret, "cursor 1 encryption"),
-        }
+        Self { key: Secret(derive_bytes(secret, "cursor 2")), legacy: LegacyKeys::new(secret) }
+    }
+
+    fn cipher(&self) -> Aes256GcmSiv {
+        Aes256GcmSiv::new(&self.key.0.into())
     }
 
     /// Seals a cursor for the query and the parameters that `scope` identifies.
-    pub(crate) fn seal(&self, scope: &digest::Digest, cursor: &Cursor) -> String {
+    pub(crate) fn seal(&self, scope: &digest::Digest, cursor: &Cursor, is_legacy: bool) -> String {
         let mut content = postcard::to_stdvec(cursor).unwrap_or_default();
         content.resize(content.len().next_multiple_of(PADDING_BYTES), 0);
-        let tag = hmac::sign(&self.authentication, &[scope.as_ref(), &content].concat());
-        self.apply_key_stream(tag.as_ref(), &mut content);
-        // The fixed first character keeps a cursor from looking like a command-line option or a number.
-        format!("c{}", URL_SAFE_NO_PAD.encode([tag.as_ref(), &content].concat()))
+        if is_legacy {
+            let sealed = self.legacy.seal(scope.as_ref(), content);
+            return format!("{LEGACY_PREFIX}{}", URL_SAFE_NO_PAD.encode(sealed));
+        }
+        let payload = Payload { msg: &content, aad: scope.as_ref() };
+        let sealed = self.cipher().encrypt(&Nonce::default(), payload);
+        format!("{PREFIX}{}", URL_SAFE_NO_PAD.encode(sealed.expect("a cursor is short")))
     }
 
     pub(crate) fn open(&self, scope: &digest::Digest, text: &str) -> Result<Cursor> {
         let open = || {
-            let text = text.strip_prefix('c').filter(|it| it.len() < CURSOR_CHARS_MAX)?;
-            let mut bytes = URL_SAFE_NO_PAD.decode(text).ok()?;
-            let (tag, content) = bytes.split_at_mut_checked(TAG_BYTES)?;
-            self.apply_key_stream(tag, content);
-            hmac::verify(&self.authentication, &[scope.as_ref(), content].concat(), tag).ok()?;
-            postcard::from_bytes(content).ok()
+            let (prefix, text) =
+                text.split_at_checked(1).filter(|_| text.len() <= CURSOR_CHARS_MAX)?;
+            let sealed = URL_SAFE_NO_PAD.decode(text).ok()?;
+            let payload = Payload { msg: &sealed, aad: scope.as_ref() };
+            let content = match prefix {
+                PREFIX => self.cipher().decrypt(&Nonce::default(), payload).ok()?,
+                LEGACY_PREFIX => self.legacy.open(scope.as_ref(), sealed)?,
+                _ => return None,
+            };
+            postcard::from_bytes(&content).ok()
         };
         open().ok_or_else(|| {
             invalid_cursor(
@@ -87,12 +104,5 @@ impl CursorKeys {
                  other parameters or another caller",
             )
         })
-    }
-
-    fn apply_key_stream(&self, tag: &[u8], content: &mut [u8]) {
-        for (counter, block) in (0_u32..).zip(content.chunks_mut(TAG_BYTES)) {
-            let stream = hmac::sign(&self.encryption, &[tag, &counter.to_be_bytes()].concat());
-            block.iter_mut().zip(stream.as_ref()).for_each(|(byte, mask)| *byte ^= mask);
-        }
     }
 }

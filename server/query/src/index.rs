@@ -60,8 +60,12 @@ pub(crate) struct Part {
 
 /// Derives an independent key for one purpose from a type's secret.
 pub(crate) fn derive_key(secret: &Secret, purpose: &str) -> hmac::Key {
+    hmac::Key::new(hmac::HMAC_SHA256, &derive_bytes(secret, purpose))
+}
+
+pub(crate) fn derive_bytes(secret: &Secret, purpose: &str) -> [u8; 32] {
     let root = hmac::Key::new(hmac::HMAC_SHA256, &secret.0);
-    hmac::Key::new(hmac::HMAC_SHA256, hmac::sign(&root, purpose.as_bytes()).as_ref())
+    hmac::sign(&root, purpose.as_bytes()).as_ref().try_into().expect("SHA-256 has 32 bytes")
 }
 
 /// Returns the part of a value that is stored.

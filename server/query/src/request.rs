@@ -34,6 +34,8 @@ pub struct Request {
     pub(crate) scan: Scan,
     pub(crate) scan_budget: u64,
     pub(crate) is_ad_hoc: bool,
+    /// True if the next cursor must have the format that nodes of release 0.1.0 can open.
+    pub has_legacy_cursor: bool,
 }
 
 impl Request {
@@ -47,6 +49,7 @@ impl Request {
             page_number: 0,
             scan_budget: QUERY_SCAN_ROWS_DEFAULT,
             is_ad_hoc: false,
+            has_legacy_cursor: false,
         }
     }
 

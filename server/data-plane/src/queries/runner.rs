@@ -225,8 +225,10 @@ impl Runner {
         let shared =
             Arc::new(Running { read: read.clone(), audience: audience.clone(), _permit: permit });
         let planning = Arc::clone(&shared);
+        let has_old_nodes = self.router.catalog().view.before_version_14;
         let (execution, uses_time) = off_thread(move || {
             let mut request = planning.read.request(&actor_type)?;
+            request.has_legacy_cursor = has_old_nodes;
             if may_scan && fits_scan_budget(&actor_type) {
                 request.allow_scan();
             }

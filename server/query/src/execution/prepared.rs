@@ -34,6 +34,7 @@ pub(super) struct Prepared {
     pub is_ad_hoc: bool,
     /// Identifies the query and its parameters, to which cursors are bound.
     scope: digest::Digest,
+    has_legacy_cursor: bool,
     now: i64,
     returned: u64,
 }
@@ -96,6 +97,7 @@ impl Prepared {
             budget,
             is_ad_hoc,
             scope,
+            has_legacy_cursor: request.has_legacy_cursor,
             now,
             returned,
         };
@@ -130,7 +132,7 @@ impl Prepared {
             position,
         };
         Next {
-            cursor: self.table.cursor_keys.seal(&self.scope, &cursor),
+            cursor: self.table.cursor_keys.seal(&self.scope, &cursor, self.has_legacy_cursor),
             identity: (index, fields, cursor.position),
         }
     }

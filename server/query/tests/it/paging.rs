@@ -1,13 +1,14 @@
 //! Cursors and the size of pages.
 
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
+use callboard_query::Request;
 use callboard_types::{
     ErrorKind::{InvalidCursor, PayloadTooLarge},
     access::Principal,
 };
 use serde_json::{Value, json};
 
-use crate::store::{Actor, Store, fails, keys};
+use crate::store::{Actor, Store, decode, fails, keys};
 
 fn second_page(store: &Store, sql: &str, parameters: &Value) -> Value {
     let mut argument = json!({"sql": sql, "parameters": parameters, "pageSize": 1});
@@ -47,6 +48,19 @@ fn forged_and_foreign_cursors_are_refused() {
     store.caller = caller("jwt:alice");
     store.metadata.secret.0[0] ^= 1;
     fails(store.reply(&valid), InvalidCursor, "damaged");
+}
+
+#[test]
+fn cursors_work_in_both_directions_with_release_0_1_0() {
+    const RELEASED: &str = "RELEASED_CURSOR";
+    let store = Store::of_values("v", &["1", "2"]);
+    let first = json!({"sql": "ORDER BY v", "pageSize": 1});
+    let mut request = Request::ad_hoc(first.to_string().as_bytes()).unwrap();
+    request.has_legacy_cursor = true;
+    assert_eq!(decode(&store.run(&request).unwrap())["nextCursor"], RELEASED);
+    assert_ne!(store.reply(&first).unwrap()["nextCursor"], RELEASED);
+    let second = store.reply(&json!({"sql": "ORDER BY v", "cursor": RELEASED})).unwrap();
+    assert_eq!(keys(&second["rows"]), "b");
 }
 
 #[test]
