@@ -17,6 +17,9 @@ crds:
   # Turn this off if an administrator or another release installs the CustomResourceDefinitions.
   install: true
 
+# Lets the operator list and watch Secrets. Without that permission, it reads the ones that it needs every 30 s.
+watchSecrets: true
+
 clusterDomain: cluster.local
 log:
   filter: callboard_operator=info

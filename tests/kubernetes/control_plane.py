@@ -82,13 +82,16 @@ class ControlPlane(contextlib.ExitStack):
         self.start("apiserver", *command.split())
         eventually(lambda: succeeds("kubectl", "get", "--raw", "/readyz"))
         self.ns.create()
-        # The operator has exactly the chart's permissions.
-        templates = ["--show-only=templates/rbac.yaml", "--show-only=templates/crds.yaml"]
-        self.ns.apply(run("helm", "template", CHART, "--namespace", self.ns.name, *templates))
+        self.grant()
         self.ns.kubectl("wait", "--for=condition=Established", "crd", "--all")
         command = f"""kube-controller-manager --kubeconfig=admin.conf --leader-elect=false
             --secure-port=0 --controllers={CONTROLLERS}"""
         self.start("controllers", *command.split())
+
+    def grant(self, *values):
+        """Installs the definitions, and gives the operator exactly the chart's permissions."""
+        options = ["--show-only=templates/rbac.yaml", "--show-only=templates/crds.yaml", *values]
+        self.ns.apply(run("helm", "template", CHART, "--namespace", self.ns.name, *options))
 
     def start_operator(self):
         """nss_wrapper resolves the name of the Service `shop`."""

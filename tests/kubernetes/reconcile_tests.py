@@ -184,6 +184,17 @@ def test_an_idle_operator_neither_reads_nor_writes(ns):
     idle(ns.name, renewals=4)
 
 
+def test_an_operator_that_may_not_watch_secrets_still_notices_a_change(ns, plane):
+    plane.grant("--set=watchSecrets=false")
+    plane.start_operator()
+    eventually(lambda: "may not watch Secrets" in (FOLDER / "logs/operator.txt").read_text())
+    idle(ns.name, renewals=1)
+    ns.apply(secret("keys", **KEYS | {"adminKey": "short"}))
+    ns.wait(SHOP, "InvalidSecret", "adminKey")
+    ns.apply(secret("keys", **KEYS | {"adminKey": "b" * 32}))
+    ns.ready(SHOP)
+
+
 def test_a_node_that_stops_answering_is_noticed_without_an_event_in_kubernetes(ns, plane):
     plane.processes["shop-0"].kill()
     ns.wait(SHOP, "NodesUnreachable")

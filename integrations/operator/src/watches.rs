@@ -7,18 +7,22 @@ use futures::{
     future::{join_all, ready},
 };
 use k8s_openapi::api::core::v1::{Pod, Secret};
-use kube::{Resource, ResourceExt, core::PartialObjectMeta, runtime::watcher::Event};
+use kube::{
+    Resource, ResourceExt, api::ListParams, core::PartialObjectMeta, runtime::watcher::Event,
+};
 
 use crate::{
     context::{Context, Tracked, key},
     host::Hosts,
-    kubernetes::cache::{Cache, Kind, events},
+    kubernetes::cache::{Cache, Kind, api, events},
     names::{HOST_LABEL, KEY_ANNOTATION, MANAGED_BY, OPERATOR, SYSTEM_LABEL},
     resources::{Custom, Spec, system::System},
 };
 
 /// How often the nodes are asked for their members, their health and their keys. They have no API for watching these.
 const CLUSTER_POLL_INTERVAL: Duration = Duration::from_secs(5);
+/// How often Secrets are read again if the operator may not watch them.
+const SECRET_POLL_INTERVAL: Duration = Duration::from_secs(30);
 
 pub(crate) struct Watches<'a> {
     pub(crate) cx: &'a Context,
@@ -124,6 +128,19 @@ impl Watches<'_> {
     /// Watches only the metadata of Secrets, and stores none of it.
     async fn secrets(&self) {
         let cx = self.cx;
+        let wake_all = || {
+            cx.systems.wake_everywhere();
+            cx.hosts.wake_everywhere();
+        };
+        let secrets = api::<PartialObjectMeta<Secret>>(&cx.kubernetes.client, self.namespace);
+        let listed = secrets.list(&ListParams::default().limit(1)).await;
+        if matches!(listed, Err(kube::Error::Api(status)) if status.code == 403) {
+            tracing::info!(interval = ?SECRET_POLL_INTERVAL, "the operator may not watch Secrets, so it polls them");
+            loop {
+                tokio::time::sleep(SECRET_POLL_INTERVAL).await;
+                wake_all();
+            }
+        }
         let on_event = |event| match event {
             Event::Apply(secret) | Event::Delete(secret) => {
                 let (namespace, name) = key(&secret);
@@ -139,10 +156,7 @@ impl Watches<'_> {
                 }
             }
             // Any Secret may have changed while there was no watch.
-            Event::InitDone => {
-                cx.systems.wake_everywhere();
-                cx.hosts.wake_everywhere();
-            }
+            Event::InitDone => wake_all(),
             Event::Init | Event::InitApply(_) => {}
         };
         let events =

@@ -35,8 +35,11 @@ rules:
   - { apiGroups: [autoscaling], resources: [horizontalpodautoscalers], verbs: [get, list, watch, create, patch, delete] }
   - { apiGroups: [policy], resources: [poddisruptionbudgets], verbs: [get, list, watch, create, patch, delete] }
   # The operator deletes no Secret, but some clusters require that permission for changing a Secret's owner.
+  - { apiGroups: [""], resources: [secrets], verbs: [get, create, patch, delete] }
+  {{- if ne (toString $.Values.watchSecrets) "false" }}
   # It lists and watches only their metadata, but RBAC has no separate permission for that.
-  - { apiGroups: [""], resources: [secrets], verbs: [get, list, watch, create, patch, delete] }
+  - { apiGroups: [""], resources: [secrets], verbs: [list, watch] }
+  {{- end }}
   - { apiGroups: [""], resources: [persistentvolumeclaims], verbs: [get, patch] }
   - { apiGroups: [""], resources: [pods], verbs: [list, watch, patch, delete] }
   - { apiGroups: [""], resources: [pods/status], verbs: [patch] }

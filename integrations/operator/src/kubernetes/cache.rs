@@ -43,20 +43,25 @@ impl<K> Kind for K where
 {
 }
 
+/// Returns the API for one namespace, or for all of them.
+pub(crate) fn api<K: Kind>(client: &Client, namespace: Option<&str>) -> Api<K> {
+    namespace.map_or_else(|| Api::all(client.clone()), |it| Api::namespaced(client.clone(), it))
+}
+
 /// Watches the objects with these labels in one namespace, or in all of them. Errors are logged and retried.
 pub(crate) fn events<K: Kind>(
     client: &Client,
     namespace: Option<&str>,
     labels: Option<&str>,
 ) -> BoxStream<'static, Event<K>> {
-    let api = namespace
-        .map_or_else(|| Api::all(client.clone()), |it| Api::namespaced(client.clone(), it));
     let mut config = watcher::Config::default().page_size(PAGE_SIZE);
     config.label_selector = labels.map(str::to_owned);
-    let events = watcher::watcher(api, config).default_backoff().modify(|object: &mut K| {
-        object.meta_mut().managed_fields = None;
-        object.annotations_mut().remove("kubectl.kubernetes.io/last-applied-configuration");
-    });
+    let events = watcher::watcher(api(client, namespace), config).default_backoff().modify(
+        |object: &mut K| {
+            object.meta_mut().managed_fields = None;
+            object.annotations_mut().remove("kubectl.kubernetes.io/last-applied-configuration");
+        },
+    );
     let log =
         |error: &watcher::Error| tracing::warn!(kind = &*K::kind(&()), %error, "cannot watch");
     events.filter_map(move |event| ready(event.inspect_err(log).ok())).boxed()
