@@ -132,12 +132,13 @@ def _run_suites(arguments: argparse.Namespace, suites: Manifest, output: Path) -
 def _choose_due(suites: Manifest, context: str) -> list[Job]:
     selection = select(_candidates(suites, context), time.time())
     for title, chosen in (
+        ("Overdue, not passed for three days", selection.overdue),
         ("Due, latest change first", selection.due),
         ("Repeated if there is time, oldest pass first", selection.repeated),
         ("Not run, recently passed with the same inputs", selection.unchanged),
     ):
         print(f"{title}: {', '.join(suite.name for suite in chosen) or 'none'}")
-    return selection.due + selection.repeated
+    return selection.overdue + selection.due + selection.repeated
 
 
 def _candidates(suites: Manifest, context: str) -> list[Candidate]:
@@ -177,9 +178,9 @@ def _cache() -> PassCache:
 
 
 def _print_list(suites: Manifest) -> None:
-    due = select(_candidates(suites, inputs.context(os.environ)), time.time()).due
+    selection = select(_candidates(suites, inputs.context(os.environ)), time.time())
     for suite in suites.suites.values():
-        group = f"{suite.group}, due" if suite in due else suite.group
+        group = f"{suite.group}, due" if suite in selection.overdue + selection.due else suite.group
         print(f"{suite.name:<24}{group:<12}{suite.expected_seconds:4.0f} s  {suite.description}")
 
 

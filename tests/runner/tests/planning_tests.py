@@ -63,7 +63,7 @@ def test_a_mistake_in_the_manifest_is_named(addition, message):
         manifest.parse(SUITE + addition)
 
 
-def test_due_suites_come_first_and_then_the_oldest_passes():
+def test_overdue_suites_come_first_then_due_ones_and_then_the_oldest_passes():
     now = 10 * REPEAT_AFTER_SECONDS
 
     def candidate(name, commits, passed_hash, days_ago):
@@ -71,14 +71,19 @@ def test_due_suites_come_first_and_then_the_oldest_passes():
         return Candidate(job(name), "current", commits, passes)
 
     candidates = [
-        candidate("old", 0, "current", 2),
+        candidate("old", 0, "current", 1.5),
         candidate("fresh", 0, "current", 0.5),
-        candidate("changed_earlier", 5, "other", 9),
+        candidate("changed_earlier", 5, "other", 2.9),
         candidate("changed", 1, "other", 1),
-        candidate("changed_and_deferred_before", 1, "other", 3),
-        candidate("oldest", 0, "current", 4),
+        candidate("changed_and_deferred_before", 1, "other", 2),
+        candidate("oldest", 0, "current", 2.5),
+        candidate("always_deferred", 0, "other", 3),
+        candidate("never_repeated", 9, "current", 4),
+        Candidate(job("never_passed"), "current", 20, []),
     ]
     selection = select(candidates, now)
+    overdue = ["never_passed", "never_repeated", "always_deferred"]
+    assert [suite.name for suite in selection.overdue] == overdue
     due = ["changed_and_deferred_before", "changed", "changed_earlier"]
     assert [suite.name for suite in selection.due] == due
     assert [suite.name for suite in selection.repeated] == ["oldest", "old"]
