@@ -18,7 +18,7 @@ from .results import Case, Status
 
 # Must build the same targets as the setup step in tests/suites.toml, so that nothing is compiled
 # twice.
-_BUILD = ("cargo", "build", "--locked", "--workspace", "--bins", "--tests")
+_BUILD = ("cargo", "build", "--locked", "--workspace", "--tests")
 _SUMMARY = re.compile(r"^test result: \w+\. (\d+) passed; (\d+) failed; (\d+) ignored;", re.M)
 
 

@@ -4,10 +4,10 @@ use std::{collections::BTreeMap, process::Command};
 
 use serde_json::Value;
 
-use super::{report, root};
+use super::{report, root, rust};
 
 /// Restricted libraries, each with the only crates that may depend on it.
-const QUARANTINED: [(&str, &[&str]); 15] = [
+const QUARANTINED: [(&str, &[&str]); 16] = [
     ("k8s-openapi", &["callboard-operator"]),
     ("kube", &["callboard-operator"]),
     ("async-nats", &["callboard-connect"]),
@@ -19,6 +19,7 @@ const QUARANTINED: [(&str, &[&str]); 15] = [
     ("sea-orm-migration", &["callboard-statestore-sql", "callboard-migrations"]),
     ("sqlx", &["callboard-statestore-sql", "callboard-migrations"]),
     ("rusqlite", &["callboard-statestore-sql"]),
+    ("tokio-postgres", &["callboard-statestore-sql"]),
     ("openraft", &["callboard-control-plane"]),
     ("redb", &["callboard-control-plane"]),
     ("axum", &["callboard-server"]),
@@ -99,17 +100,26 @@ struct Dependency {
     ships: bool,
 }
 
-fn dependencies() -> BTreeMap<String, Vec<Dependency>> {
+fn metadata() -> Value {
     let metadata = Command::new(env!("CARGO"))
         .args(["metadata", "--no-deps", "--format-version=1", "--offline"])
         .current_dir(root())
         .output()
         .expect("cargo describes the workspace");
     assert!(metadata.status.success(), "{}", String::from_utf8_lossy(&metadata.stderr));
-    let metadata: Value = serde_json::from_slice(&metadata.stdout).expect("metadata is JSON");
-    let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
-    let list = |value: &Value| value.as_array().cloned().unwrap_or_default();
-    list(&metadata["packages"])
+    serde_json::from_slice(&metadata.stdout).expect("metadata is JSON")
+}
+
+fn text(value: &Value) -> String {
+    value.as_str().unwrap_or_default().to_owned()
+}
+
+fn list(value: &Value) -> Vec<Value> {
+    value.as_array().cloned().unwrap_or_default()
+}
+
+fn dependencies() -> BTreeMap<String, Vec<Dependency>> {
+    list(&metadata()["packages"])
         .iter()
         .map(|package| {
             let dependencies = list(&package["dependencies"]).into_iter().map(|dependency| {
@@ -157,4 +167,21 @@ fn restricted_libraries_are_used_only_by_their_wrapper_crates() {
         }
     }
     report("a restricted library may be used only by the crates that wrap it", &violations);
+}
+
+#[test]
+fn a_target_that_is_not_compiled_for_tests_has_none() {
+    /// Heavy suites run the tests of these programs by name.
+    const HEAVY: [&str; 2] = ["callboard-connect", "callboard-operator"];
+    let targets = list(&metadata()["packages"]).into_iter().flat_map(|it| list(&it["targets"]));
+    let untested =
+        targets.filter(|it| it["test"] == false && !HEAVY.contains(&&*text(&it["name"])));
+    let files = Vec::from_iter(untested.map(|target| text(&target["src_path"])));
+    let is_untested = |path: &str| {
+        let path = root().join(path);
+        files.iter().any(|file| path.starts_with(file.strip_suffix("lib.rs").unwrap_or(file)))
+    };
+    let violations = rust().filter(|it| it.text.contains("test]\n") && is_untested(&it.path));
+    let violations = Vec::from_iter(violations.map(|source| source.path.clone()));
+    report("these tests would never run; remove `test = false` from Cargo.toml", &violations);
 }
