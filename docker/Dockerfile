@@ -13,6 +13,8 @@ ARG CERTIFICATES_BASE=
 FROM ${RUST_BASE} AS source
 WORKDIR /src
 COPY . .
+# The commit that `callboard version` prints. The build context has no Git directory.
+ARG CALLBOARD_COMMIT=
 RUN cargo build --profile dist --locked -p callboard-cli && mkdir /out && cp target/dist/callboard /out/
 # A separate build keeps the brokers' clients from turning on features of the node's dependencies.
 RUN cargo build --profile dist --locked -p callboard-connect && cp target/dist/callboard-connect /out/

@@ -14,6 +14,7 @@ x-image: &image
       CERTIFICATES_BASE: ${CALLBOARD_CERTIFICATES_BASE:-}
       RUST_BASE: ${CALLBOARD_RUST_BASE:-rust:1.95-bookworm}
       BINARY: ${CALLBOARD_BINARY:-source}
+      CALLBOARD_COMMIT: ${CALLBOARD_COMMIT:-}
   image: ${CALLBOARD_IMAGE:-callboard}
 
 x-node: &node

@@ -37,7 +37,7 @@ make_hosts_key() {
 
 hosts_are_there() { [ "$(callboard_as admin hosts list -o jsonl | grep -c Incrementor)" -ge 3 ]; }
 
-./compose.sh build
+CALLBOARD_COMMIT=$(git rev-parse --short=8 HEAD 2>/dev/null || true) ./compose.sh build
 ./compose.sh up --detach node1 node2 node3
 for node in node1 node2 node3; do
   await 300 "$node is not ready; see: docker/compose.sh logs $node" serves $node

@@ -144,6 +144,15 @@ fn the_version_is_the_packages() {
 }
 
 #[test]
+fn the_version_names_a_commit_of_this_repository() {
+    let output = callboard(&["version", "-o", "json"]);
+    let version: serde_json::Value = serde_json::from_str(&stdout(&output)).unwrap();
+    let commit = version["commit"].as_str().unwrap();
+    let kind = Command::new("git").args(["cat-file", "-t", commit]).output().unwrap();
+    assert_eq!(stdout(&kind).trim(), "commit", "{version}");
+}
+
+#[test]
 fn a_closed_output_pipe_is_not_an_error() {
     let output = Command::new("sh")
         .args(["-c", "\"$0\" completions zsh | true", env!("CARGO_BIN_EXE_callboard")])
