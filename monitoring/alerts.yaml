@@ -293,7 +293,7 @@ groups:
           summary: The encryption key {{ $labels.key }} needs to be rotated
           description: The nodes have encrypted {{ $value | humanize }} values with it. One key is safe for 4.29 billion.
           action: >-
-            Rotate the key as "State at rest" in docs/security.md describes. `callboard config view` on a node shows
+            Rotate the key as docs/security/encryption.md describes. `callboard config view` on a node shows
             store.encryption_keys_file.
 
   - name: callboard-connectors

@@ -30,7 +30,7 @@ INTRODUCTION = f"""
 These limits are compiled in ([limits.rs](../../{PATH})).
 A type, an action or a call can override the values that have `DEFAULT` in their name.
 For the limits that an operator can set, see
-[Configuration](configuration.md#limits) and [quotas](../security.md#quotas).
+[Configuration](configuration.md#limits) and [quotas](../security/quotas.md).
 """
 
 

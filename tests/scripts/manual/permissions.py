@@ -25,7 +25,7 @@ INTRODUCTION = """
 # Permissions
 
 With `access.required`, each method requires a permission. Rules grant roles for some or all
-systems, types, keys and actions: see [Security](../security.md#roles-and-access-rules). Methods of
+systems, types, keys and actions: see [Security](../security/access-rules.md). Methods of
 [your own services](../api.md) need `call`. Reflection needs any role, and gRPC health needs none.
 """
 
