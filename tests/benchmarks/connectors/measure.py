@@ -58,7 +58,9 @@ def applied_rate(
 ) -> float:
     """Runs a load. Returns the actions per second, from the first that is seen to the last."""
     last = system.tally()
-    before, first, progress_at = last["count"], None, time.monotonic()
+    before = last["count"]
+    first = None
+    progress_at = time.monotonic()
     with load:
         while (applied := last["count"] - before) < count:
             assert time.monotonic() < progress_at + TIMEOUT, f"stalled at {applied} of {count}"
@@ -76,7 +78,8 @@ def kafka_rate(system: Measured, count: int, **options: Watch) -> float:
 
 def idle_delays(system: Measured) -> tuple[float, float]:
     """Returns the median and the 99th percentile in milliseconds."""
-    topic, delays = topic_with(system.kafka, 0), []
+    topic = topic_with(system.kafka, 0)
+    delays = []
     producer = system.kafka.producer({"linger.ms": 0, "socket.nagle.disable": True})
     with system.reading(topic):
         count = system.tally()["count"] + KEYS

@@ -24,7 +24,8 @@ LOOPBACK = "127.0.0.1"
 class System(contextlib.ExitStack):
     def __init__(self, kafka: Kafka) -> None:
         super().__init__()
-        self.kafka, self.broker = kafka, kafka.service.addresses["OPEN"]
+        self.kafka = kafka
+        self.broker = kafka.service.addresses["OPEN"]
         self.folder = Path(self.enter_context(tempfile.TemporaryDirectory(dir=kafka.folder)))
 
     def start(self) -> None:

@@ -65,8 +65,8 @@ impl CompiledQueries {
         mut pool_of: impl FnMut(&TypeView) -> LazyPool,
     ) -> Self {
         let metadata = cluster.queries.get(&view.id).cloned().unwrap_or_default();
-        let interface = |of: &TypeView| {
-            let history = &cluster.evolutions.get(&of.id)?.history;
+        let interface = |actor_type: &TypeView| {
+            let history = &cluster.evolutions.get(&actor_type.id)?.history;
             (!history.schemas.is_empty()).then_some(&history.interface)
         };
         let mut compiled = Self {

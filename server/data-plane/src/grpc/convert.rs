@@ -220,13 +220,13 @@ pub fn definition(from: pb::ActorTypeDefinition) -> Result<TypeDefinition, CallE
 }
 
 fn annotations(from: &pb::ActorTypeDefinition) -> Result<Annotations, CallError> {
-    let schema = |of: &str, text: &str| {
+    let schema = |part: &str, text: &str| {
         let is_schema =
             |json| matches!(json, serde_json::Value::Object(_) | serde_json::Value::Bool(_));
         if text.is_empty() || serde_json::from_str(text).is_ok_and(is_schema) {
             return Ok(text.into());
         }
-        let message = format!("type {}: the JSON schema of {of} is not a JSON object", from.name);
+        let message = format!("type {}: the JSON schema of {part} is not a JSON object", from.name);
         Err(CallError::new(ErrorKind::InvalidArgument, message))
     };
     let state_schema = schema("the state", &from.state_json_schema)?;

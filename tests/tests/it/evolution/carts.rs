@@ -98,7 +98,8 @@ impl Cart {
                 DynamicMessage::decode(message, payload.map_or(&[][..], |it| &it.data))
                     .expect("protobuf")
             };
-            let number = |of: &DynamicMessage, name: &str| of.get_field_by_name(name)?.as_i32();
+            let number =
+                |message: &DynamicMessage, name: &str| message.get_field_by_name(name)?.as_i32();
             let request = read(&format!("{}Request", turn.action), turn.payload.as_ref());
             let mut state = read("State", context.state);
             let mut reply = read("Reply", None);

@@ -17,6 +17,29 @@ struct Function<'a> {
 }
 
 #[test]
+fn a_let_binds_one_value() {
+    // True if the text is one parenthesised list, up to the semicolon.
+    let is_tuple = |value: &str| {
+        let mut depth = 0;
+        let end = value.find(|letter| {
+            depth += i32::from(letter == '(') - i32::from(letter == ')');
+            depth == 0
+        });
+        value.starts_with('(') && end.is_some_and(|end| value[end..].starts_with(");"))
+    };
+    let mut violations = Vec::new();
+    for source in rust() {
+        for (at, keyword) in source.text.match_indices(" let (") {
+            let statement = &source.text[at + keyword.len()..];
+            if statement.split_once('=').is_some_and(|(_, value)| is_tuple(value.trim_start())) {
+                violations.push(format!("{}:{}", source.path, source.text[..at].lines().count()));
+            }
+        }
+    }
+    report("give each value a `let` of its own, instead of pairing two tuples", &violations);
+}
+
+#[test]
 fn no_function_is_longer_than_a_screen() {
     let mut violations = Vec::new();
     for source in rust() {

@@ -74,7 +74,8 @@ impl RegisterTypes {
         if let Some((hash, bytes)) = machine.descriptors.get_key_value(set.hash.as_str()) {
             return Some((Arc::clone(hash), Arc::clone(bytes)));
         }
-        let (hash, bytes): Descriptors = (set.hash.as_str().into(), set.bytes.as_slice().into());
+        let hash = set.hash.as_str().into();
+        let bytes = set.bytes.as_slice().into();
         machine.descriptors.insert(Arc::clone(&hash), Arc::clone(&bytes));
         Some((hash, bytes))
     }

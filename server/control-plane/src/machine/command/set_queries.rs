@@ -151,8 +151,9 @@ impl SetQueries {
     /// Returns the commands that mark each projection whose rebuild has begun or ended since `earlier`. It is unknown which
     /// generation a snapshot of the store from in between contains.
     pub(crate) fn after_backup(earlier: &Machine, later: &Machine) -> Vec<Command> {
-        let step =
-            |of: &TypeQueries| (of.projection.generation, of.projection.status.switch.is_some());
+        let step = |queries: &TypeQueries| {
+            (queries.projection.generation, queries.projection.status.switch.is_some())
+        };
         let changed = later.queries.iter().filter(|(type_id, queries)| {
             let before = earlier.queries.get(type_id).filter(|it| it.projection.generation > 0);
             before.is_some_and(|before| step(before) != step(queries))

@@ -57,7 +57,7 @@ impl Months {
     /// is none.
     fn number_before(&self, time: Millis) -> Option<u32> {
         let shown = self.zone.local_time(DateTime::from_timestamp_millis(time.0)?.naive_utc());
-        let months = |of: NaiveDateTime| i64::from(of.year()) * 12 + i64::from(of.month0());
+        let months = |time: NaiveDateTime| i64::from(time.year()) * 12 + i64::from(time.month0());
         // Subtract one month, because the day of the month may not have been reached yet.
         let passed = (months(shown) - months(self.start) - 1) / i64::from(self.every);
         Some(u32::try_from(passed).unwrap_or(0).max(self.first))

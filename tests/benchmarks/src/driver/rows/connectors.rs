@@ -1,4 +1,4 @@
-//! Events from Kafka into actors. The scripts in `tests/benchmarks/connectors` measure them, with the broker of the connector tests.
+//! Events from Kafka into actors. The scripts in `tests/benchmarks/connectors` measure them on a real broker.
 
 use std::{path::absolute, process::Stdio};
 

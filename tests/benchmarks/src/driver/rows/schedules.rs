@@ -110,7 +110,8 @@ pub(crate) async fn measure_cluster(bench: &Bench) -> Result<Vec<Row>, Error> {
     drop(hosts);
     cluster.stop().await?;
     let all = [&a.report, &b.report, &c.report];
-    let most = |of: fn(&Report) -> f64| all.iter().map(|report| of(report)).fold(0.0, f64::max);
+    let most =
+        |figure: fn(&Report) -> f64| all.iter().map(|report| figure(report)).fold(0.0, f64::max);
     let report = Report {
         per_second: all.iter().map(|report| report.per_second).sum(),
         p50_us: most(|report| report.p50_us),
