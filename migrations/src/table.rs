@@ -43,8 +43,8 @@ pub enum Kind {
     /// A `String`: a name or key that is compared byte by byte. MySQL stores it as bytes, because even its binary text
     /// collations treat "a" and "a " as equal.
     Name,
-    /// A `Text` column: text that a host supplies. Shared databases store it as bytes, because PostgreSQL rejects NUL in text
-    /// and a host must not be able to make commits fail.
+    /// A `Text` column: text that a host supplies. Shared databases store it as bytes, because PostgreSQL rejects NUL in
+    /// text and a host must not be able to make commits fail.
     UntrustedText,
     /// A `String(StringLen::Max)` column: text in every database.
     Text,

@@ -38,8 +38,8 @@ enum Cell {
     Bytes(Bytes),
 }
 
-/// Returns the tables of a dump. Data that is specific to one database, or to one process that opened it, is left out. So are
-/// index entries, because a restore rebuilds all indexes.
+/// Returns the tables of a dump. Data that is specific to one database, or to one process that opened it, is left out. So
+/// are index entries, because a restore rebuilds all indexes.
 fn tables() -> Vec<Table> {
     const {
         assert!(

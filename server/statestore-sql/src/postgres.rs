@@ -82,8 +82,8 @@ impl Dialect for Postgres {
     }
 }
 
-/// Adjusts the options of sea-orm's connections to work with PgBouncer, which rejects startup parameters and, in transaction mode,
-/// loses prepared statements.
+/// Adjusts the options of sea-orm's connections to work with PgBouncer, which rejects startup parameters and, in
+/// transaction mode, loses prepared statements.
 fn adjusted(mut options: PgConnectOptions, url: &str, modes: Modes) -> PgConnectOptions {
     if !url.contains("&sslrootcert=") {
         // Clear the CA file that the driver took from PGSSLROOTCERT, because the driver would treat the value `system`

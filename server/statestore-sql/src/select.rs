@@ -122,16 +122,23 @@ pub(crate) fn page<E: EntityTrait>(
 ) -> SelectStatement {
     let (blob, others) = columns.split_last().expect("a page has columns");
     rows.columns(E::Column::iter().filter(|column| column.as_str() != blob.as_str()));
+    // PostgreSQL reads a large value only when it returns it. The other databases need a second lookup for that.
+    let contents = if backend == DbBackend::Postgres {
+        rows.column(*blob);
+        Expr::col(*blob)
+    } else {
+        let mut lookup = from(entity).column(*blob).take();
+        for key in E::PrimaryKey::iter().map(E::PrimaryKey::into_column) {
+            lookup.and_where(key.into_expr().equals(("page", key)));
+        }
+        lookup.into()
+    };
     rows.expr_as(size(backend, *blob), "size").first(limit, order);
     let order = || order.iter().map(|column| (*column, Order::Asc));
     let window = WindowStatement::new().order_by_columns(order()).take();
     let mut totals =
         Query::select().column(("sized", Asterisk)).from_subquery(rows, "sized").take();
     totals.expr_window_as(Func::sum(Expr::col("size")), window, "total");
-    let mut contents = from(entity).column(*blob).take();
-    for key in E::PrimaryKey::iter().map(E::PrimaryKey::into_column) {
-        contents.and_where(key.into_expr().equals(("page", key)));
-    }
     Query::select()
         .columns(others.iter().copied())
         .expr(contents)

@@ -27,8 +27,8 @@ pub(crate) const ENTRIES_MAX: usize = 4_096;
 
 /// Returns the writes to all tables except the actors table and the spill tables, in the order in which they apply.
 ///
-/// A feature that has rows always has the same writes, even empty ones, unless it has more than [`ENTRIES_MAX`] entries. That
-/// keeps the number of PostgreSQL's single-statement commits low.
+/// A feature that has rows always has the same writes, even empty ones, unless it has more than [`ENTRIES_MAX`] entries.
+/// That keeps the number of PostgreSQL's single-statement commits low.
 pub(crate) fn dependent_rows<'a>(plan: &CommitPlan<'a>) -> Vec<Write<'a>> {
     let features = [
         inbox(plan),

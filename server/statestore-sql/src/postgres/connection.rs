@@ -223,7 +223,7 @@ impl Io {
         socket.poll_message(cx).map(|message| match message {
             Some(Ok(AsyncMessage::Notice(notice))) => {
                 if notice.parsed_severity().is_none_or(|severity| severity == Severity::Warning) {
-                    tracing::warn!(text = notice.message(), "the database sent a warning");
+                    tracing::debug!(text = notice.message(), "the database sent a warning");
                     self.next_warning = Some(notice.message().to_owned());
                 }
             }

@@ -15,8 +15,8 @@ const SETTINGS_QUERY: &str = "SELECT 'version', version(); SELECT name, setting 
 
 const STARTED: &str = "SELECT 'started', pg_postmaster_start_time()::text";
 
-/// Detects a pooler. The driver sends `client_encoding` when it logs in, so the server reports the source `client`. A pooler logs
-/// in by itself, and passes the client's settings on with SET, if at all.
+/// Detects a pooler. The driver sends `client_encoding` when it logs in, so the server reports the source `client`. A
+/// pooler logs in by itself, and passes the client's settings on with SET, if at all.
 const LOGIN_SOURCE: &str =
     "SELECT 'source', source FROM pg_settings WHERE name = 'client_encoding'";
 
