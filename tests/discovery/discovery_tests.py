@@ -103,7 +103,8 @@ def a_node_joins_during_a_rotation_with_either_secret(network: Network) -> None:
 
 @pytest.mark.parametrize("peers", ["udp", "udp:239.1.2.3"])
 def a_node_on_loopback_sends_nothing_to_the_lan(network: Network, peers: str) -> None:
-    machine, capture = network.machine(1), udp_socket(network, ("0.0.0.0", 7072))
+    machine = network.machine(1)
+    capture = udp_socket(network, ("0.0.0.0", 7072))
     group = socket.inet_aton("239.1.2.3") + socket.inet_aton(OBSERVER)
     capture.setsockopt(socket.IPPROTO_IP, socket.IP_ADD_MEMBERSHIP, group)
     machine.ip("route add default dev eth0")

@@ -50,7 +50,8 @@ class Database:
 
     def create(self) -> str:
         """Creates a database and returns its URL."""
-        name, socket = f"test_{uuid.uuid4().hex}", f"?host={self.socket_directory}"
+        name = f"test_{uuid.uuid4().hex}"
+        socket = f"?host={self.socket_directory}"
         subprocess.run(
             ["psql", "-q", self.url + socket, "-c", f"CREATE DATABASE {name}"], check=True
         )
@@ -127,7 +128,9 @@ class Network:
     def __init__(self, stack: ExitStack, database: Database, directory: Path) -> None:
         if ctypes.CDLL(None, use_errno=True).unshare(CLONE_NEWNET) != 0:
             raise OSError(ctypes.get_errno(), "failed to create a network namespace; run as root")
-        self.stack, self.directory, self.store = stack, directory, database.create()
+        self.stack = stack
+        self.directory = directory
+        self.store = database.create()
         self.switch = Machine(OBSERVER, [])
         self.switch.ip("link set lo up", "link add lan up type bridge mcast_snooping 0")
         self.switch.ip(f"address add {OBSERVER}/24 dev lan")

@@ -65,7 +65,8 @@ def test_a_redirect_is_not_followed(node, endpoint, start_proxy):
 
 
 def test_a_slow_turn_times_out_and_can_be_retried(node, endpoint, start_proxy):
-    release, key = threading.Event(), {"Idempotency-Key": "once"}
+    release = threading.Event()
+    key = {"Idempotency-Key": "once"}
     endpoint.actions["slow"] = lambda turn: release.wait(TIMEOUT) and add(turn)
     endpoint.settings["turn_timeout_ms"] = 5000
     start_proxy().ready()

@@ -25,7 +25,8 @@ class Caller:
     """Sends amounts along random routes through the actors with one key."""
 
     def __init__(self, node, key):
-        self.node, self.key = node, key
+        self.node = node
+        self.key = key
         self.calls = self.interruptions = self.total = 0
         self.told = Counter()
         self.pairs = set()
@@ -33,7 +34,8 @@ class Caller:
     def run(self, stop):
         generator = random.Random(self.key)
         while not stop.is_set():
-            route, amount = generator.sample(TYPES, len(TYPES)), generator.randrange(1, 10**6)
+            route = generator.sample(TYPES, len(TYPES))
+            amount = generator.randrange(1, 10**6)
             assert self.send(route, amount) == {"hops": len(TYPES)}
             self.total += amount
             self.told.update(dict.fromkeys(route[1:], amount))

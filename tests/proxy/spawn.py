@@ -32,7 +32,8 @@ def encode(message):
 
 class Message(bytes):
     def all(self, field):
-        data, found = iter(self), []
+        data = iter(self)
+        found = []
 
         def number(first):
             return first if first < 128 else first - 128 + (number(next(data)) << 7)

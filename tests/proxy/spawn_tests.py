@@ -245,7 +245,8 @@ def test_a_refused_registration_names_the_actor_and_can_be_corrected(app):
 
 
 def test_the_registration_is_answered_with_gzip_which_the_java_sdk_needs(app):
-    url, headers = f"http://{app.proxy.address}/api/v1/system", {"Accept-Encoding": "gzip"}
+    url = f"http://{app.proxy.address}/api/v1/system"
+    headers = {"Accept-Encoding": "gzip"}
     _, body = request(url, encode(app.registration()), headers)
     assert Message(gzip.decompress(body)).get(1, 2) == b"Accepted"
 

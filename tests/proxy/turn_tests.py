@@ -23,7 +23,8 @@ def test_the_manuals_counter_runs_under_dev_and_under_proxy(tmp_path):
 
 
 def test_numbers_keep_their_digits(node, endpoint, start_proxy):
-    numbers, seen = b"[9007199254740993,12345678901234567890.125,1.10]", []
+    numbers = b"[9007199254740993,12345678901234567890.125,1.10]"
+    seen = []
     result = response(b'\xef\xbb\xbf{"state":%b,"reply":%b}\r\n' % (numbers, numbers))
     endpoint.actions["put"] = lambda turn: seen.append(turn["body"]) or result
     start_proxy().ready()
@@ -153,7 +154,8 @@ def test_heartbeats_and_queueing_do_not_time_a_turn_out(node, endpoint, start_pr
 
 
 def test_concurrency_is_limited_and_connections_are_reused(node, endpoint, start_proxy, threads):
-    barrier, running = threading.Barrier(3, lambda: threading.Event().wait(0.02)), []
+    barrier = threading.Barrier(3, lambda: threading.Event().wait(0.02))
+    running = []
 
     def meet(turn):
         running.append(turn)

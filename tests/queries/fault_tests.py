@@ -81,7 +81,8 @@ class Load:
     def write_and_find(self):
         number = self.done["write_and_find"]
         nodes = random.sample(self.client.addresses, len(self.client.addresses))
-        key, status = f"probe{number % 20}", f"probe {number}"
+        key = f"probe{number % 20}"
+        status = f"probe {number}"
         Client(nodes[:1]).call(f"Lot/{key}/write", status=status)
         assert Client(nodes[-1:]).call("Lot:withStatus", status=status)["rows"] == [{"key": key}]
         # This query uses the index that deployments replace.
@@ -90,7 +91,9 @@ class Load:
 
 class Faults:
     def __init__(self, app, rng, load):
-        self.app, self.rng, self.load = app, rng, load
+        self.app = app
+        self.rng = rng
+        self.load = load
         self.variants = itertools.cycle(VARIANTS)
         self.host = None
 

@@ -29,7 +29,8 @@ def start_with_backup(app):
     app.host(Lot={}, Seller=BY_SELLER)
     client.call("Lot/a/set", seller="ada", price=1, log=["kept"])
     client.run("projections", "list", "--wait")
-    store, backup = app.nodes[0].data / "store.db", app.folder / "backup.db"
+    store = app.nodes[0].data / "store.db"
+    backup = app.folder / "backup.db"
     copy_database(store, backup)
     # The first advance may have committed before the backup.
     for _ in range(2):

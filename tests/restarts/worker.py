@@ -37,8 +37,10 @@ async def load(client: Client, actor_type: str) -> None:
             return repr(error)
 
     for turn in itertools.count():
-        key, first = f"python-{turn % KEYS}", turn // KEYS * BATCH
-        expected, start = list(range(first, first + BATCH)), time.monotonic()
+        key = f"python-{turn % KEYS}"
+        first = turn // KEYS * BATCH
+        expected = list(range(first, first + BATCH))
+        start = time.monotonic()
         replies = await asyncio.gather(*(swap(key, last + 1) for last in expected))
         ms = (time.monotonic() - start) * 1000
         line = {"type": actor_type, "expected": expected, "replies": replies, "ms": ms}

@@ -12,7 +12,8 @@ const { ok, refused, send, raw, open } = await setUp();
 const JSON_TYPE = { "content-type": "application/json" };
 const FORM = { "content-type": "application/x-www-form-urlencoded" };
 const GZIP = { ...JSON_TYPE, "content-encoding": "gzip" };
-const [PLAIN, CONNECT] = ["POST /v1/default/Shelf/s/Echo", "POST /library.v1.Shelf/Echo"];
+const PLAIN = "POST /v1/default/Shelf/s/Echo";
+const CONNECT = "POST /library.v1.Shelf/Echo";
 
 test("JSON is accepted with a BOM, with gzip and under several content types", async () => {
   const text = '{"shelf": "s", "path": "ä"}';

@@ -39,7 +39,8 @@ after(async () => {
 
 /** Opens a page with the globals `sdk`, `client`, `item` (one of the user's actors) and `seen`. */
 async function visit(context, user, { token = () => node.tokenFor(user), ...options } = {}) {
-  const [page, errors] = [await browser.newPage({ ignoreHTTPSErrors: true }), []];
+  const page = await browser.newPage({ ignoreHTTPSErrors: true });
+  const errors = [];
   page.setDefaultTimeout(120_000);
   page.on("pageerror", (error) => errors.push(error));
   context.after(async () => {
@@ -50,7 +51,8 @@ async function visit(context, user, { token = () => node.tokenFor(user), ...opti
   await page.goto(origin);
   const prepare = async ([user, options]) => {
     const sdk = await import("/sdk.js");
-    const [client, item] = [sdk.connect({ ...options, token: window.token }), { type: "Item", key: `${user}:1` }];
+    const client = sdk.connect({ ...options, token: window.token });
+    const item = { type: "Item", key: `${user}:1` };
     Object.assign(window, { sdk, client, item, seen: { log: [], news: [] } });
   };
   await page.evaluate(prepare, [user, { server: node.url, ...options }]);
@@ -86,7 +88,8 @@ test("all kinds of request share one socket, and a user sees only permitted rows
   await node.post("default/Item/bob:1/set", { aisle: "all", price: 666 });
   await followAll(page, "all");
   const results = await page.evaluate(async () => {
-    const [streamed, reason] = [[], (error) => error.reason];
+    const streamed = [];
+    const reason = (error) => error.reason;
     await Promise.all([1, 2, 3, 4, 5, 6, 7, 8].map((price) => client.ref("Item", `ann:${price}`).set({ aisle: "all", price })));
     await Promise.all([client.tell(item, "note", "a"), client.call(item, "note", "b"), client.publish("all", "hello")]);
     await client.stream(item, "notes", null, (note) => streamed.push(note), { onMetadata: (it) => streamed.push(it["x-notes"]) });
@@ -201,7 +204,8 @@ test("the socket works over TLS, next to an HTTP/2 connection, and carries error
 });
 
 test("hooks hydrate, follow their inputs, and leave no subscription behind", async (context) => {
-  const [page, open] = [await visit(context, "hal"), new Set()];
+  const page = await visit(context, "hal");
+  const open = new Set();
   const track = ({ op, id }) => (["stream", "subscribe"].includes(op) ? open.add(id) : open.delete(id));
   page.on("websocket", (socket) => socket.on("framesent", ({ payload }) => track(JSON.parse(payload))));
   const shows = (text) => page.getByText(text, { exact: true }).waitFor();
@@ -210,7 +214,8 @@ test("hooks hydrate, follow their inputs, and leave no subscription behind", asy
     await node.post("default/Item/hal:1/note", aisle);
   }
   const rendered = await page.evaluate(() => {
-    const [main, props] = [document.querySelector("main"), { client, aisle: "red", item: "hal:1" }];
+    const main = document.querySelector("main");
+    const props = { client, aisle: "red", item: "hal:1" };
     main.innerHTML = sdk.serverHtml(props);
     const before = [main.textContent, client.status.state];
     window.render = sdk.hydrate(main, props);

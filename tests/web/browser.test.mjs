@@ -77,7 +77,8 @@ test("EventSource reads a streaming action once", async () => {
   await ok("POST /v1/shelves/events/books", { title: "A" });
   const story = (url) =>
     new Promise((resolve) => {
-      const [source, seen] = [new EventSource(`${url}/v1/default/Shelf/events/Browse`), []];
+      const source = new EventSource(`${url}/v1/default/Shelf/events/Browse`);
+      const seen = [];
       source.onmessage = ({ data }) => seen.push(JSON.parse(data).title) > 1 && resolve(seen);
       source.onerror = () => source.readyState === EventSource.CLOSED && resolve(seen);
     });

@@ -109,7 +109,9 @@ test("a ** gets the path as it was sent, and a final slash never widens a DELETE
 });
 
 test("the reply has the media type that Accept prefers", async () => {
-  const [JSON_TYPE, LINES, EVENTS] = ["application/json", "application/x-ndjson", "text/event-stream"];
+  const JSON_TYPE = "application/json";
+  const LINES = "application/x-ndjson";
+  const EVENTS = "text/event-stream";
   for (const [accept, unary, streaming] of [
     ["*/*", JSON_TYPE, LINES],
     [`${JSON_TYPE}, ${EVENTS}`, JSON_TYPE, EVENTS],

@@ -70,7 +70,8 @@ test("a reply requires the fields that it always has, and a request requires non
 });
 
 test("every request that the document describes is accepted, and its reply fits the document", async () => {
-  const [requests, seen] = [new Requests(shop), new Set()];
+  const requests = new Requests(shop);
+  const seen = new Set();
   const isNew = (parameter) => seen.size < seen.add(JSON.stringify(parameter)).size;
   let count = 0;
   const check = async (method, { responses }, { target, headers, body }) => {

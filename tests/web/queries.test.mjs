@@ -58,7 +58,8 @@ test("a query method needs no actor key in any protocol", async () => {
   assert.deepEqual((await ok("GET /auction/sellers/x/counts")).counts, [{ status: "open", lots: "2", total: "34" }]);
   assert.equal(keys(JSON.parse(await run("grpcurl", "-plaintext", "-d", '{"maxPrice": 10}', address, "auction.v1.Lot/ListOpen"))), "bc");
   for (const transport of [tools.createConnectTransport, tools.createGrpcWebTransport]) {
-    const [client, abort] = [tools.createClient(tools.Lot, transport({ baseUrl: url })), new AbortController()];
+    const client = tools.createClient(tools.Lot, transport({ baseUrl: url }));
+    const abort = new AbortController();
     assert.equal(keys(await client.listOpen({ maxPrice: 10n })), "bc");
     const pages = client.watchOpen({ maxPrice: 10n }, { signal: abort.signal })[Symbol.asyncIterator]();
     assert.equal(keys(await next(pages)), "bc");

@@ -76,7 +76,8 @@ export class Requests {
 
 /** Serializes a request using OpenAPI's default parameter styles and `deepObject`. */
 function serialize(template, values, body) {
-  const [query, headers] = [new URLSearchParams(), {}];
+  const query = new URLSearchParams();
+  const headers = {};
   let path = template;
   for (const [{ name, in: place, style }, value] of values) {
     if (place === "path") {

@@ -131,7 +131,8 @@ test("a stopping node finishes calls, closes sockets, and does not wait for a cl
   gone.ws.pause();
   busy.send(call(1, "a", "hold"));
   await once(gate, "held");
-  const [begun, exited] = [Date.now(), node.stop()];
+  const begun = Date.now();
+  const exited = node.stop();
   assert.equal(await watching.closed, "1001 SHUTTING_DOWN");
   gate.dispatchEvent(new Event("release"));
   assert.deepEqual([(await busy.next()).value, await busy.closed, await exited], ["released", "1001 SHUTTING_DOWN", [0, null]]);

@@ -147,7 +147,8 @@ async def a_pending_call_survives_the_expiry_of_a_renewed_token() -> None:
                 await asyncio.Event().wait()
             return await echo(request)
 
-        node.answer, node.token = answer, "monday"
+        node.answer = answer
+        node.token = "monday"
         async with Client(node.address, token=lambda: str(node.token)) as client:
             assert await client.call("T", "k", "a", 7) == 7
         assert len(ids) == 2

@@ -294,7 +294,8 @@ async def a_generated_client_runs_protobuf_queries(server: str) -> None:
     async with served(server, Lot, Seller) as client:
         for key, price in (("a", 1), ("b", 2)):
             await lots.LotRef(client, key).offer(OfferRequest(id=key, seller="ada", price=price))
-        queries, request = lots.LotQueries(client), ListOpenRequest(max_price=9, page_size=1)
+        queries = lots.LotQueries(client)
+        request = ListOpenRequest(max_price=9, page_size=1)
         request.page_token = (await queries.list_open(request)).next_page_token
         assert [row.key for row in (await queries.list_open(request)).lots] == ["b"]
         bid = BidRequest(id="a", price=2**62 + 1)

@@ -59,7 +59,8 @@ def only_another_node_with_an_address_of_its_own_is_called_directly() -> None:
 
 
 def an_update_replaces_the_nodes_and_changes_only_the_types_that_it_names() -> None:
-    nodes, owner = {2: "b:1"}, Owner("c", 2, "b:1")
+    nodes = {2: "b:1"}
+    owner = Owner("c", 2, "b:1")
     table = _updated(RouteTable(), nodes, [2])
     assert table.lists(owner)
     assert not _updated(table, nodes, cluster="other").lists(owner)
@@ -107,7 +108,8 @@ class _RetiredStream:
 
 @pytest.mark.parametrize("already_woken", [False, True])
 async def a_retry_waits_until_a_retired_stream_has_drained(already_woken: bool) -> None:
-    order, deadline = CallOrder(), LOOP.time() + 200
+    order = CallOrder()
+    deadline = LOOP.time() + 200
     first, second = (QueueSlot(order, InvokeRequest(request_id=one)) for one in "ab")
     pin = first.pin
     assert pin is not None and await first.wait(deadline) and await second.wait(deadline)
@@ -167,7 +169,8 @@ def an_invalid_variable_is_named(monkeypatch: pytest.MonkeyPatch) -> None:
 @pytest.mark.parametrize("lost", [False, True])
 async def a_refusal_after_a_lost_attempt_does_not_claim_that_nothing_ran(lost: bool) -> None:
     def full(delay: float) -> CallError:
-        code, text = Code.RESOURCE_EXHAUSTED, "the call was not run"
+        code = Code.RESOURCE_EXHAUSTED
+        text = "the call was not run"
         return CallError(code, "MAILBOX_FULL", text, retry=Retry.SAFE, retry_after=delay)
 
     errors = [connection_lost("gone") if lost else full(0), full(0), full(1_000)]

@@ -54,7 +54,8 @@ class ResettingProxy:
 
 @pytest.mark.parametrize("code", [INTERNAL_ERROR, CANCEL])
 async def a_followed_log_resumes_after_a_reset(server: str, code: int) -> None:
-    proxy, key = ResettingProxy(server), f"reset-{code}"
+    proxy = ResettingProxy(server)
+    key = f"reset-{code}"
     with closing(await asyncio.start_server(proxy.serve, "127.0.0.1", 0)) as listener:
         address = f"127.0.0.1:{listener.sockets[0].getsockname()[1]}"
         async with served(server, Journal) as client, Client(address, timeout=TIMEOUT) as reader:

@@ -149,7 +149,8 @@ async def only_the_users_own_spans_are_made_without_a_global_provider() -> None:
 async def a_span_processor_that_raises_does_not_fail_the_turn(
     monkeypatch: pytest.MonkeyPatch, when: str
 ) -> None:
-    provider, processor = TracerProvider(), SpanProcessor()
+    provider = TracerProvider()
+    processor = SpanProcessor()
     setattr(processor, when, lambda *_, **__: 1 / 0)
     provider.add_span_processor(processor)
     monkeypatch.setattr(trace, "get_tracer_provider", lambda: provider)

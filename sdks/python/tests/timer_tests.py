@@ -178,7 +178,8 @@ async def the_kit_and_a_node_agree_on_the_limit_of_timers_and_on_internal_action
 def the_method_option_of_a_proto_makes_its_action_internal() -> None:
     proto = descriptor_pb2.FileDescriptorProto(name="timer_tests.proto", package="timer_tests")
     proto.dependency.extend([empty_pb2.DESCRIPTOR.name, options_pb2.DESCRIPTOR.name])
-    service, empty = proto.service.add(name="Lot"), ".google.protobuf.Empty"
+    service = proto.service.add(name="Lot")
+    empty = ".google.protobuf.Empty"
     for name in ("Close", "Bid"):
         service.method.add(name=name, input_type=empty, output_type=empty)
     options: Any = service.method[0].options

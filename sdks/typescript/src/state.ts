@@ -192,7 +192,9 @@ class VersionedFormat<Written extends string | Uint8Array> implements StateForma
   }
 
   #migrated(stored: Payload, version: number): Written {
-    const [migrate, migrateBytes, { schema }] = [this.#migrate, this.#migrateBytes, this.#form];
+    const migrate = this.#migrate;
+    const migrateBytes = this.#migrateBytes;
+    const { schema } = this.#form;
     // If both migrations are set, a JSON state goes to `migrate`. Such a state dates from before the type switched to
     // protobuf.
     if (migrateBytes !== undefined && (migrate === undefined || mediaType(stored.contentType) !== JSON_TYPE)) {

@@ -199,7 +199,8 @@ test("files and tokens tolerate copy-and-paste artifacts", async () => {
 });
 
 test("invalid certificate files are rejected by name, without revealing the key", () => {
-  const [empty, key] = [join(folder, "empty.pem"), readFileSync(ofNode.certKey, "utf8")];
+  const empty = join(folder, "empty.pem");
+  const key = readFileSync(ofNode.certKey, "utf8");
   writeFileSync(empty, "");
   const server = "https://127.0.0.1:1";
   const refused = (options: Omit<ServeOptions, "actors">, message: RegExp): void => {

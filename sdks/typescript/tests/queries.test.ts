@@ -156,7 +156,9 @@ test("a live query and a followed log survive a restart and a crash of the node"
     return { ...(JSON.parse(line) as { address: string }), stop: (signal: NodeJS.Signals) => (child.kill(signal), exited) };
   };
   let node = await start();
-  const [running, own, reading] = [await host(node.address, ware), connect({ server: node.address, ...LIMIT }), new AbortController()];
+  const running = await host(node.address, ware);
+  const own = connect({ server: node.address, ...LIMIT });
+  const reading = new AbortController();
   t.after(async () => {
     own.close();
     await running.stop();
@@ -183,7 +185,8 @@ test("a live query and a followed log survive a restart and a crash of the node"
 });
 
 test("a followed log resumes after a proxy has reset its stream", LIMIT, async (t) => {
-  const [upstream, streams] = [http2.connect(`http://${server}`), new Set<http2.ServerHttp2Stream>()];
+  const upstream = http2.connect(`http://${server}`);
+  const streams = new Set<http2.ServerHttp2Stream>();
   const proxy = http2.createServer().on("stream", (stream, headers) => {
     const forwarded = stream.pipe(upstream.request(headers)).on("error", () => undefined);
     forwarded.on("response", (response) => (stream.respond(response), forwarded.pipe(stream)));
@@ -201,7 +204,8 @@ test("a followed log resumes after a proxy has reset its stream", LIMIT, async (
 });
 
 test("a turn reads only committed entries, on a node and in the kit", async () => {
-  const [real, kit] = [client.ref(ware, "log"), TestKit.of(ware, "log")];
+  const real = client.ref(ware, "log");
+  const kit = TestKit.of(ware, "log");
   for (const actor of [real, kit]) {
     await actor.put(listing("", 9));
     await actor.remove();
@@ -261,7 +265,9 @@ test("an index follows a migrated state", async (t) => {
 });
 
 test("a generated client runs protobuf queries", LIMIT, async () => {
-  const [lots, queries, price] = [new LotClient(client), new LotQueries(client), 2n ** 62n + 1n];
+  const lots = new LotClient(client);
+  const queries = new LotQueries(client);
+  const price = 2n ** 62n + 1n;
   await lots.ref("a").offer({ id: "a", seller: "ada", price: 1n });
   await lots.ref("b").offer({ id: "b", seller: "ada", price: 2n });
   const { nextPageToken: pageToken } = await queries.listOpen({ maxPrice: 9n, pageSize: 1 });

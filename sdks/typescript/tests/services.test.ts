@@ -16,7 +16,8 @@ import { listen } from "./support/grpc-server.js";
 
 /** Starts a server and returns a client, and a way to wait for the end of a stream. */
 async function served(t: TestContext): Promise<{ client: ServiceClient; events: EventEmitter }> {
-  const [server, events] = [new Server(), new EventEmitter()];
+  const server = new Server();
+  const events = new EventEmitter();
   // The first field of each message is a string.
   const write = (name: string): Buffer => Buffer.from(toBinary(RenderRequestSchema, create(RenderRequestSchema, { name })));
   const read = (bytes: Buffer): string[] => fromBinary(RenderRequestSchema, bytes).name.split(" ");

@@ -28,7 +28,8 @@ async function start(command: string[], portInLog: RegExp): Promise<{ port: numb
 }
 
 async function createStream(port: number, name: string): Promise<void> {
-  const [socket, body] = [connect(port, "127.0.0.1"), JSON.stringify({ name })];
+  const socket = connect(port, "127.0.0.1");
+  const body = JSON.stringify({ name });
   socket.write(`CONNECT {}\r\nSUB reply 1\r\nPUB $JS.API.STREAM.CREATE.${name} reply ${body.length}\r\n${body}\r\n`);
   for await (const data of socket) {
     if (String(data).includes("MSG reply")) {
@@ -41,7 +42,8 @@ export async function startConnector(node: Node): Promise<Connector> {
   const folder = mkdtempSync(join(tmpdir(), "callboard-connector-"));
   const nats = await start([NATS, "-a", "127.0.0.1", "-p", "-1", "-js", "-sd", folder], /client connections on \S+:(\d+)\n/);
   await createStream(nats.port, "orders");
-  const [servers, any] = [`127.0.0.1:${nats.port}`, "127.0.0.1:0"];
+  const servers = `127.0.0.1:${nats.port}`;
+  const any = "127.0.0.1:0";
   const words = ["--server", node.address, "--listen", any, "--admin-listen", any, "--allow-host", servers];
   const connector = await start(["callboard-connect", ...words], /health=\S+:(\d+)\s/);
   const adminAddress = `127.0.0.1:${connector.port}`;

@@ -50,7 +50,10 @@ class QueueSlot:
                 metadata={"limit": str(QUEUED_CALLS_MAX)},
                 retry=Retry.SAFE,
             )
-        self._order, self._name, self._queue, self._request = order, name, queue, request
+        self._order = order
+        self._name = name
+        self._queue = queue
+        self._request = request
         self._may_send = False
         self._waiter: asyncio.Future[None] | None = None
         #: The actor's pin, or None once the call has left the queue.
@@ -91,7 +94,8 @@ class QueueSlot:
 
     def leave(self, *, answered: bool) -> None:
         """Removes the call from the queue so that later calls can proceed. Idempotent."""
-        queue, queues = self._queue, self._order.queues
+        queue = self._queue
+        queues = self._order.queues
         (queue.answered if answered else queue.abandoned)(self._call)
         self.pin = None
         self._request.ClearField("after_request_id")

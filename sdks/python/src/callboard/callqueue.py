@@ -180,7 +180,9 @@ class CallQueue:
                 return self._set_timer(self._send_ready, wait)
             if self._in_flight >= self._window:
                 return self._set_timer(self._widen, self._stall)
-            call.round, call.after, call.sent_at = self._round, after, self._clock.time()
+            call.round = self._round
+            call.after = after
+            call.sent_at = self._clock.time()
             call.sends += 1
             self._in_flight += 1
             self._waiting = _first_waiting(call.next)

@@ -126,12 +126,14 @@ class Connector:
                     text = f"session with {self.address} ended: {ended}; reconnecting"
                     self._log_problem(SessionEnded, text)
             except HostError as refused:
-                self.problem, backoff = str(refused), after_refusal
+                self.problem = str(refused)
+                backoff = after_refusal
                 if self._connections.refused(refused):
                     return
                 self._log_problem(HostError, f"{refused} ({self.address}); retrying")
             except Exception as error:
-                self.problem, backoff = repr(error), after_refusal
+                self.problem = repr(error)
+                backoff = after_refusal
                 LOG.exception("session with %s failed; reconnecting", self.address)
             if session.registered.is_set():
                 reconnecting.reset()

@@ -104,7 +104,8 @@ class DirectStream:
             self._probes = 0
             self._set_timer(SILENCE_SECONDS, self._check)
         if response.HasField("identity"):
-            identity, owner = response.identity, self._owner
+            identity = response.identity
+            owner = self._owner
             if identity.node_id != owner.node_id or identity.cluster_id != owner.cluster_id:
                 self.retire()
             elif not self._ready:

@@ -144,7 +144,8 @@ class _Document:
             name = re.sub(r"\W", "_", kind.__name__, flags=re.ASCII)
             while name in self._defs:
                 name += "_"
-            self._names[kind], self._defs[name] = name, {}
+            self._names[kind] = name
+            self._defs[name] = {}
             try:
                 self._defs[name] = build()
             except Exception:  # for example an annotation that cannot be resolved

@@ -310,7 +310,8 @@ class RunningTurn:
 
 def log_timeout(running: RunningTurn) -> None:
     """Logs that a turn was cancelled because it timed out."""
-    actor, turn = running.actor, running.turn
+    actor = running.actor
+    turn = running.turn
     LOG.warning(
         "%s/%s: action %s (attempt %d) timed out after %.1f s; increase "
         "@action(turn_timeout=...) and the caller's timeout, or call ctx.heartbeat() while the "

@@ -44,7 +44,8 @@ def _type_problem(definition: ActorDef[Any]) -> str | None:
 
 
 def _call_problem(definition: ActorDef[Any], me: ActorId, call: Call[Any]) -> str | None:
-    target, name = call.target, call.action.name
+    target = call.target
+    name = call.action.name
     same_key = target.key == me.key or (definition.kind == Kind.NAMED and not target.key)
     if not same_key or (target.system, target.type) != (me.system, me.type):
         return f"a timer can call only its own actor, {me}, not {target}; use ctx.tell with a delay"

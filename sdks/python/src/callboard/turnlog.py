@@ -15,7 +15,8 @@ LOG = logs.logger("callboard.host")
 
 def crashed(running: RunningTurn, error: BaseException) -> None:
     """Logs an unexpected exception from an action."""
-    actor, turn = running.actor, running.turn
+    actor = running.actor
+    turn = running.turn
     facts = (turn.action, actor.type, actor.key, turn.attempt)
     LOG.error("action %s of %s/%s failed (attempt %d)", *facts, exc_info=error)
 
@@ -30,7 +31,8 @@ def uncaught(running: RunningTurn, error: CallError) -> None:
 
 def not_run(running: RunningTurn, error: CallError, cause: Exception | None) -> None:
     """Logs a turn that this host cannot run."""
-    level, raised = logging.ERROR, None
+    level = logging.ERROR
+    raised = None
     if isinstance(cause, StateError):
         # Include a stack trace only for errors from the application's migration or codec.
         raised = None if isinstance(cause.__cause__, PayloadError) else cause.__cause__

@@ -91,4 +91,5 @@ class TurnStream:
         frame.message.payload.CopyFrom(payload)
         if self._first:
             frame.message.reply_metadata.update(running.reply_metadata or {})
-            self._first, running.reply_metadata = False, None
+            self._first = False
+            running.reply_metadata = None

@@ -97,7 +97,8 @@ def _records(
         yield record
         owners: Any = value.values() if isinstance(value, Mapping) else None
         if owners is None:
-            parent, place = record, ()
+            parent = record
+            place = ()
             owners = [getattr(value, name, None) for name in plain]
         for (name, item), owner in zip(list(plain.items()), owners, strict=False):
             yield from _records(owner, item, stored.get(name), parent, (*place, name))

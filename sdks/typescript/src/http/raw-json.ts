@@ -5,7 +5,9 @@ import type { Payload } from "../gen/callboard/type/v1/type_pb.js";
 /** Returns the text of a top-level field. The document must be a valid JSON object that has the field. */
 export function rawField(document: string, name: string): string {
   const quoted = `"${name}"`;
-  let [depth, lastString, start] = [0, 0, -1];
+  let depth = 0;
+  let lastString = 0;
+  let start = -1;
   for (let at = 0; at < document.length; at += 1) {
     const character = document[at];
     if (character === '"') {

@@ -52,7 +52,9 @@ const SHOWN_CHARS_MAX = 1_000;
 /** Replays each turn of a recording with `run`. @internal */
 export async function play(file: string | URL, binding: Binding, run: (turn: RecordedTurn) => Promise<TurnCompletion>): Promise<Played> {
   const differences: Difference[] = [];
-  let [played, skipped, own] = [0, 0, 0];
+  let played = 0;
+  let skipped = 0;
+  let own = 0;
   let cutLine: number | undefined;
   for await (const turn of readRecording(file, (line) => (cutLine = line))) {
     own += turn.type === binding.def.type ? 1 : 0;

@@ -75,7 +75,8 @@ export class KitRunner {
       // and slow readers therefore do not need to set a timeout.
       const callerMs = turn.callerMs === undefined ? Infinity : leftMs;
       const spec = { ...turn.spec, attempt: turn.spec.attempt + earlier, timeoutMs: Math.min(turn.spec.timeoutMs, callerMs) };
-      const [beganMs, realMs] = [turn.now(), performance.now()];
+      const beganMs = turn.now();
+      const realMs = performance.now();
       const end = await this.#attempt({ ...turn, spec, callerMs, reader });
       if (end !== undefined) {
         return end;

@@ -106,7 +106,8 @@ export class ChannelFactory {
     if (this.#cert === undefined || this.#certKey === undefined) {
       throw new TypeError("A certificate needs its key: give both cert and certKey (CALLBOARD_CERT, CALLBOARD_CERT_KEY).");
     }
-    const [cert, key] = [certificatesIn(this.#cert), privateKeyIn(this.#certKey)];
+    const cert = certificatesIn(this.#cert);
+    const key = privateKeyIn(this.#certKey);
     try {
       return credentials.createSsl(ca, key, cert);
     } catch (error) {

@@ -66,7 +66,8 @@ export function openChannel(
  * channel that is closed meanwhile, and nothing would close that connection.
  */
 export function expectConnection(client: Client, failed: (error: Error) => void): void {
-  const [channel, deadline] = [client.getChannel(), Date.now() + CONNECT_TIMEOUT_MS];
+  const channel = client.getChannel();
+  const deadline = Date.now() + CONNECT_TIMEOUT_MS;
   const check = (timeout?: Error): void => {
     if (timeout !== undefined) {
       failed(new Error("Failed to connect before the deadline"));

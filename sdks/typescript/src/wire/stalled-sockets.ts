@@ -36,7 +36,8 @@ export function closingSilentSockets(credentials: ChannelCredentials): ChannelCr
   const wrapped = Object.create(credentials) as ChannelCredentials;
   wrapped._createSecureConnector = (...parameters) => {
     const connector = credentials._createSecureConnector(...parameters);
-    const [handshake, destroy] = [connector.connect.bind(connector), connector.destroy.bind(connector)];
+    const handshake = connector.connect.bind(connector);
+    const destroy = connector.destroy.bind(connector);
     let latest: Socket | undefined;
     let isClosed = false;
     connector.connect = (socket) => {

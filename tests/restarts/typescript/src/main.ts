@@ -26,7 +26,8 @@ const client = connect({ token: process.env["CALLER_TOKEN"] ?? "" });
 async function load(type: string): Promise<never> {
   const definition = counter(type);
   for (let round = 0; ; round++) {
-    const [ref, first] = [client.ref(definition, `typescript-${round % KEYS}`), Math.floor(round / KEYS) * BATCH];
+    const ref = client.ref(definition, `typescript-${round % KEYS}`);
+    const first = Math.floor(round / KEYS) * BATCH;
     const expected = Array.from({ length: BATCH }, (_, index) => first + index);
     const start = performance.now();
     const replies = await Promise.all(expected.map((last) => ref.swap(last + 1).catch(String)));

@@ -50,7 +50,8 @@ def check_type(definition: ActorDef[Any]) -> None:
         ("outcomes in milliseconds", sent.outcomes_ms, 7 * _DAY_MS),
     ]
     for action in sent.actions:
-        retry, name = action.retry, action.name
+        retry = action.retry
+        name = action.name
         bounds += [
             (f"the number of attempts of {name}", retry.attempts_max, 1000),
             (f"a pause of {name} in ms", max(retry.pause_ms, retry.pause_max_ms), _DAY_MS),

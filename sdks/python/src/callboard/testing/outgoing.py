@@ -91,7 +91,9 @@ class Outgoing:
         return timer is not None and not self._node.record(request.target).has_timer(timer)
 
     def _change_timer(self, request: Request, change: host_pb2.TimerChange) -> None:
-        actor, name, call = request.target, change.name, change.call
+        actor = request.target
+        name = change.name
+        call = change.call
         timers = self._node.record(actor).named_timers
         if not change.HasField("call"):
             timers.pop(name, None)
@@ -109,7 +111,8 @@ class Outgoing:
         return from_millis(effect.due_at_ms)
 
     def _tell(self, request: Request, effect: host_pb2.Effect) -> None:
-        now, due = self._node.clock.now(), self._due_of(effect)
+        now = self._node.clock.now()
+        due = self._due_of(effect)
         payload = effect.payload if effect.HasField("payload") else None
         target = effect.target
         told = Effect(

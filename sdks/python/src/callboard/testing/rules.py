@@ -41,7 +41,8 @@ def pause_after(
     wanted = error.crashed or error.retry == Retry.SAFE or error.reason in policy.reasons
     if not error.from_actor or not wanted or attempt >= (policy.attempts or ATTEMPTS):
         return None
-    pause, longest = _span(policy.pause) or PAUSE, _span(policy.max_pause) or MAX_PAUSE
+    pause = _span(policy.pause) or PAUSE
+    longest = _span(policy.max_pause) or MAX_PAUSE
     doubled = min(attempt - 1, 32)
     return max(min(pause * 2**doubled, longest), timedelta(seconds=error.retry_after))
 

@@ -81,7 +81,8 @@ class TurnRunner:
             # The default call timeout prevents further attempts, but never interrupts a running
             # attempt. Tests of long jobs therefore do not need to set a timeout.
             cutoff = math.inf if request.timeout == "default" else left
-            began, timeout = self.loop.time(), min(limit, cutoff)
+            began = self.loop.time()
+            timeout = min(limit, cutoff)
             attempt = _Attempt(request, self.loop.create_future())
             await self._attempt(attempt, _run_of(record, request, earlier, timeout), cutoff)
             if not attempt.timed_out:
