@@ -45,7 +45,7 @@ fn tables() -> Vec<Table> {
         assert!(
             SCHEMA_VERSION == 3,
             "add the new migration's tables here, or backups will omit them"
-        )
+        );
     };
     let others = [
         Table::of(spill_slot::Entity),

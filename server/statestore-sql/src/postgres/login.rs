@@ -1,6 +1,6 @@
 //! Configures tokio-postgres with the same host, user and TLS settings as sea-orm's driver, which runs the migrations.
 
-use std::{env, fs, sync::Arc, time::Duration};
+use std::{env, fmt::Display, fs, sync::Arc, time::Duration};
 
 use percent_encoding::percent_decode_str;
 use sqlx::{
@@ -27,7 +27,7 @@ use url::Url;
 use super::connection::Connection;
 use crate::shared::dialect::{ConnectError, Target};
 
-fn refused(error: impl ToString) -> ConnectError {
+fn refused(error: impl Display) -> ConnectError {
     ConnectError::Refused(error.to_string())
 }
 

@@ -50,7 +50,7 @@ impl Reader {
                 ReadRequest::Load(ids, reply) => ask!(self, reply, self.load(&ids)),
                 ReadRequest::Spilled(queries, reply) => ask!(self, reply, self.spilled(&queries)),
                 ReadRequest::Select(statement, reply) => {
-                    ask!(self, reply, self.link.query(&statement))
+                    ask!(self, reply, self.link.query(&statement));
                 }
                 ReadRequest::Orm(reply) => {
                     let pool = Box::pin(self.link.server.orm()).await;

@@ -105,7 +105,7 @@ fn serve(connection: &StoreConnection, request: QueryRequest) {
         QueryRequest::Scan(asked, reply) => drop(reply.send(scan(connection, &asked))),
         QueryRequest::Log(id, read, reply) => drop(reply.send(read_log(connection, &id, read))),
         QueryRequest::Select(statement, reply) => {
-            drop(reply.send(executor::query(connection, &statement)))
+            drop(reply.send(executor::query(connection, &statement)));
         }
     }
 }
