@@ -1141,8 +1141,9 @@ rules:
   - { apiGroups: [autoscaling], resources: [horizontalpodautoscalers], verbs: [get, list, watch, create, patch, delete] }
   - { apiGroups: [policy], resources: [poddisruptionbudgets], verbs: [get, list, watch, create, patch, delete] }
   # The operator deletes no Secret, but some clusters require that permission for changing a Secret's owner.
+  - { apiGroups: [""], resources: [secrets], verbs: [get, create, patch, delete] }
   # It lists and watches only their metadata, but RBAC has no separate permission for that.
-  - { apiGroups: [""], resources: [secrets], verbs: [get, list, watch, create, patch, delete] }
+  - { apiGroups: [""], resources: [secrets], verbs: [list, watch] }
   - { apiGroups: [""], resources: [persistentvolumeclaims], verbs: [get, patch] }
   - { apiGroups: [""], resources: [pods], verbs: [list, watch, patch, delete] }
   - { apiGroups: [""], resources: [pods/status], verbs: [patch] }
