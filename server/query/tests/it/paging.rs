@@ -52,7 +52,8 @@ fn forged_and_foreign_cursors_are_refused() {
 
 #[test]
 fn cursors_work_in_both_directions_with_release_0_1_0() {
-    const RELEASED: &str = "RELEASED_CURSOR";
+    const RELEASED: &str =
+        "cZBSVZp_NUwljpvk5z5EsBr3Ir5GVNXyUlGOaBsJkrfQgWzrPWvJX139p3jUPwms7GrcjsZOK4KIhNuBVq7jybg";
     let store = Store::of_values("v", &["1", "2"]);
     let first = json!({"sql": "ORDER BY v", "pageSize": 1});
     let mut request = Request::ad_hoc(first.to_string().as_bytes()).unwrap();
