@@ -77,7 +77,9 @@ fn read(filter: &str) -> Result<EnvFilter, String> {
     };
     // Audit records of denied requests and of changes are always logged, regardless of the filter.
     let audit = format!("{AUDIT}=info").parse().expect("the audit directive is valid");
-    Ok(read.add_directive(audit))
+    // The PostgreSQL driver would log every statement, which slows commits.
+    let driver = "tokio_postgres=off".parse().expect("the driver's directive is valid");
+    Ok(read.add_directive(audit).add_directive(driver))
 }
 
 /// Returns the process's metrics recorder, installing it on first use.

@@ -133,7 +133,9 @@ async fn continue_trims<E: Executor>(db: &mut E) -> Result<bool, E::Error> {
         sizes.and_where(Position.gte(start)).and_where(Position.lt(end));
         let sizes = Select::new(db.backend(), &sizes, |row| Ok((row.number(0)?, row.number(1)?)));
         let next = budget.take(db.select(sizes).await?).last().map_or(start, |last| last + 1);
-        db.write(&writes::trim_log(&[(id, start, next)])).await?;
+        if next > start {
+            db.write(&writes::trim_log(&[(id, start, next)])).await?;
+        }
         let trim = Condition::all()
             .add(System.eq(&*id.system))
             .add(Type.eq(&*id.actor_type))

@@ -1,22 +1,29 @@
 //! Describes a statement that handles many rows at once, by the columns of an entity. Each database builds its own SQL from
 //! this description, so the text and the values cannot disagree.
 
-use std::marker::PhantomData;
+use std::{fmt, marker::PhantomData};
 
 use bytes::Bytes;
 use callboard_migrations::{Kind, entities::shard_fence};
 use callboard_types::{ActorId, Millis, ShardId};
-use sea_orm::{EntityTrait, IdenStatic as _, Value};
+use sea_orm::{EntityTrait, IdenStatic as _, Iterable as _, Value};
 
 use crate::counter::signed;
 
 /// One value of a parameter.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy)]
 pub(crate) enum Cell<'a> {
     Null,
     Number(i64),
     Text(&'a str),
     Bytes(&'a [u8]),
+}
+
+/// Hides the value, because the PostgreSQL driver formats the parameters of every statement for its debug log.
+impl fmt::Debug for Cell<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("_")
+    }
 }
 
 macro_rules! cell_from {
@@ -253,4 +260,10 @@ pub(crate) struct Write<'a> {
 /// Lists columns of the stored row `r`.
 pub(crate) fn stored(columns: impl IntoIterator<Item: sea_orm::IdenStatic>) -> String {
     Vec::from_iter(columns.into_iter().map(|column| format!("r.{}", column.as_str()))).join(", ")
+}
+
+/// Starts an insert of all columns of an entity. It names them, because a newer release may have added a column.
+pub(crate) fn insert_into<E: EntityTrait>(entity: E) -> String {
+    let names = Vec::from_iter(E::Column::iter().map(|column| column.as_str()));
+    format!("INSERT INTO {} ({})", entity.table_name(), names.join(", "))
 }

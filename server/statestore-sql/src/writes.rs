@@ -240,11 +240,13 @@ fn append_log<'a>(rows: &[(&'a ActorId, &'a LogEntry)]) -> Write<'a> {
         .write(Action::Append)
 }
 
+/// Both bounds are inclusive, which makes a range of one entry a point lookup. A range scan in MariaDB also locks the next
+/// row, and would wait for a commit that appends it.
 pub(crate) fn trim_log<'a>(ranges: &[LogRange<'a>]) -> Write<'a> {
     Rows::of(log_entry::Entity, ranges)
         .actor(|(id, ..)| id)
         .with(log_entry::Column::Position, Role::Find(">="), |(_, start, _)| start)
-        .with(log_entry::Column::Position, Role::Find("<"), |(.., end)| end)
+        .with(log_entry::Column::Position, Role::Find("<="), |(.., end)| end - 1)
         .write(Action::Delete)
 }
 

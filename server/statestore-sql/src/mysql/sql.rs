@@ -14,7 +14,7 @@ use sea_orm::{EntityName as _, Iterable as _};
 
 use crate::{
     queries::ScanBy,
-    rows::{Action, Cell, Role, Rows, stored},
+    rows::{Action, Cell, Role, Rows, insert_into, stored},
     shared::lookup::{Lookup, RangeRead, log_range, scan_range},
 };
 
@@ -165,11 +165,8 @@ impl Sql<'_> {
             ),
             Action::FinishBroadcasts => {
                 let columns = stored(broadcast_done::Column::iter());
-                format!(
-                    "INSERT INTO {done} SELECT {columns} FROM {} {}",
-                    self.join(index),
-                    keep(done)
-                )
+                let insert = insert_into(broadcast_done::Entity);
+                format!("{insert} SELECT {columns} FROM {} {}", self.join(index), keep(done))
             }
         }
     }

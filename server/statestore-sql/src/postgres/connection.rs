@@ -307,3 +307,16 @@ impl Columns for tokio_postgres::Row {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::{Cell, scalar};
+
+    #[test]
+    fn the_drivers_debug_log_shows_no_keys_or_states() {
+        for cell in [Cell::Text("secret"), Cell::Bytes(b"secret"), Cell::Number(4711)] {
+            let logged = format!("{:?}", scalar(&cell).0);
+            assert!(!logged.contains(char::is_alphanumeric), "{logged}");
+        }
+    }
+}

@@ -1,12 +1,13 @@
 //! Configures tokio-postgres with the same host, user and TLS settings as sea-orm's driver, which runs the migrations.
 
-use std::{env, fmt::Display, fs, sync::Arc, time::Duration};
+use std::{env, fmt::Display, fs, net::IpAddr, sync::Arc, time::Duration};
 
 use percent_encoding::percent_decode_str;
 use sqlx::{
     ConnectOptions as _,
     postgres::{PgConnectOptions, PgSslMode},
 };
+use tokio::net::lookup_host;
 use tokio_postgres::{
     Config,
     config::{ChannelBinding, SslMode},
@@ -36,15 +37,6 @@ pub(super) async fn connect(target: &Target) -> Result<Connection, ConnectError>
     // sqlx completes the URL from libpq's environment variables and password file.
     let options = PgConnectOptions::from_url(&url).map_err(refused)?;
     let mut config = Config::new();
-    match options.get_socket() {
-        Some(folder) => config.host(folder.to_string_lossy()),
-        None => config.host(options.get_host().trim_matches(['[', ']'])),
-    };
-    if let Some(address) =
-        setting(&url, "hostaddr", "PGHOSTADDR").and_then(|text| text.parse().ok())
-    {
-        config.hostaddr(address);
-    }
     config.port(options.get_port()).user(options.get_username());
     config.dbname(options.get_database().unwrap_or(options.get_username()));
     config.application_name(options.get_application_name().unwrap_or(super::APPLICATION_NAME));
@@ -65,8 +57,33 @@ pub(super) async fn connect(target: &Target) -> Result<Connection, ConnectError>
         PgSslMode::Prefer => SslMode::Prefer,
         PgSslMode::Require | PgSslMode::VerifyCa | PgSslMode::VerifyFull => SslMode::Require,
     });
-    let tls = MakeRustlsConnect::new(tls(&url, options.get_ssl_mode())?);
-    Connection::open(&config, tls, target.modes.pooled).await
+    let tls = match (tls(&url, options.get_ssl_mode()), options.get_ssl_mode()) {
+        // An unusable client certificate must not prevent the fallback to plain text.
+        (Err(error), PgSslMode::Prefer) => return Err(ConnectError::Tls(error.why().into())),
+        (tls, _) => MakeRustlsConnect::new(tls?),
+    };
+    let host = match options.get_socket() {
+        Some(folder) => folder.to_string_lossy(),
+        None => options.get_host().trim_matches(['[', ']']).into(),
+    };
+    config.host(&*host);
+    if options.get_socket().is_some() || host.starts_with('/') {
+        return Connection::open(&config, tls, target.modes.pooled).await;
+    }
+    // The driver would try the host's next address after any error, and so hide a wrong password or a failed handshake.
+    let name = setting(&url, "hostaddr", "PGHOSTADDR").filter(|it| it.parse::<IpAddr>().is_ok());
+    let addresses = lookup_host((name.as_deref().unwrap_or(&host), 0)).await;
+    let mut reasons = Vec::new();
+    for address in addresses.map_err(|error| ConnectError::io(&error))? {
+        let mut config = config.clone();
+        config.hostaddr(address.ip());
+        match Connection::open(&config, tls.clone(), target.modes.pooled).await {
+            Err(ConnectError::Unavailable(why)) => reasons.push(why),
+            answer => return answer,
+        }
+    }
+    reasons.dedup();
+    Err(ConnectError::Unavailable(reasons.join("; ")))
 }
 
 fn parameter(url: &Url, name: &str) -> Option<String> {

@@ -13,7 +13,8 @@ const SETTINGS_QUERY: &str = "SELECT 'version', version(); SELECT name, setting 
     ('server_version_num', 'server_encoding', 'transaction_read_only', 'fsync', 'full_page_writes', 'synchronous_commit', \
     'data_sync_retry', 'transaction_isolation', 'idle_in_transaction_session_timeout', 'lock_timeout', 'statement_timeout')";
 
-const STARTED: &str = "SELECT 'started', pg_postmaster_start_time()::text";
+/// Identifies the server process, in a format that does not depend on the session's time zone or date style.
+const STARTED: &str = "SELECT 'started', extract(epoch FROM pg_postmaster_start_time())::text";
 
 /// Detects a pooler. The driver sends `client_encoding` when it logs in, so the server reports the source `client`. A
 /// pooler logs in by itself, and passes the client's settings on with SET, if at all.

@@ -10,7 +10,7 @@ use sea_orm::{EntityName as _, Iterable as _};
 
 use crate::{
     queries::ScanBy,
-    rows::{Action, Rows, stored},
+    rows::{Action, Rows, insert_into, stored},
     shared::lookup::{Lookup, RangeRead, log_range, scan_range},
 };
 
@@ -95,7 +95,8 @@ impl<'a> Sql<'a> {
                 "{insert} WHERE NOT EXISTS (SELECT 1 FROM {done} AS r WHERE {condition} OFFSET 0) ON CONFLICT DO NOTHING"
             ),
             Action::FinishBroadcasts => format!(
-                "INSERT INTO {done} SELECT r.* FROM {} ON CONFLICT DO NOTHING",
+                "{} SELECT r.* FROM {} ON CONFLICT DO NOTHING",
+                insert_into(broadcast_done::Entity),
                 self.each_stored(&stored(broadcast_done::Column::iter()), "OFFSET 0")
             ),
         }

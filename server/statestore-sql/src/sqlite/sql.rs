@@ -8,7 +8,7 @@ use sea_orm::{EntityName as _, Iterable as _};
 
 use crate::{
     queries::ScanBy,
-    rows::{Action, Rows, Write, stored},
+    rows::{Action, Rows, Write, insert_into, stored},
 };
 
 fn parameter(position: usize) -> String {
@@ -48,7 +48,7 @@ pub(super) fn write(Write { action, rows }: &Write<'_>) -> String {
         ),
         Action::FinishBroadcasts => {
             let found = look_up(&stored(broadcast_done::Column::iter()), rows);
-            format!("INSERT INTO {done} {found} ON CONFLICT DO NOTHING")
+            format!("{} {found} ON CONFLICT DO NOTHING", insert_into(broadcast_done::Entity))
         }
     }
 }

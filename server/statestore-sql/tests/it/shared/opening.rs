@@ -1,8 +1,10 @@
 //! Tests the errors of opening a shared store, concurrent opening by several nodes, and the store's metadata.
 
-use callboard_statestore::{Error, ShardClaim, StateStore};
+use callboard_statestore::{
+    BroadcastChange, BroadcastStep, CommitBatch, CommitResult, Error, ShardClaim, StateStore,
+};
 use callboard_statestore_sql::SqlStore;
-use callboard_types::Epoch;
+use callboard_types::{Epoch, Millis};
 
 use super::{Kind, name, open, options, proxy::Proxy, refusal};
 use crate::{claim, commit, id, revision, turn};
@@ -45,8 +47,19 @@ async fn data_of_a_newer_release_is_refused_unless_it_says_that_this_one_will_do
     let set =
         |name, value| format!("UPDATE store_meta SET value = '{value}' WHERE name = '{name}'");
     url.sql(&set("schema_version", 900));
+    for table in ["actors", "broadcast", "broadcast_done"] {
+        url.sql(&format!("ALTER TABLE {table} ADD COLUMN newer bigint NOT NULL DEFAULT 0"));
+    }
     let store = open(&url).await;
     assert_eq!(revision(&store, "a").await, 1);
+    commit(&store, vec![turn("a", 1, b"2"), turn("b", 0, b"1")]).await;
+    let record = BroadcastStep::Record { sequence: 1, at: Millis(1), item: "hello".into() };
+    for step in [record, BroadcastStep::Done] {
+        let change =
+            BroadcastChange { shard: claim().shard, epoch: Epoch(1), id: "m".into(), step };
+        let batch = CommitBatch { broadcasts: vec![change], ..CommitBatch::default() };
+        assert_eq!(store.commit(batch).await.expect("commit"), [CommitResult::Committed]);
+    }
     store.close().await;
     url.sql(&set("minimum_version", 899));
     let why = refusal(&url).await;
