@@ -83,20 +83,20 @@ impl Origins {
         if request.headers().contains_key(ORIGIN) {
             let origin_header = header(ORIGIN.as_str());
             let is_own = |it: &Origin| {
-                let here = authority
+                let own_origin = authority
                     .as_ref()
                     .and_then(|at| Origin::parse(&format!("{}://{at}", it.scheme)));
                 // A proxy may rewrite the Host header, so also trust Sec-Fetch-Site, which a page cannot forge.
                 let is_same =
-                    here.as_ref() == Some(it) || header("sec-fetch-site") == "same-origin";
+                    own_origin.as_ref() == Some(it) || header("sec-fetch-site") == "same-origin";
                 // An attacker can point their own DNS name at this node, which makes their page same-origin. Without
                 // authentication, therefore, accept only a loopback name or an IP address.
                 is_same && (self.has_auth || is_loopback(&it.host) || address(&it.host).is_some())
             };
-            let may = |it: Origin| {
+            let is_allowed = |it: Origin| {
                 self.listed.contains(&it) || (self.is_local && is_loopback(&it.host)) || is_own(&it)
             };
-            if Origin::parse(origin_header).is_some_and(may) {
+            if Origin::parse(origin_header).is_some_and(is_allowed) {
                 return Ok(());
             }
             return refused(format!(

@@ -115,6 +115,7 @@ struct Operation {
 // === impl Document ===
 
 impl Document<'_> {
+    /// Adds the operations of an actor type: its HTTP rules, queries, actions, state and log.
     fn add_type(&mut self, view: &TypeView, service: Option<&Service>) {
         let name = &*view.name;
         let definition = &view.definition;
@@ -126,7 +127,8 @@ impl Document<'_> {
         }
         let annotations = &definition.annotations;
         let mut state = self.schemas.declared(&format!("{name}-State"), &annotations.state_schema);
-        let mut listed: HashSet<_> = annotations.internal.iter().map(String::as_str).collect();
+        let mut skipped_actions: HashSet<_> =
+            annotations.internal.iter().map(String::as_str).collect();
         if let Some(Service { descriptor, rules, .. }) = service {
             let pool = descriptor.parent_pool();
             self.schemas.begin_type(name, pool);
@@ -134,7 +136,7 @@ impl Document<'_> {
             if let Some(message) = pool.get_message_by_name(&definition.state_type) {
                 state = self.schemas.message(&message, Side::Reply);
             }
-            listed.extend(
+            skipped_actions.extend(
                 rules
                     .iter()
                     .filter(|rule| self.add_rule(rule))
@@ -144,16 +146,18 @@ impl Document<'_> {
         self.tags.push(tag);
         let queries = self.view.queries.get(&view.id).cloned().unwrap_or_default();
         for (name, query) in &queries.queries {
-            if listed.insert(name) {
+            if skipped_actions.insert(name) {
                 self.add_query(view, service, (name, query), &state);
             }
         }
-        listed.extend(definition.init_action());
+        skipped_actions.extend(definition.init_action());
         // List the service's methods as well as the definition's actions. During a rollout, the service can have
         // methods that the newest host lacks.
         let methods = service.iter().flat_map(|service| service.methods.keys());
         let actions: BTreeSet<_> = definition.actions.keys().chain(methods).collect();
-        for action in actions.into_iter().filter(|action| !listed.contains(action.as_str())) {
+        for action in
+            actions.into_iter().filter(|action| !skipped_actions.contains(action.as_str()))
+        {
             let operation = match service.and_then(|service| service.methods.get(action)) {
                 Some(method) => self.operation(&Rule::plain(Arc::clone(method), true), true),
                 None => {
@@ -224,10 +228,10 @@ impl Document<'_> {
             operation.parameters.extend(parameters::system_header(system));
             operation
         };
-        let all = Path::default().literal("v1").literal("channels");
-        let one = all.clone().variable(CHANNEL, parameters::channel_name());
+        let channels_path = Path::default().literal("v1").literal("channels");
+        let channel_path = channels_path.clone().variable(CHANNEL, parameters::channel_name());
         let operation = subscription("The messages of the channel.");
-        self.add(one.clone(), ("channels", "subscribe"), operation);
+        self.add(channel_path.clone(), ("channels", "subscribe"), operation);
 
         let mut operation = subscription(
             "The messages of the channels, each as `{\"channel\": …, \"message\": …}`.",
@@ -236,7 +240,7 @@ impl Document<'_> {
         let most = limits::SUBSCRIBE_CHANNELS_MAX;
         let names = json!({ "type": "array", "items": name, "minItems": 1, "maxItems": most });
         operation.parameters.push(parameter("query", CHANNEL, true, names));
-        self.add(all, ("channels", "subscribeMany"), operation);
+        self.add(channels_path, ("channels", "subscribeMany"), operation);
 
         if self.rule_for("POST", &["v1", "channels", ANY_VALUE]).is_none() {
             let any = content(JSON, &json!({}));
@@ -245,7 +249,7 @@ impl Document<'_> {
             operation.parameters =
                 vec![parameters::idempotency_header(), parameters::timeout_header()];
             operation.parameters.extend(parameters::system_header(system));
-            self.add(one, ("channels", "publish"), operation);
+            self.add(channel_path, ("channels", "publish"), operation);
         }
     }
 

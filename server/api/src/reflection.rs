@@ -59,19 +59,19 @@ impl ServerReflection for Reflection {
     ) -> Result<Response<Self::ServerReflectionInfoStream>, Status> {
         let system =
             headers::system(request.metadata().as_ref()).map_err(|error| to_status(&error))?;
-        let asking =
+        let context =
             Arc::new((Arc::clone(&self.0), AuthContext::of(&request), system.into_owned()));
         Ok(Response::new(Box::pin(request.into_inner().then(move |question| {
-            let asking = Arc::clone(&asking);
+            let context = Arc::clone(&context);
             async move {
-                let (api, auth, system) = &*asking;
+                let (api, auth, system) = &*context;
                 let question = question?;
-                let system = if api.may_describe(auth, system) {
+                let services = if api.may_describe(auth, system) {
                     api.services.of(system).await
                 } else {
                     Arc::default()
                 };
-                let found = question.message_request.as_ref().and_then(|it| respond(&system, it));
+                let found = question.message_request.as_ref().and_then(|it| respond(&services, it));
                 Ok(ServerReflectionResponse {
                     valid_host: question.host.clone(),
                     original_request: Some(question),

@@ -181,20 +181,20 @@ async fn no_route_error(
     } else {
         Arc::default()
     };
-    let others = services.rules_for(encoded);
-    let others: Vec<&str> = others.map(|rule| rule.http_method.as_str()).collect();
-    if others.iter().any(|method| req.matches_method(method)) {
+    let rules = services.rules_for(encoded);
+    let allowed: Vec<&str> = rules.map(|rule| rule.http_method.as_str()).collect();
+    if allowed.iter().any(|method| req.matches_method(method)) {
         let text = "the path ends with a slash where a value is expected; add the value, or remove the slash";
         return CallError::new(ErrorKind::UnknownAction, text).into();
     }
-    if !others.is_empty() {
-        return not_allowed(&others);
+    if !allowed.is_empty() {
+        return not_allowed(&allowed);
     }
     if path == ["v1", "socket"] {
         let text = "this path needs a WebSocket upgrade over HTTP/1.1; a proxy must forward the Upgrade header";
         return CallError::new(ErrorKind::UnknownAction, text).into();
     }
-    let (system, why) = match path {
+    let (system, lookup_error) = match path {
         ["v1", system, name, ..] if api.may_describe(&req.auth, system) => {
             let name = name.split(':').next().unwrap_or_default();
             (*system, router.catalog().require(system, name).err())
@@ -204,8 +204,9 @@ async fn no_route_error(
     if let Err(refusal) = check_system(req, system, path) {
         return refusal.into();
     }
-    let mut error =
-        why.filter(|why| why.kind == ErrorKind::UnknownType).unwrap_or_else(no_such_path);
+    let mut error = lookup_error
+        .filter(|error| error.kind == ErrorKind::UnknownType)
+        .unwrap_or_else(no_such_path);
     if let Some(fault) = services.types.values().find_map(|service| service.rule_errors.first()) {
         error.message = format!("{}. Note that {fault}", error.message);
     }

@@ -150,25 +150,27 @@ impl Registration {
 // === impl Index ===
 
 impl Index {
+    /// Builds the services for a new catalog. They are reused if no registration has changed.
     fn next(&self, catalog: &Catalog) -> Self {
-        let typed = catalog.types().iter().filter(|one| !one.definition.service.is_empty());
+        let typed =
+            catalog.types().iter().filter(|actor_type| !actor_type.definition.service.is_empty());
         let mut typed: Vec<_> = typed.collect();
-        typed.sort_by_key(|one| one.view.id);
-        let types: Vec<_> = typed.iter().map(|one| Registration::of(one)).collect();
+        typed.sort_by_key(|actor_type| actor_type.view.id);
+        let types: Vec<_> = typed.iter().map(|actor_type| Registration::of(actor_type)).collect();
         let version = catalog.view.version;
         let mut pairs = self.types.iter().zip(&typed);
         if self.types.len() == types.len() && pairs.all(|(before, now)| before.is_same(now)) {
             return Self { version, types, systems: self.systems.clone() };
         }
         let mut systems = HashMap::<_, System>::new();
-        for one in typed {
-            let Some(service) = self.service(one) else { continue };
-            let system = systems.entry(Arc::clone(&one.view.system)).or_default();
-            system.services.entry(one.definition.service.clone()).or_insert_with(|| {
+        for actor_type in typed {
+            let Some(service) = self.service(actor_type) else { continue };
+            let system = systems.entry(Arc::clone(&actor_type.view.system)).or_default();
+            system.services.entry(actor_type.definition.service.clone()).or_insert_with(|| {
                 system.rules.extend(service.rules.iter().cloned());
                 Arc::clone(&service)
             });
-            system.types.insert(Arc::clone(&one.view.name), service);
+            system.types.insert(Arc::clone(&actor_type.view.name), service);
         }
         let systems = systems.into_iter().map(|(name, mut system)| {
             system.rules.sort_by_cached_key(|rule| rule.template.rank());
@@ -215,6 +217,7 @@ impl Service {
         let mut rules = Vec::new();
         let mut rule_errors = Vec::new();
         for method in descriptor.methods().filter(|method| !method.is_client_streaming()) {
+            // Parse the rules twice, because the method's key field depends on the fields that their paths bind.
             let drafts = rule::of(&Arc::new(Method::new(&registration, &method, &[])));
             let bound: Vec<_> =
                 drafts.into_iter().flatten().flat_map(|rule| rule.variables).collect();

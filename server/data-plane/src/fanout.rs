@@ -194,6 +194,8 @@ impl FanOut {
         }
     }
 
+    /// Sends a message in rounds until every subscribed shard has recorded it, and then replies to the publisher.
+    /// Unreached nodes are retried for a short time after that, for the sake of their clients.
     async fn distribute(&self, job: PublishJob) {
         let PublishJob { message, until, done } = job;
         let mut plan = FanOutPlan::default();
@@ -204,7 +206,7 @@ impl FanOut {
         loop {
             let full = self.round(&message, &mut plan, &catalog.load_full()).await;
             let now = Tick::now();
-            let end = if plan.missing() == 0 {
+            let result = if plan.missing() == 0 {
                 Some(Ok(plan.types()))
             } else if full {
                 Some(Err(too_many_waiting()))
@@ -213,16 +215,17 @@ impl FanOut {
             } else {
                 None
             };
-            let over = end.as_ref().is_some_and(Result::is_err);
-            if let Some(end) = end
+            let has_failed = result.as_ref().is_some_and(Result::is_err);
+            if let Some(result) = result
                 && let Some(done) = done.take()
             {
-                done.complete(end);
+                done.complete(result);
             }
-            let tail = done.is_none();
+            let has_replied = done.is_none();
             let crowded = self.in_flight.load(Ordering::Relaxed) > CONCURRENT_MAX / 2;
-            let tail_ends = plan.unreached_nodes() == 0 || crowded || retry_until <= now;
-            if over || (tail && tail_ends) || done.as_ref().is_some_and(PublishWaiter::is_closed) {
+            let stops_retrying = plan.unreached_nodes() == 0 || crowded || retry_until <= now;
+            let is_abandoned = done.as_ref().is_some_and(PublishWaiter::is_closed);
+            if has_failed || (has_replied && stops_retrying) || is_abandoned {
                 return;
             }
             let wait = pause.min(until.duration_after(now).max(Duration::from_millis(1)));
@@ -244,14 +247,14 @@ impl FanOut {
         let nodes = by_node.into_iter().map(|(node, targets)| async move {
             let timeout =
                 if targets.shards.is_empty() { CLIENTS_ONLY_TIMEOUT } else { ATTEMPT_TIMEOUT };
-            let handed = self.send_to_node(message, node, targets, catalog);
-            (node, tokio::time::timeout(timeout, handed).await.ok().flatten())
+            let sending = self.send_to_node(message, node, targets, catalog);
+            (node, tokio::time::timeout(timeout, sending).await.ok().flatten())
         });
         let mut full = false;
-        for (node, taken) in join_all(nodes).await {
-            let Some(taken) = taken else { continue };
-            full |= !taken.full.is_empty();
-            let recorded = taken.recorded.into_iter();
+        for (node, receipt) in join_all(nodes).await {
+            let Some(receipt) = receipt else { continue };
+            full |= !receipt.full.is_empty();
+            let recorded = receipt.recorded.into_iter();
             plan.on_received(
                 node,
                 recorded.flat_map(|(name, numbers)| {

@@ -125,6 +125,7 @@ impl Gateway {
         &self.channels
     }
 
+    /// Authorizes and validates a client's request, and converts it into a routed call.
     pub(crate) fn check(
         &self,
         auth: &AuthContext,

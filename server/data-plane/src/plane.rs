@@ -357,24 +357,24 @@ impl Handle {
             workers.send(worker, Message::Drain(to)).await;
             done.push(drained);
         }
-        let all = async {
+        let finished = async {
             for drained in done {
                 let _ = drained.await;
             }
             // Also wait for the calls that this node has forwarded to other nodes.
             self.core.forwards.idle().await;
         };
-        let all = async {
+        let finished_or_cut_off = async {
             // Streaming calls may run until their deadline at their reader's pace, so they are cut off after a grace
             // period.
             let grace = Duration::from_millis(limits::STREAMING_DRAIN_MS).min(timeout / 2);
-            let mut all = std::pin::pin!(all);
-            if tokio::time::timeout(grace, &mut all).await.is_err() {
+            let mut finished = std::pin::pin!(finished);
+            if tokio::time::timeout(grace, &mut finished).await.is_err() {
                 self.core.router.cut_off_readers().await;
-                all.await;
+                finished.await;
             }
         };
-        let in_time = tokio::time::timeout(timeout, all).await.is_ok();
+        let in_time = tokio::time::timeout(timeout, finished_or_cut_off).await.is_ok();
         self.sessions.close_all();
         // This ends the streams of commit hints, which other nodes would otherwise keep open.
         self.core.router.readers_cut_off().cancel();

@@ -68,11 +68,11 @@ impl Pool {
     pub(crate) fn choose(
         &self,
         owners: &[ShardOwner],
-        wish: PoolRequest<'_>,
+        request: PoolRequest<'_>,
         barred: impl Fn(u32) -> bool,
     ) -> Option<u32> {
         let count = u32::try_from(owners.len().min(self.calls.len())).ok()?;
-        let start = match wish.asynchronous {
+        let start = match request.asynchronous {
             true => self.round_robin.fetch_add(1, Ordering::Relaxed) % count.max(1),
             false => 0,
         };
@@ -86,8 +86,8 @@ impl Pool {
             let calls = self.calls[number as usize].load(Ordering::Relaxed);
             // Do not prefer local instances for asynchronous calls. Not every node counts these calls while they are
             // queued, so they are spread round-robin instead.
-            let far = !wish.asynchronous && owner.node != wish.node;
-            let rank = (unserved, calls, far);
+            let is_remote = !request.asynchronous && owner.node != request.node;
+            let rank = (unserved, calls, is_remote);
             if best.is_none_or(|(least, _)| rank < least) {
                 best = Some((rank, number));
                 if rank == (false, 0, false) {

@@ -205,7 +205,7 @@ impl Router {
         pool: &TypeRuntime,
         key: &str,
     ) -> Result<PoolPermit, CallError> {
-        let none = || {
+        let invalid = || {
             let name = &pool.view.name;
             let text = match key {
                 "" => format!(
@@ -218,13 +218,13 @@ impl Router {
         };
         let asynchronous = match requester {
             Requester::Node => {
-                let number = pool.view.instance_of(key).ok_or_else(none)?;
-                return pool.pool().map(|instances| instances.acquire(number)).ok_or_else(none);
+                let number = pool.view.instance_of(key).ok_or_else(invalid)?;
+                return pool.pool().map(|instances| instances.acquire(number)).ok_or_else(invalid);
             }
             Requester::Caller { asynchronous } => asynchronous,
         };
         let request = PoolRequest { node: self.node, asynchronous, chain: &[] };
-        pool.acquire_pool_permit(key, request)?.ok_or_else(none)
+        pool.acquire_pool_permit(key, request)?.ok_or_else(invalid)
     }
 
     /// Builds the route to an actor whose key has been validated.

@@ -123,11 +123,11 @@ impl Scheduler {
         self.activity_queries.0.clone()
     }
 
-    /// Runs until it is dropped.
+    /// Fires due schedules and reports their results. Runs until it is dropped.
     pub async fn run(mut self) {
         let mut changed = self.schedules.changed();
         let mut catalog = self.router.catalog_reader();
-        let mut followed = true;
+        let mut is_watch_open = true;
         let mut reporting: Option<BoxFuture<'static, ReportResult>> = None;
         let mut round = Vec::with_capacity(ROUND_RESULTS_MAX);
         self.firings.request_pass();
@@ -146,8 +146,8 @@ impl Scheduler {
                     reporting = None;
                     self.on_reported(reported).await;
                 }
-                news = changed.changed(), if followed => {
-                    followed = news.is_ok();
+                news = changed.changed(), if is_watch_open => {
+                    is_watch_open = news.is_ok();
                     self.firings.request_pass();
                 }
                 () = self.router.host_arrived().notified() => self.firings.on_host_arrived(),
@@ -163,7 +163,7 @@ impl Scheduler {
             self.offset_ms = self.lease.clock().offset_ms();
             let now = self.now();
             for DeliveryOutcome { ticket, outcome } in round.drain(..) {
-                let ending = match result::classify(&outcome) {
+                let attempt_result = match result::classify(&outcome) {
                     DeliveryResult::Again if result::lacks_host(&outcome) => AttemptResult::NoHost,
                     DeliveryResult::Again => AttemptResult::Again,
                     DeliveryResult::ByPolicy(policy) => {
@@ -178,7 +178,7 @@ impl Scheduler {
                         AttemptResult::Completed(outcome.err())
                     }
                 };
-                metrics::schedule_answered(match &ending {
+                metrics::schedule_answered(match &attempt_result {
                     AttemptResult::Again
                     | AttemptResult::NoHost
                     | AttemptResult::Unknown(_)
@@ -186,7 +186,7 @@ impl Scheduler {
                     AttemptResult::Completed(None) => "ok",
                     AttemptResult::Completed(Some(_)) => "error",
                 });
-                self.firings.on_result(now, ticket, ending, jitter(ticket));
+                self.firings.on_result(now, ticket, attempt_result, jitter(ticket));
             }
             self.fire().await;
             reporting = reporting.or_else(|| self.report_results());
@@ -251,23 +251,23 @@ impl Scheduler {
             return;
         }
         let pauses_end = self.firings.next_pause() <= began.tick;
-        let passes = (self.firings.is_stale() || pauses_end) && began.tick >= self.pass_after;
-        if passes && !self.firings.is_pass_unfinished() {
+        let is_pass_due = (self.firings.is_stale() || pauses_end) && began.tick >= self.pass_after;
+        if is_pass_due && !self.firings.is_pass_unfinished() {
             self.firings.begin_pass(began);
         }
         loop {
             let now = self.now();
-            let (after, most) = self.firings.next_page(PAGE);
-            if most == 0 {
+            let (after, page_size) = self.firings.next_page(PAGE);
+            if page_size == 0 {
                 break;
             }
-            let mut page = self.schedules.due(after, now.wall, most);
+            let mut page = self.schedules.due(after, now.wall, page_size);
             page.retain(|one| self.freshness.covers(one));
-            let last = page.len() < most;
+            let last = page.len() < page_size;
             let node = self.router.node();
-            let speaks = reports_failures(&catalog, self.router.node());
-            let place = |one: &Occurrence| assignment(&catalog, node, speaks, now.wall, one);
-            let fires = self.firings.on_page(now, page, last, place);
+            let is_reporter = reports_failures(&catalog, self.router.node());
+            let assign = |one: &Occurrence| assignment(&catalog, node, is_reporter, now.wall, one);
+            let fires = self.firings.on_page(now, page, last, assign);
             if !fires.is_empty() {
                 self.send(&catalog, fires, now).await;
             }
@@ -276,9 +276,9 @@ impl Scheduler {
             }
             tokio::task::yield_now().await;
         }
-        if passes {
-            let took = self.now().tick.micros_since(began.tick) / 1_000 * PASS_SHARE;
-            self.pass_after = began.tick.plus_millis(took.max(PASS_MS));
+        if is_pass_due {
+            let interval_ms = self.now().tick.micros_since(began.tick) / 1_000 * PASS_SHARE;
+            self.pass_after = began.tick.plus_millis(interval_ms.max(PASS_MS));
             metrics::schedule_oldest(self.firings.oldest_ms(began));
         }
     }
@@ -402,25 +402,29 @@ fn reports_failures(catalog: &Catalog, node: NodeId) -> bool {
 fn assignment(
     catalog: &Catalog,
     node: NodeId,
-    speaks: bool,
+    is_reporter: bool,
     wall: Millis,
-    one: &Occurrence,
+    occurrence: &Occurrence,
 ) -> Assignment {
-    let hopeless = |error| if speaks { Assignment::Unfireable(error) } else { Assignment::NotMine };
-    let actor_type = match catalog.require(&one.target.system, &one.target.actor_type) {
+    let unfireable =
+        |error| if is_reporter { Assignment::Unfireable(error) } else { Assignment::NotMine };
+    let actor_type = match catalog.require(&occurrence.target.system, &occurrence.target.actor_type)
+    {
         Ok(found) => found,
-        Err(_) if wall <= one.at.due.plus(UNKNOWN_TYPE_TIMEOUT_MS) => return Assignment::Unknown,
-        Err(error) => return hopeless(error),
+        Err(_) if wall <= occurrence.at.due.plus(UNKNOWN_TYPE_TIMEOUT_MS) => {
+            return Assignment::Unknown;
+        }
+        Err(error) => return unfireable(error),
     };
-    if one.action.starts_with('$') {
+    if occurrence.action.starts_with('$') {
         let text =
             "actions that begin with $ are reserved for Callboard; the scheduled call was not made";
-        return hopeless(CallError::new(ErrorKind::InvalidArgument, text));
+        return unfireable(CallError::new(ErrorKind::InvalidArgument, text));
     }
     let view = &actor_type.view;
     let shard = match actor_type.pool() {
-        Some(_) => one.at.schedule % view.shards.len() as u64,
-        None => u64::from(view.shard_of(&one.target.key)),
+        Some(_) => occurrence.at.schedule % view.shards.len() as u64,
+        None => u64::from(view.shard_of(&occurrence.target.key)),
     };
     let owner = usize::try_from(shard).ok().and_then(|shard| view.shards.get(shard));
     match owner {

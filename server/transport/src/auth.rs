@@ -155,6 +155,7 @@ impl Authenticator {
         let caller = self.caller(request.headers(), certificate);
         let needs_rules = caller.as_ref().ok().is_none_or(Caller::is_subject_to_rules);
         if !is_current && needs_rules {
+            // Only health checks are served to a caller who depends on stale rules.
             let anonymous = || {
                 AuthContext::of_method(
                     Caller::anonymous(),
@@ -226,7 +227,7 @@ impl Authenticator {
     /// Checks that the caller has the method's permission for at least one target.
     fn admit(&self, access: &Access, caller: &Caller, method: Method) -> Result<(), CallError> {
         access.check_credentials(caller, self.now())?;
-        let fits = match method.needs {
+        let is_permitted = match method.needs {
             RequiredPermission::Public => true,
             RequiredPermission::Any => access.has_any(caller),
             // Methods for channels and schedules also declare `call`, so accept any permission of the caller role here.
@@ -237,7 +238,7 @@ impl Authenticator {
             }
             RequiredPermission::One(permission) => access.has_somewhere(caller, permission),
         };
-        match (fits, caller) {
+        match (is_permitted, caller) {
             (true, _) => Ok(()),
             (false, Caller::Known(who)) if who.name != callboard_types::access::ANONYMOUS => {
                 let (role, problem) = match method.needs {

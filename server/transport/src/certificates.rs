@@ -295,6 +295,7 @@ impl PeerCertificate {
     }
 }
 
+/// Returns the certificate's name: its only URI, or else its first DNS name, or else its only common name.
 fn name_of<'a>(certificate: &'a X509Certificate<'_>) -> Result<&'a str, String> {
     let names = certificate.subject_alternative_name();
     let names =

@@ -56,7 +56,7 @@ pub fn to_status(error: &CallError) -> Status {
         let info = rpc::RetryInfo { retry_delay: Some(delay) };
         details.push(any(RETRY_INFO, &info));
     }
-    let platform = details.len();
+    let platform_details = details.len();
     if let Some(failure) = &error.from_actor {
         details.extend(
             failure
@@ -67,8 +67,8 @@ pub fn to_status(error: &CallError) -> Status {
     }
     let mut status = rpc::Status { code: error.code(), message: message.clone(), details };
     if status.encoded_len() > STATUS_DETAILS_BYTES_MAX + message.len() {
-        let dropped = status.details.len() - platform;
-        status.details.truncate(platform);
+        let dropped = status.details.len() - platform_details;
+        status.details.truncate(platform_details);
         status.details[0] = any(ERROR_INFO, &error_info(error, Some(dropped)));
     }
     let details = status.encode_to_vec();
@@ -179,6 +179,7 @@ struct ErrorFields {
     details: Vec<(String, Vec<u8>)>,
 }
 
+/// Builds an error from decoded fields. Its crash and retry marks come from the fields, never from the given metadata.
 fn assemble(mut fields: ErrorFields) -> CallError {
     let try_again = match fields.retry {
         pb::Retry::Safe => Some(""),

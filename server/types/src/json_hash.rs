@@ -150,11 +150,11 @@ fn number(text: &str) -> Option<u64> {
     let mut exponent = i64::from(exponent.parse::<i32>().ok()?);
     let fraction = fraction.trim_end_matches('0');
     exponent -= i64::try_from(fraction.len()).ok()?;
-    let kept = if fraction.is_empty() { whole.trim_end_matches('0') } else { whole };
-    exponent += i64::try_from(whole.len() - kept.len()).ok()?;
-    let whole = kept.trim_start_matches('0');
+    let trimmed_whole = if fraction.is_empty() { whole.trim_end_matches('0') } else { whole };
+    exponent += i64::try_from(whole.len() - trimmed_whole.len()).ok()?;
+    let whole = trimmed_whole.trim_start_matches('0');
     let fraction = if whole.is_empty() { fraction.trim_start_matches('0') } else { fraction };
-    let digits = match (whole, fraction) {
+    let digits_hash = match (whole, fraction) {
         ("", "") => return Some(NUMBER),
         (digits, "") | ("", digits) => xxh3_64_with_seed(digits.as_bytes(), 0),
         _ => {
@@ -165,7 +165,7 @@ fn number(text: &str) -> Option<u64> {
         }
     };
     let is_negative = unsigned.len() < text.len();
-    Some(pair(pair(NUMBER, digits), (exponent * 2 + i64::from(is_negative)).cast_unsigned()))
+    Some(pair(pair(NUMBER, digits_hash), (exponent * 2 + i64::from(is_negative)).cast_unsigned()))
 }
 
 fn pair(first: u64, second: u64) -> u64 {

@@ -56,20 +56,20 @@ pub(super) async fn serve(
         return queries::log(req, actor).await;
     }
     let lookup = |system: &System| system.types.get(&view.name)?.methods.get(action).cloned();
-    let typed = match view.definition.service.as_str() {
+    let proto_method = match view.definition.service.as_str() {
         "" => None,
         _ => req.api.services.find(&view.system, lookup).await,
     };
-    let reads = match (&typed, view.definition.actions.get(action)) {
+    let is_read_only = match (&proto_method, view.definition.actions.get(action)) {
         (Some(method), _) => method.read_only,
         (None, Some(known)) => known.read_only,
         (None, None) => view.definition.is_default_read(action),
     };
-    let methods: &[&str] = if reads { &["GET", "POST"] } else { &["POST"] };
+    let methods: &[&str] = if is_read_only { &["GET", "POST"] } else { &["POST"] };
     if !methods.iter().any(|method| req.matches_method(method)) {
         return Err(not_allowed(methods));
     }
-    if let Some(method) = typed {
+    if let Some(method) = proto_method {
         let rule = Arc::new(Rule::plain(method, req.matches_method("POST")));
         return call_typed(req, rule, Vec::new(), Some(key), body).await;
     }

@@ -169,6 +169,7 @@ impl Frames {
         self.rule.as_ref().map(|rule| rule.method.input.parent_pool())
     }
 
+    /// Encodes one message in the stream's framing. `name` is the event name, which is empty for an ordinary result.
     fn frame(&mut self, name: &str, content: Content) -> Vec<u8> {
         let metadata = self.metadata.take();
         match (self.framing, content) {

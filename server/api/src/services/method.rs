@@ -100,6 +100,7 @@ impl Method {
         })
     }
 
+    /// Returns the actor key from the request's key field, or from the header if that field is empty or absent.
     fn key_in(&self, headers: &HeaderMap, data: &[u8]) -> Result<String, CallError> {
         let field = self.key.as_ref().map_or(Some(""), |path| {
             wire::text_field(data, &path.iter().map(FieldDescriptor::number).collect::<Vec<_>>())

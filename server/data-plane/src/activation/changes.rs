@@ -73,7 +73,8 @@ impl Change<'_> {
         let actions = &feed.source.source_actions;
         let is_event = !actions.is_empty();
         let before = self.before.filter(|_| is_known || is_event);
-        if is_event && !actions.contains(self.action) || before.or(self.after).is_none() {
+        let is_other_action = is_event && !actions.contains(self.action);
+        if is_other_action || before.or(self.after).is_none() {
             return;
         }
         let format = match &feed.format {
@@ -83,8 +84,8 @@ impl Change<'_> {
             Err(error) => return outputs.push(self.output(feed, self.key, Err(error.clone()))),
         };
         // An invalid key in the earlier state was reported when that state was new.
-        let left = target(feed, format, before).unwrap_or_default();
-        let entered = target(feed, format, self.after).unwrap_or_else(|error| {
+        let old_target = target(feed, format, before).unwrap_or_default();
+        let new_target = target(feed, format, self.after).unwrap_or_else(|error| {
             outputs.push(self.output(feed, self.key, Err(error)));
             None
         });
@@ -94,15 +95,15 @@ impl Change<'_> {
             }
         };
         if is_event {
-            send(entered.or(left), self);
-        } else if left != entered {
-            send(left, Self { after: None, ..self });
-            send(entered, Self { before: None, ..self });
+            send(new_target.or(old_target), self);
+        } else if old_target != new_target {
+            send(old_target, Self { after: None, ..self });
+            send(new_target, Self { before: None, ..self });
         } else if !before
             .zip(self.after)
             .is_some_and(|(before, after)| format.is_unchanged(before, after))
         {
-            send(entered, self);
+            send(new_target, self);
         }
     }
 
@@ -119,6 +120,7 @@ impl Change<'_> {
         Ok(change.into())
     }
 
+    /// Builds the call to the projection's actor `key`. If `argument` is an error, the call carries it as metadata.
     fn output(
         self,
         feed: &OutgoingFeed,

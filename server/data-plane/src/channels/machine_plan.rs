@@ -86,20 +86,21 @@ impl FanOutPlan {
                 by_node.entry(node.id).or_default();
             }
         }
-        for (found, every, active) in subscribed_types(view, system, channel) {
+        for (actor_type, to_all_actors, to_active_actors) in subscribed_types(view, system, channel)
+        {
             self.types += 1;
-            for (owner, number) in found.shards.iter().zip(0_u32..) {
-                let target = (Arc::clone(&found.name), number);
-                let records = every && !self.recorded.contains(&target);
+            for (owner, number) in actor_type.shards.iter().zip(0_u32..) {
+                let target = (Arc::clone(&actor_type.name), number);
+                let records = to_all_actors && !self.recorded.contains(&target);
                 self.missing += usize::from(records);
                 if owner.node == NodeId::ZERO {
                     continue;
                 }
                 // Push only once, even if that fails, because a second push could deliver the message twice.
-                let pushes = active && self.pushed.insert(target);
+                let pushes = to_active_actors && self.pushed.insert(target);
                 if records || pushes {
                     let targets = by_node.entry(owner.node).or_default();
-                    targets.shards.entry(Arc::clone(&found.name)).or_default().push(number);
+                    targets.shards.entry(Arc::clone(&actor_type.name)).or_default().push(number);
                 }
             }
         }

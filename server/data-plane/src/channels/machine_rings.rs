@@ -195,6 +195,7 @@ impl Rings {
             }
             self.order.pop_front();
         }
+        // Compact the eviction queue once most of its entries are stale, and remove the unused channels.
         if self.order.len() > 2 * self.messages + ORDER_SLACK {
             let kept = &self.channels;
             self.order.retain(|(sequence, _, channel)| {

@@ -300,6 +300,7 @@ impl<M: Clone> Default for Scanner<M> {
 // === impl Scan ===
 
 impl<M: Clone> Scan<M> {
+    /// Advances the scan: reads more keys, starts deliveries, and saves the cursor or the scan's completion.
     fn step(&mut self, now: Tick, deliveries: &mut usize, effects: &mut Vec<ScanEffect<M>>) {
         match self.actions {
             None => return,
@@ -317,8 +318,8 @@ impl<M: Clone> Scan<M> {
         if self.writing || self.done {
             return;
         }
-        let early = planted::is(Bug::ScanDoneEarly);
-        let ended = self.keys_end && (self.actors.is_empty() || early);
+        let planted_early_end = planted::is(Bug::ScanDoneEarly);
+        let ended = self.keys_end && (self.actors.is_empty() || planted_early_end);
         if ended {
             (self.writing, self.done, self.written) = (true, true, self.passed.len());
             effects.push(ScanEffect::Done(self.number, self.row.id.clone()));

@@ -216,6 +216,7 @@ fn add_canary_queries(to: &mut TypeQueries, canary: &HostRelease) {
     }
 }
 
+/// Puts the active release's queries and index names into effect.
 fn activate_queries(to: &mut TypeQueries, active: &HostRelease, traffic: Traffic<'_>) {
     for index in &mut to.indexes {
         let mut declared = active.declarations.indexes.iter();
@@ -230,7 +231,7 @@ fn activate_queries(to: &mut TypeQueries, active: &HostRelease, traffic: Traffic
     }
     set_origin(to, QUERY_ACTION, active, true);
 
-    // A query holds no data, so the queries of a release that the rollout has taken back are removed at once.
+    // A query holds no data, so the queries of a release that was rolled back are removed at once.
     let deployment = &to.deployment;
     let later = deployment.releases.iter().skip_while(|it| it.id != active.id).skip(1);
     let withdrawn = later.filter(|release| !traffic.reaches(&release.version));

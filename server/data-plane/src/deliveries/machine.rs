@@ -360,13 +360,13 @@ impl Deliveries {
     /// Handles the result of an attempt.
     pub fn on_result(&mut self, ticket: u64, outcome: &Outcome, now: Now, fx: &mut Vec<Effect>) {
         let Some(queue) = self.flights.remove(&ticket).flatten() else { return };
-        let found = self.queues.get_mut(queue);
-        found.attempts += 1;
-        found.failure = outcome.as_ref().err().map(|error| error.kind);
-        let first_tried = *found.first_tried.get_or_insert(now.tick);
-        let row = found.rows.front().expect("a queue with an attempt has a head");
+        let target_queue = self.queues.get_mut(queue);
+        target_queue.attempts += 1;
+        target_queue.failure = outcome.as_ref().err().map(|error| error.kind);
+        let first_tried = *target_queue.first_tried.get_or_insert(now.tick);
+        let row = target_queue.rows.front().expect("a queue with an attempt has a head");
         let result = match (&row.item, outcome) {
-            _ if found.is_head_replaced => DeliveryResult::Delivered,
+            _ if target_queue.is_head_replaced => DeliveryResult::Delivered,
             (Item::Call(call), Err(error)) if call.is_final_error(error) => DeliveryResult::Dead,
             _ => result::classify(outcome),
         };
@@ -374,31 +374,31 @@ impl Deliveries {
         let since = row.item.created_at().max(row.due_at);
         let too_old = since.plus(limits::DELIVERY_AGE_MAX_MS) < now.real_wall();
         let within_timeout = now.tick < first_tried.plus_millis(UNKNOWN_TARGET_TIMEOUT_MS);
-        let place = found.key.place;
-        let mut asked_pause = None;
-        found.has_head_failed = matches!(result, DeliveryResult::ByPolicy(_));
+        let place = target_queue.key.place;
+        let mut policy_pause = None;
+        target_queue.has_head_failed = matches!(result, DeliveryResult::ByPolicy(_));
         if let DeliveryResult::ByPolicy(policy) = result {
-            found.failures += 1;
-            let advice = outcome.as_ref().err().map_or(0, |error| error.retry_after_ms);
-            let pause = policy.pause_after(found.failures);
-            asked_pause = pause.map(|pause| pause.max(u64::from(advice)));
+            target_queue.failures += 1;
+            let retry_after_ms = outcome.as_ref().err().map_or(0, |error| error.retry_after_ms);
+            let pause = policy.pause_after(target_queue.failures);
+            policy_pause = pause.map(|pause| pause.max(u64::from(retry_after_ms)));
         }
-        let again = match result {
+        let retries = match result {
             DeliveryResult::ByPolicy(_) => {
-                asked_pause.is_some() || self.dead_letters.refuses(place)
+                policy_pause.is_some() || self.dead_letters.refuses(place)
             }
             DeliveryResult::Delivered => false,
             DeliveryResult::Dead | DeliveryResult::Rejected => self.dead_letters.refuses(place),
             DeliveryResult::Again => !too_old || self.dead_letters.refuses(place),
             DeliveryResult::AgainUntilTimeout => within_timeout || self.dead_letters.refuses(place),
         };
-        let found = self.queues.get_mut(queue);
-        if again && !planted::is(Bug::RowDeletedEarly) {
+        let target_queue = self.queues.get_mut(queue);
+        if retries && !planted::is(Bug::RowDeletedEarly) {
             let longest = backoff::longest_ms(outcome, bytes, self.pauses.len());
-            let pause =
-                asked_pause.unwrap_or_else(|| backoff::pause_ms(found.attempts, longest, ticket));
+            let pause = policy_pause
+                .unwrap_or_else(|| backoff::pause_ms(target_queue.attempts, longest, ticket));
             let at = now.tick.plus_millis(pause);
-            found.state = State::Paused(at);
+            target_queue.state = State::Paused(at);
             self.pauses.insert((at, queue));
             return;
         }

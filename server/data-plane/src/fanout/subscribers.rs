@@ -150,12 +150,12 @@ impl Subscribers {
         }
         // Create a token for the starting position, so that the subscriber can resume even if it disconnects before its
         // first message.
-        let now = ResumeToken {
+        let start = ResumeToken {
             incarnation: self.0.incarnation,
             sequence: state.rings.sequence(),
             at: now,
         };
-        let token = resume.unwrap_or(now);
+        let token = resume.unwrap_or(start);
         Ok(Subscriber { shared: Arc::clone(&self.0), id, positions, lost, notify: news, token })
     }
 

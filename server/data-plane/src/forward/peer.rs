@@ -281,8 +281,8 @@ impl Peer {
             let call = wire::call(&pending, id, self.now, version);
             bytes += wire::size(&call);
             message.calls.push(call);
-            let before = std::mem::replace(&mut pending.sent, true);
-            self.flights.insert(id, Some((pending, before)));
+            let sent_before = std::mem::replace(&mut pending.sent, true);
+            self.flights.insert(id, Some((pending, sent_before)));
         }
         metrics::forwarded(message.calls.len());
         message
@@ -305,14 +305,15 @@ impl Peer {
         }
     }
 
-    fn on_reply(&mut self, end: ForwardedReply) {
-        let Some(Some((mut pending, sent_before))) = self.flights.remove(&end.forward_id) else {
+    /// Passes the owner's reply to the caller, or returns the call to the forwarding queue if it must be sent again.
+    fn on_reply(&mut self, reply: ForwardedReply) {
+        let Some(Some((mut pending, sent_before))) = self.flights.remove(&reply.forward_id) else {
             return;
         };
         if let Some(sink) = pending.routed.call.reply_to.message_sink_mut() {
-            sink.complete = end.messages == Some(sink.sent);
+            sink.complete = reply.messages == Some(sink.sent);
         }
-        let refused = match wire::outcome(end) {
+        let rejection = match wire::outcome(reply) {
             None => ErrorKind::NotOwner,
             Some(Err(error)) if should_resend(&pending, &error) => error.kind,
             Some(Err(error)) if !sent_before && self.try_other_instance(&mut pending, &error) => {
@@ -338,12 +339,12 @@ impl Peer {
             }
         };
         // An owner that lost its lease may have run the call. Any other rejection means that this owner did not run it.
-        pending.sent = sent_before || refused == ErrorKind::LeaseLost;
-        if refused == ErrorKind::LeaseLost && pending.is_unsafe_to_resend() {
+        pending.sent = sent_before || rejection == ErrorKind::LeaseLost;
+        if rejection == ErrorKind::LeaseLost && pending.is_unsafe_to_resend() {
             return pending.refuse(&mut self.answers, maybe_run);
         }
         pending.on_rejected(self.now);
-        if refused == ErrorKind::DescriptorChanged {
+        if rejection == ErrorKind::DescriptorChanged {
             // Wait for newer descriptors, or the call would be rejected again.
             pending.refreshed = true;
             pending.not_before = Tick::NEVER;

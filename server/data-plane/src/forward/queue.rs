@@ -202,6 +202,7 @@ impl Forwarder {
         }
     }
 
+    /// Returns where a call can be sent now. A call that is backing off waits, unless its owner or descriptors changed.
     fn destination(
         &self,
         catalog: &Catalog,

@@ -44,9 +44,9 @@ impl Gateway {
             let (error, revision) = match outcome {
                 Ok(reply) => (None, reply.revision.0),
                 Err(error) => {
-                    let sees = auth.may(Permission::View, &convert::target_of(&actor));
+                    let sees_failures = auth.may(Permission::View, &convert::target_of(&actor));
                     let request_id = generate_id(self.router.clock().now());
-                    let concealed = (!sees).then_some(ErrorRedaction { request_id });
+                    let concealed = (!sees_failures).then_some(ErrorRedaction { request_id });
                     (
                         Some(convert::error_to_proto(&ErrorRedaction::apply(
                             concealed.as_ref(),

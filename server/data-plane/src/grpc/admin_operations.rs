@@ -87,8 +87,9 @@ impl Actors {
             stop_call(request_id, own_id, now, to)
         })
         .await?;
-        if !reply.payload.data.is_empty() || request_id.is_empty() {
-            return Ok(!reply.payload.data.is_empty());
+        let is_cancelled = !reply.payload.data.is_empty();
+        if is_cancelled || request_id.is_empty() {
+            return Ok(is_cancelled);
         }
         // The actor is not handling such a call, so look for it among the actor's outgoing calls. Poll until its outbox
         // row is gone. If the row disappears before its due time, it was cancelled and not delivered.
@@ -101,7 +102,7 @@ impl Actors {
                 return due.map_or(Ok(false), |due| not_due(due, latest).map(|()| true));
             };
             let due_at = *due.insert(Millis(due_at_ms));
-            if let Err(is_due) = not_due(due_at, latest) {
+            if let Err(already_due) = not_due(due_at, latest) {
                 // The call is already due. Passing a due time of 0 makes the owner delete the row only if the call is
                 // waiting for a retry after its action failed.
                 let row = (sequence, Millis(0));
@@ -109,7 +110,7 @@ impl Actors {
                     withdraw_call(row, own_id, now, to)
                 })
                 .await?;
-                return if reply.payload.data.is_empty() { Err(is_due) } else { Ok(true) };
+                return if reply.payload.data.is_empty() { Err(already_due) } else { Ok(true) };
             }
             if Tick::now() > until {
                 let text =

@@ -82,23 +82,23 @@ impl Actors {
     async fn describe(&self, id: pb::ActorId, timer: &str) -> Result<Actor, CallError> {
         let catalog = Arc::clone(&self.router.catalog());
         // Operators may inspect a specific instance of a pool.
-        let asks = if id.key.is_empty() {
+        let requester = if id.key.is_empty() {
             Requester::Caller { asynchronous: false }
         } else {
             Requester::Node
         };
-        let route = self.router.route_for(asks, &catalog, id)?;
-        let seen = self.inspector.inspect(&route).await?;
+        let route = self.router.route_for(requester, &catalog, id)?;
+        let inspected = self.inspector.inspect(&route).await?;
         let (pending, more_pending) =
             pending::Pending::read(&*self.store, &route).await?.into_first(timer);
-        if seen.unknown && pending.is_empty() {
+        if inspected.unknown && pending.is_empty() {
             let text = format!("actor {} has no stored state and is not active", route.actor_id());
             let error = CallError::new(ErrorKind::UnknownActor, text);
             let row =
                 self.store.load(&[route.actor_id()]).await.ok().and_then(|mut it| it.pop()?);
             return Err(if row.is_some() { error.with("deleted", true) } else { error });
         }
-        let Actor { condition, stuck, running, waiting, .. } = seen.doing.unwrap_or_default();
+        let Actor { condition, stuck, running, waiting, .. } = inspected.doing.unwrap_or_default();
         Ok(Actor {
             condition,
             stuck,
@@ -106,12 +106,12 @@ impl Actors {
             waiting,
             pending,
             more_pending,
-            active: seen.active,
-            revision: seen.revision,
-            state_bytes: seen.state.map_or(0, |state| state.data.len() as u64),
-            mailbox_depth: seen.mailbox_depth,
-            updated_at_ms: seen.updated_at_ms,
-            trouble: seen.trouble,
+            active: inspected.active,
+            revision: inspected.revision,
+            state_bytes: inspected.state.map_or(0, |state| state.data.len() as u64),
+            mailbox_depth: inspected.mailbox_depth,
+            updated_at_ms: inspected.updated_at_ms,
+            trouble: inspected.trouble,
             ..actor(&route)
         })
     }

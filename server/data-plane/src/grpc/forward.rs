@@ -327,6 +327,7 @@ impl Reader {
         Ok(())
     }
 
+    /// Sorts a peer's calls into the workers' queues, and replies to the rejected ones. Fails on a protocol violation.
     async fn take(
         &mut self,
         calls: Vec<ForwardedCall>,
@@ -362,6 +363,7 @@ impl Reader {
         Ok(())
     }
 
+    /// Validates a forwarded call, and returns it with the number of its worker.
     fn check(
         &self,
         catalog: &Catalog,

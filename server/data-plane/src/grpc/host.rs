@@ -328,6 +328,7 @@ pub struct Frames {
 }
 
 impl Frames {
+    /// Builds the next message from the queued frames. Those that do not fit stay in `rest`.
     fn message(&mut self) -> ConnectResponse {
         let rest = std::mem::take(&mut self.rest);
         if self.taken.len() == 1 && rest.is_empty() {
@@ -340,17 +341,17 @@ impl Frames {
         let mut waiting = rest.into_iter().chain(self.taken.drain(..).flatten());
         let mut frames = Vec::new();
         let mut bytes = 0;
-        let mut too_many = None;
+        let mut overflow = None;
         for frame in waiting.by_ref() {
-            let more = frame_bytes(&frame);
-            if !frames.is_empty() && bytes + more > MESSAGE_SOFT_BYTES {
-                too_many = Some(frame);
+            let size = frame_bytes(&frame);
+            if !frames.is_empty() && bytes + size > MESSAGE_SOFT_BYTES {
+                overflow = Some(frame);
                 break;
             }
-            bytes += more;
+            bytes += size;
             frames.push(frame);
         }
-        self.rest = too_many.into_iter().chain(waiting).collect();
+        self.rest = overflow.into_iter().chain(waiting).collect();
         ConnectResponse { frames }
     }
 }

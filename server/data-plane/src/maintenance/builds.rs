@@ -26,6 +26,7 @@ const CATCH_UP_DELAY: Duration = Duration::from_millis(20);
 /// How long a build waits for its projection before it reports a problem.
 const STALLED_AFTER: Duration = Duration::from_secs(10);
 
+/// Advances the index and projection builds that this node coordinates. Runs until it is dropped.
 pub(super) async fn run(node: &Maintenance) {
     let of_indexes = Semaphore::new(1);
     let of_projections = Semaphore::new(PROJECTION_STEPS_MAX);

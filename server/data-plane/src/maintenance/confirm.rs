@@ -18,10 +18,10 @@ pub(super) async fn run(node: &Maintenance) {
         let mut has_work = false;
         for task in Task::all(&catalog.load_full()) {
             let Some(scanned) = &task.scanned else { continue };
-            let mut own = (0..)
+            let mut own_shards = (0..)
                 .zip(&*scanned.view.shards)
                 .filter(|(_, owner)| owner.node == node.router.node());
-            if own.any(|(shard, _)| !task.build.confirmed.contains(&shard)) {
+            if own_shards.any(|(shard, _)| !task.build.confirmed.contains(&shard)) {
                 has_work = true;
                 if let Err(error) = confirm(node, &task, &scanned.view).await {
                     tracing::debug!(r#type = %scanned.view.name, %error, "failed to confirm a build; retrying");

@@ -180,7 +180,7 @@ async fn inspect(node: &Maintenance, projection: &TypeRuntime) -> Result<u64, Er
         };
         let probe = Probe { store: &*node.store, projection, source: &feed.source, source_type };
         age_ms = age_ms.max(probe.pending(OLDEST_ROWS).await?.age_ms(now));
-        // An earlier release has skipped changes without a mark.
+        // An earlier release of Callboard skipped changes without marking the projection as damaged.
         if projection.queries.projection.status.damage.is_none()
             && probe.dead_letters().await?.changes > 0
         {

@@ -148,7 +148,8 @@ impl<'a> Step<'a> {
             // With a slow disk or a distant database, even the smallest write takes longer than intended.
             let took = began.elapsed();
             fastest = fastest.min(took);
-            let next = if took > BUSY_WRITE.max(fastest * 3 / 2) { rows * 3 / 4 } else { rows + 2 };
+            let is_slow = took > BUSY_WRITE.max(fastest * 3 / 2);
+            let next = if is_slow { rows * 3 / 4 } else { rows + 2 };
             rows = next.clamp(BUSY_ROWS.0, BUSY_ROWS.1);
             self.pause().await;
         }

@@ -102,6 +102,7 @@ impl LiveReads {
         self.shared.lock().expect("no code panics while it holds the shared results")
     }
 
+    /// Reruns a live read whenever it is signalled or an interval passes, and publishes each result.
     async fn keep_fresh(
         self: Arc<Self>,
         (read, audience): Key,
@@ -112,10 +113,10 @@ impl LiveReads {
         let mut previous = None;
         loop {
             let began = Tick::now();
-            // The topics are known after any wait for other reads, which does not count as this read's cost.
-            let mut planned = None;
+            // Measure the cost from when the topics are reported, which excludes the wait for other reads.
+            let mut planned_at = None;
             let mut on_topics = |topics| {
-                planned = Some(Tick::now());
+                planned_at = Some(Tick::now());
                 registration.set(topics);
             };
             let refresh = async {
@@ -123,7 +124,8 @@ impl LiveReads {
                 self.next_version(previous.clone(), result).await
             };
             let outcome = within(began.plus_millis(limits::CALL_TIMEOUT_DEFAULT_MS), refresh).await;
-            let cost = planned.filter(|_| outcome.is_ok()).map(|at| Tick::now().duration_after(at));
+            let cost =
+                planned_at.filter(|_| outcome.is_ok()).map(|at| Tick::now().duration_after(at));
             let is_soon = outcome
                 .as_ref()
                 .map_or_else(|error| error.retry() != Retry::Never, |it| it.result.uses_time);
@@ -136,6 +138,7 @@ impl LiveReads {
         }
     }
 
+    /// Returns `previous` if the result is unchanged, or else a new version with the changes since `previous`.
     async fn next_version(
         &self,
         previous: Option<Arc<Version>>,
@@ -151,8 +154,8 @@ impl LiveReads {
         }
         let bytes = OVERHEAD_BYTES + 2 * result.payload.data.len();
         let _memory = self.runner.router.budget().reserve(MemoryCategory::Replies, bytes);
-        let earlier = previous.as_ref().map_or(0, |it| it.result.payload.data.len());
-        off_thread_if_large(earlier + result.payload.data.len(), move || {
+        let previous_bytes = previous.as_ref().map_or(0, |it| it.result.payload.data.len());
+        off_thread_if_large(previous_bytes + result.payload.data.len(), move || {
             let pages =
                 result.page.as_ref().zip(previous.as_ref().and_then(|it| it.result.page.as_ref()));
             let changes = pages.map(|(page, earlier)| page.changes_since(earlier).into());

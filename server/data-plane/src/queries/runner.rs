@@ -202,6 +202,7 @@ impl Runner {
         Ok(ReadResult { payload, page: None, last_position, uses_time: false })
     }
 
+    /// Plans and runs a query. With `may_scan`, it may read all actors instead of an index, if the type is small enough.
     async fn query(
         &self,
         read: &Read,

@@ -76,6 +76,7 @@ impl Subscription {
         closing.run_until_cancelled(self.next()).await.unwrap_or_else(|| Err(shutting_down()))
     }
 
+    /// Waits for the next message: a page of a log, a query's whole result, or its changes since the last message.
     async fn next(&mut self) -> Result<Payload, CallError> {
         loop {
             // The rules are checked before every message. If they have changed, the caller may need another result.
@@ -86,7 +87,8 @@ impl Subscription {
                 let shared = self.live.join((self.read.clone(), audience));
                 Membership { latest: shared.latest.clone(), shared, since, sent: None }
             });
-            // An older result could lack the subscriber's own last write. A follower gets such an entry with its next page.
+            // Skip a refresh that began before the subscriber joined, because it could lack the subscriber's last write.
+            // The follower of a log can use it, because any missing entry arrives with the next page.
             let is_following = self.read.is_log() && self.has_begun;
             let refresh = joined.latest.borrow_and_update().clone();
             if let Some(refresh) =

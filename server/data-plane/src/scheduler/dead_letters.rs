@@ -53,11 +53,11 @@ fn dead_letter(one: Occurrence, error: CallError, attempts: u32, died_at: Millis
     tracing::warn!(%target, %action, %error, "failed to deliver a delayed call; stored it as a dead letter");
     // Derive the id from the occurrence, so that it is the same each time the result is reported. The request id is not
     // unique: a caller may use it for many actors.
-    let place = [one.at.schedule, one.generation, one.number].map(u64::to_le_bytes);
-    let drawn: [u8; 16] = xxh3_128(place.as_flattened()).to_le_bytes();
-    let drawn = drawn.first_chunk().expect("the hash has at least ten bytes");
+    let identity = [one.at.schedule, one.generation, one.number].map(u64::to_le_bytes);
+    let hash: [u8; 16] = xxh3_128(identity.as_flattened()).to_le_bytes();
+    let hash = hash.first_chunk().expect("the hash has at least ten bytes");
     let millis = u64::try_from(died_at.0).unwrap_or_default();
-    let id = uuid::Builder::from_unix_timestamp_millis(millis, drawn).into_uuid().to_string();
+    let id = uuid::Builder::from_unix_timestamp_millis(millis, hash).into_uuid().to_string();
     let source = one.target.clone();
     let request_id = one.request_id();
     let (content_type, type_url, data) = one.argument;

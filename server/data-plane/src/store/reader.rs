@@ -148,17 +148,18 @@ impl Reader {
 }
 
 impl Reads {
+    /// Runs the loads, outcome lookups and low-water updates of a batch. Returns `None` if the store failed permanently.
     async fn look_up_all(&self, sorted: JobsByKind) -> Option<()> {
         let mut loads = &sorted.loads[..];
         while !loads.is_empty() {
             let capacity =
                 self.budget.below(limits::MEMORY_REFUSES_PERCENT) / limits::STATE_BYTES_MAX as u64;
-            let most = usize::try_from(capacity).unwrap_or(usize::MAX);
-            let (now, later) =
-                loads.split_at(most.clamp(1, limits::LOAD_ACTORS_MAX).min(loads.len()));
-            self.load(now).await?;
+            let actors_max = usize::try_from(capacity).unwrap_or(usize::MAX);
+            let (batch, later) =
+                loads.split_at(actors_max.clamp(1, limits::LOAD_ACTORS_MAX).min(loads.len()));
+            self.load(batch).await?;
             loads = later;
-            if most == 0 {
+            if actors_max == 0 {
                 // Memory is full, but loading cannot stop, because calls are waiting for these actors. Load one actor
                 // at a time, and pause so that idle actors can be evicted.
                 tokio::time::sleep(Duration::from_millis(MEMORY_FULL_PAUSE_MS)).await;

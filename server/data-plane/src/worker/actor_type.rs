@@ -166,13 +166,14 @@ impl TypeState {
         let internal = self.offers.iter().flat_map(|offer| &offer.definition.annotations.internal);
         self.internal_at_hosts.internal = internal.filter(public).cloned().collect();
         let registered = &self.runtime.definition;
-        let others = self.offers.iter().flat_map(|offer| &offer.definition.actions);
-        let others = others.filter(|(name, _)| !registered.actions.contains_key(*name));
-        let others: BTreeMap<String, Action> =
-            others.map(|(name, action)| (name.clone(), action.clone())).collect();
-        self.extended = (!others.is_empty()).then(|| {
+        let extra_actions = self.offers.iter().flat_map(|offer| &offer.definition.actions);
+        let extra_actions =
+            extra_actions.filter(|(name, _)| !registered.actions.contains_key(*name));
+        let extra_actions: BTreeMap<String, Action> =
+            extra_actions.map(|(name, action)| (name.clone(), action.clone())).collect();
+        self.extended = (!extra_actions.is_empty()).then(|| {
             let mut extended = TypeDefinition::clone(registered);
-            extended.actions.extend(others);
+            extended.actions.extend(extra_actions);
             Box::new(extended)
         });
         // The settings of the newest session take precedence.
@@ -180,9 +181,9 @@ impl TypeState {
         for offer in self.offers.iter().rev() {
             self.settings.merge(&offer.settings);
         }
-        let all = &self.extended.as_deref().unwrap_or(&self.runtime.definition).actions;
+        let all_actions = &self.extended.as_deref().unwrap_or(&self.runtime.definition).actions;
         for offer in &mut self.offers {
-            offer.differs = offer.definition.actions != *all;
+            offer.differs = offer.definition.actions != *all_actions;
         }
     }
 

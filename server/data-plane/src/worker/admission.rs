@@ -86,6 +86,7 @@ impl Admission {
         calls.into_iter().for_each(|call| self.on_call(executor, call));
     }
 
+    /// Admits a call to its actor's mailbox, unless it must be redirected, rejected, parked or answered immediately.
     pub(super) fn on_call(&mut self, executor: &mut Executor, routed: RoutedCall) {
         let shard = routed.shard_key();
         let status = executor.cx.shards.status(shard);
@@ -332,29 +333,23 @@ fn enqueue(executor: &mut Executor, slot: Slot, mut call: Call) {
     executor.stats.sample(&mut call);
     let sequence = if call.asynchronous { commits::next_sequence(executor, slot) } else { 0 };
     let entry = executor.table.get(slot);
-    let behind = entry.map_or(0, |it| executor.backlog.of_actor(it.shard_key(), &it.key));
-    let stays = behind > 0 || executor.cx.budget.is_at(limits::MEMORY_STORES_PERCENT);
-    let before = entry.map_or(0, |it| it.activation.depth());
+    let backlog_len = entry.map_or(0, |it| executor.backlog.of_actor(it.shard_key(), &it.key));
+    let use_backlog = backlog_len > 0 || executor.cx.budget.is_at(limits::MEMORY_STORES_PERCENT);
+    let depth_before = entry.map_or(0, |it| it.activation.depth());
     let is_interactive = call.priority() == Priority::Interactive;
-    // Internal calls and the calls of turns also occur while only a backlog is running.
+    // Count only clients' calls as interactive arrivals, because a backlog also causes internal and nested calls.
     executor.cx.arrivals.interactive |=
         is_interactive && call.lineage.is_none() && !call.action.starts_with('$');
     executor.cx.arrivals.one_way += usize::from(call.asynchronous && !call.delivery);
     executor.step(slot, |activation, env, fx| {
-        activation.on_call(
-            Env { backlog_len: behind, use_backlog: stays, ..env },
-            call,
-            sequence,
-            false,
-            fx,
-        )
+        activation.on_call(Env { backlog_len, use_backlog, ..env }, call, sequence, false, fx)
     });
     if let Some(entry) = executor.table.get_mut(slot) {
-        let after = entry.activation.depth();
-        let urgent = if is_interactive && after > before {
-            after
+        let depth_after = entry.activation.depth();
+        let urgent = if is_interactive && depth_after > depth_before {
+            depth_after
         } else {
-            before.min(entry.urgent_calls as usize)
+            depth_before.min(entry.urgent_calls as usize)
         };
         entry.urgent_calls = u32::try_from(urgent).unwrap_or(u32::MAX);
     }

@@ -6,6 +6,7 @@ use hashbrown::HashSet;
 use super::{admission::Admission, executor::Executor};
 use crate::demand::{Demand, RunningTurns};
 
+/// Counts, for each type, this worker's actors that are running a turn or waiting for a host.
 pub(super) fn count(executor: &mut Executor, admission: &Admission) -> Demand {
     let busy = executor.busy_slots();
     let Executor { cx, table, backlog, unhosted, .. } = &*executor;

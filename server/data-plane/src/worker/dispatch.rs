@@ -89,14 +89,14 @@ impl Dispatcher {
         // Send fewer turns at once if the state is large, because the host returns the whole state with each result.
         let state = entry.activation.state().0;
         let state_bytes = entry.activation.state_bytes();
-        let by_size = (limits::PAYLOAD_BYTES_MAX / state_bytes.max(1)).max(1);
+        let turns_by_size = (limits::PAYLOAD_BYTES_MAX / state_bytes.max(1)).max(1);
         let init = actor_type.runtime.definition.init_action();
         let wanted = RunRequirements {
             key: &entry.key,
             action: entry.activation.next_action().or(init).unwrap_or_default(),
             state_version: state_version(state),
             avoided: entry.activation.avoided_session(),
-            turns: to_u32(ready.min(by_size)),
+            turns: to_u32(ready.min(turns_by_size)),
             priority,
         };
         let is_overdue = || entry.activation.is_overdue(executor.cx.round.now);
@@ -129,7 +129,7 @@ impl Dispatcher {
             let entry = executor.table.get(slot).expect("the activation has a run");
             frames::send_run(&mut executor.cx, &executor.stats, (slot, entry), &link);
             if priority == Priority::Background {
-                // If the session that owes a run is full, a run on another session of the type settles that debt.
+                // Offset this run against the interactive runs that overtook background calls, on any session of the type.
                 let _ = link.settle_overtakes()
                     || sessions(&executor.cx.shards, entry.type_id)
                         .any(SessionLink::settle_overtakes);

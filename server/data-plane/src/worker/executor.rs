@@ -106,14 +106,14 @@ impl Executor {
         let env = shards.actor_type(entry.type_id)?.env(round, entry.shard, &entry.key);
         let outbox_full = self.deliveries.is_full();
         let quiet = env.quiet || round.is_paused();
-        let ClusterView { fingerprints_arguments: prints_whole, before_version_12, .. } =
+        let ClusterView { fingerprints_arguments: full_fingerprints, before_version_12, .. } =
             *shards.catalog().view;
-        let env =
-            Env { outbox_full, quiet, full_fingerprints: prints_whole, before_version_12, ..env };
-        let before = entry.activation.call_count();
+        let env = Env { outbox_full, quiet, full_fingerprints, before_version_12, ..env };
+        let calls_before = entry.activation.call_count();
         let mut effects = std::mem::take(&mut self.effects);
         let result = step(&mut entry.activation, env, &mut effects);
-        self.calls_held = (self.calls_held + entry.activation.call_count()).saturating_sub(before);
+        self.calls_held =
+            (self.calls_held + entry.activation.call_count()).saturating_sub(calls_before);
         if !entry.listed && entry.activation.is_busy() {
             entry.listed = true;
             self.busy.push(slot);

@@ -106,6 +106,7 @@ impl Ownership {
         }
     }
 
+    /// Applies changes of shard ownership: resets a shard whose epoch has ended, and begins or cancels moves.
     fn apply(&mut self, users: &mut ShardUsers<'_>, changes: Vec<ShardChange>) {
         let ShardUsers { executor, admission, broadcasts } = users;
         let shards = changes.iter().map(|change| change.shard);

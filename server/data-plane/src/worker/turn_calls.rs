@@ -85,6 +85,7 @@ fn resolve(catalog: &Catalog, own: &ActorId, target: &mut ActorId) -> Result<(),
     Ok(())
 }
 
+/// Builds a turn's call to another actor. Fails if it would deadlock or make the chain of waiting actors too long.
 fn build(
     round: &Round,
     own: ActorId,

@@ -60,6 +60,7 @@ impl<S> Layer<S> for PeerGuard {
 // === impl Guarded ===
 
 impl<S> Guarded<S> {
+    /// Returns the peer whose session token the request carries. The error is a metric label and a message.
     fn admit(
         &self,
         path: &str,

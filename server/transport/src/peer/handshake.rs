@@ -107,6 +107,7 @@ impl Handshake {
         Err(("version", CallError::new(ErrorKind::ProtocolVersion, text)))
     }
 
+    /// Checks that the request comes from another node, and is meant for this node and this cluster.
     fn check_names(&self, request: &OpenRequest, nonce: &Nonce) -> Result<(), Refusal> {
         if self.identity.0.dialing.lock().contains(nonce) {
             return Err(refused(MYSELF, "the node has connected to itself".to_owned()));

@@ -216,11 +216,12 @@ impl Rule {
                 principals";
             return Err(CallError::new(ErrorKind::InvalidArgument, text).with("field", "who"));
         }
-        let stem = who.strip_suffix('*');
+        let prefix = who.strip_suffix('*');
         let mut kinds = KINDS.iter();
-        let is_name = kinds
-            .any(|kind| who.starts_with(kind) || stem.is_some_and(|stem| kind.starts_with(stem)));
-        if who != ANONYMOUS && !is_name {
+        let has_known_kind = kinds.any(|kind| {
+            who.starts_with(kind) || prefix.is_some_and(|prefix| kind.starts_with(prefix))
+        });
+        if who != ANONYMOUS && !has_known_kind {
             let text = format!(
                 "\"{}\" is not a valid principal; use key:NAME, jwt:SUBJECT, group:GROUP, cert:NAME or \
                      {ANONYMOUS}",

@@ -61,7 +61,7 @@ impl Activation {
         let durable = env.definition.durability == Durability::Durable;
         let keeps_outcome = durable && work.mutates();
         let hash = id_hash(&call.request_id);
-        let mut ask_for = None;
+        let mut lookup_time = None;
         if keeps_outcome {
             if !replayed && let Err(error) = check_age(env, call.created_at) {
                 return refuse(call.reply_to, error, fx);
@@ -73,7 +73,7 @@ impl Activation {
                 return Admission::Taken;
             };
             match self.reply_if_known(env, unanswered, fx) {
-                Some((unknown, ask)) => (call, ask_for) = (unknown, ask),
+                Some((unknown, ask)) => (call, lookup_time) = (unknown, ask),
                 None => {
                     self.stale_rows.extend(replayed.then_some(sequence));
                     self.completed.add(hash);
@@ -87,16 +87,16 @@ impl Activation {
                 None => return Admission::Refused,
             }
         }
-        let stays = env.use_backlog && keeps_outcome && call.asynchronous;
+        let to_backlog = env.use_backlog && keeps_outcome && call.asynchronous;
         if work == Work::Admin(AdminOperation::Purge) {
             self.cancel_for_purge(fx);
         } else if !replayed
-            && let Err(error) = self.check_capacity_and_order(env, call.after, stays)
+            && let Err(error) = self.check_capacity_and_order(env, call.after, to_backlog)
         {
             let error = call.refused_for(error);
             return refuse(call.reply_to, error, fx);
         }
-        let checking = ask_for.is_some();
+        let checking = lookup_time.is_some();
         // Hash the argument only after the checks, because a sender retries a rejected call many times.
         let fingerprint = if keeps_outcome { fingerprint_of(&call) } else { 0 };
         let mut item = QueuedCall {
@@ -110,10 +110,10 @@ impl Activation {
             item.row_durable = true;
         } else if item.call.asynchronous {
             let hold_back = checking || self.is_loading();
-            item.moves_to_backlog = stays;
+            item.moves_to_backlog = to_backlog;
             accept(&mut item, sequence, keeps_outcome, hold_back, fx);
         }
-        if let Some(created_at) = ask_for {
+        if let Some(created_at) = lookup_time {
             fx.push(Effect::LookUp { request_id: item.call.request_id.clone(), created_at });
         }
         if item.call.delivery {
@@ -193,10 +193,10 @@ impl Activation {
         let Some(busy) = self.busy.as_mut() else {
             return Some(call);
         };
-        let same = |item: &&mut QueuedCall| {
+        let is_duplicate = |item: &&mut QueuedCall| {
             item.id_hash == hash && item.call.request_id == call.request_id && item.fingerprint != 0
         };
-        let Some(item) = busy.items_mut().find(|item| same(item)) else {
+        let Some(item) = busy.items_mut().find(|item| is_duplicate(item)) else {
             return Some(call);
         };
         if item.fingerprint != fingerprint_of(&call) {
@@ -336,10 +336,10 @@ impl Activation {
         &mut self,
         env: Env<'_>,
         request_id: &str,
-        looked: Result<StoreLookup, String>,
+        lookup: Result<StoreLookup, String>,
         fx: &mut Vec<Effect>,
     ) {
-        let found = looked.map(|StoreLookup { found, chosen }| {
+        let found = lookup.map(|StoreLookup { found, chosen }| {
             if let Some(chosen) = chosen {
                 self.outcomes.fill_chosen(chosen);
             }
@@ -437,6 +437,7 @@ fn find_outcome(outcomes: &Outcomes, call: &Call) -> OutcomeLookup {
     }
 }
 
+/// Rejects a call that is too old to be deduplicated, or whose creation time is too far in the future.
 fn check_age(env: Env<'_>, created_at: Millis) -> Result<(), CallError> {
     if created_at.0 == 0 {
         // The creation time is unknown, so all stored outcomes are searched instead.

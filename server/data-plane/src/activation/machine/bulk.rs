@@ -13,9 +13,10 @@ use crate::{
 };
 
 impl Activation {
+    /// Imports a state and its tags. Different existing data is a conflict, unless the operation replaces it.
     pub(super) fn import(&mut self, env: Env<'_>, item: QueuedCall, fx: &mut Vec<Effect>) {
         let PastState { state, tags, .. } = match PastState::decode(&item.call.argument.data) {
-            Ok(given) => given,
+            Ok(imported) => imported,
             Err(error) => {
                 let text =
                     format!("failed to decode the imported state: {error}; nothing was changed");
@@ -24,8 +25,10 @@ impl Activation {
             }
         };
         let same_state = match (self.state.blob(), state.as_ref()) {
-            (Some(own), Some(given)) => payload_of(own).is_equal_to(&payload_of(given)),
-            (own, given) => own == given,
+            (Some(current), Some(imported)) => {
+                payload_of(current).is_equal_to(&payload_of(imported))
+            }
+            (current, imported) => current == imported,
         };
         let result = if self.state.exists() && same_state && *self.state.tags() == tags {
             ImportOutcome::Unchanged
@@ -50,8 +53,8 @@ impl Activation {
             ..Reply::default()
         };
         // Even if the import changed nothing, a snapshot actor's state may be unsaved. Save it before replying.
-        let saves = changes || self.is_dirty();
-        self.settle(env, item, Ok(reply), (saves, Vec::new()), fx);
+        let needs_commit = changes || self.is_dirty();
+        self.settle(env, item, Ok(reply), (needs_commit, Vec::new()), fx);
     }
 
     /// Replaces or extends the log, and replies with its last position.

@@ -75,16 +75,16 @@ impl Activation {
         shard: u32,
         next_row: &mut u64,
     ) -> Option<CommitUnit> {
-        let fresh = || self.unsubmitted();
-        let clears = !self.stale_rows.is_empty() || self.outcomes.is_save_due();
-        let clears_rows = clears && self.phase == Phase::Active;
-        if !clears_rows && !self.wants_commit() {
+        let unsubmitted = || self.unsubmitted();
+        let has_cleanup = !self.stale_rows.is_empty() || self.outcomes.is_save_due();
+        let is_cleanup_due = has_cleanup && self.phase == Phase::Active;
+        if !is_cleanup_due && !self.wants_commit() {
             return None;
         }
-        let up_to = fresh().next().map_or(self.submitted_count, |last| last.number);
-        let mut inbox_done: Vec<u64> = fresh().filter_map(|s| s.item.sequence).collect();
+        let up_to = unsubmitted().next().map_or(self.submitted_count, |last| last.number);
+        let mut inbox_done: Vec<u64> = unsubmitted().filter_map(|s| s.item.sequence).collect();
         let id = id();
-        let dead_letter = fresh().filter_map(|settled| settled.dead_letter(&id)).collect();
+        let dead_letter = unsubmitted().filter_map(|settled| settled.dead_letter(&id)).collect();
         inbox_done.extend(std::mem::take(&mut self.stale_rows));
         let previous = self.state.submit();
         let outbox = self.outbox_rows(next_row);

@@ -32,6 +32,7 @@ use crate::{
 const INIT_RETRY_MS: u64 = 1_000;
 
 impl Activation {
+    /// Validates a turn's result, applies its state and side effects, stores its outcome, and settles the turn.
     pub(super) fn end_turn(
         &mut self,
         env: Env<'_>,
@@ -62,21 +63,21 @@ impl Activation {
         let read_only = matches!(item.work, Work::Turn { read_only: true, .. });
         let changed = end.state.is_some() || end.tags.is_some() || end.workflow.is_some();
         // A timer's turn has no outcome to store, so it needs no commit unless it changed something.
-        let counts = !read_only && (item.timer.is_none() || (outcome.is_ok() && changed));
-        let sized = check_sizes(&outcome, end.state.as_ref(), end.tags.as_ref());
-        let flow = end.workflow.filter(|_| counts);
-        let planned = match (sized, flow, &outcome) {
+        let advances_state = !read_only && (item.timer.is_none() || (outcome.is_ok() && changed));
+        let size_check = check_sizes(&outcome, end.state.as_ref(), end.tags.as_ref());
+        let flow = end.workflow.filter(|_| advances_state);
+        let planned = match (size_check, flow, &outcome) {
             (Ok(()), Some(flow), Ok(reply)) => {
                 flow.and_then(|flow| plan(env, &item.call, reply, *flow, &self.outcomes.timers))
             }
-            (sized, ..) => sized.map(|()| SideEffectPlan::default()),
+            (size_check, ..) => size_check.map(|()| SideEffectPlan::default()),
         };
         let planned = match planned {
             Ok(planned) => planned,
             Err(error) => return self.discard_turn(env, item, error, fx),
         };
-        let durable = counts && env.definition.durability == Durability::Durable;
-        if counts {
+        let durable = advances_state && env.definition.durability == Durability::Durable;
+        if advances_state {
             if outcome.is_ok() {
                 self.apply_state_change(env, end.state, end.tags, fx);
             }
@@ -90,9 +91,9 @@ impl Activation {
         } else if delete {
             self.reset_to_deleted(env);
         }
-        let forgotten = planted::is(Bug::NoStoredOutcome)
+        let planted_skip = planted::is(Bug::NoStoredOutcome)
             || (item.call.delivery && planted::is(Bug::DeliveryNotKept));
-        if durable && item.timer.is_none() && !forgotten {
+        if durable && item.timer.is_none() && !planted_skip {
             let link = link.as_deref().filter(|_| !planted::is(Bug::LinkNotStored));
             self.record_outcome(env, &item, &outcome, link, extras.clone());
         }
@@ -104,8 +105,8 @@ impl Activation {
             }
             None => Reply { payload, revision, durable, next: None, extras },
         });
-        let saved = checkpoint && env.definition.durability == Durability::Snapshot;
-        self.settle(env, item, outcome, (durable || saved, outputs), fx);
+        let saves_snapshot = checkpoint && env.definition.durability == Durability::Snapshot;
+        self.settle(env, item, outcome, (durable || saves_snapshot, outputs), fx);
         if delete {
             // Abandon the later turns of the run, because they were computed on the deleted state.
             self.abandon_run(fx);
@@ -133,15 +134,15 @@ impl Activation {
         // A call that has an inbox or outbox row needs a stored outcome, or the row would be run forever.
         let durable = env.definition.durability == Durability::Durable;
         let read_only = matches!(item.work, Work::Turn { read_only: true, .. });
-        let delivered =
+        let has_outbox_row =
             item.call.delivery && durable && !read_only && item.change_generation().is_none();
-        let stored = is_permanent && (item.sequence.is_some() || delivered);
-        if stored {
+        let stores_outcome = is_permanent && (item.sequence.is_some() || has_outbox_row);
+        if stores_outcome {
             self.state.advance(env, false);
             self.record_outcome(env, &item, &Err(error.clone()), None, None);
         }
         // Later turns of the run were computed on the discarded state.
-        self.settle(env, item, Err(error), (stored, Vec::new()), fx);
+        self.settle(env, item, Err(error), (stores_outcome, Vec::new()), fx);
         self.abandon_run(fx);
     }
 
@@ -187,6 +188,7 @@ impl Activation {
         self.settle(env, item, Err(error), (false, Vec::new()), fx);
     }
 
+    /// Applies the result of the init turn, or fails the waiting calls if init failed.
     fn end_init(
         &mut self,
         env: Env<'_>,
@@ -197,14 +199,14 @@ impl Activation {
         let outcome = end.outcome.unwrap_or_else(|| {
             Err(CallError::new(ErrorKind::Cancelled, "the initialisation was cancelled"))
         });
-        let sized = check_sizes(&outcome, end.state.as_ref(), end.tags.as_ref());
+        let size_check = check_sizes(&outcome, end.state.as_ref(), end.tags.as_ref());
         let planned = outcome.and_then(|reply| match end.workflow {
             Some(flow) => {
                 flow.and_then(|flow| plan(env, &item.call, &reply, *flow, &self.outcomes.timers))
             }
             None => Ok(SideEffectPlan::default()),
         });
-        match sized.and(planned) {
+        match size_check.and(planned) {
             Ok(planned) => {
                 self.init.on_success();
                 self.apply_state_change(env, end.state, end.tags, fx);
@@ -234,14 +236,14 @@ impl Activation {
         let busy = self.busy.get_or_insert_with(Box::default);
         let (kept, failed): (Vec<_>, Vec<_>) =
             std::mem::take(&mut busy.mailbox).into_iter().partition(|item| item.sequence.is_some());
-        let self_initiated = env.keep_in_memory || !kept.is_empty();
+        let needs_retry = env.keep_in_memory || !kept.is_empty();
         busy.mailbox.extend(kept);
         for mut item in failed {
             item.call.begun = item.is_begun();
             let init_error = item.call.refused_for(init_error.clone());
             reply_to_all(item, Err(init_error), fx);
         }
-        if self_initiated {
+        if needs_retry {
             let retry_at = env.now.plus_millis(INIT_RETRY_MS);
             self.init.delay_until(retry_at);
             self.arm(retry_at, fx);
@@ -252,6 +254,7 @@ impl Activation {
         self.busy.as_ref()?.run_generation
     }
 
+    /// Applies a turn's new state and tags. During a projection's rebuild, they may belong to the next generation.
     fn apply_state_change(
         &mut self,
         env: Env<'_>,
@@ -265,7 +268,7 @@ impl Activation {
         }
         if let Some(generation) = self.run_generation() {
             self.state.update_next(generation, state, tags);
-            // The switch scans only the actors that were stored when it began, so from then on a turn switches its actor.
+            // The switch scans only the actors that were stored when it began, so later turns must switch the actor.
             if generation == env.derivations.generation
                 && env.derivations.rebuild != Some(RebuildStep::Filling)
             {

@@ -185,9 +185,9 @@ impl Activation {
         fx: &mut Vec<Effect>,
     ) {
         let Some(busy) = self.busy.as_mut().filter(|busy| !busy.waits.is_empty()) else { return };
-        let asked =
+        let awaits_this_lookup =
             |wait: &mut OutcomeRequest| wait.looking_up && wait.call.request_id == request_id;
-        let waits: Vec<OutcomeRequest> = busy.waits.extract_if(.., asked).collect();
+        let waits: Vec<OutcomeRequest> = busy.waits.extract_if(.., awaits_this_lookup).collect();
         if let (false, Ok(Some(found))) = (waits.is_empty(), found) {
             self.outcomes.renew(found, env.wall);
         }

@@ -50,10 +50,12 @@ impl Activation {
     }
 
     /// Deactivates the actor once all other queued calls have run. Later calls create a new activation.
+    /// Returns true if it only moved the request behind other calls, so that the caller can continue with the mailbox.
     fn deactivate(&mut self, env: Env<'_>, fx: &mut Vec<Effect>) -> bool {
         let Some(busy) = self.busy.as_mut() else { return false };
-        let leaves = |item: &QueuedCall| item.work == Work::Admin(AdminOperation::Deactivate);
-        if !busy.mailbox.iter().all(|item| leaves(item) || item.timer.is_some()) {
+        let is_deactivation =
+            |item: &QueuedCall| item.work == Work::Admin(AdminOperation::Deactivate);
+        if !busy.mailbox.iter().all(|item| is_deactivation(item) || item.timer.is_some()) {
             busy.mailbox.rotate_left(1);
             return true;
         }
@@ -74,7 +76,7 @@ impl Activation {
             return false;
         }
         let busy = self.busy.take().unwrap_or_default();
-        for item in busy.mailbox.into_iter().filter(leaves) {
+        for item in busy.mailbox.into_iter().filter(is_deactivation) {
             let reply = Reply { revision: self.state.revision(), ..Reply::default() };
             super::reply_to_all(item, Ok(reply), fx);
         }

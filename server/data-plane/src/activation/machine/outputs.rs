@@ -152,9 +152,10 @@ fn next_item(
     let target = in_system(env, next.target);
     let mut hops = call.hops.as_deref().cloned().unwrap_or_default();
     hops.push(Hop { actor: own_id(env), action: call.action.clone() });
-    let waits = call.lineage.as_ref().map(|lineage| lineage.chain.as_slice()).unwrap_or_default();
-    let passed = hops.iter().any(|hop| hop.actor == target && hop.action == next.action);
-    if passed || waits.contains(&target) {
+    let waiting_actors =
+        call.lineage.as_ref().map(|lineage| lineage.chain.as_slice()).unwrap_or_default();
+    let is_visited = hops.iter().any(|hop| hop.actor == target && hop.action == next.action);
+    if is_visited || waiting_actors.contains(&target) {
         return Err(CallError::new(
             ErrorKind::CallCycle,
             format!(
@@ -176,7 +177,7 @@ fn next_item(
         request_id: next.request_id,
         metadata: call.metadata.clone(),
         hops,
-        chain: waits.to_vec(),
+        chain: waiting_actors.to_vec(),
     })
 }
 

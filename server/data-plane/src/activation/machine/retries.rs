@@ -47,14 +47,16 @@ impl Activation {
             self.settle(env, item, Err(error), (false, Vec::new()), fx);
             return None;
         }
-        let named = env.settings.actions.get(&item.call.action);
-        let asked = error.retry() == Retry::Safe || error.metadata.contains_key(MARK_TRY_AGAIN);
-        let listed = named.is_some_and(|action| action.reasons.iter().any(|r| r == error.reason()));
-        if !(asked || listed || error.is_crash()) {
+        let action_settings = env.settings.actions.get(&item.call.action);
+        let requests_retry =
+            error.retry() == Retry::Safe || error.metadata.contains_key(MARK_TRY_AGAIN);
+        let is_retryable_reason = action_settings
+            .is_some_and(|action| action.reasons.iter().any(|r| r == error.reason()));
+        if !(requests_retry || is_retryable_reason || error.is_crash()) {
             return Some((item, Err(error)));
         }
         self.blocking_error = Some(Box::new(error.clone()));
-        let policy = named.map(|action| action.retry).unwrap_or_default();
+        let policy = action_settings.map(|action| action.retry).unwrap_or_default();
         if item.call.asynchronous {
             let pause = policy.pause_after(item.failures + 1);
             let Some(pause) = pause.filter(|_| !is_rejected(&error)) else {
@@ -68,7 +70,7 @@ impl Activation {
             self.settle(env, item, Err(error), (false, Vec::new()), fx);
             return None;
         }
-        if asked {
+        if requests_retry {
             // The error is not stored, so that a retry runs the action again.
             self.settle(env, item, Err(error), (false, Vec::new()), fx);
             return None;
@@ -181,11 +183,11 @@ impl Activation {
     /// there is no such call.
     pub fn stop_call(&mut self, env: Env<'_>, request_id: &str, fx: &mut Vec<Effect>) -> bool {
         let Some(busy) = self.busy.as_mut() else { return false };
-        let is_it =
+        let is_target =
             |item: &QueuedCall| item.work != Work::Init && item.call.request_id == request_id;
         let session = busy.session;
         if let Some(head) = busy.run.front_mut().filter(|head| {
-            head.item.work != Work::Init && (request_id.is_empty() || is_it(&head.item))
+            head.item.work != Work::Init && (request_id.is_empty() || is_target(&head.item))
         }) {
             head.item.stopped = true;
             if !head.cancelled {
@@ -197,11 +199,11 @@ impl Activation {
         if request_id.is_empty() {
             return false;
         }
-        if busy.run.iter().any(|running| is_it(&running.item)) {
+        if busy.run.iter().any(|running| is_target(&running.item)) {
             self.abandon_run(fx);
         }
         let busy = self.busy_mut();
-        let Some(at) = busy.mailbox.iter().position(is_it) else { return false };
+        let Some(at) = busy.mailbox.iter().position(is_target) else { return false };
         let mut item = busy.mailbox.remove(at).expect("the position is inside the mailbox");
         item.stopped = true;
         self.end_turn(env, item, TurnCompletion::failed(cancelled_by_operator()), fx);

@@ -26,9 +26,9 @@ impl Activation {
         }
         self.armed = Tick::NEVER;
         self.sort_postponed(env.now);
-        if let Some(ends) = self.outcome_cache.as_mut() {
-            ends.prune(env.now);
-            self.outcome_cache = self.outcome_cache.take().filter(|ends| !ends.is_empty());
+        if let Some(cache) = self.outcome_cache.as_mut() {
+            cache.prune(env.now);
+            self.outcome_cache = self.outcome_cache.take().filter(|cache| !cache.is_empty());
         }
         self.renew_outcomes(env, fx);
         self.expire_turn(env, fx);
@@ -107,41 +107,42 @@ impl Activation {
         }
     }
 
+    /// Fails the waiters whose deadline has passed, with an error that says how far their call got.
     fn expire_calls(&mut self, env: Env<'_>, fx: &mut Vec<Effect>) {
         let Some(busy) = self.busy.as_mut() else { return };
         let unserved =
             self.blocking_error.as_deref().filter(|error| error.kind == ErrorKind::NoHost);
-        let waiting = match unserved {
+        let not_run_error = match unserved {
             _ if !env.hosted => no_host(env),
             Some(unserved) => unserved.clone(),
             None => deadline("before the call was run"),
         };
-        let begun = deadline("after the call had started; it may still be applied");
+        let begun_error = deadline("after the call had started; it may still be applied");
         busy.mailbox.retain_mut(|item| {
-            let why = if item.is_begun() { &begun } else { &waiting };
+            let why = if item.is_begun() { &begun_error } else { &not_run_error };
             expire_waiters(item, env.now, why, fx);
             item.is_wanted()
         });
         let session = busy.session;
-        let running_late = deadline("while a host ran the call; it may still be applied");
+        let running_error = deadline("while a host ran the call; it may still be applied");
         for running in &mut busy.run {
-            let left = expire_waiters(&mut running.item, env.now, &running_late, fx);
-            if left && !running.item.is_wanted() && !running.cancelled {
+            let any_expired = expire_waiters(&mut running.item, env.now, &running_error, fx);
+            if any_expired && !running.item.is_wanted() && !running.cancelled {
                 running.cancelled = true;
                 fx.push(Effect::CancelTurn { session, turn_id: running.turn_id });
             }
         }
-        let unanswered = deadline(
+        let chain_error = deadline(
             "before the target of a pipe or forward had replied; the call may still be applied",
         );
         let late = busy.waits.extract_if(.., |wait| wait.call.deadline <= env.now);
         fx.extend(late.map(|wait| Effect::Reply {
             to: wait.call.reply_to,
-            outcome: Err(unanswered.clone()),
+            outcome: Err(chain_error.clone()),
         }));
-        let undurable = deadline("before the result was durable; the call may still be applied");
+        let commit_error = deadline("before the result was durable; the call may still be applied");
         for settled in &mut busy.settled {
-            expire_waiters(&mut settled.item, env.now, &undurable, fx);
+            expire_waiters(&mut settled.item, env.now, &commit_error, fx);
         }
     }
 
@@ -151,33 +152,34 @@ impl Activation {
         let Some(busy) = self.busy.as_mut() else {
             return;
         };
-        let unwanted = |item: &mut QueuedCall, fx: &mut Vec<Effect>| {
+        // Returns true if the call was wanted before, and no longer is.
+        let remove_callers = |item: &mut QueuedCall, fx: &mut Vec<Effect>| {
             let wanted_before = item.is_wanted();
-            let mut left = item.take_waiters(|(to, _)| gone(to));
+            let mut removed = item.take_waiters(|(to, _)| gone(to));
             let waited = item.acceptance.extract_if(.., |(to, _)| gone(to));
-            left.extend(waited.map(|(to, _)| to));
+            removed.extend(waited.map(|(to, _)| to));
             if gone(&item.call.reply_to) {
-                left.push(std::mem::replace(&mut item.call.reply_to, ReplyTo::Discard));
+                removed.push(std::mem::replace(&mut item.call.reply_to, ReplyTo::Discard));
             }
-            for to in left {
+            for to in removed {
                 fx.push(Effect::Reply { to, outcome: Err(cancelled()) });
             }
             wanted_before && !item.is_wanted()
         };
-        busy.mailbox.retain_mut(|item| !unwanted(item, fx));
+        busy.mailbox.retain_mut(|item| !remove_callers(item, fx));
         let session = busy.session;
         for running in &mut busy.run {
-            if unwanted(&mut running.item, fx) && !running.cancelled {
+            if remove_callers(&mut running.item, fx) && !running.cancelled {
                 running.cancelled = true;
                 fx.push(Effect::CancelTurn { session, turn_id: running.turn_id });
             }
         }
         for settled in &mut busy.settled {
-            unwanted(&mut settled.item, fx);
+            remove_callers(&mut settled.item, fx);
         }
-        let left = busy.waits.extract_if(.., |wait| gone(&wait.call.reply_to));
+        let removed = busy.waits.extract_if(.., |wait| gone(&wait.call.reply_to));
         fx.extend(
-            left.map(|wait| Effect::Reply { to: wait.call.reply_to, outcome: Err(cancelled()) }),
+            removed.map(|wait| Effect::Reply { to: wait.call.reply_to, outcome: Err(cancelled()) }),
         );
     }
 

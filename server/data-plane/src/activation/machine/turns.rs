@@ -275,27 +275,27 @@ impl Activation {
             return;
         };
         let Some(head) = busy.run.front_mut() else { return };
-        let stops = head.item.stopped;
-        let spent = stops || head.item.attempts >= limits::TURN_ATTEMPTS_MAX;
-        let paused = !spent && is_last_attempt(head.item.attempts);
+        let is_stopped = head.item.stopped;
+        let gives_up = is_stopped || head.item.attempts >= limits::TURN_ATTEMPTS_MAX;
+        let delays_retry = !gives_up && is_last_attempt(head.item.attempts);
         let is_init = head.item.work == Work::Init;
-        let pause = if paused { limits::TURN_LAST_ATTEMPT_PAUSE_MS } else { 0 };
+        let pause = if delays_retry { limits::TURN_LAST_ATTEMPT_PAUSE_MS } else { 0 };
         head.item.due = env.now.plus_millis(pause);
         // Only the first turn was running, so the others are not charged an attempt.
         busy.run.iter_mut().skip(1).for_each(|running| running.item.attempts -= 1);
-        if spent {
+        if gives_up {
             let running = busy.run.pop_front().expect("the run is not empty");
             fx.push(Effect::CancelTurn { session, turn_id: running.turn_id });
             self.abandon_run(fx);
-            let why = if stops { cancelled_by_operator() } else { crashed_host(env) };
+            let why = if is_stopped { cancelled_by_operator() } else { crashed_host(env) };
             self.end_turn(env, running.item, TurnCompletion::failed(why.clone()), fx);
-            if !stops {
+            if !is_stopped {
                 self.blocking_error = Some(Box::new(why));
             }
         } else {
             self.abandon_run(fx);
         }
-        if paused {
+        if delays_retry {
             let at = env.now.plus_millis(pause);
             match is_init {
                 true => self.init.delay_until(at),
@@ -396,6 +396,7 @@ impl Activation {
     }
 }
 
+/// Returns how many calls at the front of the mailbox can be sent to a host as one run.
 fn count_ready(env: Env<'_>, busy: &PendingWork, unswitched: Option<u64>) -> usize {
     let undurable = busy.settled.iter().filter(|settled| settled.undurable).count();
     if undurable >= limits::SPECULATION_DEPTH_MAX {

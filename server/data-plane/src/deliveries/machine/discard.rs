@@ -60,6 +60,7 @@ impl Deliveries {
         self.recount_absent(place, now);
     }
 
+    /// Discards the matching rows of a queue. A matching head that is in flight is dropped when its attempt ends.
     fn discard_in(
         &mut self,
         queue: usize,

@@ -368,6 +368,7 @@ impl Deliveries {
         self.end_scan(place, page.next_due, now, fx);
     }
 
+    /// Queues a row that a scan has read, unless the row is already known or deleted.
     fn read_row(&mut self, place: TypeShard, row: StoredRow, now: Now, fx: &mut Vec<Effect>) {
         let Some(shard) = self.shards.get_mut(&place) else { return };
         if shard.known.contains(&row.sequence) || shard.deleted.contains(&row.sequence) {
@@ -405,6 +406,7 @@ impl Deliveries {
         }
     }
 
+    /// Ends a scan, adds the rows that were committed during it, and schedules the next scan.
     fn end_scan(
         &mut self,
         place: TypeShard,

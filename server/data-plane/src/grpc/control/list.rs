@@ -27,25 +27,26 @@ const ROWS_AT_ONCE: usize = 8;
 type StoredPage = (Vec<ActorSummary>, Option<String>);
 
 impl Actors {
+    /// Returns a page of actors. It merges the rows in the store with the activations that the nodes report.
     pub(super) async fn list(
         &self,
-        mut asked: ListActorsRequest,
+        mut request: ListActorsRequest,
     ) -> Result<ListActorsResponse, CallError> {
         let catalog = self.router.catalog_reader().load_full();
-        asked.system = convert::system_or_default(&asked.system).to_owned();
-        catalog.require(&asked.system, &asked.r#type)?;
-        check(&asked)?;
-        let limit = page_size(asked.page_size);
-        let order = asked.order();
-        asked.page_size = u32::try_from(limit).expect("a page is small");
-        let in_memory = asked.only() != ActorFilter::Unspecified || order == ActorOrder::Mailbox;
+        request.system = convert::system_or_default(&request.system).to_owned();
+        catalog.require(&request.system, &request.r#type)?;
+        check(&request)?;
+        let limit = page_size(request.page_size);
+        let order = request.order();
+        request.page_size = u32::try_from(limit).expect("a page is small");
+        let in_memory = request.only() != ActorFilter::Unspecified || order == ActorOrder::Mailbox;
         let (mut rows, until) = match in_memory {
             true => StoredPage::default(),
-            false => self.stored(&asked).await.map_err(|error| read_error(&error))?,
+            false => self.stored(&request).await.map_err(|error| read_error(&error))?,
         };
-        let tags = asked.tags.clone();
+        let tags = request.tags.clone();
         let search = ActorSearch {
-            list: Some(asked),
+            list: Some(request),
             keys: rows.iter().map(|row| row.id.key.to_string()).collect(),
             until_key: until.clone().unwrap_or_default(),
         };
@@ -95,24 +96,27 @@ impl Actors {
     }
 
     /// Reads the stored actors of a page.
-    async fn stored(&self, asked: &ListActorsRequest) -> Result<StoredPage, Error> {
-        let limit = asked.page_size as usize;
-        let by_size = asked.order() == ActorOrder::State;
-        let batch = if by_size || !asked.tags.is_empty() { PAGE_MAX } else { limit };
-        let batches =
-            if by_size && asked.tags.is_empty() { limits::STATES_COMPARED_MAX / batch } else { 1 };
+    async fn stored(&self, request: &ListActorsRequest) -> Result<StoredPage, Error> {
+        let limit = request.page_size as usize;
+        let by_size = request.order() == ActorOrder::State;
+        let batch = if by_size || !request.tags.is_empty() { PAGE_MAX } else { limit };
+        let batches = if by_size && request.tags.is_empty() {
+            limits::STATES_COMPARED_MAX / batch
+        } else {
+            1
+        };
         let mut rows = Vec::new();
-        let mut until = Some(asked.page_token.clone());
+        let mut until = Some(request.page_token.clone());
         for _ in 0..batches {
             let Some(after) = &until else { break };
-            let ListActorsRequest { system, r#type, key_prefix, .. } = asked;
+            let ListActorsRequest { system, r#type, key_prefix, .. } = request;
             let mut listed = self.store.list(system, r#type, key_prefix, after, batch).await?;
-            let mut goes_on = listed.len() == batch;
-            if !asked.tags.is_empty() {
-                goes_on |= truncate_to_page_bytes(&mut listed);
+            let mut has_more = listed.len() == batch;
+            if !request.tags.is_empty() {
+                has_more |= truncate_to_page_bytes(&mut listed);
             }
-            until = listed.last().filter(|_| goes_on).map(|last| last.id.key.to_string());
-            rows.extend(self.with_tags(listed, &asked.tags).await?);
+            until = listed.last().filter(|_| has_more).map(|last| last.id.key.to_string());
+            rows.extend(self.with_tags(listed, &request.tags).await?);
             if by_size {
                 rows.sort_by_key(|row: &ActorSummary| Reverse(row.state_bytes));
             }

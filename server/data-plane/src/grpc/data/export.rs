@@ -76,6 +76,7 @@ impl Actors {
         Ok(page.response)
     }
 
+    /// Fills a page with stored actors. It lists the next batch while it loads the current one.
     async fn scan(&self, system: &str, page: &mut Page<'_>) -> Result<(), Error> {
         let ExportActorsRequest { r#type, key_prefix, after_key, .. } = page.request;
         // Start with a small batch, and size later batches from the average state size so far. Listing more actors than
@@ -90,10 +91,11 @@ impl Actors {
             let Some(last) = ids.last() else { return Ok(()) };
             rows += ids.len();
             let remaining = limits::PAGE_BYTES.saturating_sub(bytes);
-            limit = (remaining / (bytes / rows) + 1).min(limit * 32).min(LISTED_MAX);
-            let goes_on = remaining > 0 && !is_last;
+            let average_bytes = bytes / rows;
+            limit = (remaining / average_bytes + 1).min(limit * 32).min(LISTED_MAX);
+            let has_more = remaining > 0 && !is_last;
             let next =
-                goes_on.then(|| self.store.list(system, r#type, key_prefix, &last.key, limit));
+                has_more.then(|| self.store.list(system, r#type, key_prefix, &last.key, limit));
             let (records, next) = join(self.store.load(&ids), OptionFuture::from(next)).await;
             if !page.add(&ids, records?) {
                 return Ok(());

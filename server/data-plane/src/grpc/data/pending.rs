@@ -80,6 +80,7 @@ fn bad_token() -> CallError {
 type StoredPage = (Vec<UndeliveredCall>, Option<Position>);
 
 impl Actors {
+    /// Returns a page of the undelivered calls that the caller may see. Calls that exist only in memory come first.
     pub(super) async fn list_pending(
         &self,
         auth: &AuthContext,
@@ -127,6 +128,7 @@ impl Actors {
         ListPendingCallsResponse { calls, next_page_token, silent_nodes }
     }
 
+    /// Reads a page of calls from the outboxes and inboxes of the durable types, starting after a position.
     async fn stored_calls(
         &self,
         catalog: &Catalog,
@@ -141,11 +143,11 @@ impl Actors {
         let mut pages = stream::iter(reads).buffered(READS_AT_ONCE).enumerate();
         let mut calls = Vec::new();
         while let Some((at, page)) = pages.next().await {
-            let (mut found, last) = page?;
+            let (mut found, resume_at) = page?;
             found.retain(|call| pending::selected_actors(request, call).next().is_some());
             calls.extend(found);
-            if last.is_some() || calls.len() >= PENDING_PAGE_MAX {
-                next = last.or(starts.get(at + 1).map(|(_, start)| *start)).or(next);
+            if resume_at.is_some() || calls.len() >= PENDING_PAGE_MAX {
+                next = resume_at.or(starts.get(at + 1).map(|(_, start)| *start)).or(next);
                 break;
             }
         }
@@ -182,7 +184,7 @@ impl Actors {
     }
 }
 
-/// Returns where the next reads start, in order: one more than a page makes, if there are that many.
+/// Returns the start position of each outbox and inbox read for a page, in order. An extra entry starts the next page.
 fn starts<'a>(
     catalog: &'a Catalog,
     request: &ListPendingCallsRequest,

@@ -38,6 +38,7 @@ impl Drop for ForwardResponses {
 }
 
 impl ForwardResponses {
+    /// Builds the next response from the finished calls. Those that do not fit stay in `rest`.
     fn message(&mut self) -> ForwardResponse {
         let mut replies = Vec::with_capacity(self.taken.iter().map(Vec::len).sum());
         let mut bytes = 0;

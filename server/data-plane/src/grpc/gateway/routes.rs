@@ -72,6 +72,7 @@ impl RouteFeed {
         })
     }
 
+    /// Returns the route changes since the last update, or `None` if there are none, and records them as sent.
     fn changes(&mut self, view: &ClusterView) -> Option<Routes> {
         let mut types = Vec::new();
         self.types.retain(|id, known| {

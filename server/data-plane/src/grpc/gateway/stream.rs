@@ -169,6 +169,7 @@ impl Reader {
         }
     }
 
+    /// Sorts a request's calls into `queues`, or into `later` for reads and delayed calls. Returns false to end the stream.
     fn take(
         &self,
         request: InvokeStreamRequest,
@@ -183,7 +184,7 @@ impl Reader {
         let capacity = limits::STREAM_IN_FLIGHT_MAX.saturating_sub(before);
         let closing = self.gateway.refuses.load(Ordering::Acquire);
         let mut refused = Vec::new();
-        let share = count.min(capacity) / self.gateway.router.workers().count();
+        let calls_per_worker = count.min(capacity) / self.gateway.router.workers().count();
         for (at, call) in request.calls.into_iter().enumerate() {
             let stream_id = call.stream_id;
             if at >= capacity {
@@ -199,7 +200,7 @@ impl Reader {
                 later.push(reads::on_stream(&self.gateway, &self.auth, request, stream_id));
                 continue;
             }
-            let nameless = request.request_id.is_empty();
+            let lacks_id = request.request_id.is_empty();
             let checked = self.gateway.check(&self.auth, &catalog, request, now);
             let checked = checked.and_then(|checked| {
                 permits.enter(checked.routed.actor_type.usage())?;
@@ -213,15 +214,15 @@ impl Reader {
                 }
                 Ok(CheckedCall { queue, mut routed, json_for, concealed, .. }) => {
                     let extras =
-                        (nameless || json_for.is_some() || concealed.is_some()).then(|| {
-                            let made_id = if nameless {
+                        (lacks_id || json_for.is_some() || concealed.is_some()).then(|| {
+                            let generated_id = if lacks_id {
                                 routed.call.request_id.clone()
                             } else {
                                 String::new()
                             };
                             Box::new(StreamExtras {
                                 json_for,
-                                generated_id: made_id,
+                                generated_id,
                                 concealed,
                                 ..StreamExtras::default()
                             })
@@ -229,7 +230,7 @@ impl Reader {
                     let sink = Arc::clone(&self.sink);
                     routed.call.reply_to = ReplyTo::Stream { sink, stream_id, extras };
                     if queues[queue].is_empty() {
-                        queues[queue].reserve(share);
+                        queues[queue].reserve(calls_per_worker);
                     }
                     queues[queue].push(routed);
                 }
@@ -273,6 +274,7 @@ fn too_many() -> CallError {
 }
 
 impl Replies {
+    /// Builds the next response from the finished calls. Those that do not fit stay in `rest`.
     fn message(&mut self) -> InvokeStreamResponse {
         let mut replies = Vec::with_capacity(self.taken.iter().map(Vec::len).sum());
         let mut bytes = 0;
@@ -285,10 +287,10 @@ impl Replies {
                     Err(error) => error.size(),
                 };
             let extras = extras.map(|extras| *extras).unwrap_or_default();
-            let StreamExtras { generated_id: made_id, json_for, schedule, concealed, .. } = extras;
+            let StreamExtras { generated_id, json_for, schedule, concealed, .. } = extras;
             let outcome = outcome.map_err(|error| ErrorRedaction::apply(concealed.as_ref(), error));
             let outcome = outcome.and_then(|reply| {
-                Ok(InvokeResponse { schedule, ..respond(reply, made_id, json_for.as_ref())? })
+                Ok(InvokeResponse { schedule, ..respond(reply, generated_id, json_for.as_ref())? })
             });
             replies.push(StreamReply {
                 stream_id,

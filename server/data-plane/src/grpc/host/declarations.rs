@@ -129,6 +129,7 @@ impl Reconciler {
                     false => situation.apply(queries, &mut new_id)?,
                 }
                 let projection = &mut queries.projection;
+                // The stored actors are older than the projection if they were found before its generation began.
                 if matches!(stored, StoredActors::Found(at) if projection.generation >= at.0.unsigned_abs())
                 {
                     projection.mark_damaged(UNKNOWN_ACTORS);
@@ -220,7 +221,7 @@ impl Reconciler {
         update.await
     }
 
-    /// Runs until it is dropped.
+    /// Periodically applies the connected hosts' declarations to each type's metadata. Runs until it is dropped.
     pub(crate) async fn run(self) {
         let mut catalog = self.metadata.catalog.clone();
         let mut timers = HashMap::<u32, Timers>::new();
@@ -229,23 +230,23 @@ impl Reconciler {
                 catalog.changed().await;
             }
             let view = Arc::clone(&catalog.load().view);
-            let mut before = std::mem::take(&mut timers);
+            let mut previous_timers = std::mem::take(&mut timers);
             for actor_type in
                 view.types.iter().filter(|actor_type| view.queries.contains_key(&actor_type.id))
             {
                 // Only one node measures the delays.
-                let timers = if is_coordinator(&view, actor_type) {
+                let type_timers = if is_coordinator(&view, actor_type) {
                     Some(
                         timers
                             .entry(actor_type.id)
-                            .or_insert(before.remove(&actor_type.id).unwrap_or_default()),
+                            .or_insert(previous_timers.remove(&actor_type.id).unwrap_or_default()),
                     )
                 } else if view.before_version_14 {
                     continue;
                 } else {
                     None
                 };
-                if let Err(error) = self.review(actor_type.id, timers).await {
+                if let Err(error) = self.review(actor_type.id, type_timers).await {
                     tracing::debug!(system = %actor_type.system, r#type = %actor_type.name, %error, "failed to apply the hosts' declarations");
                 }
             }

@@ -112,6 +112,7 @@ impl Reader {
         self.link.send(vec![NodeFrame { frame: Some(frame) }]);
     }
 
+    /// Handles a batch of frames from the host. An error ends the session.
     async fn take(&mut self, frames: Vec<HostFrame>) -> Result<(), CallError> {
         let workers = self.hosts.router.workers().clone();
         let mut sorted = FramesByWorker::default();

@@ -137,7 +137,7 @@ impl Hosts {
                 }
             }
         });
-        // Until now, another session could take these types for unhosted, and undo the first report.
+        // Report again. Until the session listed these types, another session could have reported them as unhosted.
         self.directory.set_hosted(hosted, Hosting::Some).await;
         Ok(Registration { view_version, names, offered })
     }
@@ -250,6 +250,7 @@ impl Hosts {
     }
 }
 
+/// Validates a registration, and converts each type into its schema candidate, settings and declarations.
 fn check(
     catalog: &Catalog,
     system: String,

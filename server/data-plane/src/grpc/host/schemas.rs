@@ -118,24 +118,24 @@ fn may_promote_schemas(view: &ClusterView, actor_type: &TypeView) -> bool {
 impl Hosts {
     /// Keeps the current schemas in sync with the connected hosts. Runs until it is dropped.
     pub(crate) async fn review_schemas(self) {
-        let mut before = HashSet::new();
+        let mut previous_candidates = HashSet::new();
         loop {
             tokio::time::sleep(REVIEW_INTERVAL).await;
             let view = self.view();
             let connected = self.sessions.connected();
-            let mut now = HashSet::new();
+            let mut candidates = HashSet::new();
             let mut due: HashMap<_, Vec<Arc<HostSchema>>> = HashMap::new();
             for actor_type in &view.types {
                 let Some(schema) = connected.schema_to_promote(&view, actor_type) else { continue };
-                now.insert(actor_type.id);
+                candidates.insert(actor_type.id);
                 // Change the schema only if the previous check also found a change to be due. A host with a newer
                 // schema may be missing only briefly, while it reconnects from another node to this one.
-                if before.contains(&actor_type.id) {
+                if previous_candidates.contains(&actor_type.id) {
                     let same_set = (&actor_type.system, schema.set.as_ptr().addr());
                     due.entry(same_set).or_default().push(Arc::clone(schema));
                 }
             }
-            before = now;
+            previous_candidates = candidates;
             for ((system, _), mut schemas) in due {
                 // The rest is handled in the next round.
                 schemas.truncate(limits::REGISTER_TYPES_MAX);

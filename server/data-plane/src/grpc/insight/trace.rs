@@ -49,10 +49,10 @@ impl StatsCollector {
         let (watch, watched) = LiveTrace::begin(asked, Tick::now());
         self.router.workers().send_all(|| Message::LiveTrace(Arc::clone(&watch))).await;
         // Release the permit when the trace expires, even if a reader that never reads keeps its stream open.
-        let over = CancellationToken::new();
-        let reader = over.clone().drop_guard();
+        let reader_gone = CancellationToken::new();
+        let reader = reader_gone.clone().drop_guard();
         tokio::spawn(async move {
-            over.run_until_cancelled(sleep_until(ends)).await;
+            reader_gone.run_until_cancelled(sleep_until(ends)).await;
             drop(permit);
         });
         let turns = stream::unfold((watched, reader), |(mut watched, reader)| async move {

@@ -54,6 +54,7 @@ impl Group {
         })
     }
 
+    /// Adds a job to the batch, and merges the commits of one actor. `at_actor` maps each actor to its index in the batch.
     pub(super) fn add(
         &mut self,
         worker: usize,

@@ -113,6 +113,7 @@ impl Recorder {
         self.complete(request, shard, result);
     }
 
+    /// Submits the write that records a message in a shard, or reports that the shard cannot take it now.
     fn record(
         &mut self,
         cx: &mut Context,

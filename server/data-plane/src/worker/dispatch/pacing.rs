@@ -73,16 +73,14 @@ impl Pacer {
         let now = cx.round.now;
         self.arrivals.add(std::mem::take(&mut cx.arrivals), now);
         let base = (cx.out.commit_micros() / MICROS_PER_TURN).max(LIMIT_MIN);
+        let interactive_at = self.arrivals.interactive_at();
+        let is_contended = interactive_at.is_some_and(|at| now < at.plus_millis(CONTENDED_MS));
         let limit = if cx.out.store_is_down() {
             // Turns that cannot commit must not block volatile actors.
             u64::MAX
-        } else if self
-            .arrivals
-            .interactive_at()
-            .is_some_and(|at| now < at.plus_millis(CONTENDED_MS))
-        {
-            let recent = self.arrivals.one_way() - self.one_way_at_ticks[0];
-            (base + recent / ARRIVALS_PER_TURN).min(base * QUIET_FACTOR)
+        } else if is_contended {
+            let recent_one_way = self.arrivals.one_way() - self.one_way_at_ticks[0];
+            (base + recent_one_way / ARRIVALS_PER_TURN).min(base * QUIET_FACTOR)
         } else {
             base * QUIET_FACTOR
         };

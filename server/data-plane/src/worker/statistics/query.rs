@@ -129,6 +129,7 @@ impl Query<'_> {
         matching.cloned().collect()
     }
 
+    /// Returns this worker's matching actors from slot `from` on, and the slot at which to continue (0 at the end).
     fn search(
         &self,
         search: &ActorSearch,
