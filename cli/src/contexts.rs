@@ -115,19 +115,21 @@ pub(crate) fn apply(global: &mut Global, matches: &ArgMatches) -> Result<(), Fai
         return Ok(());
     }
     let context = contexts.find(name)?;
-    let is_typed = |flag: &str| matches.value_source(flag) == Some(ValueSource::CommandLine);
-    let stays = |flag: &str| if is_named { is_typed(flag) } else { is_set(matches, flag) };
-    if !stays("server") {
+    let is_on_command_line =
+        |flag: &str| matches.value_source(flag) == Some(ValueSource::CommandLine);
+    let keeps_user_value =
+        |flag: &str| if is_named { is_on_command_line(flag) } else { is_set(matches, flag) };
+    if !keeps_user_value("server") {
         global.server.clone_from(&context.server);
     }
-    if let Some(system) = context.system.as_ref().filter(|_| !stays("system")) {
+    if let Some(system) = context.system.as_ref().filter(|_| !keeps_user_value("system")) {
         global.system.clone_from(system);
     }
-    global.security.fill(&context.security, stays);
+    global.security.fill(&context.security, keeps_user_value);
     let borrows_token =
         context.security.credential_kinds().is_empty() && global.security.has_token();
-    if is_named && borrows_token && !is_typed("token") {
-        guard_exported_token(global, is_typed("context"));
+    if is_named && borrows_token && !is_on_command_line("token") {
+        guard_exported_token(global, is_on_command_line("context"));
     }
     Ok(())
 }

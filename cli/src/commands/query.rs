@@ -110,6 +110,7 @@ impl QueryArgs {
                 (FieldNames::look_up(&call).await?, self.query.clone())
             }
         };
+        // `-p id=7` is parsed as a number. Send it as text if the request message declares a string.
         for (name, value) in self.parameters.iter().filter(|it| names.strings.contains(&it.0)) {
             if matches!(value, Json::Number(_) | Json::Bool(_)) {
                 argument.insert(name.clone(), Json::String(value.to_string()));

@@ -106,7 +106,7 @@ impl TopArgs {
         };
         let is_screen = global.output == Format::Table && io::stdout().is_terminal();
         let count = self.count.unwrap_or(if is_screen { u64::MAX } else { 1 });
-        let wipes = is_screen && count > 1;
+        let clears_screen = is_screen && count > 1;
         let mut printer = global.printer();
         let mut before = sample().await?;
         if before.0.types.is_empty() {
@@ -123,7 +123,7 @@ impl TopArgs {
             let comparable = before.0.silent_nodes == now.0.silent_nodes;
             let then = if comparable { &before.0 } else { &now.0 };
             let mut activity = Activity::between(then, &now.0, (now.1 - before.1).as_secs_f64());
-            if wipes {
+            if clears_screen {
                 activity.rows_max = ROWS_MAX;
                 printer.clear_screen()?;
             }
@@ -152,8 +152,8 @@ impl Activity {
         let failures = |it: &ActionActivity| it.failures.values().sum::<u64>();
         let action = |(name, action): ((&str, &str), &ActionActivity)| {
             let then = earlier.get(&name).copied().unwrap_or(&none);
-            let rate = |type_stats: &dyn Fn(&ActionActivity) -> u64| {
-                type_stats(action).saturating_sub(type_stats(then)) as f64 / seconds
+            let rate = |counter: &dyn Fn(&ActionActivity) -> u64| {
+                counter(action).saturating_sub(counter(then)) as f64 / seconds
             };
             let times = |then: &Option<Timing>, timing: &Option<Timing>| {
                 Percentiles::between(then.as_ref(), timing.as_ref()?, &now.bounds_micros)

@@ -68,6 +68,8 @@ impl JoiningNode<'_> {
         }
     }
 
+    /// Retries until this node has joined a cluster or, if `expected` gives the number of nodes, has founded one. With
+    /// `only_cluster`, ignores the seeds of unrelated clusters.
     async fn until_member(
         &self,
         seeds: &Seeds,

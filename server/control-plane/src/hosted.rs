@@ -95,8 +95,8 @@ impl EligibilityReconciler {
         let mut missing_since = BTreeMap::new();
         loop {
             view.mark_unchanged();
-            let (commands, next) = self.compare(&mut missing_since, Tick::now());
-            let mut pause = next;
+            let (commands, until_grace_ends) = self.compare(&mut missing_since, Tick::now());
+            let mut pause = until_grace_ends;
             for command in commands {
                 if let Err(error) = self.proposer.propose(&command).await {
                     tracing::warn!(%error, command = command.name(), "failed to record in the cluster metadata \

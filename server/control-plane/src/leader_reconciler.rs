@@ -289,14 +289,14 @@ impl LeaderReconciler {
         if machine.cluster_id().is_empty() {
             return None;
         }
-        let known = machine.members().map(|(_, member)| *member.commands().end()).min()?;
-        if known > machine.cluster_version() {
+        let common_version = machine.members().map(|(_, member)| *member.commands().end()).min()?;
+        if common_version > machine.cluster_version() {
             tracing::info!(
-                version = known,
+                version = common_version,
                 "raising the cluster version now that every node supports it; earlier releases can no longer start on \
                  this cluster's data directories"
             );
-            return Some(Command::SetClusterVersion(SetClusterVersion { version: known }));
+            return Some(Command::SetClusterVersion(SetClusterVersion { version: common_version }));
         }
         if let Some((node, successor)) =
             self.absences.find_replaced(&self.last_view.nodes, SUCCESSION_TIMEOUT, now)

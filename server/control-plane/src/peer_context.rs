@@ -137,8 +137,10 @@ impl PeerContext {
         answer.group.clone_from(&identity.group);
         answer.node_id = identity.node_id;
         answer.store_mark = self.0.store.as_ref().map_or(0, |store| store.mark());
-        let is_of_us = request.cluster_id == identity.cluster_id && request.group == identity.group;
-        let Some((proposer, incarnations)) = self.0.committed.get().filter(|_| is_of_us) else {
+        let is_same_cluster =
+            request.cluster_id == identity.cluster_id && request.group == identity.group;
+        let Some((proposer, incarnations)) = self.0.committed.get().filter(|_| is_same_cluster)
+        else {
             return answer;
         };
         answer.leading = proposer.leadership().is_some();
@@ -150,8 +152,8 @@ impl PeerContext {
         // A removed node must take part in Raft until it is no longer a voter.
         answer.sender_known = sender.is_some() || state.is_voter(NodeId(request.node_id));
         answer.sender_life = sender.map_or(0, |member| member.incarnation());
-        let is_whole = request.last_log_index >= answer.acknowledged;
-        if is_whole && request.node_id != identity.node_id {
+        let has_acknowledged_entries = request.last_log_index >= answer.acknowledged;
+        if has_acknowledged_entries && request.node_id != identity.node_id {
             // Record the sender's address while the state is still locked. No log entry can be applied in between, so
             // the next applied entry is certain to trigger a new check of the announced address.
             let address = request.peer_address.clone();

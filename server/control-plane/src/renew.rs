@@ -131,9 +131,9 @@ impl Renewals {
                         return Ok(());
                     }
                     self.on_applied();
-                    let now = metrics.borrow_watched().current_leader;
+                    let current = metrics.borrow_watched().current_leader;
                     // A new leader waits for a renewal from every node, so send one at once.
-                    if now != std::mem::replace(&mut leader, now) && now.is_some() {
+                    if current != std::mem::replace(&mut leader, current) && current.is_some() {
                         ticks.reset_immediately();
                     }
                 }
@@ -225,18 +225,19 @@ impl Renewals {
         Ok(is_first)
     }
 
+    /// Updates the cluster clock from the leader's reply, and logs when the system clock starts or stops differing from it.
     fn set_clock(&mut self, answer: &RenewLeaseResponse, sent: Tick, arrived: Tick) {
         let clock = self.lease.clock();
         let time = TimeEstimate { time_us: answer.time_us, error_us: answer.time_error_us.max(0) };
-        let told = self.estimator.record_reply(time, sent, arrived);
+        let leader_offset = self.estimator.record_reply(time, sent, arrived);
         // Leaders of older versions do not send the time. Until a leader does, this node uses its system clock, as
         // those versions do.
-        let own = || TimeEstimate {
+        let system_offset = || TimeEstimate {
             time_us: wall_micros().saturating_sub(arrived.micros()),
             error_us: 0,
         };
-        if let Some(ahead) = told.or_else(|| (answer.time_us == 0).then(own)) {
-            clock.set(ahead.time_us, ahead.error_us);
+        if let Some(offset) = leader_offset.or_else(|| (answer.time_us == 0).then(system_offset)) {
+            clock.set(offset.time_us, offset.error_us);
         }
         if !clock.is_set() {
             return;

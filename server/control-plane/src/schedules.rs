@@ -245,19 +245,19 @@ impl Schedules {
         };
         check::once(&spec)?;
         // Include the actor in the name, because a request id is unique only within one actor.
-        let named = [actor_type.as_bytes(), &[0], key.as_bytes(), &[0], request_id.as_bytes()];
-        let name = format!("call-{:032x}", xxh3_128(&named.concat()));
-        let own = (DELAYED_CALL_ID_ENTRY.to_owned(), request_id.to_owned());
+        let name_parts = [actor_type.as_bytes(), &[0], key.as_bytes(), &[0], request_id.as_bytes()];
+        let name = format!("call-{:032x}", xxh3_128(&name_parts.concat()));
+        let id_entry = (DELAYED_CALL_ID_ENTRY.to_owned(), request_id.to_owned());
         // Add the request id to the metadata, unless an earlier version already stored this call without it. A retry
         // must produce the same spec as the stored one.
         let known = self.get(system, &name).map(|known| known.spec());
-        if known.as_ref().is_none_or(|known| known.metadata.contains(&own)) {
-            spec.metadata.push(own);
+        if known.as_ref().is_none_or(|known| known.metadata.contains(&id_entry)) {
+            spec.metadata.push(id_entry);
             spec.metadata.sort();
         }
         let spec = known.iter().fold(spec, Spec::with_equal_argument_of);
-        let asked = call.at.due.plus(-i64::try_from(delay_ms).unwrap_or(i64::MAX));
-        let first = Times::of(system, &name, &spec, asked)?.first(call.at.due);
+        let requested_at = call.at.due.plus(-i64::try_from(delay_ms).unwrap_or(i64::MAX));
+        let first = Times::of(system, &name, &spec, requested_at)?.first(call.at.due);
         let create = Create {
             system: system.to_string(),
             name: name.clone(),

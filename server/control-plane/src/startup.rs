@@ -64,7 +64,7 @@ impl Startup {
     pub(crate) async fn begin(&self, first: GreetingRound) -> Result<(), Fatal> {
         let begun = tokio::select! {
             begun = self.keep_proposing() => begun,
-            log_limiter = self.keep_greeting(first) => log_limiter.map(|never| match never {}),
+            greeted = self.keep_greeting(first) => greeted.map(|never| match never {}),
         };
         // A node whose incarnation is committed may start elections, even if no peer replied to a greeting.
         self.proposer.raft.runtime_config().elect(begun.is_ok());

@@ -188,6 +188,7 @@ impl<'a> Reader<'a> {
     pub(crate) fn column(&self, field: &Field) -> String {
         let is_protobuf = self.format == Format::Protobuf;
         let mut texts: Vec<String> = match &field.location {
+            // The state is another message than the one that the field was resolved in, so resolve the path again.
             Location::State { wire, .. }
                 if is_protobuf && !wire.as_ref().is_some_and(|it| self.has_message_of(it)) =>
             {

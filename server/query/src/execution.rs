@@ -131,6 +131,7 @@ impl Execution {
         more: bool,
         is_visible: &dyn Fn(&str) -> bool,
     ) -> Result<()> {
+        // This read only fetched the cursor's row, to find the sort key at which the page starts.
         if let Some((_, hash)) = self.anchor.take_if(|_| self.groups.is_none()) {
             let visible = rows.iter().filter(|it| is_visible(it.1.key));
             let floor = after_anchor(

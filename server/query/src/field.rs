@@ -242,6 +242,7 @@ struct Resolver {
 }
 
 impl Resolver {
+    /// Moves to the message field or map entry that `segment` names. Returns the step that finds the same value in JSON.
     fn enter(&mut self, segment: &Segment) -> Result<Step, String> {
         let name = &segment.name;
         self.enter_well_known(WellKnown::Value, "struct_value");
@@ -249,14 +250,16 @@ impl Resolver {
         let step = match (self.collection.take(), self.kind.clone()) {
             (Some(map), Kind::Message(entry)) if map.is_map() => {
                 let key_leaf = leaf(&entry.map_entry_key_field().kind());
-                let key = leaf_type(key_leaf).convert(Value::Text(name.clone()));
-                let Some(Value::Text(key)) = key.and_then(|it| Type::Text.convert(it)) else {
+                // Keys are compared as text. A round trip through the key's type validates and normalizes it: "007" is 7.
+                let typed_key = leaf_type(key_leaf).convert(Value::Text(name.clone()));
+                let Some(Value::Text(key)) = typed_key.and_then(|it| Type::Text.convert(it)) else {
                     return Err(format!(
                         "{:?} cannot be a key of the map {}",
                         excerpt(name),
                         map.name()
                     ));
                 };
+                // The last hop leads to the whole map. Replace it with a hop to one entry.
                 self.hops.pop();
                 self.hops.push(Hop::Entry { number: map.number(), key_leaf, key });
                 self.enter_field(&entry.map_entry_value_field());

@@ -73,6 +73,7 @@ impl Parameter {
         };
         let found = match name.strip_prefix(CLAIM).map(|claim| caller.claims.get(claim)) {
             None if name == PRINCIPAL => text(&caller.name),
+            // The subject is the principal's name without the prefix that names its kind.
             None => caller.name.split_once(':').and_then(|it| text(it.1)),
             Some(Some(Claim::Text(value))) => text(value),
             Some(Some(Claim::Texts(values))) => Some(texts(values)),

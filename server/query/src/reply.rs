@@ -88,6 +88,7 @@ enum Rows {
 }
 
 impl ReplyMessage {
+    /// Finds the reply's paging fields and the place of its rows, which is a repeated field or the reply itself.
     pub(crate) fn new(
         descriptor: MessageDescriptor,
         rows_field: &str,
@@ -96,7 +97,7 @@ impl ReplyMessage {
         bound: &Bound,
     ) -> Result<Self, String> {
         let is_state = descriptor.full_name() == schema.message;
-        let reserved = |names: &[&str], kind: Kind| match names
+        let paging_field = |names: &[&str], kind: Kind| match names
             .iter()
             .find_map(|it| field_named(&descriptor, it))
         {
@@ -106,11 +107,11 @@ impl ReplyMessage {
             }
             found => Ok(found),
         };
-        let cursor = reserved(
+        let cursor = paging_field(
             &["next_page_token", "nextPageToken", "next_cursor", "nextCursor"],
             Kind::String,
         )?;
-        let partial = reserved(&["partial"], Kind::Bool)?;
+        let partial = paging_field(&["partial"], Kind::Bool)?;
         let columns = &statement.columns[..];
         let row = |message: &MessageDescriptor| match columns {
             [] => RowMessage::for_state(
@@ -120,7 +121,7 @@ impl ReplyMessage {
             ),
             _ => RowMessage::for_columns(message, schema, columns, bound),
         };
-        let in_list = |list: FieldDescriptor| match (list.kind(), &bound.columns[..]) {
+        let rows_in_list = |list: FieldDescriptor| match (list.kind(), &bound.columns[..]) {
             (Kind::Message(message), _) if WellKnown::of(&message).is_none() => {
                 Ok(Rows::Messages(list, row(&message)?))
             }
@@ -130,11 +131,11 @@ impl ReplyMessage {
                 list.full_name()
             )),
         };
-        let may_be_row = rows_field.is_empty() && has_single_row(bound);
-        let names_columns =
+        let reply_may_be_row = rows_field.is_empty() && has_single_row(bound);
+        let has_all_columns =
             !columns.is_empty() && columns.iter().all(|it| column_field(&descriptor, it).is_some());
-        let rows = match list_field(&descriptor, rows_field).and_then(in_list) {
-            listed if may_be_row && (listed.is_err() || is_state || names_columns) => {
+        let rows = match list_field(&descriptor, rows_field).and_then(rows_in_list) {
+            listed if reply_may_be_row && (listed.is_err() || is_state || has_all_columns) => {
                 match row(&descriptor) {
                     Err(_) if descriptor.fields().any(|it| it.is_list()) => listed?,
                     single => Rows::Single(single?),

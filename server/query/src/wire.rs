@@ -132,6 +132,7 @@ impl WirePath {
         self.collect(data, &self.hops, &mut found).map(|()| found).unwrap_or_default()
     }
 
+    /// Follows `hops` from `data`, and adds the values at their end to `out`. Returns `None` if the data is malformed.
     fn collect(&self, data: &[u8], hops: &[Hop], out: &mut Found<Value>) -> Option<()> {
         let Some((hop, rest)) = hops.split_first() else {
             out.values.push(self.leaf.decode(data)?);
@@ -158,6 +159,7 @@ impl WirePath {
                 out.has_gap |= occurrences(data, *number).next().is_none();
                 for record in occurrences(data, *number) {
                     let Record { wire_type, mut content, .. } = record?;
+                    // A scalar with another wire type is a packed list if length-delimited, and is otherwise ignored.
                     let Some(packed) = scalar.filter(|it| *it != wire_type) else {
                         self.collect(content, rest, out)?;
                         continue;
@@ -232,6 +234,7 @@ impl Leaf {
             Self::Bytes => Value::Text(STANDARD.encode(data)),
             Self::Timestamp => Value::Time(time::checked(nanoseconds(data)?)?),
             Self::Duration => Value::Number(Number::scaled(nanoseconds(data)?, 9)),
+            // The numbers are those of the `kind` oneof in `google.protobuf.Value`.
             Self::Dynamic => match records(data).last().flatten().map(|it| (it.number, it.content))
             {
                 Some((2, number)) => Self::Double.decode(number)?,

@@ -166,6 +166,7 @@ struct Change<'a> {
 }
 
 impl Plan {
+    /// Checks types that share their registered descriptors, and adds them as one group with the merged descriptors.
     fn add(&mut self, offered: &Descriptors, changes: &[Change<'_>]) -> Result<(), CallError> {
         let set = changes[0].known.map(|known| &known.descriptor_set).filter(|set| !set.is_empty());
         // An earlier release may have registered a set that fails validation in this release. Such a set is replaced.

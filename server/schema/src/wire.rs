@@ -59,9 +59,10 @@ pub fn sort_maps(message: &MessageDescriptor, data: &mut [u8]) {
     sort_within(message, data, SORTED_DEPTH_MAX);
 }
 
+/// Sorts maps in place, down to `depth` levels of messages. This includes a message that is packed in an `Any`.
 fn sort_within(message: &MessageDescriptor, data: &mut [u8], depth: usize) {
     let Some(deeper) = depth.checked_sub(1) else { return };
-    let packed = (message.full_name() == "google.protobuf.Any").then(|| {
+    let type_in_any = (message.full_name() == "google.protobuf.Any").then(|| {
         let name = text_field(data, &[1])?.rsplit('/').next()?;
         message.parent_pool().get_message_by_name(name)
     });
@@ -72,7 +73,7 @@ fn sort_within(message: &MessageDescriptor, data: &mut [u8], depth: usize) {
         let Some((content, field)) = record.content.zip(message.get_field(record.number)) else {
             continue;
         };
-        match (&field.kind(), &packed) {
+        match (&field.kind(), &type_in_any) {
             (Kind::Message(inner), _) | (Kind::Bytes, Some(Some(inner))) => {
                 sort_within(inner, &mut data[content..at], deeper);
             }
@@ -82,10 +83,10 @@ fn sort_within(message: &MessageDescriptor, data: &mut [u8], depth: usize) {
             entries.push(record);
         }
     }
-    let adjoin = |one: &Record, next: &Record| {
+    let are_in_same_map = |one: &Record, next: &Record| {
         one.number == next.number && one.whole.end == next.whole.start
     };
-    for map in entries.chunk_by_mut(adjoin).filter(|map| map.len() > 1) {
+    for map in entries.chunk_by_mut(are_in_same_map).filter(|map| map.len() > 1) {
         let start = map[0].whole.start;
         // The sort must be stable, because the last of two entries with the same key wins.
         map.sort_by_cached_key(|entry| key_of(data, entry));

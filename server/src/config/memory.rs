@@ -151,9 +151,9 @@ fn soft_limit(text: &str, name: &str) -> Option<u64> {
 }
 
 /// Returns the lowest memory limit of the process's cgroup and its ancestors. Supports cgroup v1 and v2.
-fn group_limit(root: &Path, own: &str) -> Option<u64> {
+fn group_limit(root: &Path, proc_self_cgroup: &str) -> Option<u64> {
     let mut least: Option<u64> = None;
-    for line in own.lines() {
+    for line in proc_self_cgroup.lines() {
         let mut parts = line.splitn(3, ':');
         let (Some(_), Some(controllers), Some(path)) = (parts.next(), parts.next(), parts.next())
         else {

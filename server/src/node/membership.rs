@@ -150,11 +150,11 @@ pub(super) fn peer_sources(config: &Config) -> Result<Vec<PeerSource>, Error> {
 /// Decides whether a node with an empty data directory creates a cluster or joins one. The node never creates a cluster
 /// if its store already belongs to a cluster.
 async fn first_start(config: &Config, store: &SqlStore, lan: Lan) -> Result<FirstStart, Error> {
-    let taken = retry_while_unavailable(|| store.cluster_id()).await?;
+    let store_cluster_id = retry_while_unavailable(|| store.cluster_id()).await?;
     let is_new = is_new(config);
-    let places = peer_sources(config)?;
-    if places.is_empty() {
-        if let (Some(cluster), true) = (taken, is_new) {
+    let sources = peer_sources(config)?;
+    if sources.is_empty() {
+        if let (Some(cluster), true) = (store_cluster_id, is_new) {
             return Err(Error::Cluster(format!(
                 "the database belongs to cluster {cluster}, so this node cannot create a new cluster on it. To create \
                  a new cluster, use an empty database. To join that cluster, use --join. If that cluster has lost \
@@ -163,7 +163,7 @@ async fn first_start(config: &Config, store: &SqlStore, lan: Lan) -> Result<Firs
         }
         return Ok(FirstStart::Bootstrap);
     }
-    let discovery = Discovery::new(places);
+    let discovery = Discovery::new(sources);
     let (found, seen) = watch::channel(discovery.resolve().await);
     // The task ends when the control plane drops the receiver.
     tokio::spawn(discovery.run(found));
@@ -172,7 +172,7 @@ async fn first_start(config: &Config, store: &SqlStore, lan: Lan) -> Result<Firs
     if count == 0 {
         return Ok(FirstStart::Join { seeds });
     }
-    if let (Some(cluster), true) = (&taken, is_new) {
+    if let (Some(cluster), true) = (&store_cluster_id, is_new) {
         tracing::warn!(
             "the database belongs to cluster {cluster}, so this node will only join that cluster; to create a new \
              cluster, use an empty database"
@@ -247,11 +247,11 @@ async fn bind_store(
     // If the cluster has any actor types, the cluster id must already be in the store. The reason is that hosts can
     // register types only at a node that has passed this check.
     let has_served = !control.view().borrow().types.is_empty();
-    let may_name = control.node() == FOUNDER && !has_served;
+    let may_write_cluster_id = control.node() == FOUNDER && !has_served;
     // Time during which the database is unavailable does not count towards the timeout. Otherwise an outage would be
     // reported as a wrong `store.url`.
     let mut waited = Duration::ZERO;
-    while !may_name && retry_while_unavailable(|| store.cluster_id()).await?.is_none() {
+    while !may_write_cluster_id && retry_while_unavailable(|| store.cluster_id()).await?.is_none() {
         if has_served || waited >= MATCH_TIMEOUT {
             return Err(Error::Cluster(store_probe::unnamed_store(cluster)));
         }

@@ -63,6 +63,7 @@ pub(crate) enum Task {
 }
 
 impl Task {
+    /// Runs the task. The result is false unless the variant documents its meaning.
     pub(crate) async fn run<E: Executor>(&self, db: &mut E) -> Result<bool, E::Error> {
         match self {
             Self::ForgetShards(system, actor_type) => {
@@ -117,6 +118,7 @@ async fn expire_log<E: Executor>(
     Ok(budget.is_exceeded)
 }
 
+/// Deletes the log entries that deferred trims hide, within one deletion budget. Returns true if more may remain.
 async fn continue_trims<E: Executor>(db: &mut E) -> Result<bool, E::Error> {
     use log_entry::Column::{DataBytes, Position};
     use log_trim::Column::{EndPosition, Key, StartPosition, System, Type};

@@ -146,15 +146,15 @@ fn keep_whole_actors(file: &File, scan: &mut Scan) -> io::Result<usize> {
     let mut reader = BufReader::new(file);
     let mut bytes = Vec::new();
     let mut count = 0;
-    let mut length = 0;
-    let mut last = None;
-    let mut read = 0;
+    let mut kept_bytes = 0;
+    let mut last_kept = None;
+    let mut read_bytes = 0;
     let mut log_position = 0;
     while reader.read_until(b'\n', &mut bytes)? > 0
         && bytes.ends_with(b"\n")
         && let Ok(Ok(record)) = str::from_utf8(&bytes).map(line::read)
     {
-        read += bytes.len() as u64;
+        read_bytes += bytes.len() as u64;
         let (actor, position) = match record {
             Record::Actor(data) => {
                 log_position = data.log_position;
@@ -162,13 +162,14 @@ fn keep_whole_actors(file: &File, scan: &mut Scan) -> io::Result<usize> {
             }
             Record::Entry(actor, entry) => (Some(actor), entry.position),
         };
+        // An actor is complete at its last log entry, or at its own line if it has no log.
         if position == log_position {
-            (count, length, last) = (count + 1, read, actor);
+            (count, kept_bytes, last_kept) = (count + 1, read_bytes, actor);
         }
         bytes.clear();
     }
-    if let Some(last) = last {
-        scan.skip_through(&last);
+    if let Some(last_kept) = last_kept {
+        scan.skip_through(&last_kept);
     }
-    file.set_len(length).map(|()| count)
+    file.set_len(kept_bytes).map(|()| count)
 }

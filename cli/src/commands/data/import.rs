@@ -160,6 +160,7 @@ impl ImportArgs {
         };
         let mut projections = Projections::default();
         while let Some(mut batch) = source.next(connection, &global.system).await? {
+            // In a file's final pass, skip the actors of projections, unless the user selected a single type.
             if !self.is_from_spawn()
                 && self.input.selection.types.len() != 1
                 && (self.dry_run || !validate_only)

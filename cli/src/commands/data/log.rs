@@ -97,6 +97,7 @@ impl StoredLog<'_> {
         Ok((if is_extended { ImportResult::Created } else { result }, written))
     }
 
+    /// Sends the entries from the resume point on, in requests that fit the limits of one turn. Counts them in `written`.
     async fn write(
         &self,
         imported: &mut Spool,

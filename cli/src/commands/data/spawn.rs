@@ -169,10 +169,10 @@ impl<'a> SpawnReader<'a> {
             ));
         }
         types.push(id.r#type.clone());
-        let has_entry = types.len() == 1 && kinds.contains_key(DIRECTORY_TYPE);
+        let needs_directory_entry = types.len() == 1 && kinds.contains_key(DIRECTORY_TYPE);
         let value = self.cipher.decrypt(row.data).map_err(Failure::usage)?;
         let state = to_payload(Any { type_url: row.data_type, value });
-        let entry = parent.filter(|_| has_entry).map(|parent| ActorData {
+        let entry = parent.filter(|_| needs_directory_entry).map(|parent| ActorData {
             actor: Some(ActorId { r#type: DIRECTORY_TYPE.to_owned(), ..id.clone() }),
             state: Some(directory_entry(parent)),
             tags: HashMap::new(),

@@ -108,7 +108,7 @@ impl ListArgs {
                 }
                 _ => return Ok((sources, obstacle)),
             }
-            // A build's own changes count as earlier changes.
+            // Only changes older than the wait must be applied. Restart the wait during a build, to include its changes.
             let is_building = sources.iter().any(Source::is_building);
             since = (!is_building).then(|| since.unwrap_or_else(Instant::now));
             tokio::time::sleep(POLL_INTERVAL).await;

@@ -126,7 +126,8 @@ impl UpdateArgs {
         }
         let next = answer.schedule.as_ref().map_or(0, |schedule| schedule.next_ms);
         let is_interval = matches!(spec.when, Some(When::IntervalMs(_) | When::IntervalMonths(_)));
-        if is_interval && spec.starts_at_ms == 0 && ![0, next].contains(&next_before) {
+        let has_next_run_moved = next_before != 0 && next_before != next;
+        if is_interval && spec.starts_at_ms == 0 && has_next_run_moved {
             let before = output::time(next_before);
             output::print_stderr(&format!(
                 "warning: the interval starts again now, so the next run is no longer at {before}; to count the interval \

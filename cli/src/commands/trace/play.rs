@@ -248,11 +248,12 @@ async fn state_of(
 
 type Found = Vec<(String, Option<Json>, Option<Json>)>;
 
+/// Restores the recorded state, repeats the call, and returns the differences as (place, recorded, played).
 async fn play(connection: &Connection, turn: &Turn, actor_type: &Type) -> Result<Found, Failure> {
     let id = id_of(turn, actor_type);
-    let bytes = |value: &Option<Value>| value.as_ref().and_then(|value| value.payload().ok());
+    let payload_of = |value: &Option<Value>| value.as_ref().and_then(|value| value.payload().ok());
     // The state of a volatile actor cannot be imported; only its own turns can set it.
-    match bytes(&turn.state_before) {
+    match payload_of(&turn.state_before) {
         _ if !actor_type.stores => {}
         None => {
             let request = DeleteActorRequest { actor: Some(id.clone()) };
@@ -267,7 +268,7 @@ async fn play(connection: &Connection, turn: &Turn, actor_type: &Type) -> Result
     let request = InvokeRequest {
         actor: Some(id.clone()),
         action: turn.action.clone(),
-        argument: bytes(&turn.argument).map(Argument::Payload),
+        argument: payload_of(&turn.argument).map(Argument::Payload),
         ..InvokeRequest::default()
     };
     let (outcome, reply) = match connection.call(connection.gateway().invoke(request)).await {
@@ -293,10 +294,10 @@ async fn play(connection: &Connection, turn: &Turn, actor_type: &Type) -> Result
     } else {
         let reply = reply
             .and_then(|it| if let Reply::Payload(payload) = it { Some(payload) } else { None });
-        compare("reply", json(bytes(&turn.reply)), json(reply), &mut found);
+        compare("reply", json(payload_of(&turn.reply)), json(reply), &mut found);
     }
     let state = state_of(connection, &id, actor_type).await?;
-    compare("state", json(bytes(&turn.state_after)), json(state), &mut found);
+    compare("state", json(payload_of(&turn.state_after)), json(state), &mut found);
     Ok(found)
 }
 

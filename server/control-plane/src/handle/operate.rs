@@ -198,12 +198,12 @@ impl Handle {
     #[boxed]
     pub async fn transfer_leader(&self, to: NodeId) -> Result<(NodeId, u64), CallError> {
         let unavailable = |text: &str| CallError::new(ErrorKind::StoreUnavailable, text);
-        let (first, _) = self
+        let (old_leader, _) = self
             .proposer
             .leader()
             .ok_or_else(|| unavailable("the control plane currently has no leader; try again"))?;
         let is_wanted =
-            |leader: NodeId| if to == NodeId::ZERO { leader.0 != first } else { leader == to };
+            |leader: NodeId| if to == NodeId::ZERO { leader.0 != old_leader } else { leader == to };
         // Retry the request with each new leader. The old leader stops its heartbeats even if the transfer cannot be
         // delivered. A voter other than the target can then win the election.
         let requests = async {
@@ -213,13 +213,15 @@ impl Handle {
                     self.until_transfer_retry(to).await;
                 }
                 let mut term = self.proposer.term();
-                let leader = self.proposer.leader().filter(|(now, _)| !is_wanted(NodeId(*now)));
+                let leader =
+                    self.proposer.leader().filter(|(current, _)| !is_wanted(NodeId(*current)));
                 if let Some((leader, address)) = leader {
                     match self.request_transfer(leader, &address, to).await {
                         Err(error) if error.kind != ErrorKind::NotOwner => return error,
                         _ => term += 1,
                     }
                 }
+                // Wait for a leader. After a request, it must be the leader of a later term.
                 if view.wait_for(|view| view.term >= term && view.leader.is_some()).await.is_err() {
                     return stopped();
                 }

@@ -120,6 +120,7 @@ impl Clocks {
         at: Tick,
         before: Option<TimeEstimate>,
     ) -> Option<TimeEstimate> {
+        // A voter without samples yields `None`, so that it still counts towards the size of the majority.
         let clocks = voters.into_iter().filter_map(|voter| match self.0.get(&voter) {
             Some(clock) => clock.as_ref().map(Clock::read),
             None => Some(None),

@@ -114,6 +114,7 @@ impl State {
                 })?;
                 metrics::command_applied(command.name());
                 let applied = self.machine.apply(command);
+                // Only schedule commands have results. Views contain no schedules, so schedules have their own version.
                 if applied.changed && applied.results.is_empty() {
                     self.version = log_id.index;
                 } else if applied.changed {

@@ -44,7 +44,7 @@ impl Firings<'_> {
                 return found;
             };
             after = *last;
-            let whole = due.len() < wanted;
+            let is_last_page = due.len() < wanted;
             for (at, schedule) in &due {
                 if let Some(one) = DueOccurrence::at(*at, schedule)
                     && self.dispatched.may_fire(self.node, &self.proposer.publisher, &one, until)
@@ -52,7 +52,7 @@ impl Firings<'_> {
                     found.push(one.to_occurrence());
                 }
             }
-            if whole || found.len() >= limit {
+            if is_last_page || found.len() >= limit {
                 return found;
             }
         }

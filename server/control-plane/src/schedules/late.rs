@@ -88,12 +88,11 @@ impl LateScanner {
         let mut ticks = tokio::time::interval(INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut after = DueCursor::default();
-        let mut led = false;
+        let mut was_leader = false;
         let mut scans = SetBackScans::default();
-        // `compared` is the number of the last schedule checked against the current time zone rules, or `None` once all
-        // are checked.
-        let mut compared = None;
-        let mut zones_after = Tick::now().plus_millis(ZONE_RELOAD_INTERVAL_MS);
+        // The number of the last schedule checked against the current time zone rules, or `None` once all are checked.
+        let mut zones_checked_through = None;
+        let mut next_zone_reload = Tick::now().plus_millis(ZONE_RELOAD_INTERVAL_MS);
         loop {
             ticks.tick().await;
             self.prune_dispatched();
@@ -106,18 +105,19 @@ impl LateScanner {
                 scans.scanned(corrections.len());
                 changes.extend(corrections);
             }
-            let mut has_news = false;
-            if tick >= zones_after {
-                zones_after = tick.plus_millis(ZONE_RELOAD_INTERVAL_MS);
-                has_news = reload_zones();
+            let mut zones_changed = false;
+            if tick >= next_zone_reload {
+                next_zone_reload = tick.plus_millis(ZONE_RELOAD_INTERVAL_MS);
+                zones_changed = reload_zones();
             }
-            if has_news || !led {
-                compared = Some(0);
+            // Only the leader checks. It starts again after its election, and whenever the rules change.
+            if zones_changed || !was_leader {
+                zones_checked_through = Some(0);
             }
-            led = leads;
-            compared = compared.filter(|_| leads);
-            if let Some(above) = compared {
-                compared = self.check_zone_rules(above, now, &mut changes);
+            was_leader = leads;
+            zones_checked_through = zones_checked_through.filter(|_| leads);
+            if let Some(above) = zones_checked_through {
+                zones_checked_through = self.check_zone_rules(above, now, &mut changes);
             }
             if changes.is_empty() {
                 continue;

@@ -237,6 +237,7 @@ impl Times {
                 return (passed, latest, next);
             };
             (passed, walked, latest, at) = (passed + 1, walked + 1, next, due_next.nominal);
+            // Stop counting, and jump to the occurrences that jitter may have delayed past `now`.
             if walked == COUNTED_MAX {
                 let far = now.plus(-i64::from(self.jitter_ms) - 1);
                 at = at.max(far);

@@ -127,7 +127,8 @@ impl<'a> Operands<'a> {
         })
     }
 
-    /// Returns `None` if a bound is null.
+    /// Builds a range test, or returns `None` if a bound is null. A bound that can be read as both text and a number gives
+    /// two alternative ranges.
     fn range(
         &mut self,
         given: [&Option<(Operand, bool)>; 2],

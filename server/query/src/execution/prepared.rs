@@ -145,6 +145,7 @@ impl Prepared {
 }
 
 impl Extent {
+    /// Computes the bounds of a page. `limit` is the LIMIT, and `returned` counts the rows of the earlier pages.
     fn new(request: &Request, limit: Option<u64>, returned: u64) -> Result<Self> {
         const SIZE_MAX: u64 = QUERY_PAGE_ROWS_MAX as u64;
         let sizes = [request.page_size, request.query.page_size.into(), limit.unwrap_or(0)];

@@ -62,8 +62,11 @@ pub fn index_layouts(
     let parsed = parsed.collect::<Result<Vec<_>>>()?;
     let encode = |mut fields: Vec<LayoutField>| {
         for field in &mut fields {
-            let declared = declarations.casts.iter().find(|it| it.0.location == field.location);
-            field.cast = declared.filter(|it| it.1.target() != it.0.stored_type).map(|it| it.1);
+            let declared =
+                declarations.casts.iter().find(|(known, ..)| known.location == field.location);
+            field.cast = declared
+                .filter(|(known, cast, _)| cast.target() != known.stored_type)
+                .map(|(_, cast, _)| *cast);
         }
         postcard::to_stdvec(&Layout::V1(fields)).map_err(|error| invalid_query(error.to_string()))
     };
@@ -101,8 +104,8 @@ impl<'a> Declarations<'a> {
         index: &'a str,
         field: Field,
     ) -> Result<LayoutField, String> {
-        // The store does not encrypt keys.
         let mut direction = None;
+        // The store does not encrypt keys.
         let mut is_plaintext = field == Field::KEY;
         loop {
             if let Some((_, cast)) = CASTS.iter().find(|it| parser.accept(it.0)) {

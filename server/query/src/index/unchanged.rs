@@ -32,6 +32,7 @@ struct Tree<K> {
 }
 
 impl IndexedParts {
+    /// Records that an index reads `field`: by its names for JSON states, and by its field numbers for protobuf states.
     pub(crate) fn add(&mut self, field: &Field) {
         let Location::State { steps, wire } = &field.location else {
             self.has_tags |= field.location != Location::Key;

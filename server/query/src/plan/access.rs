@@ -59,22 +59,24 @@ impl<'a> Access<'a> {
 
     fn new(needs: &'a Needs<'a>, index: Option<&'a Arc<Index>>) -> Self {
         let parts = index.map_or(&[][..], |it| &it.parts);
-        let mut ranges = 1;
+        // Each combination of the leading fields' values needs a range, so use only as many fields as fit the limit.
+        let mut range_count = 1;
         let equal = parts.iter().map_while(|part| needs.values(&part.field)).take_while(|values| {
-            ranges *= values.len();
-            ranges <= RANGES_MAX
+            range_count *= values.len();
+            range_count <= RANGES_MAX
         });
         let equal: Vec<_> = equal.collect();
         let key = Field::KEY;
-        let next =
+        let next_ordered_field =
             parts.get(equal.len()).map_or(Some(&key), |it| it.is_ordered().then_some(&it.field));
-        let is_extreme = needs.extreme.is_some_and(|slot| next == Some(&needs.bound.fields[slot]));
+        let is_extreme =
+            needs.extreme.is_some_and(|slot| next_ordered_field == Some(&needs.bound.fields[slot]));
         let mut access = Self {
             needs,
             index,
             parts,
             equal,
-            has_range: next.is_some_and(|it| needs.has_range(it)),
+            has_range: next_ordered_field.is_some_and(|it| needs.has_range(it)),
             constant_terms: Vec::new(),
             sorted_fields: 0,
             sorts_by_key: false,
@@ -173,6 +175,7 @@ impl<'a> Access<'a> {
             };
             ranges = keys.map(|key| only(cut(key.as_bytes()))).collect();
         }
+        // An actor whose list is too long to index has only an overflow entry, so it is always a candidate.
         if self.index.is_some_and(|it| it.list_position().is_some()) {
             let from = (OVERFLOW.to_vec(), Vec::new());
             let to = (OVERFLOW.to_vec(), AFTER_KEYS.to_vec());
@@ -185,6 +188,7 @@ impl<'a> Access<'a> {
         if !self.reads_ends {
             return ranges;
         }
+        // For MIN and MAX, read each range once from each end that the query needs.
         let stored_descending = self.parts.get(self.equal.len()).is_some_and(|it| it.descending);
         let columns = self.needs.bound.columns.iter();
         let directions: BTreeSet<_> =
@@ -234,13 +238,13 @@ impl<'a> Access<'a> {
 
     /// Returns the limits of the field, or the key, after the prefix. There are two if a bound has two readings.
     fn limits(&self) -> Vec<Limits> {
-        let of_tests: Vec<Vec<Limits>> = match self.parts.get(self.equal.len()) {
+        let limits_per_test: Vec<Vec<Limits>> = match self.parts.get(self.equal.len()) {
             None => {
                 self.needs.tests_of(&Field::KEY).filter_map(key_limits).map(|it| vec![it]).collect()
             }
             Some(part) if part.is_ordered() => {
                 // Different elements of a list may pass different tests, so their ranges cannot be intersected.
-                let count = if part.field.is_list() { 1 } else { usize::MAX };
+                let usable_tests = if part.field.is_list() { 1 } else { usize::MAX };
                 let tests = self
                     .needs
                     .tests_of(&part.field)
@@ -251,19 +255,19 @@ impl<'a> Access<'a> {
                     }
                     _ => field_limits(test, part.descending).map(|it| vec![it]),
                 };
-                tests.filter_map(limits).take(count).collect()
+                tests.filter_map(limits).take(usable_tests).collect()
             }
             Some(_) => Vec::new(),
         };
-        let all = vec![(Vec::new(), AFTER_KEYS.to_vec())];
-        let mut limits = of_tests.iter().fold(all, |a, b| intersect(&a, b));
+        let unbounded = vec![(Vec::new(), AFTER_KEYS.to_vec())];
+        let mut limits = limits_per_test.iter().fold(unbounded, |a, b| intersect(&a, b));
         if limits.is_empty() {
             limits.push(Limits::default());
         }
-        let stored = |(start, end): Limits| {
+        let cut_like_entries = |(start, end): Limits| {
             (cut(&start).to_vec(), if may_be_cut(&end) { after_prefix(cut(&end)) } else { end })
         };
-        limits.into_iter().map(stored).collect()
+        limits.into_iter().map(cut_like_entries).collect()
     }
 
     fn set_bounds(&self, range: &mut Range, (start, end): &Limits) {

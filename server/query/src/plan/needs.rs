@@ -41,6 +41,7 @@ impl<'a> Needs<'a> {
             (None, Some(&(_, last_descending))) => {
                 let terms =
                     bound.order_by.iter().map(|(term, descending)| (term.slot, *descending));
+                // The key is unique, so it ends the order. Terms whose field can have only one value do not affect it.
                 let key = terms
                     .clone()
                     .find(|it| it.0 == KEY_SLOT)
@@ -106,8 +107,14 @@ impl<'a> Needs<'a> {
         let fields = &self.bound.fields;
         let (mut equal, ranged): (Vec<_>, Vec<_>) =
             self.narrowing_fields().into_iter().partition(|it| self.values(&fields[*it]).is_some());
+        // The index lists the `equal` fields and then the `sorted` ones, which are pairs of a slot and "descending".
         let sorted = match &self.order[..] {
-            [.., last, key] if last.1 == key.1 => self.order[..self.order.len() - 1].to_vec(),
+            // Entries already end with the key, in the direction of their last field.
+            [.., (_, last_descending), (_, key_descending)]
+                if last_descending == key_descending =>
+            {
+                self.order[..self.order.len() - 1].to_vec()
+            }
             [_, _, ..] => self.order.clone(),
             [_] if !equal.is_empty() => Vec::new(),
             _ => {

@@ -194,6 +194,7 @@ pub(super) fn check_column(
     check_type(&bound.column_type(term), is_list, target, takes_list)
 }
 
+/// Checks that a column of type `source` fits `target`. `is_list` describes the column, and `takes_list` the target.
 fn check_type(
     source: &Type,
     is_list: bool,

@@ -77,6 +77,7 @@ fn predicate(parser: &mut Parser<'_>) -> Result<(Predicate, bool)> {
         parser.advance();
         return Ok(comparison(next.text, parser.operand()?));
     }
+    // A field without a test, as in `WHERE paid`, means `paid = TRUE`.
     if next.kind == Kind::End || next.is_any(&["AND", "OR", ")", ";", "GROUP", "ORDER", "LIMIT"]) {
         return Ok((Predicate::Equals(Operand::Literal(Value::Bool(true), next.at)), false));
     }

@@ -77,6 +77,7 @@ pub(super) fn tokens(text: &str) -> Result<Vec<Token<'_>>> {
     }
 }
 
+/// Returns the kind and the length in bytes of the token at the start of `rest`, whose first character is `first`.
 fn token(first: char, rest: &str) -> Result<(Kind, usize), String> {
     let unsigned = rest.strip_prefix(['-', '+']).unwrap_or(rest);
     if unsigned.strip_prefix('.').unwrap_or(unsigned).starts_with(|it: char| it.is_ascii_digit()) {

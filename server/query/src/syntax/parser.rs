@@ -225,6 +225,7 @@ impl<'a> Parser<'a> {
                 )));
             }
             _ => {
+                // Move to the SELECT of a subquery, so that the error is about that keyword.
                 self.next += usize::from(token.is("(") && self.peek(1).is("SELECT"));
                 return Err(self.expected("a value or a :parameter"));
             }

@@ -48,6 +48,7 @@ pub(crate) fn append(out: &mut Vec<u8>, value: &Value, descending: bool) {
             let is_negative = number.sign() == Sign::Minus;
             let (digits, exponent) = significand(number);
             out.push(if is_negative { NEGATIVE } else { POSITIVE });
+            // Here and for times, adding half of the range makes a signed number sort correctly as unsigned bytes.
             out.extend(((exponent + 0x8000) as u16).to_be_bytes());
             out.extend(digits.bytes().chain([END]));
             invert_if(is_negative, &mut out[start + 1..]);

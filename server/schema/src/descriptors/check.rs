@@ -115,6 +115,7 @@ struct Visited {
 }
 
 impl<'a> Imports<'a> {
+    /// Checks the imports of `file` recursively: they must exist, form no cycle, and stay within the limits.
     fn visit(&mut self, file: &'a File) -> Result<Visited, CallError> {
         let name = file.name();
         if let Some(done) = self.done.get(name) {
@@ -124,11 +125,12 @@ impl<'a> Imports<'a> {
             let cycle = self.open[at..].join(" -> ");
             return Err(unreadable(format!("its imports form a cycle: {cycle} -> {name}")));
         }
-        let shallow = |depth| at_most("levels of imports", depth, limits::PROTO_IMPORT_DEPTH_MAX);
-        let few = |steps| at_most("paths of imports", steps, limits::PROTO_STEPS_MAX);
-        shallow(self.open.len())?;
+        let check_depth =
+            |depth| at_most("levels of imports", depth, limits::PROTO_IMPORT_DEPTH_MAX);
+        let check_steps = |steps| at_most("paths of imports", steps, limits::PROTO_STEPS_MAX);
+        check_depth(self.open.len())?;
         let steps = file.dependency.len().saturating_mul(file.public_dependency.len() + 1);
-        few(steps)?;
+        check_steps(steps)?;
         let mut own = Visited { depth: 0, steps };
         self.open.push(name);
         for (at, import) in (0..).zip(&file.dependency) {
@@ -141,10 +143,10 @@ impl<'a> Imports<'a> {
                 own.steps += import.steps;
             }
             self.steps += import.steps;
-            few(self.steps)?;
+            check_steps(self.steps)?;
         }
         self.open.pop();
-        shallow(own.depth)?;
+        check_depth(own.depth)?;
         self.done.insert(name, own);
         Ok(own)
     }

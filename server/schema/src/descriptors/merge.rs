@@ -187,6 +187,7 @@ impl Names {
         }
     }
 
+    /// Adds the fields that only `old` has to `new`, except those whose name or number would clash there.
     fn merge_fields(&self, scope: &str, new: &mut Message, old: &Message, proto3: bool) {
         // A message cannot have two fields whose names differ only in case and underscores.
         let folded = |field: &Field| {

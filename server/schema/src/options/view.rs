@@ -56,10 +56,10 @@ fn words(sql: &str) -> Vec<Word> {
     let mut at = 0;
     while let Some(first) = sql[at..].chars().next() {
         let rest = &sql[at + first.len_utf8()..];
-        let through = |end: char| rest.find(end).map_or(rest.len(), |index| index + 1);
-        let (more, is_word) = match first {
-            '\'' | '"' | '`' => (through(first), first != '\''),
-            '-' if rest.starts_with('-') => (through('\n'), false),
+        let bytes_through = |end: char| rest.find(end).map_or(rest.len(), |index| index + 1);
+        let (rest_bytes, is_word) = match first {
+            '\'' | '"' | '`' => (bytes_through(first), first != '\''),
+            '-' if rest.starts_with('-') => (bytes_through('\n'), false),
             '/' if rest.starts_with('*') => {
                 (rest[1..].find("*/").map_or(rest.len(), |index| index + "**/".len()), false)
             }
@@ -68,7 +68,7 @@ fn words(sql: &str) -> Vec<Word> {
             }
             _ => (0, false),
         };
-        let bytes = at..at + first.len_utf8() + more;
+        let bytes = at..at + first.len_utf8() + rest_bytes;
         at = bytes.end;
         if is_word {
             words.push(Word { lowercase: sql[bytes.clone()].to_lowercase(), bytes });

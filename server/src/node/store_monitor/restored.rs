@@ -35,7 +35,7 @@ impl StoreMonitor {
     ) -> Result<(), String> {
         self.check_not_a_copy(control).await?;
         let seen = self.state().restored_at;
-        // A time that this node has not seen was written after the restore, by a node that had taken the steps below.
+        // A later `restored_at` than this node knows means that another node has already handled this restore.
         let handled_at = record.restored_at.filter(|at| Some(*at) > seen);
         if has_served || handled_at.is_none() {
             let fences = control.restart_stored_shards().await.map_err(|error| error.message)?;

@@ -21,6 +21,7 @@ use crate::telemetry::{
 pub(super) struct Exemplars(HashMap<Vec<String>, (u64, Exemplar)>);
 
 impl Exemplars {
+    /// Keeps the turn as the exemplar of each phase in which it is the slowest so far. The number of series is limited.
     pub(super) fn note(&mut self, SampledTurn { ids, turn, .. }: &SampledTurn) {
         let Some(actor) = &turn.actor else { return };
         for (name, part, micros) in [

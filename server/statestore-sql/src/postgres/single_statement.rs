@@ -83,15 +83,16 @@ impl<'a> Commit<'a> {
             .collect()
     }
 
+    /// Builds the statement. It returns 1 after writing everything, or 0 if a guard failed and nothing was written.
     pub(super) fn text<'s>(&'s self) -> String {
         let mut parameters = 0;
-        let mut next = |rows: &'s Rows<'s>, guard| {
+        let mut next_sql = |rows: &'s Rows<'s>, guard| {
             let sql = Sql { rows, offset: parameters, guard, by_ctid: true };
             parameters += rows.columns.len();
             sql
         };
         let holds = Vec::from_iter(self.guards.iter().map(|(rows, lock)| {
-            let sql = next(rows, None);
+            let sql = next_sql(rows, None);
             format!("(SELECT count(*) FROM {}) = {}", sql.each_stored("1", lock), sql.count())
         }));
         let guard = Some("(SELECT holds FROM guard)");
@@ -103,14 +104,14 @@ impl<'a> Commit<'a> {
             self.writes().any(|write| write.rows.table == index_entry::Entity.table_name());
         let mut unwritten = Vec::new();
         for (at, Write { action, rows }) in self.actors.iter().enumerate() {
-            let sql = next(rows, guard);
+            let sql = next_sql(rows, guard);
             let write =
                 if *action == Action::Update { sql.update(is_indexed) } else { sql.write(*action) };
             parts.push(format!("actors_{at} AS ({write} RETURNING 1)"));
             unwritten.push(format!("{} - (SELECT count(*) FROM actors_{at})", sql.count()));
         }
         for (at, Write { action, rows }) in self.others.iter().enumerate() {
-            parts.push(format!("part_{at} AS ({})", next(rows, guard).write(*action)));
+            parts.push(format!("part_{at} AS ({})", next_sql(rows, guard).write(*action)));
         }
         // If an actor row was not written, the cast fails on purpose and aborts the transaction, because plain SQL cannot
         // raise an error. The text includes the count, so that the planner does not evaluate it as a constant.

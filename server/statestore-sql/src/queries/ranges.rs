@@ -46,6 +46,7 @@ pub(crate) fn ranges(scan: &Scan) -> Vec<ScanRange<'_>> {
     let mut first_whole = low.to_vec();
     if !from.is_empty() {
         ranges.push(ScanRange::Keys { index, value: low, from, to: above_keys_with("") });
+        // Appending a zero byte gives the next larger value.
         first_whole.push(0);
     }
     if *first_whole < *high {

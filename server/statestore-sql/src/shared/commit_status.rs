@@ -95,6 +95,7 @@ impl Writer {
         }
     }
 
+    /// Finds out whether a batch was committed, by looking for one row that it wrote: an actor, an outbox or an inbox row.
     async fn look_up_status(
         &mut self,
         batch: &CommitBatch,

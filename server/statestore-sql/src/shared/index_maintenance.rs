@@ -67,6 +67,7 @@ async fn backfill_once<'a>(
             let revision = row.counter(1)?;
             let deleted = row.counter(2)?;
             unchanged.extend(
+                // `deleted == revision + 1` marks a deleted actor.
                 actor.filter(|actor| actor.revision.0 == revision && deleted != revision + 1),
             );
         }

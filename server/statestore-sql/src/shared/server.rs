@@ -284,24 +284,24 @@ impl Server {
     }
 
     fn no_usable_host(&self, failed: &[(usize, ConnectError)], stage: Stage) -> Error {
-        let is_alone = failed.len() == 1;
-        let describe = |(host, unusable): &(usize, ConnectError)| match is_alone {
+        let is_only_host = failed.len() == 1;
+        let describe = |(host, unusable): &(usize, ConnectError)| match is_only_host {
             true => unusable.why().to_owned(),
             false => format!("{}: {}", self.address.hosts[*host], unusable.why()),
         };
         let reasons: Vec<String> = failed.iter().map(describe).collect();
         let text = format!("{}: {}", self.address, reasons.join("; "));
-        let lasts = |(_, unusable): &(usize, ConnectError)| match unusable {
+        let is_permanent = |(_, unusable): &(usize, ConnectError)| match unusable {
             ConnectError::Refused(_) | ConnectError::Tls(_) => true,
             // With several hosts, the error may be temporary, because a standby may be about to be promoted.
-            ConnectError::Standby(_) => is_alone,
+            ConnectError::Standby(_) => is_only_host,
             ConnectError::Unavailable(_) => false,
         };
         match failed {
             _ if stage.is_open() => {
                 Error::Unavailable(format!("no database host accepts writes: {text}"))
             }
-            _ if !failed.iter().any(lasts) => Error::Unavailable(text),
+            _ if !failed.iter().any(is_permanent) => Error::Unavailable(text),
             [(_, ConnectError::Standby(_))] => Error::Refused(format!(
                 "{text}. Put the primary server's address in store.url, or list all hosts separated by commas"
             )),

@@ -63,15 +63,18 @@ fn checkpoint(connection: &StoreConnection, mode: &'static str) -> Result<Progre
     progress.map(Option::unwrap_or_default)
 }
 
-/// Copies the whole log into the database file, which saves the commits of a log that was deleted. Waits for reads that
-/// still need the old pages.
+/// Copies the whole log into the database file. Waits for reads that still need the old pages.
+///
+/// This rescues the commits of a log file that was deleted: SQLite can read the file for as long as it stays open.
 pub(crate) fn save_log(writer: &StoreConnection) -> Result<(), Error> {
     let deadline = Tick::now().plus_millis(SAVE_TIMEOUT_MS);
     while Tick::now() < deadline {
-        // The first column is 1 while the background thread runs its own checkpoint.
-        let is_complete = writer
-            .prepare(PASSIVE)?
-            .row((), |row| Ok(row.number(0)? == 0 && row.number(1)? == row.number(2)?))?;
+        let is_complete = writer.prepare(PASSIVE)?.row((), |row| {
+            // The first column is 1 while the background thread runs its own checkpoint.
+            let is_busy = row.number(0)? != 0;
+            // The other columns are the number of frames in the log, and the number of those that are copied.
+            Ok(!is_busy && row.number(1)? == row.number(2)?)
+        })?;
         if is_complete == Some(true) {
             return Ok(());
         }

@@ -107,6 +107,7 @@ impl<'a> Writer<'a> {
         log: &StoredLog<'_>,
         mut page: Vec<LogEntry>,
     ) -> Result<(), Failure> {
+        // Find the end of the log by reading through it.
         if data.log_position == UNKNOWN_POSITION {
             data.log_position = 0;
             while let Some(last) = log.page(data.log_position).await?.pop() {
@@ -114,8 +115,9 @@ impl<'a> Writer<'a> {
             }
         }
         let name = name_of(&log.actor);
-        let mut after = page.first().map_or(data.log_position, |it| it.position.saturating_sub(1));
-        if after >= data.log_position {
+        let mut copied_through =
+            page.first().map_or(data.log_position, |it| it.position.saturating_sub(1));
+        if copied_through >= data.log_position {
             if !page.is_empty() {
                 self.reporter.warn(&format!(
                     "{name} is exported without a log: newer entries replaced all of it meanwhile"
@@ -126,26 +128,26 @@ impl<'a> Writer<'a> {
         let last = data.log_position;
         let mut records = vec![Record::Actor(data)];
         loop {
-            let start = after;
+            let before_page = copied_through;
             for entry in page {
-                if after < last && entry.position == after + 1 {
-                    after += 1;
+                if copied_through < last && entry.position == copied_through + 1 {
+                    copied_through += 1;
                     records.push(Record::Entry(log.actor.clone(), entry));
                 }
             }
             self.write(std::mem::take(&mut records)).await?;
-            if after >= last {
+            if copied_through >= last {
                 return Ok(());
             }
-            if after == start {
+            if copied_through == before_page {
                 let text = format!(
                     "entry {} of the log of {name} was removed during the export",
-                    after + 1
+                    copied_through + 1
                 );
                 return Err(Failure::new(Exit::Conflict, "LOG_CHANGED", text)
                     .advice("run the command again"));
             }
-            page = log.page(after).await?;
+            page = log.page(copied_through).await?;
         }
     }
 

@@ -126,9 +126,9 @@ pub(super) fn target<'a>(
     view: &ClusterView,
 ) -> Result<Target<'a>, CallError> {
     let ExplainAccessRequest { system, r#type: actor_type, key, action, .. } = request;
-    let outer = [("system", system, "type", actor_type), ("type", actor_type, "key", key)];
-    for (field, text, inner, within) in outer {
-        if text.is_empty() && !within.is_empty() {
+    let nested = [("system", system, "type", actor_type), ("type", actor_type, "key", key)];
+    for (field, value, inner, inner_value) in nested {
+        if value.is_empty() && !inner_value.is_empty() {
             let text = format!("the request sets \"{inner}\", so it must also set \"{field}\"");
             return Err(CallError::new(ErrorKind::InvalidArgument, text).with("field", field));
         }

@@ -20,17 +20,17 @@ fn target<'a>(own: &'a str, spec: &'a Spec) -> Target<'a> {
 pub(super) fn check(
     auth: &AuthContext,
     view: &ClusterView,
-    own: &str,
+    own_system: &str,
     spec: &Spec,
 ) -> Result<(), CallError> {
-    let target = target(own, spec);
+    let target = target(own_system, spec);
     auth.check(&target)?;
     // The caller also needs access to the schedule's own system, which can differ from the target's. The schedule
     // occupies a name in its own system, counts toward that system's quota, and may even create that system.
-    auth.check_within(own)?;
+    auth.check_within(own_system)?;
 
     // Only hosts and operators may schedule an internal action. Otherwise any caller could run it through a schedule.
-    let is_internal = view.is_internal(system_of(own, spec), &spec.actor_type, &spec.action);
+    let is_internal = view.is_internal(system_of(own_system, spec), &spec.actor_type, &spec.action);
     let may = |permission| auth.may(permission, &target);
     let manages = auth.needs == Permission::Schedule;
     if !manages || !is_internal || may(Permission::Host) || may(Permission::Operate) {

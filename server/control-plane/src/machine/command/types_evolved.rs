@@ -25,6 +25,7 @@ impl TypesEvolved {
     }
 
     pub(super) fn run(self, machine: &mut Machine) -> Result<bool, CallError> {
+        // Work on a copy, so that an error in any group leaves the state unchanged.
         let mut next = machine.clone();
         let mut changed = false;
         let mut evolved = Vec::new();

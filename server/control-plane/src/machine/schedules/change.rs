@@ -319,6 +319,7 @@ impl ScheduleName {
 }
 
 impl Create {
+    /// Creates the schedule, unless this is a retry. Returns `None` for a delayed call that has already completed.
     pub(super) fn run(self, all: &mut Schedules, now: Millis) -> ChangeResult {
         if let Some(known) = all.get(&self.system, &self.name) {
             let spec = known.spec();
@@ -368,6 +369,7 @@ impl Create {
 }
 
 impl Update {
+    /// Replaces the spec. An unchanged spec has no effect, unless `restart` asks to count its times from `now` again.
     pub(super) fn run(self, all: &mut Schedules, now: Millis, restart: bool) -> ChangeResult {
         let Self { schedule: schedule_name, spec, first, if_generation } = self;
         let total = all.bytes;
@@ -457,15 +459,15 @@ impl ManualTrigger {
 }
 
 impl Completion {
-    /// Records the completion. `called` computes the hash under which a completed delayed call is remembered.
-    fn run(self, all: &mut Schedules, now: Millis, called: impl Fn(&Schedule) -> u128) {
+    /// Records the completion. `call_hash_of` computes the hash under which a completed delayed call is remembered.
+    fn run(self, all: &mut Schedules, now: Millis, call_hash_of: impl Fn(&Schedule) -> u128) {
         let Some(before) = all.by_number.get(&self.schedule).cloned() else {
             return;
         };
         let mut after = Schedule::clone(&before);
-        let own = after.next.is_some_and(|next| next.number == self.number)
+        let is_regular_occurrence = after.next.is_some_and(|next| next.number == self.number)
             && after.generation == self.generation;
-        if own {
+        if is_regular_occurrence {
             after.next = None;
         } else if let Some(at) = after.trigger(self.generation, self.number) {
             after.details().triggers.remove(at);
@@ -475,20 +477,20 @@ impl Completion {
         if after.is_spent() {
             all.remove(&before);
             if after.once {
-                all.removed.insert(now, called(&before));
+                all.removed.insert(now, call_hash_of(&before));
             } else if matches!(before.spec().when, When::At(_)) {
                 all.removed.insert(now, one_shot_hash(&before.system, &before.name, &before.spec));
             }
             return;
         }
-        let more: &mut Details = after.details();
-        more.fired += 1;
-        more.failed += u64::from(!self.error.is_empty());
-        more.last_fired = Some(self.fired_at);
-        more.last_error = self.error.into();
-        let fired = more.fired;
+        let details: &mut Details = after.details();
+        details.fired += 1;
+        details.failed += u64::from(!self.error.is_empty());
+        details.last_fired = Some(self.fired_at);
+        details.last_error = self.error.into();
+        let fired = details.fired;
         let is_last = after.spec().max_firings.is_some_and(|most| fired >= most);
-        if own {
+        if is_regular_occurrence {
             after.details().missed += self.missed;
             after.set_next(self.next.filter(|_| !is_last));
         } else if is_last {

@@ -45,6 +45,7 @@ pub(super) fn run(shared: &Arc<Shared>, mut writes: mpsc::Receiver<Write>) {
     }
 }
 
+/// Writes a batch in one transaction. Collects its waiters in `waiting`, and the appended log indexes in `flushed`.
 fn write(
     shared: &Shared,
     batch: impl Iterator<Item = Write>,

@@ -98,19 +98,20 @@ fn find_match(
         // Treat the local time as UTC, which has no gaps or repeated times.
         let found = line.cron.find_next_occurrence(&Utc.from_utc_datetime(&wall), false).ok()?;
         wall = found.naive_utc();
+        // The module documentation gives the rules for repeated and skipped local times.
         let instant = match zone.instants(wall) {
             MappedLocalTime::Single(instant) => Some(instant),
             MappedLocalTime::Ambiguous(first, _) if pass == Pass::First => Some(first),
             MappedLocalTime::Ambiguous(first, second) => {
-                let by = second - first;
-                let continues = line.has_wildcard_or_step
-                    || matches(line, wall + by)
-                    || matches(line, wall - by);
-                continues.then_some(second)
+                let clock_change = second - first;
+                let fires_again = line.has_wildcard_or_step
+                    || matches(line, wall + clock_change)
+                    || matches(line, wall - clock_change);
+                fires_again.then_some(second)
             }
             MappedLocalTime::None => {
-                let (end, by) = end_of_gap(zone, wall)?;
-                (!matches(line, wall + by)).then_some(end)
+                let (end, clock_change) = end_of_gap(zone, wall)?;
+                (!matches(line, wall + clock_change)).then_some(end)
             }
         };
         if let Some(instant) = instant.filter(|instant| *instant > after) {

@@ -66,18 +66,19 @@ impl Shrinker {
         Ok(())
     }
 
+    /// Releases some free pages to the file system, if enough are free. Returns when the next step is due.
     fn step(&mut self, database: &Database, checkpoints: &mut Checkpoints) -> Result<Tick, Error> {
         let sizes = database.connection.prepare(SIZES)?.row((), |row| {
             Ok((row.counter(0)?, row.counter(1)?, row.counter(2)?, row.counter(3)?))
         })?;
-        let (free, pages, page_bytes, mode) = sizes.unwrap_or_default();
-        let free_bytes = free * page_bytes;
+        let (free_pages, pages, page_bytes, auto_vacuum) = sizes.unwrap_or_default();
+        let free_bytes = free_pages * page_bytes;
         metrics::gauge!(crate::metric_names::FREE_BYTES).set(free_bytes as f64);
-        let is_much = free_bytes >= FREE_BYTES_MIN && free >= pages / FREE_PARTS;
-        if !is_much && !self.is_shrinking {
+        let is_worth_shrinking = free_bytes >= FREE_BYTES_MIN && free_pages >= pages / FREE_PARTS;
+        if !is_worth_shrinking && !self.is_shrinking {
             return Ok(Tick::NEVER);
         }
-        if mode == 0 {
+        if auto_vacuum == 0 {
             if !std::mem::replace(&mut self.has_advised, true) {
                 tracing::info!(
                     free_bytes,
@@ -93,7 +94,7 @@ impl Shrinker {
             connection.run_once(&format!("PRAGMA incremental_vacuum({})", self.step_pages))?;
             Ok(Tick::now().millis_after(begun))
         })?;
-        self.is_shrinking = free > self.step_pages;
+        self.is_shrinking = free_pages > self.step_pages;
         if !self.is_shrinking {
             checkpoints.request();
         }
