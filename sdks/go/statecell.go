@@ -59,6 +59,7 @@ func (c *stateCell[S]) initialize() error {
 	return nil
 }
 
+// load returns a decoded copy of the current state. The first call migrates the received state and fills missing fields.
 func (c *stateCell[S]) load(readOnly bool) (state *S, err error) {
 	defer func() {
 		if value := recover(); value != nil { // in Migrate or an UnmarshalJSON method

@@ -129,10 +129,10 @@ impl SchemaRegistry {
         // A depth-first search puts each schema after those that it refers to.
         let mut seen = Vec::new();
         let mut texts = Vec::new();
-        let mut path = vec![root];
-        while let Some(current) = path.last_mut() {
+        let mut stack = vec![root];
+        while let Some(current) = stack.last_mut() {
             match current.references.get_or_insert_default().pop() {
-                None => texts.extend(path.pop().map(|it| it.schema)),
+                None => texts.extend(stack.pop().map(|it| it.schema)),
                 Some(reference) if seen.contains(&reference) => {}
                 Some(_) if seen.len() == REFERENCES_MAX => {
                     return unusable(format!(
@@ -146,7 +146,7 @@ impl SchemaRegistry {
                         ));
                     };
                     seen.push(reference);
-                    path.push(found);
+                    stack.push(found);
                 }
             }
         }

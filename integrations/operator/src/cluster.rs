@@ -196,7 +196,7 @@ impl Cluster {
         Err(Problem::progress("WaitingForActorSystem", message))
     }
 
-    /// Calls a method of a generated gRPC client.
+    /// Calls a method of a generated gRPC client. If the admin key is rejected, retries once with the next key.
     pub(crate) async fn rpc<Q: Clone, T, F>(
         &self,
         request: Q,

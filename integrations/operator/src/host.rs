@@ -115,12 +115,12 @@ impl Reconciler for Hosts {
         }
 
         // A canary must have its weight before its first Pod connects, or it would receive its full share of the turns.
-        let weighted = match &demand {
+        let weights_result = match &demand {
             Ok(_) => weights::apply(&cluster, &owner.name, &plan).await,
             Err(problem) => Err(problem.clone().about(&format!("ActorSystem {}", model.system))),
         };
         if plan.rollout.canary.as_ref().is_some_and(|canary| canary.step == 0 && !canary.started) {
-            weighted.clone()?;
+            weights_result.clone()?;
         }
         pods::update(kubernetes, owner, &plan).await?;
         let image = Image::new(&system, system.status.image.as_ref().unwrap_or(&cx.options.image));
@@ -129,8 +129,10 @@ impl Reconciler for Hosts {
             .objects(&plan);
         let applied = Box::pin(kubernetes.sync(owner, COMPONENT, &objects)).await?;
         let deployments = applied.deployments.iter().map(|it| pod::deployed(it).err());
-        let problems = [weighted.err(), plan.problem(&observed)].into_iter().chain(deployments);
+        let problems =
+            [weights_result.err(), plan.problem(&observed)].into_iter().chain(deployments);
         let problems = problems.chain([plan.pool_without_pods(&observed)]).flatten();
+        // Report the first failure, or else the first problem that only describes progress.
         problems.min_by_key(|problem| problem.is_progress).map_or(Ok(()), Err)
     }
 }

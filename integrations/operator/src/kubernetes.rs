@@ -147,7 +147,8 @@ impl Kubernetes {
         results.into_iter().collect()
     }
 
-    /// Applies an object on the server side, and returns the result.
+    /// Applies an object on the server side, and returns the result. Skips the request if neither the manifest nor the
+    /// live object has changed since the last one.
     pub(crate) async fn apply<K: Kind + Serialize>(
         &self,
         cache: &Cache<K>,

@@ -84,6 +84,7 @@ impl Election {
         None
     }
 
+    /// Takes or renews the Lease. Returns false if another replica may still hold it.
     async fn claim(&mut self) -> kube::Result<bool> {
         let started = Instant::now();
         let mut lease = self.api.get_opt(OPERATOR).await?.unwrap_or_default();

@@ -105,15 +105,13 @@ impl Reconciler for Systems {
             pass.findings.is_available = Some(false);
             return Err(problem);
         }
-        if pass.status.cluster_id.is_some()
-            && ((nodes_result.is_ok() && replicas > 0) || pass.status.image.is_none())
-        {
+        let runs_image = nodes_result.is_ok() && replicas > 0;
+        if pass.status.cluster_id.is_some() && (runs_image || pass.status.image.is_none()) {
             pass.status.image = Some(image.clone());
         }
         // Pods stay ready for a few seconds after the cluster has lost its majority.
-        if pass.status.leader.is_none()
-            && pass.status.ready_replicas <= pass.status.members.map(|it| usize::from(it / 2))
-        {
+        let half_of_members = pass.status.members.map(|it| usize::from(it / 2));
+        if pass.status.leader.is_none() && pass.status.ready_replicas <= half_of_members {
             pass.findings.is_available = Some(false);
         }
         let mut results = vec![

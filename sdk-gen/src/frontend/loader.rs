@@ -53,6 +53,7 @@ impl<'a> Loader<'a> {
         self.load_within(name, &mut Vec::new())
     }
 
+    /// Implements `load`. `importers` is the chain of files whose imports led to this one.
     fn load_within(&mut self, name: &str, importers: &mut Vec<String>) -> bool {
         if self.names.contains_key(name) || self.broken.contains(name) {
             return true;
@@ -70,8 +71,8 @@ impl<'a> Loader<'a> {
         let before = self.diagnostics.len();
         self.imports(&file, importers);
         importers.pop();
-        let sound = file.dependency.iter().all(|import| self.names.contains_key(import));
-        if sound && self.diagnostics.len() == before {
+        let has_all_imports = file.dependency.iter().all(|import| self.names.contains_key(import));
+        if has_all_imports && self.diagnostics.len() == before {
             self.add(file);
         }
         if !self.names.contains_key(name) {

@@ -53,6 +53,7 @@ impl Resolver<'_> {
         }
     }
 
+    /// The numbers in the source paths are field numbers in descriptor.proto, such as 7 for the options of a message.
     fn message(&mut self, message: &mut DescriptorProto, outer: &str, path: &[i32]) {
         let name = message.name().to_owned();
         let scope = scope::join(outer, &name);

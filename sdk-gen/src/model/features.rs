@@ -161,6 +161,7 @@ impl Checker<'_> {
         self.field(item.field_descriptor_proto(), &item.kind(), &item.options(), item.path());
     }
 
+    /// Reports the features that do not apply to a field, and the first setting that is unsupported or contradictory.
     fn field(
         &mut self,
         raw: &FieldDescriptorProto,

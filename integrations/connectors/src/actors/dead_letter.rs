@@ -109,7 +109,7 @@ fn is_json(data: &[u8]) -> bool {
     str::from_utf8(data).is_ok_and(|text| serde_json::from_str::<IgnoredAny>(text).is_ok())
 }
 
-/// Runs [`ACTION`].
+/// Runs [`ACTION`]: routes a dead letter's event again, with the source's current definition.
 pub(super) async fn route_again(
     directory: &Directory,
     cursor: &ActorId,

@@ -103,9 +103,10 @@ impl Connection {
         let has = |parts: &[&str]| parts.iter().any(|part| code.contains(part));
         let message = error.message().unwrap_or_default();
         let status = error.raw_response().map(|response| response.status().as_u16());
+        let has_throttling_code = has(&["Throttl", "OverLimit"]);
         let cause = if has(&["AccessDenied"]) {
             format!("the credentials lack a permission ({code}: {message})")
-        } else if matches!(status, Some(401 | 403)) && !has(&["Throttl", "OverLimit"])
+        } else if (matches!(status, Some(401 | 403)) && !has_throttling_code)
             || has(&["Signature", "Token", "UnrecognizedClient", "InvalidSecurity"])
         {
             // The message is left out, because it quotes the signed request with its session token.
@@ -120,7 +121,7 @@ impl Connection {
             format!("{code}: {message}")
         };
         let text = format!("{action} failed on the SQS queue {:?}: {cause}", self.name);
-        if has(&["Throttl", "OverLimit"]) || status == Some(429) {
+        if has_throttling_code || status == Some(429) {
             Error::Throttled(text)
         } else {
             Error::Broker(text)

@@ -59,6 +59,7 @@ impl Webhook for Endpoint {
 }
 
 impl Endpoint {
+    /// Authenticates a request, decompresses its body and converts it to events.
     fn accept(&self, request: &Request<Bytes>) -> Result<Received, Refusal> {
         let headers = request.headers();
         let expand = || encoding::expand(headers, request.body());
@@ -66,10 +67,10 @@ impl Endpoint {
             Ok(signed_id) => (expand()?, signed_id),
             // Some senders sign the body before they compress it.
             Err(cause) => {
-                let is_possible = self.authenticator.covers_body()
+                let can_recheck = self.authenticator.covers_body()
                     && headers.contains_key(header::CONTENT_ENCODING);
                 let body =
-                    is_possible.then(expand).transpose().or_else(|refusal| match refusal.0 {
+                    can_recheck.then(expand).transpose().or_else(|refusal| match refusal.0 {
                         StatusCode::SERVICE_UNAVAILABLE => Err(refusal),
                         _ => Ok(None),
                     })?;

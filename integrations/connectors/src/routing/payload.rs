@@ -109,8 +109,8 @@ impl Body {
     ) -> Result<Self, Rejection> {
         let Some(data) = &event.payload else { return Ok(Self::tombstone(input)) };
         check_size(data.len())?;
-        let named = event.header(PROTOBUF_TYPE).and_then(|name| str::from_utf8(name).ok());
-        let named = named.filter(|name| name.len() <= TYPE_BYTES_MAX);
+        let type_name = event.header(PROTOBUF_TYPE).and_then(|name| str::from_utf8(name).ok());
+        let type_name = type_name.filter(|name| name.len() <= TYPE_BYTES_MAX);
         let json = |text: String| Self::json(&text.into());
         let string = |text: String| json(Json::String(text).to_string());
         match (format, schema) {
@@ -125,14 +125,14 @@ impl Body {
             (Format::Auto | Format::Json, _) if form::is_form(event, data) => {
                 form::to_json(event, data, true).and_then(json)
             }
-            (Format::Auto, _) if input.is_some() || named.is_some() => match Self::json(data) {
+            (Format::Auto, _) if input.is_some() || type_name.is_some() => match Self::json(data) {
                 Ok(body @ Self { json: Some(Json::Object(_)), .. }) => Ok(body),
-                _ => Self::protobuf(data, input, named),
+                _ => Self::protobuf(data, input, type_name),
             },
             (Format::Auto | Format::Json, _) => Self::json(data),
             (Format::ConnectJson, _) => Self::json(data).and_then(|body| body.unwrapped(input)),
             (Format::Form, _) => form::to_json(event, data, false).and_then(json),
-            (Format::Protobuf, _) => Self::protobuf(data, input, named),
+            (Format::Protobuf, _) => Self::protobuf(data, input, type_name),
             (Format::Bytes, _) => string(BASE64_STANDARD.encode(data)),
             (Format::Text, _) => String::from_utf8(data.to_vec())
                 .map_err(|error| format!("the payload is not UTF-8 text: {error}"))

@@ -65,11 +65,11 @@ impl TryFrom<Value> for Selector {
     type Error = String;
 
     fn try_from(value: Value) -> Result<Self, String> {
-        let only = value
+        let only_field = value
             .as_object()
             .filter(|fields| fields.len() == 1)
             .and_then(|fields| fields.iter().next());
-        let (name, argument) = match only {
+        let (name, argument) = match only_field {
             Some((name, argument)) => (name.as_str(), argument),
             None => (value.as_str().unwrap_or_default(), &Value::Null),
         };
@@ -84,7 +84,7 @@ impl TryFrom<Value> for Selector {
             "key_field" => path(argument).filter(|path| !path.is_empty()).map(Self::KeyField),
             _ => None,
         };
-        let advice = match only {
+        let advice = match only_field {
             Some((name, _)) if name.contains(':') => "; put a space after the colon",
             Some((_, Value::Null)) => "; put the word null in quotes",
             _ => "",

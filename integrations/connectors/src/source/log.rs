@@ -23,12 +23,12 @@ use crate::{
 /// The current extents of the partitions of one log that this process reads.
 type Extents = BTreeMap<u32, watch::Sender<Partition>>;
 
-/// Returns when the partitions or this process's share have changed. The future may be dropped at any time.
+/// Reads this process's share of the partitions, until they or the share change. The future may be dropped at any time.
 pub(super) async fn run(target: Arc<Target>, logs: Vec<(String, Connect<dyn Log>)>) -> Result<()> {
     let task = &target.task;
     let logs = try_join_all(logs.into_iter().map(|(name, it)| open(task, name, it))).await?;
-    let count = logs.iter().map(|it| it.partitions.len()).sum();
-    check_count(count)?;
+    let partition_count = logs.iter().map(|it| it.partitions.len()).sum();
+    check_count(partition_count)?;
     if !task.connector.paused {
         if let Some(registry) = &target.schemas {
             registry.check().await?;
@@ -62,11 +62,14 @@ pub(super) async fn run(target: Arc<Target>, logs: Vec<(String, Connect<dyn Log>
     let mut readers = JoinSet::new();
     for (log, extents) in &assignment {
         for extent in extents.values() {
-            readers.spawn(PartitionReader::new(&target, log, extent.subscribe(), count).run());
+            readers.spawn(
+                PartitionReader::new(&target, log, extent.subscribe(), partition_count).run(),
+            );
         }
     }
-    let watchers =
-        assignment.iter().map(|(log, extents)| Box::pin(watch_extents(task, log, extents, count)));
+    let watchers = assignment
+        .iter()
+        .map(|(log, extents)| Box::pin(watch_extents(task, log, extents, partition_count)));
     tokio::select! {
         (result, ..) = select_all(watchers) => result,
         _ = join_all(logs.iter().map(|log| report_offsets(task, log))) => Ok(()),

@@ -104,7 +104,7 @@ impl PartitionReader {
         };
         let mut extent = self.extent.borrow_and_update().clone();
         if !matches!(plan(&extent), Plan::Read(_) | Plan::Seek(_)) {
-            // The cursor may be newer than the extent.
+            // The cached extent may be older than the cursor, so refresh it before acting on a mismatch.
             let current = open_log::partitions(&*self.open.log)
                 .await?
                 .into_iter()
@@ -213,7 +213,7 @@ impl PartitionReader {
         Ok(true)
     }
 
-    /// Returns when the cursor must be compared with the partition again.
+    /// Fetches and commits events from `offset`, until the cursor must be compared with the partition again.
     async fn read(&mut self, mut offset: Offset, extent: &Partition) -> Result<()> {
         let mut reader = None;
         let mut progress = Progress::new(&offset);

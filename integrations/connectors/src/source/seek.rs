@@ -19,6 +19,7 @@ use crate::{
 /// The offsets by partition id, or why the position does not exist.
 type Starts = Result<BTreeMap<u32, Start>, String>;
 
+/// Resolves a seek or the setting `start`. The inner error rejects the seek; after the outer one, the source tries again.
 pub(super) async fn resolve(task: &Task, logs: &[Arc<OpenLog>], seek: &Seek) -> Result<Starts> {
     let connector = &task.connector;
     let is_start = seek.serial == 0;

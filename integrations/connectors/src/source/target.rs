@@ -121,6 +121,7 @@ impl Watcher {
         obstacle
     }
 
+    /// Updates `router` from the registered target type. Returns an obstacle if the type is missing or has no host.
     async fn read_type(&mut self) -> Result<Option<Obstacle>> {
         let cluster = &self.task.process.cluster;
         let Router { system, settings, .. } = &self.router;
@@ -140,7 +141,8 @@ impl Watcher {
         let no_host =
             Obstacle::new(State::Waiting, format!("no host of the type {name} is connected"));
         if input != self.input {
-            if input.0 != self.input.0 {
+            let has_new_descriptors = input.0 != self.input.0;
+            if has_new_descriptors {
                 self.descriptor_set = found.descriptor_set;
             }
             // If the descriptors cannot be read, the next check must fetch them again.

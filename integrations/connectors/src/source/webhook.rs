@@ -30,6 +30,7 @@ const START_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long a request waits for its commit.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(20);
 
+/// Stores the events of webhook requests in batches. A request whose batch is dropped gets the response 503.
 pub(super) async fn run(target: Arc<Target>, definition: &Definition) -> Result<()> {
     let task = Arc::clone(&target.task);
     let Some(mut store) = task.unless_stopped(Deduplicator::load(target)).await? else {
@@ -51,9 +52,9 @@ pub(super) async fn run(target: Arc<Target>, definition: &Definition) -> Result<
         let mut batch: Vec<Submission> = Vec::new();
         let _ = timeout(IDLE_INTERVAL, requests.recv_many(&mut batch, BATCH_ITEMS_MAX)).await;
         // Some senders never retry, so events are stored even while their type has no host.
-        let is_open = store.writer.admit(false).await > 0;
+        let can_store = store.writer.admit(false).await > 0;
         store.writer.report();
-        if !is_open || batch.is_empty() {
+        if !can_store || batch.is_empty() {
             continue;
         }
 

@@ -125,6 +125,7 @@ impl Writer {
         self.target.task.monitor().set_partition_state(self.partition, state, cause);
     }
 
+    /// Returns `None` as soon as there is capacity, or an obstacle once there has been none for `FULL_TIMEOUT`.
     async fn wait_for_capacity(&mut self) -> Result<Option<Obstacle>> {
         let is_outdated =
             self.capacity.pending > 0 && self.measured_at.elapsed() > MEASURE_INTERVAL;

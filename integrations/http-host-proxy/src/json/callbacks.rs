@@ -154,6 +154,7 @@ impl RunningTurn {
         self.calls.load(Ordering::Relaxed) > 0
     }
 
+    /// Makes a nested call. Calls are sent in the order of their indexes; queries and log reads are sent at once.
     async fn call(self: Arc<Self>, call: Call) -> Result<Option<Value>, CallError> {
         let index = call.index;
         let call = TurnCall::from(call);
@@ -168,7 +169,8 @@ impl RunningTurn {
         let is_ordered = index < FIRST_READ_INDEX;
         if is_ordered {
             let mut next = self.next_index.subscribe();
-            // An earlier call that has arrived may still be waiting for the manifest.
+            // Wait for the earlier calls. After a timeout, keep waiting only if one of them has arrived but is not sent yet,
+            // because it still waits for the manifest.
             while timeout(REORDER_TIMEOUT, next.wait_for(|next| *next >= index)).await.is_err()
                 && self
                     .pending
@@ -177,7 +179,7 @@ impl RunningTurn {
                     .any(|it| (*self.next_index.borrow()..index).contains(it))
             {}
         }
-        // The first poll sends the call.
+        // The first poll sends the call. Only after that does the second future let the next call proceed.
         let (reply, ()) = tokio::join!(biased; self.exchange.handle.call_at(call), async {
             if is_ordered {
                 self.next_index.send_modify(|next| *next = (index + 1).max(*next));

@@ -98,7 +98,7 @@ impl Calls<'_> {
                 Some(own) if own.is_keyed() => {
                     own.is_resident() && !self.directory.is_cached(&actor)
                 }
-                // Check the parent, because a misspelt one would stay in the directory.
+                // The activation checks that the parent exists. A misspelt one would stay in the directory.
                 _ => true,
             };
             if activates {

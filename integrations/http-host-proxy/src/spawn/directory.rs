@@ -103,6 +103,7 @@ impl Directory {
         Ok(self.ask(&actor.system, &actor.key, Some(&actor.r#type)).await?.unwrap_or_default())
     }
 
+    /// Returns the parent that the directory has for a name. With `parent`, first binds the name if it is still free.
     async fn ask(
         &self,
         system: &str,

@@ -32,15 +32,16 @@ impl Protos {
         {
             tracing::warn!("cannot search the application's protos for projections: {error}");
         }
+        // A text search selects the files, so that errors in unrelated protos do not matter.
         let mut has_projection = false;
         paths.retain(|path| {
             let text = String::from_utf8_lossy(&fs::read(path).unwrap_or_default()).into_owned();
             let has_actor = text.contains("actors.actor)");
-            let is_needed = has_actor
+            let declares_projection = has_actor
                 && PROJECTION_WORDS.iter().any(|word| text.contains(word))
                 && actors.iter().any(|actor| text.contains(actor.name()));
-            has_projection |= is_needed;
-            is_needed || (has_actor && text.contains("sourceable"))
+            has_projection |= declares_projection;
+            declares_projection || (has_actor && text.contains("sourceable"))
         });
         if !has_projection {
             return Ok(Self { folder, pool: DescriptorPool::new() });

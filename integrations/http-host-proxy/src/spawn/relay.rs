@@ -63,6 +63,7 @@ impl RunTurn for Relay {
         let is_new = input.state.is_none();
         let state = context.state.and_then(value::to_payload);
         let is_init = INIT_ACTIONS.contains(&action.as_str());
+        // A projection stores the returned state as a row, through a side effect of the turn.
         let row = own.rows.as_ref().zip(state.as_ref()).filter(|_| !is_init);
         let row = row.map(|(rows, state)| rows.store(&actor.system, state)).transpose();
         let row = row.map_err(|cause| Fault::BadResponse(cause).into_error(&self.endpoint.url))?;

@@ -62,7 +62,7 @@ impl Model {
             Some(schedule) => vec![(name.to_owned(), schedule.clone())],
             None => spawn_schedules(name, spec)?,
         };
-        // In Spawn, each system is an ActorSystem.
+        // In Spawn, each system is an ActorSystem. Without `spec.actorSystem`, all schedules must name the same system.
         let mut systems: BTreeSet<String> =
             schedules.iter().filter_map(|(_, it)| it.system.clone()).collect();
         let system = system

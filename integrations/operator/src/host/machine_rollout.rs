@@ -89,6 +89,7 @@ impl Strategy {
     }
 }
 
+/// Returns the next state of a rollout: starts, advances, fails or promotes the canary of the `wanted` revision.
 pub(super) fn next(
     status: Option<&RolloutStatus>,
     wanted: &Revision,

@@ -126,13 +126,13 @@ impl Usage {
         before != self.outcome()
     }
 
-    /// Returns the pools that have completed turns since the last sample.
+    /// Updates each Pod's sessions and the turn counts. Returns the pools that have completed turns since the last sample.
     fn observe_sessions(&mut self, demand: &Demand, now: Time) -> BTreeSet<String> {
         let mut used = BTreeSet::new();
         let previous = self.counters.clone();
         self.counters.retain(|(node, ..), _| demand.silent_nodes.contains(node));
         for (name, pod) in &mut self.pods {
-            let serves = |it: &SessionLoad| {
+            let serves_application = |it: &SessionLoad| {
                 !it.draining
                     && it
                         .types
@@ -140,23 +140,27 @@ impl Usage {
                         .chain(&it.excluded_types)
                         .any(|name| !name.ends_with(PROXY_TYPE))
             };
-            pod.sessions =
-                pod.find_sessions(name, demand).filter(|it| serves(it)).cloned().collect();
+            pod.sessions = pod
+                .find_sessions(name, demand)
+                .filter(|it| serves_application(it))
+                .cloned()
+                .collect();
             pod.update_registration(demand, now);
             let is_canary =
                 self.trial.as_ref().is_some_and(|(canary, _)| canary.version == pod.version);
             for session in &pod.sessions {
                 let key = (session.node_id, session.session_id, session.instance_id.clone());
                 let new = Turns { total: session.turns, failed: session.failed_turns };
-                // After a restart of the operator, a canary's earlier turns still count. Those of old Pods do not.
-                let start = if is_canary || self.is_reachable { Turns::default() } else { new };
-                let old = previous.get(&key).copied().unwrap_or(start);
+                // A session first seen after an outage or an operator restart counts from 0 only if it is a canary's.
+                let baseline = if is_canary || self.is_reachable { Turns::default() } else { new };
+                let old = previous.get(&key).copied().unwrap_or(baseline);
                 self.counters.insert(key, new);
                 if new.total > old.total {
                     used.insert(pod.pool.clone());
                 }
                 if is_canary || pod.pool == MAIN_POOL {
-                    let turns = if is_canary { &mut self.turns.1 } else { &mut self.turns.0 };
+                    let (main_turns, canary_turns) = &mut self.turns;
+                    let turns = if is_canary { canary_turns } else { main_turns };
                     turns.total += new.total.saturating_sub(old.total);
                     turns.failed += new.failed.saturating_sub(old.failed);
                 }

@@ -98,6 +98,7 @@ impl<'a> Plan<'a> {
             status.rollout.as_ref().and_then(|it| it.canary.as_ref()).filter(|_| !is_stopped);
         track_pods(usage, observed);
         track_pools(usage, model, status, observed);
+        // The first `follow` selects the canary whose turns `observe` counts. The second reads its updated clock.
         usage.follow(canary, observed.now);
         usage.observe(demand, observed.now);
         let elapsed = usage.follow(canary, observed.now);
@@ -251,6 +252,7 @@ fn track_pods(usage: &mut Usage, observed: &Observed<'_>) {
     }
 }
 
+/// Updates the pools that scale with demand. The main pool keeps one Pod until its rollout has settled.
 fn track_pools(usage: &mut Usage, model: &Model, status: &HostStatus, observed: &Observed<'_>) {
     let mut policies: Vec<(&str, Policy)> =
         model.tasks.iter().map(|task| (&*task.pool, task.policy)).collect();
@@ -332,14 +334,14 @@ fn evidence(
         .ready()
         .filter(|it| matches!(&*it.reason, "RejectedByKubernetes" | "PodsRejected"));
     // A single crash can be a race at the start, for example with a sidecar.
-    let crash = pods.clone().filter(|pod| pod.crashes > 1);
+    let crashing_pods = pods.clone().filter(|pod| pod.crashes > 1);
     Evidence {
         stable_has_worked: status.registered_version.as_ref() == Some(&rollout.stable.version),
         has_old_pods: observed
             .pool(MAIN_POOL)
             .any(|pod| pod.label(VERSION_LABEL) != rollout.stable.version),
         is_ready: pods.clone().filter(|pod| pod.is_ready).count() >= needed.into(),
-        fault: crash
+        fault: crashing_pods
             .filter_map(|pod| pod.crash.clone())
             .map(|it| it.message)
             .chain(overridden)

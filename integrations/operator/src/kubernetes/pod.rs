@@ -172,6 +172,7 @@ fn crashes(container: &ContainerStatus) -> u64 {
     u64::try_from(container.restart_count).unwrap_or(0) + u64::from(is_down)
 }
 
+/// Describes the last exit of a container. Exit code 0 counts as a crash only with `must_keep_running`.
 fn crash(container: &ContainerStatus, must_keep_running: bool) -> Option<Problem> {
     let mut states = container.state.iter().chain(&container.last_state);
     let end = states.find_map(|it| it.terminated.as_ref())?;

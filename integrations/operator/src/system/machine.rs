@@ -102,6 +102,7 @@ fn is_replaced(member: &Member, members: &[Member]) -> bool {
 }
 
 impl Observed {
+    /// Chooses the one step to take now. Repairs come first, and steps that stop a working node come last.
     pub(super) fn next_step(&self) -> Step {
         if let Some(size) = self.immediate_size().filter(|size| *size != self.size) {
             return Step::Resize(size);
@@ -181,7 +182,7 @@ impl Observed {
         // During a database outage, a faulty template must not replace the nodes that would recover by themselves. A new
         // Pod is suspect if it has crashed, or if it was already unready while the old Pod still worked.
         let template_is_no_worse = |old: &NodePod| {
-            let waits_too = |new: &NodePod| {
+            let shares_outage = |new: &NodePod| {
                 new.is_running
                     && !new.has_crashed
                     && (UNREADY_GRACE..=old.unchanged_for).contains(&new.unchanged_for)
@@ -191,7 +192,7 @@ impl Observed {
                     .pods
                     .values()
                     .filter(|pod| pod.is_current)
-                    .all(|new| new.is_ready || waits_too(new))
+                    .all(|new| new.is_ready || shares_outage(new))
         };
         let is_broken = |pod: &NodePod| {
             let is_stuck = pod.problem.is_some() || pod.unchanged_for >= UNREADY_GRACE;

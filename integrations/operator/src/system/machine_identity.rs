@@ -62,18 +62,20 @@ impl Identity {
     ///
     /// `members` is the size of the cluster, if no leader answers.
     pub(super) fn explain(&self, reports: &[(String, String)], members: Option<u16>) -> Problem {
-        let owners = reports.iter().filter_map(|(pod, text)| Some((pod, database_owner(text)?)));
+        let database_owners =
+            reports.iter().filter_map(|(pod, text)| Some((pod, database_owner(text)?)));
         // After a recovery, the other nodes report the new id before the first node has started and shown it.
-        let is_stuck =
-            owners.clone().count() == reports.len() && self.known.is_some() == members.is_some();
-        let mut certain = owners.clone().filter(|(_, id)| is_stuck || self.claim(id).is_some());
-        if let Some(problem) = certain
+        let is_stuck = database_owners.clone().count() == reports.len()
+            && self.known.is_some() == members.is_some();
+        let mut confirmed_owners =
+            database_owners.clone().filter(|(_, id)| is_stuck || self.claim(id).is_some());
+        if let Some(problem) = confirmed_owners
             .find_map(|(pod, id)| self.wrong_database(id).map(|it| it.about(&format!("Pod {pod}"))))
         {
             return problem;
         }
         // Only a node that is not a member reports that its own cluster has the database.
-        let lost = owners.filter(|(_, id)| self.known.as_deref() == Some(id));
+        let lost = database_owners.filter(|(_, id)| self.known.as_deref() == Some(id));
         let lost: Vec<&str> = lost.map(|(pod, _)| pod.as_str()).collect();
         if members.is_some_and(|members| has_lost_majority(members.into(), lost.len())) {
             let message = format!(

@@ -52,6 +52,7 @@ pub(super) struct Nodes<'a> {
 }
 
 impl Nodes<'_> {
+    /// Applies the nodes' objects and takes at most one step. Succeeds only if no step remains.
     pub(super) async fn reconcile(&self, status: &mut SystemStatus) -> Result<()> {
         let Layout { owner, replicas: wanted, .. } = *self.layout;
         let members = self.members(status).await;

@@ -121,7 +121,7 @@ pub(super) fn hash(secret: &Secret) -> String {
     names::hash(&json!(read_at_start.collect::<Vec<_>>()))
 }
 
-/// Returns the next content of the nodes' Secret.
+/// Returns the next content of the nodes' Secret. It also holds a rotated key's old value until all Pods have restarted.
 fn next(old: &Secret, mut new: Secret, pods: &[Pod], is_formed: bool) -> Result<Secret> {
     let is_in_use = is_formed && !old.values.is_empty();
     if is_in_use && old.get("storeUrl").is_some() != new.get("storeUrl").is_some() {

@@ -247,6 +247,7 @@ impl Actors<'_> {
         });
     }
 
+    /// Prints a method of a reference. With `accepted`, its return type, the method waits only until the call is accepted.
     fn call(
         &mut self,
         p: &mut Printer,
@@ -267,16 +268,17 @@ impl Actors<'_> {
             format!("request: {input}")
         };
         let action = constant(&service.name, &method.name);
-        let (def, options, reply, made) = match accepted {
+        let (def, options, reply, expression) = match accepted {
             None => {
                 let call = self.sdk(if method.server_streaming { "StreamingCall" } else { "Call" });
-                let made = format!("{call}(self._caller, self._id, {action}, request, options)");
-                ("def", self.sdk_type("CallOptions"), format!("{call}[{output}]"), made)
+                let expression =
+                    format!("{call}(self._caller, self._id, {action}, request, options)");
+                ("def", self.sdk_type("CallOptions"), format!("{call}[{output}]"), expression)
             }
             Some(accepted) => {
-                let made =
+                let expression =
                     format!("await self._sender.submit(self._id, {action}, request, options)");
-                ("async def", self.sdk_type("SendOptions"), accepted.to_owned(), made)
+                ("async def", self.sdk_type("SendOptions"), accepted.to_owned(), expression)
             }
         };
         p.blank().line(format!("{def} {name}("));
@@ -286,7 +288,7 @@ impl Actors<'_> {
         p.line(format!(") -> {reply}:"));
         p.indent(|p| {
             doc(p, &method.comments, method.deprecated, "");
-            p.line(format!("return {made}"));
+            p.line(format!("return {expression}"));
         });
     }
 

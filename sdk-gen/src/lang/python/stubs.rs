@@ -182,7 +182,7 @@ impl<'a> Stub<'a> {
             ));
             return;
         }
-        let read = match &field.shape {
+        let property_type = match &field.shape {
             Shape::Singular(ValueType::Message(name)) => Some(self.type_of(name)),
             Shape::Singular(_) => None,
             Shape::Repeated(ValueType::Message(name)) => {
@@ -202,10 +202,10 @@ impl<'a> Stub<'a> {
                 Some(format!("_containers.ScalarMap[{}, {item}]", scalar(*key)))
             }
         };
-        match (read, &field.shape) {
-            (Some(read), _) => {
+        match (property_type, &field.shape) {
+            (Some(property_type), _) => {
                 p.line("@_builtins.property");
-                p.line(format!("def {}(self) -> {read}:", field.name));
+                p.line(format!("def {}(self) -> {property_type}:", field.name));
                 p.indent(|p| {
                     doc(p, &field.comments, field.deprecated, "");
                     p.line("...");

@@ -112,6 +112,7 @@ impl Writer<'_> {
         self.out.blank();
         self.doc(&message.comments, message.deprecated);
         let open = format!("export type {name} = {base}<{}> & {{", quoted(&message.full_name));
+        // `members` prints to `self.out`, so swap in a fresh printer to capture the body.
         let mut body = std::mem::replace(&mut self.out, Printer::new("  "));
         self.members(message);
         std::mem::swap(&mut body, &mut self.out);
@@ -265,13 +266,15 @@ impl Writer<'_> {
                     .line(format!("{name}: {},", value.number));
             }
         });
-        let open = match item.closed {
+        let unknown_variant = match item.closed {
             true => String::new(),
             false => format!(" | {}", self.base_type("UnknownEnum")),
         };
         self.out.blank();
         self.doc(&item.comments, item.deprecated);
-        self.out.line(format!("export type {name} = (typeof {name})[keyof typeof {name}]{open};"));
+        self.out.line(format!(
+            "export type {name} = (typeof {name})[keyof typeof {name}]{unknown_variant};"
+        ));
         let schema = self.names.schemas[&item.full_name].clone();
         let gen_type = self.runtime_type("GenEnum");
         let call = self.runtime("enumDesc");

@@ -33,6 +33,7 @@ internal sealed class StoredText
         return JsonElement.Parse(buffer.WrittenSpan);
     }
 
+    /// <summary>Records the parts of the stored JSON that the node's own encoding has lost.</summary>
     private void Collect(StateNode node, JsonElement stored)
     {
         if (node.Encoded.ValueKind != stored.ValueKind || JsonCodec.Same(node.Encoded, stored))

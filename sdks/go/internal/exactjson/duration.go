@@ -44,6 +44,7 @@ func readDuration(dec *jsontext.Decoder, d *time.Duration) error {
 	if match == nil || strings.Join(match[2:], "") == "" {
 		return errDuration
 	}
+	// The groups are sign, weeks, days, hours, minutes and seconds. ParseDuration has no unit above hours.
 	weeks, _ := strconv.ParseInt(match[2], 10, 64) // empty means 0
 	days, _ := strconv.ParseInt(match[3], 10, 64)
 	match[3] = fmt.Sprintf("%dH", 24*(7*weeks+days))

@@ -54,6 +54,7 @@ func explainMarshal(root string, value any, failure error) error {
 	return &pathError{pathOf(root, steps), failure.Error(), failure}
 }
 
+// explainUnmarshal decodes data again to find the path at which failure occurred, and returns an error with that path.
 func explainUnmarshal(root string, data []byte, target any, opts json.Options, failure error) error {
 	targetType := reflect.TypeOf(target)
 	if targetType == nil || targetType.Kind() != reflect.Pointer {

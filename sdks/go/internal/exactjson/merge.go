@@ -40,6 +40,7 @@ func merge(stored, base, changed jsontext.Value) (jsontext.Value, *pathError) {
 	return changed, nil
 }
 
+// mergeObjects is Merge for one object. doubt is the path of a list element whose unknown fields were dropped, if any.
 func mergeObjects(stored, base, changed object) (_ jsontext.Value, doubt *pathError) {
 	// The stored spelling is kept, because a host in another language may depend on it.
 	original := stored.respell(base)

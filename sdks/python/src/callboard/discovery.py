@@ -57,6 +57,7 @@ class Discovery:
         self._live += 1
         if node_id:
             self._held[node_id] = self._last[node_id] = address
+        # A Welcome may be older than the last Topology, so after one it adds only unknown nodes.
         for member in nodes:
             known = member[0] in self._members or member[0] in self._departed
             if not self._version or not known:

@@ -91,6 +91,7 @@ def _match_similar(before: list[Record], after: list[Record], kept: set[int]) ->
     was, now = (
         Counter(entry for one in some for entry in _field_values(one)) for some in (before, after)
     )
+    # A candidate is the old object that has a (field, value) entry that is unique in both lists.
     owners = {entry: one for one in before for entry in _field_values(one) if was[entry] == 1}
     found = []
     for index, one in enumerate(after):

@@ -96,6 +96,7 @@ def _records(
                 record.digits[name] = digits
         yield record
         owners: Any = value.values() if isinstance(value, Mapping) else None
+        # An object with fields becomes the parent of its values. A mapping only extends `place`.
         if owners is None:
             parent = record
             place = ()

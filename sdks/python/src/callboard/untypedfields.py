@@ -23,7 +23,8 @@ _UNTYPED = (Any, object, list, dict, tuple, set, frozenset, deque)
 
 def check(before: Any, after: Any, untyped: bool = False, inside: bool = False) -> None:
     """Compares a value with its decoded copy. Raises `UnfitError` if the value of an untyped field
-    has changed its type.
+    has changed its type. `untyped` is true within such a field, and `inside` within a Pydantic
+    model.
     """
     kind: Any = type(before)
     if kind != type(after):  # noqa: E721, with `is`, mypy would narrow the type of `kind`

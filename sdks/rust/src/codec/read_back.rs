@@ -46,7 +46,7 @@ pub(super) fn check<T: Serialize + DeserializeOwned>(
     }
     let before = Tree::parse(data)?;
     let after = Tree::parse(&reread)?;
-    // Fields with `skip_deserializing` differ on purpose. Nonsense in such a field has no effect.
+    // Fields with `skip_deserializing` differ on purpose. They are recognised by decoding with nonsense in their place.
     let are_ignored = |value: &Tree, paths: &[Vec<Step>]| {
         let encoded = probe::<T>(value, paths).ok().and_then(|it| write_json(what, &it).ok());
         encoded.is_some_and(|encoded| byte_counts(&encoded) == byte_counts(&reread))

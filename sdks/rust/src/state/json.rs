@@ -126,6 +126,7 @@ fn forget_guesses_in_sets(lost: &mut Lost, probes: &Probes<'_>) {
 }
 
 impl Lost {
+    /// Returns what `stored` has lost by being decoded and encoded again as `known`, or `None` if nothing was lost.
     fn between(stored: &Tree, known: &Tree) -> Option<Self> {
         let mut lost = Self::default();
         match (stored, known) {

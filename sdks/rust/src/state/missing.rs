@@ -81,6 +81,7 @@ impl Draft {
             add(&mut next.state, &levels, like, (&name, &value));
             next
         };
+        // Try null first. If the field's type rejects it, serde's message says whether an empty map would fit.
         let with_null = with(Tree::Literal("null".to_owned()));
         let problem = with_null.error().map(|error| error.inner().to_string()).unwrap_or_default();
         match problem.strip_prefix("invalid type: null, expected ") {

@@ -22,6 +22,7 @@ fn index<'a>(value: &'a Tree, objects: &mut HashMap<String, &'a Tree>) {
     value.fields().map(|(_, inner)| inner).chain(value.items()).for_each(|it| index(it, objects));
 }
 
+/// Orders the objects in `value` like `at_path`, the stored value at its path, or like equal stored `objects`.
 fn arrange(value: &mut Tree, at_path: Option<&Tree>, objects: &HashMap<String, &Tree>) {
     let unchanged = at_path.filter(|old| *old == value);
     if let Some(origin) = unchanged.or_else(|| objects.get(&value.canonical()).copied()) {

@@ -66,6 +66,7 @@ fn nested_unknown(value: &Value) -> Vec<(String, UnknownField)> {
     }
 }
 
+/// Copies unknown fields from `before` to the matching messages in `after`. Both are values of the field `name`.
 fn copy_unknown(name: &str, before: &Value, after: &mut Value) -> Result<()> {
     match (before, after) {
         (Value::Message(before), Value::Message(after)) => {

@@ -159,6 +159,7 @@ export class CallQueue {
     this.#sendReady();
   }
 
+  /** Unlinks a call from the queue. Returns false if it had already been removed. */
   #remove(call: QueuedCall): boolean {
     if (call.removed) {
       return false;

@@ -93,6 +93,7 @@ class LogicalCall<R> {
       this.#finish();
       this.#reject(cancelledByCaller(signal));
     });
+    // An attempt that is in flight at the deadline gets a grace period for its reply.
     this.#timer = setTimeout(() => {
       if (this.#cancel === undefined) {
         this.#onDeadline();

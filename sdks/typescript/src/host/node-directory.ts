@@ -67,6 +67,7 @@ export class NodeDirectory {
       this.#sessionAddresses.set(nodeId, address);
       this.#lastAddresses.set(nodeId, address);
     }
+    // A Welcome may be older than the last Topology, so after one it adds only unknown nodes.
     for (const node of nodes) {
       if (this.#version === 0n || !(this.#members.has(node.nodeId) || this.#departed.has(node.nodeId))) {
         this.#join(node);

@@ -196,6 +196,7 @@ export class Session implements TurnQueueEvents {
       case "ping":
         return this.#writer.push(frames.pong(frame.value.nonce));
       case "drained":
+        // This frame counts only if the host has asked to drain.
         this.#drained = this.#closing;
         return this.#closeIfDone();
       case "draining":
@@ -252,6 +253,7 @@ export class Session implements TurnQueueEvents {
     this.#turns.get(value.turnId)?.calls.settle(value.callIndex, end);
   }
 
+  /** Queues the new turns of a run. Returns the activation's queue, or undefined if no turn was queued. */
   #accept(run: TurnRun): TurnQueue | undefined {
     const actor = idToAddress(run.actor);
     const binding = this.#config.bindings.get(actor.type);

@@ -144,6 +144,7 @@ impl Cursor {
         })
     }
 
+    /// Records the batch's new ids and its offset, and adds the outputs of all items except duplicates to `step`.
     fn accept(&mut self, batch: Batch, step: &mut Step) {
         let in_window = ids::entries(&self.recent).filter(|(_, time)| *time >= batch.window_start);
         let mut seen: HashSet<IdHash> = in_window.map(|(id, _)| id).collect();
@@ -152,10 +153,10 @@ impl Cursor {
             let ids = self.recent.drain(..SEGMENT_IDS * ENTRY_BYTES).collect();
             step.sealed = Some(Segment { number: self.next_segment, ids });
             self.next_segment += 1;
-            let first =
-                self.next_segment.saturating_sub(batch.max_ids.div_ceil(SEGMENT_IDS as u64));
+            let segments_kept = batch.max_ids.div_ceil(SEGMENT_IDS as u64);
+            let first_kept = self.next_segment.saturating_sub(segments_kept);
             step.expired = self.first_segment
-                ..first.clamp(self.first_segment, self.first_segment + EXPIRED_MAX);
+                ..first_kept.clamp(self.first_segment, self.first_segment + EXPIRED_MAX);
             self.first_segment = step.expired.end;
         }
         for (position, item) in (0..).zip(batch.items) {

@@ -132,6 +132,7 @@ impl Reader {
             self.check_log_id(&layout)?;
             match self.poll(&layout).await {
                 Ok(Polled::Batches(batches)) => {
+                    // A fetch by name may have read a recreated topic, so the id is checked again afterwards.
                     let is_by_name =
                         self.connection.as_ref().is_some_and(|it| it.version < BY_TOPIC_ID);
                     if is_by_name && layout.topic_id.is_some() && !batches.is_empty() {
@@ -151,20 +152,21 @@ impl Reader {
         }
     }
 
+    /// Sends one fetch to the leader. On a new connection or leader epoch, first checks that the log was not truncated.
     async fn poll(&mut self, layout: &Layout) -> krafka::Result<Polled> {
         let leader = layout.leaders.get(&self.partition).and_then(Option::as_ref);
         let leader = leader.ok_or_else(|| failure(ErrorCode::LeaderNotAvailable))?;
         // A connection also becomes unusable shortly before its SASL session expires.
         let mut connection = match self.connection.take() {
-            Some(open) if open.broker.is_usable() && open.broker.address() == leader.address => {
-                open
+            Some(idle) if idle.broker.is_usable() && idle.broker.address() == leader.address => {
+                idle
             }
             _ => self.connect(layout, &leader.address).await?,
         };
         if connection.verified_in != Some(leader.epoch) {
-            if let Some(polled) = self.verify(&connection, layout, leader.epoch).await? {
+            if let Some(early_result) = self.verify(&connection, layout, leader.epoch).await? {
                 self.connection = Some(connection);
-                return Ok(polled);
+                return Ok(early_result);
             }
             connection.verified_in = Some(leader.epoch);
         }
@@ -178,10 +180,10 @@ impl Reader {
                 "a new leader lacks the records from offset {offset}"
             )));
         }
-        let open = response.high_watermark - response.last_stable_offset;
-        self.withheld = (response.last_stable_offset >= 0 && open > 0).then(|| {
+        let withheld = response.high_watermark - response.last_stable_offset;
+        self.withheld = (response.last_stable_offset >= 0 && withheld > 0).then(|| {
             format!(
-                "an open transaction holds up {open} records from offset {} of the Kafka partition {}-{}",
+                "an open transaction holds up {withheld} records from offset {} of the Kafka partition {}-{}",
                 response.last_stable_offset, self.cluster.topic, self.partition
             )
         });
@@ -199,7 +201,8 @@ impl Reader {
         Ok(Connection { broker, version, verified_in: None })
     }
 
-    /// Reads the offset before `next` again. Returns `None` if reading may continue.
+    /// Checks that the leader still has the record before `next`. Returns `None` if reading may continue. Otherwise
+    /// returns the result that ends this poll: a truncation, or no batches if the leader does not show the record yet.
     async fn verify(
         &mut self,
         connection: &Connection,
@@ -214,7 +217,7 @@ impl Reader {
         };
         let records = response.records.unwrap_or_default();
         if records.is_empty() && response.last_stable_offset < self.next as i64 {
-            // A new leader shows its last records only once its followers have them. A short log stays short.
+            // A new leader hides its last records until its followers have them, so only the log's end proves a truncation.
             let is_short = self.cluster.end(self.partition).await? < self.next;
             let cause = format!("it ended before offset {}", self.next);
             return Ok(Some(if is_short {
@@ -228,13 +231,13 @@ impl Reader {
             self.mark = current;
             return Ok(None);
         };
-        if known.epoch.is_some_and(|known| (0..known).contains(&epoch)) {
+        if known.epoch.is_some_and(|known_epoch| (0..known_epoch).contains(&epoch)) {
             return Ok(Some(Polled::Truncated(format!("its leader epoch went back to {epoch}"))));
         }
         if current.is_none_or(|current| !marks_differ(known, current)) {
             return Ok(None);
         }
-        // After an unclean election, the broker knows where the histories part.
+        // After an unclean election, the broker knows where its log diverges from the one that was read.
         let probe = connection.fetch(&self.request(layout, epoch, self.next, known.epoch)).await;
         Ok(Some(Polled::Truncated(match probe.ok().and_then(|it| it.diverging_epoch) {
             Some(it) if it.end_offset >= 0 => {

@@ -137,7 +137,8 @@ impl Reader {
         Ok(info)
     }
 
-    /// A consumer does not outlive its stream or its server, so the checks here cover all messages that it delivers.
+    /// Creates a consumer at `next`, and fails if the message before `next` has been replaced. A consumer does not outlive
+    /// its stream or its server, so this one check covers all messages that it delivers.
     async fn create_consumer(&mut self) -> Result<Consumer> {
         let StreamLog { endpoint, stream, .. } = &self.log;
         let consumer =
@@ -150,7 +151,7 @@ impl Reader {
         let is_replaced = match (self.time_ns, &record) {
             (None, _) => false,
             (Some(known), Some(record)) => record.time_ns != known,
-            // The message was deleted. No earlier one may be younger than it was.
+            // The message was deleted. A newer message at an earlier offset shows that the stream was rewritten.
             (Some(known), None) => {
                 let younger = self.log.offset_at(0, (known / 1_000_000 + 1).cast_signed()).await?;
                 match younger.filter(|first| *first < last) {
@@ -169,7 +170,8 @@ impl Reader {
         Ok(consumer)
     }
 
-    /// Returns the next records. Without any, it may return a stream's description up to whose end there are none.
+    /// Returns the next records. If no wanted message lies between `next` and a later end of the stream, returns the
+    /// stream's `Info` instead, so that the caller can skip to that end.
     async fn pull(&mut self) -> Result<(Vec<Record>, Option<Info>)> {
         // The consumer is put back only at the end, so a fetch that fails or is cancelled loses no message.
         let mut consumer = match self.consumer.take() {
@@ -182,9 +184,9 @@ impl Reader {
             result => result.is_ok(),
         };
         records.retain(|it| it.sequence >= self.next);
-        let mut passed = None;
+        let mut skip_to = None;
         if records.is_empty() {
-            // Reading without the consumer passes filtered and deleted messages, and reads one that cannot be pulled.
+            // Reading without the consumer skips filtered and deleted messages, and reads one that cannot be pulled.
             let info = self.info().await?;
             if info.extent().end > self.next {
                 if let Some(found) =
@@ -193,11 +195,11 @@ impl Reader {
                     self.info().await?;
                     return Ok((vec![found], None));
                 }
-                passed = Some(info);
+                skip_to = Some(info);
             }
         }
         self.consumer = is_intact.then_some(consumer);
-        Ok((records, passed))
+        Ok((records, skip_to))
     }
 
     /// Converts the record that follows the offset `next`. All skipped offsets count as lost.
@@ -224,8 +226,8 @@ fn mark(time_ns: Option<u64>) -> Option<Mark> {
 #[async_trait]
 impl LogReader for Reader {
     async fn fetch(&mut self) -> Result<Fetched> {
-        let known = self.time_ns;
-        let (records, passed) = Box::pin(self.pull()).await?;
+        let old_time_ns = self.time_ns;
+        let (records, skip_to) = Box::pin(self.pull()).await?;
         let mut entries = Vec::new();
         let mut next = self.next;
         for record in records {
@@ -233,7 +235,7 @@ impl LogReader for Reader {
             next = entry.next;
             entries.push(entry);
         }
-        if let Some(info) = passed {
+        if let Some(info) = skip_to {
             let end = info.extent().end;
             let mark = mark(stream::nanoseconds(&info.state.last_ts));
             entries.push(Entry { next: end, event: None, mark, lost: end - next });
@@ -243,6 +245,7 @@ impl LogReader for Reader {
             if info.gaps() == 0 {
                 count_only_expired(&mut entries, self.next, info.extent().start);
             } else if self.server_filter.take().is_some() {
+                // Read the same range again without the server's filter, to tell deleted messages from filtered ones.
                 self.consumer = None;
                 entries.clear();
             }
@@ -253,7 +256,7 @@ impl LogReader for Reader {
                 self.time_ns = last.mark.and_then(|it| it.digest);
             }
             // A position from a seek gets its mark before the first event arrives.
-            None if self.time_ns != known => {
+            None if self.time_ns != old_time_ns => {
                 entries.push(Entry {
                     next: self.next,
                     mark: mark(self.time_ns),

@@ -86,7 +86,8 @@ impl Lock {
     }
 }
 
-/// Inspects the lock, for which the broker asks its node. A working node refuses at once, however slow the holder is.
+/// Finds out whether the broker node that has the lock is down, by inspecting the lock repeatedly. A working node refuses
+/// the request at once, however slow the holder is.
 ///
 /// An unanswered request would delay the closing of its connection, so the probe has its own.
 async fn probe(endpoint: Arc<Endpoint>, name: ShortString) -> Result<Holder> {

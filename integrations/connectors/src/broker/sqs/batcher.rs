@@ -100,7 +100,8 @@ async fn send_batch(queue: Arc<Connection>, batch: Vec<Waiting>) {
     }
 }
 
-/// Returns `None` for a single message, and if only single requests can show which message SQS rejects.
+/// Sends the messages as one batch, and returns a result for each. Returns `None` if the caller must send them one by
+/// one: there is only one message, or SQS rejected the whole batch without naming the message at fault.
 async fn send_together(
     queue: &Connection,
     messages: &[Prepared],

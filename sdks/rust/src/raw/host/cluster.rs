@@ -199,6 +199,7 @@ impl Cluster {
             if status == Status::Registered {
                 (backoff, logged) = (Backoff::default(), None);
             }
+            // Until a session registers, log a failure only if its kind differs from the last one.
             if !connector.stop.is_cancelled() && logged.replace(is_rejection) != Some(is_rejection)
             {
                 tracing::warn!(node = connector.address, ?error, "no session; reconnecting");

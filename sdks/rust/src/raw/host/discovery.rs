@@ -58,6 +58,7 @@ impl Discovery {
         }
         self.sessions.insert(node, address.to_owned());
         self.last_working.insert(node, address.to_owned());
+        // A Welcome may be older than the last Topology, so after one it adds only unknown nodes.
         for member in &welcome.nodes {
             let id = member.node_id;
             let known = self.members.contains_key(&id) || self.departed.contains(&id);

@@ -46,7 +46,7 @@ pub(in crate::actors) fn apply(
     Ok(changes)
 }
 
-/// Gives a source the place of its `renamed_from`, unless that has happened before. Returns the end of the old name.
+/// Moves the source `renamed_from` to its new name, unless that was done before. Returns the deletion of the old name.
 fn rename(
     registry: &mut Registry,
     new: &Wanted,
@@ -75,7 +75,8 @@ fn rename(
     {
         return problem(&format!("{from} is not a source in the system {}", new.connector.system));
     }
-    // The old source may have been deleted, or the cluster may be new. A twin suggests a misspelled name instead.
+    // The old source may have been deleted, or the cluster may be new. A source with the same events and
+    // target suggests a misspelled `renamed_from` instead.
     if let (None, Some(twin)) = (&old, twin(registry, new, names)) {
         return problem(&format!(
             "there is no source {from:?}, but {twin} has the same events and target"
@@ -145,6 +146,7 @@ fn create_or_update(registry: &mut Registry, wanted: Wanted, now_ms: i64) -> Res
     if old.broker == updated.broker {
         let start = updated.seek.clone();
         keep_positions(&name, &old, &mut updated)?;
+        // A changed `start` applies only to logs that still wait for their start time, and never replaces an admin's seek.
         if old.definition["start"] != updated.definition["start"]
             && updated.seek.as_ref().is_none_or(|seek| seek.serial == 0)
             && forget_future_starts(&mut updated, now_ms)
@@ -166,16 +168,18 @@ fn keep_positions(name: &str, old: &Connector, new: &mut Connector) -> Result<()
     new.starts.clone_from(&old.starts);
     new.starts.retain(|id, _| logs.0.contains_key(&Logs::split(*id).0));
     let added: Vec<_> = new_logs.0.into_values().filter(|log| logs.number(log).is_none()).collect();
-    let pending = old.seek.clone().filter(|seek| seek.serial > 0);
-    if pending.is_some() && !added.is_empty() {
+    let pending_seek = old.seek.clone().filter(|seek| seek.serial > 0);
+    if pending_seek.is_some() && !added.is_empty() {
         return Err(invalid(format!(
             "a seek of {name} is pending; add topics after it has connected"
         )));
     }
-    let free: Vec<_> = (0..).filter(|it| !logs.0.contains_key(it)).take(added.len()).collect();
-    logs.0.extend(free.into_iter().zip(added));
-    if pending.is_some() || logs.0.keys().all(|log| new.starts_of(*log).next().is_some()) {
-        new.seek = pending;
+    let free_numbers: Vec<_> =
+        (0..).filter(|it| !logs.0.contains_key(it)).take(added.len()).collect();
+    logs.0.extend(free_numbers.into_iter().zip(added));
+    // `new.seek` holds the start position, which stays only while a log lacks its offsets.
+    if pending_seek.is_some() || logs.0.keys().all(|log| new.starts_of(*log).next().is_some()) {
+        new.seek = pending_seek;
     }
     new.seek_error.clone_from(&old.seek_error);
     new.set_logs(logs);

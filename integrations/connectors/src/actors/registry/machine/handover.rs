@@ -24,7 +24,7 @@ fn reads(registry: &Registry, uid: &str, log: &str) -> bool {
     registry.connectors.values().any(|it| it.uid == uid && it.logs().number(log).is_some())
 }
 
-/// Fails if a source begins to read a log that another one with the same target gives up. It would begin at its own
+/// Fails if a log moves from one source to another with the same target. The new source would begin at its own
 /// `start`, and so repeat or skip events.
 pub(super) fn check(before: &Registry, after: &Registry, prune: bool) -> Result<()> {
     for (name, new) in &after.connectors {

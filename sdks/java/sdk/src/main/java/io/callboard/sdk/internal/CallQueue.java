@@ -269,8 +269,12 @@ final class CallQueue {
       send.accept(predecessor == null ? "" : predecessor.requestId);
     }
 
+    /**
+     * Returns a refused call to the unsent calls. The node will probably refuse the calls in flight
+     * behind it too, so the first refusal of a round restarts the window at one call.
+     */
     private void requeue() {
-      if (endAttempt()) {
+      if (endAttempt()) { // False if an earlier refusal has already reset the window.
         round++;
         window = 1;
         inFlight = 0;

@@ -83,6 +83,7 @@ public final class SessionPlanner {
       connectedAt.put(nodeId, address);
       lastConnectedAt.put(nodeId, address);
     }
+    // A Welcome may be older than the last Topology, so after one it adds only unknown nodes.
     for (Member node : nodes) {
       if (version == 0 || !(members.containsKey(node.nodeId()) || departed.contains(node.nodeId()))) {
         join(node);

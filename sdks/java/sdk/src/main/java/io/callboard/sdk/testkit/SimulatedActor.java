@@ -92,6 +92,7 @@ final class SimulatedActor<S> {
     return answer(effect.action(), effect.argument(), effect.requestId(), call, true, Recipient.NONE, timeout);
   }
 
+  /** Runs a call, or replays the stored outcome of its request id. If {@code counts}, the call restarts the idle timeout. */
   Payload answer(String action, Payload payload, String requestId, TestCall how, boolean counts, Recipient recipient, Duration timeout) {
     if (runner.isRunning()) {
       throw new CallException(

@@ -39,6 +39,7 @@ final class ContainerProperties {
     new ContainerProperties().compare(was, is, "");
   }
 
+  /** Throws if a collection in the decoded copy {@code is} has lost a property of the original {@code was}. */
   private void compare(Object was, Object is, String path) {
     if (isScalar(was) || is == null || was == is) {
       return;

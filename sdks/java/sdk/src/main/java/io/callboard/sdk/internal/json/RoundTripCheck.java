@@ -59,6 +59,7 @@ final class RoundTripCheck {
     }
   }
 
+  /** Throws if the decoded copy {@code is} differs from the original value {@code was}. */
   private void compare(Object was, Object is, String path) {
     if (was == is || was != null && was.equals(is) || isNothing(was) && isNothing(is)) {
       return;
