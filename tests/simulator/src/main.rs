@@ -1,4 +1,4 @@
-//! Runs seeds of the simulation: `cargo run -p callboard-sim -- --seeds 20000`.
+//! Runs seeds of the simulation: `cargo run --bin callboard-sim -- --seeds 20000`.
 
 use std::{
     process::ExitCode,
@@ -170,5 +170,5 @@ fn print_failure(seed: u64, arguments: &Arguments, report: &Report) {
     let bug = arguments.bug.map_or_else(String::new, |bug| format!(" --bug {}", bug.name()));
     let size = arguments.size().map(|it| format!(" --nodes {} --types {}", it.nodes, it.types));
     let size = size.unwrap_or_default();
-    println!("reproduce: cargo run -p callboard-sim -- --seed {seed}{size}{bug} --trace");
+    println!("reproduce: cargo run --bin callboard-sim -- --seed {seed}{size}{bug} --trace");
 }
