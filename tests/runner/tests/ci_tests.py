@@ -56,12 +56,14 @@ def test_a_shortened_run_does_not_count_for_the_full_one(project):
     assert sorted(started(project.runner("due"))) == ["sdk", "store"]
 
 
-def test_the_latest_change_runs_first_and_a_damaged_cache_only_costs_time(project):
+def test_a_suite_with_a_damaged_record_is_listed_as_overdue_and_runs_first(project):
     project.runner("due")
     project.write("sdk/a", "2")
     project.commit()
     (project.cache / "passes/store.json").write_text('[{"input_hash"')
-    assert started(project.runner("due")) == ["sdk", "store"]
+    output = project.runner("due")
+    assert "Overdue, not passed for three days: store" in output
+    assert started(output) == ["store", "sdk"]
 
 
 def test_a_suite_that_would_end_after_minute_70_is_deferred_and_stays_due(project):
