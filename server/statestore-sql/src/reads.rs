@@ -134,12 +134,12 @@ impl Reads {
     ) -> Select<OutboxRow> {
         use outbox::Column::{DueAt, Sequence};
         let mut query = of_shard(outbox::Entity, shard);
-        query.by_index("outbox_due").and_where_option(self.has_partial_indexes().then(is_delayed));
-        query.and_where(follows(
+        query.by_index("outbox_due").and_where(follows(
             self.0,
             [DueAt, Sequence],
             [due_at.0.into(), signed(sequence).into()],
         ));
+        query.and_where_option(self.has_partial_indexes().then(is_delayed));
         query.and_where(DueAt.lte(until.0));
         self.deliveries(query, &[DueAt, Sequence], limit)
     }
@@ -183,7 +183,7 @@ impl Reads {
     ) -> Select<(Option<Millis>, u64)> {
         use outbox::Column::{DueAt, Sequence};
         let mut due = of_shard(outbox::Entity, shard);
-        due.column(DueAt).and_where(is_delayed()).and_where(DueAt.gt(after.0)).first(1, &[DueAt]);
+        due.column(DueAt).and_where(DueAt.gt(after.0)).and_where(is_delayed()).first(1, &[DueAt]);
         let mut highest = of_shard(outbox::Entity, shard);
         highest.column(Sequence).order_by(Sequence, Order::Desc).limit(1);
         Select::new(self.0, Query::select().exprs([due, highest]), |row| {
@@ -311,6 +311,8 @@ fn is_not_deleted() -> Expr {
     Expr::col(actors::Column::Deleted).ne(Expr::col(actors::Column::Revision).add(literal(1)))
 }
 
+/// Returns the condition of the partial index `outbox_due`. It must follow any other lower bound on `due_at`, because SQLite
+/// starts its index range at the first one.
 fn is_delayed() -> Expr {
     Expr::col(outbox::Column::DueAt).gt(literal(0))
 }

@@ -55,12 +55,12 @@ async fn statements_read_index_ranges_and_sort_at_most_their_page() {
     let reads = Reads(DbBackend::Sqlite);
     let id = ActorId { system: "s".into(), actor_type: "t".into(), key: "k".into() };
     let shard = ShardId { system: "s".into(), actor_type: "t".into(), number: 1 };
-    let mut upkeep = Texts::default();
-    Task::ExpireLog("s".into(), "t".into(), Millis(1)).run(&mut upkeep).await.expect("expire");
-    maintenance::expire_broadcast_ids(&mut upkeep, Millis(1)).await.expect("expire");
-    maintenance::drop_index_part(&mut upkeep, 1, None).await.expect("drop");
+    let mut statements = Texts::default();
+    Task::ExpireLog("s".into(), "t".into(), Millis(1)).run(&mut statements).await.expect("expire");
+    maintenance::expire_broadcast_ids(&mut statements, Millis(1)).await.expect("expire");
+    maintenance::drop_index_part(&mut statements, 1, None).await.expect("drop");
     let history = |at| reads.history(&id, at, 5).statement.sql;
-    let maintenance = upkeep.0.into_iter().zip([
+    let maintenance = statements.0.into_iter().zip([
         "log_entry_age (system=? AND type=? AND appended_at<?)",
         "key=? AND position>? AND position<?",
         "broadcast_done_age (came_at<?)",
