@@ -48,7 +48,8 @@ func (out *outgoing) request(mode gatewayv1.InvokeMode) *gatewayv1.InvokeRequest
 	return request
 }
 
-// start gives a call its position among the calls to its actor. The caller must then call wait.
+// start validates a call and adds it to its actor's queue, unless the client has too many unanswered calls. The caller
+// must then call wait.
 func (c *Client) start(ctx context.Context, to ActorID, action string, in any, opts []Option, mode gatewayv1.InvokeMode) (*call, error) {
 	allowed := callOptions
 	if mode == gatewayv1.InvokeMode_INVOKE_MODE_ASYNC {

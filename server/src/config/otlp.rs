@@ -127,7 +127,7 @@ impl OtlpConfig {
         self.attributes().map(drop)
     }
 
-    /// Returns the destination of a signal, or `None` if the signal is not exported.
+    /// Returns the destination of a signal, or `None` if the signal is not exported. Validates the settings in either case.
     pub(crate) fn destination(&self, signal: Signal) -> Result<Option<Destination>, Error> {
         let name = signal.name();
         let (own_url, own_headers, is_on) = match signal {
@@ -136,21 +136,21 @@ impl OtlpConfig {
         };
         let base = self.endpoint.trim().trim_end_matches('/');
         let base = base.trim_end_matches("/v1/traces").trim_end_matches("/v1/metrics");
-        let (key, url) = match (own_url.trim(), base) {
+        let (url_setting, url) = match (own_url.trim(), base) {
             ("", "") => return Ok(None),
             ("", base) => ("endpoint".to_owned(), format!("{base}/v1/{name}")),
             (url, _) => (format!("{name}_endpoint"), url.to_owned()),
         };
         let url = parse_url(&url).ok_or_else(|| {
             Error::Invalid(format!(
-                "otlp.{key} must be a URL such as http://localhost:4318; put credentials in otlp.headers"
+                "otlp.{url_setting} must be a URL such as http://localhost:4318; put credentials in otlp.headers"
             ))
         })?;
-        let (key, headers) = match own_headers.0.trim() {
+        let (headers_setting, headers) = match own_headers.0.trim() {
             "" => ("headers".to_owned(), self.headers.0.as_str()),
             own => (format!("{name}_headers"), own),
         };
-        let headers = parse_headers(headers).ok_or_else(|| malformed(&key))?;
+        let headers = parse_headers(headers).ok_or_else(|| malformed(&headers_setting))?;
         Ok(is_on.then_some(Destination { url, headers }))
     }
 

@@ -54,13 +54,14 @@ function attemptsOf(transport: UnaryTransport, request: InvokeRequest, endless: 
     requestId: request.requestId,
     attempt(leftMs, done) {
       let reader: Reader | undefined;
-      let report = done;
-      const begin = async (): Promise<[Reader, Item]> => {
+      let isCancelled = false;
+      const report: typeof done = (result) => (isCancelled ? undefined : done(result));
+      const readFirstItem = async (): Promise<[Reader, Item]> => {
         const ageMs = BigInt(Math.max(0, Date.now() - createdAtMs));
         reader = new Reader(transport, { ...request, ageMs, timeoutMs: leftMs }, endless);
         return [reader, await reader.next()];
       };
-      begin().then(
+      readFirstItem().then(
         (value) => report({ case: "response", value }),
         (value: CallboardError) => {
           reader?.cancel();
@@ -68,7 +69,7 @@ function attemptsOf(transport: UnaryTransport, request: InvokeRequest, endless: 
         },
       );
       return () => {
-        report = () => undefined;
+        isCancelled = true;
         reader?.cancel();
       };
     },

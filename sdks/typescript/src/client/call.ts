@@ -61,9 +61,9 @@ class LogicalCall<R> {
   #timer: NodeJS.Timeout | undefined;
   #retryTimer: NodeJS.Timeout | undefined;
   #cancel: (() => void) | undefined;
-  #leaveSignal: (() => void) | undefined;
+  #removeAbortListener: (() => void) | undefined;
   #lastError: CallboardError | undefined;
-  #place: QueueHandle | undefined;
+  #queueEntry: QueueHandle | undefined;
   #wasSent = false;
   #mayHaveRun = false;
   #isOver = false;
@@ -88,7 +88,7 @@ class LogicalCall<R> {
       this.#reject(cancelledByCaller(signal));
       return;
     }
-    this.#leaveSignal = onAbort(signal, () => {
+    this.#removeAbortListener = onAbort(signal, () => {
       this.#cancel?.();
       this.#finish();
       this.#reject(cancelledByCaller(signal));
@@ -102,13 +102,13 @@ class LogicalCall<R> {
       }
     }, timeoutMs);
     try {
-      this.#place = this.#attempts.enqueue?.((after, pin) => this.#attempt(after, pin));
+      this.#queueEntry = this.#attempts.enqueue?.((after, pin) => this.#attempt(after, pin));
     } catch (error) {
       this.#finish();
       this.#reject(error);
       return;
     }
-    if (this.#place === undefined) {
+    if (this.#queueEntry === undefined) {
       this.#attempt();
     }
   }
@@ -135,20 +135,20 @@ class LogicalCall<R> {
       return;
     }
     if (end.case === "response") {
-      this.#place?.answered();
+      this.#queueEntry?.answered();
       this.#finish();
       this.#resolve(end.value);
       return;
     }
     const error = end.value;
-    if (this.#place !== undefined && error.reason === "OUT_OF_ORDER" && !error.fromActor) {
-      return Date.now() < this.#deadline ? this.#place.outOfOrder() : this.#onDeadline();
+    if (this.#queueEntry !== undefined && error.reason === "OUT_OF_ORDER" && !error.fromActor) {
+      return Date.now() < this.#deadline ? this.#queueEntry.outOfOrder() : this.#onDeadline();
     }
     if (error.fromActor || error.retry === "never") {
       // Leave the queue even if the action requested a retry. The call has already run in its correct position, and its
       // retry may succeed only after a later call has run.
-      this.#place?.answered();
-      this.#place = undefined;
+      this.#queueEntry?.answered();
+      this.#queueEntry = undefined;
     }
     const retryable = this.#limits.retry && error.retry !== "never";
     this.#backoff ??= new Backoff(RETRY_BASE_MS, REFUSED_MAX_MS);
@@ -158,7 +158,7 @@ class LogicalCall<R> {
     if (retryable && !inTime && error.reason === CONNECTION_LOST) {
       // The server never replied, so let the call fail at its deadline instead of with this error.
       this.#lastError = error;
-      this.#place?.abandoned();
+      this.#queueEntry?.abandoned();
       return;
     }
     if (!retryable || !inTime) {
@@ -168,10 +168,10 @@ class LogicalCall<R> {
     }
     this.#mayHaveRun ||= error.retry === "same-id";
     this.#lastError = error;
-    if (this.#place === undefined) {
+    if (this.#queueEntry === undefined) {
       this.#retryTimer = setTimeout(() => this.#attempt(), delay);
     } else {
-      this.#place.refused(delay);
+      this.#queueEntry.refused(delay);
     }
   }
 
@@ -196,9 +196,9 @@ class LogicalCall<R> {
 
   #finish(): void {
     this.#isOver = true;
-    this.#place?.abandoned();
+    this.#queueEntry?.abandoned();
     clearTimeout(this.#timer);
     clearTimeout(this.#retryTimer);
-    this.#leaveSignal?.();
+    this.#removeAbortListener?.();
   }
 }
