@@ -195,22 +195,7 @@ fn record(revision: u64, data: &[u8]) -> ActorRecord {
 
 /// Builds a commit on shard 0 at epoch 1 that advances an actor from `previous` to the next revision.
 fn turn(key: &str, previous: u64, data: &[u8]) -> ActorCommit {
-    ActorCommit {
-        id: id(key),
-        shard: 0,
-        epoch: Epoch(1),
-        previous: Revision(previous),
-        record: record(previous + 1, data),
-        spill: vec![],
-        inbox_done: vec![],
-        outbox: Vec::new(),
-        dead_letters: Vec::new(),
-        history: Vec::new(),
-        history_cutoff: None,
-        index: Vec::new(),
-        log: Vec::new(),
-        log_trim: 0..0,
-    }
+    ActorCommit::new(id(key), 0, Epoch(1), Revision(previous), record(previous + 1, data))
 }
 
 fn accepted(key: &str, sequence: u64) -> InboxInsert {

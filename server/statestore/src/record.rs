@@ -83,6 +83,33 @@ pub struct ActorCommit {
 }
 
 impl ActorCommit {
+    /// Creates a commit that writes only the actor's row.
+    #[must_use]
+    pub fn new(
+        id: ActorId,
+        shard: u32,
+        epoch: Epoch,
+        previous: Revision,
+        record: ActorRecord,
+    ) -> Self {
+        Self {
+            id,
+            shard,
+            epoch,
+            previous,
+            record,
+            spill: Vec::new(),
+            inbox_done: Vec::new(),
+            outbox: Vec::new(),
+            dead_letters: Vec::new(),
+            history: Vec::new(),
+            history_cutoff: None,
+            index: Vec::new(),
+            log: Vec::new(),
+            log_trim: 0..0,
+        }
+    }
+
     /// Returns the log entries to store. Skips those that this commit also trims.
     pub fn kept_log(&self) -> impl Iterator<Item = &LogEntry> {
         self.log.iter().filter(|entry| entry.position >= self.log_trim.end)

@@ -57,22 +57,7 @@ fn id(key: &str) -> ActorId {
 
 /// Builds the commit of an actor's first turn.
 fn turn(key: &str, record: ActorRecord) -> ActorCommit {
-    ActorCommit {
-        id: id(key),
-        shard: 0,
-        epoch: Epoch(1),
-        previous: Revision(0),
-        record,
-        spill: Vec::new(),
-        inbox_done: Vec::new(),
-        outbox: Vec::new(),
-        dead_letters: Vec::new(),
-        history: Vec::new(),
-        history_cutoff: None,
-        index: Vec::new(),
-        log: Vec::new(),
-        log_trim: 0..0,
-    }
+    ActorCommit::new(id(key), 0, Epoch(1), Revision(0), record)
 }
 
 fn record(text: &'static str) -> ActorRecord {

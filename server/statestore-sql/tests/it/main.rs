@@ -39,30 +39,16 @@ fn id(key: &str) -> ActorId {
 }
 
 fn turn(key: &str, previous: u64, data: &[u8]) -> ActorCommit {
-    ActorCommit {
-        id: id(key),
-        shard: 0,
-        epoch: Epoch(1),
-        previous: Revision(previous),
-        record: ActorRecord {
-            revision: Revision(previous + 1),
-            state: Some(StateBlob {
-                content_type: "application/octet-stream".into(),
-                type_url: String::new(),
-                data: Bytes::copy_from_slice(data),
-            }),
-            ..ActorRecord::default()
-        },
-        spill: vec![],
-        inbox_done: vec![],
-        outbox: Vec::new(),
-        dead_letters: Vec::new(),
-        history: Vec::new(),
-        history_cutoff: None,
-        index: Vec::new(),
-        log: Vec::new(),
-        log_trim: 0..0,
-    }
+    let record = ActorRecord {
+        revision: Revision(previous + 1),
+        state: Some(StateBlob {
+            content_type: "application/octet-stream".into(),
+            type_url: String::new(),
+            data: Bytes::copy_from_slice(data),
+        }),
+        ..ActorRecord::default()
+    };
+    ActorCommit::new(id(key), 0, Epoch(1), Revision(previous), record)
 }
 
 fn pack(until: i64) -> SpillPack {

@@ -101,34 +101,21 @@ impl Actor {
         let state = payload::counter(self.revision.0);
         let spill =
             (leaving > 0).then(|| SpillPack { from: now, until: now, data: outcomes(leaving) });
-        ActorCommit {
-            id: self.id.clone(),
-            shard: self.shard,
-            epoch: EPOCH,
-            previous,
-            record: ActorRecord {
-                revision: self.revision,
-                state: Some(StateBlob {
-                    content_type: state.content_type,
-                    type_url: state.type_url,
-                    data: state.data,
-                }),
-                tags: Bytes::new(),
-                outcomes: outcomes(self.inline),
-                spilled_until: self.spilled_until,
-                updated_at: now,
-                deleted: false,
-            },
-            spill: spill.into_iter().collect(),
-            inbox_done: Vec::new(),
-            outbox: Vec::new(),
-            dead_letters: Vec::new(),
-            history: Vec::new(),
-            history_cutoff: None,
-            index: Vec::new(),
-            log: Vec::new(),
-            log_trim: 0..0,
-        }
+        let record = ActorRecord {
+            revision: self.revision,
+            state: Some(StateBlob {
+                content_type: state.content_type,
+                type_url: state.type_url,
+                data: state.data,
+            }),
+            tags: Bytes::new(),
+            outcomes: outcomes(self.inline),
+            spilled_until: self.spilled_until,
+            updated_at: now,
+            deleted: false,
+        };
+        let commit = ActorCommit::new(self.id.clone(), self.shard, EPOCH, previous, record);
+        ActorCommit { spill: spill.into_iter().collect(), ..commit }
     }
 }
 

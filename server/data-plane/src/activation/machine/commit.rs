@@ -176,22 +176,7 @@ impl Activation {
             return None;
         }
         let previous = self.state.submit();
-        Some(ActorCommit {
-            id: id(),
-            shard,
-            epoch: env.epoch,
-            previous,
-            record: self.record(env),
-            spill: Vec::new(),
-            inbox_done: Vec::new(),
-            outbox: Vec::new(),
-            dead_letters: Vec::new(),
-            history: Vec::new(),
-            history_cutoff: None,
-            index: Vec::new(),
-            log: Vec::new(),
-            log_trim: 0..0,
-        })
+        Some(ActorCommit::new(id(), shard, env.epoch, previous, self.record(env)))
     }
 
     /// Records that the save of a snapshot type is durable.

@@ -135,22 +135,9 @@ fn shard(number: u32) -> ShardId {
 
 /// Builds a commit of an activation from one revision to another.
 fn turns(slot: u32, (key, shard): (&str, u32), (from, to): (u64, u64)) -> WriteJob {
-    let commit = ActorCommit {
-        id: ActorId::parse("default", "Counter", key).expect("a valid name"),
-        shard,
-        epoch: Epoch(1),
-        previous: Revision(from),
-        record: ActorRecord { revision: Revision(to), ..ActorRecord::default() },
-        spill: vec![],
-        inbox_done: vec![],
-        outbox: Vec::new(),
-        dead_letters: Vec::new(),
-        history: Vec::new(),
-        history_cutoff: None,
-        index: Vec::new(),
-        log: Vec::new(),
-        log_trim: 0..0,
-    };
+    let id = ActorId::parse("default", "Counter", key).expect("a valid name");
+    let record = ActorRecord { revision: Revision(to), ..ActorRecord::default() };
+    let commit = ActorCommit::new(id, shard, Epoch(1), Revision(from), record);
     WriteJob::turns(Slot { index: slot, generation: 1 }, to, commit)
 }
 

@@ -123,22 +123,8 @@ async fn state_of_an_earlier_epoch_is_never_read_in_a_later_one() {
     let mut record = harness.row().await;
     record.revision = Revision(2);
     record.state.as_mut().expect("a state").data = "two".into();
-    let commit = ActorCommit {
-        id: ActorId::parse("default", "Counter", "a").expect("a valid name"),
-        shard: 0,
-        epoch: Epoch(2),
-        previous: Revision(1),
-        record,
-        spill: vec![],
-        inbox_done: vec![],
-        outbox: Vec::new(),
-        dead_letters: Vec::new(),
-        history: Vec::new(),
-        history_cutoff: None,
-        index: Vec::new(),
-        log: Vec::new(),
-        log_trim: 0..0,
-    };
+    let id = ActorId::parse("default", "Counter", "a").expect("a valid name");
+    let commit = ActorCommit::new(id, 0, Epoch(2), Revision(1), record);
     let batch = CommitBatch { actors: vec![commit], inbox: vec![], ..CommitBatch::default() };
     harness.gates.store.commit(batch).await.expect("the other node commits");
     harness.set_owner(ShardOwner::new(ME, Epoch(3)));
