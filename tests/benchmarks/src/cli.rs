@@ -21,8 +21,6 @@ pub(crate) enum Command {
     Run(RunArgs),
     /// Run the baseline server, a bare unary echo.
     EchoServer(EchoArgs),
-    /// Run a reference router that only relays batched streams between callers and a host, without actors.
-    Router(ListenArgs),
     /// Run a host for the benchmark's actor types.
     Host(HostArgs),
     /// Run the load generator.
@@ -34,8 +32,12 @@ pub(crate) enum Command {
 /// Arguments of `echo-server`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct EchoArgs {
-    #[command(flatten)]
-    pub(crate) listen: ListenArgs,
+    /// Loopback port; 0 picks a free port.
+    #[arg(long, default_value_t = 0)]
+    pub(crate) port: u16,
+    /// Exit when standard input closes.
+    #[arg(long)]
+    pub(crate) until_stdin_closes: bool,
     /// Serve on one thread instead of tokio's default runtime. This is faster on machines with few cores.
     #[arg(long)]
     pub(crate) one_thread: bool,
@@ -86,17 +88,6 @@ pub(crate) struct RunArgs {
     /// 100,000 with `--quick`.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     pub(crate) stored: Option<u64>,
-}
-
-/// Arguments of the servers.
-#[derive(Debug, clap::Args)]
-pub(crate) struct ListenArgs {
-    /// Loopback port; 0 picks a free port.
-    #[arg(long, default_value_t = 0)]
-    pub(crate) port: u16,
-    /// Exit when standard input closes.
-    #[arg(long)]
-    pub(crate) until_stdin_closes: bool,
 }
 
 /// Arguments of `host`.

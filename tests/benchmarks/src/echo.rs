@@ -4,7 +4,7 @@
 use tonic::{Request, Response, Status};
 
 use crate::{
-    cli::ListenArgs,
+    cli::EchoArgs,
     error::Error,
     measure::{self, Event},
     wire::{
@@ -27,7 +27,7 @@ impl EchoService for Echo {
 }
 
 /// Serves until the process exits. Reports the listening address in an event.
-pub(crate) async fn serve(args: &ListenArgs) -> Result<(), Error> {
+pub(crate) async fn serve(args: &EchoArgs) -> Result<(), Error> {
     let (incoming, address) = wire::listen(args.port).await?;
     measure::emit(&Event::Listening { address: address.to_string() })?;
     wire::server().add_service(EchoServiceServer::new(Echo)).serve_with_incoming(incoming).await?;

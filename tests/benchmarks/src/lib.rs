@@ -4,8 +4,8 @@
 //! # Layout
 //!
 //! - [`driver`] starts and stops the processes of each row and prints the table;
-//! - [`load`] is the load generator, [`host`] the bench host, [`echo`] the baseline, [`router`] a router without
-//!   actors, and [`store`] the state store alone. Each is a subcommand, so that the driver can start it as a process;
+//! - [`load`] is the load generator, [`host`] the bench host, [`echo`] the baseline, and [`store`] the state store
+//!   alone. Each is a subcommand, so that the driver can start it as a process;
 //! - [`measure`] and [`wire`] contain shared code.
 
 #![allow(
@@ -22,7 +22,6 @@ mod host;
 mod load;
 mod measure;
 mod payload;
-mod router;
 mod store;
 mod wire;
 
@@ -55,9 +54,8 @@ fn dispatch(command: Command) -> Result<ExitCode, Error> {
         Command::EchoServer(args) => {
             // The baseline represents a typical tonic server, so it uses tokio's default runtime.
             let runtime = if args.one_thread { runtime } else { tokio::runtime::Runtime::new()? };
-            serve(runtime, echo::serve(&args.listen), args.listen.until_stdin_closes)
+            serve(runtime, echo::serve(&args), args.until_stdin_closes)
         }
-        Command::Router(args) => serve(runtime, router::serve(&args), args.until_stdin_closes),
         Command::Host(args) => serve(runtime, host::run(&args), args.until_stdin_closes),
         Command::Load(args) => {
             let report = runtime.block_on(load::run(&args))?;

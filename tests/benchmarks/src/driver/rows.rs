@@ -38,7 +38,7 @@ pub(crate) struct Group {
 
 #[derive(Clone, Copy)]
 enum Kind {
-    Router,
+    Echo,
     Volatile,
     Secure,
     Services,
@@ -80,7 +80,7 @@ enum Kind {
 /// Every group, in the order of the table.
 pub(crate) const GROUPS: &[Group] = &[
     Group { rows: &["dev-start"], kind: Kind::Start },
-    Group { rows: &["router-stream-256"], kind: Kind::Router },
+    Group { rows: &["echo"], kind: Kind::Echo },
     Group {
         rows: &["volatile-stream-256", "volatile-add-stream-256", "volatile-unary-64"],
         kind: Kind::Volatile,
@@ -140,7 +140,7 @@ impl Group {
         let name = self.rows[0];
         match self.kind {
             Kind::Start => start::measure(bench).await,
-            Kind::Router => volatile::measure_router(bench).await,
+            Kind::Echo => volatile::measure_echo(bench).await,
             Kind::Volatile => volatile::measure(bench, wanted).await,
             Kind::Secure => secure::measure(bench).await,
             Kind::Services => services::measure(bench).await,

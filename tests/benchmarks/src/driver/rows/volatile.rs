@@ -6,27 +6,16 @@ use crate::{
     error::Error,
 };
 
-/// Measures the router without actors, for comparison.
-pub(crate) async fn measure_router(bench: &Bench) -> Result<Vec<Row>, Error> {
+/// Measures the bare echo server, for comparison.
+pub(crate) async fn measure_echo(bench: &Bench) -> Result<Vec<Row>, Error> {
     let echo_1 = bench.echo(1).await?;
     let echo_256 = bench.echo(256).await?;
     let one_thread = bench.echo_one_thread(256).await?;
-    let (router, address) = bench.server(&["router"]).await?;
-    let host = bench.host(&address).await?;
-    let line = format!(
-        "--mode stream --concurrency 256 --warmup {} --seconds {}",
-        bench.scale.warmup, bench.scale.seconds
-    );
-    let measured = bench.load(&address, None, &line).await;
-    host.stop().await?;
-    router.stop().await?;
-    let report = measured?.report;
     Ok(vec![
         Row::load("echo unary, 1 in flight", &echo_1),
         Row::load("echo unary, 256 in flight", &echo_256),
         Row::load("echo unary, 256, server on one thread", &one_thread)
             .beside_echo(&one_thread, &echo_256),
-        Row::load("router without actors, stream, 256", &report).beside_echo(&report, &echo_256),
     ])
 }
 
