@@ -3,6 +3,7 @@
 
 pub mod chaos;
 pub mod check;
+pub mod codec;
 pub mod conformance;
 pub mod connection;
 pub mod deploys;

@@ -6,7 +6,7 @@ use std::{
     task::{Context, Poll},
 };
 
-use bytes::{Buf, BufMut, Bytes};
+use bytes::Bytes;
 use callboard_proto::types::v1::CallError;
 use prost::Message;
 use tokio::{
@@ -16,7 +16,6 @@ use tokio::{
 use tonic::{
     Request, Response, Status,
     body::Body,
-    codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder},
     server::{Grpc, NamedService, UnaryService},
 };
 
@@ -24,6 +23,7 @@ use super::{
     check::{Failure, same},
     gateway::{self, Event},
 };
+use crate::codec::BytesCodec;
 
 const PREFIX: &str = "/callboard.control.v1.";
 
@@ -139,42 +139,5 @@ impl UnaryService<Bytes> for Method {
             events.send(Event::Control(Box::new(call))).await.map_err(|_| over())?;
             receive.await.unwrap_or_else(|_| Err(over())).map(Response::new)
         })
-    }
-}
-
-#[derive(Debug, Clone, Copy)]
-struct BytesCodec;
-
-impl Codec for BytesCodec {
-    type Encode = Bytes;
-    type Decode = Bytes;
-    type Encoder = BytesCodec;
-    type Decoder = BytesCodec;
-
-    fn encoder(&mut self) -> BytesCodec {
-        BytesCodec
-    }
-
-    fn decoder(&mut self) -> BytesCodec {
-        BytesCodec
-    }
-}
-
-impl Encoder for BytesCodec {
-    type Item = Bytes;
-    type Error = Status;
-
-    fn encode(&mut self, item: Bytes, buffer: &mut EncodeBuf<'_>) -> Result<(), Status> {
-        buffer.put(item);
-        Ok(())
-    }
-}
-
-impl Decoder for BytesCodec {
-    type Item = Bytes;
-    type Error = Status;
-
-    fn decode(&mut self, buffer: &mut DecodeBuf<'_>) -> Result<Option<Bytes>, Status> {
-        Ok(Some(buffer.copy_to_bytes(buffer.remaining())))
     }
 }

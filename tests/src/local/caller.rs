@@ -14,7 +14,7 @@ use callboard_proto::{
 };
 use callboard_transport::status;
 use callboard_types::CallError;
-use tokio::sync::mpsc;
+use tokio::{sync::mpsc, task::JoinHandle};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Streaming, transport::Channel};
 
@@ -105,6 +105,13 @@ impl Caller {
     pub async fn invoke(&self, call: InvokeRequest) -> Result<InvokeResponse, CallError> {
         let answer = self.client.clone().invoke(self.request(call)).await;
         answer.map(tonic::Response::into_inner).map_err(|status| status::from_status(&status))
+    }
+
+    /// Starts a unary call in a task, so that the test can act as the host meanwhile.
+    #[must_use]
+    pub fn start(&self, call: InvokeRequest) -> JoinHandle<Result<InvokeResponse, CallError>> {
+        let caller = self.clone();
+        tokio::spawn(async move { caller.invoke(call).await })
     }
 
     /// Calls a streaming action.

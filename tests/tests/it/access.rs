@@ -27,14 +27,13 @@ use callboard_tests::local::{
 };
 use callboard_transport::status::from_status;
 use callboard_types::ErrorKind;
-use futures::stream;
 use prost::Message as _;
 use prost_reflect::MethodDescriptor;
-use tonic::{Code, Request, Status, client::Grpc, transport::Channel};
+use tonic::{Code, Request, Status, transport::Channel};
 
 use crate::{
     node::succeeds,
-    requests::{Raw, message, methods, path},
+    requests::{message, methods, send},
     tidy::root,
 };
 
@@ -80,11 +79,7 @@ async fn call_method(
         messages
             .insert(0, ConnectRequest { frames: vec![HostFrame { frame: hello }] }.encode_to_vec());
     }
-    let mut client = Grpc::new(channel).max_decoding_message_size(64 * 1024 * 1024);
-    client.ready().await.expect("the connection is open");
-    let request = with_token(stream::iter(messages), token);
-    let mut answers = client.streaming(request, path(method), Raw).await?.into_inner();
-    answers.message().await.map(drop)
+    send(channel, method, with_token(messages, token)).await?.message().await.map(drop)
 }
 
 pub(crate) fn required_permission(method: &MethodDescriptor) -> Permission {
@@ -107,6 +102,15 @@ fn role_grants(role: Role, needed: Permission) -> bool {
         Role::Operator => matches!(needed, P::Call | P::View | P::Operate),
         Role::Admin => true,
     }
+}
+
+/// Connects a host with an API key, and registers the type `Counter`.
+async fn counter_host(node: &LocalNode) -> ScriptedHost {
+    let host = key_for(node, Role::Host).await;
+    let mut session = ScriptedHost::connect_as(node.channel().await, &host).await.expect("welcome");
+    let counter_type = definition("Counter", Durability::Durable, &["add"]);
+    session.register("default", vec![counter_type]).await.expect("it may");
+    session
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -184,10 +188,7 @@ async fn thousands_of_wrong_keys_are_rejected_without_blocking_valid_keys() {
 async fn actors_receive_the_principal_and_callers_cannot_forge_it() {
     let node = node_with_auth().await;
     let caller = key_for(&node, Role::Caller).await;
-    let host = key_for(&node, Role::Host).await;
-    let mut session = ScriptedHost::connect_as(node.channel().await, &host).await.expect("welcome");
-    let counter_type = definition("Counter", Durability::Durable, &["add"]);
-    session.register("default", vec![counter_type]).await.expect("it may");
+    let mut session = counter_host(&node).await;
     let mut gateway = GatewayServiceClient::new(node.channel().await);
     let mut request = call("Counter", "a", "add", "1");
     request.metadata.insert("callboard-principal".into(), "key:boss".into());
@@ -203,10 +204,7 @@ async fn actors_receive_the_principal_and_callers_cannot_forge_it() {
 async fn nested_calls_keep_the_principal_and_are_limited_to_the_hosts_systems() {
     let node = node_with_auth().await;
     let caller = key_for(&node, Role::Caller).await;
-    let host = key_for(&node, Role::Host).await;
-    let mut session = ScriptedHost::connect_as(node.channel().await, &host).await.expect("welcome");
-    let counter_type = definition("Counter", Durability::Durable, &["add"]);
-    session.register("default", vec![counter_type]).await.expect("it may");
+    let mut session = counter_host(&node).await;
     let mut gateway = GatewayServiceClient::new(node.channel().await);
     let request = with_token(call("Counter", "a", "add", "1"), Some(&caller));
     let calling = tokio::spawn(async move { gateway.invoke(request).await });
@@ -236,10 +234,7 @@ async fn nested_calls_keep_the_principal_and_are_limited_to_the_hosts_systems() 
 async fn a_schedule_calls_as_the_principal_that_created_it() {
     let node = node_with_auth().await;
     let caller = key_for(&node, Role::Caller).await;
-    let host = key_for(&node, Role::Host).await;
-    let mut session = ScriptedHost::connect_as(node.channel().await, &host).await.expect("welcome");
-    let counter_type = definition("Counter", Durability::Durable, &["add"]);
-    session.register("default", vec![counter_type]).await.expect("it may");
+    let mut session = counter_host(&node).await;
     let target = ActorId { r#type: "Counter".into(), key: "a".into(), ..ActorId::default() };
     let action = "add".into();
     let when = Some(When::DelayMs(1));
@@ -253,10 +248,7 @@ async fn a_schedule_calls_as_the_principal_that_created_it() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_deny_rule_closes_an_open_host_session() {
     let node = node_with_auth().await;
-    let host = key_for(&node, Role::Host).await;
-    let mut session = ScriptedHost::connect_as(node.channel().await, &host).await.expect("welcome");
-    let counter_type = definition("Counter", Durability::Durable, &["add"]);
-    session.register("default", vec![counter_type]).await.expect("it may");
+    let mut session = counter_host(&node).await;
     let rule = |actor_type: &str| {
         let who = "key:*".into();
         let role = Role::Host.into();

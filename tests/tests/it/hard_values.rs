@@ -21,9 +21,9 @@ use callboard_types::{CallError, ErrorKind};
 use futures::{StreamExt as _, stream};
 use prost::Message as _;
 use prost_reflect::{FieldDescriptor, Kind, MessageDescriptor, MethodDescriptor};
-use tonic::{Code, Request, Status, client::Grpc, transport::Channel};
+use tonic::{Code, Request, Status, transport::Channel};
 
-use crate::requests::{Raw, message, methods, path};
+use crate::requests::{message, methods, send};
 
 /// The number of concurrent requests.
 const AT_A_TIME: usize = 16;
@@ -97,13 +97,8 @@ async fn ask(channel: Channel, asked: &TestRequest) -> Result<(), CallError> {
         let first = ConnectRequest { frames: vec![HostFrame { frame: hello }] };
         messages.insert(0, first.encode_to_vec());
     }
-    let mut client = Grpc::new(channel).max_decoding_message_size(64 * 1024 * 1024);
     let answered = async {
-        client.ready().await.expect("the connection is open");
-        let mut answers = client
-            .streaming(Request::new(stream::iter(messages)), path(method), Raw)
-            .await?
-            .into_inner();
+        let mut answers = send(channel, method, Request::new(messages)).await?;
         // Read a host stream to its end, which follows the last request. Other streams may never end.
         while answers.message().await?.is_some() && method.name() == "Connect" {}
         Ok::<(), Status>(())

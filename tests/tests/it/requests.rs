@@ -2,15 +2,14 @@
 
 use std::collections::HashMap;
 
-use bytes::{Buf as _, BufMut as _, Bytes};
+use bytes::Bytes;
+use callboard_tests::codec::BytesCodec;
+use futures::stream;
 use prost_reflect::{
     DescriptorPool, DynamicMessage, FieldDescriptor, Kind, MapKey, MessageDescriptor,
     MethodDescriptor, Value,
 };
-use tonic::{
-    Status,
-    codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder},
-};
+use tonic::{Request, Status, Streaming, client::Grpc, transport::Channel};
 
 /// The package prefix of the node-to-node services, which require a handshake.
 const PEER_PACKAGE: &str = "callboard.peer.";
@@ -22,48 +21,18 @@ pub(crate) fn methods() -> Vec<MethodDescriptor> {
     all.filter(|method| !method.full_name().starts_with(PEER_PACKAGE)).collect()
 }
 
-/// Returns the HTTP path of a gRPC method.
-pub(crate) fn path(method: &MethodDescriptor) -> http::uri::PathAndQuery {
+/// Sends encoded messages to a method, and returns its encoded responses.
+pub(crate) async fn send(
+    channel: Channel,
+    method: &MethodDescriptor,
+    request: Request<Vec<Vec<u8>>>,
+) -> Result<Streaming<Bytes>, Status> {
     let path = format!("/{}/{}", method.parent_service().full_name(), method.name());
-    path.parse().expect("names make a path")
-}
-
-/// A gRPC codec that passes messages through as raw bytes.
-#[derive(Clone, Copy, Default)]
-pub(crate) struct Raw;
-
-impl Codec for Raw {
-    type Encode = Vec<u8>;
-    type Decode = Bytes;
-    type Encoder = Self;
-    type Decoder = Self;
-
-    fn encoder(&mut self) -> Self {
-        Self
-    }
-
-    fn decoder(&mut self) -> Self {
-        Self
-    }
-}
-
-impl Encoder for Raw {
-    type Item = Vec<u8>;
-    type Error = Status;
-
-    fn encode(&mut self, item: Vec<u8>, to: &mut EncodeBuf<'_>) -> Result<(), Status> {
-        to.put_slice(&item);
-        Ok(())
-    }
-}
-
-impl Decoder for Raw {
-    type Item = Bytes;
-    type Error = Status;
-
-    fn decode(&mut self, from: &mut DecodeBuf<'_>) -> Result<Option<Bytes>, Status> {
-        Ok(Some(from.copy_to_bytes(from.remaining())))
-    }
+    let path = path.parse().expect("names make a path");
+    let request = request.map(|messages| stream::iter(messages.into_iter().map(Bytes::from)));
+    let mut client = Grpc::new(channel).max_decoding_message_size(64 * 1024 * 1024);
+    client.ready().await.expect("the connection is open");
+    Ok(client.streaming(request, path, BytesCodec).await?.into_inner())
 }
 
 /// Builds a plausible request. If `place` is not empty, sets the text field at that path to `hard`.

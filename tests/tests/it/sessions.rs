@@ -79,7 +79,7 @@ async fn a_host_crash_during_a_turn_fails_no_call() {
     let node = LocalNode::start().await;
     let mut doomed = node.host(counter_type()).await;
     let caller = node.caller().await;
-    let pending = tokio::spawn(async move { caller.invoke(add("a")).await });
+    let pending = caller.start(add("a"));
     let turn = doomed.turn().await;
     assert_eq!(turn.attempt, 1);
     let mut successor = node.host(counter_type()).await;
@@ -100,11 +100,7 @@ async fn a_turn_that_kills_each_of_its_hosts_ends_with_a_stored_error() {
     let caller = node.caller().await;
     let poison = add("poison");
     let mut host = node.host(counter_type()).await;
-    let pending = tokio::spawn({
-        let caller = caller.clone();
-        let poison = poison.clone();
-        async move { caller.invoke(poison).await }
-    });
+    let pending = caller.start(poison.clone());
     for attempt in 1..=3 {
         assert_eq!(host.turn().await.attempt, attempt);
         let next = node.host(counter_type()).await;
@@ -125,7 +121,7 @@ async fn a_turn_that_takes_too_long_is_run_elsewhere_and_the_late_answer_is_drop
     let mut slow = node.host(hasty.clone()).await;
     let caller = node.caller().await;
     let long_call = InvokeRequest { timeout_ms: 120_000, ..add("a") };
-    let pending = tokio::spawn(async move { caller.invoke(long_call).await });
+    let pending = caller.start(long_call);
     let late = slow.turn().await;
     slow.credit(0).await;
     let mut quick = node.host(hasty).await;
@@ -143,10 +139,7 @@ async fn results_for_foreign_or_unknown_turns_are_ignored() {
     let thief = node.host(counter_type()).await;
     thief.credit(0).await;
     let caller = node.caller().await;
-    let pending = tokio::spawn({
-        let caller = caller.clone();
-        async move { caller.invoke(add("a")).await }
-    });
+    let pending = caller.start(add("a"));
     let turn = host.turn().await;
     thief.reply(&turn, "666", Some("666")).await;
     host.send(vec![result(u64::MAX, "0", None), result(12_345, "0", Some("0"))]).await;
@@ -163,10 +156,7 @@ async fn a_host_that_answers_garbage_fails_its_turn_and_nothing_else() {
     let node = LocalNode::start().await;
     let mut host = node.host(counter_type()).await;
     let caller = node.caller().await;
-    let pending = tokio::spawn({
-        let caller = caller.clone();
-        async move { caller.invoke(add("a")).await }
-    });
+    let pending = caller.start(add("a"));
     let turn = host.turn().await;
     let empty =
         callboard_proto::host::v1::TurnResult { turn_id: turn.turn_id, ..Default::default() };
@@ -279,10 +269,7 @@ async fn a_draining_host_finishes_what_it_has_and_gets_nothing_more() {
     let node = LocalNode::start().await;
     let mut leaving = node.host(counter_type()).await;
     let caller = node.caller().await;
-    let pending = tokio::spawn({
-        let caller = caller.clone();
-        async move { caller.invoke(add("a")).await }
-    });
+    let pending = caller.start(add("a"));
     let turn = leaving.turn().await;
     leaving.drain().await;
     assert!(matches!(leaving.next().await, Some(node_frame::Frame::Drained(_))));
@@ -317,10 +304,7 @@ async fn without_a_host_calls_wait_and_then_fail_with_no_host() {
     node.host(counter_type()).await.close().await;
     let caller = node.caller().await;
     assert_eq!(not_run(&caller, "add", "1").await.kind, ErrorKind::NoHost);
-    let pending = tokio::spawn({
-        let caller = caller.clone();
-        async move { caller.invoke(add("a")).await }
-    });
+    let pending = caller.start(add("a"));
     node.host(counter_type()).await.answer_all(counter);
     assert_eq!(text(&pending.await.expect("no panic").expect("a host came")), "1");
 }
@@ -369,7 +353,7 @@ async fn a_turn_calls_another_actor_and_a_cycle_is_refused() {
     let mut asker = node.host(definition("Asker", Durability::Durable, &["ask"])).await;
     node.host(counter_type()).await.answer_all(counter);
     let caller = node.caller().await;
-    let pending = tokio::spawn(async move { caller.invoke(call("Asker", "a", "ask", "")).await });
+    let pending = caller.start(call("Asker", "a", "ask", ""));
     let turn = asker.turn().await;
     asker.call(turn_call(&turn, 0, ("Counter", "c"), "add")).await;
     match call_result(&mut asker).await {
@@ -393,7 +377,7 @@ async fn a_turn_that_omits_a_key_gets_the_same_error_as_a_caller() {
     let caller = node.caller().await;
     let outside = caller.invoke(add("")).await.expect_err("an actor per key");
     assert_eq!(outside.kind, ErrorKind::InvalidActorKey);
-    let pending = tokio::spawn(async move { caller.invoke(call("Asker", "a", "ask", "")).await });
+    let pending = caller.start(call("Asker", "a", "ask", ""));
     let turn = asker.turn().await;
     asker.call(turn_call(&turn, 0, ("Counter", ""), "add")).await;
     match call_result(&mut asker).await {
@@ -419,10 +403,7 @@ async fn a_turn_that_is_run_again_makes_its_calls_once() {
     let mut first = node.host(asking()).await;
     node.host(counter_type()).await.answer_all(counter);
     let caller = node.caller().await;
-    let pending = tokio::spawn({
-        let caller = caller.clone();
-        async move { caller.invoke(call("Asker", "a", "ask", "")).await }
-    });
+    let pending = caller.start(call("Asker", "a", "ask", ""));
     let turn = first.turn().await;
     first.call(turn_call(&turn, 0, ("Counter", "c"), "add")).await;
     call_result(&mut first).await;
@@ -454,10 +435,7 @@ async fn a_named_actor_is_activated_once_when_its_type_is_registered() {
     let second = node.host(named).await;
     second.credit(0).await;
     let caller = node.caller().await;
-    let pending = tokio::spawn({
-        let caller = caller.clone();
-        async move { caller.invoke(call("Clock", "", "tick", "")).await }
-    });
+    let pending = caller.start(call("Clock", "", "tick", ""));
     let turn = host.turn().await;
     assert_eq!(turn.action, "tick", "it was initialised once");
     host.reply(&turn, "tock", None).await;
@@ -526,10 +504,7 @@ async fn turns_of_two_actors_under_one_request_id_each_make_their_own_call() {
     for (key, expected) in [("a", "1"), ("b", "2")] {
         let mut same = call("Asker", key, "ask", "");
         same.request_id = "order-7".to_owned();
-        let pending = tokio::spawn({
-            let caller = caller.clone();
-            async move { caller.invoke(same).await }
-        });
+        let pending = caller.start(same);
         let turn = asker.turn().await;
         asker.call(turn_call(&turn, 0, ("Counter", "ledger"), "add")).await;
         match call_result(&mut asker).await {
@@ -548,7 +523,7 @@ async fn big_results_of_calls_reach_the_turn_in_messages_that_the_host_can_read(
     let big = definition("Big", Durability::Volatile, &["give"]);
     node.host(big).await.answer_all(|_, _| ("x".repeat(1_000_000), None));
     let caller = node.caller().await;
-    let pending = tokio::spawn(async move { caller.invoke(call("Asker", "a", "ask", "")).await });
+    let pending = caller.start(call("Asker", "a", "ask", ""));
     let turn = asker.turn().await;
     for index in 0..8 {
         asker.call(turn_call(&turn, index, ("Big", &format!("b{index}")), "give")).await;

@@ -281,4 +281,4 @@ fn unknown_schedule(system: &str, name: &str) -> CallError {
 }
 
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;

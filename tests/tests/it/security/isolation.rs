@@ -29,14 +29,13 @@ use callboard_tests::{
 };
 use callboard_transport::status::from_status;
 use callboard_types::ErrorKind;
-use futures::stream;
 use prost::Message as _;
 use prost_reflect::{DynamicMessage, Kind, MethodDescriptor, ReflectMessage as _, Value};
-use tonic::{Status, client::Grpc, transport::Channel};
+use tonic::{Status, transport::Channel};
 
 use crate::{
     access::{ADMIN, node_with_auth, required_permission, with_token},
-    requests::{Raw, message, methods, path},
+    requests::{message, methods, send},
 };
 
 /// The name of the other system. The next two constants are an actor type in it and a secret that one of its actors
@@ -155,10 +154,8 @@ async fn ask(
 ) -> Result<Bytes, Status> {
     let mut request = message(&method.input(), &[], "");
     target_other_system(&mut request, dead_letter);
-    let request = with_token(stream::iter([request.encode_to_vec()]), Some(token));
-    let mut client = Grpc::new(channel.clone());
-    client.ready().await.expect("the connection is open");
-    let mut answers = client.streaming(request, path(method), Raw).await?.into_inner();
+    let request = with_token(vec![request.encode_to_vec()], Some(token));
+    let mut answers = send(channel.clone(), method, request).await?;
     Ok(answers.message().await?.unwrap_or_default())
 }
 

@@ -16,11 +16,10 @@ use callboard_tests::local::{
 };
 use callboard_transport::status::from_status;
 use callboard_types::ErrorKind;
-use futures::stream;
 use prost_reflect::MethodDescriptor;
-use tonic::{Code, Request, Status, client::Grpc, transport::Channel};
+use tonic::{Code, Request, Status, transport::Channel};
 
-use crate::requests::{Raw, methods, path};
+use crate::requests::{self, methods};
 
 /// The time limit for the response to a malformed message.
 const ANSWERED_WITHIN: Duration = Duration::from_secs(60);
@@ -64,10 +63,11 @@ fn junk() -> Vec<(&'static str, Vec<u8>)> {
 
 /// Sends raw bytes to a method and waits for the first response.
 async fn send(channel: &Channel, method: &MethodDescriptor, bytes: Vec<u8>) -> Result<(), Status> {
-    let mut client = Grpc::new(channel.clone()).max_decoding_message_size(64 * 1024 * 1024);
-    client.ready().await.expect("the connection is open");
-    let request = Request::new(stream::iter([bytes]));
-    client.streaming(request, path(method), Raw).await?.into_inner().message().await.map(drop)
+    requests::send(channel.clone(), method, Request::new(vec![bytes]))
+        .await?
+        .message()
+        .await
+        .map(drop)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

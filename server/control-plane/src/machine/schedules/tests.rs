@@ -20,7 +20,7 @@ use crate::machine::{
 mod delayed_calls;
 mod requests;
 
-fn spec(when: When) -> Spec {
+pub(crate) fn spec(when: When) -> Spec {
     Spec {
         system: String::new(),
         actor_type: "Counter".into(),

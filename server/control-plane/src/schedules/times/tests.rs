@@ -9,28 +9,11 @@ use crate::machine::{
     Command, DEFAULT_SYSTEM, Machine,
     command::{ChangeSchedules, CreateSystem},
     schedules::{
-        Argument, Change,
+        Change,
         change::{Completion, Create, MissedOccurrences},
+        tests::spec,
     },
 };
-
-fn spec(when: When) -> Spec {
-    Spec {
-        system: String::new(),
-        actor_type: "Counter".into(),
-        key: "a".into(),
-        action: "Add".into(),
-        argument: Argument::default(),
-        metadata: Vec::new(),
-        when,
-        jitter_ms: 0,
-        overlap: Overlap::Skip,
-        window_ms: 60_000,
-        starts_at: None,
-        ends_at: None,
-        max_firings: None,
-    }
-}
 
 fn cron(line: &str, zone: &str) -> Spec {
     spec(When::Cron { line: line.into(), zone: zone.into() })

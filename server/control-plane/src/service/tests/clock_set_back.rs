@@ -3,14 +3,11 @@
 use bytes::Bytes;
 use callboard_types::Millis;
 
-use super::{
-    fixture::{Node, counter, long_timeouts},
-    schedules::spec,
-};
+use super::fixture::{Node, counter, long_timeouts};
 use crate::machine::{
     Command,
     command::ChangeSchedules,
-    schedules::{Change, NextTime, When, change::Create},
+    schedules::{Change, NextTime, When, change::Create, tests::spec},
 };
 
 #[test]

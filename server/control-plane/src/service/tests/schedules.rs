@@ -19,26 +19,8 @@ use futures::future::join_all;
 use super::fixture::{Node, TIMEOUT, cluster, counter, leader_index, long_timeouts, measured};
 use crate::{
     grpc::{self, trusted},
-    machine::schedules::{Argument, Counters, Overlap, Spec, When},
+    machine::schedules::{Counters, Spec, When, tests::spec},
 };
-
-pub(super) fn spec(when: When) -> Spec {
-    Spec {
-        system: String::new(),
-        actor_type: "Counter".into(),
-        key: "a".into(),
-        action: "Add".into(),
-        argument: Argument::default(),
-        metadata: Vec::new(),
-        when,
-        jitter_ms: 0,
-        overlap: Overlap::Skip,
-        window_ms: 60_000,
-        starts_at: None,
-        ends_at: None,
-        max_firings: None,
-    }
-}
 
 /// Waits until at least `count` occurrences are due on the node, and returns them.
 pub(super) fn until_due(node: &Node, count: usize) -> Vec<Occurrence> {

@@ -5,11 +5,8 @@ use std::time::Duration;
 use futures::future::join_all;
 use openraft::async_runtime::watch::WatchReceiver;
 
-use super::{
-    fixture::{Node, TIMEOUT, cluster},
-    schedules::spec,
-};
-use crate::machine::schedules::When;
+use super::fixture::{Node, TIMEOUT, cluster};
+use crate::machine::schedules::{When, tests::spec};
 
 /// Returns the last log index that the latest snapshot includes.
 fn snapshot(node: &Node) -> Option<u64> {
