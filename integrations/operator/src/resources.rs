@@ -126,8 +126,8 @@ impl Span {
 
 /// Returns the CustomResourceDefinitions, with the parts that all three have in common.
 pub(crate) fn definitions() -> [Value; 3] {
-    let all = [system::ActorSystem::crd(), host::ActorHost::crd(), activator::Activator::crd()];
-    all.map(|mut crd| {
+    let crds = [system::ActorSystem::crd(), host::ActorHost::crd(), activator::Activator::crd()];
+    crds.map(|mut crd| {
         // Without this, `helm uninstall` would delete every resource of these kinds.
         crd.metadata.annotations = Some(string_map([("helm.sh/resource-policy", "keep")]));
         crd.spec.names.categories = Some(vec!["callboard".into()]);

@@ -215,11 +215,11 @@ pub(crate) fn spread(selector: &StringMap) -> v1::Affinity {
         },
     };
     let terms = vec![term(100, "kubernetes.io/hostname"), term(50, "topology.kubernetes.io/zone")];
-    let apart = v1::PodAntiAffinity {
+    let anti_affinity = v1::PodAntiAffinity {
         preferred_during_scheduling_ignored_during_execution: Some(terms),
         ..Default::default()
     };
-    v1::Affinity { pod_anti_affinity: Some(apart), ..Default::default() }
+    v1::Affinity { pod_anti_affinity: Some(anti_affinity), ..Default::default() }
 }
 
 pub(crate) fn service(

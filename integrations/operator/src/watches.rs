@@ -172,8 +172,8 @@ impl Watches<'_> {
                 let new = Box::pin(cluster.summarize()).await.ok();
                 let old = std::mem::replace(&mut *cluster.summary.lock(), new.clone());
                 // The nodes answer again, or a key is gone and its host needs a new one.
-                let known = old.as_ref().map(|it| &it.keys);
-                if new.as_ref().is_some_and(|new| known.is_none_or(|it| !it.is_subset(&new.keys))) {
+                let old_keys = old.as_ref().map(|it| &it.keys);
+                if new.as_ref().is_some_and(|new| old_keys.is_none_or(|it| !it.is_subset(&new.keys))) {
                     cx.wake_dependents(&key.0);
                 }
                 if old != new {

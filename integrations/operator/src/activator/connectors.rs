@@ -145,10 +145,10 @@ fn actor(name: &str) -> Option<ActorId> {
 
 async fn state<T: DeserializeOwned + Default>(cluster: &Cluster, name: &str) -> Result<T> {
     let request = GetStateRequest { actor: actor(name), ..GetStateRequest::default() };
-    let read = cluster.rpc(request, |channel, request| async {
+    let response = cluster.rpc(request, |channel, request| async {
         GatewayServiceClient::new(channel).get_state(request).await
     });
-    let Some(state) = or_missing(read.await)?.state else { return Ok(T::default()) };
+    let Some(state) = or_missing(response.await)?.state else { return Ok(T::default()) };
     serde_json::from_slice(&state.data).map_err(|error| {
         Problem::new(
             "OperatorTooOld",

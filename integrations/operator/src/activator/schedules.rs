@@ -68,10 +68,10 @@ async fn apply_one(cluster: &Cluster, wanted: &CreateScheduleRequest) -> Result<
 async fn check_target(cluster: &Cluster, spec: &ScheduleSpec) -> Result<()> {
     let ActorId { system, r#type: name, .. } = spec.target.clone().unwrap_or_default();
     let request = ListActorTypesRequest { system: system.clone() };
-    let listed = cluster.rpc(request, |channel, request| async {
+    let response = cluster.rpc(request, |channel, request| async {
         ActorTypesServiceClient::new(channel).list_actor_types(request).await
     });
-    let mut types = or_missing(listed.await)?.types.into_iter().filter_map(|it| it.definition);
+    let mut types = or_missing(response.await)?.types.into_iter().filter_map(|it| it.definition);
     let message = match types.find(|it| it.name == name) {
         Some(found) if found.actions.iter().any(|it| it.name == spec.action) => return Ok(()),
         Some(_) => format!("the type {name} has no action {}", spec.action),

@@ -184,9 +184,9 @@ fn unused(
     in_use: &BTreeSet<String>,
     now: Time,
 ) -> Vec<String> {
-    let ours: Vec<_> = keys.iter().filter_map(|key| Some((key, parse(key)?))).collect();
-    let unused = ours.iter().filter(|(key, (secret, created))| {
-        let is_replaced = || ours.iter().any(|(_, other)| other.0 == *secret && other.1 > *created);
+    let parsed_keys: Vec<_> = keys.iter().filter_map(|key| Some((key, parse(key)?))).collect();
+    let unused = parsed_keys.iter().filter(|(key, (secret, created))| {
+        let is_replaced = || parsed_keys.iter().any(|(_, other)| other.0 == *secret && other.1 > *created);
         !in_use.contains(*key)
             && now > *created + PROPAGATION
             && (!secrets.contains(*secret) || is_replaced())
@@ -202,17 +202,17 @@ fn parse(key: &str) -> Option<(&str, Time)> {
 }
 
 async fn list(cluster: &Cluster) -> Result<KeyList> {
-    let known = cluster.keys.lock().clone();
+    let cached = cluster.keys.lock().clone();
     let read_at = clock::now();
-    if read_at.abs_diff(known.read_at) < LIST_INTERVAL {
-        return Ok(known);
+    if read_at.abs_diff(cached.read_at) < LIST_INTERVAL {
+        return Ok(cached);
     }
-    let listed = cluster
+    let response = cluster
         .rpc(ListApiKeysRequest {}, |channel, request| async move {
             AccessServiceClient::new(channel).list_api_keys(request).await
         })
         .await?;
-    let list = KeyList { names: listed.keys.into_iter().map(|key| key.name).collect(), read_at };
+    let list = KeyList { names: response.keys.into_iter().map(|key| key.name).collect(), read_at };
     cluster.keys.lock().clone_from(&list);
     Ok(list)
 }

@@ -46,8 +46,8 @@ impl PodUsage {
         name: &str,
         demand: &'a Demand,
     ) -> impl Iterator<Item = &'a SessionLoad> {
-        let named = |name| demand.sessions.get(name).into_iter().flatten();
-        named(name).chain(named("").filter(|session| {
+        let sessions_of = |name| demand.sessions.get(name).into_iter().flatten();
+        sessions_of(name).chain(sessions_of("").filter(|session| {
             let address = session.remote_address.parse::<SocketAddr>();
             address.is_ok_and(|it| self.ip.parse() == Ok(it.ip().to_canonical()))
         }))
@@ -89,11 +89,11 @@ pub(super) struct Usage {
 impl Usage {
     /// Sets the canary to observe. Returns for how long it has been observed in this state.
     pub(super) fn follow(&mut self, canary: Option<&Canary>, now: Time) -> Option<Duration> {
-        let known = self.trial.as_ref().map(|(canary, _)| canary);
-        if known.map(|it| &it.version) != canary.map(|it| &it.version) {
+        let previous = self.trial.as_ref().map(|(canary, _)| canary);
+        if previous.map(|it| &it.version) != canary.map(|it| &it.version) {
             self.turns = Default::default();
         }
-        if known != canary {
+        if previous != canary {
             self.trial = canary.map(|canary| (canary.clone(), now));
         }
         self.trial

@@ -294,8 +294,8 @@ impl Environment<'_> {
 
 /// Returns the program's own mounts. As in Spawn, the proxy of a Spawn application gets them too.
 fn application_mounts(workload: &Workload) -> Vec<Value> {
-    let own = workload.container.volume_mounts.iter().flatten();
-    let mut mounts: Vec<Value> = own.map(|it| json!(it)).collect();
+    let declared = workload.container.volume_mounts.iter().flatten();
+    let mut mounts: Vec<Value> = declared.map(|it| json!(it)).collect();
     let is_shared = |it: &Value| {
         it["mountPath"].as_str().is_some_and(|path| path.trim_end_matches('/') == SHARED_PATH)
     };

@@ -237,9 +237,9 @@ fn pod_problem(pod: &Pod, now: Time) -> Option<Problem> {
 }
 
 fn track_pods(usage: &mut Usage, observed: &Observed<'_>) {
-    let mut known = std::mem::take(&mut usage.pods);
+    let mut previous = std::mem::take(&mut usage.pods);
     for pod in observed.pods.iter().filter(|pod| !pod.is_stopping) {
-        let mut tracked = known.remove(&pod.name).unwrap_or_else(|| PodUsage {
+        let mut tracked = previous.remove(&pod.name).unwrap_or_else(|| PodUsage {
             pool: pod.label(POOL_LABEL).to_owned(),
             version: pod.label(VERSION_LABEL).to_owned(),
             is_registered: pod.is_registered,
@@ -267,10 +267,10 @@ fn track_pools(usage: &mut Usage, model: &Model, status: &HostStatus, observed: 
         });
         policies.push((MAIN_POOL, Policy { min: policy.min.max((!is_settled).into()), ..policy }));
     }
-    let known = std::mem::take(&mut usage.pools);
+    let previous = std::mem::take(&mut usage.pools);
     for (name, policy) in policies {
         let existing = Autoscaler::new(observed.sizes.get(name).copied().unwrap_or(0));
-        let autoscaler = known.get(name).map_or(existing, |it| it.autoscaler);
+        let autoscaler = previous.get(name).map_or(existing, |it| it.autoscaler);
         let types = status
             .types
             .iter()

@@ -26,12 +26,12 @@ pub(super) async fn apply(cluster: &Cluster, host: &str, plan: &Plan<'_>) -> Res
             live.entry((*name).to_owned()).or_default();
         }
         for (name, old) in live {
-            let ours = if types.contains(&(system, name.as_str())) {
+            let planned = if types.contains(&(system, name.as_str())) {
                 plan.weights.clone()
             } else {
                 BTreeMap::new()
             };
-            let percents = merged(&old, host, ours);
+            let percents = merged(&old, host, planned);
             if percents != old {
                 set(cluster, system, name, percents).await?;
             }
@@ -51,10 +51,10 @@ fn merged(old: &Percents, host: &str, ours: BTreeMap<String, u32>) -> Percents {
 
 async fn list(cluster: &Cluster, system: &str) -> Result<BTreeMap<String, Percents>> {
     let request = ListEvolutionsRequest { system: system.to_owned(), r#type: String::new() };
-    let listed = cluster.rpc(request, |channel, request| async {
+    let response = cluster.rpc(request, |channel, request| async {
         EvolutionServiceClient::new(channel).list_evolutions(request).await
     });
-    let evolutions = or_missing(listed.await)?.evolutions.into_iter();
+    let evolutions = or_missing(response.await)?.evolutions.into_iter();
     Ok(evolutions.map(|it| (it.r#type, it.weights.unwrap_or_default().percents)).collect())
 }
 

@@ -18,9 +18,9 @@ pub(super) fn observe(
     has_database: bool,
 ) -> Identity {
     let age = |it: &System| (it.metadata.creation_timestamp.clone(), key(it));
-    let all = cx.all_systems.list();
+    let systems = cx.all_systems.list();
     let claims =
-        all.iter().map(|it| &**it).filter(|it| key(*it) != key(system)).filter_map(|other| {
+        systems.iter().map(|it| &**it).filter(|it| key(*it) != key(system)).filter_map(|other| {
             let (namespace, name) = key(other);
             Some(Claim {
                 cluster_id: other.status.cluster_id.clone()?,
