@@ -222,13 +222,13 @@ impl Config {
         let is_exposed = !listen.gateway.ip().is_loopback() && !listen.insecure;
         let has_tls = !listen.tls_cert.as_os_str().is_empty();
         if is_exposed && !(self.access.required && has_tls) {
-            let what = if self.access.required {
+            let risk = if self.access.required {
                 "API keys would be sent in plain text. Set listen.tls_cert"
             } else {
                 "authentication is off. Set access.required and listen.tls_cert"
             };
             return Err(Error::Invalid(format!(
-                "listen.gateway {} is reachable from other machines, and {what}. Alternatively, listen on loopback, \
+                "listen.gateway {} is reachable from other machines, and {risk}. Alternatively, listen on loopback, \
                  or pass --insecure (listen.insecure) if the network is trusted",
                 listen.gateway
             )));

@@ -123,7 +123,7 @@ impl Discovery {
 
     /// Resolves all entries once. Names that fail to resolve are skipped.
     pub async fn resolve(&self) -> Vec<String> {
-        let found = futures::future::join_all(self.sources.iter().map(|source| async move {
+        let lookups = futures::future::join_all(self.sources.iter().map(|source| async move {
             self.addresses(source).await.unwrap_or_else(|error| {
                 tracing::warn!(place = ?source, %error, "failed to resolve peers; retrying");
                 Vec::new()
@@ -131,8 +131,8 @@ impl Discovery {
         }));
         // Keep the order of the settings and remove duplicates.
         let mut seen = BTreeSet::new();
-        let all = found.await.into_iter().flatten();
-        all.filter(|address| seen.insert(address.clone())).collect()
+        let addresses = lookups.await.into_iter().flatten();
+        addresses.filter(|address| seen.insert(address.clone())).collect()
     }
 
     /// Resolves the entries periodically and sends changes to `found`, until all receivers are dropped. An empty
@@ -174,20 +174,20 @@ impl Discovery {
             PeerSource::Udp(_) => Vec::new(),
             PeerSource::Srv(name) => {
                 let lookup = resolver.lookup(name.as_str(), RecordType::SRV).await?;
-                let mut all = Vec::new();
+                let mut resolved = Vec::new();
                 for record in lookup.answers().iter().take(ADDRESSES_MAX) {
                     if let RData::SRV(srv) = &record.data {
                         // Continue with the other hosts if one cannot be resolved.
                         match addresses_of(resolver, &srv.target.to_string(), srv.port).await {
-                            Ok(addresses) => all.extend(addresses),
+                            Ok(addresses) => resolved.extend(addresses),
                             Err(error) => {
                                 tracing::debug!(target = %srv.target, %error, "failed to resolve SRV target");
                             }
                         }
                     }
                 }
-                all.sort();
-                all
+                resolved.sort();
+                resolved
             }
         })
     }

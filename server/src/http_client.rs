@@ -51,14 +51,14 @@ pub(crate) fn with_causes(error: &dyn std::error::Error) -> String {
 /// setting in errors.
 pub(crate) fn client(setting: &str, ca: &Path) -> Result<HttpClient, String> {
     let mut roots = RootCertStore::empty();
-    let found = if ca.as_os_str().is_empty() {
+    let authorities = if ca.as_os_str().is_empty() {
         rustls_native_certs::load_native_certs().certs
     } else {
         let wrong = |error: String| format!("{setting} {} cannot be used: {error}", ca.display());
         let pem = std::fs::read(ca).map_err(|error| wrong(error.to_string()))?;
         certificates(&pem).map_err(|reason| wrong(format!("it {reason}")))?
     };
-    roots.add_parsable_certificates(found);
+    roots.add_parsable_certificates(authorities);
     let no_roots = roots.is_empty().then(|| {
         let advice = format!("the trust store is empty; install the package ca-certificates, or set {setting} to a CA file");
         Arc::new(NoRoots { advice, warning: Once::new() })

@@ -273,7 +273,7 @@ impl Node {
     /// [`Error::Removed`], after which the caller should [`stop`](Self::stop) the node.
     pub async fn failed(&mut self) -> Error {
         let mut data = self.data.clone();
-        let why = tokio::select! {
+        let reason = tokio::select! {
             biased;
             fatal = self.control_handle.fatal() => match fatal {
                 Fatal::Removed(_) => return Error::Removed(fatal),
@@ -285,7 +285,7 @@ impl Node {
                 Err(_) => "the shard workers have stopped".to_owned(),
             },
         };
-        Error::Failed(why)
+        Error::Failed(reason)
     }
 }
 

@@ -75,13 +75,13 @@ pub(crate) fn open_backup(config: &Config, sealed: Vec<u8>) -> Result<(Vec<u8>, 
 /// Rejects a data directory that another node may have used. Unless `must_be_empty` is set, the directory may contain
 /// the node's own SQLite database.
 pub(crate) fn check_data_directory(data: &Path, must_be_empty: bool) -> Result<(), Error> {
-    let shown = data.display();
+    let directory = data.display();
     if data.join("control/identity.json").exists() {
         return Err(Error::Cluster(format!(
-            "{shown} already has a control plane; start the node with `callboard serve`, or use an empty directory"
+            "{directory} already has a control plane; start the node with `callboard serve`, or use an empty directory"
         )));
     }
-    let unreadable = |error| Error::Cluster(format!("{shown} cannot be read: {error}"));
+    let unreadable = |error| Error::Cluster(format!("{directory} cannot be read: {error}"));
     let entries = match std::fs::read_dir(data) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
         entries => entries.map_err(unreadable)?,
@@ -92,7 +92,7 @@ pub(crate) fn check_data_directory(data: &Path, must_be_empty: bool) -> Result<(
         // the `lost+found` of an ext4 volume.
         if must_be_empty && name != "control" && name != "lost+found" {
             let name = name.display();
-            return Err(Error::Cluster(format!("{shown} is not empty: it contains {name}")));
+            return Err(Error::Cluster(format!("{directory} is not empty: it contains {name}")));
         }
     }
     Ok(())

@@ -70,7 +70,7 @@ fn read(filter: &str) -> Result<EnvFilter, String> {
     // If the filter has no default level, use `warn`. Otherwise all modules that it does not name would be silent. A
     // misspelt level would silence them too, because it is parsed as a module name.
     let has_level = filter.split(',').any(|part| part.trim().parse::<LevelFilter>().is_ok());
-    let read = if has_level || filter.trim().is_empty() {
+    let parsed = if has_level || filter.trim().is_empty() {
         read
     } else {
         read.add_directive(LevelFilter::WARN.into())
@@ -79,7 +79,7 @@ fn read(filter: &str) -> Result<EnvFilter, String> {
     let audit = format!("{AUDIT}=info").parse().expect("the audit directive is valid");
     // The PostgreSQL driver would log every statement, which slows commits.
     let driver = "tokio_postgres=off".parse().expect("the driver's directive is valid");
-    Ok(read.add_directive(audit).add_directive(driver))
+    Ok(parsed.add_directive(audit).add_directive(driver))
 }
 
 /// Returns the process's metrics recorder, installing it on first use.

@@ -237,9 +237,9 @@ impl Catalog {
                     let pool = pool_of(next);
                     let compiled =
                         CompiledQueries::new(view, next, subscribers, is_encrypted, pool_of);
-                    let known = known.map(AsRef::as_ref);
+                    let old_runtime = known.map(AsRef::as_ref);
                     let evolution = Arc::clone(evolution);
-                    TypeRuntime::new(Arc::clone(next), known, usage, evolution, pool, compiled)
+                    TypeRuntime::new(Arc::clone(next), old_runtime, usage, evolution, pool, compiled)
                 }
             }
         });
@@ -305,7 +305,7 @@ impl Catalog {
         if let Some(found) = self.type_of(system, actor_type) {
             return Ok(found);
         }
-        let shown =
+        let shorten =
             |name: &str| name.chars().take(64).collect::<String>().escape_debug().to_string();
         for (what, name) in [("system", system), ("type", actor_type)] {
             if !name.is_empty() {
@@ -317,7 +317,7 @@ impl Catalog {
                 ErrorKind::UnknownSystem,
                 format!(
                     "there is no system \"{}\"; a system is created when a host first registers types in it",
-                    shown(system)
+                    shorten(system)
                 ),
             ));
         }
@@ -326,8 +326,8 @@ impl Catalog {
             format!(
                 "no host ever registered type \"{}\" in system \"{}\"; start a host that serves the type, or check \
                  the name",
-                shown(actor_type),
-                shown(system)
+                shorten(actor_type),
+                shorten(system)
             ),
         ))
     }

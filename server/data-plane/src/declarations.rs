@@ -56,7 +56,7 @@ impl Declarations {
         check_names("index", from.indexes.iter().map(|it| &it.name), limits::INDEXES_MAX)?;
         check_names("query", from.queries.iter().map(|it| &it.name), limits::QUERIES_MAX)?;
 
-        let mut read = Self {
+        let mut declarations = Self {
             indexes: Vec::new(),
             queries: from.queries.iter().cloned().map(query_from_proto).collect(),
             sources: from.sources.iter().cloned().map(source_from_proto).collect(),
@@ -65,18 +65,18 @@ impl Declarations {
             }),
         };
         if from.indexes.is_empty() && from.queries.is_empty() {
-            return Ok(read);
+            return Ok(declarations);
         }
         let schema = StateSchema { pool: pool.clone(), message: from.state_type.clone() };
-        let named: Vec<_> =
+        let definitions: Vec<_> =
             from.indexes.iter().map(|it| (it.name.clone(), it.fields.clone())).collect();
-        let layouts = index_layouts(&named, &schema, is_encrypted)?;
-        for ((id, (name, fields)), layout) in (1..).zip(named).zip(layouts) {
-            read.indexes.push(Index { id, name, fields, layout, build: None });
+        let layouts = index_layouts(&definitions, &schema, is_encrypted)?;
+        for ((id, (name, fields)), layout) in (1..).zip(definitions).zip(layouts) {
+            declarations.indexes.push(Index { id, name, fields, layout, build: None });
         }
-        let metadata = TypeQueries { indexes: read.indexes.clone(), ..TypeQueries::default() };
+        let metadata = TypeQueries { indexes: declarations.indexes.clone(), ..TypeQueries::default() };
         let table = Table::new(&from.name, schema, Arc::new(metadata), is_encrypted)?;
-        for (name, query) in &read.queries {
+        for (name, query) in &declarations.queries {
             let is_built_in =
                 from.kind() == pb::Kind::Named && DEFAULT_READS.contains(&name.as_str());
             if is_built_in || from.actions.iter().any(|action| action.name == *name) {
@@ -86,7 +86,7 @@ impl Declarations {
             }
             table.declare(name, query)?;
         }
-        Ok(read)
+        Ok(declarations)
     }
 
     /// Checks the declarations against the type's definition, and against the source types that are already registered.

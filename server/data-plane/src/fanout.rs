@@ -200,7 +200,7 @@ impl FanOut {
         let PublishJob { message, until, done } = job;
         let mut plan = FanOutPlan::default();
         let mut catalog = self.catalog.clone();
-        let mut done = Some(done);
+        let mut completion = Some(done);
         let retry_until = Tick::now().plus_millis(CLIENTS_ONLY_RETRY_MS);
         let mut pause = PAUSE.0;
         loop {
@@ -217,14 +217,14 @@ impl FanOut {
             };
             let has_failed = result.as_ref().is_some_and(Result::is_err);
             if let Some(result) = result
-                && let Some(done) = done.take()
+                && let Some(completion) = completion.take()
             {
-                done.complete(result);
+                completion.complete(result);
             }
-            let has_replied = done.is_none();
+            let has_replied = completion.is_none();
             let crowded = self.in_flight.load(Ordering::Relaxed) > CONCURRENT_MAX / 2;
             let stops_retrying = plan.unreached_nodes() == 0 || crowded || retry_until <= now;
-            let is_abandoned = done.as_ref().is_some_and(PublishWaiter::is_closed);
+            let is_abandoned = completion.as_ref().is_some_and(PublishWaiter::is_closed);
             if has_failed || (has_replied && stops_retrying) || is_abandoned {
                 return;
             }

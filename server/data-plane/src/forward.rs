@@ -119,8 +119,8 @@ impl PendingForward {
     /// Fails if the linked actor's type is not in this node's catalog. A retry finds the link again.
     pub(crate) fn follow(&mut self, catalog: &Catalog, link: Link) -> Result<(), CallError> {
         let Link { actor, request_id } = link;
-        let found = catalog.require(&actor.system, &actor.actor_type);
-        let actor_type = Arc::clone(found.map_err(|unknown| {
+        let lookup = catalog.require(&actor.system, &actor.actor_type);
+        let actor_type = Arc::clone(lookup.map_err(|unknown| {
             let text = format!(
                 "the call was applied and then piped or forwarded to {actor}, which is unknown to this node ({}). \
                  Retry it with the same request id",

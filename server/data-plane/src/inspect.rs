@@ -69,9 +69,9 @@ impl Inspector {
             if let Some((_, mut client)) = self.peers.client(&newest.view, owner) {
                 let actor = Some(convert::actor_id_to_proto(&route.actor_id()));
                 let request = ReadStateRequest { actor, view_version: newest.view.version };
-                let asked = tokio::time::timeout(left, client.read_state(request)).await;
+                let result = tokio::time::timeout(left, client.read_state(request)).await;
                 // Any other result means that the owner has moved or is unreachable. Reads are safe to retry.
-                if let Ok(Ok(response)) = asked {
+                if let Ok(Ok(response)) = result {
                     match response.into_inner().outcome {
                         Some(Outcome::State(state)) => return Ok(state),
                         Some(Outcome::Error(error)) => match status::from_proto(error) {

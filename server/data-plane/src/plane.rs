@@ -351,14 +351,14 @@ impl Handle {
         self.gateway.close();
         self.sessions.announce_draining(timeout);
         let workers = self.core.router.workers();
-        let mut done = Vec::new();
+        let mut receivers = Vec::new();
         for worker in 0..workers.count() {
             let (to, drained) = oneshot::channel();
             workers.send(worker, Message::Drain(to)).await;
-            done.push(drained);
+            receivers.push(drained);
         }
         let finished = async {
-            for drained in done {
+            for drained in receivers {
                 let _ = drained.await;
             }
             // Also wait for the calls that this node has forwarded to other nodes.

@@ -128,10 +128,10 @@ impl Usage {
 
     /// Sets the quota and the number of nodes that share it.
     fn set_quota(&self, limits: Option<&Amounts>, nodes: u64) {
-        let known = self.part.load();
-        let others = known.as_deref().and_then(|part| part.others);
+        let current = self.part.load();
+        let others = current.as_deref().and_then(|part| part.others);
         let part = limits.map(|limits| NodeShare::of(*limits, nodes, others));
-        if known.as_deref() == part.as_ref() {
+        if current.as_deref() == part.as_ref() {
             return;
         }
         if part.is_none() {
@@ -295,9 +295,9 @@ impl Usage {
 
     /// Updates the calls-per-second figure. Call it once a second.
     pub(crate) fn sample_rate(&self) {
-        let came = self.admitted.load(Relaxed);
-        let before = self.seen.swap(came, Relaxed);
-        self.per_second.store(came.saturating_sub(before), Relaxed);
+        let admitted = self.admitted.load(Relaxed);
+        let before = self.seen.swap(admitted, Relaxed);
+        self.per_second.store(admitted.saturating_sub(before), Relaxed);
     }
 
     /// Returns the system's usage of this node, and its stored usage if that is limited.
@@ -384,8 +384,8 @@ impl Systems {
             return previous.clone();
         }
         let by_name = view.systems.iter().map(|name| {
-            let known = previous.of(name).cloned();
-            let usage = known.unwrap_or_else(|| Arc::new(Usage::new(name)));
+            let existing = previous.of(name).cloned();
+            let usage = existing.unwrap_or_else(|| Arc::new(Usage::new(name)));
             usage.set_quota(view.quotas.get(name), nodes);
             (Arc::clone(name), usage)
         });

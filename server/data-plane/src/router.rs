@@ -181,13 +181,13 @@ impl Router {
             let permit = self.acquire_pool_permit(requester, actor_type, &actor.key)?;
             return Ok(self.route_to(actor_type, permit.key(), Some(permit)));
         }
-        let named = actor_type.definition.kind == Kind::Named;
+        let is_named = actor_type.definition.kind == Kind::Named;
         let key = match actor.key {
             key if !key.is_empty() => key,
             _ => actor_type.only_key()?.to_string(),
         };
         check_key(&key)?;
-        if named && *key != *actor_type.view.name {
+        if is_named && *key != *actor_type.view.name {
             return Err(CallError::new(
                 ErrorKind::InvalidActorKey,
                 format!(

@@ -240,20 +240,20 @@ impl Scheduler {
     async fn fire(&mut self) {
         self.checked_at = self.now().wall;
         let is_current = self.freshness.refresh(&*self.schedules, self.checked_at).await;
-        let began = self.now();
+        let started = self.now();
         let catalog = self.router.catalog_reader().load_full();
-        let real_tick = began.tick.minus_millis(self.offset_ms);
+        let real_tick = started.tick.minus_millis(self.offset_ms);
         if !is_current || !self.lease.is_valid_for(real_tick, catalog.view.version) {
             // Fire nothing, because the schedules may have changed or other nodes may own the targets by now. A later
             // scan finds the occurrences that were missed.
             self.firings.request_pass();
-            self.pass_after = began.tick.plus_millis(PASS_MS);
+            self.pass_after = started.tick.plus_millis(PASS_MS);
             return;
         }
-        let pauses_end = self.firings.next_pause() <= began.tick;
-        let is_pass_due = (self.firings.is_stale() || pauses_end) && began.tick >= self.pass_after;
+        let pauses_end = self.firings.next_pause() <= started.tick;
+        let is_pass_due = (self.firings.is_stale() || pauses_end) && started.tick >= self.pass_after;
         if is_pass_due && !self.firings.is_pass_unfinished() {
-            self.firings.begin_pass(began);
+            self.firings.begin_pass(started);
         }
         loop {
             let now = self.now();
@@ -277,9 +277,9 @@ impl Scheduler {
             tokio::task::yield_now().await;
         }
         if is_pass_due {
-            let interval_ms = self.now().tick.micros_since(began.tick) / 1_000 * PASS_SHARE;
-            self.pass_after = began.tick.plus_millis(interval_ms.max(PASS_MS));
-            metrics::schedule_oldest(self.firings.oldest_ms(began));
+            let interval_ms = self.now().tick.micros_since(started.tick) / 1_000 * PASS_SHARE;
+            self.pass_after = started.tick.plus_millis(interval_ms.max(PASS_MS));
+            metrics::schedule_oldest(self.firings.oldest_ms(started));
         }
     }
 
@@ -351,8 +351,8 @@ impl Scheduler {
         let now = self.now();
         match reported {
             Ok(()) => {
-                let gone = self.firings.on_committed(now, &ends);
-                self.confirm(gone, Tick::now()).await;
+                let completed = self.firings.on_committed(now, &ends);
+                self.confirm(completed, Tick::now()).await;
             }
             Err(error) => {
                 tracing::warn!(%error, ends = ends.len(), "failed to commit schedule results; retrying");
@@ -377,8 +377,8 @@ impl Scheduler {
         queues.resize_with(self.router.queues(), Vec::new);
         for (target, mut confirmed) in by_target {
             while !confirmed.is_empty() {
-                let some = confirmed.drain(..confirmed.len().min(CONFIRM_MAX)).collect();
-                self.route(&catalog, &target, confirm::call(some, now), &mut queues);
+                let batch = confirmed.drain(..confirmed.len().min(CONFIRM_MAX)).collect();
+                self.route(&catalog, &target, confirm::call(batch, now), &mut queues);
             }
         }
         self.send_all(queues).await;
@@ -393,8 +393,8 @@ fn jitter(ticket: u64) -> u64 {
 /// Returns true if this is the live node with the lowest id. That node reports the error when no node can fire an
 /// occurrence, for example because its type does not exist.
 fn reports_failures(catalog: &Catalog, node: NodeId) -> bool {
-    let up = catalog.view.nodes.iter().filter(|one| one.state == NodeState::Up);
-    up.map(|one| one.id).min() == Some(node)
+    let up_nodes = catalog.view.nodes.iter().filter(|one| one.state == NodeState::Up);
+    up_nodes.map(|one| one.id).min() == Some(node)
 }
 
 /// Decides whether this node fires an occurrence. A pool has no single owner, so each of its schedules is assigned to

@@ -105,17 +105,17 @@ impl SessionLink {
         }
         let credits = self.credits.load(Ordering::Relaxed);
         // Turns that wait behind their own actor would use up a strict limit, while other actors could run.
-        let wanted = wanted.min(if self.info.strict_limit { 1 } else { self.available(priority) });
-        let mut got = 0;
-        let taken = self.in_flight.fetch_update(Ordering::AcqRel, Ordering::Relaxed, |in_flight| {
-            got = credits.saturating_sub(in_flight).min(wanted);
-            (got > 0).then_some(in_flight + got)
+        let limit = wanted.min(if self.info.strict_limit { 1 } else { self.available(priority) });
+        let mut reserved = 0;
+        let update = self.in_flight.fetch_update(Ordering::AcqRel, Ordering::Relaxed, |in_flight| {
+            reserved = credits.saturating_sub(in_flight).min(limit);
+            (reserved > 0).then_some(in_flight + reserved)
         });
-        if taken.is_err() {
+        if update.is_err() {
             self.starved.store(true, Ordering::Release);
             return 0;
         }
-        got
+        reserved
     }
 
     /// Returns the number of free credits that turns of this priority may use.

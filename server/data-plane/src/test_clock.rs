@@ -146,11 +146,11 @@ impl TestClock {
         let (to, report) = oneshot::channel();
         let _ = self.scheduler.send(to).await;
         reports.push(report);
-        let mut all = Activity::IDLE;
+        let mut total = Activity::IDLE;
         for report in reports {
-            all = all.merge(report.await.map_err(|_| Error::Stopped)?);
+            total = total.merge(report.await.map_err(|_| Error::Stopped)?);
         }
-        Ok(all)
+        Ok(total)
     }
 }
 

@@ -21,8 +21,8 @@ pub const PROTOBUF: &str = "application/protobuf";
 /// Returns true if a content type is `kind`, ignoring its parameters. States carry their version in a parameter.
 #[must_use]
 pub fn has_content_type(content_type: &str, kind: &str) -> bool {
-    let named = content_type.split(';').next().unwrap_or_default();
-    named.trim().eq_ignore_ascii_case(kind)
+    let media_type = content_type.split(';').next().unwrap_or_default();
+    media_type.trim().eq_ignore_ascii_case(kind)
 }
 
 /// Converts a JSON value into an action's argument.

@@ -136,14 +136,14 @@ impl<'a> Reader<'a> {
 
     /// Returns true if an element of a list field is null, lacks the field, or has a value that cannot be converted.
     fn has_null_element(&self, field: &Field, non_null: usize) -> bool {
-        let found = match &field.location {
+        let elements = match &field.location {
             Location::State { wire: Some(wire), .. } if self.has_message_of(wire) => {
                 wire.find(self.document.state)
             }
             Location::State { steps, .. } => self.find_by_name(field, steps),
             _ => return false,
         };
-        found.has_gap || found.values.len() > non_null
+        elements.has_gap || elements.values.len() > non_null
     }
 
     fn find_by_name(&self, field: &Field, steps: &[Step]) -> Found<Value> {
@@ -180,8 +180,8 @@ impl<'a> Reader<'a> {
     }
 
     fn find_in_other_message(&self, field: &Field) -> Option<Found<Value>> {
-        let own = self.counterpart(field)?;
-        Some(own.wire()?.find(self.document.state).map(|it| own.stored_type.present(it)))
+        let counterpart = self.counterpart(field)?;
+        Some(counterpart.wire()?.find(self.document.state).map(|it| counterpart.stored_type.present(it)))
     }
 
     /// Returns a field as JSON, as it is stored: a type from an index does not apply.
@@ -219,22 +219,22 @@ impl<'a> Reader<'a> {
     }
 
     fn find_json(&self, steps: &[Step]) -> Found<&str> {
-        let mut found = Found::default();
+        let mut values = Found::default();
         if let Some((root, rest)) = steps.split_first().filter(|it| it.0.name == STATE) {
-            self.state_json().inspect(|state| collect_within(state, root.each, rest, &mut found));
+            self.state_json().inspect(|state| collect_within(state, root.each, rest, &mut values));
         } else if self.format == Format::Json {
-            self.json_fields().inspect(|fields| collect(fields, steps, &mut found));
+            self.json_fields().inspect(|fields| collect(fields, steps, &mut values));
         } else if let Some(fields) = self.state_json().and_then(json::fields) {
-            collect(&fields, steps, &mut found);
+            collect(&fields, steps, &mut values);
         }
-        found
+        values
     }
 }
 
 fn collect<'a>(fields: &json::Fields<'a>, steps: &[Step], found: &mut Found<&'a str>) {
     let Some((step, rest)) = steps.split_first() else { return };
-    let named = |name: &str| fields.iter().rfind(|it| it.0 == name);
-    match named(&step.json_name).or_else(|| named(&step.name)) {
+    let find_field = |name: &str| fields.iter().rfind(|it| it.0 == name);
+    match find_field(&step.json_name).or_else(|| find_field(&step.name)) {
         Some(&(_, value)) => collect_within(value, step.each, rest, found),
         None => found.has_gap = true,
     }

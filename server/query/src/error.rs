@@ -29,9 +29,9 @@ pub(crate) fn error_at(text: &str, at: usize, message: impl Display) -> CallErro
     let column = before.chars().count() + 1;
     let before = before.chars().skip(column.saturating_sub(EXCERPT_CHARS_MAX));
     let after = after.lines().next().unwrap_or_default().chars().take(EXCERPT_CHARS_MAX);
-    let shown: String =
+    let excerpt: String =
         before.chain(after).map(|it| if it.is_control() { ' ' } else { it }).collect();
-    invalid_query(format!("{message} (line {line}, column {column}, in `{}`)", shown.trim()))
+    invalid_query(format!("{message} (line {line}, column {column}, in `{}`)", excerpt.trim()))
         .with("line", line)
         .with("column", column)
 }

@@ -321,8 +321,8 @@ fn is_first_entry(plan: &Plan, entries: &[Entry], value: &[u8], key: &str) -> bo
 
 /// Returns the lowest sort key after the one with this hash.
 fn after_anchor(mut sort_keys: impl Iterator<Item = Vec<u8>>, hash: u128) -> Result<Vec<u8>> {
-    let found = sort_keys.find(|it| xxh3_128(it) == hash).map(|it| successor(&it));
-    found.ok_or_else(|| {
+    let start = sort_keys.find(|it| xxh3_128(it) == hash).map(|it| successor(&it));
+    start.ok_or_else(|| {
         invalid_cursor(
             "the last row of the previous page has changed, \
                  and its values were too long for the cursor",

@@ -75,12 +75,12 @@ impl StateSchema {
     }
 
     pub(crate) fn resolve(&self, path: &Path) -> Result<Field, String> {
-        let plain = |location, stored_type| Ok(Field { location, cast: None, stored_type });
+        let make_field = |location, stored_type| Ok(Field { location, cast: None, stored_type });
         let segments: Vec<_> = path.segments.iter().map(|it| (it.name.as_str(), it.each)).collect();
         match segments[..] {
             [(KEY, false)] => Ok(Field::KEY),
-            [(TAGS, false)] => plain(Location::AllTags, Type::Composite),
-            [(TAGS, false), (name, false)] => plain(Location::Tag(name.to_owned()), Type::Text),
+            [(TAGS, false)] => make_field(Location::AllTags, Type::Composite),
+            [(TAGS, false), (name, false)] => make_field(Location::Tag(name.to_owned()), Type::Text),
             [(KEY | TAGS, _), ..] => {
                 Err("_key and _tags.NAME are strings without fields or elements; \
                  if a tag's name has a dot, put the name in `backticks`"
@@ -222,13 +222,13 @@ pub(crate) fn field_named(message: &MessageDescriptor, name: &str) -> Option<Fie
 }
 
 pub(crate) fn unknown_field(message: &MessageDescriptor, name: &str) -> String {
-    let known: Vec<_> =
+    let names: Vec<_> =
         message.fields().take(FIELDS_SHOWN_MAX).map(|it| it.name().to_owned()).collect();
     format!(
         "{} has no field {:?}; its fields are [{}]",
         message.full_name(),
         excerpt(name),
-        known.join(", ")
+        names.join(", ")
     )
 }
 

@@ -71,7 +71,7 @@ impl Parameter {
         let texts = |texts: &[String]| {
             Self::list(texts.iter().filter(|it| !it.is_empty()).cloned().map(Value::Text))
         };
-        let found = match name.strip_prefix(CLAIM).map(|claim| caller.claims.get(claim)) {
+        let parameter = match name.strip_prefix(CLAIM).map(|claim| caller.claims.get(claim)) {
             None if name == PRINCIPAL => text(&caller.name),
             // The subject is the principal's name without the prefix that names its kind.
             None => caller.name.split_once(':').and_then(|it| text(it.1)),
@@ -82,7 +82,7 @@ impl Parameter {
             }
             Some(_) => None,
         };
-        found.ok_or_else(|| {
+        parameter.ok_or_else(|| {
             let message = format!(
                 "the query uses :{name}, but the caller {:?} has no such value; call it with the token of a user who has one",
                 caller.name

@@ -124,12 +124,12 @@ fn message(table: &Table, name: &str) -> Result<Option<MessageDescriptor>> {
     if name.is_empty() {
         return Ok(None);
     }
-    let found = table
+    let descriptor = table
         .schema
         .pool
         .get_message_by_name(name)
         .or_else(|| DescriptorPool::global().get_message_by_name(name));
-    found.map(Some).ok_or_else(|| {
+    descriptor.map(Some).ok_or_else(|| {
         invalid_query(format!("the message {name} is not among the registered descriptors"))
     })
 }

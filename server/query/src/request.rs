@@ -156,9 +156,9 @@ impl Request {
         let used = &self.query.statement.parameters;
         let error = |name: &str, problem: &str| {
             let name = excerpt(name);
-            let known = self.query.parameters().join(", ");
+            let names = self.query.parameters().join(", ");
             invalid_argument(format!(
-                "the parameter {name:?} {problem}; the query's parameters are [{known}]"
+                "the parameter {name:?} {problem}; the query's parameters are [{names}]"
             ))
             .with("field", name)
         };

@@ -144,8 +144,8 @@ impl Type {
                 Value::Number(Number::parse(text.strip_suffix('s').unwrap_or(&text))?)
             }
             (Self::Enum(names), Value::Text(text)) => {
-                let named = names.get_value_by_name(&text).map(|it| it.number());
-                Value::integer(named.or_else(|| text.parse().ok())?)
+                let enum_number = names.get_value_by_name(&text).map(|it| it.number());
+                Value::integer(enum_number.or_else(|| text.parse().ok())?)
             }
             _ => return None,
         })
@@ -155,8 +155,8 @@ impl Type {
     pub(crate) fn present(&self, value: Value) -> Value {
         match (self, &value) {
             (Self::Enum(names), Value::Number(number)) => {
-                let known = number.to_integer().and_then(|it| names.get_value(it));
-                known.map_or(value, |it| Value::Text(it.name().to_owned()))
+                let variant = number.to_integer().and_then(|it| names.get_value(it));
+                variant.map_or(value, |it| Value::Text(it.name().to_owned()))
             }
             (Self::Duration, Value::Number(seconds)) => match seconds.to_units(9) {
                 Some(nanos) => Value::Text(format!("{}s", Number::scaled(nanos, 9))),

@@ -174,16 +174,16 @@ impl WirePath {
                 }
             }
             (Hop::Entry { number, key_leaf, key }, _) => {
-                let mut found = None;
+                let mut last_match = None;
                 for record in occurrences(data, *number) {
                     let matches = match key_leaf.last(record?.content, 1, true)? {
                         Value::Text(text) => text == *key,
                         other => other.to_json() == *key,
                     };
-                    found = if matches { record } else { found };
+                    last_match = if matches { record } else { last_match };
                 }
-                out.has_gap |= found.is_none();
-                return found.map_or(Some(()), |entry| self.collect(entry.content, rest, out));
+                out.has_gap |= last_match.is_none();
+                return last_match.map_or(Some(()), |entry| self.collect(entry.content, rest, out));
             }
         }
         Some(())

@@ -241,8 +241,8 @@ impl Comparison<'_> {
             }
         }
         for oneof in new.oneofs() {
-            let were = oneof.fields().filter_map(|now| old.get_field(now.number()));
-            let mut groups = were.map(|was| was.containing_oneof());
+            let old_fields = oneof.fields().filter_map(|now| old.get_field(now.number()));
+            let mut groups = old_fields.map(|was| was.containing_oneof());
             if let Some(first) = groups.next()
                 && groups.any(|group| group.is_none() || group != first)
             {
@@ -267,12 +267,12 @@ impl Comparison<'_> {
                 format!("changes its JSON name to {}", new.json_name()),
             );
         }
-        let was = old.kind();
+        let old_kind = old.kind();
         let now = new.kind();
         if shape(old) != shape(new) {
             // Old data stays readable only if a string, bytes or message field becomes repeated. Repeated numbers use a
             // different (packed) encoding, and a field that becomes singular keeps only the last item of a list.
-            let delimited = matches!(was, Kind::String | Kind::Bytes | Kind::Message(_));
+            let delimited = matches!(old_kind, Kind::String | Kind::Bytes | Kind::Message(_));
             let readable = delimited && new.cardinality() == Cardinality::Repeated;
             let level = if readable { Level::Json } else { Level::Wire };
             self.record(level, subject, format!("changes from {} to {}", shape(old), shape(new)));
@@ -280,12 +280,12 @@ impl Comparison<'_> {
         if old.is_group() != new.is_group() {
             self.record(Level::Wire, subject, "changes between group and message".into());
         }
-        if let Some(level) = type_change(&was, &now) {
+        if let Some(level) = type_change(&old_kind, &now) {
             let change =
-                format!("changes its type from {} to {}", type_name(&was), type_name(&now));
+                format!("changes its type from {} to {}", type_name(&old_kind), type_name(&now));
             self.record(level, subject, change);
         }
-        self.visit(was, now);
+        self.visit(old_kind, now);
     }
 
     fn enumeration(&mut self, old: &EnumDescriptor, new: &EnumDescriptor) {

@@ -104,8 +104,8 @@ impl Candidate {
 
 /// Returns a message name that the interface refers to but the pool does not contain.
 fn undescribed<'a>(pool: &DescriptorPool, interface: &'a Interface) -> Option<&'a String> {
-    let named = interface.actions.values().flat_map(messages);
-    named.chain([&interface.state_type]).find(|name| !describes(pool, name))
+    let names = interface.actions.values().flat_map(messages);
+    names.chain([&interface.state_type]).find(|name| !describes(pool, name))
 }
 
 fn messages(action: &Signature) -> [&String; 2] {
@@ -204,9 +204,9 @@ impl Plan {
         }
         // Equal fingerprints are not enough, because they ignore well-known types. The set has also changed if an
         // action uses a well-known type that the registered set lacks.
-        let same = registered.is_some_and(|it| it.fingerprint() == merged.fingerprint())
+        let is_unchanged = registered.is_some_and(|it| it.fingerprint() == merged.fingerprint())
             && changes.iter().all(|it| undescribed(&pool, &it.candidate.interface).is_none());
-        if !same {
+        if !is_unchanged {
             group.descriptor_set = merged.encode();
         }
         self.groups.push(group);
@@ -259,15 +259,15 @@ impl Plan {
 }
 
 fn listed(breaks: &[&BreakingChange]) -> String {
-    let mut shown: Vec<String> =
+    let mut lines: Vec<String> =
         breaks.iter().take(BREAKS_SHOWN).map(ToString::to_string).collect();
     if breaks.len() > BREAKS_SHOWN {
-        shown.push(format!(
+        lines.push(format!(
             "{} more, which `callboard types diff` lists",
             breaks.len() - BREAKS_SHOWN
         ));
     }
-    shown.join("; ")
+    lines.join("; ")
 }
 
 /// Makes a schema the current one.
@@ -285,11 +285,11 @@ fn promote(
     }
     history.current = to.schema;
     let before = std::mem::replace(&mut history.interface, to.interface.clone());
-    let kept = before.actions.into_iter().filter(|(name, action)| {
+    let old_actions = before.actions.into_iter().filter(|(name, action)| {
         !to.interface.actions.contains_key(name)
             && messages(action).iter().all(|it| describes(pool, it))
     });
-    history.interface.actions.extend(kept.take(limits::ACTIONS_MAX));
+    history.interface.actions.extend(old_actions.take(limits::ACTIONS_MAX));
     history.interface.removed = removed.into_iter().take(limits::SCHEMA_REMOVED_MAX).collect();
 }
 
@@ -303,10 +303,10 @@ pub fn prune(before: &SchemaHistory, schemas: &[(&Candidate, &[u8])]) -> Result<
     let mut plan = Plan::default();
     let mut merged = Descriptors::default();
     for (candidate, set) in schemas {
-        let own = Descriptors::read(set)?;
+        let offered = Descriptors::read(set)?;
         let diff =
-            compat::diff((&history.interface, merged.pool()), (&candidate.interface, own.pool()));
-        merged = plan.merge_descriptors(&candidate.definition.name, &own, &merged).unwrap_or(own);
+            compat::diff((&history.interface, merged.pool()), (&candidate.interface, offered.pool()));
+        merged = plan.merge_descriptors(&candidate.definition.name, &offered, &merged).unwrap_or(offered);
         promote(&mut history, candidate, diff.removed, merged.pool());
     }
     if let Some((newest, _)) = schemas.last() {

@@ -32,9 +32,9 @@ fn record_at(data: &[u8], start: usize) -> Option<Record> {
 /// wins and a missing field is empty. Returns `None` if the message is malformed or the field is not text.
 #[must_use]
 pub fn text_field<'a>(data: &'a [u8], path: &[u32]) -> Option<&'a str> {
-    let mut found = &[][..];
-    find_last(data, path, &mut found)?;
-    std::str::from_utf8(found).ok()
+    let mut bytes = &[][..];
+    find_last(data, path, &mut bytes)?;
+    std::str::from_utf8(bytes).ok()
 }
 
 fn find_last<'a>(data: &'a [u8], path: &[u32], found: &mut &'a [u8]) -> Option<()> {

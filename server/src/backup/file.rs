@@ -84,9 +84,9 @@ impl Reader {
 
     fn bytes(&mut self, length: u64) -> io::Result<Vec<u8>> {
         let mut bytes = Vec::new();
-        let read = self.file.by_ref().take(length).read_to_end(&mut bytes)? as u64;
-        self.position += read;
-        if read < length {
+        let count = self.file.by_ref().take(length).read_to_end(&mut bytes)? as u64;
+        self.position += count;
+        if count < length {
             return Err(io::Error::other(format!(
                 "the file is truncated after {} bytes",
                 self.position

@@ -72,7 +72,7 @@ impl Backups {
     ) -> Result<(MetadataSnapshot, String), CallError> {
         let mut attempts = 0;
         loop {
-            let begun = Tick::now();
+            let started = Tick::now();
             let before = self.control.committed_metadata().await?;
             snapshot.take().await.map_err(backup_failed)?;
             let mut after = self.control.committed_metadata().await?;
@@ -82,7 +82,7 @@ impl Backups {
             }
             attempts += 1;
             if attempts == ATTEMPTS_MAX {
-                let ms = Tick::now().micros_since(begun).div_ceil(1_000);
+                let ms = Tick::now().micros_since(started).div_ceil(1_000);
                 after.rewind_schedules(&before);
                 let warning = format!(
                     "schedules changed continuously during the backup; schedules that fired or were deleted \

@@ -147,9 +147,9 @@ impl ClusterConfig {
     /// # Errors
     /// Fails if the secret is missing or too short, or if the file is unreadable or world-readable.
     pub fn read_secret(&self) -> Result<String, Error> {
-        let found =
+        let value =
             secret::read("cluster.secret", &self.secret, &self.secret_file, SECRET_BYTES_MIN)?;
-        found.ok_or_else(|| {
+        value.ok_or_else(|| {
             Error::Invalid(format!(
                 "the cluster secret is not set; set cluster.secret or cluster.secret_file to the same value \
                      of at least {SECRET_BYTES_MIN} bytes on every node (for example from `openssl rand -hex \

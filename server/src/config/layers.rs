@@ -111,8 +111,8 @@ pub fn load(
             ]
             .contains(&key.as_str())
             {
-                let what = format!("a configuration file that contains {key}");
-                secret::check_private(path, &what)?;
+                let subject = format!("a configuration file that contains {key}");
+                secret::check_private(path, &subject)?;
             }
             layers.set(&key, value, Origin::File(path.to_owned()))?;
         }
@@ -157,8 +157,8 @@ fn single_underscores<'a>(
     name: &str,
     mut keys: impl Iterator<Item = &'a String>,
 ) -> Option<&'a String> {
-    let given = name.strip_prefix("CALLBOARD_")?.to_lowercase();
-    keys.find(|key| key.starts_with("access.") && key.replace('.', "_") == given)
+    let suffix = name.strip_prefix("CALLBOARD_")?.to_lowercase();
+    keys.find(|key| key.starts_with("access.") && key.replace('.', "_") == suffix)
 }
 
 struct Layers {
@@ -216,8 +216,8 @@ impl Layers {
             self.values.iter().filter(|(key, _)| self.origins[*key] != Origin::Default)
         {
             parse([(key, value)]).map_err(|error| {
-                let what = if value.as_str() == Some("") { "is empty" } else { "is invalid" };
-                Error::Invalid(format!("{}: {key} {what}: {}", self.origins[key], error.message()))
+                let problem = if value.as_str() == Some("") { "is empty" } else { "is invalid" };
+                Error::Invalid(format!("{}: {key} {problem}: {}", self.origins[key], error.message()))
             })?;
         }
         parse(&self.values).map_err(|error| Error::Invalid(error.to_string()))

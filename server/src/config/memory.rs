@@ -125,14 +125,14 @@ impl<'de> Deserialize<'de> for Memory {
 /// Returns the memory available to the process: the smallest of the machine's memory, the cgroup limit and the
 /// process's resource limits.
 fn available() -> u64 {
-    let read = |path: &str| fs::read_to_string(path).unwrap_or_default();
-    let machine = kilobytes(&read("/proc/meminfo"), "MemTotal:");
-    let own = read("/proc/self/limits");
-    let own = ["Max data size", "Max address space"].map(|name| soft_limit(&own, name));
-    let group = group_limit(Path::new(CGROUPS), &read("/proc/self/cgroup"));
+    let read_file = |path: &str| fs::read_to_string(path).unwrap_or_default();
+    let machine = kilobytes(&read_file("/proc/meminfo"), "MemTotal:");
+    let own = read_file("/proc/self/limits");
+    let soft_limits = ["Max data size", "Max address space"].map(|name| soft_limit(&own, name));
+    let group = group_limit(Path::new(CGROUPS), &read_file("/proc/self/cgroup"));
     machine
         .into_iter()
-        .chain(own.into_iter().flatten())
+        .chain(soft_limits.into_iter().flatten())
         .chain(group)
         .min()
         .unwrap_or(FALLBACK_BYTES)

@@ -238,15 +238,15 @@ impl<'a> Reader<'a> {
             ("OTEL_METRICS_EXPORTER", "otlp.metrics_ms", Value::Integer(0)),
         ] {
             let Some(list) = self.get(name).map(str::to_ascii_lowercase) else { continue };
-            let has = |exporter: &str| list.split(',').any(|item| item.trim() == exporter);
-            if has("otlp") {
+            let has_exporter = |exporter: &str| list.split(',').any(|item| item.trim() == exporter);
+            if has_exporter("otlp") {
                 continue;
             }
             if (self.is_set)(key) {
                 self.ignore(name, &format!("{key} is set"));
-            } else if has("none") {
+            } else if has_exporter("none") {
                 self.set(key, name, off);
-            } else if OTHER_EXPORTERS.into_iter().any(has) {
+            } else if OTHER_EXPORTERS.into_iter().any(has_exporter) {
                 self.warn(format!(
                     "{name} does not include otlp, so the node does not send this kind of telemetry"
                 ));

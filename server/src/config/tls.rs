@@ -149,14 +149,14 @@ impl TlsFiles {
 impl Source {
     fn read((setting, path): Setting<'_>) -> Result<Self, Error> {
         let mut source = Self { setting, path: path.to_owned(), bytes: Vec::new() };
-        let read = File::open(path).and_then(|file| {
+        let result = File::open(path).and_then(|file| {
             // Reject pipes, which would be empty when the file is reloaded.
             if !file.metadata()?.is_file() {
                 return Err(std::io::Error::other("it is not a regular file"));
             }
             file.take(FILE_BYTES_MAX + 1).read_to_end(&mut source.bytes)
         });
-        match read {
+        match result {
             Ok(bytes) if bytes as u64 > FILE_BYTES_MAX => {
                 Err(source.to_error(&format!("is larger than {FILE_BYTES_MAX} bytes")))
             }

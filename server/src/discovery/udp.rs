@@ -67,13 +67,13 @@ impl UdpDiscovery {
 
     /// Follows changes of the interfaces, and publishes the peer addresses of all links to `seeds`.
     pub(crate) async fn run(mut self, seeds: watch::Sender<Vec<String>>) {
-        let mut found = self.found();
+        let mut peers = self.found();
         let mut checks = tokio::time::interval(INTERFACES_INTERVAL);
         loop {
             seeds
-                .send_replace(found.borrow().values().flatten().map(ToString::to_string).collect());
+                .send_replace(peers.borrow().values().flatten().map(ToString::to_string).collect());
             tokio::select! {
-                _ = found.changed() => {}
+                _ = peers.changed() => {}
                 _ = checks.tick() => {
                     if let Err(error) = self.update_links() {
                         tracing::warn!(%error, "failed to start UDP discovery on a new interface; retrying");

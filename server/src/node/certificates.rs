@@ -33,8 +33,8 @@ const RENEW_WITHIN_MS: i64 = 14 * DAY_MS;
 
 /// Returns true if the certificate should already have been renewed.
 fn is_overdue((begins, ends): (Millis, Millis), now: Millis) -> bool {
-    let within = RENEW_WITHIN_MS.min(ends.0.saturating_sub(begins.0) / 4);
-    now.0 >= ends.0.saturating_sub(within)
+    let margin_ms = RENEW_WITHIN_MS.min(ends.0.saturating_sub(begins.0) / 4);
+    now.0 >= ends.0.saturating_sub(margin_ms)
 }
 
 // === impl Expiry ===

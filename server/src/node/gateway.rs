@@ -217,14 +217,14 @@ pub(super) async fn routes(
     let hosts = data.hosts.clone();
     let prune = Arc::new(move |system, name| hosts.clone().prune(system, name));
     let access = AccessControl::new(control.clone());
-    let most = limits::MESSAGE_BYTES_MAX;
+    let bytes_max = limits::MESSAGE_BYTES_MAX;
     let routes = Routes::new(health)
         .add_service(
-            GatewayServiceServer::new(data.gateway.clone()).max_decoding_message_size(most),
+            GatewayServiceServer::new(data.gateway.clone()).max_decoding_message_size(bytes_max),
         )
-        .add_service(HostServiceServer::new(data.hosts.clone()).max_decoding_message_size(most))
+        .add_service(HostServiceServer::new(data.hosts.clone()).max_decoding_message_size(bytes_max))
         .add_service(ActorsServiceServer::new(data.actors.clone()))
-        .add_service(DataServiceServer::new(data.actors.clone()).max_decoding_message_size(most))
+        .add_service(DataServiceServer::new(data.actors.clone()).max_decoding_message_size(bytes_max))
         .add_service(BackupServiceServer::new(Backups::new(control.clone(), store)))
         .add_service(HostsServiceServer::new(data.actors.clone()))
         .add_service(DemandServiceServer::new(data.insight.clone()))

@@ -56,12 +56,12 @@ pub(super) fn of(config: &AccessConfig) -> Result<Option<Issuer>, Error> {
     } else {
         Source::File(given.into())
     };
-    let or = |given: &str, default: &str| if given.is_empty() { default } else { given }.to_owned();
+    let or_default = |given: &str, default: &str| if given.is_empty() { default } else { given }.to_owned();
     let trusted = Trusted {
         name: name.clone(),
         audience: config.jwt_audience.clone(),
-        subject: or(&config.jwt_subject, "sub"),
-        groups: or(&config.jwt_groups, "groups"),
+        subject: or_default(&config.jwt_subject, "sub"),
+        groups: or_default(&config.jwt_groups, "groups"),
     };
     Ok(Some(Issuer { tokens: Arc::new(JwtVerifier::new(trusted)), name, keys }))
 }
@@ -76,9 +76,9 @@ fn require_https(url: &str) -> Result<(), Error> {
         invalid(format!("\"{}\" is not a valid issuer URL: {error}", url.escape_debug()))
     })?;
     let host = uri.host().unwrap_or_default().trim_matches(['[', ']']);
-    let near =
+    let is_loopback =
         host == "localhost" || host.parse().is_ok_and(|ip: std::net::IpAddr| ip.is_loopback());
-    if uri.scheme_str() == Some("https") || near {
+    if uri.scheme_str() == Some("https") || is_loopback {
         return Ok(());
     }
     Err(invalid(format!("the issuer's keys must be fetched over https://, not from {url}")))

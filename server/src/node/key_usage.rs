@@ -33,8 +33,8 @@ impl KeyUsage {
     /// Reads the saved counts and publishes the count of the current encryption key as a metric.
     pub(super) fn load(keys: Keys, folder: &std::path::Path) -> Self {
         let path = folder.join(FILE);
-        let read = fs::read(&path).and_then(|bytes| Ok(serde_json::from_slice(&bytes)?));
-        let counts = read.unwrap_or_else(|error| {
+        let stored = fs::read(&path).and_then(|bytes| Ok(serde_json::from_slice(&bytes)?));
+        let counts = stored.unwrap_or_else(|error| {
             if error.kind() != io::ErrorKind::NotFound {
                 tracing::warn!(%error, ?path, "failed to read the encryption count; starting at zero");
             }

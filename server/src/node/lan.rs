@@ -48,8 +48,8 @@ impl Lan {
         let mut ip = None;
         if ports.iter().any(|(bound, given)| bound.ip().is_unspecified() && given.is_empty()) {
             search(config, &mut found).await;
-            let found = found.borrow().clone();
-            ip = choose_ip(config, &found);
+            let peers = found.borrow().clone();
+            ip = choose_ip(config, &peers);
         }
         Ok(Self { seeds: Some(seeds), ip })
     }
@@ -85,11 +85,11 @@ fn choose_ip(config: &Config, found: &Found) -> Option<Ipv4Addr> {
         let _ = fs::create_dir_all(data).and_then(|()| fs::write(file, &interface.name));
         return Some(interface.ip);
     }
-    let named = |name: String| found.keys().find(|interface| interface.name == name);
-    if let Some(interface) = fs::read_to_string(file).ok().and_then(named) {
+    let find_by_name = |name: String| found.keys().find(|interface| interface.name == name);
+    if let Some(interface) = fs::read_to_string(file).ok().and_then(find_by_name) {
         return Some(interface.ip);
     }
-    let ip = interfaces::with_default_route().and_then(named).unwrap_or(first).ip;
+    let ip = interfaces::with_default_route().and_then(find_by_name).unwrap_or(first).ip;
     tracing::warn!(
         advertised = %ip,
         "this machine has several networks, and no other machine responded; if the cluster uses another network, \

@@ -35,10 +35,10 @@ impl Listeners {
             http1: true,
             ..accept::Options::default()
         };
-        let wrong = |address| move |error| Error::Listen { address, error };
+        let to_error = |address| move |error| Error::Listen { address, error };
         let address = config.listen.gateway;
         let gateway =
-            accept::listen(address, limits, config.worker_count()).map_err(wrong(address))?;
+            accept::listen(address, limits, config.worker_count()).map_err(to_error(address))?;
         let secrets = Secrets::load(config).map_err(|error| config_error(&error))?;
         let mut peer = None;
         if let Some(secrets) = &secrets {
@@ -50,7 +50,7 @@ impl Listeners {
             };
             let address = config.listen.peer;
             let (acceptor, mut incoming_streams) =
-                accept::listen(address, limits, 1).map_err(wrong(address))?;
+                accept::listen(address, limits, 1).map_err(to_error(address))?;
             peer = incoming_streams.pop().map(|incoming| (acceptor, incoming));
         }
         Ok(Self { gateway, certificates, peer, secrets })

@@ -149,11 +149,11 @@ impl ToleranceLog {
     /// Returns true if a lasting change should be logged.
     fn should_log(&mut self, advice: &str) -> bool {
         self.differed = if advice == self.advice { 0 } else { self.differed + 1 };
-        let lasts = self.differed >= CHECKS_BEFORE_LOGGING;
-        if lasts {
+        let is_persistent = self.differed >= CHECKS_BEFORE_LOGGING;
+        if is_persistent {
             *self = Self { advice: advice.to_owned(), differed: 0 };
         }
-        lasts
+        is_persistent
     }
 }
 

@@ -33,15 +33,15 @@ struct LastError {
 
 /// Reloads the files periodically for as long as the node runs.
 pub(super) async fn reload_periodically<F: Reloadable>(mut files: F) {
-    let mut every = tokio::time::interval(RELOAD_INTERVAL);
-    every.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut interval = tokio::time::interval(RELOAD_INTERVAL);
+    interval.set_missed_tick_behavior(MissedTickBehavior::Delay);
     // Operators may send SIGHUP after changing files. Without a handler, the signal would terminate the node.
-    let mut asked = signal(SignalKind::hangup()).ok();
+    let mut hangups = signal(SignalKind::hangup()).ok();
     let mut last_error = LastError::default();
     loop {
         tokio::select! {
-            _ = every.tick() => {}
-            Some(()) = async { asked.as_mut()?.recv().await } => {}
+            _ = interval.tick() => {}
+            Some(()) = async { hangups.as_mut()?.recv().await } => {}
         }
         // Use a blocking task, because the disk may hang.
         let result = tokio::task::spawn_blocking(move || {

@@ -76,10 +76,10 @@ impl Reloadable for Secrets {
     const WHAT: &'static str = "the cluster's secret";
 
     fn reload(&mut self) -> Result<(), Error> {
-        let found = self.config.read_secrets()?;
-        if found != self.used {
-            self.identity.renew(&found.0, found.1.as_ref());
-            self.used = found;
+        let secrets = self.config.read_secrets()?;
+        if secrets != self.used {
+            self.identity.renew(&secrets.0, secrets.1.as_ref());
+            self.used = secrets;
             tracing::info!("new connections to other nodes use the new secret");
         }
         Ok(())

@@ -28,7 +28,7 @@ impl Node {
     /// Like [`stop`](Self::stop), but waits at most `timeout` in total for shard moves and running calls.
     #[boxed]
     pub async fn stop_within(self, timeout: Duration) -> bool {
-        let begun = tokio::time::Instant::now();
+        let started = tokio::time::Instant::now();
         self.leaving.cancel();
         self.clients.disable_keep_alive();
         let _ = self.readiness_monitor.await;
@@ -55,12 +55,12 @@ impl Node {
         }
         // Send callers to other nodes, or a busy gateway would never become idle.
         if self.peer_address.is_some() {
-            let limit = timeout.saturating_sub(begun.elapsed()) / 2;
+            let limit = timeout.saturating_sub(started.elapsed()) / 2;
             let closing = Box::pin(self.clients.close(&self.closing, limit));
             isolation.run_unless_isolated(CALLS_GRACE, closing).await;
         }
         self.closing.cancel();
-        let ending = Box::pin(self.data.drain(timeout.saturating_sub(begun.elapsed())));
+        let ending = Box::pin(self.data.drain(timeout.saturating_sub(started.elapsed())));
         let drained = match isolation.run_unless_isolated(CALLS_GRACE, ending).await {
             Some(drained) => drained,
             // Disconnect hosts and callers immediately.

@@ -97,9 +97,9 @@ impl StoreMonitor {
         let saved = if is_new { Saved::default() } else { saved };
         self.file.get_or_init(|| file);
         self.state().restored_at = saved.restored_at;
-        let began = Tick::now();
+        let started = Tick::now();
         retry_while_unavailable(|| self.store.track_marks(cluster, node, saved.mark)).await?;
-        self.update_lease(began);
+        self.update_lease(started);
         Ok(())
     }
 
@@ -145,7 +145,7 @@ impl StoreMonitor {
         let mut is_restore_logged = false;
         loop {
             self.state().checking_since.get_or_insert_with(Tick::now);
-            let ours = self.file.get().map_or("", MarkFile::cluster);
+            let cluster_id = self.file.get().map_or("", MarkFile::cluster);
             let checked = match self.check().await {
                 // On a shared database, the checks have their own connection, whose errors do not fail the store.
                 Err(StoreError::Fatal(why)) if !self.is_shared => {
@@ -153,11 +153,11 @@ impl StoreMonitor {
                     return;
                 }
                 Err(error) => Err(cause(error)),
-                Ok(MarkRecord { cluster: None, .. }) => Err(store_probe::unnamed_store(ours)),
-                Ok(MarkRecord { cluster: Some(stored), .. }) if stored != ours => {
-                    let text = store_probe::wrong_cluster(&stored, ours);
+                Ok(MarkRecord { cluster: None, .. }) => Err(store_probe::unnamed_store(cluster_id)),
+                Ok(MarkRecord { cluster: Some(stored), .. }) if stored != cluster_id => {
+                    let text = store_probe::wrong_cluster(&stored, cluster_id);
                     // An unrelated database is probably a mistake that an administrator will correct.
-                    if are_related(&stored, ours) {
+                    if are_related(&stored, cluster_id) {
                         control.lease().revoke();
                         alarm.send_replace(Some(text));
                         return;
@@ -203,7 +203,7 @@ impl StoreMonitor {
     }
 
     async fn check(&self) -> Result<MarkRecord, StoreError> {
-        let began = Tick::now();
+        let started = Tick::now();
         let advances = self.is_shared || self.store.has_unmarked_writes();
         let record = match advances {
             true => self.store.advance_mark().await?,
@@ -213,7 +213,7 @@ impl StoreMonitor {
             self.lease.revoke();
             return Ok(record);
         }
-        self.update_lease(began);
+        self.update_lease(started);
         if advances && !self.store.is_rolled_back() {
             self.save(&record).await;
         }
@@ -262,12 +262,12 @@ impl StoreProbe for StoreMonitor {
         let is_down =
             state.failures >= FAILURES_UNTIL_DOWN || state.checking_since.is_some_and(is_overdue);
         let silent = || "the database does not respond".to_owned();
-        let own = is_down.then(|| state.last_failure.clone().unwrap_or_else(silent));
+        let check_failure = is_down.then(|| state.last_failure.clone().unwrap_or_else(silent));
         let is_rolled_back = self.store.is_rolled_back();
         let of_data = state.data_failure.clone().filter(|_| !is_rolled_back);
         StoreHealth {
             // The data plane also lists the earlier causes of an outage.
-            failure: of_data.or(own),
+            failure: of_data.or(check_failure),
             is_rolled_back,
             restored_at: state.restored_at.filter(|at| Millis::now() < at.plus(RESTORE_SHOWN_MS)),
         }

@@ -141,12 +141,12 @@ impl Source {
             let spans = batch.drain(..).flat_map(spans::of).collect();
             let scope_spans =
                 vec![ScopeSpans { scope: Some(self.scope.clone()), spans, ..Default::default() }];
-            let all = ResourceSpans {
+            let resource_spans = ResourceSpans {
                 resource: Some(self.resource.clone()),
                 scope_spans,
                 ..Default::default()
             };
-            sender.send(&ExportTraceServiceRequest { resource_spans: vec![all] }, count).await;
+            sender.send(&ExportTraceServiceRequest { resource_spans: vec![resource_spans] }, count).await;
             if turns.len() < BATCH_TURNS_MAX {
                 stop.run_until_cancelled(tokio::time::sleep(BATCH_DELAY)).await;
             }
@@ -154,24 +154,24 @@ impl Source {
     }
 
     async fn export_metrics(&self, mut sender: Sender, scraper: &Scraper, every: Duration) {
-        let began = now_nanos();
+        let started = now_nanos();
         loop {
             tokio::time::sleep(every).await;
             let exemplars = std::mem::take(&mut *self.exemplars());
             let encode =
-                move |snapshot| metrics::encode(&snapshot, (began, now_nanos()), &exemplars);
+                move |snapshot| metrics::encode(&snapshot, (started, now_nanos()), &exemplars);
             let metrics = scraper.collect(encode).await;
             let scope_metrics = vec![ScopeMetrics {
                 scope: Some(self.scope.clone()),
                 metrics,
                 ..Default::default()
             }];
-            let all = ResourceMetrics {
+            let resource_metrics = ResourceMetrics {
                 resource: Some(self.resource.clone()),
                 scope_metrics,
                 ..Default::default()
             };
-            sender.send(&ExportMetricsServiceRequest { resource_metrics: vec![all] }, 1).await;
+            sender.send(&ExportMetricsServiceRequest { resource_metrics: vec![resource_metrics] }, 1).await;
         }
     }
 

@@ -30,7 +30,7 @@ impl Fences {
     /// Returns the result of each claim, and the rows that must be written.
     pub(crate) fn claim(&self, claims: &[ShardClaim]) -> (Vec<ClaimResult>, Changes) {
         let mut changes = Changes::new();
-        let one = |claim: &ShardClaim| {
+        let claim_shard = |claim: &ShardClaim| {
             let stored = changes.get(&claim.shard).or_else(|| self.0.get(&claim.shard));
             let stored = stored.copied();
             if let Some(row) = stored
@@ -45,7 +45,7 @@ impl Fences {
             }
             ClaimResult::Held { low_water }
         };
-        (claims.iter().map(one).collect(), changes)
+        (claims.iter().map(claim_shard).collect(), changes)
     }
 
     /// Returns the changed rows that raise the shards' low-water marks to at least `to`. Shards whose claim no longer

@@ -224,9 +224,9 @@ impl SqlStore {
         let (reply, answer) = oneshot::channel();
         let sent = self.writer.send(job(reply)).await;
         sent.map_err(|_| self.health.stopped_error())?;
-        let done = answer.await.map_err(|_| self.health.stopped_error())?;
+        let result = answer.await.map_err(|_| self.health.stopped_error())?;
         self.marks.record_write();
-        done
+        result
     }
 
     async fn read<T>(&self, request: impl FnOnce(Reply<T>) -> ReadRequest) -> Result<T, Error> {

@@ -79,10 +79,10 @@ impl Task {
                 let is_named = || dead_letter::Column::Id.eq(id);
                 let mut lock = from(dead_letter::Entity);
                 lock.column(dead_letter::Column::Id).and_where(is_named()).lock_exclusive();
-                let found = db.select(Select::new(db.backend(), &lock, |_| Ok(()))).await?;
+                let rows = db.select(Select::new(db.backend(), &lock, |_| Ok(()))).await?;
                 let delete =
                     Query::delete().from_table(dead_letter::Entity).and_where(is_named()).take();
-                db.execute(delete).await.map(|()| !found.is_empty())
+                db.execute(delete).await.map(|()| !rows.is_empty())
             }
             Self::ExpireLog(system, actor_type, before) => {
                 expire_log(db, system, actor_type, *before).await

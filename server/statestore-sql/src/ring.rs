@@ -93,8 +93,8 @@ impl Ring {
 
     /// Returns a table whose contents are all older than `low_water`, and whether there are more such tables.
     pub(crate) fn expired(&self, low_water: Millis) -> (Option<usize>, bool) {
-        let over = |slot: &usize| (1..=low_water.0).contains(&self.holds_until(*slot));
-        let mut slots = (0..SPILL_TABLES).filter(over);
+        let is_expired = |slot: &usize| (1..=low_water.0).contains(&self.holds_until(*slot));
+        let mut slots = (0..SPILL_TABLES).filter(is_expired);
         (slots.next(), slots.next().is_some())
     }
 }

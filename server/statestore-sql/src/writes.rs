@@ -101,10 +101,10 @@ fn inbox<'a>(plan: &CommitPlan<'a>) -> Vec<Write<'a>> {
         .equal(Sequence, |item| item.sequence)
         .value(Key, |item| &*item.id.key)
         .value(Call, |item| &item.call);
-    let done = Rows::of(inbox::Entity, &plan.inbox_done)
+    let completed = Rows::of(inbox::Entity, &plan.inbox_done)
         .shard_of(|(item, _)| (&item.id, item.shard))
         .equal(Sequence, |(_, sequence)| sequence);
-    vec![accepted.write(Action::Insert), done.write(Action::Delete)]
+    vec![accepted.write(Action::Insert), completed.write(Action::Delete)]
 }
 
 fn outbox<'a>(plan: &CommitPlan<'a>) -> Vec<Write<'a>> {
@@ -118,10 +118,10 @@ fn outbox<'a>(plan: &CommitPlan<'a>) -> Vec<Write<'a>> {
         .value(DueAt, |(_, row)| row.due_at)
         .value(Key, |(item, _)| &*item.id.key)
         .value(Item, |(_, row)| &row.item);
-    let done = Rows::of(outbox::Entity, &plan.outbox_done)
+    let delivered = Rows::of(outbox::Entity, &plan.outbox_done)
         .shard(|done| &done.shard)
         .equal(Sequence, |done| done.sequence);
-    vec![sent.write(Action::Insert), done.write(Action::Delete)]
+    vec![sent.write(Action::Insert), delivered.write(Action::Delete)]
 }
 
 fn history<'a>(changes: &HistoryChanges<'a>) -> Vec<Write<'a>> {
@@ -141,7 +141,7 @@ fn history<'a>(changes: &HistoryChanges<'a>) -> Vec<Write<'a>> {
         |(_, before)| before,
     );
     before.rows.index = "history_time";
-    let kept = Rows::of(history::Entity, keep)
+    let inserted = Rows::of(history::Entity, keep)
         .actor(|(id, _)| id)
         .equal(Revision, |(_, past)| past.revision.0)
         .value(SettledAt, |(_, past)| past.at)
@@ -152,7 +152,7 @@ fn history<'a>(changes: &HistoryChanges<'a>) -> Vec<Write<'a>> {
     vec![
         below.write(Action::Delete),
         before.write(Action::Delete),
-        kept.write(Action::InsertMissing),
+        inserted.write(Action::InsertMissing),
     ]
 }
 
@@ -185,13 +185,13 @@ fn broadcasts<'a>(
         .shard(|(shard, ..)| shard)
         .equal(Id, |(_, id, _)| id)
         .value(Cursor, |(.., cursor)| cursor);
-    let done =
+    let finished_rows =
         || Rows::of(broadcast::Entity, done).shard(|(shard, _)| shard).equal(Id, |(_, id)| id);
     vec![
         recorded.write(Action::RecordBroadcasts),
         advanced.write(Action::Update),
-        done().write(Action::FinishBroadcasts),
-        done().write(Action::Delete),
+        finished_rows().write(Action::FinishBroadcasts),
+        finished_rows().write(Action::Delete),
     ]
 }
 

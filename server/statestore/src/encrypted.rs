@@ -166,8 +166,8 @@ impl StateStore for Encrypted {
     ) -> Result<Vec<OutboxRow>, Error> {
         let mut page = Page::new(limit, |row: &OutboxRow| row.item.len());
         loop {
-            let found = self.store.outbox(shard, after, until, page.remaining()).await?;
-            let has_more = page.add(found, |row| self.keys.open_item(shard, row))?;
+            let rows = self.store.outbox(shard, after, until, page.remaining()).await?;
+            let has_more = page.add(rows, |row| self.keys.open_item(shard, row))?;
             match page.rows.last() {
                 Some(last) if has_more => after = (last.due_at, last.sequence),
                 _ => return Ok(page.rows),
@@ -202,8 +202,8 @@ impl StateStore for Encrypted {
     ) -> Result<Vec<BroadcastRow>, Error> {
         let mut page = Page::new(limit, |row: &BroadcastRow| row.item.len());
         loop {
-            let found = self.store.broadcasts(shard, after, page.remaining()).await?;
-            let has_more = page.add(found, |row| self.keys.open_message(shard, row))?;
+            let rows = self.store.broadcasts(shard, after, page.remaining()).await?;
+            let has_more = page.add(rows, |row| self.keys.open_message(shard, row))?;
             match page.rows.last() {
                 Some(last) if has_more => after = last.sequence,
                 _ => return Ok(page.rows),
@@ -236,9 +236,9 @@ impl StateStore for Encrypted {
         let mut page = Page::new(limit, |row: &DeadLetterRow| row.payload.len());
         let mut after = after.to_owned();
         loop {
-            let found =
+            let rows =
                 self.store.dead_letters(system, source_type, &after, page.remaining()).await?;
-            let has_more = page.add(found, |row| self.keys.open_dead_letter(row))?;
+            let has_more = page.add(rows, |row| self.keys.open_dead_letter(row))?;
             match page.rows.last() {
                 Some(last) if has_more => after.clone_from(&last.id),
                 _ => return Ok(page.rows),

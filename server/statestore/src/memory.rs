@@ -248,11 +248,11 @@ impl StateStore for MemoryStore {
         limit: usize,
     ) -> Result<Vec<DeadLetterRow>, Error> {
         let tables = self.tables.lock();
-        let asked = |row: &&DeadLetterRow| {
+        let is_match = |row: &&DeadLetterRow| {
             let of_type = source_type.is_empty() || *row.source.actor_type == *source_type;
             *row.source.system == *system && of_type && *row.id > *after
         };
-        let dead_letters = tables.dead_letters.values().filter(asked).cloned();
+        let dead_letters = tables.dead_letters.values().filter(is_match).cloned();
         Ok(page(dead_letters, limit, |row| row.payload.len()))
     }
 
@@ -361,10 +361,10 @@ fn page_with_more<T>(
     limit: usize,
     size: impl Fn(&T) -> usize,
 ) -> (Vec<T>, bool) {
-    let mut all = rows.clone();
-    let found = if descending { page(rows.rev(), limit, size) } else { page(rows, limit, size) };
-    let more = all.nth(found.len()).is_some();
-    (found, more)
+    let mut all_rows = rows.clone();
+    let items = if descending { page(rows.rev(), limit, size) } else { page(rows, limit, size) };
+    let has_more = all_rows.nth(items.len()).is_some();
+    (items, has_more)
 }
 
 fn is_of_type(id: &ActorId, system: &str, actor_type: &str) -> bool {

@@ -355,9 +355,9 @@ impl CommitBatch {
         let actors =
             self.actors.iter().map(move |item| (shard_id(&item.id, item.shard), item.epoch));
         let inbox = self.inbox.iter().map(move |item| (shard_id(&item.id, item.shard), item.epoch));
-        let done = self.outbox_done.iter().map(|item| (item.shard.clone(), item.epoch));
+        let outbox = self.outbox_done.iter().map(|item| (item.shard.clone(), item.epoch));
         let broadcasts = self.broadcasts.iter().map(|item| (item.shard.clone(), item.epoch));
-        actors.chain(inbox).chain(done).chain(broadcasts)
+        actors.chain(inbox).chain(outbox).chain(broadcasts)
     }
 }
 

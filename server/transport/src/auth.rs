@@ -192,15 +192,15 @@ impl Authenticator {
         if !self.0.is_required {
             return Ok(Caller::Trusted);
         }
-        let mut given = headers.get_all(AUTHORIZATION).iter();
-        let Some(one) = given.next() else {
+        let mut values = headers.get_all(AUTHORIZATION).iter();
+        let Some(one) = values.next() else {
             return Ok(certificate.map_or_else(Caller::anonymous, |shown| {
                 let name = format!("{CERT}{}", shown.name);
                 let expires_at = shown.expires_at;
                 Caller::Known(Arc::new(Principal { name, expires_at, ..Principal::default() }))
             }));
         };
-        if given.next().is_some() {
+        if values.next().is_some() {
             return Err(refused("the request has more than one Authorization header"));
         }
         let text = one.to_str().unwrap_or_default().trim();

@@ -70,8 +70,8 @@ pub fn server_config(files: Files<'_>, now: Millis) -> Result<ServerConfig, TlsF
     let builder = match files.client_ca {
         None => builder.with_no_client_auth(),
         Some(pem) => {
-            let wrong = |reason| TlsFileError { part: Part::ClientCa, reason };
-            let verifier = client_verifier(pem, provider).map_err(wrong)?;
+            let to_error = |reason| TlsFileError { part: Part::ClientCa, reason };
+            let verifier = client_verifier(pem, provider).map_err(to_error)?;
             builder.with_client_cert_verifier(verifier)
         }
     };
@@ -117,11 +117,11 @@ pub fn validity(
     now: Millis,
 ) -> Result<(Millis, Millis), TlsFileError> {
     let chain = own_chain(certificate, key, now)?;
-    let wrong = |reason| TlsFileError { part: Part::Certificate, reason };
+    let to_error = |reason| TlsFileError { part: Part::Certificate, reason };
     let mut begins = Millis(i64::MIN);
     let mut ends = Millis(i64::MAX);
     for certificate in &chain {
-        let parsed = parse(certificate).map_err(wrong)?;
+        let parsed = parse(certificate).map_err(to_error)?;
         let millis = |time: i64| Millis(time.saturating_mul(1_000));
         begins = begins.max(millis(parsed.validity().not_before.timestamp()));
         ends = ends.min(millis(parsed.validity().not_after.timestamp()));
@@ -135,16 +135,16 @@ pub(crate) fn load_chain_and_key(
     provider: &CryptoProvider,
     now: Millis,
 ) -> Result<(Vec<CertificateDer<'static>>, Arc<dyn SigningKey>), TlsFileError> {
-    let wrong = |part| move |reason| TlsFileError { part, reason };
-    let found = certificates(certificate).map_err(wrong(Part::Certificate))?;
-    let key = self::key(key).map_err(wrong(Part::Key))?;
+    let to_error = |part| move |reason| TlsFileError { part, reason };
+    let parsed = certificates(certificate).map_err(to_error(Part::Certificate))?;
+    let key = self::key(key).map_err(to_error(Part::Key))?;
     let key = provider.key_provider.load_private_key(key).map_err(|error| {
-        wrong(Part::Key)(format!("contains a private key that cannot be used: {error}"))
+        to_error(Part::Key)(format!("contains a private key that cannot be used: {error}"))
     })?;
-    let chain = chain(found, key.as_ref())
-        .ok_or_else(|| wrong(Part::Key)("contains the key of another certificate".to_owned()))?;
+    let chain = chain(parsed, key.as_ref())
+        .ok_or_else(|| to_error(Part::Key)("contains the key of another certificate".to_owned()))?;
     for certificate in &chain {
-        check_dates(certificate, now).map_err(wrong(Part::Certificate))?;
+        check_dates(certificate, now).map_err(to_error(Part::Certificate))?;
     }
     Ok((chain, key))
 }
@@ -176,10 +176,10 @@ pub(crate) fn roots(pem: &[u8]) -> Result<Arc<RootCertStore>, String> {
 /// # Errors
 /// Fails if there is no certificate or one is malformed. The message is worded to follow the file's name.
 pub fn certificates(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, String> {
-    let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&plain_lines(pem)).collect();
-    match found {
-        Ok(found) if found.is_empty() => Err(missing_item_error("certificate", pem)),
-        Ok(found) => Ok(found),
+    let parsed: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&plain_lines(pem)).collect();
+    match parsed {
+        Ok(parsed) if parsed.is_empty() => Err(missing_item_error("certificate", pem)),
+        Ok(parsed) => Ok(parsed),
         Err(error) => Err(format!("is malformed: {error}")),
     }
 }
@@ -190,8 +190,8 @@ pub fn certificates(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, String> 
 /// Fails if the key is missing, malformed or password-protected. The message is worded to follow the file's name.
 pub fn key(pem: &[u8]) -> Result<PrivateKeyDer<'static>, String> {
     let lines = plain_lines(pem);
-    let has = |words: &[u8]| lines.windows(words.len()).any(|found| found == words);
-    if has(b"BEGIN ENCRYPTED PRIVATE KEY") || has(b"Proc-Type: 4,ENCRYPTED") {
+    let contains = |words: &[u8]| lines.windows(words.len()).any(|found| found == words);
+    if contains(b"BEGIN ENCRYPTED PRIVATE KEY") || contains(b"Proc-Type: 4,ENCRYPTED") {
         let remedy = "remove the password with `openssl pkey -in FILE -out NEW`";
         return Err(format!("contains a password-protected key; {remedy}"));
     }

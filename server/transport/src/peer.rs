@@ -223,8 +223,8 @@ impl PeerIdentity {
     /// Panics if a different identity was set before, because a node's identity never changes.
     pub fn set_membership(&self, cluster_id: impl Into<String>, node: NodeId) {
         let membership = Membership { cluster_id: cluster_id.into(), node };
-        let known = self.0.membership.get_or_init(|| membership.clone());
-        assert_eq!(*known, membership, "a node's identity never changes");
+        let stored = self.0.membership.get_or_init(|| membership.clone());
+        assert_eq!(*stored, membership, "a node's identity never changes");
     }
 
     /// Returns the node's id, or [`NodeId::ZERO`] if it is not set yet.

@@ -112,8 +112,8 @@ impl Tasks {
     /// Completes when a task with [`OnError::StopNode`] fails. Never completes otherwise.
     pub async fn failed(&self) -> Failure {
         let mut failure = self.0.failure.subscribe();
-        let found = failure.wait_for(Option::is_some).await.expect("the sender lives in self");
-        found.clone().expect("waited for it")
+        let guard = failure.wait_for(Option::is_some).await.expect("the sender lives in self");
+        guard.clone().expect("waited for it")
     }
 
     /// Cancels the token and waits for the tasks. Returns false if some are still running after `timeout`; those keep

@@ -172,10 +172,10 @@ impl Access {
             );
             return Err(CallError::new(ErrorKind::InvalidArgument, text).with("field", "name"));
         }
-        let who = format!("{KEY}{}", key.name);
-        if self.exact.contains_key(&who) {
+        let principal = format!("{KEY}{}", key.name);
+        if self.exact.contains_key(&principal) {
             let text = format!(
-                "access rules for {who} already exist, and the new API key would inherit them; remove those rules \
+                "access rules for {principal} already exist, and the new API key would inherit them; remove those rules \
                  first, or choose another name for the key"
             );
             return Err(CallError::new(ErrorKind::InvalidArgument, text).with("field", "name"));
@@ -199,8 +199,8 @@ impl Access {
     pub fn remove_key(&mut self, name: &str) -> bool {
         let Some(key) = self.keys.remove(name) else { return false };
         self.principals.remove(&key.hash);
-        let who = format!("{KEY}{name}");
-        self.rules.retain(|rule| rule.who.as_str() != who);
+        let principal = format!("{KEY}{name}");
+        self.rules.retain(|rule| rule.who.as_str() != principal);
         self.index();
         true
     }
@@ -235,8 +235,8 @@ impl Access {
             match rule.who.stem() {
                 Some(_) => self.by_prefix.push(Arc::clone(rule)),
                 None => {
-                    let who = rule.who.as_str().to_owned();
-                    self.exact.entry(who).or_default().push(Arc::clone(rule));
+                    let principal = rule.who.as_str().to_owned();
+                    self.exact.entry(principal).or_default().push(Arc::clone(rule));
                 }
             }
         }
@@ -338,7 +338,7 @@ impl Access {
         }
         let name = principal.name.escape_debug();
         let role = permission.role().name();
-        let why = match decision.by {
+        let reason = match decision.by {
             Some(_) => "a deny rule forbids it".to_owned(),
             None if connectors::is_for_connector_processes(permission, target) => format!(
                 "this type is reserved for connector processes, which need the roles host, caller and viewer both \
@@ -350,7 +350,7 @@ impl Access {
                 None => "an admin can grant the role with `callboard access allow`".to_owned(),
             },
         };
-        let text = format!("{name} may not {} {target}; nothing was run: {why}", permission.verb());
+        let text = format!("{name} may not {} {target}; nothing was run: {reason}", permission.verb());
         let error = CallError::new(ErrorKind::PermissionDenied, text).with("role", role);
         Err(error.with("principal", name))
     }
@@ -368,11 +368,11 @@ impl Access {
     #[must_use]
     pub fn has_within(&self, caller: &Caller, permission: Permission, system: &str) -> bool {
         let Caller::Known(principal) = caller else { return true };
-        let about = |effect| {
+        let has_rule = |effect| {
             let mut rules = self.rules_for(principal).filter(|rule| rule.effect == effect);
             rules.any(|rule| rule.applies_to_system(principal, permission, system))
         };
-        principal.is_root || (about(Effect::Allow) && !about(Effect::Deny))
+        principal.is_root || (has_rule(Effect::Allow) && !has_rule(Effect::Deny))
     }
 
     /// Returns true if an allow rule grants the permission for any part of the target, and no deny rule covers all of it.

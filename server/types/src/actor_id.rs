@@ -46,12 +46,12 @@ pub fn check_name(what: &str, name: &str) -> Result<(), CallError> {
     if fits && name.bytes().all(|b| b.is_ascii_alphanumeric() || matches!(b, b'.' | b'_' | b'-')) {
         return Ok(());
     }
-    let shown: String = name.chars().take(40).collect();
+    let excerpt: String = name.chars().take(40).collect();
     Err(CallError::new(
         ErrorKind::InvalidActorKey,
         format!(
             "invalid {what} name \"{}\": it must be 1 to {} bytes of ASCII letters, digits, '.', '_' or '-'",
-            shown.escape_debug(),
+            excerpt.escape_debug(),
             limits::NAME_BYTES_MAX
         ),
     ))

@@ -115,11 +115,11 @@ impl TypeDefinition {
     /// Returns how long outcomes are retained, in milliseconds.
     #[must_use]
     pub fn outcomes_ms(&self) -> i64 {
-        let asked = match self.durability {
+        let requested_ms = match self.durability {
             Durability::Durable => i64::try_from(self.snapshot_interval_ms).unwrap_or(i64::MAX),
             Durability::Snapshot | Durability::Volatile => 0,
         };
-        asked.clamp(limits::OUTCOME_WINDOW_MS, limits::OUTCOME_WINDOW_MAX_MS)
+        requested_ms.clamp(limits::OUTCOME_WINDOW_MS, limits::OUTCOME_WINDOW_MAX_MS)
     }
 
     /// Returns the name of the action that initialises an actor, if the type has one.
@@ -141,9 +141,9 @@ impl TypeDefinition {
     /// [`ErrorKind::InvalidArgument`] or [`ErrorKind::InvalidActorKey`] with the rule that is broken.
     pub fn validate(&self) -> Result<(), CallError> {
         check_name("type", &self.name)?;
-        let wrong = |what: String| Err(CallError::new(ErrorKind::InvalidArgument, what));
+        let reject = |what: String| Err(CallError::new(ErrorKind::InvalidArgument, what));
         if self.actions.len() > limits::ACTIONS_MAX {
-            return wrong(format!(
+            return reject(format!(
                 "type {} has more than {} actions",
                 self.name,
                 limits::ACTIONS_MAX
@@ -152,7 +152,7 @@ impl TypeDefinition {
         for action in self.actions.keys() {
             let fits = (1..=limits::ACTION_BYTES_MAX).contains(&action.len());
             if !fits || action.chars().any(char::is_control) {
-                return wrong(format!(
+                return reject(format!(
                     "type {}: an action name must have 1 to {} bytes and no control characters",
                     self.name,
                     limits::ACTION_BYTES_MAX
@@ -160,33 +160,33 @@ impl TypeDefinition {
             }
         }
         if let Some(action) = self.actions.keys().find(|action| action.starts_with('$')) {
-            return wrong(format!(
+            return reject(format!(
                 "type {}: action {action:?} cannot be registered: names that begin with $ are reserved",
                 self.name
             ));
         }
         if INIT_ACTIONS.iter().filter(|name| self.actions.contains_key(**name)).count() > 1 {
-            return wrong(format!(
+            return reject(format!(
                 "type {}: only one of the actions {INIT_ACTIONS:?} may be defined",
                 self.name
             ));
         }
         if self.shards == 0 || self.shards > limits::SHARDS_MAX {
-            return wrong(format!(
+            return reject(format!(
                 "type {}: the number of shards must be 1 to {}",
                 self.name,
                 limits::SHARDS_MAX
             ));
         }
         if self.mailbox_limit == 0 || self.mailbox_limit > limits::MAILBOX_MAX {
-            return wrong(format!(
+            return reject(format!(
                 "type {}: mailbox_limit must be 1 to {}",
                 self.name,
                 limits::MAILBOX_MAX
             ));
         }
         if self.annotations.size() > limits::JSON_SCHEMAS_BYTES_MAX {
-            return wrong(format!(
+            return reject(format!(
                 "type {}: its JSON schemas have {} bytes, over the limit of {}",
                 self.name,
                 self.annotations.size(),

@@ -220,11 +220,11 @@ impl CallError {
     /// Creates the error for a request id that was already used for a different action or argument of the same actor.
     #[must_use]
     pub fn id_reused(request_id: &str) -> Self {
-        let shown: String = request_id.chars().take(64).collect();
+        let excerpt: String = request_id.chars().take(64).collect();
         let text = format!(
             "request id \"{}\" was already used for a call to this actor with another action or argument; the new \
              call was not run. Use a new id for a new call",
-            shown.escape_debug()
+            excerpt.escape_debug()
         );
         Self::new(ErrorKind::RequestIdReused, text)
     }

@@ -37,10 +37,10 @@ impl HostSettings {
     pub fn merge(&mut self, other: &Self) {
         self.state_version = self.state_version.max(other.state_version);
         for (name, action) in &other.actions {
-            let known = self.actions.entry(name.clone()).or_insert_with(|| action.clone());
+            let merged = self.actions.entry(name.clone()).or_insert_with(|| action.clone());
             // Treat the action as streaming if any host does, so that its messages are not lost whichever host runs the
             // turn.
-            known.streaming |= action.streaming;
+            merged.streaming |= action.streaming;
         }
     }
 }

@@ -99,13 +99,13 @@ impl Reader<'_> {
         let mut unescaped = Vec::new();
         loop {
             let end = self.0.iter().position(|byte| matches!(byte, b'"' | b'\\'))?;
-            let plain = &self.0[..end];
+            let literal = &self.0[..end];
             let is_end = self.0[end] == b'"';
             self.0 = &self.0[end + 1..];
             if is_end && unescaped.is_empty() {
-                return Some(xxh3_64_with_seed(plain, STRING));
+                return Some(xxh3_64_with_seed(literal, STRING));
             }
-            unescaped.extend_from_slice(plain);
+            unescaped.extend_from_slice(literal);
             if is_end {
                 return Some(xxh3_64_with_seed(&unescaped, STRING));
             }
@@ -152,14 +152,14 @@ fn number(text: &str) -> Option<u64> {
     exponent -= i64::try_from(fraction.len()).ok()?;
     let trimmed_whole = if fraction.is_empty() { whole.trim_end_matches('0') } else { whole };
     exponent += i64::try_from(whole.len() - trimmed_whole.len()).ok()?;
-    let whole = trimmed_whole.trim_start_matches('0');
-    let fraction = if whole.is_empty() { fraction.trim_start_matches('0') } else { fraction };
-    let digits_hash = match (whole, fraction) {
+    let integer = trimmed_whole.trim_start_matches('0');
+    let fraction = if integer.is_empty() { fraction.trim_start_matches('0') } else { fraction };
+    let digits_hash = match (integer, fraction) {
         ("", "") => return Some(NUMBER),
         (digits, "") | ("", digits) => xxh3_64_with_seed(digits.as_bytes(), 0),
         _ => {
             let mut hash = Xxh3::new();
-            hash.update(whole.as_bytes());
+            hash.update(integer.as_bytes());
             hash.update(fraction.as_bytes());
             hash.digest()
         }

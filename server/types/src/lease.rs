@@ -94,8 +94,8 @@ impl Lease {
     #[must_use]
     pub fn is_valid_for(&self, now: Tick, version: u64) -> bool {
         // Load the expiry first, because `grant` stores the matching version before it stores the expiry.
-        let lasts = now.0 < self.0.end.load(Ordering::Acquire);
-        lasts && version >= self.0.version.load(Ordering::Acquire)
+        let is_unexpired = now.0 < self.0.end.load(Ordering::Acquire);
+        is_unexpired && version >= self.0.version.load(Ordering::Acquire)
             || planted::is(Bug::LeaseNotChecked)
     }
 

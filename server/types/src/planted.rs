@@ -71,8 +71,8 @@ impl Bug {
 pub fn is(bug: Bug) -> bool {
     static SELECTED: std::sync::LazyLock<Option<Bug>> = std::sync::LazyLock::new(|| {
         let name = std::env::var("CALLBOARD_PLANTED").ok()?;
-        let found = Bug::ALL.iter().copied().find(|bug| bug.name() == name);
-        Some(found.unwrap_or_else(|| panic!("there is no planted bug {name:?}")))
+        let planted = Bug::ALL.iter().copied().find(|bug| bug.name() == name);
+        Some(planted.unwrap_or_else(|| panic!("there is no planted bug {name:?}")))
     });
     *SELECTED == Some(bug)
 }

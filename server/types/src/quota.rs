@@ -50,16 +50,16 @@ impl Amounts {
     /// # Errors
     /// `InvalidArgument` if no limit is set, a limit is too large, or a limit on calls is 0.
     pub fn check_limits(&self) -> Result<(), CallError> {
-        let wrong = |text: String| Err(CallError::new(ErrorKind::InvalidArgument, text));
+        let reject = |text: String| Err(CallError::new(ErrorKind::InvalidArgument, text));
         if *self == Self::default() {
-            return wrong(
+            return reject(
                 "the quota sets no limit; to remove all limits from a system, delete its quota"
                     .into(),
             );
         }
         for (name, limit) in self.named() {
             if limit.is_some_and(|limit| limit > limits::QUOTA_MAX) {
-                return wrong(format!(
+                return reject(format!(
                     "the limit for {name} must be at most {}",
                     limits::QUOTA_MAX
                 ));
@@ -67,7 +67,7 @@ impl Amounts {
         }
         // With a limit of 0, calls that were already accepted would wait forever.
         if self.calls_per_second == Some(0) || self.concurrent_calls == Some(0) {
-            return wrong(
+            return reject(
                 "a quota must allow at least one call, so `calls_per_second` and `concurrent_calls` cannot be 0; \
                  use `callboard access deny` to block all calls".into(),
             );

@@ -107,9 +107,9 @@ impl Rollout {
         self.buckets.retain(|version, _| percents.contains_key(version));
         let mut free: Vec<u8> = (0..BUCKETS).collect();
         for (version, percent) in percents {
-            let held = self.buckets.entry(version.clone()).or_default();
-            held.truncate(*percent as usize);
-            free.retain(|bucket| !held.contains(bucket));
+            let assigned = self.buckets.entry(version.clone()).or_default();
+            assigned.truncate(*percent as usize);
+            free.retain(|bucket| !assigned.contains(bucket));
         }
         for (held, percent) in self.buckets.values_mut().zip(percents.values()) {
             let missing = *percent as usize - held.len();
@@ -144,11 +144,11 @@ impl Rollout {
 }
 
 fn check_version(version: &str) -> Result<(), CallError> {
-    let most = limits::NAME_BYTES_MAX;
-    if (1..=most).contains(&version.len()) && !version.chars().any(char::is_control) {
+    let bytes_max = limits::NAME_BYTES_MAX;
+    if (1..=bytes_max).contains(&version.len()) && !version.chars().any(char::is_control) {
         return Ok(());
     }
-    let text = format!("a host version must have 1 to {most} bytes and no control characters");
+    let text = format!("a host version must have 1 to {bytes_max} bytes and no control characters");
     Err(CallError::new(ErrorKind::InvalidArgument, text))
 }
 

@@ -95,29 +95,29 @@ impl TypeSettings {
         durability: Durability,
         has_action: impl Fn(&str) -> bool,
     ) -> Result<(), CallError> {
-        let wrong = |what: String| {
+        let reject = |what: String| {
             Err(CallError::new(ErrorKind::InvalidArgument, format!("type {name}: {what}")))
         };
         if self.timers.len() > limits::TIMERS_MAX {
-            return wrong(format!("at most {} timers are allowed", limits::TIMERS_MAX));
+            return reject(format!("at most {} timers are allowed", limits::TIMERS_MAX));
         }
         for timer in &self.timers {
             if timer.interval_ms < limits::TIMER_INTERVAL_MIN_MS {
                 let least = limits::TIMER_INTERVAL_MIN_MS;
-                return wrong(format!(
+                return reject(format!(
                     "timer {}: the interval must be at least {least} ms",
                     timer.action
                 ));
             }
             if !has_action(&timer.action) {
-                return wrong(format!(
+                return reject(format!(
                     "a timer uses the action {}, which the type does not have",
                     timer.action
                 ));
             }
         }
         if self.subscriptions.len() > limits::SUBSCRIPTIONS_MAX {
-            return wrong(format!(
+            return reject(format!(
                 "at most {} subscriptions are allowed",
                 limits::SUBSCRIPTIONS_MAX
             ));
@@ -126,41 +126,41 @@ impl TypeSettings {
             check_channel(&subscription.channel)?;
             let action = &subscription.action;
             if !has_action(action) {
-                return wrong(format!(
+                return reject(format!(
                     "a subscription uses the action {action}, which the type does not have"
                 ));
             }
             if subscription.deliver == Deliver::Every && durability != Durability::Durable {
-                return wrong(
+                return reject(
                     "a channel subscription with `deliver` set to EVERY requires a durable type"
                         .into(),
                 );
             }
         }
         match self.pool {
-            Some(_) if kind != Kind::Pooled => wrong(
+            Some(_) if kind != Kind::Pooled => reject(
                 "only a type of kind POOLED can set a minimum or maximum pool \
                 size"
                     .into(),
             ),
             Some(pool) if pool.max == 0 || pool.max > limits::POOL_MAX || pool.min > pool.max => {
-                wrong(format!(
+                reject(format!(
                     "the maximum pool size must be 1 to {}, and the minimum size must not exceed the maximum",
                     limits::POOL_MAX
                 ))
             }
-            None if kind == Kind::Pooled => wrong(
+            None if kind == Kind::Pooled => reject(
                 "a type of kind POOLED requires a minimum and a maximum pool \
                 size"
                     .into(),
             ),
             _ if kind == Kind::Pooled && durability != Durability::Volatile => {
-                wrong("a type of kind POOLED is stateless; do not set a durability".into())
+                reject("a type of kind POOLED is stateless; do not set a durability".into())
             }
             _ if self.history.is_kept() && durability != Durability::Durable => {
-                wrong("keeping a state history requires a durable type".into())
+                reject("keeping a state history requires a durable type".into())
             }
-            _ if self.history.revisions > limits::HISTORY_REVISIONS_MAX => wrong(format!(
+            _ if self.history.revisions > limits::HISTORY_REVISIONS_MAX => reject(format!(
                 "history can keep at most {} revisions",
                 limits::HISTORY_REVISIONS_MAX
             )),

@@ -10,9 +10,9 @@ pub fn decode(bytes: Vec<u8>) -> Result<String, String> {
         return Err("it looks like UTF-16; save it as UTF-8".into());
     }
     let mut text = String::from_utf8(bytes).map_err(|error| {
-        let good = error.utf8_error().valid_up_to();
-        let line = 1 + error.as_bytes()[..good].iter().filter(|byte| **byte == b'\n').count();
-        let byte = error.as_bytes()[good];
+        let valid_len = error.utf8_error().valid_up_to();
+        let line = 1 + error.as_bytes()[..valid_len].iter().filter(|byte| **byte == b'\n').count();
+        let byte = error.as_bytes()[valid_len];
         format!("line {line} contains the byte {byte:#04x}, which suggests Latin-1 or a Windows code page; save it \
              as UTF-8")
     })?;

@@ -155,8 +155,8 @@ impl ClusterView {
     /// Returns true if the type is registered and marks this action as internal.
     #[must_use]
     pub fn is_internal(&self, system: &str, actor_type: &str, action: &str) -> bool {
-        let known = self.type_of(system, actor_type);
-        known.is_some_and(|it| it.definition.annotations.internal.contains(action))
+        let type_view = self.type_of(system, actor_type);
+        type_view.is_some_and(|it| it.definition.annotations.internal.contains(action))
     }
 
     /// Returns the position of a type in `types`.

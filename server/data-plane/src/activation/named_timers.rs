@@ -78,8 +78,8 @@ impl NamedTimers {
 
     /// Appends the timers to a row.
     pub fn append_to(&self, row: &mut Vec<u8>) {
-        let none = BTreeMap::new();
-        let by_name = self.0.as_ref().map_or(&none, |timers| &timers.by_name);
+        let empty = BTreeMap::new();
+        let by_name = self.0.as_ref().map_or(&empty, |timers| &timers.by_name);
         row.extend(postcard::to_stdvec(by_name).expect("plain data always encodes"));
     }
 
@@ -101,12 +101,12 @@ impl NamedTimers {
     /// # Errors
     /// Returns `QuotaExceeded` if the actor would have too many timers.
     pub fn check(&self, changes: &[(String, Option<Timer>)], now: Millis) -> Result<(), CallError> {
-        let known = self.0.iter().flat_map(|timers| &timers.by_name);
-        if known.clone().count() + changes.len() <= limits::NAMED_TIMERS_MAX {
+        let existing = self.0.iter().flat_map(|timers| &timers.by_name);
+        if existing.clone().count() + changes.len() <= limits::NAMED_TIMERS_MAX {
             return Ok(());
         }
         let mut after: BTreeMap<_, _> =
-            known.map(|(name, it)| (name, !is_abandoned(it, now))).collect();
+            existing.map(|(name, it)| (name, !is_abandoned(it, now))).collect();
         after.extend(changes.iter().map(|(name, timer)| (name, timer.is_some())));
         if after.values().filter(|is_set| **is_set).count() <= limits::NAMED_TIMERS_MAX {
             return Ok(());
@@ -140,8 +140,8 @@ impl NamedTimers {
     /// Cancels every timer.
     pub fn cancel_all(&mut self) {
         if let Some(timers) = &mut self.0 {
-            let all = std::mem::take(&mut timers.by_name);
-            timers.dropped.extend(all.into_values().map(|timer| (None, timer)));
+            let cancelled = std::mem::take(&mut timers.by_name);
+            timers.dropped.extend(cancelled.into_values().map(|timer| (None, timer)));
         }
     }
 

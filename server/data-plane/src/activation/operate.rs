@@ -61,8 +61,8 @@ impl ImportOutcome {
     /// Decodes the result from an import's reply.
     #[must_use]
     pub fn decode(reply: &[u8]) -> Option<Self> {
-        let all = [Self::Created, Self::Replaced, Self::Unchanged, Self::Conflict];
-        all.into_iter().find(|one| reply == [*one as u8])
+        let variants = [Self::Created, Self::Replaced, Self::Unchanged, Self::Conflict];
+        variants.into_iter().find(|one| reply == [*one as u8])
     }
 }
 
@@ -172,10 +172,10 @@ pub const STOP_ACTION: &str = "$cancel";
 /// Builds a call that cancels the call with this request id, or the running call if the id is empty.
 #[must_use]
 pub fn stop_call(request_id: &str, own_id: String, now: (Tick, Millis), to: ReplyTo) -> Call {
-    let named = octets(request_id.as_bytes().to_vec());
+    let argument = octets(request_id.as_bytes().to_vec());
     Call {
         action: STOP_ACTION.to_owned(),
-        ..AdminOperation::Checkpoint.call(named, own_id, now, to)
+        ..AdminOperation::Checkpoint.call(argument, own_id, now, to)
     }
 }
 

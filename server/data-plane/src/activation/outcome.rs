@@ -162,8 +162,8 @@ impl Outcomes {
                 .find(|known| known.request_id == request_id)
                 .cloned()
         };
-        let found = self.inline.find(request_id).or_else(spilled).map(OutcomeLookup::InMemory);
-        found.or_else(|| self.marks.find(request_id).map(OutcomeLookup::Marked))
+        let lookup = self.inline.find(request_id).or_else(spilled).map(OutcomeLookup::InMemory);
+        lookup.or_else(|| self.marks.find(request_id).map(OutcomeLookup::Marked))
     }
 
     /// Completes the index of caller-chosen ids with the result of a full scan of the store.
@@ -269,13 +269,13 @@ impl Outcomes {
     /// Removes all outcomes from the row, and returns true if there were any. Outcomes of calls created at or after
     /// `floor` may still be requested, so they are spilled and expire with their pack.
     pub fn clear_row(&mut self, floor: Millis) -> bool {
-        let any = self.inline.len() > 0;
+        let has_outcomes = self.inline.len() > 0;
         for outcome in std::mem::take(&mut self.inline).to_vec() {
             if outcome.created_at >= floor {
                 self.spill(outcome);
             }
         }
-        any
+        has_outcomes
     }
 
     fn spill(&mut self, outcome: StoredOutcome) {

@@ -30,8 +30,8 @@ pub fn turn_call_id(own: &ActorId, parent: &str, call_index: u32) -> String {
 /// Returns true if the id has the format of [`turn_call_id`].
 #[must_use]
 pub fn is_turn_call_id(request_id: &str) -> bool {
-    let own = request_id.rsplit_once('/').and_then(|(_, own)| own.split_once('-'));
-    own.is_some_and(|(index, caller)| {
+    let suffix = request_id.rsplit_once('/').and_then(|(_, own)| own.split_once('-'));
+    suffix.is_some_and(|(index, caller)| {
         index.parse::<u32>().is_ok()
             && caller.len() == 16
             && caller.bytes().all(|byte| byte.is_ascii_hexdigit())

@@ -19,7 +19,7 @@ impl ErrorRedaction {
     /// not find it otherwise, because the node's list of failures holds only the newest entries.
     #[must_use]
     pub fn apply(this: Option<&Self>, mut error: CallError) -> CallError {
-        let what = match error.kind {
+        let summary = match error.kind {
             _ if error.is_crash() => "the action failed with an unexpected error",
             ErrorKind::InitFailed => "the actor's init failed, and the call was not run",
             ErrorKind::StateUnreadable => {
@@ -37,7 +37,7 @@ impl ErrorRedaction {
             "call failed; the caller received the request id instead of the error details"
         );
         error.message =
-            format!("{what}. An operator can find the cause by the request id {request_id:?}");
+            format!("{summary}. An operator can find the cause by the request id {request_id:?}");
         error.metadata.retain(|name, _| {
             [MARK_CRASHED, MARK_TRY_AGAIN].contains(&name.as_str()) || name.starts_with(MARK_REPLY)
         });

@@ -62,8 +62,8 @@ impl TypeRuntime {
     /// Returns the owners of the instances that the pool may use. The pool may have shrunk since it was first
     /// registered.
     fn instances(&self) -> &[ShardOwner] {
-        let most = self.definition.settings.pool.map_or(usize::MAX, |pool| pool.max as usize);
-        &self.view.shards[..most.min(self.view.shards.len())]
+        let pool_max = self.definition.settings.pool.map_or(usize::MAX, |pool| pool.max as usize);
+        &self.view.shards[..pool_max.min(self.view.shards.len())]
     }
 
     /// Returns the number of instances that are kept in memory.

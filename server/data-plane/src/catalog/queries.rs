@@ -21,7 +21,7 @@ type Lazy<T> = OnceLock<Result<T, CallError>>;
 
 /// Returns the projections of each durable source type, by type id. A projection that is being cleared receives nothing.
 pub(super) fn subscribers(view: &ClusterView) -> HashMap<u32, Vec<Subscriber>> {
-    let mut all: HashMap<u32, Vec<Subscriber>> = HashMap::new();
+    let mut by_source: HashMap<u32, Vec<Subscriber>> = HashMap::new();
     for target in &view.types {
         let Some(queries) = view.queries.get(&target.id) else { continue };
         let feeds =
@@ -29,13 +29,13 @@ pub(super) fn subscribers(view: &ClusterView) -> HashMap<u32, Vec<Subscriber>> {
         let sources =
             feeds.filter_map(|feed| view.type_of(&target.system, &feed.source.actor_type));
         for source in sources.filter(|it| it.definition.durability == Durability::Durable) {
-            let known = all.entry(source.id).or_default();
-            if known.last().is_none_or(|(last, _)| last.id != target.id) {
-                known.push((Arc::clone(target), Arc::clone(queries)));
+            let targets = by_source.entry(source.id).or_default();
+            if targets.last().is_none_or(|(last, _)| last.id != target.id) {
+                targets.push((Arc::clone(target), Arc::clone(queries)));
             }
         }
     }
-    all
+    by_source
 }
 
 /// One version of a type's query metadata. Indexes and queries are compiled on first use.

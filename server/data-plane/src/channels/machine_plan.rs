@@ -56,14 +56,14 @@ fn subscribed_types<'a>(
 ) -> impl Iterator<Item = (&'a Arc<TypeView>, bool, bool)> {
     let of_system = view.types.iter().filter(move |found| *found.system == *system);
     of_system.filter_map(move |found| {
-        let all = found.definition.settings.subscriptions.iter();
-        let mut every = false;
+        let subscriptions = found.definition.settings.subscriptions.iter();
+        let mut has_every = false;
         let mut active = false;
-        for one in all.filter(|one| one.channel == channel) {
-            every |= one.deliver == Deliver::Every;
+        for one in subscriptions.filter(|one| one.channel == channel) {
+            has_every |= one.deliver == Deliver::Every;
             active |= one.deliver == Deliver::Active;
         }
-        (every || active).then_some((found, every, active))
+        (has_every || active).then_some((found, has_every, active))
     })
 }
 
@@ -111,8 +111,8 @@ impl FanOutPlan {
     pub fn on_received(&mut self, node: NodeId, recorded: impl IntoIterator<Item = Target>) {
         self.unreached_nodes -= usize::from(self.reached.insert(node) && self.unreached_nodes > 0);
         for target in recorded {
-            let fresh = self.recorded.insert(target);
-            self.missing -= usize::from(fresh && self.missing > 0);
+            let is_new = self.recorded.insert(target);
+            self.missing -= usize::from(is_new && self.missing > 0);
         }
     }
 

@@ -94,11 +94,11 @@ impl Rings {
         let channel = channel(&publication.system, &publication.channel);
         self.evict_unused_channels(&channel);
         let sequence = self.sequence + 1;
-        let kept = self.get_or_create(&channel);
-        let before = kept.ring.end() - kept.ring.begin();
-        let Some(grown) = kept.ring.insert(publication, sequence, now) else { return false };
-        kept.used_at = now;
-        let after = kept.ring.end() - kept.ring.begin();
+        let entry = self.get_or_create(&channel);
+        let before = entry.ring.end() - entry.ring.begin();
+        let Some(grown) = entry.ring.insert(publication, sequence, now) else { return false };
+        entry.used_at = now;
+        let after = entry.ring.end() - entry.ring.begin();
         self.sequence = sequence;
         self.messages = self.messages + to_usize(after) - to_usize(before);
         self.bytes = self.bytes.saturating_add_signed(grown);
@@ -130,10 +130,10 @@ impl Rings {
         self.record_start_time(now);
         self.evict_unused_channels(channel);
         let since = self.since;
-        let kept = self.get_or_create(channel);
-        kept.subscribers += 1;
-        kept.used_at = now;
-        let ring = &kept.ring;
+        let entry = self.get_or_create(channel);
+        entry.subscribers += 1;
+        entry.used_at = now;
+        let ring = &entry.ring;
         let (gone, gone_at) = ring.evicted_until();
         match from {
             StartAt::Now => (ring.end(), false),

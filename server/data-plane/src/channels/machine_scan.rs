@@ -195,7 +195,7 @@ impl<M: Clone> Scanner<M> {
         let Some(scan) = self.current.as_mut().filter(|scan| scan.number == number) else { return };
         scan.reading = false;
         scan.keys_end = keys.len() < KEYS_PAGE;
-        let all = match scan.actions.unwrap_or(0) {
+        let action_mask = match scan.actions.unwrap_or(0) {
             64.. => u64::MAX,
             actions => (1 << actions) - 1,
         };
@@ -204,8 +204,8 @@ impl<M: Clone> Scanner<M> {
         }
         let pending = |key: String| PendingActor {
             key: key.into(),
-            left: all,
-            to_send: all,
+            left: action_mask,
+            to_send: action_mask,
             not_before: Tick(0),
             failures: 0,
         };

@@ -227,8 +227,8 @@ pub fn subscriptions<'a>(
     channel: &'a str,
     deliver: Deliver,
 ) -> impl Iterator<Item = &'a Subscription> {
-    let all = actor_type.definition.settings.subscriptions.iter();
-    all.filter(move |one| one.deliver == deliver && one.channel == channel)
+    let subscriptions = actor_type.definition.settings.subscriptions.iter();
+    subscriptions.filter(move |one| one.deliver == deliver && one.channel == channel)
 }
 
 #[cfg(test)]

@@ -154,14 +154,14 @@ impl<'a> Situation<'a> {
 
     /// Keeps entries as long as any serving host wants, so that a rollback stops their deletion at once.
     fn protect_logs(&self, to: &mut TypeQueries, roles: &Roles<'_>) {
-        let wanted = roles.log(to.log);
+        let declared = roles.log(to.log);
         if self.is_empty && roles.active.is_some() {
-            to.log = wanted;
+            to.log = declared;
             return;
         }
         let mut newer = roles.active.iter().chain(&roles.canaries);
         let hides = newer.any(|host| host.declarations.log.is_some_and(|log| log.internal));
-        to.log = LogSettings { internal: to.log.internal || hides, ..safest(to.log, wanted) };
+        to.log = LogSettings { internal: to.log.internal || hides, ..safest(to.log, declared) };
     }
 }
 
@@ -233,8 +233,8 @@ fn activate_queries(to: &mut TypeQueries, active: &HostRelease, traffic: Traffic
 
     // A query holds no data, so the queries of a release that was rolled back are removed at once.
     let deployment = &to.deployment;
-    let later = deployment.releases.iter().skip_while(|it| it.id != active.id).skip(1);
-    let withdrawn = later.filter(|release| !traffic.reaches(&release.version));
+    let newer = deployment.releases.iter().skip_while(|it| it.id != active.id).skip(1);
+    let withdrawn = newer.filter(|release| !traffic.reaches(&release.version));
     let withdrawn: Vec<u64> = withdrawn.map(|release| release.id).collect();
     to.queries.retain(|name, _| {
         let origin = deployment.origins.get(name);
@@ -245,8 +245,8 @@ fn activate_queries(to: &mut TypeQueries, active: &HostRelease, traffic: Traffic
 
 /// Records the release of a query. An unchanged text keeps its earlier indexes until the release's own are ready.
 fn set_origin(to: &mut TypeQueries, name: &str, host: &HostRelease, is_same_text: bool) {
-    let own = to.current_indexes().filter(|index| host.declarations.has_index(index));
-    let indexes: Vec<u64> = own.map(|index| index.id).collect();
+    let declared = to.current_indexes().filter(|index| host.declarations.has_index(index));
+    let indexes: Vec<u64> = declared.map(|index| index.id).collect();
     let before = to.deployment.origins.remove(name).filter(|_| is_same_text).unwrap_or_default();
     let previous_indexes = if to.are_ready(&indexes) {
         Vec::new()

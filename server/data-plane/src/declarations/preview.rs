@@ -15,9 +15,9 @@ pub(crate) fn log_settings(current: LogSettings, next: &Declarations) -> LogSett
 
 /// Lists the changes, given that the new hosts replace all others.
 pub(crate) fn changes(name: &str, current: &TypeQueries, next: &Declarations) -> Vec<DeployChange> {
-    let mut all = Vec::new();
+    let mut changes = Vec::new();
     let mut add = |subject: &str, name: &str, effect: &str, before: &str, after: &str| {
-        all.push(DeployChange {
+        changes.push(DeployChange {
             subject: subject.to_owned(),
             name: name.to_owned(),
             effect: effect.to_owned(),
@@ -63,7 +63,7 @@ pub(crate) fn changes(name: &str, current: &TypeQueries, next: &Declarations) ->
     if log != current.log {
         add("log", name, "change", &describe_log(current.log), &describe_log(log));
     }
-    all
+    changes
 }
 
 fn with_options(query: &DeclaredQuery) -> String {

@@ -237,8 +237,8 @@ impl Deliveries {
 
     fn next_due_in_memory(&self, now: Now) -> Tick {
         let pause = self.pauses.first().map_or(Tick::NEVER, |(at, _)| *at);
-        let later = self.later.first_key_value().map(|((due, _), _)| *due);
-        let due = later.map_or(Tick::NEVER, |due| due_tick(now, due));
+        let first_due = self.later.first_key_value().map(|((due, _), _)| *due);
+        let due = first_due.map_or(Tick::NEVER, |due| due_tick(now, due));
         pause.min(due).min(self.confirms.due())
     }
 
@@ -288,10 +288,10 @@ impl Deliveries {
 
     fn append(&mut self, key: QueueKey, row: Row) {
         let queue = self.queues.get_or_create(key);
-        let found = self.queues.get_mut(queue);
-        found.rows.push_back(row);
-        if found.state == State::Idle {
-            found.state = State::Ready;
+        let target_queue = self.queues.get_mut(queue);
+        target_queue.rows.push_back(row);
+        if target_queue.state == State::Idle {
+            target_queue.state = State::Ready;
             self.ready.push_back(queue);
         }
     }
@@ -325,33 +325,37 @@ impl Deliveries {
     }
 
     fn send(&mut self, now: Tick, fx: &mut Vec<Effect>) {
-        let mut kept = Vec::new();
+        let mut skipped = Vec::new();
         while self.flights.len() < limits::DELIVERIES_IN_FLIGHT_MAX
             && let Some(queue) = self.ready.pop_front()
         {
             if self.closing && self.queues.get(queue).key.stored {
-                kept.push(queue);
+                skipped.push(queue);
                 continue;
             }
             self.tickets += 1;
             let ticket = self.tickets;
-            let found = self.queues.get_mut(queue);
-            (found.state, found.sent_at) = (State::InFlight(ticket), now);
+            let target_queue = self.queues.get_mut(queue);
+            (target_queue.state, target_queue.sent_at) = (State::InFlight(ticket), now);
             self.flights.insert(ticket, Some(queue));
             fx.push(Effect::Send { ticket });
         }
-        kept.into_iter().rev().for_each(|queue| self.ready.push_front(queue));
+        skipped.into_iter().rev().for_each(|queue| self.ready.push_front(queue));
     }
 
-    /// Returns the data for the attempt with this ticket.
+    /// Returns the data for the attempt with this ticket. Returns `None` if the ticket is not in
+    /// flight, or if its queue has been dropped or is empty.
+    ///
+    /// An item that is at least `RESTAMP_AGE_MS` old, or dated in the future, is sent with the
+    /// current time as its creation time. The target could otherwise reject it.
     #[must_use]
     pub fn attempt(&self, ticket: u64, now: Now) -> Option<Attempt<'_>> {
         let queue = self.queues.get((*self.flights.get(&ticket)?)?);
         let row = queue.rows.front()?;
-        let drawn = row.item.created_at();
+        let item_time = row.item.created_at();
         let wall = now.real_wall();
-        let young = drawn.plus(RESTAMP_AGE_MS) > wall && drawn <= wall;
-        let created_at = if young { drawn } else { wall };
+        let is_recent = item_time.plus(RESTAMP_AGE_MS) > wall && item_time <= wall;
+        let created_at = if is_recent { item_time } else { wall };
         Some(Attempt { source: queue.source(), item: &row.item, created_at, tries: queue.failures })
     }
 
@@ -419,12 +423,12 @@ impl Deliveries {
         fx: &mut Vec<Effect>,
     ) {
         let Some(queue) = self.queues.of_timers(place, actor) else { return };
-        let found = self.queues.get_mut(queue);
+        let target_queue = self.queues.get_mut(queue);
         // Check the id too, because the timer's row may have been deleted long ago and a restored store can reuse its
         // sequence number.
-        let is_timer = found.rows.front().is_some_and(|row| has_id(row.item.id()));
-        if is_timer && found.has_head(place, sequence) {
-            found.is_head_replaced = true;
+        let is_timer = target_queue.rows.front().is_some_and(|row| has_id(row.item.id()));
+        if is_timer && target_queue.has_head(place, sequence) {
+            target_queue.is_head_replaced = true;
             self.complete_paused(queue, now, fx);
         }
     }
@@ -456,9 +460,9 @@ impl Deliveries {
     }
 
     fn complete_paused(&mut self, queue: usize, now: Now, fx: &mut Vec<Effect>) {
-        let found = self.queues.get_mut(queue);
-        if let State::Paused(at) = found.state {
-            found.state = State::Idle;
+        let target_queue = self.queues.get_mut(queue);
+        if let State::Paused(at) = target_queue.state {
+            target_queue.state = State::Idle;
             self.pauses.remove(&(at, queue));
             self.complete_head(queue, None, now, fx);
         }
@@ -472,15 +476,15 @@ impl Deliveries {
         now: Now,
         fx: &mut Vec<Effect>,
     ) {
-        let found = self.queues.get_mut(queue);
-        let row = found.rows.pop_front().expect("a queue with an attempt has a head");
-        let attempts = found.forget_head();
-        let source = found.source();
-        let place = found.key.place;
-        if found.rows.is_empty() {
+        let target_queue = self.queues.get_mut(queue);
+        let row = target_queue.rows.pop_front().expect("a queue with an attempt has a head");
+        let attempts = target_queue.forget_head();
+        let source = target_queue.source();
+        let place = target_queue.key.place;
+        if target_queue.rows.is_empty() {
             self.remove_empty_queue(queue, now);
         } else {
-            found.state = State::Ready;
+            target_queue.state = State::Ready;
             self.ready.push_back(queue);
         }
         let Some(sequence) = row.sequence else {
@@ -546,8 +550,8 @@ impl Deliveries {
         let Some(ending) = self.deletions.remove(&ticket) else { return };
         let PendingDeletion { place, epoch, sequence, dead, bytes, confirm } = ending;
         if durable.is_none() && !dead {
-            let again = PendingDeletion { place, epoch, sequence, dead, bytes, confirm };
-            self.deletions.insert(ticket, again);
+            let retry = PendingDeletion { place, epoch, sequence, dead, bytes, confirm };
+            self.deletions.insert(ticket, retry);
             return fx.push(Effect::DeleteRow { ticket, place, epoch, sequence, dead: None });
         }
         self.stored.rows -= 1;
@@ -571,9 +575,9 @@ impl Deliveries {
             State::Paused(at) => drop(self.pauses.remove(&(at, queue))),
             State::Ready | State::Idle => {}
         }
-        let held = if key.stored { &mut self.stored } else { &mut self.memory };
-        held.rows -= rows.len();
-        held.bytes -= rows.iter().map(|row| row.bytes).sum::<usize>();
+        let usage = if key.stored { &mut self.stored } else { &mut self.memory };
+        usage.rows -= rows.len();
+        usage.bytes -= rows.iter().map(|row| row.bytes).sum::<usize>();
     }
 }
 

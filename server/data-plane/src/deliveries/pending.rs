@@ -19,20 +19,20 @@ pub fn of_item(source: &ActorId, due_at: Millis, item: &Item) -> Option<Undelive
     if item.is_change() {
         return None;
     }
-    let mut found = UndeliveredCall {
+    let mut undelivered = UndeliveredCall {
         source: Some(actor_id_to_proto(source)),
         request_id: item.id().to_owned(),
         due_at_ms: due_at.0,
         ..UndeliveredCall::default()
     };
     match item {
-        Item::Broadcast(message) => found.channel.clone_from(&message.channel),
+        Item::Broadcast(message) => undelivered.channel.clone_from(&message.channel),
         Item::Call(call) => {
-            found.target = Some(actor_id_to_proto(&call.target));
-            found.action.clone_from(&call.action);
+            undelivered.target = Some(actor_id_to_proto(&call.target));
+            undelivered.action.clone_from(&call.action);
         }
     }
-    Some(found)
+    Some(undelivered)
 }
 
 /// Describes a call that its target has accepted.

@@ -50,9 +50,9 @@ impl LocalDelivery {
     /// undo the delivery.
     pub async fn deliver(&self, message: &Arc<Publication>, shards: &Shards) -> NodeReceipt {
         self.subscribers.publish(message);
-        let mut taken = NodeReceipt::default();
+        let mut node_receipt = NodeReceipt::default();
         if shards.is_empty() {
-            return taken;
+            return node_receipt;
         }
         let catalog = self.catalog.load_full();
         let mut names = BTreeMap::new();
@@ -63,9 +63,9 @@ impl LocalDelivery {
             let id = found.view.id;
             names.insert(id, Arc::clone(name));
             let listens = |how| subscriptions(found, &message.channel, how).next().is_some();
-            let known =
+            let valid_numbers =
                 numbers.iter().filter(|number| (**number as usize) < found.view.shards.len());
-            let places = known.map(|number| (id, *number));
+            let places = valid_numbers.map(|number| (id, *number));
             if listens(Deliver::Active) {
                 push.extend(places.clone());
             }
@@ -73,16 +73,16 @@ impl LocalDelivery {
                 record.extend(places);
             } else {
                 // The type has no subscription for all actors, so there is nothing to record.
-                taken.recorded.insert(Arc::clone(name), numbers.clone());
+                node_receipt.recorded.insert(Arc::clone(name), numbers.clone());
             }
         }
         let push =
             if push.is_empty() { push } else { self.subscribers.mark_pushed(message, &push) };
         for receipt in self.ask_workers(message, &record, &push).await {
-            put(&mut taken.recorded, &names, &receipt.recorded);
-            put(&mut taken.full, &names, &receipt.full);
+            put(&mut node_receipt.recorded, &names, &receipt.recorded);
+            put(&mut node_receipt.full, &names, &receipt.full);
         }
-        taken
+        node_receipt
     }
 
     async fn ask_workers(
@@ -94,8 +94,8 @@ impl LocalDelivery {
         let mut waiting = Vec::new();
         for worker in 0..self.workers.count() {
             let of_worker = |places: &[TypeShard]| -> Vec<TypeShard> {
-                let mine = places.iter().filter(|(id, at)| self.workers.of(*id, *at) == worker);
-                mine.copied().collect()
+                let worker_places = places.iter().filter(|(id, at)| self.workers.of(*id, *at) == worker);
+                worker_places.copied().collect()
             };
             let record = of_worker(record);
             let push = of_worker(push);
@@ -103,8 +103,8 @@ impl LocalDelivery {
                 continue;
             }
             let (to, receipt) = oneshot::channel();
-            let here = WorkerBroadcast { message: Arc::clone(message), record, push, to };
-            self.workers.send(worker, Message::Broadcast(here)).await;
+            let broadcast = WorkerBroadcast { message: Arc::clone(message), record, push, to };
+            self.workers.send(worker, Message::Broadcast(broadcast)).await;
             waiting.push(receipt);
         }
         let mut answers = Vec::with_capacity(waiting.len());

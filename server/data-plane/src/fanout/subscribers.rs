@@ -84,12 +84,12 @@ impl Subscribers {
     /// Buffers a message and notifies its subscribers. Returns false if it is a duplicate.
     pub fn publish(&self, message: &Arc<Publication>) -> bool {
         let mut state = self.0.lock();
-        let fresh = state.rings.insert(message, self.0.clock.now());
-        if fresh && !state.waiting.is_empty() {
+        let is_new = state.rings.insert(message, self.0.clock.now());
+        if is_new && !state.waiting.is_empty() {
             let listening = state.waiting.get(&channel(&message.system, &message.channel));
             listening.into_iter().flatten().for_each(|(_, news)| news.notify_one());
         }
-        fresh
+        is_new
     }
 
     /// Returns the shards, as (type id, number), that have not pushed the message to their active actors yet, and marks
@@ -135,7 +135,7 @@ impl Subscribers {
         state.subscribers += 1;
         state.next_id += 1;
         let id = state.next_id;
-        let news = Arc::new(Notify::new());
+        let notify = Arc::new(Notify::new());
         let mut positions = Vec::with_capacity(channels.len());
         let mut lost = false;
         for name in channels {
@@ -145,7 +145,7 @@ impl Subscribers {
             }
             let (place, missing) = state.rings.subscribe(&key, from, now);
             lost |= missing;
-            state.waiting.entry(Arc::clone(&key)).or_default().push((id, Arc::clone(&news)));
+            state.waiting.entry(Arc::clone(&key)).or_default().push((id, Arc::clone(&notify)));
             positions.push((key, place));
         }
         // Create a token for the starting position, so that the subscriber can resume even if it disconnects before its
@@ -156,7 +156,7 @@ impl Subscribers {
             at: now,
         };
         let token = resume.unwrap_or(start);
-        Ok(Subscriber { shared: Arc::clone(&self.0), id, positions, lost, notify: news, token })
+        Ok(Subscriber { shared: Arc::clone(&self.0), id, positions, lost, notify, token })
     }
 
     /// Ends all subscriptions, because the node is stopping.

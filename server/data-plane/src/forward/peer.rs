@@ -128,8 +128,8 @@ impl Peer {
     pub(super) async fn run(mut self) {
         while !self.retired {
             if let Some(link) = self.open().await {
-                let why = self.serve(link).await;
-                self.on_stream_closed(&why);
+                let reason = self.serve(link).await;
+                self.on_stream_closed(&reason);
                 self.answers.flush();
                 self.return_calls().await;
                 self.pause().await;
@@ -474,11 +474,11 @@ impl Peer {
         let answers = &mut self.answers;
         let gone = |pending: &PendingForward| pending.routed.call.reply_to.is_gone(unwanted);
         self.waiting.retain_mut(|pending| {
-            let gone = gone(pending);
-            if gone {
+            let is_gone = gone(pending);
+            if is_gone {
                 pending.refuse(answers, cancelled);
             }
-            !gone
+            !is_gone
         });
         for (id, flight) in &mut self.flights {
             if let Some((pending, _)) = flight

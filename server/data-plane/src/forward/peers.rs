@@ -29,8 +29,8 @@ impl Peers {
 
     /// Returns the peer address of a node, unless the node is down or cannot be dialled.
     pub(super) fn address<'a>(&self, view: &'a ClusterView, node: NodeId) -> Option<&'a str> {
-        let found = view.node_of(node).filter(|node| node.state != NodeState::Down)?;
-        let address = found.peer_address.as_str();
+        let peer = view.node_of(node).filter(|node| node.state != NodeState::Down)?;
+        let address = peer.peer_address.as_str();
         (self.dialer.is_some() && !address.is_empty()).then_some(address)
     }
 
@@ -38,8 +38,8 @@ impl Peers {
     pub(crate) fn client(&self, view: &ClusterView, node: NodeId) -> Option<(String, Client)> {
         let dialer = self.dialer.as_ref()?;
         let address = self.address(view, node)?;
-        let found = self.known.load();
-        if let Some((known, client)) = found.get(&node).filter(|(known, _)| known == address) {
+        let clients = self.known.load();
+        if let Some((known, client)) = clients.get(&node).filter(|(known, _)| known == address) {
             return Some((known.clone(), client.clone()));
         }
         let client = Client::new(dialer.channel(node, address))

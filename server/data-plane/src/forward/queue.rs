@@ -174,15 +174,15 @@ impl Forwarder {
             return pending.refuse(&mut self.answers, too_late);
         }
         if call.reply_to.message_sink().is_some_and(MessageSink::is_used) {
-            let why = |_: &PendingForward| {
+            let make_error = |_: &PendingForward| {
                 interrupted(
                     "the actor has moved to another node, or the connection to the actor's node was lost",
                 )
             };
-            return pending.refuse(&mut self.answers, why);
+            return pending.refuse(&mut self.answers, make_error);
         }
-        let known = &pending.routed.actor_type.view;
-        let Some(newest) = catalog.type_of(&known.system, &known.name) else {
+        let routed_view = &pending.routed.actor_type.view;
+        let Some(newest) = catalog.type_of(&routed_view.system, &routed_view.name) else {
             return self.hold(pending);
         };
         let place = self.destination(catalog, newest, &pending);
@@ -217,9 +217,9 @@ impl Forwarder {
             return Destination::Nowhere;
         }
         if self.now < pending.not_before {
-            let known = &pending.routed.actor_type.view;
-            let same_owner = known.shards.get(shard as usize) == Some(owner);
-            if same_owner && known.descriptor_hash == newest.view.descriptor_hash {
+            let routed_view = &pending.routed.actor_type.view;
+            let same_owner = routed_view.shards.get(shard as usize) == Some(owner);
+            if same_owner && routed_view.descriptor_hash == newest.view.descriptor_hash {
                 return Destination::Nowhere;
             }
         }
@@ -270,12 +270,12 @@ impl Forwarder {
     fn check_peers(&mut self, catalog: &Catalog) {
         let peers = &self.peers;
         self.links.retain(|node, link| {
-            let there = peers.address(&catalog.view, *node) == Some(link.address.as_str());
-            if there {
+            let is_current = peers.address(&catalog.view, *node) == Some(link.address.as_str());
+            if is_current {
                 // If the inbox is full, the notice is dropped. The peer redirects the calls that it does not own.
                 let _ = link.inbox.try_send(ToPeer::ViewChanged);
             }
-            there
+            is_current
         });
     }
 
@@ -335,11 +335,11 @@ impl Forwarder {
         }
         let answers = &mut self.answers;
         self.held.retain(|_, pending| {
-            let gone = pending.routed.call.reply_to.is_gone(unwanted);
-            if gone {
+            let is_gone = pending.routed.call.reply_to.is_gone(unwanted);
+            if is_gone {
                 pending.refuse(answers, cancelled);
             }
-            !gone
+            !is_gone
         });
         if self.due.len() > 2 * self.held.len() + DUE_SLACK {
             self.due.retain(|Reverse((_, number))| self.held.contains_key(number));
@@ -350,10 +350,10 @@ impl Forwarder {
 /// Updates a call to the newest version of its actor type. If the argument was converted from JSON and the type's
 /// descriptors have changed since, the argument is converted again.
 fn update(routed: &mut RoutedCall, newest: &Arc<TypeRuntime>) -> Result<(), CallError> {
-    let known = &routed.actor_type;
+    let routed_type = &routed.actor_type;
     if routed.call.from_json
-        && known.view.descriptor_hash != newest.view.descriptor_hash
-        && let Some(json) = transcode::text(known, &routed.call.argument)?
+        && routed_type.view.descriptor_hash != newest.view.descriptor_hash
+        && let Some(json) = transcode::text(routed_type, &routed.call.argument)?
     {
         routed.call.argument = transcode::argument_text(newest, &routed.call.action, json)?;
     }

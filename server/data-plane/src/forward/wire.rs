@@ -124,7 +124,7 @@ pub(crate) fn from_wire(call: ForwardedCall, now: Tick) -> Result<Call, CallErro
         Ok(Hop { actor: name(hop.actor.unwrap_or_default())?, action: hop.action })
     };
     let hops = call.hops.into_iter().map(hop).collect::<Result<Vec<_>, CallError>>()?;
-    let inside = caller.is_some() || !chain.is_empty();
+    let has_lineage = caller.is_some() || !chain.is_empty();
     let timeout_ms = u64::from(call.timeout_ms).min(limits::CALL_TIMEOUT_MAX_MS);
     Ok(Call {
         argument,
@@ -132,7 +132,7 @@ pub(crate) fn from_wire(call: ForwardedCall, now: Tick) -> Result<Call, CallErro
         created_at: Millis(call.created_at_ms),
         deadline: if call.delivery { Tick::NEVER } else { now.plus_millis(timeout_ms) },
         metadata: call.metadata,
-        lineage: inside.then(|| Box::new(Lineage { caller, chain })),
+        lineage: has_lineage.then(|| Box::new(Lineage { caller, chain })),
         asynchronous: call.r#async,
         activates_only: call.activates_only,
         from_json: !call.descriptor_hash.is_empty(),

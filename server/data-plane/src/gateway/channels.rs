@@ -202,8 +202,8 @@ impl Channels {
         message.payload.data =
             self.router.budget().hold(MemoryCategory::Messages, message.payload.data);
         let message = Arc::new(message);
-        let taken = self.local.deliver(&message, &shards).await;
-        Ok(BroadcastResponse { recorded: to_proto(taken.recorded), full: to_proto(taken.full) })
+        let receipt = self.local.deliver(&message, &shards).await;
+        Ok(BroadcastResponse { recorded: to_proto(receipt.recorded), full: to_proto(receipt.full) })
     }
 }
 
@@ -228,14 +228,14 @@ async fn next_item(
 /// Rejects a message whose creation time is in the future or too far in the past. Shards remember message ids only for
 /// a limited time, so the retry of an old message could be published twice.
 fn check_age(created_at: Millis, wall: Millis) -> Result<(), CallError> {
-    let known = created_at.0 != 0;
-    if known && created_at < wall.plus(-limits::OUTCOME_WINDOW_MS) {
+    let has_time = created_at.0 != 0;
+    if has_time && created_at < wall.plus(-limits::OUTCOME_WINDOW_MS) {
         let text = "the message is older than the retention window for message ids, so it is unknown whether an earlier \
              attempt published it. This attempt published nothing";
         let error = CallError::new(ErrorKind::RequestExpired, text);
         return Err(error.with("window_ms", limits::OUTCOME_WINDOW_MS));
     }
-    if known && created_at > wall.plus(limits::CREATED_AHEAD_MS) {
+    if has_time && created_at > wall.plus(limits::CREATED_AHEAD_MS) {
         let text = "the message's created_at is in the future; the message was not published. Correct the publisher's \
             clock";
         let error = CallError::new(ErrorKind::RequestExpired, text);
@@ -247,8 +247,8 @@ fn check_age(created_at: Millis, wall: Millis) -> Result<(), CallError> {
 /// Checks that every subscribed action can decode the message, so that the publisher gets an error for an invalid one.
 fn check_subscribers_can_read(catalog: &Catalog, message: &Publication) -> Result<(), CallError> {
     for found in catalog.types().iter().filter(|found| found.view.system == message.system) {
-        let all = found.definition.settings.subscriptions.iter();
-        for subscription in all.filter(|subscription| *subscription.channel == *message.channel) {
+        let subscriptions = found.definition.settings.subscriptions.iter();
+        for subscription in subscriptions.filter(|subscription| *subscription.channel == *message.channel) {
             transcode::to_argument(found, &subscription.action, &message.payload).map_err(|error| {
                 let text = format!(
                     "action {} of type {} subscribes to the channel and cannot read the message, so nothing \

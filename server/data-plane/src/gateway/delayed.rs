@@ -71,8 +71,8 @@ impl Gateway {
             last: true,
         };
         let timeout = deadline.duration_after(Tick::now());
-        let made = self.schedules.once(request_id, occurrence, due.delay_ms);
-        let name = tokio::time::timeout(timeout, made).await.unwrap_or_else(|_| Err(late()))?;
+        let creation = self.schedules.once(request_id, occurrence, due.delay_ms);
+        let name = tokio::time::timeout(timeout, creation).await.unwrap_or_else(|_| Err(late()))?;
         Ok((name, Reply { durable: true, ..Reply::default() }))
     }
 }

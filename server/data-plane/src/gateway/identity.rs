@@ -41,8 +41,8 @@ pub(super) fn identity(
         return Ok((given, time_of_key(id_time, wall)));
     }
     let is_again = age_ms.is_some_and(|age| age > 0);
-    let within = if is_again { RETRY_ID_TIME_TOLERANCE_MS } else { ID_TIME_TOLERANCE_MS };
-    let made_for_this = id_time.0.abs_diff(stated.0) < within;
+    let tolerance_ms = if is_again { RETRY_ID_TIME_TOLERANCE_MS } else { ID_TIME_TOLERANCE_MS };
+    let made_for_this = id_time.0.abs_diff(stated.0) < tolerance_ms;
     Ok((external_request_id(given), if stated.0 == 0 || made_for_this { id_time } else { stated }))
 }
 

@@ -114,8 +114,8 @@ impl Gateway {
             data: state.data,
         });
         let tags = convert::tags_to_proto(&record.tags);
-        let shown = (request.as_json, request.as_json_text);
-        Ok(show_state(&route, state, record.revision.0, tags, shown))
+        let formats = (request.as_json, request.as_json_text);
+        Ok(show_state(&route, state, record.revision.0, tags, formats))
     }
 
     /// Reads the state of a volatile actor from its owner's memory.
@@ -143,8 +143,8 @@ fn show_state(
     // A state that does not match its content type is still returned, but not as JSON.
     let shown = state.as_ref().filter(|_| as_json);
     let json = shown.and_then(|state| transcode::value(&route.actor_type, state).ok().flatten());
-    let shown = state.as_ref().filter(|_| as_text);
-    let text = shown.and_then(|state| transcode::text(&route.actor_type, state).ok().flatten());
+    let text_source = state.as_ref().filter(|_| as_text);
+    let text = text_source.and_then(|state| transcode::text(&route.actor_type, state).ok().flatten());
     GetStateResponse {
         exists: true,
         state: state.and_then(convert::payload_to_proto),

@@ -96,9 +96,9 @@ impl Actors {
         let mut due = None;
         let until = Tick::now().plus_millis(callboard_types::limits::CALL_TIMEOUT_DEFAULT_MS);
         loop {
-            let found = Pending::read(&*self.store, &route()?).await?.find(request_id);
+            let pending = Pending::read(&*self.store, &route()?).await?.find(request_id);
             let latest = self.router.clock().latest_at(Tick::now());
-            let Some((sequence, due_at_ms)) = found else {
+            let Some((sequence, due_at_ms)) = pending else {
                 return due.map_or(Ok(false), |due| not_due(due, latest).map(|()| true));
             };
             let due_at = *due.insert(Millis(due_at_ms));
@@ -166,7 +166,7 @@ impl Actors {
             None => None,
         };
         let row = self.past(&route, at).await?;
-        let shown = revision(&row);
+        let summary = revision(&row);
         let tags = convert::tags_to_proto(&row.tags);
         let state = row.state.map(|state| Payload {
             content_type: state.content_type,
@@ -177,7 +177,7 @@ impl Actors {
         let readable = state.as_ref().filter(|_| request.as_json);
         let json = readable.and_then(|state| transcode::value(&route.actor_type, state).ok());
         Ok(GetRevisionResponse {
-            revision: Some(shown),
+            revision: Some(summary),
             state: state.and_then(convert::payload_to_proto),
             json: json.flatten(),
             tags,

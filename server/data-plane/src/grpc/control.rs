@@ -74,8 +74,8 @@ impl Actors {
 
     /// Checks that the caller may perform the request on the actor.
     fn admit<T>(&self, request: &Request<T>, actor: Option<&pb::ActorId>) -> Result<(), Status> {
-        let none = pb::ActorId::default();
-        let target = convert::target_of(actor.unwrap_or(&none));
+        let default_id = pb::ActorId::default();
+        let target = convert::target_of(actor.unwrap_or(&default_id));
         self.router.admit(&AuthContext::of(request), &target).map_err(|error| to_status(&error))
     }
 
@@ -242,10 +242,10 @@ impl HostsService for Actors {
         request: Request<ListHostsRequest>,
     ) -> Result<Response<ListHostsResponse>, Status> {
         let auth = AuthContext::of(&request);
-        let asked = request.into_inner();
-        let (all, silent_nodes) = match asked.all_nodes {
-            true => self.stats.query_cluster(About::Hosts(asked)).await,
-            false => (self.stats.query_local(About::Hosts(asked)).await, Vec::new()),
+        let query = request.into_inner();
+        let (all, silent_nodes) = match query.all_nodes {
+            true => self.stats.query_cluster(About::Hosts(query)).await,
+            false => (self.stats.query_local(About::Hosts(query)).await, Vec::new()),
         };
         let mut hosts = all.hosts;
         hosts.retain(|host| sees_host(&auth, &host.types));

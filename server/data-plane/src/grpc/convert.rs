@@ -99,9 +99,9 @@ fn host_error(mut error: pb::CallError) -> CallError {
     if error.from_actor {
         return status::from_proto(error);
     }
-    let own = status::from_proto(error.clone());
-    if own.is_host_mismatch() {
-        return own;
+    let original = status::from_proto(error.clone());
+    if original.is_host_mismatch() {
+        return original;
     }
     // The action has rethrown the error of a nested call. This advice was about that call, and requests no retry of the
     // action.
@@ -192,18 +192,18 @@ pub fn definition(from: pb::ActorTypeDefinition) -> Result<TypeDefinition, CallE
             return Err(CallError::new(ErrorKind::InvalidArgument, message));
         }
     }
-    let or = |given: u64, default: u64| if given == 0 { default } else { given };
-    to.idle_timeout_ms = or(from.idle_timeout_ms, to.idle_timeout_ms);
+    let or_default = |given: u64, default: u64| if given == 0 { default } else { given };
+    to.idle_timeout_ms = or_default(from.idle_timeout_ms, to.idle_timeout_ms);
     if from.outcomes_ms > limits::OUTCOME_WINDOW_MAX_MS.unsigned_abs() {
         let message = format!("type {}: outcomes can be retained for at most 7 days", from.name);
         return Err(CallError::new(ErrorKind::InvalidArgument, message));
     }
     to.snapshot_interval_ms = match to.durability {
         // For durable types, this field holds the outcome retention.
-        Durability::Durable => or(from.outcomes_ms, to.snapshot_interval_ms),
-        _ => or(from.snapshot_interval_ms, to.snapshot_interval_ms),
+        Durability::Durable => or_default(from.outcomes_ms, to.snapshot_interval_ms),
+        _ => or_default(from.snapshot_interval_ms, to.snapshot_interval_ms),
     };
-    to.turn_timeout_ms = or(from.turn_timeout_ms, to.turn_timeout_ms);
+    to.turn_timeout_ms = or_default(from.turn_timeout_ms, to.turn_timeout_ms);
     if from.mailbox_limit > 0 {
         to.mailbox_limit = from.mailbox_limit;
     }
@@ -281,12 +281,12 @@ pub fn host_settings(from: &pb::ActorTypeDefinition) -> Result<HostSettings, Cal
 
 fn retry_policy(from: &pb::RetryPolicy) -> RetryPolicy {
     let default = RetryPolicy::default();
-    let or = |given: u64, default: u64| if given == 0 { default } else { given };
-    let pause_ms = or(from.pause_ms, default.pause_ms);
+    let or_default = |given: u64, default: u64| if given == 0 { default } else { given };
+    let pause_ms = or_default(from.pause_ms, default.pause_ms);
     RetryPolicy {
         attempts_max: if from.attempts_max == 0 { default.attempts_max } else { from.attempts_max },
         pause_ms,
-        pause_max_ms: or(from.pause_max_ms, default.pause_max_ms).max(pause_ms),
+        pause_max_ms: or_default(from.pause_max_ms, default.pause_max_ms).max(pause_ms),
     }
 }
 

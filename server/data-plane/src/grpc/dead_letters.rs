@@ -144,9 +144,9 @@ impl DeadLetters {
             return Err(not_synced());
         }
         let row = self.find(auth, id).await?;
-        let read = DeadLetterBody::decode(&row.payload)
+        let decoded = DeadLetterBody::decode(&row.payload)
             .and_then(|letter| Ok((Item::decode(&letter.item)?, letter.error, letter.origin)));
-        let (item, error, origin) = read.map_err(|error| unreadable(&error))?;
+        let (item, error, origin) = decoded.map_err(|error| unreadable(&error))?;
         match item {
             Item::Call(item) => {
                 let target = &item.target;
@@ -274,12 +274,12 @@ fn to_proto(row: DeadLetterRow) -> DeadLetter {
         died_at_ms: row.died_at.0,
         ..DeadLetter::default()
     };
-    let read =
-        DeadLetterBody::decode(&row.payload).and_then(|read| Ok((Item::decode(&read.item)?, read)));
-    match read {
-        Ok((item, read)) => {
-            letter.error = Some(convert::error_to_proto(&read.error));
-            letter.attempts = read.attempts;
+    let decoded =
+        DeadLetterBody::decode(&row.payload).and_then(|body| Ok((Item::decode(&body.item)?, body)));
+    match decoded {
+        Ok((item, body)) => {
+            letter.error = Some(convert::error_to_proto(&body.error));
+            letter.attempts = body.attempts;
             match item {
                 Item::Call(item) => {
                     letter.target = Some(convert::actor_id_to_proto(&item.target));

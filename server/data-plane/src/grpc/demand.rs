@@ -60,8 +60,8 @@ impl StatsCollector {
         let demand = self.router.demand().await.unwrap_or_default();
         let catalog = self.router.catalog();
         for activity in types {
-            let known = catalog.type_of(&activity.system, &activity.r#type);
-            if let Some(counts) = known.and_then(|it| demand.types.get(&it.view.id)) {
+            let runtime = catalog.type_of(&activity.system, &activity.r#type);
+            if let Some(counts) = runtime.and_then(|it| demand.types.get(&it.view.id)) {
                 (activity.running, activity.waiting) = (counts.running, counts.waiting);
             }
         }
@@ -79,22 +79,22 @@ impl StatsCollector {
             join(timeout(RESPONSE_TIMEOUT, self.own_demand()), join_all(others)).await;
         shares.push((self.router.node(), own));
         shares.sort_by_key(|(node, _)| *node);
-        let mut all = GetDemandResponse::default();
+        let mut total = GetDemandResponse::default();
         let catalog = self.router.catalog();
         for (node, share) in shares {
             let Ok(Some(share)) = share else {
-                all.silent_nodes.push(node.0);
+                total.silent_nodes.push(node.0);
                 continue;
             };
             if catalog.view.nodes.iter().any(|it| it.id == node && it.state == NodeState::Up) {
-                all.nodes.push(node.0);
+                total.nodes.push(node.0);
             }
-            all.types.extend(share.types);
-            all.sessions.extend(share.sessions);
+            total.types.extend(share.types);
+            total.sessions.extend(share.sessions);
         }
-        all.types = sum_by_type(all.types);
-        all.sessions.sort_by_key(|it| (it.node_id, it.session_id));
-        all
+        total.types = sum_by_type(total.types);
+        total.sessions.sort_by_key(|it| (it.node_id, it.session_id));
+        total
     }
 }
 
@@ -147,9 +147,9 @@ impl DemandService for StatsCollector {
             return Err(to_status(&not_synced()));
         }
         let auth = AuthContext::of(&request);
-        let mut all = self.cluster_demand().await;
-        all.types.retain(|it| auth.sees(&Target::of_type(&it.system, &it.r#type)));
-        all.sessions.retain(|it| sees_host(&auth, it.types.iter().chain(&it.excluded_types)));
-        Ok(Response::new(all))
+        let mut demand = self.cluster_demand().await;
+        demand.types.retain(|it| auth.sees(&Target::of_type(&it.system, &it.r#type)));
+        demand.sessions.retain(|it| sees_host(&auth, it.types.iter().chain(&it.excluded_types)));
+        Ok(Response::new(demand))
     }
 }

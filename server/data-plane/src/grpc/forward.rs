@@ -181,13 +181,13 @@ impl ForwardService for Forwarding {
     ) -> Result<Response<SurveyResponse>, Status> {
         sender(&request)?;
         let about = request.into_inner().about;
-        let about = about.ok_or_else(|| {
+        let subject = about.ok_or_else(|| {
             Status::unimplemented(
                 "this node does not support the statistics query; upgrade the \
                 node",
             )
         })?;
-        Ok(Response::new(self.stats.query_local(about).await))
+        Ok(Response::new(self.stats.query_local(subject).await))
     }
 
     async fn discard_calls(
@@ -204,9 +204,9 @@ impl ForwardService for Forwarding {
         request: Request<TraceRequest>,
     ) -> Result<Response<Self::TraceStream>, Status> {
         sender(&request)?;
-        let asked = request.into_inner().trace.unwrap_or_default();
-        let begun = async { self.stats.trace_here(check_trace(asked)?).await };
-        let turns = begun.await.map_err(|error| to_status(&error))?;
+        let filter = request.into_inner().trace.unwrap_or_default();
+        let start = async { self.stats.trace_here(check_trace(filter)?).await };
+        let turns = start.await.map_err(|error| to_status(&error))?;
         Ok(Response::new(turns.map(|turns| Ok(TraceResponse { turns: Some(turns) })).boxed()))
     }
 
@@ -218,8 +218,8 @@ impl ForwardService for Forwarding {
         let request = request.into_inner();
         // Continue even on timeout: the sender retries the shards that this node's view does not show yet.
         wait_for_view(self.router.catalog_reader(), request.view_version, &mut 0).await;
-        let taken = self.channels.receive_broadcast(request).await;
-        taken.map(Response::new).map_err(|error| to_status(&error))
+        let result = self.channels.receive_broadcast(request).await;
+        result.map(Response::new).map_err(|error| to_status(&error))
     }
 
     async fn forward(
@@ -276,8 +276,8 @@ impl ForwardService for Forwarding {
         request: Request<ReadStateRequest>,
     ) -> Result<Response<ReadStateResponse>, Status> {
         sender(&request)?;
-        let read = self.read(request.into_inner()).await;
-        let outcome = read.unwrap_or_else(|error| Read::Error(convert::error_to_proto(&error)));
+        let result = self.read(request.into_inner()).await;
+        let outcome = result.unwrap_or_else(|error| Read::Error(convert::error_to_proto(&error)));
         Ok(Response::new(ReadStateResponse { outcome: Some(outcome) }))
     }
 }

@@ -110,13 +110,13 @@ impl Sessions {
 
     /// Sends the list of nodes to every host whenever it changes. Runs until it is dropped.
     pub(crate) async fn announce_nodes(self, mut catalog: CatalogReader) {
-        let mut known = addresses(&catalog.load().view);
+        let mut announced = addresses(&catalog.load().view);
         loop {
             catalog.changed().await;
             let view = Arc::clone(&catalog.load().view);
             let nodes = addresses(&view);
-            if nodes != known {
-                known = nodes;
+            if nodes != announced {
+                announced = nodes;
                 for entry in self.all().values() {
                     entry.link.send(vec![topology(&view)]);
                 }
@@ -332,11 +332,11 @@ impl Frames {
     fn message(&mut self) -> ConnectResponse {
         let rest = std::mem::take(&mut self.rest);
         if self.taken.len() == 1 && rest.is_empty() {
-            let only = self.taken.pop().expect("there is one");
-            if only.iter().map(frame_bytes).sum::<usize>() < MESSAGE_SOFT_BYTES {
-                return ConnectResponse { frames: only };
+            let batch = self.taken.pop().expect("there is one");
+            if batch.iter().map(frame_bytes).sum::<usize>() < MESSAGE_SOFT_BYTES {
+                return ConnectResponse { frames: batch };
             }
-            self.taken.push(only);
+            self.taken.push(batch);
         }
         let mut waiting = rest.into_iter().chain(self.taken.drain(..).flatten());
         let mut frames = Vec::new();

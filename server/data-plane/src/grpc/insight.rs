@@ -80,12 +80,12 @@ impl InsightService for StatsCollector {
         request: Request<GetActivityRequest>,
     ) -> Result<Response<GetActivityResponse>, Status> {
         let auth = AuthContext::of(&request);
-        let asked = request.into_inner();
-        if !asked.system.is_empty() {
-            let named = [asked.system.as_str(), &asked.r#type, ""];
-            self.admit(&auth, named).map_err(|error| to_status(&error))?;
+        let query = request.into_inner();
+        if !query.system.is_empty() {
+            let target = [query.system.as_str(), &query.r#type, ""];
+            self.admit(&auth, target).map_err(|error| to_status(&error))?;
         }
-        let (all, silent_nodes) = self.query_cluster(About::Activity(asked)).await;
+        let (all, silent_nodes) = self.query_cluster(About::Activity(query)).await;
         let mut types = insight::merge_activity(all.types);
         types.retain(|it| auth.sees(&Target::of_type(&it.system, &it.r#type)));
         let bounds_micros = BOUNDS_MICROS.to_vec();
@@ -98,13 +98,13 @@ impl InsightService for StatsCollector {
         request: Request<ListFailuresRequest>,
     ) -> Result<Response<ListFailuresResponse>, Status> {
         let auth = AuthContext::of(&request);
-        let mut asked = request.into_inner();
-        asked.system = convert::system_or_default(&asked.system).to_owned();
-        let named = [asked.system.as_str(), &asked.r#type, &asked.key];
-        self.admit(&auth, named).map_err(|error| to_status(&error))?;
-        let limit = if asked.limit == 0 { FAILURES_DEFAULT } else { asked.limit };
-        let request_id = std::mem::take(&mut asked.request_id);
-        let (all, silent_nodes) = self.query_cluster(About::Failures(asked)).await;
+        let mut query = request.into_inner();
+        query.system = convert::system_or_default(&query.system).to_owned();
+        let target = [query.system.as_str(), &query.r#type, &query.key];
+        self.admit(&auth, target).map_err(|error| to_status(&error))?;
+        let limit = if query.limit == 0 { FAILURES_DEFAULT } else { query.limit };
+        let request_id = std::mem::take(&mut query.request_id);
+        let (all, silent_nodes) = self.query_cluster(About::Failures(query)).await;
         let mut failures = all.failures;
         failures.retain(|turn| request_id.is_empty() || turn.request_id == request_id);
         failures.retain(|turn| self.shows(&auth, turn));
@@ -118,14 +118,14 @@ impl InsightService for StatsCollector {
         request: Request<TraceTurnsRequest>,
     ) -> Result<Response<Self::TraceTurnsStream>, Status> {
         let auth = AuthContext::of(&request);
-        let asked = request.into_inner();
-        let begun = async {
-            let system = convert::system_or_default(&asked.system);
-            self.admit(&auth, [system, &asked.r#type, &asked.key])?;
-            self.router.catalog().require(system, &asked.r#type)?;
-            self.trace_everywhere(auth, insight::check_trace(asked)?).await
+        let filter = request.into_inner();
+        let start = async {
+            let system = convert::system_or_default(&filter.system);
+            self.admit(&auth, [system, &filter.r#type, &filter.key])?;
+            self.router.catalog().require(system, &filter.r#type)?;
+            self.trace_everywhere(auth, insight::check_trace(filter)?).await
         };
-        let turns = begun.await.map_err(|error| to_status(&error))?;
+        let turns = start.await.map_err(|error| to_status(&error))?;
         Ok(Response::new(turns.map(Ok).boxed()))
     }
 }

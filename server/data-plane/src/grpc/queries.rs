@@ -70,8 +70,8 @@ impl QueryAdmin {
         self.router
             .admit(auth, &Target::of_type(system, name))
             .map_err(|error| to_status(&error))?;
-        let found = self.router.catalog().require(system, name).cloned();
-        found.map_err(|unknown| to_status(&self.router.unless_stale(unknown)))
+        let lookup = self.router.catalog().require(system, name).cloned();
+        lookup.map_err(|unknown| to_status(&self.router.unless_stale(unknown)))
     }
 
     /// Returns the named type, or all types of the system that the caller may view if the name is empty.
@@ -86,9 +86,9 @@ impl QueryAdmin {
         }
         let system = system_or_default(system);
         let catalog = self.router.catalog();
-        let known =
+        let check =
             auth.check_within(system).and_then(|()| self.router.require_system(&catalog, system));
-        known.map_err(|error| to_status(&error))?;
+        check.map_err(|error| to_status(&error))?;
         let types = catalog.types().iter().filter(|actor_type| *actor_type.view.system == *system);
         Ok(types
             .filter(|actor_type| auth.sees(&Target::of_type(system, &actor_type.view.name)))
@@ -105,8 +105,8 @@ impl QueryAdmin {
         let source = &feed.source;
         let catalog = self.router.catalog_reader().load_full();
         let definition = Some(source_to_proto(source.clone()));
-        let found = catalog.require(&projection.view.system, &source.actor_type);
-        let actor_type = match found.and_then(|actor_type| {
+        let lookup = catalog.require(&projection.view.system, &source.actor_type);
+        let actor_type = match lookup.and_then(|actor_type| {
             catalog.check_queryable(&actor_type.definition).map(|()| actor_type)
         }) {
             Ok(actor_type) => actor_type,

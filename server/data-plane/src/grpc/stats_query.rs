@@ -42,49 +42,49 @@ impl StatsCollector {
 
     /// Returns the counters of this node only, or none if a worker does not respond in time.
     pub async fn own_activity(&self) -> Vec<TypeActivity> {
-        let asked = self.query_local(About::Activity(GetActivityRequest::default()));
-        let answer = tokio::time::timeout(RESPONSE_TIMEOUT, asked).await;
+        let query = self.query_local(About::Activity(GetActivityRequest::default()));
+        let answer = tokio::time::timeout(RESPONSE_TIMEOUT, query).await;
         answer.map(|answer| answer.types).unwrap_or_default()
     }
 
     /// Runs a query on this node.
     pub(super) async fn query_local(&self, about: About) -> SurveyResponse {
-        let mut all = SurveyResponse::default();
+        let mut response = SurveyResponse::default();
         if let About::Hosts(_) = about {
             let sessions = self.sessions.all();
-            all.hosts = sessions.values().map(|entry| host(entry, self.router.node())).collect();
-            return all;
+            response.hosts = sessions.values().map(|entry| host(entry, self.router.node())).collect();
+            return response;
         }
         if let About::Demand(_) = about {
-            all.demand = self.own_demand().await;
-            return all;
+            response.demand = self.own_demand().await;
+            return response;
         }
         let workers = self.router.workers();
-        let mut about = Arc::new(about);
+        let mut subject = Arc::new(about);
         for worker in 0..workers.count() {
             let mut from = 0;
             loop {
                 let (to, answer) = oneshot::channel();
                 workers
-                    .send(worker, Message::StatsQuery { about: Arc::clone(&about), from, to })
+                    .send(worker, Message::StatsQuery { about: Arc::clone(&subject), from, to })
                     .await;
                 let (share, next) = answer.await.unwrap_or_default();
-                merge_into(&mut all, share);
-                narrow(&mut all, &mut about);
+                merge_into(&mut response, share);
+                narrow(&mut response, &mut subject);
                 from = next;
                 if from == 0 {
                     break;
                 }
             }
         }
-        all.types = insight::merge_activity(all.types);
-        if let About::Activity(_) = *about {
-            self.add_demand(&mut all.types).await;
+        response.types = insight::merge_activity(response.types);
+        if let About::Activity(_) = *subject {
+            self.add_demand(&mut response.types).await;
         }
         // Keep only the newest failures, so that the response fits into a message.
-        all.failures.sort_by_key(|turn| std::cmp::Reverse(super::insight::ended_at(turn)));
-        all.failures.truncate(limits::FAILURES_LISTED_MAX as usize);
-        all
+        response.failures.sort_by_key(|turn| std::cmp::Reverse(super::insight::ended_at(turn)));
+        response.failures.truncate(limits::FAILURES_LISTED_MAX as usize);
+        response
     }
 
     /// Runs a query on all nodes. Also returns the ids of the nodes that did not respond.
@@ -93,8 +93,8 @@ impl StatsCollector {
         let others = self.others().into_iter().map(|(node, client)| {
             let request = request.clone();
             async move {
-                let asked = async { Some(client?.survey(request).await.ok()?.into_inner()) };
-                (node, tokio::time::timeout(RESPONSE_TIMEOUT, asked).await.ok().flatten())
+                let response = async { Some(client?.survey(request).await.ok()?.into_inner()) };
+                (node, tokio::time::timeout(RESPONSE_TIMEOUT, response).await.ok().flatten())
             }
         });
         let (mut all, others) = join(self.query_local(about), join_all(others)).await;

@@ -96,12 +96,12 @@ impl LiveTrace {
     /// Returns true if a turn matches the trace's filter, ignoring its duration.
     #[must_use]
     pub fn matches(&self, [system, actor_type, key, action]: [&str; 4], failed: bool) -> bool {
-        let asked = &self.asked;
-        (failed || !asked.errors)
-            && asked.r#type == actor_type
-            && asked.system == system
-            && (asked.key.is_empty() || asked.key == key)
-            && (asked.action.is_empty() || asked.action == action)
+        let filter = &self.asked;
+        (failed || !filter.errors)
+            && filter.r#type == actor_type
+            && filter.system == system
+            && (filter.key.is_empty() || filter.key == key)
+            && (filter.action.is_empty() || filter.action == action)
     }
 
     /// Applies the rate limit to a turn. Returns false and counts the turn as dropped if it exceeds the rate.

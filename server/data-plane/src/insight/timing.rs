@@ -66,29 +66,29 @@ pub fn merge_activity(shares: impl IntoIterator<Item = TypeActivity>) -> Vec<Typ
         all.oldest_tell_age_ms = all.oldest_tell_age_ms.max(share.oldest_tell_age_ms);
         all.sessions += share.sessions;
         for ActionActivity { action, wait, host, commit, failures } in share.actions {
-            let all = actions.entry(action).or_default();
-            add(&mut all.wait, wait);
-            add(&mut all.host, host);
-            add(&mut all.commit, commit);
+            let total = actions.entry(action).or_default();
+            add(&mut total.wait, wait);
+            add(&mut total.host, host);
+            add(&mut total.commit, commit);
             for (reason, count) in failures {
-                *all.failures.entry(reason).or_default() += count;
+                *total.failures.entry(reason).or_default() += count;
             }
         }
     }
-    let named = types.into_iter().map(|((system, r#type), (all, actions))| {
+    let activities = types.into_iter().map(|((system, r#type), (all, actions))| {
         let actions = actions.into_iter().map(|(action, all)| ActionActivity { action, ..all });
         TypeActivity { system, r#type, actions: actions.collect(), ..all }
     });
-    named.collect()
+    activities.collect()
 }
 
 fn add(all: &mut Option<Timing>, share: Option<Timing>) {
-    let all = all.get_or_insert_default();
+    let total = all.get_or_insert_default();
     let share = share.unwrap_or_default();
-    all.count += share.count;
-    all.sum_micros = all.sum_micros.saturating_add(share.sum_micros);
-    all.buckets.resize(all.buckets.len().max(share.buckets.len()), 0);
-    all.buckets.iter_mut().zip(share.buckets).for_each(|(all, share)| *all += share);
+    total.count += share.count;
+    total.sum_micros = total.sum_micros.saturating_add(share.sum_micros);
+    total.buckets.resize(total.buckets.len().max(share.buckets.len()), 0);
+    total.buckets.iter_mut().zip(share.buckets).for_each(|(total, share)| *total += share);
 }
 
 #[cfg(test)]

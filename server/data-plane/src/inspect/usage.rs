@@ -20,13 +20,13 @@ impl Inspector {
     /// responds.
     pub(crate) async fn remote_usage(&self) -> Option<RemoteUsage> {
         let catalog = self.router.catalog_reader().load_full();
-        let asked = self.others(&catalog.view)?.into_iter().map(|mut client| async move {
+        let requests = self.others(&catalog.view)?.into_iter().map(|mut client| async move {
             let answer = client.read_usage(ReadUsageRequest {});
             let answer = tokio::time::timeout(RESPONSE_TIMEOUT, answer).await.ok()?.ok()?;
             Some(answer.into_inner().systems)
         });
         let mut total = RemoteUsage::new();
-        for systems in join_all(asked).await {
+        for systems in join_all(requests).await {
             for of_node in systems? {
                 let SystemUsage { system, calls_per_second, concurrent_calls, streams } = of_node;
                 let all = total.entry(system).or_default();
@@ -41,8 +41,8 @@ impl Inspector {
     }
 
     fn others(&self, view: &ClusterView) -> Option<Vec<Client>> {
-        let up = view.nodes.iter().filter(|node| node.state == NodeState::Up);
-        let others: Vec<_> = up.filter(|node| node.id != self.router.node()).collect();
+        let up_nodes = view.nodes.iter().filter(|node| node.state == NodeState::Up);
+        let others: Vec<_> = up_nodes.filter(|node| node.id != self.router.node()).collect();
         if others.len() >= EXCHANGE_NODES_MAX {
             return None;
         }
@@ -51,12 +51,12 @@ impl Inspector {
 
     /// Returns the cluster-wide usage of the systems that have a quota, as far as it is known.
     pub async fn usage(&self) -> HashMap<Arc<str>, Amounts> {
-        let elsewhere = self.remote_usage().await;
+        let remote = self.remote_usage().await;
         let catalog = self.router.catalog_reader().load_full();
         let limited = catalog.systems().limited().map(|(system, usage)| {
             let here = usage.current();
             let others =
-                elsewhere.as_ref().map(|all| all.get(&**system).copied().unwrap_or_default());
+                remote.as_ref().map(|all| all.get(&**system).copied().unwrap_or_default());
             let sum = |here: Option<u64>, amount: fn(&Amounts) -> Option<u64>| {
                 Some(here? + amount(others.as_ref()?).unwrap_or_default())
             };

@@ -32,8 +32,8 @@ async fn monitor_calls(catalog: &CatalogReader, inspector: &Inspector) {
     seconds.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         seconds.tick().await;
-        let known = catalog.load_full();
-        let mut limited = known.systems().limited().peekable();
+        let snapshot = catalog.load_full();
+        let mut limited = snapshot.systems().limited().peekable();
         if limited.peek().is_none() {
             continue;
         }
@@ -49,16 +49,16 @@ async fn monitor_calls(catalog: &CatalogReader, inspector: &Inspector) {
 
 async fn monitor_store(catalog: &CatalogReader, store: &dyn StateStore) {
     loop {
-        let began = Instant::now();
-        let known = catalog.load_full();
-        for (system, usage) in known.systems().limited().filter(|(_, usage)| usage.limits_stored())
+        let started = Instant::now();
+        let snapshot = catalog.load_full();
+        for (system, usage) in snapshot.systems().limited().filter(|(_, usage)| usage.limits_stored())
         {
-            if let Err(error) = count(&known, store, system, usage).await {
+            if let Err(error) = count(&snapshot, store, system, usage).await {
                 tracing::debug!(%error, %system, "failed to count the system's stored actors");
             }
         }
-        drop(known);
-        tokio::time::sleep_until(began + COUNT_EVERY).await;
+        drop(snapshot);
+        tokio::time::sleep_until(started + COUNT_EVERY).await;
     }
 }
 
@@ -69,27 +69,27 @@ async fn count(
     system: &str,
     usage: &Usage,
 ) -> Result<(), Error> {
-    let known = usage.begin_count();
+    let baseline = usage.begin_count();
     let mut actors = 0;
     let mut bytes = 0;
     for of_system in catalog.types().iter().filter(|one| *one.view.system == *system) {
-        let began = Instant::now();
+        let started = Instant::now();
         let log_bytes = store.log_bytes(system, &of_system.view.name).await?;
         if log_bytes > 0 {
             bytes += log_bytes;
-            tokio::time::sleep(began.elapsed() * (COUNT_SHARE - 1)).await;
+            tokio::time::sleep(started.elapsed() * (COUNT_SHARE - 1)).await;
         }
         let mut after = String::new();
         loop {
-            let began = Instant::now();
+            let started = Instant::now();
             let page = store.list(system, &of_system.view.name, "", &after, PAGE).await?;
             actors += page.len() as u64;
             bytes += page.iter().map(|actor| actor.state_bytes).sum::<u64>();
             let Some(last) = page.last().filter(|_| page.len() == PAGE) else { break };
             after = last.id.key.to_string();
-            tokio::time::sleep(began.elapsed() * (COUNT_SHARE - 1)).await;
+            tokio::time::sleep(started.elapsed() * (COUNT_SHARE - 1)).await;
         }
     }
-    usage.set_stored(actors, bytes, known);
+    usage.set_stored(actors, bytes, baseline);
     Ok(())
 }

@@ -72,7 +72,7 @@ impl Progress<'_> {
         let Some(scanned) = self.task.scanned.clone() else { return self.record(None).await };
         let permit = permits.acquire().await;
         let clock = self.node.router.clock();
-        let began = clock.now();
+        let started = clock.now();
         let (build, more) =
             Step::new(self.node, &scanned, &self.task.build).run(&self.task.goal).await?;
         drop(permit);
@@ -80,7 +80,7 @@ impl Progress<'_> {
             self.record(Some(build.clone())).await?;
             // The scan stays at most two steps ahead of the projection, or the outbox would take all states at once.
             // After the last step, queries must not see a projection that lacks any of them.
-            self.wait_for_projection(feed, &scanned.view, if more { began } else { clock.now() })
+            self.wait_for_projection(feed, &scanned.view, if more { started } else { clock.now() })
                 .await?;
         }
         self.record(more.then_some(build)).await
@@ -107,11 +107,11 @@ impl Progress<'_> {
                 .get(&projection.view.id)
                 .cloned()
                 .unwrap_or_default();
-            let found =
+            let building_feed =
                 current.projection.feeds.iter().find(|it| it.id == feed && it.build.is_some());
-            let Some(found) = found else { return Ok(()) };
+            let Some(building_feed) = building_feed else { return Ok(()) };
             let probe =
-                Probe { store: &*self.node.store, projection, source: &found.source, source_type };
+                Probe { store: &*self.node.store, projection, source: &building_feed.source, source_type };
             let is_behind = probe.has_change_until(until, &mut positions).await;
             if !is_behind.map_err(|error| read_error(&error))? {
                 return Ok(());

@@ -81,7 +81,7 @@ pub(super) async fn expire_logs(node: &Maintenance) {
         for actor_type in
             coordinated(node, |actor_type| actor_type.queries.log.max_age_ms > 0).await
         {
-            let began = Instant::now();
+            let started = Instant::now();
             let mut pace = Pace::new(&node.hints);
             let view = &actor_type.view;
             // An outdated catalog could have a shorter retention than the current one.
@@ -94,13 +94,13 @@ pub(super) async fn expire_logs(node: &Maintenance) {
                         .get(&view.id)
                         .is_some_and(|now| now.log == actor_type.queries.log)
             };
-            while began.elapsed() < EXPIRY_INTERVAL && is_current() {
+            while started.elapsed() < EXPIRY_INTERVAL && is_current() {
                 let before =
                     oldest_kept(actor_type.queries.log, node.router.clock().advanced_now());
-                let more = node.store.expire_log(&view.system, &view.name, before).await.inspect_err(|error| {
+                let has_more = node.store.expire_log(&view.system, &view.name, before).await.inspect_err(|error| {
                     tracing::warn!(system = %view.system, r#type = %view.name, %error, "failed to delete expired log entries");
                 });
-                if !more.unwrap_or(false) {
+                if !has_more.unwrap_or(false) {
                     break;
                 }
                 pace.pause().await;
@@ -117,10 +117,10 @@ pub(super) async fn delete_trimmed_logs(node: &Maintenance) {
         let mut pace = Pace::new(&node.hints);
         while node.router.catalog().view.leader == Some(node.router.node()) {
             let more = node.store.delete_trimmed_logs().await;
-            let more = more.inspect_err(
+            let has_more = more.inspect_err(
                 |error| tracing::debug!(%error, "failed to delete trimmed log entries; will retry"),
             );
-            if !more.unwrap_or(false) {
+            if !has_more.unwrap_or(false) {
                 break;
             }
             pace.pause().await;

@@ -57,7 +57,7 @@ impl<'a> Step<'a> {
     pub(super) async fn run(mut self, goal: &Goal) -> Result<(Build, bool), CallError> {
         let is_first = self.build.done == 0;
         let generation = self.actor_type.compiled.derivations.generation;
-        let more = match goal {
+        let has_more = match goal {
             Goal::Indexes(ids) => self.fill_indexes(ids).await?,
             Goal::Clear(_) => self.call_actors(AdminOperation::Clear, generation).await?,
             Goal::Switch(to) => self.call_actors(AdminOperation::Switch, *to).await?,
@@ -71,7 +71,7 @@ impl<'a> Step<'a> {
                 self.call_actors(AdminOperation::Project, *id).await?
             }
         };
-        if more && is_first {
+        if has_more && is_first {
             // The total is only shown to operators, so a failed count does not stop the build.
             let count = self
                 .node
@@ -81,7 +81,7 @@ impl<'a> Step<'a> {
             let deleted = if matches!(goal, Goal::Clear(_)) { self.build.done } else { 0 };
             self.build.total = count.map_or(0, |count| count + deleted);
         }
-        Ok((self.build, more))
+        Ok((self.build, has_more))
     }
 
     async fn pause(&mut self) {
@@ -119,19 +119,19 @@ impl<'a> Step<'a> {
         let began = Instant::now();
         let mut entries = Vec::new();
         let mut bytes = 0;
-        let mut more = true;
-        while more && bytes < STEP_BYTES && began.elapsed() < STEP_TIME {
+        let mut has_more = true;
+        while has_more && bytes < STEP_BYTES && began.elapsed() < STEP_TIME {
             let page = self.next_actors(self.rows(BUSY_READ_ROWS)).await?;
             let actor_type = Arc::clone(self.actor_type);
             let ids = ids.to_vec();
-            more = page.more;
-            let found = off_thread(move || entries_of(&actor_type, &ids, &page.rows)).await?;
-            bytes += found
+            has_more = page.more;
+            let page_entries = off_thread(move || entries_of(&actor_type, &ids, &page.rows)).await?;
+            bytes += page_entries
                 .iter()
                 .flat_map(|it| &it.entries)
                 .map(|(_, value)| value.len() + ENTRY_BYTES)
                 .sum::<usize>();
-            entries.extend(found);
+            entries.extend(page_entries);
             self.pause().await;
         }
         let mut sorted = off_thread(move || {
@@ -143,17 +143,17 @@ impl<'a> Step<'a> {
         let mut fastest = STEP_TIME;
         while sorted.len() > 0 {
             let batch = sorted.by_ref().take(self.rows(rows)).collect();
-            let began = Instant::now();
+            let started = Instant::now();
             self.node.store.backfill_index(batch).await.map_err(|error| read_error(&error))?;
             // With a slow disk or a distant database, even the smallest write takes longer than intended.
-            let took = began.elapsed();
+            let took = started.elapsed();
             fastest = fastest.min(took);
             let is_slow = took > BUSY_WRITE.max(fastest * 3 / 2);
             let next = if is_slow { rows * 3 / 4 } else { rows + 2 };
             rows = next.clamp(BUSY_ROWS.0, BUSY_ROWS.1);
             self.pause().await;
         }
-        Ok(more)
+        Ok(has_more)
     }
 
     /// Runs an operation on the next actors, at their owners. Returns true if more actors follow.
@@ -164,13 +164,13 @@ impl<'a> Step<'a> {
     ) -> Result<bool, CallError> {
         let argument = octets(argument.to_be_bytes().into());
         let router = &self.node.router;
-        let began = Instant::now();
-        let mut more = true;
-        while more && began.elapsed() < STEP_TIME {
+        let started = Instant::now();
+        let mut has_more = true;
+        while has_more && started.elapsed() < STEP_TIME {
             router.budget().admit()?;
             let page = self.next_actors(limits::LOAD_ACTORS_MAX).await?;
             let mut outcomes = Vec::new();
-            more = page.more;
+            has_more = page.more;
             let now = (Tick::now(), router.clock().now());
             let mut queues: Vec<_> = (0..router.queues()).map(|_| Vec::new()).collect();
             for row in page.rows {
@@ -195,11 +195,11 @@ impl<'a> Step<'a> {
                 router.send(queue, calls).await;
             }
             join_all(outcomes).await.into_iter().collect::<Result<(), _>>()?;
-            if more {
+            if has_more {
                 self.pause().await;
             }
         }
-        Ok(more)
+        Ok(has_more)
     }
 }
 
@@ -210,12 +210,12 @@ fn entries_of(
     rows: &[ScanRow],
 ) -> Result<Vec<IndexBackfill>, CallError> {
     let table = actor_type.compiled.written()?;
-    let mut found = Vec::with_capacity(rows.len());
+    let mut backfills = Vec::with_capacity(rows.len());
     for ScanRow { key, revision, state, tags, .. } in rows {
         let id = actor_type.view.actor_id(key);
         let shard = actor_type.view.shard_of(key);
         let entries = table.entries(document(key, state.as_ref(), tags)).into_iter();
-        found.extend(entries.filter(|entry| indexes.contains(&entry.index)).map(|entry| {
+        backfills.extend(entries.filter(|entry| indexes.contains(&entry.index)).map(|entry| {
             IndexBackfill {
                 id: id.clone(),
                 shard,
@@ -224,5 +224,5 @@ fn entries_of(
             }
         }));
     }
-    Ok(found)
+    Ok(backfills)
 }

@@ -46,10 +46,10 @@ impl Audience {
             return Ok(Self::default());
         }
         let needs = permission(read);
-        let all = Target::of_type(system, actor_type).action(&read.action);
-        let sees_all = auth.may(needs, &all);
-        if !sees_all && !auth.may_in_part(needs, &all) {
-            auth.check_for(needs, &all)?;
+        let whole_type = Target::of_type(system, actor_type).action(&read.action);
+        let sees_all = auth.may(needs, &whole_type);
+        if !sees_all && !auth.may_in_part(needs, &whole_type) {
+            auth.check_for(needs, &whole_type)?;
         }
         let declared = known.and_then(|known| known.compiled.declared(&read.action)?.ok());
         let principal = principal(auth)
@@ -59,9 +59,9 @@ impl Audience {
 
     /// Returns the audience of a turn. Actors may read their whole system, just as they may call all of it.
     pub(super) fn of_turn(metadata: &Metadata) -> Self {
-        let named =
+        let to_principal =
             |name: &String| Arc::new(Principal { name: name.clone(), ..Principal::default() });
-        Self { filter: None, principal: metadata.get(PRINCIPAL_ENTRY).map(named) }
+        Self { filter: None, principal: metadata.get(PRINCIPAL_ENTRY).map(to_principal) }
     }
 
     /// Returns true if the result of a query may include the actor with this key.

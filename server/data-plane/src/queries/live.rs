@@ -82,8 +82,8 @@ impl LiveReads {
 
     /// Returns the shared result for a read, and makes sure that a refresh begins after this call.
     pub(super) fn join(self: &Arc<Self>, key: Key) -> Arc<SharedResult> {
-        let mut all = self.shared();
-        if let Some(known) = all.get(&key).and_then(Weak::upgrade) {
+        let mut results = self.shared();
+        if let Some(known) = results.get(&key).and_then(Weak::upgrade) {
             known.signal.notify_one();
             return known;
         }
@@ -94,7 +94,7 @@ impl LiveReads {
         let owner = Arc::clone(self);
         let _task = AbortOnDropHandle::new(task);
         let created = Arc::new(SharedResult { key: key.clone(), latest, signal, owner, _task });
-        all.insert(key, Arc::downgrade(&created));
+        results.insert(key, Arc::downgrade(&created));
         created
     }
 
@@ -172,10 +172,10 @@ impl LiveReads {
 
 impl Drop for SharedResult {
     fn drop(&mut self) {
-        let mut all = self.owner.shared();
+        let mut results = self.owner.shared();
         // A new subscriber may already have replaced the entry.
-        if all.get(&self.key).is_some_and(|entry| entry.strong_count() == 0) {
-            all.remove(&self.key);
+        if results.get(&self.key).is_some_and(|entry| entry.strong_count() == 0) {
+            results.remove(&self.key);
         }
     }
 }

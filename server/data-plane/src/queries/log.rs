@@ -117,8 +117,8 @@ pub(super) fn encode_page(
         text.push_str(&encoded);
         last = Some(entry.position);
     }
-    let more = more || last != entries.last().map(|entry| entry.position);
-    let _ = write!(text, r#"],"more":{more}}}"#);
+    let has_more = more || last != entries.last().map(|entry| entry.position);
+    let _ = write!(text, r#"],"more":{has_more}}}"#);
     Ok((transcode::text_payload(text), last))
 }
 
@@ -131,8 +131,8 @@ fn encode_entry(actor_type: &TypeRuntime, entry: &LogEntry) -> Result<String, Ca
     let value = transcode::text(actor_type, &stored).ok().flatten().filter(is_usable);
     let time = jiff::Timestamp::from_millisecond(entry.at.0).unwrap_or_default();
     let position = entry.position;
-    let shown = value.as_deref().unwrap_or("null");
-    let mut text = format!(r#"{{"position":{position},"time":"{time:.3}","value":{shown}"#);
+    let value_json = value.as_deref().unwrap_or("null");
+    let mut text = format!(r#"{{"position":{position},"time":"{time:.3}","value":{value_json}"#);
     let is_json = stored.content_type.is_empty()
         || transcode::has_content_type(&stored.content_type, transcode::JSON);
     if !is_json || value.is_none() {

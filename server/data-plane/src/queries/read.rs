@@ -92,13 +92,13 @@ impl Read {
 
     /// Converts a JSON argument into the query's request message, if it has one.
     pub(super) fn convert_argument(&mut self, actor_type: &TypeRuntime) -> Result<(), CallError> {
-        let given = Payload {
+        let payload = Payload {
             content_type: self.content_type.clone(),
             data: self.with_page_token(actor_type).unwrap_or_else(|| self.argument.clone()),
             ..Payload::default()
         };
         Payload { content_type: self.content_type, data: self.argument, .. } =
-            transcode::to_argument(actor_type, &self.action, &given)?;
+            transcode::to_argument(actor_type, &self.action, &payload)?;
         Ok(())
     }
 

@@ -116,9 +116,9 @@ impl Runner {
         if !self.router.lease().is_valid_for(Tick::now(), catalog.view.version) {
             return Err(not_synced());
         }
-        let found = catalog.require(&read.target.system, &read.target.actor_type)?;
-        catalog.check_queryable(&found.definition)?;
-        Ok(Arc::clone(found))
+        let runtime = catalog.require(&read.target.system, &read.target.actor_type)?;
+        catalog.check_queryable(&runtime.definition)?;
+        Ok(Arc::clone(runtime))
     }
 
     /// Runs a read. `live` is set for the refresh of a live read.
@@ -128,7 +128,7 @@ impl Runner {
         audience: &Audience,
         live: Option<OnTopics<'_>>,
     ) -> Result<ReadResult, CallError> {
-        let began = Instant::now();
+        let started = Instant::now();
         let mut catalog = self.router.catalog_reader();
         let queue = match read.action.as_str() {
             QUERY_ACTION => Some(Stage::AdHoc),
@@ -154,7 +154,7 @@ impl Runner {
                 Err(error) if error.kind == ErrorKind::IndexNotReady => {
                     let can_scan = !may_scan && read.action != QUERY_ACTION;
                     let wait = if can_scan { SCAN_WAIT } else { BUILD_WAIT };
-                    if timeout_at(began + wait, catalog.changed()).await.is_ok() {
+                    if timeout_at(started + wait, catalog.changed()).await.is_ok() {
                         continue;
                     }
                     if !can_scan {
@@ -168,7 +168,7 @@ impl Runner {
         let kind = if read.is_log() { "log" } else { "query" };
         let outcome = result.as_ref().map_or_else(|error| error.kind.reason(), |_| "ok");
         counter!(READS_TOTAL, "kind" => kind, "outcome" => outcome).increment(1);
-        histogram!(READ_SECONDS, "kind" => kind).record(began.elapsed());
+        histogram!(READ_SECONDS, "kind" => kind).record(started.elapsed());
         let mut result = result?;
         result.payload.data =
             self.router.budget().hold(MemoryCategory::Replies, result.payload.data);
@@ -210,10 +210,10 @@ impl Runner {
         may_scan: bool,
         on_topics: OnTopics<'_>,
     ) -> Result<ReadResult, CallError> {
-        let known = self.type_of(read)?;
-        if known.queries.revision == 0 {
+        let runtime = self.type_of(read)?;
+        if runtime.queries.revision == 0 {
             // A type that declares nothing has no secret for its cursors yet.
-            let create = self.metadata.update(known.view.id, |queries| {
+            let create = self.metadata.update(runtime.view.id, |queries| {
                 ensure_secret(queries);
                 Ok(())
             });
@@ -279,7 +279,7 @@ impl Runner {
             let system = Arc::clone(&read.target.system);
             let actor_type = Arc::clone(&read.target.actor_type);
             let scan = Scan { system, actor_type, index, from, to, descending, limit };
-            let found = snapshot.scan(&scan).await.map_err(|error| scan_error(&error))?;
+            let page = snapshot.scan(&scan).await.map_err(|error| scan_error(&error))?;
             if std::mem::take(&mut is_first) {
                 // The database may take its snapshot only with the first statement, after any delay.
                 let after = self.check_usable(read, execution.index())?;
@@ -288,20 +288,20 @@ impl Runner {
             }
             let shared = Arc::clone(shared);
             // The parameters count for each row, because each row may be compared with all of them.
-            let states = found
+            let states = page
                 .rows
                 .iter()
                 .map(|row| row.state.as_ref().map_or(0, |it| it.data.len()) + row.tags.len());
             bytes += states.map(|state| ROW_BYTES + state + read.argument.len()).sum::<usize>();
             execution = off_thread_if_large(bytes, move || {
-                let rows = found
+                let rows = page
                     .rows
                     .iter()
                     .map(|row| (&*row.value, document(&row.key, row.state.as_ref(), &row.tags)));
                 // An actor that only the next generation has is stored without a state.
-                let unfilled = found.rows.iter().filter(|row| is_rebuilding && row.state.is_none());
+                let unfilled = page.rows.iter().filter(|row| is_rebuilding && row.state.is_none());
                 let unfilled: HashSet<&str> = unfilled.map(|row| row.key.as_str()).collect();
-                execution.feed(&rows.collect::<Vec<_>>(), found.more, &|key| {
+                execution.feed(&rows.collect::<Vec<_>>(), page.more, &|key| {
                     !unfilled.contains(key) && shared.audience.sees(&shared.read, key)
                 })?;
                 Ok(execution)

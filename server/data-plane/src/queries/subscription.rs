@@ -64,11 +64,11 @@ pub(super) async fn open(
         Subscription { live, auth, read, joined: None, has_begun: false, _permits: (place, quota) };
     let first = subscription.next_until(&closing).await?;
     subscription.has_begun = true;
-    let later =
+    let updates =
         stream::try_unfold((subscription, closing), |(mut subscription, closing)| async move {
             Ok(Some((subscription.next_until(&closing).await?, (subscription, closing))))
         });
-    Ok(stream::iter([Ok(first)]).chain(later).boxed())
+    Ok(stream::iter([Ok(first)]).chain(updates).boxed())
 }
 
 impl Subscription {

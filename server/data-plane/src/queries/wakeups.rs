@@ -117,7 +117,7 @@ impl Wakeups {
 
     async fn follow_peers(self: &Arc<Self>, peers: &Peers, mut catalog: CatalogReader) {
         let mut tasks = HashMap::new();
-        let mut known = Arc::clone(&catalog.load().view.queries);
+        let mut last_queries = Arc::clone(&catalog.load().view.queries);
         loop {
             let view = Arc::clone(&catalog.load().view);
             let mut before = std::mem::take(&mut tasks);
@@ -132,10 +132,10 @@ impl Wakeups {
                 tasks.insert(peer, task);
             }
             // A node that has failed may not have reported its last commits.
-            if before.drain().count() > 0 || results_may_differ(&known, &view.queries) {
+            if before.drain().count() > 0 || results_may_differ(&last_queries, &view.queries) {
                 self.wake_all();
             }
-            known = Arc::clone(&view.queries);
+            last_queries = Arc::clone(&view.queries);
             catalog.changed().await;
         }
     }

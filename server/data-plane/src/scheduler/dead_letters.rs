@@ -31,13 +31,13 @@ pub(super) fn for_results(
         let (due, attempts) = due(end)?;
         // The occurrence exists until its result is committed.
         let after = DueCursor { due, schedule: end.schedule.checked_sub(1)? };
-        let shown = schedules.due(after, due, AT_ONCE_MAX);
+        let occurrences = schedules.due(after, due, AT_ONCE_MAX);
         let is_it = |one: &Occurrence| {
             (one.at.schedule, one.generation, one.number)
                 == (end.schedule, end.generation, end.number)
         };
-        let one = shown.into_iter().find(is_it).filter(|one| one.last)?;
-        Some(dead_letter(one, error.clone(), attempts, end.fired_at))
+        let occurrence = occurrences.into_iter().find(is_it).filter(|one| one.last)?;
+        Some(dead_letter(occurrence, error.clone(), attempts, end.fired_at))
     });
     letters.collect()
 }

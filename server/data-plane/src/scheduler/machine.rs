@@ -251,8 +251,8 @@ impl Firings {
                 Assignment::Mine => fires.push(self.fire(now, name, occurrence)),
                 Assignment::NotMine => {}
                 Assignment::Unknown => {
-                    let again = now.tick.plus_millis(UNKNOWN_PAUSE_MS);
-                    self.unknown_until.get_or_insert(again);
+                    let retry_at = now.tick.plus_millis(UNKNOWN_PAUSE_MS);
+                    self.unknown_until.get_or_insert(retry_at);
                 }
                 Assignment::Unfireable(error) => self.give_up(now, name, &occurrence, error),
             }

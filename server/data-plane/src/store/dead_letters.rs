@@ -37,13 +37,13 @@ impl SharedCounter {
         if let Some(not_before) = counts.not_before {
             tokio::time::sleep_until(not_before).await;
         }
-        let began = Instant::now();
+        let started = Instant::now();
         let by_shard = count(store, actor_type).await;
-        counts.not_before = Some(Instant::now() + began.elapsed() * PAUSE_FACTOR);
+        counts.not_before = Some(Instant::now() + started.elapsed() * PAUSE_FACTOR);
         if counts.latest.len() >= CACHED_TYPES_MAX {
             counts.latest.clear();
         }
-        counts.latest.insert(actor_type.id, (began, by_shard.clone()));
+        counts.latest.insert(actor_type.id, (started, by_shard.clone()));
         by_shard
     }
 }

@@ -103,7 +103,7 @@ impl Reader {
     /// concurrent claims and scans is bounded by the number of shards being claimed or scanned.
     pub async fn run(self) {
         let Self { reads, mut jobs } = self;
-        let mut taken = Vec::new();
+        let mut received = Vec::new();
         let mut claims: FuturesUnordered<BoxFuture<'_, Option<()>>> = FuturesUnordered::new();
         let mut look_ups: Option<BoxFuture<'_, Option<()>>> = None;
         let mut open = true;
@@ -115,10 +115,10 @@ impl Reader {
                     ended.flatten()
                 }
                 Some(ended) = claims.next() => ended,
-                count = jobs.recv_many(&mut taken, 64), if open && look_ups.is_none() => {
+                count = jobs.recv_many(&mut received, 64), if open && look_ups.is_none() => {
                     open = count > 0;
                     let mut sorted = JobsByKind::default();
-                    for (worker, jobs) in taken.drain(..) {
+                    for (worker, jobs) in received.drain(..) {
                         jobs.into_iter().for_each(|job| sorted.add(worker, job));
                     }
                     for (worker, which, shards) in std::mem::take(&mut sorted.claims) {
@@ -210,12 +210,12 @@ impl Reads {
 
     async fn take_over(&self, claim: &ShardClaim, claimed: ClaimResult) -> Option<ClaimedShard> {
         let mut inbox: Vec<StoredCall> = Vec::new();
-        let mut more = matches!(claimed, ClaimResult::Held { .. });
-        while more {
+        let mut has_more = matches!(claimed, ClaimResult::Held { .. });
+        while has_more {
             let after = inbox.last().map_or(0, |call| call.sequence);
-            let read = || self.store.inbox_index(&claim.shard, after, INDEX_PAGE);
-            let page = self.retry_until_done(read).await?;
-            more = page.len() == INDEX_PAGE;
+            let read_page = || self.store.inbox_index(&claim.shard, after, INDEX_PAGE);
+            let page = self.retry_until_done(read_page).await?;
+            has_more = page.len() == INDEX_PAGE;
             inbox.extend(page.into_iter().map(|InboxEntry { sequence, key, bytes }| StoredCall {
                 sequence,
                 key_hash: key_hash(&key),
@@ -247,8 +247,8 @@ impl Reads {
         let InboxRead { place, shard, epoch, after, limit, bytes } = read;
         let rows =
             self.retry_until_done(|| self.page(self.store.inbox(&shard, after, limit))).await?;
-        let read = Message::InboxRead { place, epoch, limit, bytes, rows };
-        self.workers.send(worker, read).await;
+        let message = Message::InboxRead { place, epoch, limit, bytes, rows };
+        self.workers.send(worker, message).await;
         Some(())
     }
 
@@ -290,14 +290,14 @@ impl Reads {
     ) -> Option<()> {
         let found = match read {
             ScanRead::Rows(after) => {
-                let read = || self.store.broadcasts(&shard, after, ROWS_PAGE);
-                let rows = self.retry_until_done(read).await?;
-                let more = is_full_page(ROWS_PAGE, rows.iter().map(|row| row.item.len()));
-                ScanPage::Rows(rows, more)
+                let read_page = || self.store.broadcasts(&shard, after, ROWS_PAGE);
+                let rows = self.retry_until_done(read_page).await?;
+                let has_more = is_full_page(ROWS_PAGE, rows.iter().map(|row| row.item.len()));
+                ScanPage::Rows(rows, has_more)
             }
             ScanRead::Keys(number, after) => {
-                let read = || self.page(self.store.keys(&shard, &after, KEYS_PAGE));
-                ScanPage::Keys(number, self.retry_until_done(read).await?)
+                let read_page = || self.page(self.store.keys(&shard, &after, KEYS_PAGE));
+                ScanPage::Keys(number, self.retry_until_done(read_page).await?)
             }
         };
         self.workers.send(worker, Message::ScanRead(ScanReadResult { scanner, found })).await;
@@ -329,11 +329,11 @@ impl Reads {
             look_ups.iter().map(|(_, _, id, _, at)| (id.clone(), *at)).collect();
         let packs = self.read_each(&queries, |queries| self.store.spilled(queries)).await?;
         for ((worker, slot, id, request_id, at), packs) in look_ups.into_iter().zip(packs) {
-            let found = packs.and_then(|packs| StoreLookup::in_packs(&packs, &request_id, at));
-            if let Err(error) = &found {
+            let lookup = packs.and_then(|packs| StoreLookup::in_packs(&packs, &request_id, at));
+            if let Err(error) = &lookup {
                 tracing::error!(actor = %id, %error, "failed to read stored outcomes");
             }
-            let answer = vec![(slot, request_id, found)];
+            let answer = vec![(slot, request_id, lookup)];
             self.workers.send(worker, Message::LookedUp(answer)).await;
         }
         Some(())
@@ -351,14 +351,14 @@ impl Reads {
         if let Ok(found) = self.retry_while_unavailable(|| read(asked)).await? {
             return Some(found.into_iter().map(Ok).collect());
         }
-        let mut all = Vec::with_capacity(asked.len());
+        let mut results = Vec::with_capacity(asked.len());
         for one in asked.chunks(1) {
             let found = self.retry_while_unavailable(|| read(one)).await?;
-            all.push(found.and_then(|found| {
+            results.push(found.and_then(|found| {
                 found.into_iter().next().ok_or_else(|| "the store returned no result".to_owned())
             }));
         }
-        Some(all)
+        Some(results)
     }
 
     /// Retries a read until it succeeds. Returns `None` if the store has failed permanently.

@@ -190,7 +190,7 @@ impl Writer {
 
     /// Runs until all queue handles are dropped or the store fails permanently.
     pub async fn run(mut self) {
-        let mut taken = Vec::new();
+        let mut received = Vec::new();
         let mut open = true;
         loop {
             let wake = self.start_transactions();
@@ -207,9 +207,9 @@ impl Writer {
                     self.end(group, &results).await;
                 }
                 Some(()) = OptionFuture::from(linger) => {}
-                count = self.jobs.recv_many(&mut taken, RECEIVE_BATCHES_MAX), if open => {
+                count = self.jobs.recv_many(&mut received, RECEIVE_BATCHES_MAX), if open => {
                     open = count > 0;
-                    for (worker, jobs) in taken.drain(..) {
+                    for (worker, jobs) in received.drain(..) {
                         jobs.into_iter().for_each(|job| self.take(worker, job));
                     }
                 }
@@ -277,24 +277,24 @@ impl Writer {
         // all jobs, every caller would wait for it, and the store would then be idle until their next calls had run.
         let waiting = &mut self.waiting[partition];
         let share = (waiting.len() / 2).max(GROUP_JOBS_MIN).min(waiting.len());
-        let most = group.jobs + share;
+        let jobs_max = group.jobs + share;
         let mut at_actor = HashMap::with_capacity(share.min(limits::COMMIT_ACTORS_MAX));
-        let mut later = Vec::new();
+        let mut postponed_jobs = Vec::new();
         let mut postponed: HashSet<ActorId> = HashSet::new();
-        while group.jobs < most && !group.is_full() {
+        while group.jobs < jobs_max && !group.is_full() {
             let Some((worker, job)) = waiting.pop_front() else { break };
             let actor = job.actor();
             if actor.is_some_and(|id| self.in_progress.contains(id) || postponed.contains(id)) {
-                later.push((worker, job));
+                postponed_jobs.push((worker, job));
             } else if group.fits(worker, &job, &at_actor) {
                 group.partitions.insert(partition);
                 group.add(worker, job, &mut at_actor);
             } else {
                 postponed.extend(actor.cloned());
-                later.push((worker, job));
+                postponed_jobs.push((worker, job));
             }
         }
-        later.into_iter().rev().for_each(|job| waiting.push_front(job));
+        postponed_jobs.into_iter().rev().for_each(|job| waiting.push_front(job));
     }
 
     async fn end(&mut self, group: Group, results: &[Option<CommitResult>]) {

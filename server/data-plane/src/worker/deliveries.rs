@@ -176,14 +176,14 @@ impl DeliveryRunner {
         }
         let named =
             calls.unstored.iter().filter_map(|it| Some((&*it.request_id, it.actor.as_ref()?)));
-        let named: BTreeMap<_, _> = named.collect();
+        let actors_by_id: BTreeMap<_, _> = named.collect();
         let matches = |source: &ActorId, item: &Item| {
-            named.get(item.id()).is_some_and(|actor| {
+            actors_by_id.get(item.id()).is_some_and(|actor| {
                 let is_it = |id: &ActorId| actor_id_to_proto(id) == **actor;
                 is_it(source) || matches!(item, Item::Call(call) if is_it(&call.target))
             })
         };
-        if !named.is_empty() {
+        if !actors_by_id.is_empty() {
             self.step(cx, |machine, now, fx| machine.discard_unstored(matches, now, fx));
         }
     }
@@ -369,8 +369,8 @@ impl DeliveryRunner {
                     let Some(shard) = cx.shards.id(place) else { continue };
                     cx.metrics.delivery_ended(dead.is_some());
                     let dead = dead.map(|dead| dead_letter(*dead, cx.round.advanced_wall()));
-                    let done = OutboxDone { shard, epoch, sequence, dead_letter: dead };
-                    cx.out.write(WriteJob::delivered(ticket, done));
+                    let deletion = OutboxDone { shard, epoch, sequence, dead_letter: dead };
+                    cx.out.write(WriteJob::delivered(ticket, deletion));
                 }
                 Effect::Confirm { target, confirmed } => {
                     local = self.confirm(cx, target, confirmed);
@@ -418,7 +418,7 @@ fn delete_if_not_due(cx: &mut Context, shard: TypeShard, sequence: u64, due_at: 
     let Some(id) = cx.shards.id(shard).filter(|_| due_at > cx.round.advanced_wall()) else {
         return false;
     };
-    let done = OutboxDone { shard: id, epoch: cx.shards.epoch(shard), sequence, dead_letter: None };
-    cx.out.write(WriteJob::delivered(NO_TICKET, done));
+    let deletion = OutboxDone { shard: id, epoch: cx.shards.epoch(shard), sequence, dead_letter: None };
+    cx.out.write(WriteJob::delivered(NO_TICKET, deletion));
     true
 }

@@ -91,7 +91,7 @@ impl Dispatcher {
         let state_bytes = entry.activation.state_bytes();
         let turns_by_size = (limits::PAYLOAD_BYTES_MAX / state_bytes.max(1)).max(1);
         let init = actor_type.runtime.definition.init_action();
-        let wanted = RunRequirements {
+        let requirements = RunRequirements {
             key: &entry.key,
             action: entry.activation.next_action().or(init).unwrap_or_default(),
             state_version: state_version(state),
@@ -101,7 +101,7 @@ impl Dispatcher {
         };
         let is_overdue = || entry.activation.is_overdue(executor.cx.round.now);
         let Reservation { link, credits, only } =
-            match host_choice::reserve(actor_type, wanted, is_overdue) {
+            match host_choice::reserve(actor_type, requirements, is_overdue) {
                 Ok(reserved) => reserved,
                 Err(reason) => {
                     if reason == ReserveError::NoHost {
@@ -123,9 +123,9 @@ impl Dispatcher {
         let taken = executor.step_untouched(slot, |activation, env, fx| {
             activation.take_run(env, link.id, turns_max, next_id, fx)
         });
-        let taken = to_u32(taken.unwrap_or(0));
-        link.release(credits - taken);
-        if taken > 0 {
+        let turns = to_u32(taken.unwrap_or(0));
+        link.release(credits - turns);
+        if turns > 0 {
             let entry = executor.table.get(slot).expect("the activation has a run");
             frames::send_run(&mut executor.cx, &executor.stats, (slot, entry), &link);
             if priority == Priority::Background {
@@ -133,7 +133,7 @@ impl Dispatcher {
                 let _ = link.settle_overtakes()
                     || sessions(&executor.cx.shards, entry.type_id)
                         .any(SessionLink::settle_overtakes);
-                self.pacer.started(&executor.table, slot, link, taken, executor.cx.round.now);
+                self.pacer.started(&executor.table, slot, link, turns, executor.cx.round.now);
             } else {
                 self.pacer.forget(slot);
                 if !self.background.is_empty() {
@@ -194,11 +194,11 @@ impl Dispatcher {
 
     /// Dispatches queued background calls with the credit that is left. Returns true if it tried any.
     pub(super) fn dispatch_background(&mut self, executor: &mut Executor) -> bool {
-        let mut any = false;
+        let mut has_dispatched = false;
         while self.dispatch_next(executor, Priority::Background, |_, _| true) {
-            any = true;
+            has_dispatched = true;
         }
-        any
+        has_dispatched
     }
 
     /// Tries to dispatch one queued activation of a matching type. Returns false if there is none to try now.

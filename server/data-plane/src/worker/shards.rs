@@ -61,9 +61,9 @@ impl Shards {
             if self.types[at].as_ref().is_some_and(|known| Arc::ptr_eq(&known.runtime, runtime)) {
                 continue;
             }
-            let known = self.types[at].get_or_insert_with(|| TypeState::new(Arc::clone(runtime)));
-            known.runtime = Arc::clone(runtime);
-            known.compare_offers();
+            let state = self.types[at].get_or_insert_with(|| TypeState::new(Arc::clone(runtime)));
+            state.runtime = Arc::clone(runtime);
+            state.compare_offers();
             self.compare_owners(runtime.view.id, &mut changes);
         }
         self.catalog = catalog;
@@ -88,7 +88,7 @@ impl Shards {
         if self.types().count() == self.catalog.types().len() {
             return Vec::new();
         }
-        let listed: BTreeSet<u32> = self.catalog.types().iter().map(|it| it.view.id).collect();
+        let current_ids: BTreeSet<u32> = self.catalog.types().iter().map(|it| it.view.id).collect();
         let give_up = |actor_type: &TypeState| {
             let type_id = actor_type.runtime.view.id;
             let shards = actor_type.shards.iter().zip(0_u32..);
@@ -97,7 +97,7 @@ impl Shards {
             });
             (type_id, changes.collect())
         };
-        self.types().filter(|it| !listed.contains(&it.runtime.view.id)).map(give_up).collect()
+        self.types().filter(|it| !current_ids.contains(&it.runtime.view.id)).map(give_up).collect()
     }
 
     pub(super) fn remove_type(&mut self, type_id: u32) {

@@ -87,11 +87,11 @@ impl Table {
     #[must_use]
     pub(super) fn find(&self, type_id: u32, key: &str, key_hash: u64) -> Option<Slot> {
         let hash = mix(type_id, key_hash);
-        let same = |at: &u32| {
+        let is_match = |at: &u32| {
             let entry = &self.entries[*at as usize];
             entry.hash == hash && entry.type_id == type_id && *entry.key == *key
         };
-        self.index.find(hash, same).map(|at| self.slot_at(*at))
+        self.index.find(hash, is_match).map(|at| self.slot_at(*at))
     }
 
     /// Inserts an activation. The actor must not be in the table already.
@@ -156,16 +156,16 @@ impl Table {
         &self,
         shards: &BTreeSet<TypeShard>,
     ) -> HashMap<TypeShard, Vec<Slot>> {
-        let mut found: HashMap<TypeShard, Vec<Slot>> = HashMap::new();
+        let mut slots: HashMap<TypeShard, Vec<Slot>> = HashMap::new();
         if shards.is_empty() {
-            return found;
+            return slots;
         }
         for (slot, (_, entry)) in self.slots().zip(&self.entries) {
             if shards.contains(&entry.shard_key()) {
-                found.entry(entry.shard_key()).or_default().push(slot);
+                slots.entry(entry.shard_key()).or_default().push(slot);
             }
         }
-        found
+        slots
     }
 
     fn at_index(&self, index: u32) -> Option<Slot> {

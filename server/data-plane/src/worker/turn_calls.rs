@@ -23,21 +23,21 @@ pub(super) fn on_call(executor: &mut Executor, session: &Arc<SessionLink>, reque
     let SessionCall { turn_id, call_index, .. } = request;
     let reply_to = ReplyTo::Turn { session: Arc::clone(session), turn_id, call_index };
     let built = executor.table.slot_of_turn(turn_id).and_then(|slot| {
-        let own = executor.actor_id(slot)?;
+        let caller = executor.actor_id(slot)?;
         let mut request = request;
         let parent = executor.table.get(slot)?.activation.running_as(session.id, turn_id)?;
-        let actor = [&*own.actor_type, &*own.key];
+        let actor = [&*caller.actor_type, &*caller.key];
         if let Some(ids) = executor.stats.span_ids(parent.call, parent.attempts, actor) {
             request.metadata.entry(TRACEPARENT.to_owned()).or_insert_with(|| ids.for_host());
         }
         let catalog = executor.cx.shards.catalog();
         let round = &executor.cx.round;
         let target = &mut request.target;
-        let system = if target.system.is_empty() { &own.system } else { &target.system };
+        let system = if target.system.is_empty() { &caller.system } else { &target.system };
         let built = if catalog.is_read([system, &target.actor_type, &target.key], &request.action) {
-            build_read(round, &own, parent.call, request)
+            build_read(round, &caller, parent.call, request)
         } else {
-            resolve(catalog, &own, target).and_then(|()| build(round, own, parent.call, request))
+            resolve(catalog, &caller, target).and_then(|()| build(round, caller, parent.call, request))
         };
         Some(built.map(|call| (slot, call)))
     });
@@ -46,9 +46,9 @@ pub(super) fn on_call(executor: &mut Executor, session: &Arc<SessionLink>, reque
         Err(error) => return executor.cx.out.reply(reply_to, Err(error)),
     };
     let call = TurnCall { target, call: Call { reply_to, ..call } };
-    let taken =
+    let result =
         executor.step(slot, |actor, _, fx| actor.on_turn_call(session.id, turn_id, call, fx));
-    if let Some(Err(Some(error))) = taken {
+    if let Some(Err(Some(error))) = result {
         tracing::debug!(session = %session.id, %error, "a turn made too many calls");
         session.close();
     }

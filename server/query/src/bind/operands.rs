@@ -36,11 +36,11 @@ impl<'a> Operands<'a> {
     }
 
     fn get(&mut self, operand: &Operand) -> Result<Option<Parameter>> {
-        let found = match operand {
+        let parameter = match operand {
             Operand::Literal(value, _) => Some(Parameter::single(value.clone())),
             Operand::Parameter(name) => self.parameters.get(name).cloned(),
         };
-        let values = found.iter().flat_map(|it| &it.values);
+        let values = parameter.iter().flat_map(|it| &it.values);
         self.bound_bytes += values.map(Value::size).sum::<usize>();
         if self.bound_bytes > BOUND_BYTES_MAX {
             return Err(self.error(
@@ -48,7 +48,7 @@ impl<'a> Operands<'a> {
                 &format!("makes the query's values exceed {BOUND_BYTES_MAX} bytes"),
             ));
         }
-        Ok(found)
+        Ok(parameter)
     }
 
     pub(super) fn is_time(&self, operand: &Operand) -> bool {
@@ -219,12 +219,12 @@ impl<'a> Operands<'a> {
                     _ => true,
                 });
             values.push(converted.ok_or_else(|| {
-                let wanted = target.value_type.describe();
-                let found = excerpt(&value.to_json());
+                let expected = target.value_type.describe();
+                let actual = excerpt(&value.to_json());
                 self.error(
                     operand,
                     &format!(
-                        "must be {wanted} to be compared with {}, but is {found}",
+                        "must be {expected} to be compared with {}, but is {actual}",
                         target.name
                     ),
                 )

@@ -50,9 +50,9 @@ impl Groups {
             }
         }
         // Without GROUP BY, there is one row even if no actor matches.
-        let only =
+        let single_group =
             slots.is_empty().then(|| (Vec::new(), vec![Accumulator::EMPTY; aggregates.len()]));
-        Some(Self { slots, aggregates, groups: BTreeMap::from_iter(only), bytes: 0 })
+        Some(Self { slots, aggregates, groups: BTreeMap::from_iter(single_group), bytes: 0 })
     }
 
     pub(super) fn add(&mut self, row: &Row<'_>, bound: &Bound) -> Result<()> {

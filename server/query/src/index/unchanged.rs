@@ -140,7 +140,7 @@ impl Tree<u32> {
         let child = |number| self.children.iter().find(|it| it.0 == number).map(|it| &it.1);
         let matters =
             |record: &Option<Record<'_>>| record.is_none_or(|it| child(it.number).is_some());
-        let same = |a: Record<'_>, b: Record<'_>| match child(a.number) {
+        let is_same = |a: Record<'_>, b: Record<'_>| match child(a.number) {
             Some(child) if !child.is_leaf && a.can_be_message() && b.can_be_message() => {
                 a.number == b.number && child.same_message(a.content, b.content)
             }
@@ -152,7 +152,7 @@ impl Tree<u32> {
         loop {
             match (a.next(), b.next()) {
                 (None, None) => return true,
-                (Some(Some(a)), Some(Some(b))) if same(a, b) => {}
+                (Some(Some(a)), Some(Some(b))) if is_same(a, b) => {}
                 _ => return false,
             }
         }

@@ -163,9 +163,9 @@ impl<'a> Access<'a> {
     pub(super) fn ranges(&self) -> Vec<Range> {
         let mut ranges = Vec::new();
         for limits in self.limits() {
-            let mut within = self.prefixes();
-            within.iter_mut().for_each(|range| self.set_bounds(range, &limits));
-            ranges.extend(within);
+            let mut bounded = self.prefixes();
+            bounded.iter_mut().for_each(|range| self.set_bounds(range, &limits));
+            ranges.extend(bounded);
         }
         if let Some(keys) = self.keys() {
             let only = |key: &[u8]| Range {

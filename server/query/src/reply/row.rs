@@ -201,8 +201,8 @@ fn check_type(
     target: &FieldDescriptor,
     takes_list: bool,
 ) -> Result<(), String> {
-    let wanted = kind_type(&unwrapped(&target.kind()));
-    let fits = match (source, &wanted) {
+    let expected = kind_type(&unwrapped(&target.kind()));
+    let fits = match (source, &expected) {
         (Type::Any | Type::Composite, _) if takes_list => true,
         (_, Type::Any) if !takes_list => true,
         _ if is_list != takes_list => false,
@@ -211,7 +211,7 @@ fn check_type(
         | (Type::Enum(_) | Type::Text, Type::Enum(_))
         | (Type::Number | Type::Text, Type::Time)
         | (Type::Number | Type::Time | Type::Duration | Type::Enum(_), Type::Text) => true,
-        _ => *source == wanted,
+        _ => *source == expected,
     };
     if fits {
         return Ok(());
@@ -222,7 +222,7 @@ fn check_type(
     Err(format!(
         "{} is {}, but its column is {}",
         target.full_name(),
-        describe(&wanted, takes_list),
+        describe(&expected, takes_list),
         describe(source, is_list)
     ))
 }

@@ -8,10 +8,10 @@ use crate::{error::Result, value::Value};
 const COMPARISONS: &[&str] = &["=", "==", "!=", "<>", "<", "<=", ">", ">="];
 
 pub(super) fn parse(parser: &mut Parser<'_>, depth: usize) -> Result<Condition> {
-    let all = |parser: &mut Parser<'_>| {
+    let parse_and = |parser: &mut Parser<'_>| {
         parser.separated("AND", |parser| factor(parser, depth)).map(Condition::All)
     };
-    parser.separated("OR", all).map(Condition::Any)
+    parser.separated("OR", parse_and).map(Condition::Any)
 }
 
 fn factor(parser: &mut Parser<'_>, depth: usize) -> Result<Condition> {

@@ -69,9 +69,9 @@ impl<'a> Parser<'a> {
 
     /// Consumes the next token if it is this keyword or symbol.
     pub(crate) fn accept(&mut self, text: &str) -> bool {
-        let found = self.peek(0).is(text);
-        self.next += usize::from(found);
-        found
+        let is_match = self.peek(0).is(text);
+        self.next += usize::from(is_match);
+        is_match
     }
 
     pub(super) fn require(&mut self, text: &str) -> Result<()> {

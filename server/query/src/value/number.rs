@@ -65,8 +65,8 @@ impl Number {
     }
 
     pub(crate) fn to_integer<T: TryFrom<i128>>(&self) -> Option<T> {
-        let whole = self.to_units(0).filter(|whole| Self::scaled(*whole, 0) == *self)?;
-        whole.try_into().ok()
+        let integer = self.to_units(0).filter(|whole| Self::scaled(*whole, 0) == *self)?;
+        integer.try_into().ok()
     }
 }
 

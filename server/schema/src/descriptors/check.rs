@@ -26,17 +26,17 @@ pub(super) fn at_most(what: &str, count: usize, most: usize) -> Result<(), CallE
 /// Checks the limits and structural rules that must hold before a descriptor pool is built.
 pub(super) fn check_structure(set: &Set) -> Result<(), CallError> {
     let short = |name: &str| at_most("bytes in a name", name.len(), limits::PROTO_NAME_BYTES_MAX);
-    let few = |count| at_most("declarations", count, limits::PROTO_DECLARATIONS_MAX);
+    let check_count = |count| at_most("declarations", count, limits::PROTO_DECLARATIONS_MAX);
     let mut count = 0;
     for file in &set.file {
         count += file.package().split('.').count() + file.dependency.len();
-        few(count)?;
+        check_count(count)?;
         short(file.name())?;
         short(file.package())?;
         check_options(file.name(), file.options())?;
         for Element { name, path, part } in elements(file) {
             count += 1;
-            few(count)?;
+            check_count(count)?;
             short(&name)?;
             at_most("levels of nesting", path.len() / 2, limits::PROTO_NESTING_MAX)?;
             check_options(&name, part.options().1)?;
@@ -57,15 +57,15 @@ fn check_options(name: &str, options: &[u8]) -> Result<(), CallError> {
 /// Limits the number of reserved and extension ranges, and rejects a field or enum value whose number is in such a
 /// range. The descriptor pool makes the same check, but would allocate a separate error for each number in each range.
 fn ranges(name: &str, part: Part<'_>) -> Result<(), CallError> {
-    let few = |count| at_most("ranges in one declaration", count, limits::PROTO_RANGES_MAX);
+    let check_count = |count| at_most("ranges in one declaration", count, limits::PROTO_RANGES_MAX);
     let overlaps = match part {
         Part::Message(message) => {
-            few(message.reserved_range.len() + message.extension_range.len())?;
+            check_count(message.reserved_range.len() + message.extension_range.len())?;
             let mut ranges = message.reserved_range.iter().chain(&message.extension_range);
             ranges.any(|range| message.field.iter().any(|field| range.has_field(field)))
         }
         Part::Enum(enumeration) => {
-            few(enumeration.reserved_range.len())?;
+            check_count(enumeration.reserved_range.len())?;
             let mut ranges = enumeration.reserved_range.iter();
             ranges.any(|range| enumeration.value.iter().any(|value| range.has_value(value)))
         }
@@ -131,24 +131,24 @@ impl<'a> Imports<'a> {
         check_depth(self.open.len())?;
         let steps = file.dependency.len().saturating_mul(file.public_dependency.len() + 1);
         check_steps(steps)?;
-        let mut own = Visited { depth: 0, steps };
+        let mut totals = Visited { depth: 0, steps };
         self.open.push(name);
         for (at, import) in (0..).zip(&file.dependency) {
             let missing =
                 || unreadable(format!("{name} imports {import}, which is missing from the set"));
             let import =
                 self.visit(self.files.get(import.as_str()).copied().ok_or_else(missing)?)?;
-            own.depth = own.depth.max(import.depth + 1);
+            totals.depth = totals.depth.max(import.depth + 1);
             if file.public_dependency.contains(&at) {
-                own.steps += import.steps;
+                totals.steps += import.steps;
             }
             self.steps += import.steps;
             check_steps(self.steps)?;
         }
         self.open.pop();
-        check_depth(own.depth)?;
-        self.done.insert(name, own);
-        Ok(own)
+        check_depth(totals.depth)?;
+        self.done.insert(name, totals);
+        Ok(totals)
     }
 }
 

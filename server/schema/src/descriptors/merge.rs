@@ -20,13 +20,13 @@ pub(super) fn merge(set: Set, other: &Set) -> Set {
         if is_bundled(file) && files.by_name.contains_key(file.name()) {
             continue;
         }
-        let kept = names.merge_file(&mut files.list, file);
-        if elements(&kept).next().is_some() {
-            // `kept` has the declarations that only the second set has. Their file may have been renamed in the first
+        let leftover = names.merge_file(&mut files.list, file);
+        if elements(&leftover).next().is_some() {
+            // `leftover` has the declarations that only the second set has. Their file may have been renamed in the first
             // set, so add them to whichever file now has their sibling declarations. Otherwise a renamed file would
             // reappear under its old name, and would import the file that replaced it.
             let stayed = elements(file).find_map(|element| names.places.get(&element.name));
-            files.add(kept, stayed.map(|place| place.file));
+            files.add(leftover, stayed.map(|place| place.file));
         }
     }
     link(&mut files.list);
@@ -121,7 +121,7 @@ impl Names {
     /// has.
     fn merge_file(&mut self, files: &mut [File], old: &File) -> File {
         let scope = old.package();
-        let mut kept = File {
+        let mut leftover = File {
             name: old.name.clone(),
             package: old.package.clone(),
             options: old.options.clone(),
@@ -134,13 +134,13 @@ impl Names {
                     let proto3 = is_proto3(&files[file]);
                     self.merge_message(scope, files[file].message_type.get_mut(index), old, proto3);
                 }
-                None => kept.message_type.push(old.clone()),
+                None => leftover.message_type.push(old.clone()),
             }
         }
         for old in &old.enum_type {
             match self.find(scope, old.name()) {
                 Some(at) => self.merge_enum(scope, files[at.file].enum_type.get_mut(at.index), old),
-                None => kept.enum_type.extend(self.kept_enum(scope, old)),
+                None => leftover.enum_type.extend(self.kept_enum(scope, old)),
             }
         }
         for old in &old.service {
@@ -148,17 +148,17 @@ impl Names {
                 Some(at) => {
                     self.merge_service(scope, files[at.file].service.get_mut(at.index), old);
                 }
-                None => kept.service.push(old.clone()),
+                None => leftover.service.push(old.clone()),
             }
         }
         for old in &old.extension {
             if self.is_free(scope, old.name())
                 && self.extensions.insert((old.extendee().to_owned(), old.number()))
             {
-                kept.extension.push(old.clone());
+                leftover.extension.push(old.clone());
             }
         }
-        kept
+        leftover
     }
 
     /// Merges `old` into `new`.
@@ -205,19 +205,19 @@ impl Names {
             {
                 continue;
             }
-            let mut kept = relaxed(field, proto3);
+            let mut copy = relaxed(field, proto3);
             let oneof = old.oneof_of(field).filter(|_| proto3 || !field.proto3_optional());
-            kept.oneof_index = oneof.and_then(|oneof| {
+            copy.oneof_index = oneof.and_then(|oneof| {
                 if !oneofs.contains_key(oneof.name()) && self.is_free(scope, oneof.name()) {
                     oneofs.insert(oneof.name().to_owned(), new.oneof_decl.len() as i32);
                     new.oneof_decl.push(oneof.clone());
                 }
                 oneofs.get(oneof.name()).copied()
             });
-            kept.proto3_optional = kept.oneof_index.and(kept.proto3_optional);
+            copy.proto3_optional = copy.oneof_index.and(copy.proto3_optional);
             new.reserved_range.retain(|range| !range.has_field(field));
             kept_names.insert(field.name());
-            new.field.push(kept);
+            new.field.push(copy);
         }
         new.reserved_name.retain(|name| !kept_names.contains(name.as_str()));
         sort_oneofs(new);
@@ -253,17 +253,17 @@ impl Names {
 /// Adapts a field that only the second set has. Callers that use the first set do not send the field, so the field must
 /// be neither required nor the actor's key.
 fn relaxed(field: &Field, proto3: bool) -> Field {
-    let mut kept = field.clone();
-    if kept.label() == Label::Required as i32 {
-        kept.label = Some(Label::Optional as i32);
+    let mut copy = field.clone();
+    if copy.label() == Label::Required as i32 {
+        copy.label = Some(Label::Optional as i32);
     }
     if proto3 {
-        kept.default_value = None;
+        copy.default_value = None;
     }
-    if kept.is_key() {
-        kept.options = None;
+    if copy.is_key() {
+        copy.options = None;
     }
-    kept
+    copy
 }
 
 /// Reorders oneofs and fields as runtimes require: the synthetic oneofs of `optional` fields come last, and the fields

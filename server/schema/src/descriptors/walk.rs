@@ -90,12 +90,12 @@ impl<'a> Part<'a> {
     /// Returns a canonical encoding of the declaration without its members. It is the same whether or not default
     /// values are written explicitly.
     pub(super) fn own_bytes(self) -> Vec<u8> {
-        let own = match self {
+        let encoded = match self {
             Self::Field(field, oneof) => {
-                let mut plain = field.clone();
-                (plain.options, plain.oneof_index) = (None, None);
-                plain.proto3_optional = Some(field.proto3_optional());
-                [plain.encode_to_vec(), oneof.map_or("", Oneof::name).into()].concat()
+                let mut canonical = field.clone();
+                (canonical.options, canonical.oneof_index) = (None, None);
+                canonical.proto3_optional = Some(field.proto3_optional());
+                [canonical.encode_to_vec(), oneof.map_or("", Oneof::name).into()].concat()
             }
             Self::Value(value) => value.number().to_le_bytes().into(),
             Self::Method(method) => {
@@ -105,7 +105,7 @@ impl<'a> Part<'a> {
             Self::Message(_) | Self::Oneof(_) | Self::Enum(_) | Self::Service(_) => Vec::new(),
         };
         let (kind, options) = self.options();
-        [kind.as_bytes(), &own, options].concat()
+        [kind.as_bytes(), &encoded, options].concat()
     }
 
     fn members(self) -> Members<'a> {

@@ -96,8 +96,8 @@ impl FileUsage {
         let features = features_of(node, inherited);
         self.needs_proto2 |= features.legacy_json || node.has_field_by_name("extension_range");
         for item in children(node, "enum_type") {
-            let own = features_of(item, features);
-            self.needs_proto2 |= own.closed || own.legacy_json;
+            let item_features = features_of(item, features);
+            self.needs_proto2 |= item_features.closed || item_features.legacy_json;
         }
         let mut entries = HashSet::new();
         for list in ["message_type", "nested_type"] {

@@ -42,13 +42,13 @@ impl Features {
     /// Returns the features of a declaration that inherits `self` and has `options`.
     #[must_use]
     pub fn with(self, options: &DynamicMessage) -> Features {
-        let own = options.get_field_by_name("features");
+        let overrides = options.get_field_by_name("features");
         let specified = |name: &str| {
-            let value = own.as_ref()?.as_message()?.get_field_by_name(name)?;
+            let value = overrides.as_ref()?.as_message()?.get_field_by_name(name)?;
             value.as_enum_number().filter(|number| *number != 0)
         };
         // The numbers are the enum values in google.protobuf.FeatureSet.
-        let is = |name, number, inherited| {
+        let has_value = |name, number, inherited| {
             specified(name).map_or(inherited, |specified| specified == number)
         };
         Features {
@@ -58,10 +58,10 @@ impl Features {
                 Some(3) => Presence::Required,
                 _ => self.presence,
             },
-            closed: is("enum_type", 2, self.closed),
-            packed: is("repeated_field_encoding", 1, self.packed),
-            delimited: is("message_encoding", 2, self.delimited),
-            legacy_json: is("json_format", 2, self.legacy_json),
+            closed: has_value("enum_type", 2, self.closed),
+            packed: has_value("repeated_field_encoding", 1, self.packed),
+            delimited: has_value("message_encoding", 2, self.delimited),
+            legacy_json: has_value("json_format", 2, self.legacy_json),
         }
     }
 }

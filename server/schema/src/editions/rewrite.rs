@@ -60,11 +60,11 @@ fn field(field: &mut DynamicMessage, inherited: Features, syntax: Syntax) {
 /// Expresses explicit presence in proto3: marks each such field `optional` and adds its synthetic oneof after the real
 /// oneofs.
 fn mark_optional(message: &mut DynamicMessage, inherited: Features) {
-    let mut taken = HashSet::new();
+    let mut used_names = HashSet::new();
     for list in ["field", "extension", "oneof_decl", "nested_type", "enum_type"] {
         for item in children(message, list) {
-            taken.insert(text(item, "name"));
-            taken.extend(children(item, "value").map(|value| text(value, "name")));
+            used_names.insert(text(item, "name"));
+            used_names.extend(children(item, "value").map(|value| text(value, "name")));
         }
     }
     let real = children(message, "oneof_decl").count();
@@ -81,7 +81,7 @@ fn mark_optional(message: &mut DynamicMessage, inherited: Features) {
             continue;
         }
         let mut name = format!("_{}", text(field, "name"));
-        while !taken.insert(name.clone()) {
+        while !used_names.insert(name.clone()) {
             clashes += 1;
             name = format!("_{clashes}");
         }

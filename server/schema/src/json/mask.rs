@@ -30,19 +30,19 @@ fn read_path(path: &str, targets: &[MessageDescriptor]) -> String {
     if resolve(&standard).contains(&standard) {
         return standard;
     }
-    let mut found = resolve(path);
-    found.pop_first().filter(|_| found.is_empty()).unwrap_or(standard)
+    let mut candidates = resolve(path);
+    candidates.pop_first().filter(|_| candidates.is_empty()).unwrap_or(standard)
 }
 
 /// Returns the path with the proto's field names, or `None` if it does not lead to a field of the message.
 fn proto_names(message: &MessageDescriptor, path: &str) -> Option<String> {
-    let mut within = Some(message.clone());
+    let mut parent = Some(message.clone());
     let mut names = Vec::new();
     for name in split(path, '.') {
-        let message = within?;
+        let message = parent?;
         let field =
             message.get_field_by_name(name).or_else(|| message.get_field_by_json_name(name))?;
-        within = field.kind().as_message().cloned();
+        parent = field.kind().as_message().cloned();
         names.push(field.name().to_owned());
     }
     Some(names.join("."))

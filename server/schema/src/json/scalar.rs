@@ -60,13 +60,13 @@ pub(super) fn map_key(kind: &Kind, text: String) -> Result<MapKey, Error> {
 pub(super) fn expected(what: &str, found: &Json) -> Error {
     const SHOWN_CHARS_MAX: usize = 40;
     let start = |text: &str| text.chars().take(SHOWN_CHARS_MAX).collect::<String>();
-    let found = match found {
+    let actual = match found {
         Json::Array(_) => "an array".to_owned(),
         Json::Object(_) => "an object".to_owned(),
         Json::String(text) => format!("{:?}", start(text)),
         other => start(&other.to_string()),
     };
-    Error::new(format!("expected {what}, found {found}"))
+    Error::new(format!("expected {what}, found {actual}"))
 }
 
 fn enum_number(descriptor: &EnumDescriptor, json: &Json) -> Result<i32, Error> {

@@ -45,14 +45,14 @@ impl Interface {
 /// Returns the interfaces on which to announce a listener, one per network. A listener on all addresses is announced on
 /// loopback only if the machine has no other network.
 pub(super) fn of(listener: IpAddr) -> io::Result<Vec<Interface>> {
-    let mut all = getifaddrs()?.filter_map(Interface::usable);
+    let mut usable = getifaddrs()?.filter_map(Interface::usable);
     if !listener.is_unspecified() {
         let IpAddr::V4(ip) = listener else { return Ok(Vec::new()) };
-        let own = all.find(|interface| interface.contains(ip));
-        return Ok(own.map(|interface| Interface { ip, ..interface }).into_iter().collect());
+        let matching = usable.find(|interface| interface.contains(ip));
+        return Ok(matching.map(|interface| Interface { ip, ..interface }).into_iter().collect());
     }
     let mut networks: Vec<Interface> = Vec::new();
-    for interface in all {
+    for interface in usable {
         if networks.iter().all(|known| known.broadcast() != interface.broadcast()) {
             networks.push(interface);
         }

@@ -53,11 +53,11 @@ impl StoreMonitor {
         .map_err(|error| error.message)?;
         let version = control.view().borrow().version;
         data.gateway.router().catalog_reader().wait_for(version).await;
-        let later = seen.map_or(Millis(0), |seen| seen.plus(1));
-        let at = handled_at.unwrap_or_else(|| Millis::now().max(later));
-        let began = Tick::now();
+        let earliest = seen.map_or(Millis(0), |seen| seen.plus(1));
+        let at = handled_at.unwrap_or_else(|| Millis::now().max(earliest));
+        let started = Tick::now();
         let resumed = self.store.resume(at).await.map_err(cause)?;
-        self.update_lease(began);
+        self.update_lease(started);
         self.save(&resumed).await;
         tracing::info!("the node uses the restored database");
         Ok(())

@@ -73,7 +73,7 @@ pub(super) fn encode(
 
 fn data(family: &MetricFamily, period: (u64, u64), exemplars: &Exemplars) -> Data {
     let aggregation_temporality = AggregationTemporality::Cumulative.into();
-    let all = family.get_metric().iter();
+    let all_series = family.get_metric().iter();
     let number = |series: &proto::Metric, value: f64| NumberDataPoint {
         attributes: attributes(series),
         start_time_unix_nano: period.0,
@@ -83,12 +83,12 @@ fn data(family: &MetricFamily, period: (u64, u64), exemplars: &Exemplars) -> Dat
     };
     match family.get_field_type() {
         MetricType::COUNTER => Data::Sum(Sum {
-            data_points: all.map(|it| number(it, it.get_counter().get_value())).collect(),
+            data_points: all_series.map(|it| number(it, it.get_counter().get_value())).collect(),
             aggregation_temporality,
             is_monotonic: true,
         }),
         MetricType::HISTOGRAM => {
-            let points = all.map(|series| HistogramDataPoint {
+            let points = all_series.map(|series| HistogramDataPoint {
                 attributes: attributes(series),
                 start_time_unix_nano: period.0,
                 time_unix_nano: period.1,
@@ -99,7 +99,7 @@ fn data(family: &MetricFamily, period: (u64, u64), exemplars: &Exemplars) -> Dat
         }
         // A snapshot has no other types than these three.
         _ => Data::Gauge(Gauge {
-            data_points: all.map(|it| number(it, it.get_gauge().get_value())).collect(),
+            data_points: all_series.map(|it| number(it, it.get_gauge().get_value())).collect(),
         }),
     }
 }

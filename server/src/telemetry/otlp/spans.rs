@@ -20,8 +20,8 @@ pub(super) fn of(SampledTurn { ids, awaited, turn }: SampledTurn) -> Vec<Span> {
     let trace_id = ids.trace.to_be_bytes().to_vec();
     let id = |id: u64| id.to_be_bytes().to_vec();
     let arrived = nanos(turn.arrived_at_micros);
-    let began = arrived + turn.wait_micros * 1_000;
-    let answered = began + turn.host_micros * 1_000;
+    let started = arrived + turn.wait_micros * 1_000;
+    let answered = started + turn.host_micros * 1_000;
     let ended = answered + turn.commit_micros * 1_000;
     let part = |name: &str, part, start_time_unix_nano, end_time_unix_nano| Span {
         trace_id: trace_id.clone(),
@@ -34,7 +34,7 @@ pub(super) fn of(SampledTurn { ids, awaited, turn }: SampledTurn) -> Vec<Span> {
         end_time_unix_nano,
         ..Span::default()
     };
-    let mut whole = Span {
+    let mut turn_span = Span {
         span_id: id(ids.turn),
         parent_span_id: ids.parent.map(id).unwrap_or_default(),
         kind: if awaited { SpanKind::Server } else { SpanKind::Consumer }.into(),
@@ -51,10 +51,10 @@ pub(super) fn of(SampledTurn { ids, awaited, turn }: SampledTurn) -> Vec<Span> {
     if let Some(parent) = ids.parent.filter(|_| !awaited) {
         let trace_id = trace_id.clone();
         let span_id = id(parent);
-        whole.links.push(Link { trace_id, span_id, flags: SAMPLED, ..Link::default() });
+        turn_span.links.push(Link { trace_id, span_id, flags: SAMPLED, ..Link::default() });
     }
     let mut host =
-        Span { kind: SpanKind::Client.into(), ..part("host", TurnPhase::Host, began, answered) };
+        Span { kind: SpanKind::Client.into(), ..part("host", TurnPhase::Host, started, answered) };
     if let Some(ran) = turn.host {
         host.attributes = vec![
             text("callboard.host.instance_id", &ran.instance_id),
@@ -63,7 +63,7 @@ pub(super) fn of(SampledTurn { ids, awaited, turn }: SampledTurn) -> Vec<Span> {
         ];
     }
     if let Some(error) = turn.error {
-        whole.attributes.push(text("error.type", &error.reason));
+        turn_span.attributes.push(text("error.type", &error.reason));
         let mut attributes =
             vec![text("exception.type", &error.reason), text("exception.message", &error.message)];
         if !turn.stack_trace.is_empty() {
@@ -71,9 +71,9 @@ pub(super) fn of(SampledTurn { ids, awaited, turn }: SampledTurn) -> Vec<Span> {
         }
         let name = "exception".to_owned();
         host.events.push(Event { time_unix_nano: answered, name, attributes, ..Event::default() });
-        whole.status = Some(Status { message: error.message, code: StatusCode::Error.into() });
-        host.status.clone_from(&whole.status);
+        turn_span.status = Some(Status { message: error.message, code: StatusCode::Error.into() });
+        host.status.clone_from(&turn_span.status);
     }
     let commit = (ended > answered).then(|| part("commit", TurnPhase::Commit, answered, ended));
-    [whole, part("wait", TurnPhase::Wait, arrived, began), host].into_iter().chain(commit).collect()
+    [turn_span, part("wait", TurnPhase::Wait, arrived, started), host].into_iter().chain(commit).collect()
 }

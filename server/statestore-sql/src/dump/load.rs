@@ -87,9 +87,9 @@ impl Loader {
         let mut insert = Query::insert();
         insert.into_table(table.name).columns(columns);
         if is_slots(table) {
-            let mut known = OnConflict::column(spill_slot::Column::Slot);
-            known.update_column(spill_slot::Column::HoldsUntil);
-            insert.on_conflict(known);
+            let mut on_conflict = OnConflict::column(spill_slot::Column::Slot);
+            on_conflict.update_column(spill_slot::Column::HoldsUntil);
+            insert.on_conflict(on_conflict);
         } else {
             self.loaded += piece.rows.len() as u64;
         }

@@ -151,8 +151,8 @@ impl Snapshot {
             // Read from every spill table now, which takes a lock that blocks TRUNCATE. In PostgreSQL, a concurrent
             // TRUNCATE would remove the rows from this snapshot too.
             let touch = |slot| format!("SELECT 1 FROM {} WHERE 1 = 0", spill_table(slot));
-            let all: Vec<String> = (0..SPILL_TABLES).map(touch).collect();
-            self.connection.execute(&all.join(" UNION ALL ")).await?;
+            let selects: Vec<String> = (0..SPILL_TABLES).map(touch).collect();
+            self.connection.execute(&selects.join(" UNION ALL ")).await?;
         }
         for table in tables() {
             self.send_table(table, &to).await?;

@@ -68,10 +68,10 @@ impl MySqlSession {
     async fn run(&mut self, text: String) -> Result<Vec<Row>, Failure> {
         if text.len() + 1 >= self.packet_bytes {
             let bytes = text.len();
-            let why = format!(
+            let reason = format!(
                 "a row of {bytes} bytes exceeds the database server's max_allowed_packet setting"
             );
-            return Err(Error::Rejected(why).into());
+            return Err(Error::Rejected(reason).into());
         }
         script(&mut self.connection, text).await
     }
@@ -82,11 +82,11 @@ impl MySqlSession {
         rows: &Rows<'_>,
         text: impl Fn(Sql<'_>) -> String,
     ) -> Result<Vec<Row>, Failure> {
-        let mut found = Vec::new();
+        let mut results = Vec::new();
         for range in sql::chunks(rows) {
-            found.extend(self.run(text(Sql { rows, range, is_mariadb: self.is_mariadb })).await?);
+            results.extend(self.run(text(Sql { rows, range, is_mariadb: self.is_mariadb })).await?);
         }
-        Ok(found)
+        Ok(results)
     }
 }
 
@@ -194,10 +194,10 @@ impl Session for MySqlSession {
     /// or 2 per row, and does not identify the rows.
     async fn write_actors(&mut self, items: &[&ActorCommit]) -> Result<Vec<bool>, Failure> {
         let ids: Vec<_> = items.iter().map(|item| &item.id).collect();
-        let found = self.look_up(Lookup::Revisions, &writes::actor_keys(&ids)).await?;
+        let revisions = self.look_up(Lookup::Revisions, &writes::actor_keys(&ids)).await?;
         let mut fits: Vec<bool> =
             items.iter().map(|item| item.previous == Revision::ZERO).collect();
-        for row in found {
+        for row in revisions {
             let at = row.position(0)?.wrapping_sub(1);
             if let Some(item) = items.get(at) {
                 fits[at] = item.previous == Revision(row.counter(1)?);

@@ -93,7 +93,7 @@ fn check(
 ) -> Result<(), ConnectError> {
     let version = facts.get("version");
     let numbers = version.split(['.', '-']).map_while(|part| part.parse::<u32>().ok());
-    let why = if numbers.lt(if is_mariadb { MARIADB_MIN } else { MYSQL_MIN }) {
+    let reason = if numbers.lt(if is_mariadb { MARIADB_MIN } else { MYSQL_MIN }) {
         format!("the server is too old ({version}). Use MariaDB 10.6, MySQL 8.0.19, or newer")
     } else if facts.get("read_only") != "OFF" || facts.get("innodb_read_only") == "ON" {
         return Err(ConnectError::Standby(
@@ -113,5 +113,5 @@ fn check(
     } else {
         return Ok(());
     };
-    Err(ConnectError::Refused(why))
+    Err(ConnectError::Refused(reason))
 }

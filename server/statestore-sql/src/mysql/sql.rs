@@ -103,12 +103,12 @@ impl Sql<'_> {
     /// the columns in both databases.
     fn source(&self) -> String {
         let first = self.range.start;
-        let named = self.rows.values(&|at| format!("{} c{at}", self.literal(at, first)));
+        let first_row = self.rows.values(&|at| format!("{} c{at}", self.literal(at, first)));
         let keyword = if self.is_mariadb { "" } else { "ROW" };
         let row = |row: usize| format!("{keyword}({}, {})", row + 1, self.literals(row));
         let others = Vec::from_iter(self.range.clone().skip(1).map(row)).join(", ");
         let union = if others.is_empty() { "" } else { " UNION ALL VALUES " };
-        format!("(SELECT {} n, {named}{union}{others}) w", first + 1)
+        format!("(SELECT {} n, {first_row}{union}{others}) w", first + 1)
     }
 
     /// Pairs each row with its stored rows `r`.
@@ -123,7 +123,7 @@ impl Sql<'_> {
 
     pub(super) fn write(&self, action: Action) -> String {
         let Rows { table, index, columns } = self.rows;
-        let done = broadcast_done::Entity.table_name();
+        let done_table = broadcast_done::Entity.table_name();
         let names = self.rows.join(", ", &|_, column| Some(format!("`{}`", column.name)));
         let insert = || {
             let rows = Vec::from_iter(self.range.clone().map(|row| self.literals(row)));
@@ -156,7 +156,7 @@ impl Sql<'_> {
                 format!("DELETE r FROM {table} r FORCE INDEX ({index}) WHERE {ranges}")
             }
             Action::RecordBroadcasts => format!(
-                "INSERT INTO {table} ({names}) SELECT {} FROM {} LEFT JOIN {done} r FORCE INDEX (PRIMARY) ON {} WHERE r.id \
+                "INSERT INTO {table} ({names}) SELECT {} FROM {} LEFT JOIN {done_table} r FORCE INDEX (PRIMARY) ON {} WHERE r.id \
                  IS NULL {}",
                 self.rows.values(&value),
                 self.source(),
@@ -166,7 +166,7 @@ impl Sql<'_> {
             Action::FinishBroadcasts => {
                 let columns = stored(broadcast_done::Column::iter());
                 let insert = insert_into(broadcast_done::Entity);
-                format!("{insert} SELECT {columns} FROM {} {}", self.join(index), keep(done))
+                format!("{insert} SELECT {columns} FROM {} {}", self.join(index), keep(done_table))
             }
         }
     }

@@ -19,18 +19,18 @@ pub(crate) struct IndexChanges<'a> {
 
 impl<'a> IndexChanges<'a> {
     pub(super) fn new(actors: &[&'a ActorCommit]) -> Self {
-        let mut all: Vec<(IndexRow<'a>, bool)> = Vec::new();
+        let mut index_rows: Vec<(IndexRow<'a>, bool)> = Vec::new();
         for item in actors {
             let newest_first = item.index.iter().rev();
-            all.extend(newest_first.map(|change| {
+            index_rows.extend(newest_first.map(|change| {
                 ((bits(change.index), &*change.value, &*item.id.key), change.present)
             }));
         }
         // The sort is stable, so the newest change of each entry stays first and is the one that is kept.
-        all.sort_by_key(|(row, _)| *row);
-        all.dedup_by_key(|(row, _)| *row);
+        index_rows.sort_by_key(|(row, _)| *row);
+        index_rows.dedup_by_key(|(row, _)| *row);
         let mut changes = Self::default();
-        for (row, present) in all {
+        for (row, present) in index_rows {
             if present { changes.insert.push(row) } else { changes.delete.push(row) }
         }
         changes

@@ -162,8 +162,8 @@ impl Connection {
         let Some(text) = self.io.warning.take().or(self.io.next_warning.take()) else {
             return Ok(());
         };
-        let what = "the database reported a warning during a commit";
-        Err(CommitError::Unknown(Failure::transient(what, &text)))
+        let summary = "the database reported a warning during a commit";
+        Err(CommitError::Unknown(Failure::transient(summary, &text)))
     }
 
     /// Tells the server that the session ends.
@@ -198,7 +198,7 @@ impl Io {
     ) -> Result<T, tokio_postgres::Error> {
         let mut work = pin!(work);
         let mut cause = None;
-        let done = poll_fn(|cx| {
+        let result = poll_fn(|cx| {
             loop {
                 if let Poll::Ready(done) = work.as_mut().poll(cx) {
                     return Poll::Ready(done);
@@ -210,7 +210,7 @@ impl Io {
             }
         });
         // The work learns only that the socket was closed, and not why.
-        done.await.map_err(|error| cause.filter(|_| error.is_closed()).unwrap_or(error))
+        result.await.map_err(|error| cause.filter(|_| error.is_closed()).unwrap_or(error))
     }
 
     /// Sends and receives until a notice arrives or the socket fails.

@@ -73,12 +73,12 @@ impl PgSession {
             return self.connection.query(text, parameters).await;
         }
         // Wrap the statement in a transaction, because behind a pooler the session's settings last only that long.
-        let alone = async {
+        let transaction = async {
             self.connection.script(&self.begin).await?;
             let rows = self.connection.query(text, parameters).await?;
             self.connection.script(COMMIT).await.map(|_| rows)
         };
-        let answer = alone.await;
+        let answer = transaction.await;
         if answer.is_err() {
             self.roll_back().await?;
         }
@@ -124,8 +124,8 @@ impl Session for PgSession {
         if self.serializable {
             // If several nodes create the table at once, all but one fail. That is harmless, because the table then
             // exists.
-            let made = self.connection.try_script(SCHEMA_LOCK_TABLE).await;
-            if let Some(answer) = made.as_ref().err().and_then(|error| error.as_db_error())
+            let result = self.connection.try_script(SCHEMA_LOCK_TABLE).await;
+            if let Some(answer) = result.as_ref().err().and_then(|error| error.as_db_error())
                 && let Some(refused) =
                     classify::may_not_migrate(answer.code().code(), answer.message())
             {
@@ -231,10 +231,10 @@ impl Session for PgSession {
         let (new, known): (Vec<&ActorCommit>, Vec<&ActorCommit>) =
             items.iter().partition(|item| item.previous == Revision::ZERO);
         let updated = writes::known_actors(&known).value(actors::Column::Shard, |item| item.shard);
-        let both =
+        let statements =
             [updated.write(Action::Update), writes::new_actors(&new).write(Action::CreateActors)];
         let mut written = vec![false; items.len()];
-        for Write { action, rows } in both.iter().filter(|write| !write.rows.is_empty()) {
+        for Write { action, rows } in statements.iter().filter(|write| !write.rows.is_empty()) {
             // The rows are not locked yet, so a backfill may give them a new `ctid`.
             let text = Sql::new(rows, false).write(*action) + " RETURNING system, type, key";
             for row in self.run_rows(&text, rows).await? {

@@ -85,8 +85,8 @@ pub(super) async fn open(target: &Target) -> Result<PgSession, ConnectError> {
         // The pooler may route a later transaction to a standby. READ WRITE makes that transaction fail.
         format!("BEGIN ISOLATION LEVEL {isolation}, READ WRITE{}", set("LOCAL"))
     } else {
-        let all = format!("SET default_transaction_isolation = '{isolation}'{}", set("SESSION"));
-        connection.script(&all).await?;
+        let script = format!("SET default_transaction_isolation = '{isolation}'{}", set("SESSION"));
+        connection.script(&script).await?;
         "BEGIN".to_owned()
     };
     let facts = connection.script(&format!("{begin}; {SETTINGS_QUERY}; ROLLBACK")).await?;
@@ -150,8 +150,8 @@ async fn check_own_session(first: &mut Connection, target: &Target) -> Result<()
         Ok(facts.get("process").to_owned())
     }
     let mut second = connect(target).await?;
-    let ours = process(first).await?;
-    let is_own = process(&mut second).await? != ours && process(first).await? == ours;
+    let first_pid = process(first).await?;
+    let is_own = process(&mut second).await? != first_pid && process(first).await? == first_pid;
     second.close().await;
     if is_own {
         return Ok(());

@@ -72,7 +72,7 @@ impl<'a> Sql<'a> {
 
     pub(super) fn write(&self, action: Action) -> String {
         let table = self.rows.table;
-        let done = broadcast_done::Entity.table_name();
+        let done_table = broadcast_done::Entity.table_name();
         let condition = self.rows.condition(&value);
         let insert =
             format!("INSERT INTO {table} ({}) SELECT * FROM {}", self.rows.names(), self.source());
@@ -92,7 +92,7 @@ impl<'a> Sql<'a> {
                 format!("DELETE FROM {table} AS r USING {} WHERE {condition}", self.source())
             }
             Action::RecordBroadcasts => format!(
-                "{insert} WHERE NOT EXISTS (SELECT 1 FROM {done} AS r WHERE {condition} OFFSET 0) ON CONFLICT DO NOTHING"
+                "{insert} WHERE NOT EXISTS (SELECT 1 FROM {done_table} AS r WHERE {condition} OFFSET 0) ON CONFLICT DO NOTHING"
             ),
             Action::FinishBroadcasts => format!(
                 "{} SELECT r.* FROM {} ON CONFLICT DO NOTHING",

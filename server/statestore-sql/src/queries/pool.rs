@@ -128,9 +128,9 @@ async fn run_transaction<C: QueryConnection>(
 ) -> Option<C> {
     let (requests, mut queue) = mpsc::channel(1);
     let (mut handle, _is_held) = oneshot::channel();
-    let begun = connection.begin().await;
+    let result = connection.begin().await;
     // After an error, or if the caller has stopped waiting, the handle is dropped here and the loop ends at once.
-    let _gone = reply.send(begun.map(|()| ReadTransaction { requests, _is_held }));
+    let _gone = reply.send(result.map(|()| ReadTransaction { requests, _is_held }));
     let deadline = Instant::now() + Duration::from_millis(limits::QUERY_TIME_MAX_MS);
     loop {
         let mut abandoned = std::pin::pin!(async {

@@ -150,8 +150,8 @@ pub fn without_password(url: &str) -> String {
     };
     // Some URL formats put parameters after semicolons.
     let name = database.split([';', '&', '=']).next().unwrap_or_default();
-    let more = if query.is_empty() && name == database { "" } else { "?..." };
-    format!("{scheme}://{login}{hosts}/{name}{more}")
+    let suffix = if query.is_empty() && name == database { "" } else { "?..." };
+    format!("{scheme}://{login}{hosts}/{name}{suffix}")
 }
 
 /// The unprocessed parts of a URL.
@@ -198,7 +198,7 @@ impl<'a> Parts<'a> {
         // URL this is: JDBC's contains `:`, and SQLAlchemy's contains `+`.
         let is_form_encoded = self.scheme.contains([':', '+']);
         let pairs = self.query.split('&').filter(|pair| !pair.is_empty());
-        let read = |pair: &str| {
+        let parse_pair = |pair: &str| {
             let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
             let name = match decoded(name).to_ascii_lowercase() {
                 name if name.starts_with("ssl") => name.replace(['-', '_'], ""),
@@ -213,7 +213,7 @@ impl<'a> Parts<'a> {
             };
             (name, encoded(&value))
         };
-        pairs.map(read).collect()
+        pairs.map(parse_pair).collect()
     }
 }
 
@@ -276,15 +276,15 @@ fn modes(family: Family, parameters: &mut QueryParameters) -> Result<Modes, Stri
     let mut choose = |name: &str, values: &[&str]| {
         let Some(value) = parameters.remove(name) else { return Ok(0) };
         let value = decoded(&value).to_ascii_lowercase().replace([' ', '+', '_'], "-");
-        let found = values.iter().position(|known| *known == value);
-        found.ok_or_else(|| format!("{name} has to be one of: {}", values.join(", ")))
+        let position = values.iter().position(|known| *known == value);
+        position.ok_or_else(|| format!("{name} has to be one of: {}", values.join(", ")))
     };
     // The value is validated but ignored, because the store can only use a host that accepts writes.
     choose("target_session_attrs", &["read-write", "primary", "any"])?;
-    let most = if family == Family::Postgres { 2 } else { 1 };
+    let choices = if family == Family::Postgres { 2 } else { 1 };
     Ok(Modes {
-        pooled: choose("pool_mode", &["session", "transaction"][..most])? == 1,
-        serializable: choose("isolation", &["read-committed", "serializable"][..most])? == 1,
+        pooled: choose("pool_mode", &["session", "transaction"][..choices])? == 1,
+        serializable: choose("isolation", &["read-committed", "serializable"][..choices])? == 1,
         storage_syncs: choose("storage_syncs", &["false", "true"])? == 1,
     })
 }
@@ -296,12 +296,12 @@ fn for_driver(
     mut parameters: QueryParameters,
     may_be_plain: bool,
 ) -> Result<QueryParameters, String> {
-    let known: &[&str] = match family {
+    let supported: &[&str] = match family {
         Family::Postgres => &["hostaddr", "application_name", "options"],
         Family::MySql => &["socket", "charset", "collation"],
     };
     let is_known = |name: &str| {
-        FILES.contains(&name) || known.contains(&name.split('[').next().unwrap_or_default())
+        FILES.contains(&name) || supported.contains(&name.split('[').next().unwrap_or_default())
     };
     for (name, value) in parameters.extract_if(.., |name, _| !is_known(name)) {
         // Reject an unknown parameter that seems to request TLS, if ignoring it could leave the connection unencrypted.

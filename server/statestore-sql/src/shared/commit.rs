@@ -43,13 +43,13 @@ impl Writer {
         &mut self,
         batch: &CommitBatch,
     ) -> Result<Vec<CommitResult>, Failure> {
-        let all = vec![CommitResult::Committed; batch.len()];
+        let all_committed = vec![CommitResult::Committed; batch.len()];
         if batch.is_empty() {
-            return Ok(all);
+            return Ok(all_committed);
         }
-        let committed = match self.commit_single_statement(batch, &all).await {
-            Ok(true) => Ok(all),
-            Ok(false) => self.commit_stepwise(batch, &all).await,
+        let committed = match self.commit_single_statement(batch, &all_committed).await {
+            Ok(true) => Ok(all_committed),
+            Ok(false) => self.commit_stepwise(batch, &all_committed).await,
             Err(failure) => Err(failure),
         };
         if committed.is_err() {
@@ -207,12 +207,12 @@ impl Writer {
         let slots = Rows::of(spill_slot::Entity, &Vec::from_iter(tables.keys()))
             .equal(spill_slot::Column::Slot, |slot| *slot as u64)
             .rows;
-        let mut held = HashMap::new();
+        let mut slot_ends = HashMap::new();
         for (_, row) in self.link.look_up(Lookup::SlotsShared, &slots).await? {
-            held.insert(row.position(1)?, row.number(2)?);
+            slot_ends.insert(row.position(1)?, row.number(2)?);
         }
         for (slot, spill) in tables {
-            let stored = held.get(slot).copied().unwrap_or(0);
+            let stored = slot_ends.get(slot).copied().unwrap_or(0);
             self.slots[*slot] = stored;
             if stored < spill.end {
                 return Ok(false);

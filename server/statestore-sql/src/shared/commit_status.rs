@@ -104,8 +104,8 @@ impl Writer {
     ) -> Result<CommitStatus, Failure> {
         self.link.begin().await?;
         let all = shards(batch);
-        let all: BTreeSet<&ShardId> = all.iter().collect();
-        let fences = lock(&mut self.link, Lookup::FencesExclusive, &all).await?;
+        let shard_ids: BTreeSet<&ShardId> = all.iter().collect();
+        let fences = lock(&mut self.link, Lookup::FencesExclusive, &shard_ids).await?;
         let (of_actors, of_inbox) = results.split_at(batch.actors.len());
         let written = |result: &CommitResult| *result == CommitResult::Committed;
         let mut actors: Vec<_> = batch.actors.iter().zip(of_actors).collect();

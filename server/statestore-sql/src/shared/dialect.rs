@@ -210,8 +210,8 @@ impl ConnectError {
     /// Builds the error for a failed handshake, with advice. It matches on text, because the driver passes on only the
     /// text of rustls's errors.
     pub(crate) fn tls(why: &str, general_advice: &str) -> Self {
-        let known = CERTIFICATE_ADVICE.iter().find(|(error, _)| why.contains(error));
-        let advice = known.map_or(general_advice, |(_, advice)| advice);
+        let entry = CERTIFICATE_ADVICE.iter().find(|(error, _)| why.contains(error));
+        let advice = entry.map_or(general_advice, |(_, advice)| advice);
         Self::Tls(format!("TLS failed: {why}{advice}"))
     }
 
@@ -323,12 +323,12 @@ impl ServerSettings {
 
     /// Rejects a session in which a setting did not take effect.
     pub(crate) fn check_applied(&self, name: &str, value: &str) -> Result<(), ConnectError> {
-        let found = self.get(name);
-        if found.eq_ignore_ascii_case(value) {
+        let actual = self.get(name);
+        if actual.eq_ignore_ascii_case(value) {
             return Ok(());
         }
         Err(ConnectError::Refused(format!(
-            "the database session's setting {name} is \"{found}\" after it was set to \"{value}\": a pooler or \
+            "the database session's setting {name} is \"{actual}\" after it was set to \"{value}\": a pooler or \
              proxy drops settings that the node relies on. Give each connection its own session; see \
              docs/databases.md"
         )))
@@ -342,12 +342,12 @@ impl ServerSettings {
         values: &[&str],
         or: &str,
     ) -> Result<(), ConnectError> {
-        let found = self.get(name);
-        if values.contains(&found) {
+        let actual = self.get(name);
+        if values.contains(&actual) {
             return Ok(());
         }
         Err(ConnectError::Refused(format!(
-            "the server runs with {name}={found} and would lose acknowledged commits in a power failure. Set \
+            "the server runs with {name}={actual} and would lose acknowledged commits in a power failure. Set \
              {name} to {}{or}",
             values[0]
         )))

@@ -50,10 +50,10 @@ impl FenceVersions {
     pub(super) fn of(&self, batch: &CommitBatch) -> Option<Vec<(ShardId, FenceVersion)>> {
         let mut required = BTreeSet::new();
         required.extend(batch.fences());
-        let known = |(shard, epoch): (ShardId, Epoch)| {
+        let find_version = |(shard, epoch): (ShardId, Epoch)| {
             let fence = *self.0.get(&shard)?;
             (fence.epoch == epoch).then_some((shard, fence))
         };
-        required.into_iter().map(known).collect()
+        required.into_iter().map(find_version).collect()
     }
 }

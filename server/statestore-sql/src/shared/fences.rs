@@ -94,15 +94,15 @@ pub(super) async fn lock(
     shards: &BTreeSet<&ShardId>,
 ) -> Result<Fences, Failure> {
     let mut fences = Fences::default();
-    let asked: Vec<&ShardId> = shards.iter().copied().collect();
-    let keys = Rows::of(shard_fence::Entity, &asked).shard(|shard| shard).rows;
+    let shard_ids: Vec<&ShardId> = shards.iter().copied().collect();
+    let keys = Rows::of(shard_fence::Entity, &shard_ids).shard(|shard| shard).rows;
     for (at, row) in link.look_up(how, &keys).await? {
         let fence = decode_fence(&*row)?;
         if link.has_single_statement_commit() {
-            let read = FenceVersion { epoch: fence.epoch, version: row.number(4)? };
-            link.server.fence_versions().record(asked[at], read);
+            let version = FenceVersion { epoch: fence.epoch, version: row.number(4)? };
+            link.server.fence_versions().record(shard_ids[at], version);
         }
-        fences.0.insert(asked[at].clone(), fence);
+        fences.0.insert(shard_ids[at].clone(), fence);
     }
     Ok(fences)
 }

@@ -30,8 +30,8 @@ use crate::{
 
 /// Inserts the entries of the actors that have not changed since they were read.
 pub(super) async fn backfill(writer: &mut Writer, actors: &[IndexBackfill]) -> Result<(), Error> {
-    let all = Vec::from_iter(actors);
-    for busy in retry_on_conflict!(backfill_once(writer, &all))? {
+    let batch = Vec::from_iter(actors);
+    for busy in retry_on_conflict!(backfill_once(writer, &batch))? {
         retry_on_conflict!(backfill_once(writer, &[busy]))?;
     }
     Ok(())
@@ -93,7 +93,7 @@ pub(super) async fn drop_part(writer: &mut Writer, index: u64) -> Result<bool, F
     let work = work.await;
     let next = writer.finish(work).await?;
     // The last step starts at the beginning again, to find the entries that were in use earlier.
-    let more = next.is_some() || is_resumed;
+    let has_more = next.is_some() || is_resumed;
     *writer.link.server.drop_cursor() = next.map(|position| (index, position));
-    Ok(more)
+    Ok(has_more)
 }

@@ -73,8 +73,8 @@ impl QueryReader {
                     ScanBy::Keys
                 }
             };
-            let read = RangeRead::Scan { by, descending: scan.descending };
-            for row in self.page(read, cells, &mut budget).await? {
+            let range_read = RangeRead::Scan { by, descending: scan.descending };
+            for row in self.page(range_read, cells, &mut budget).await? {
                 rows.push(columns::scanned(&*row)?);
             }
             if budget.is_exceeded {
@@ -114,11 +114,11 @@ impl QueryReader {
         let found = self.link.in_snapshot(SnapshotRead::Range(read, &cells)).await?;
         let sized: Result<_, Error> =
             found.into_iter().map(|row| Ok((row.number(0)?, row))).collect();
-        let found = budget.take(sized?);
-        if found.iter().all(|row| row.number(0).is_ok_and(|size| size <= small)) {
-            return Ok(found);
+        let page = budget.take(sized?);
+        if page.iter().all(|row| row.number(0).is_ok_and(|size| size <= small)) {
+            return Ok(page);
         }
-        cells.splice(..2, [(found.len() as u64).into(), i64::MAX.into()]);
+        cells.splice(..2, [(page.len() as u64).into(), i64::MAX.into()]);
         self.link.in_snapshot(SnapshotRead::Range(read, &cells)).await
     }
 }

@@ -67,28 +67,28 @@ impl Reader {
     }
 
     async fn load(&mut self, ids: &[ActorId]) -> Result<Vec<Option<ActorRecord>>, Failure> {
-        let mut found = vec![None; ids.len()];
+        let mut records = vec![None; ids.len()];
         for (at, row) in
             self.link.look_up(Lookup::Load, &writes::actor_keys(&Vec::from_iter(ids))).await?
         {
-            found[at] = Some(columns::actor(&*row)?);
+            records[at] = Some(columns::actor(&*row)?);
         }
-        Ok(found)
+        Ok(records)
     }
 
     async fn spilled(&mut self, queries: &[(ActorId, Millis)]) -> Result<Vec<Vec<Bytes>>, Failure> {
-        let mut found = vec![vec![]; queries.len()];
+        let mut packs = vec![vec![]; queries.len()];
         // The tables' upper bounds are read each time, because other nodes also fill and empty the tables.
         let tables = self.link.select(Reads(self.link.backend()).slots()).await?;
         for (slot, holds_until) in tables.into_iter().filter(|(slot, _)| *slot < SPILL_TABLES) {
-            let asked =
+            let indexes =
                 Vec::from_iter((0..queries.len()).filter(|at| queries[*at].1.0 < holds_until));
             let search =
-                writes::pack_search(slot, &Vec::from_iter(asked.iter().map(|at| &queries[*at])));
+                writes::pack_search(slot, &Vec::from_iter(indexes.iter().map(|at| &queries[*at])));
             for (at, row) in self.link.look_up(Lookup::FindPacks, &search).await? {
-                found[asked[at]].push(row.bytes(1)?);
+                packs[indexes[at]].push(row.bytes(1)?);
             }
         }
-        Ok(found)
+        Ok(packs)
     }
 }

@@ -210,14 +210,14 @@ impl ReconnectingSession {
         if keys.is_empty() {
             return Ok(Vec::new());
         }
-        let mut found = Vec::new();
+        let mut rows = Vec::new();
         for row in self.run(|session| session.look_up(lookup, keys)).await? {
             match row.position(0)?.checked_sub(1).filter(|at| *at < keys.len()) {
-                Some(at) => found.push((at, row)),
+                Some(at) => rows.push((at, row)),
                 None => return Err(wrong_type(0, "the number of a row").into()),
             }
         }
-        Ok(found)
+        Ok(rows)
     }
 
     /// See [`Session::empty_spill_table`].

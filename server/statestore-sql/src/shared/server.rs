@@ -206,11 +206,11 @@ impl Server {
             lease: self.lease,
             is_first: stage == Stage::First,
         };
-        let asked = target(false);
-        let plain = target(true);
-        match self.dialect.connect(&asked).await {
+        let configured = target(false);
+        let plaintext = target(true);
+        match self.dialect.connect(&configured).await {
             Err(first @ ConnectError::Tls(_)) if self.address.may_be_plain() => {
-                match self.dialect.connect(&plain).await {
+                match self.dialect.connect(&plaintext).await {
                     Err(ConnectError::Tls(_)) => Err(first),
                     // Report both errors. If the server requires TLS, the TLS error is the real cause.
                     Err(ConnectError::Refused(why)) => Err(ConnectError::Refused(format!(
@@ -220,11 +220,11 @@ impl Server {
                     second => {
                         let session = second?;
                         self.warn_of_plain_text(host, first.why());
-                        Ok((session, plain))
+                        Ok((session, plaintext))
                     }
                 }
             }
-            first => Ok((first?, asked)),
+            first => Ok((first?, configured)),
         }
     }
 
@@ -252,13 +252,13 @@ impl Server {
         let Some(ours) = self.cluster.get().filter(|_| stage != Stage::Monitoring) else {
             return Ok(());
         };
-        let known = self.marks.known();
+        let known_mark = self.marks.known();
         let select = MarkRecord::select(self.dialect.backend(), &self.marks.own_row());
         let rows = session.query(&select.statement).await?;
         let verified = select.decoder.decode(&rows).and_then(MarkRecord::decode).and_then(
             |record| match record.cluster.as_deref().unwrap_or("nobody") {
                 stored if stored != ours => Err(wrong_cluster("it", stored, ours)),
-                _ => self.marks.verify(known, &record),
+                _ => self.marks.verify(known_mark, &record),
             },
         );
         Ok(verified.map_err(Failure::from)?)

@@ -62,52 +62,52 @@ impl Writer {
     pub(crate) async fn run(&mut self, job: WriteRequest) {
         match job {
             WriteRequest::Claim(claims, reply) => {
-                let done = retry_on_conflict!(self.claim(&claims));
-                self.respond(reply, done);
+                let result = retry_on_conflict!(self.claim(&claims));
+                self.respond(reply, result);
             }
             WriteRequest::Commit(batch, reply) => {
                 let started = Tick::now();
                 let items = batch.len();
-                let done = retry_on_conflict!(self.commit(&batch));
+                let result = retry_on_conflict!(self.commit(&batch));
                 metrics::histogram!(crate::metric_names::COMMIT_SECONDS)
                     .record(Tick::now().micros_since(started) as f64 / 1e6);
                 metrics::counter!(crate::metric_names::COMMIT_ITEMS_TOTAL).increment(items as u64);
-                self.respond(reply, done);
+                self.respond(reply, result);
             }
             WriteRequest::RaiseLowWater(claims, to, reply) => {
                 self.ring.adapt_width(to);
-                let done = retry_on_conflict!(self.raise_low_water(&claims, to));
-                self.respond(reply, done);
+                let result = retry_on_conflict!(self.raise_low_water(&claims, to));
+                self.respond(reply, result);
             }
             WriteRequest::Expire(reply) => {
-                let done = retry_on_conflict!(self.expire());
-                self.respond(reply, done);
+                let result = retry_on_conflict!(self.expire());
+                self.respond(reply, result);
             }
             WriteRequest::BindCluster(cluster, reply) => {
-                let done = retry_on_conflict!(self.bind_cluster(&cluster));
-                self.respond(reply, done);
+                let result = retry_on_conflict!(self.bind_cluster(&cluster));
+                self.respond(reply, result);
             }
             WriteRequest::Mark(step, reply) => {
-                let done = retry_on_conflict!(async {
+                let result = retry_on_conflict!(async {
                     let work = self.mark(&step).await;
                     self.finish(work).await
                 });
-                self.respond(reply, done);
+                self.respond(reply, result);
             }
             WriteRequest::Maintain(task, reply) => {
-                let done = retry_on_conflict!(async {
+                let result = retry_on_conflict!(async {
                     let work = self.maintain(&task).await;
                     self.finish(work).await
                 });
-                self.respond(reply, done);
+                self.respond(reply, result);
             }
             WriteRequest::BackfillIndex(actors, reply) => {
-                let done = Box::pin(index_maintenance::backfill(self, &actors)).await;
-                self.respond(reply, done);
+                let result = Box::pin(index_maintenance::backfill(self, &actors)).await;
+                self.respond(reply, result);
             }
             WriteRequest::DropIndex(index, reply) => {
-                let done = retry_on_conflict!(index_maintenance::drop_part(self, index));
-                self.respond(reply, done);
+                let result = retry_on_conflict!(index_maintenance::drop_part(self, index));
+                self.respond(reply, result);
             }
             WriteRequest::Close => {}
         }
@@ -156,9 +156,9 @@ impl Writer {
 
     async fn mark(&mut self, step: &MarkStep) -> Result<MarkRecord, Failure> {
         let marks = Arc::clone(&self.link.server.marks);
-        let known = marks.known();
+        let known_mark = marks.known();
         self.link.begin().await?;
-        maintenance::mark(&mut self.link, &marks, step, known).await
+        maintenance::mark(&mut self.link, &marks, step, known_mark).await
     }
 
     async fn bind_cluster(&mut self, cluster: &str) -> Result<(), Failure> {

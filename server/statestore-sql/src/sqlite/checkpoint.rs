@@ -142,15 +142,15 @@ impl Checkpointer {
     pub(crate) fn run(self) -> StoreConnection {
         let mut is_failing = false;
         for writer in &self.starts {
-            let done = self.copy();
-            if let Err(error) = &done {
+            let result = self.copy();
+            if let Err(error) = &result {
                 self.health.record_error(error);
                 if !is_failing {
                     tracing::warn!(%error, "checkpoint failed; the write-ahead log grows until one succeeds");
                 }
             }
-            is_failing = done.is_err();
-            let _closing = self.results.send(done.unwrap_or(Background::Failed));
+            is_failing = result.is_err();
+            let _closing = self.results.send(result.unwrap_or(Background::Failed));
             writer.wake();
             self.measure_log();
         }

@@ -110,8 +110,8 @@ pub async fn vacuum(path: &Path) -> Result<(u64, u64), Error> {
             "VACUUM",
             "PRAGMA wal_checkpoint(TRUNCATE)",
         ];
-        let done = steps.into_iter().try_for_each(|step| connection.run_once(step));
-        done.and(connection.close())
+        let result = steps.into_iter().try_for_each(|step| connection.run_once(step));
+        result.and(connection.close())
     });
     rewrite
         .await
@@ -198,14 +198,14 @@ fn refuse_foreign_file(database: &Path) -> Result<(), Error> {
         return Ok(());
     };
     let mut head = [0_u8; 16];
-    let mut read = 0;
-    while read < head.len() {
-        match file.read(&mut head[read..]) {
+    let mut filled = 0;
+    while filled < head.len() {
+        match file.read(&mut head[filled..]) {
             Ok(0) | Err(_) => break,
-            Ok(count) => read += count,
+            Ok(count) => filled += count,
         }
     }
-    if read == 0 || head == *b"SQLite format 3\0" {
+    if filled == 0 || head == *b"SQLite format 3\0" {
         return Ok(());
     }
     Err(Error::Refused(format!(

@@ -67,14 +67,14 @@ impl StoreConnection {
         work: impl FnOnce() -> Result<T, Error>,
     ) -> Result<T, Error> {
         let done = self.execute(begin, ()).and_then(|_| work());
-        let done = done.and_then(|value| self.execute("COMMIT", ()).map(|_| value));
+        let result = done.and_then(|value| self.execute("COMMIT", ()).map(|_| value));
         // SQLite rolls back by itself after some errors. If the rollback fails, the next BEGIN returns a fatal error.
         if !self.connection.is_autocommit()
             && let Err(error) = self.execute("ROLLBACK", ())
         {
             tracing::warn!(%error, "failed to roll back a transaction");
         }
-        done
+        result
     }
 
     /// Makes this connection's commits visible to [`take_log_frames`].

@@ -65,21 +65,21 @@ impl QueryConnection for QueryReader {
         let open = self.connection.take();
         let marks = Arc::clone(&self.marks);
         let files = self.files.clone();
-        let begun = spawn_blocking(move || {
+        let task = spawn_blocking(move || {
             // The writer's next check fails the store.
             files.check_in_place().map_err(Error::Unavailable)?;
             // Every commit invalidates a reader's cache, so a large cache would gain little.
             let connect = || connect::connection(&data_dir, &options, options.cache_kib / 8);
             let connection = open.map_or_else(connect, Ok)?;
             connection.execute("BEGIN", ())?;
-            let known = marks.known();
+            let known_mark = marks.known();
             // SQLite takes the snapshot at the first read.
             let record = now(read_mark(&mut &connection, &marks.own_row()))?;
-            marks.verify(known, &record).map(|()| connection)
+            marks.verify(known_mark, &record).map(|()| connection)
         });
         let failed =
             |error| Error::Unavailable(format!("a read transaction did not start: {error}"));
-        self.connection = Some(begun.await.map_err(failed)??);
+        self.connection = Some(task.await.map_err(failed)??);
         Ok(())
     }
 

@@ -55,12 +55,12 @@ impl Reader {
     fn load(&self, ids: &[ActorId]) -> Result<Vec<Option<ActorRecord>>, Error> {
         let keys = writes::actor_keys(&Vec::from_iter(ids));
         let text = sql::look_up(&format!("0, {}", stored(columns::ACTOR)), &keys);
-        let found = self.look_up(&text, &keys, |row| columns::actor(row))?;
-        Ok(found.into_iter().map(|mut rows| rows.pop()).collect())
+        let records = self.look_up(&text, &keys, |row| columns::actor(row))?;
+        Ok(records.into_iter().map(|mut rows| rows.pop()).collect())
     }
 
     fn spilled(&self, queries: &[(ActorId, Millis)]) -> Result<Vec<Vec<Bytes>>, Error> {
-        let mut found = vec![vec![]; queries.len()];
+        let mut results = vec![vec![]; queries.len()];
         let mut by_slot: BTreeMap<usize, Vec<usize>> = BTreeMap::new();
         for (at, (_, created)) in queries.iter().enumerate() {
             for slot in self.ring.candidates(*created) {
@@ -74,10 +74,10 @@ impl Reader {
             );
             let packs = self.look_up(&sql::find_packs(&search), &search, |row| row.bytes(0))?;
             for (at, packs) in positions.into_iter().zip(packs) {
-                found[at].extend(packs);
+                results[at].extend(packs);
             }
         }
-        Ok(found)
+        Ok(results)
     }
 
     /// Runs a query once for each key, in as few read transactions as [`LOOKUPS_MAX`] allows.
@@ -88,16 +88,16 @@ impl Reader {
         decode: impl Fn(&Row<'_>) -> Result<T, Error>,
     ) -> Result<Vec<Vec<T>>, Error> {
         let mut statement = self.connection.prepare(text)?;
-        let mut found = Vec::with_capacity(keys.len());
-        while found.len() < keys.len() {
+        let mut results = Vec::with_capacity(keys.len());
+        while results.len() < keys.len() {
             self.connection.transaction("BEGIN", || {
-                for at in (found.len()..keys.len()).take(LOOKUPS_MAX) {
-                    found.push(statement.rows(executor::parameters(keys, at), &decode)?);
+                for at in (results.len()..keys.len()).take(LOOKUPS_MAX) {
+                    results.push(statement.rows(executor::parameters(keys, at), &decode)?);
                 }
                 Ok(())
             })?;
         }
-        Ok(found)
+        Ok(results)
     }
 }
 

@@ -17,7 +17,7 @@ fn parameter(position: usize) -> String {
 
 pub(super) fn write(Write { action, rows }: &Write<'_>) -> String {
     let table = rows.table;
-    let done = broadcast_done::Entity.table_name();
+    let done_table = broadcast_done::Entity.table_name();
     let insert = || format!("INSERT INTO {table} ({})", rows.names());
     let insert_values = || format!("{} VALUES ({})", insert(), rows.values(&parameter));
     let update = |more: &str| {
@@ -41,14 +41,14 @@ pub(super) fn write(Write { action, rows }: &Write<'_>) -> String {
         Action::Tombstone => update(", rowid = rowid"),
         Action::Delete => format!("DELETE FROM {table} AS r WHERE {}", rows.condition(&parameter)),
         Action::RecordBroadcasts => format!(
-            "{} SELECT {} WHERE NOT EXISTS (SELECT 1 FROM {done} AS r WHERE {}) ON CONFLICT DO NOTHING",
+            "{} SELECT {} WHERE NOT EXISTS (SELECT 1 FROM {done_table} AS r WHERE {}) ON CONFLICT DO NOTHING",
             insert(),
             rows.values(&parameter),
             rows.condition(&parameter)
         ),
         Action::FinishBroadcasts => {
-            let found = look_up(&stored(broadcast_done::Column::iter()), rows);
-            format!("{} {found} ON CONFLICT DO NOTHING", insert_into(broadcast_done::Entity))
+            let select = look_up(&stored(broadcast_done::Column::iter()), rows);
+            format!("{} {select} ON CONFLICT DO NOTHING", insert_into(broadcast_done::Entity))
         }
     }
 }

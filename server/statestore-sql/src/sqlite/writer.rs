@@ -152,23 +152,23 @@ impl Writer {
         work: impl FnOnce(&mut Database) -> Result<T, Error>,
     ) {
         // The store may have failed while the request was queued.
-        let done = self.health.check().and_then(|()| work(&mut self.database));
-        if let Err(error) = &done {
+        let result = self.health.check().and_then(|()| work(&mut self.database));
+        if let Err(error) = &result {
             self.health.record_error(error);
             if matches!(error, Error::Unavailable(_)) {
                 // The log may be filling the disk.
                 self.checkpoints.request();
             }
         }
-        let _gone = reply.send(done);
+        let _gone = reply.send(result);
     }
 }
 
 fn timed_commit(database: &mut Database, batch: &CommitBatch) -> Result<Vec<CommitResult>, Error> {
     let started = Tick::now();
-    let done = database.commit(batch);
+    let result = database.commit(batch);
     metrics::histogram!(metric_names::COMMIT_SECONDS)
         .record(Tick::now().micros_since(started) as f64 / 1e6);
     metrics::counter!(metric_names::COMMIT_ITEMS_TOTAL).increment(batch.len() as u64);
-    done
+    result
 }

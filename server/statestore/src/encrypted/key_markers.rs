@@ -74,7 +74,7 @@ fn aad(source: &ActorId, id: &str) -> Location {
 fn verify_marker(keys: &Keys, mut row: DeadLetterRow) -> Result<(), Error> {
     let opened = keys.open(&aad(&row.source, &row.id), &mut row.payload);
     let name = display_name(row.source.key.as_bytes());
-    let why = match opened {
+    let reason = match opened {
         Ok(()) if row.payload == PROOF => return Ok(()),
         Err(DecryptError::NoKey(_)) => format!(
             "the database holds values that are encrypted with the key \"{name}\", which this node does not have. \
@@ -86,5 +86,5 @@ fn verify_marker(keys: &Keys, mut row: DeadLetterRow) -> Result<(), Error> {
              different secret. Put the original key into store.encryption_keys_file, and give any new key a new name"
         ),
     };
-    Err(Error::Refused(why))
+    Err(Error::Refused(reason))
 }

@@ -130,8 +130,8 @@ impl Keys {
     ) -> Result<Bytes, DecryptError> {
         let key = self.named(name).ok_or_else(|| DecryptError::NoKey(display_name(name)))?;
         let nonce = Nonce::assume_unique_for_key(nonce);
-        let plain = key.secret.open_in_place(nonce, Aad::from(place.bytes()), &mut sealed);
-        let length = plain.map_err(|_| DecryptError::Damaged)?.len();
+        let plaintext = key.secret.open_in_place(nonce, Aad::from(place.bytes()), &mut sealed);
+        let length = plaintext.map_err(|_| DecryptError::Damaged)?.len();
         sealed.truncate(length);
         Ok(sealed.into())
     }
@@ -177,7 +177,7 @@ impl Key {
 
 fn random_nonce() -> Result<[u8; NONCE_LEN], Error> {
     let mut nonce = [0; NONCE_LEN];
-    let drawn = SystemRandom::new().fill(&mut nonce);
-    drawn.map_err(|_| Error::Unavailable("the system's random number generator failed".into()))?;
+    let result = SystemRandom::new().fill(&mut nonce);
+    result.map_err(|_| Error::Unavailable("the system's random number generator failed".into()))?;
     Ok(nonce)
 }

@@ -218,8 +218,8 @@ impl Tables {
 
     fn change_broadcast(&mut self, change: BroadcastChange) {
         let BroadcastChange { shard, id, step, .. } = change;
-        let known = self.broadcasts.get_mut(&(shard.clone(), id.clone()));
-        match (step, known) {
+        let existing = self.broadcasts.get_mut(&(shard.clone(), id.clone()));
+        match (step, existing) {
             (BroadcastStep::Record { sequence, at, item }, None) => {
                 let row = BroadcastRow { id: id.clone(), sequence, cursor: String::new(), item };
                 self.broadcasts.insert((shard, id), Message { at, row: Some(row) });
@@ -240,8 +240,8 @@ impl Tables {
     }
 
     pub(super) fn broadcasts_of(&self, shard: &ShardId) -> Vec<BroadcastRow> {
-        let here = self.broadcasts.iter().filter(|((owner, _), _)| owner == shard);
-        here.filter_map(|(_, message)| message.row.clone()).collect()
+        let in_shard = self.broadcasts.iter().filter(|((owner, _), _)| owner == shard);
+        in_shard.filter_map(|(_, message)| message.row.clone()).collect()
     }
 
     pub(super) fn history_of(

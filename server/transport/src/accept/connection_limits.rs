@@ -55,11 +55,11 @@ impl ConnectionLimits {
         if open.total >= self.max {
             return Err(LimitReached::Total);
         }
-        let here = open.by_ip.entry(ip).or_default();
-        if *here >= self.per_ip_max {
+        let count = open.by_ip.entry(ip).or_default();
+        if *count >= self.per_ip_max {
             return Err(LimitReached::Address);
         }
-        *here += 1;
+        *count += 1;
         open.total += 1;
         ::metrics::gauge!(CONNECTIONS_OPEN).increment(1.0);
         Ok(Permit { caps: Arc::clone(self), ip })

@@ -183,9 +183,9 @@ impl Wire {
         *self = Self::Closed;
         let stream = opened.map_err(io::Error::from)?.map_err(failure)?;
         let connection = stream.get_ref().1;
-        let shown = connection.peer_certificates().and_then(<[_]>::first);
+        let leaf = connection.peer_certificates().and_then(<[_]>::first);
         let certificate =
-            shown.map(PeerCertificate::read).transpose().map_err(Refusal::Nameless)?;
+            leaf.map(PeerCertificate::read).transpose().map_err(Refusal::Nameless)?;
         let binding =
             binding_of(connection).map_err(|error| Refusal::Handshake(io::Error::other(error)))?;
         *self = Self::Secure(Box::new(stream));

@@ -75,8 +75,8 @@ impl AuthContext {
     /// Returns the context of a request. If no auth layer has processed the request, every check fails.
     #[must_use]
     pub fn of<T>(request: &tonic::Request<T>) -> Self {
-        let found = request.extensions().get::<Self>().cloned();
-        found.unwrap_or_else(|| Self { caller: Caller::anonymous(), ..Self::TRUSTED })
+        let context = request.extensions().get::<Self>().cloned();
+        context.unwrap_or_else(|| Self { caller: Caller::anonymous(), ..Self::TRUSTED })
     }
 
     /// Returns a copy of the context that checks a different permission.
@@ -142,9 +142,9 @@ impl AuthContext {
             checked.omitted += 1;
             return;
         }
-        let about = about();
-        if !checked.audited.contains(&about) {
-            checked.audited.push(about);
+        let target = about();
+        if !checked.audited.contains(&target) {
+            checked.audited.push(target);
         }
     }
 
@@ -186,8 +186,8 @@ impl AuthContext {
     /// Repeats the checks that [`check_and_watch`](Self::check_and_watch) recorded.
     pub(super) fn recheck_watched(&self) -> Result<(), CallError> {
         let held = self.checked.as_ref().map(|checked| checked.lock().held.clone());
-        let mut held = held.iter().flatten();
-        held.try_for_each(|(needs, target)| self.check_for(*needs, &target.get()))
+        let mut checks = held.iter().flatten();
+        checks.try_for_each(|(needs, target)| self.check_for(*needs, &target.get()))
     }
 
     /// Returns true if the caller has the method's permission for this target. Listings use it to filter their results.

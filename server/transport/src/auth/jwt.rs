@@ -72,13 +72,13 @@ impl JwtVerifier {
         let claims = self.verify(token)?;
         let principal = Arc::new(self.issuer.principal(&claims).map_err(|why| refused(&why))?);
         self.known.rcu(|known| {
-            let mut known = if known.len() < CACHED_TOKENS_MAX {
+            let mut cache = if known.len() < CACHED_TOKENS_MAX {
                 HashMap::clone(known)
             } else {
                 HashMap::new()
             };
-            known.insert(hash, Arc::clone(&principal));
-            known
+            cache.insert(hash, Arc::clone(&principal));
+            cache
         });
         Ok(principal)
     }

@@ -145,8 +145,8 @@ impl Shared {
     }
 
     fn live(&self) -> Option<PeerConnection> {
-        let own = self.identity.node();
-        self.state.lock().live.as_ref().filter(|live| live.serves(own)).cloned()
+        let local_node = self.identity.node();
+        self.state.lock().live.as_ref().filter(|live| live.serves(local_node)).cloned()
     }
 
     async fn dial(self: Arc<Self>) -> Result<PeerConnection, PeerError> {
@@ -193,7 +193,7 @@ impl Shared {
 /// same peer do not all reconnect at once.
 fn backoff(failures: u32) -> u64 {
     let first = BACKOFF.0.as_millis() as u64;
-    let most = BACKOFF.1.as_millis() as u64;
-    let longest = first.saturating_mul(1 << failures.min(16)).min(most);
+    let max_ms = BACKOFF.1.as_millis() as u64;
+    let longest = first.saturating_mul(1 << failures.min(16)).min(max_ms);
     rand::random_range(longest / 2..=longest)
 }

@@ -76,17 +76,17 @@ impl Handshake {
             return Err(refused("plain_text", text.to_owned()));
         }
         self.check_names(request, nonce)?;
-        let own = self.identity.node();
+        let local_node = self.identity.node();
         let own_nonce: Nonce = rand::random();
         let cluster_id = self.identity.cluster_id();
-        let answer = Answer { protocol, cluster_id, node: own.0, nonce: &own_nonce };
+        let answer = Answer { protocol, cluster_id, node: local_node.0, nonce: &own_nonce };
         let token = secret.token(&offer, &answer);
         self.identity.0.sessions.open(token, NodeId(request.from_node), remote);
         self.identity.0.last_seen.record(NodeId(request.from_node), remote);
         Ok(OpenResponse {
             protocol,
             cluster_id: cluster_id.to_owned(),
-            node_id: own.0,
+            node_id: local_node.0,
             nonce: Bytes::copy_from_slice(&own_nonce),
             proof: Bytes::copy_from_slice(&secret.prove_answer(&offer, &answer)),
         })
@@ -113,12 +113,12 @@ impl Handshake {
             return Err(refused(MYSELF, "the node has connected to itself".to_owned()));
         }
         let cluster_id = self.identity.cluster_id();
-        let own = self.identity.node().0;
-        if request.to_node != 0 && request.to_node != own {
-            let text = match own {
+        let local_id = self.identity.node().0;
+        if request.to_node != 0 && request.to_node != local_id {
+            let text = match local_id {
                 0 => "the receiving node has no id yet, because it has not joined a cluster"
                     .to_owned(),
-                own => format!("the receiving node is node {own}, not node {}", request.to_node),
+                local_id => format!("the receiving node is node {local_id}, not node {}", request.to_node),
             };
             return Err(refused(OTHER_NODE, text));
         }
@@ -133,9 +133,9 @@ impl Handshake {
             );
             return Err(refused("cluster", text));
         }
-        if request.from_node == own {
+        if request.from_node == local_id {
             let text = format!(
-                "both nodes claim to be node {own}; if a data directory was copied, stop the node that uses the \
+                "both nodes claim to be node {local_id}; if a data directory was copied, stop the node that uses the \
                  copy, and restart it with an empty data directory"
             );
             return Err(refused("same_node", text));

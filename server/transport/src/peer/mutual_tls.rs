@@ -53,17 +53,17 @@ impl MutualTls {
                  cluster.tls_ca, and its extended key usage must allow both serverAuth and clientAuth"
             ),
         })?;
-        let shown = Arc::new(SingleCertAndKey::from(CertifiedKey::new(chain, key)));
+        let resolver = Arc::new(SingleCertAndKey::from(CertifiedKey::new(chain, key)));
         let mut listening = ServerConfig::builder_with_provider(Arc::clone(&provider))
             .with_protocol_versions(&[&TLS13])
             .expect("the provider supports TLS 1.3")
             .with_client_cert_verifier(verifier)
-            .with_cert_resolver(Arc::clone(&shown) as _);
+            .with_cert_resolver(Arc::clone(&resolver) as _);
         let mut config = ClientConfig::builder_with_provider(provider)
             .with_protocol_versions(&[&TLS13])
             .expect("the provider supports TLS 1.3")
             .with_root_certificates(roots)
-            .with_client_cert_resolver(shown);
+            .with_client_cert_resolver(resolver);
         // Disable session resumption, because a resumed session could outlive its certificate.
         listening.send_tls13_tickets = 0;
         config.resumption = Resumption::disabled();

@@ -96,8 +96,8 @@ impl DiscoveryKey {
 impl Secrets {
     /// Returns the secret that the offer's proof was computed with, if any.
     pub(super) fn of_offer(&self, offer: &Offer<'_>, proof: &[u8]) -> Option<&Secret> {
-        let mut known = std::iter::once(&self.current).chain(&self.previous);
-        known.find(|secret| secret.verify_offer(offer, proof))
+        let mut secrets = std::iter::once(&self.current).chain(&self.previous);
+        secrets.find(|secret| secret.verify_offer(offer, proof))
     }
 }
 

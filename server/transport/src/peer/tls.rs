@@ -79,13 +79,13 @@ impl PeerTls {
         let key = PrivatePkcs8KeyDer::from(key.as_ref().to_vec()).into();
         let key = provider.key_provider.load_private_key(key).expect("the generated key is valid");
         let public = key.public_key().expect("an ECDSA key has a public key").to_vec();
-        let shown = CertifiedKey::new(vec![CertificateDer::from(public)], key);
+        let certified_key = CertifiedKey::new(vec![CertificateDer::from(public)], key);
         let listening = ServerConfig::builder_with_provider(Arc::clone(&provider))
             .with_protocol_versions(&[&TLS13])
             .expect("the provider supports TLS 1.3");
         let mut listening = listening
             .with_no_client_auth()
-            .with_cert_resolver(Arc::new(AlwaysResolvesServerRawPublicKeys::new(Arc::new(shown))));
+            .with_cert_resolver(Arc::new(AlwaysResolvesServerRawPublicKeys::new(Arc::new(certified_key))));
         listening.send_tls13_tickets = 0;
         let dialing = ClientConfig::builder_with_provider(provider)
             .with_protocol_versions(&[&TLS13])

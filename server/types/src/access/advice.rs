@@ -5,8 +5,8 @@ use super::{Part, Role, Target};
 /// Returns the command that grants the role for the target's actors, or for its whole system. Names come from callers,
 /// so this returns `None` if a shell could misinterpret a name or a terminal could display it misleadingly.
 pub(super) fn command(who: &str, role: Role, target: &Target<'_>) -> Option<String> {
-    let who = quoted(&pattern(Part::One(who))?)?;
-    let command = format!("callboard access allow {who} {}", role.name());
+    let principal = quoted(&pattern(Part::One(who))?)?;
+    let command = format!("callboard access allow {principal} {}", role.name());
     if *target == Target::CLUSTER {
         return Some(format!("{command} --everywhere"));
     }

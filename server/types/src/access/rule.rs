@@ -263,8 +263,8 @@ impl Rule {
         let is_channel =
             self.actor_type.as_str().starts_with(CHANNEL) && self.key == Pattern::any();
         let applies = is_channel && self.effect == Effect::Allow && self.role == Role::Caller;
-        let is = |action: &str| applies && self.action.as_str().eq_ignore_ascii_case(action);
-        is("publish").then_some(Role::Publisher).or(is("subscribe").then_some(Role::Subscriber))
+        let is_action = |action: &str| applies && self.action.as_str().eq_ignore_ascii_case(action);
+        is_action("publish").then_some(Role::Publisher).or(is_action("subscribe").then_some(Role::Subscriber))
     }
 
     /// Returns true if only [`literal`](Self::literal) can recreate this rule from its text, because
@@ -290,17 +290,17 @@ impl Rule {
             Effect::Allow => "allow",
             Effect::Deny => "deny",
         };
-        let shown = |pattern: &Pattern| pattern.to_string().escape_debug().to_string();
+        let escape = |pattern: &Pattern| pattern.to_string().escape_debug().to_string();
         let mut line = format!(
             "{effect} {} {} {}/{}/{}",
-            shown(&self.who),
+            escape(&self.who),
             self.role.name(),
-            shown(&self.system),
-            shown(&self.actor_type),
-            shown(&self.key)
+            escape(&self.system),
+            escape(&self.actor_type),
+            escape(&self.key)
         );
         if self.action != Pattern::any() {
-            line.push_str(&format!(" {}", shown(&self.action)));
+            line.push_str(&format!(" {}", escape(&self.action)));
         }
         line
     }

@@ -65,11 +65,11 @@ impl std::fmt::Display for Target<'_> {
         if *self == Self::CLUSTER {
             return f.write_str("the cluster");
         }
-        let shown = |part: Part<'_>| match part {
+        let escape = |part: Part<'_>| match part {
             Part::One(text) => text.escape_debug().to_string(),
             Part::All(start) => format!("{}*", start.escape_debug()),
         };
-        let parts = [self.system, self.actor_type, self.key].map(shown);
+        let parts = [self.system, self.actor_type, self.key].map(escape);
         f.write_str(parts.join("/").trim_end_matches("/*"))?;
         match self.action {
             Part::One(action) => write!(f, " {}", action.escape_debug()),

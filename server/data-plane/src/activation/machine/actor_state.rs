@@ -247,8 +247,8 @@ impl ActorState {
         env: Env<'_>,
     ) -> (Vec<HistoryInsert>, Option<HistoryCutoff>) {
         let retention = env.definition.settings.history;
-        let nothing = HistoryCutoff { below: Revision::ZERO, before: Millis::default() };
-        let mut cutoff = HistoryCutoff { below: std::mem::take(&mut self.prune_below), ..nothing };
+        let no_cutoff = HistoryCutoff { below: Revision::ZERO, before: Millis::default() };
+        let mut cutoff = HistoryCutoff { below: std::mem::take(&mut self.prune_below), ..no_cutoff };
         if !self.new_history.is_empty() && retention.is_kept() {
             if retention.revisions > 0 {
                 let kept_from =
@@ -260,6 +260,6 @@ impl ActorState {
                 cutoff.before = env.advanced_wall().plus(-age);
             }
         }
-        (std::mem::take(&mut self.new_history).into(), (cutoff != nothing).then_some(cutoff))
+        (std::mem::take(&mut self.new_history).into(), (cutoff != no_cutoff).then_some(cutoff))
     }
 }

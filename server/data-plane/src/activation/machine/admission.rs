@@ -137,12 +137,12 @@ impl Activation {
         if after == 0 || self.completed.contains(after) {
             return Ok(());
         }
-        let held = self.busy.as_mut().map(|busy| busy.items_mut().rev());
+        let busy_items = self.busy.as_mut().map(|busy| busy.items_mut().rev());
         // Check that the predecessor will run first. It will not if it moves to the backlog while this call stays in
         // the mailbox.
         let runs_first =
             |item: &mut QueuedCall| item.id_hash == after && (stays || !item.moves_to_backlog);
-        if held.is_some_and(|mut held| held.any(runs_first)) {
+        if busy_items.is_some_and(|mut items| items.any(runs_first)) {
             return Ok(());
         }
         let text = "this call must run after an earlier call that the actor has not accepted; this call was not run. \
@@ -339,28 +339,28 @@ impl Activation {
         lookup: Result<StoreLookup, String>,
         fx: &mut Vec<Effect>,
     ) {
-        let found = lookup.map(|StoreLookup { found, chosen }| {
+        let outcome = lookup.map(|StoreLookup { found, chosen }| {
             if let Some(chosen) = chosen {
                 self.outcomes.fill_chosen(chosen);
             }
             found
         });
-        self.on_outcome_found(env, request_id, &found, fx);
+        self.on_outcome_found(env, request_id, &outcome, fx);
         let Some(busy) = self.busy.as_mut() else { return };
         let at = busy
             .mailbox
             .iter()
             .position(|item| item.checking && item.call.request_id == request_id);
         let Some(at) = at else { return };
-        match found {
+        match outcome {
             Ok(None) => {
                 busy.mailbox[at].checking = false;
                 busy.mailbox[at].write_row(fx);
             }
-            Ok(Some(found)) => {
+            Ok(Some(outcome)) => {
                 let item = busy.mailbox.remove(at).expect("position is inside the mailbox");
-                self.reply_to_duplicate(item, &found, fx);
-                self.outcomes.renew(&found, env.wall);
+                self.reply_to_duplicate(item, &outcome, fx);
+                self.outcomes.renew(&outcome, env.wall);
             }
             Err(error) => {
                 let item = busy.mailbox.remove(at).expect("position is inside the mailbox");
@@ -513,18 +513,18 @@ pub(super) fn refuse(to: ReplyTo, error: CallError, fx: &mut Vec<Effect>) -> Adm
 }
 
 pub(super) fn unknown_action(definition: &TypeDefinition, action: &str) -> CallError {
-    let shown: String = action.chars().take(64).collect();
+    let excerpt: String = action.chars().take(64).collect();
     // Leave out internal actions, because end users can see this error.
     let public =
         definition.actions.keys().filter(|it| !definition.annotations.internal.contains(*it));
-    let known: Vec<&str> = public.map(String::as_str).take(20).collect();
+    let names: Vec<&str> = public.map(String::as_str).take(20).collect();
     CallError::new(
         ErrorKind::UnknownAction,
         format!(
             "type {} has no action \"{}\"; available actions: {}",
             definition.name,
-            shown.escape_debug(),
-            known.join(", ")
+            excerpt.escape_debug(),
+            names.join(", ")
         ),
     )
 }

@@ -274,11 +274,11 @@ impl Activation {
     pub fn restart(&mut self, env: Env<'_>, fx: &mut Vec<Effect>) {
         self.abandon_run(fx);
         if let Some(busy) = self.busy.as_mut() {
-            let again: Vec<QueuedCall> =
+            let retries: Vec<QueuedCall> =
                 busy.settled.drain(..).map(|settled| settled.item).collect();
             // Timer turns are not calls, so they are not repeated, whether or not they committed.
             let calls = |item: &QueuedCall| item.work != Work::Init && item.timer.is_none();
-            for mut item in again.into_iter().rev().filter(calls) {
+            for mut item in retries.into_iter().rev().filter(calls) {
                 // The host completed the turn, so the store's failure does not count as an attempt.
                 item.attempts = item.attempts.saturating_sub(1);
                 item.call.begun = true;

@@ -68,8 +68,8 @@ pub(super) fn hand_back(item: QueuedCall, now: Tick, fx: &mut Vec<Effect>) {
         give_back(outcome_call(to, deadline, call.request_id.clone()));
     }
     for (to, deadline) in item.joined {
-        let one = Call { asynchronous: false, ..copy_for_waiter(&call, to, deadline) };
-        give_back(one);
+        let copy = Call { asynchronous: false, ..copy_for_waiter(&call, to, deadline) };
+        give_back(copy);
     }
     for (to, deadline) in item.acceptance {
         give_back(copy_for_waiter(&call, to, deadline));

@@ -119,8 +119,8 @@ impl Activation {
         };
         let begun_error = deadline("after the call had started; it may still be applied");
         busy.mailbox.retain_mut(|item| {
-            let why = if item.is_begun() { &begun_error } else { &not_run_error };
-            expire_waiters(item, env.now, why, fx);
+            let error = if item.is_begun() { &begun_error } else { &not_run_error };
+            expire_waiters(item, env.now, error, fx);
             item.is_wanted()
         });
         let session = busy.session;
@@ -212,7 +212,7 @@ fn expire_waiters(
         item.call.deadline = Tick::NEVER;
         late.push(std::mem::replace(&mut item.call.reply_to, ReplyTo::Discard));
     }
-    let any = !late.is_empty();
+    let has_expired = !late.is_empty();
     for (to, _) in item.acceptance.extract_if(.., |(_, at)| *at <= now) {
         let error = deadline("before the call was accepted durably; it may still be run");
         fx.push(Effect::Reply { to, outcome: Err(error) });
@@ -220,7 +220,7 @@ fn expire_waiters(
     for to in late.into_iter().filter(|to| !matches!(to, ReplyTo::Discard)) {
         fx.push(Effect::Reply { to, outcome: Err(error.clone()) });
     }
-    any
+    has_expired
 }
 
 fn deadline(when: &str) -> CallError {

@@ -153,9 +153,9 @@ impl Activation {
             }
         }
         busy.open_window(env);
-        let taken = busy.run.len();
+        let turns = busy.run.len();
         self.arm(self.turn_deadline(env), fx);
-        taken
+        turns
     }
 
     /// Iterates over the turns of the current run, in order.
@@ -287,10 +287,10 @@ impl Activation {
             let running = busy.run.pop_front().expect("the run is not empty");
             fx.push(Effect::CancelTurn { session, turn_id: running.turn_id });
             self.abandon_run(fx);
-            let why = if is_stopped { cancelled_by_operator() } else { crashed_host(env) };
-            self.end_turn(env, running.item, TurnCompletion::failed(why.clone()), fx);
+            let error = if is_stopped { cancelled_by_operator() } else { crashed_host(env) };
+            self.end_turn(env, running.item, TurnCompletion::failed(error.clone()), fx);
             if !is_stopped {
-                self.blocking_error = Some(Box::new(why));
+                self.blocking_error = Some(Box::new(error));
             }
         } else {
             self.abandon_run(fx);

@@ -162,9 +162,9 @@ pub(super) fn decode_front(bytes: &[u8]) -> Result<(Vec<StoredOutcome>, &[u8]), 
     }
     let (mut outcomes, rest): (Vec<StoredOutcome>, _) =
         postcard::take_from_bytes(bytes).map_err(|error| error.to_string())?;
-    let apart: Vec<_> =
+    let extras: Vec<_> =
         outcomes.extract_if(.., |one| one.request_id.starts_with(EXTRAS_PREFIX)).collect();
-    for StoredOutcome { request_id, end, .. } in apart {
+    for StoredOutcome { request_id, end, .. } in extras {
         let id = &request_id[EXTRAS_PREFIX.len_utf8()..];
         let StoredResult::Reply(_, _, data) = end else { continue };
         for outcome in outcomes.iter_mut().filter(|one| one.request_id == id) {
@@ -185,13 +185,13 @@ pub(super) fn encode<'a>(outcomes: impl ExactSizeIterator<Item = &'a StoredOutco
 pub(super) fn encode_front<'a>(
     outcomes: impl ExactSizeIterator<Item = &'a StoredOutcome>,
 ) -> Vec<u8> {
-    let mut all = Vec::with_capacity(outcomes.len());
+    let mut entries = Vec::with_capacity(outcomes.len());
     for outcome in outcomes {
-        all.push(Cow::Borrowed(outcome));
-        all.extend(outcome.extras_as_outcome().map(Cow::Owned));
+        entries.push(Cow::Borrowed(outcome));
+        entries.extend(outcome.extras_as_outcome().map(Cow::Owned));
     }
-    let buffer = Vec::with_capacity(all.iter().map(|outcome| outcome.size() + 8).sum());
-    postcard::to_io(&all, buffer).expect("plain data always encodes")
+    let buffer = Vec::with_capacity(entries.iter().map(|outcome| outcome.size() + 8).sum());
+    postcard::to_io(&entries, buffer).expect("plain data always encodes")
 }
 
 /// Adds an outcome to the result of [`encode`]. That is the number of entries, followed by the entries.

@@ -23,19 +23,19 @@ impl Goal {
         let building: Vec<_> =
             indexes.filter_map(|index| Some((index.id, index.build.as_ref()?))).collect();
         let groups = building.chunk_by(|one, other| one.1 == other.1);
-        let mut all: Vec<_> = groups
+        let mut builds: Vec<_> = groups
             .map(|alike| (Self::Indexes(alike.iter().map(|(id, _)| *id).collect()), alike[0].1))
             .collect();
         let projection = &type_queries.projection;
         if let Some(build) = &projection.clearing {
-            all.push((Self::Clear(projection.generation), build));
+            builds.push((Self::Clear(projection.generation), build));
         } else if projection.build().is_some() {
             let feeds = projection.feeds.iter();
-            all.extend(feeds.filter_map(|it| Some((Self::Feed(it.id), it.build.as_ref()?))));
+            builds.extend(feeds.filter_map(|it| Some((Self::Feed(it.id), it.build.as_ref()?))));
         } else if let Some(build) = &projection.status.switch {
-            all.push((Self::Switch(projection.generation), build));
+            builds.push((Self::Switch(projection.generation), build));
         }
-        all
+        builds
     }
 
     /// Records that the commits of these shards take the build into account.

@@ -41,26 +41,26 @@ impl Delayed {
         }
         let releases = &type_queries.deployment.releases;
         let absent = releases.iter().filter(|it| it.nodes.is_empty() && !it.is_retired);
-        let mut all: Vec<Self> = absent.map(|release| Self::Retire(release.id)).collect();
+        let mut changes: Vec<Self> = absent.map(|release| Self::Retire(release.id)).collect();
         if situation.has_unknown_hosts(type_queries) {
-            return all;
+            return changes;
         }
         let declared = || roles.serving.iter().map(|host| &host.declarations);
         let queries = type_queries.queries.keys();
         let queries = queries.filter(|name| declared().all(|it| !it.queries.contains_key(*name)));
-        all.extend(queries.cloned().map(Self::Query));
+        changes.extend(queries.cloned().map(Self::Query));
         let indexes = type_queries.current_indexes().filter(|index| !roles.needs_index(index));
-        all.extend(indexes.map(|index| Self::Index(index.id)));
+        changes.extend(indexes.map(|index| Self::Index(index.id)));
         let building = type_queries.projection.feeds.iter().filter(|feed| feed.build.is_some());
         let feeds = building.filter(|feed| declared().all(|it| !it.sources.contains(&feed.source)));
-        all.extend(feeds.map(|feed| Self::Feed(feed.id)));
-        let wanted = roles.log(type_queries.log);
-        let internal = wanted.internal && type_queries.log.internal;
-        if (LogSettings { internal, ..wanted }) != type_queries.log {
-            let LogSettings { max_entries, max_age_ms, .. } = wanted;
-            all.push(Self::Log { max_entries, max_age_ms, internal });
+        changes.extend(feeds.map(|feed| Self::Feed(feed.id)));
+        let declared = roles.log(type_queries.log);
+        let internal = declared.internal && type_queries.log.internal;
+        if (LogSettings { internal, ..declared }) != type_queries.log {
+            let LogSettings { max_entries, max_age_ms, .. } = declared;
+            changes.push(Self::Log { max_entries, max_age_ms, internal });
         }
-        all
+        changes
     }
 
     /// Applies the changes that need no delay, and then those delayed changes for which `is_due` returns true.

@@ -67,14 +67,14 @@ impl ConfirmationBatches {
     /// Takes the confirmations to send now. Full batches are always taken. Partial batches are taken if they are due or
     /// if `all` is true.
     pub(super) fn take(&mut self, now: Tick, all: bool) -> Vec<(ActorId, Vec<Confirmation>)> {
-        let mut taken = std::mem::take(&mut self.full);
+        let mut batches = std::mem::take(&mut self.full);
         if all || self.due <= now {
             self.count = 0;
-            taken.extend(std::mem::take(&mut self.waiting));
+            batches.extend(std::mem::take(&mut self.waiting));
         }
         if self.waiting.is_empty() {
             self.due = Tick::NEVER;
         }
-        taken
+        batches
     }
 }

@@ -14,8 +14,8 @@ impl Deliveries {
     pub fn unstored(&self) -> impl Iterator<Item = (&ActorId, Millis, &Item)> {
         let queues = self.queues.iter().map(|(_, queue)| queue).filter(|queue| !queue.key.stored);
         let queued = queues.flat_map(|queue| queue.rows.iter().map(|row| (&queue.key, row)));
-        let later = self.later.values().map(|(key, row)| (key, row));
-        queued.chain(later).map(|(key, row)| (&key.source, row.due_at, &row.item))
+        let delayed = self.later.values().map(|(key, row)| (key, row));
+        queued.chain(delayed).map(|(key, row)| (&key.source, row.due_at, &row.item))
     }
 
     /// Discards the matching side effects that have no outbox row.
@@ -68,20 +68,20 @@ impl Deliveries {
         now: Now,
         fx: &mut Vec<Effect>,
     ) {
-        let found = self.queues.get_mut(queue);
-        if !found.rows.iter().any(&matches) {
+        let target_queue = self.queues.get_mut(queue);
+        if !target_queue.rows.iter().any(&matches) {
             return;
         }
-        let tail = found.rows.split_off(1);
+        let tail = target_queue.rows.split_off(1);
         let (discarded, kept): (VecDeque<_>, VecDeque<_>) = tail.into_iter().partition(&matches);
-        found.rows.extend(kept);
-        let place = found.key.place;
-        match found.state {
-            _ if !found.rows.front().is_some_and(&matches) => {}
-            State::InFlight(_) => found.is_head_replaced = true,
+        target_queue.rows.extend(kept);
+        let place = target_queue.key.place;
+        match target_queue.state {
+            _ if !target_queue.rows.front().is_some_and(&matches) => {}
+            State::InFlight(_) => target_queue.is_head_replaced = true,
             State::Paused(_) => self.complete_paused(queue, now, fx),
             State::Ready | State::Idle => {
-                found.state = State::Idle;
+                target_queue.state = State::Idle;
                 self.ready.retain(|other| *other != queue);
                 self.complete_head(queue, None, now, fx);
             }

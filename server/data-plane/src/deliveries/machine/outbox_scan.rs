@@ -286,11 +286,11 @@ impl Deliveries {
     /// there is no such queue.
     fn evict_paused_queue(&mut self, but: &QueueKey, now: Now) -> bool {
         let mut waiting = self.pauses.iter().rev().map(|(_, queue)| *queue);
-        let found = waiting.find(|queue| {
+        let candidate = waiting.find(|queue| {
             let key = &self.queues.get(*queue).key;
             key.stored && key != but
         });
-        let Some(queue) = found else { return false };
+        let Some(queue) = candidate else { return false };
         let key = self.queues.get(queue).key.clone();
         let rows = std::mem::take(&mut self.queues.get_mut(queue).rows);
         self.drop_queue(queue);

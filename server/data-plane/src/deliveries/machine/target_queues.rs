@@ -195,8 +195,8 @@ impl TargetQueues {
         actor: &str,
     ) -> impl Iterator<Item = &TargetQueue> {
         let hash = key_hash(actor);
-        let found = self.by_source.range((place, hash, 0)..=(place, hash, usize::MAX));
-        found.map(|(.., queue)| &self.all[*queue]).filter(move |it| it.key.is_from(place, actor))
+        let entries = self.by_source.range((place, hash, 0)..=(place, hash, usize::MAX));
+        entries.map(|(.., queue)| &self.all[*queue]).filter(move |it| it.key.is_from(place, actor))
     }
 
     /// Removes all outbox rows except the head from the stalled queues, and returns them.
@@ -229,7 +229,7 @@ impl TargetQueues {
 
     /// Returns the queues of a shard's outbox rows.
     pub(super) fn of_shard(&self, place: TypeShard) -> Vec<usize> {
-        let found = self.by_source.range((place, 0, 0)..=(place, u64::MAX, usize::MAX));
-        found.map(|(.., queue)| *queue).collect()
+        let entries = self.by_source.range((place, 0, 0)..=(place, u64::MAX, usize::MAX));
+        entries.map(|(.., queue)| *queue).collect()
     }
 }

@@ -62,10 +62,10 @@ impl Actors {
             actors.into_iter().map(|actor| (key_of(&actor).to_owned(), actor)).collect();
         for row in rows {
             let route = self.router.route(&catalog, convert::actor_id_to_proto(&row.id))?;
-            let listed = by_key.entry(route.key.clone()).or_insert_with(|| actor(&route));
-            listed.revision = row.revision.0;
-            listed.state_bytes = row.state_bytes;
-            listed.updated_at_ms = row.updated_at.0;
+            let entry = by_key.entry(route.key.clone()).or_insert_with(|| actor(&route));
+            entry.revision = row.revision.0;
+            entry.state_bytes = row.state_bytes;
+            entry.updated_at_ms = row.updated_at.0;
         }
         let mut actors: Vec<Actor> = by_key.into_values().collect();
         keep_first(&mut actors, order, limit);
@@ -110,13 +110,13 @@ impl Actors {
         for _ in 0..batches {
             let Some(after) = &until else { break };
             let ListActorsRequest { system, r#type, key_prefix, .. } = request;
-            let mut listed = self.store.list(system, r#type, key_prefix, after, batch).await?;
-            let mut has_more = listed.len() == batch;
+            let mut summaries = self.store.list(system, r#type, key_prefix, after, batch).await?;
+            let mut has_more = summaries.len() == batch;
             if !request.tags.is_empty() {
-                has_more |= truncate_to_page_bytes(&mut listed);
+                has_more |= truncate_to_page_bytes(&mut summaries);
             }
-            until = listed.last().filter(|_| has_more).map(|last| last.id.key.to_string());
-            rows.extend(self.with_tags(listed, &request.tags).await?);
+            until = summaries.last().filter(|_| has_more).map(|last| last.id.key.to_string());
+            rows.extend(self.with_tags(summaries, &request.tags).await?);
             if by_size {
                 rows.sort_by_key(|row: &ActorSummary| Reverse(row.state_bytes));
             }
@@ -170,12 +170,12 @@ fn check(asked: &ListActorsRequest) -> Result<(), CallError> {
 /// Truncates the list once the actors' states add up to the byte limit of a page. The state size matters because an
 /// actor's tags can only be loaded together with its state. Returns true if rows were left for the next page.
 fn truncate_to_page_bytes(rows: &mut Vec<ActorSummary>) -> bool {
-    let all = rows.len();
+    let total = rows.len();
     let mut bytes = 0;
     rows.retain(|row| {
         let fits = bytes < limits::PAGE_BYTES as u64;
         bytes += row.state_bytes;
         fits
     });
-    rows.len() < all
+    rows.len() < total
 }

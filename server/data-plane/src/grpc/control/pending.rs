@@ -55,15 +55,15 @@ impl Pending {
     /// name.
     pub(super) fn into_first(mut self, timer: &str) -> (Vec<PendingCall>, bool) {
         self.calls.retain(|(_, call)| timer.is_empty() || call.timer == timer);
-        let more = self.more || self.calls.len() > limits::PENDING_SHOWN_MAX;
+        let has_more = self.more || self.calls.len() > limits::PENDING_SHOWN_MAX;
         let first = self.calls.into_iter().take(limits::PENDING_SHOWN_MAX);
-        (first.map(|(_, call)| call).collect(), more)
+        (first.map(|(_, call)| call).collect(), has_more)
     }
 
     /// Returns the sequence number and due time of the call with this request id.
     pub(in crate::grpc) fn find(&self, request_id: &str) -> Option<(u64, i64)> {
-        let found = self.calls.iter().find(|(_, call)| call.request_id == request_id);
-        found.map(|(sequence, call)| (*sequence, call.due_at_ms))
+        let entry = self.calls.iter().find(|(_, call)| call.request_id == request_id);
+        entry.map(|(sequence, call)| (*sequence, call.due_at_ms))
     }
 }
 
@@ -71,21 +71,21 @@ impl Pending {
 /// due.
 fn describe(row: &OutboxRow) -> Option<(u64, PendingCall)> {
     let item = Item::decode(&row.item).ok()?;
-    let mut shown = PendingCall {
+    let mut pending = PendingCall {
         request_id: item.id().to_owned(),
         due_at_ms: row.due_at.0,
         created_at_ms: item.created_at().0,
         ..PendingCall::default()
     };
     match item {
-        Item::Broadcast(message) => shown.channel = message.channel,
+        Item::Broadcast(message) => pending.channel = message.channel,
         Item::Call(mut call) => {
             if call.request_id.ends_with(ID_SUFFIX) {
-                shown.timer = call.metadata.remove(TIMER_ENTRY).unwrap_or_default();
+                pending.timer = call.metadata.remove(TIMER_ENTRY).unwrap_or_default();
             }
-            shown.target = Some(convert::actor_id_to_proto(&call.target));
-            shown.action = call.action;
+            pending.target = Some(convert::actor_id_to_proto(&call.target));
+            pending.action = call.action;
         }
     }
-    Some((row.sequence, shown))
+    Some((row.sequence, pending))
 }

@@ -112,8 +112,8 @@ impl StatsCollector {
             workers.send(worker, Message::Discard { calls: Arc::clone(&request), flushed }).await;
             done.await.is_ok()
         };
-        let all = timeout(RESPONSE_TIMEOUT, join_all((0..workers.count()).map(discard))).await;
-        if all.is_ok_and(|done| !done.contains(&false)) {
+        let results = timeout(RESPONSE_TIMEOUT, join_all((0..workers.count()).map(discard))).await;
+        if results.is_ok_and(|done| !done.contains(&false)) {
             return Ok(());
         }
         let text = "the store has not confirmed the deletion of the pending calls yet; retry";
@@ -124,8 +124,8 @@ impl StatsCollector {
         let others = self.others().into_iter().map(|(node, client)| {
             let request = request.clone();
             async move {
-                let asked = async { Some(client?.discard_calls(request).await) };
-                match timeout(RESPONSE_TIMEOUT, asked).await {
+                let response = async { Some(client?.discard_calls(request).await) };
+                match timeout(RESPONSE_TIMEOUT, response).await {
                     Ok(Some(Ok(_))) => Ok(()),
                     Ok(Some(Err(status))) if status.code() == Code::Unimplemented => {
                         let text = format!(

@@ -61,8 +61,8 @@ impl Actors {
             key => Target::actor(system, r#type, key),
         };
         self.router.admit(auth, &target)?;
-        let known = self.router.catalog().require(system, r#type).map(drop);
-        known.map_err(|unknown| self.router.unless_stale(unknown))?;
+        let lookup = self.router.catalog().require(system, r#type).map(drop);
+        lookup.map_err(|unknown| self.router.unless_stale(unknown))?;
         check_field("key_prefix", key_prefix, limits::KEY_BYTES_MAX)?;
         check_field("after_key", after_key, limits::KEY_BYTES_MAX)?;
         self.router.budget().admit()?;
@@ -84,10 +84,10 @@ impl Actors {
         let mut limit = 2;
         let mut rows = 0;
         let mut bytes = 0;
-        let mut listed = self.store.list(system, r#type, key_prefix, after_key, limit).await?;
+        let mut summaries = self.store.list(system, r#type, key_prefix, after_key, limit).await?;
         loop {
-            let is_last = listed.len() < limit;
-            let ids = fitting(listed, &mut bytes);
+            let is_last = summaries.len() < limit;
+            let ids = fitting(summaries, &mut bytes);
             let Some(last) = ids.last() else { return Ok(()) };
             rows += ids.len();
             let remaining = limits::PAGE_BYTES.saturating_sub(bytes);
@@ -103,7 +103,7 @@ impl Actors {
             if remaining == 0 {
                 page.response.next_after_key = last.key.to_string();
             }
-            listed = next.transpose()?.unwrap_or_default();
+            summaries = next.transpose()?.unwrap_or_default();
         }
     }
 }

@@ -194,7 +194,7 @@ fn starts<'a>(
     let mut types: Vec<_> =
         types.filter(|it| it.definition.durability == Durability::Durable).collect();
     types.sort_by_key(|it| it.view.id);
-    let all = types.into_iter().flat_map(|actor_type| {
+    let positions = types.into_iter().flat_map(|actor_type| {
         let reads_inbox =
             pending::selects_type(request, &actor_type.view.system, &actor_type.view.name);
         let shards = (0..).take(actor_type.view.shards.len());
@@ -214,7 +214,7 @@ fn starts<'a>(
         )
     });
     let first = Position { due_at: 0, sequence: 0, ..after };
-    let remaining = all
+    let remaining = positions
         .filter(|(_, start)| *start >= first)
         .map(|(actor_type, start)| (actor_type, start.max(after)));
     remaining.take(PAGE_READS_MAX + 1).collect()

@@ -45,8 +45,8 @@ impl Scan {
     /// Excludes the dead letters that were created after `time`.
     pub(super) fn until(mut self, time: Millis) -> Self {
         let before = time.0.saturating_add(1);
-        let own = self.filter.died_before_ms;
-        self.filter.died_before_ms = if own == 0 { before } else { own.min(before) };
+        let current = self.filter.died_before_ms;
+        self.filter.died_before_ms = if current == 0 { before } else { current.min(before) };
         self
     }
 
@@ -55,8 +55,8 @@ impl Scan {
     pub(super) async fn page(&self, mut after: String, limit: usize) -> Result<Page, CallError> {
         let mut rows_max = limit;
         for _ in 0..READS_MAX {
-            let read = self.store.dead_letters(&self.system, &self.source_type, &after, rows_max);
-            let rows = read.await.map_err(|error| read_error(&error))?;
+            let query = self.store.dead_letters(&self.system, &self.source_type, &after, rows_max);
+            let rows = query.await.map_err(|error| read_error(&error))?;
             let more = is_full_page(rows_max, rows.iter().map(|row| row.payload.len()));
             let mut next = rows.last().filter(|_| more).map(|last| last.id.clone());
             let mut letters: Vec<_> =
@@ -76,11 +76,11 @@ impl Scan {
 
     fn matches(&self, letter: &DeadLetter) -> bool {
         let filter = &self.filter;
-        let is = |wanted: &str, actual: &str| wanted.is_empty() || wanted == actual;
+        let accepts = |wanted: &str, actual: &str| wanted.is_empty() || wanted == actual;
         let reason = letter.error.as_ref().map_or("", |error| &error.reason);
-        is(&filter.target_type, letter.target.as_ref().map_or("", |target| &target.r#type))
-            && is(&filter.action, &letter.action)
-            && is(&filter.channel, &letter.channel)
+        accepts(&filter.target_type, letter.target.as_ref().map_or("", |target| &target.r#type))
+            && accepts(&filter.action, &letter.action)
+            && accepts(&filter.channel, &letter.channel)
             && (filter.reason.is_empty() || filter.reason.eq_ignore_ascii_case(reason))
             && letter.died_at_ms >= filter.died_since_ms
             && (filter.died_before_ms == 0 || letter.died_at_ms < filter.died_before_ms)

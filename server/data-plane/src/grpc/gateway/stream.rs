@@ -124,14 +124,14 @@ impl Reader {
         let mut queues: Vec<Vec<RoutedCall>> = Vec::new();
         queues.resize_with(router.queues(), Vec::new);
         // Reads, and delayed calls that are being scheduled. They count as calls in flight, which limits their number.
-        let mut later = FuturesUnordered::new();
+        let mut pending = FuturesUnordered::new();
         let mut permits = StreamPermits::default();
         let mut routes = RouteFeed::default();
         let mut catalog = router.catalog_reader();
         loop {
             let request = tokio::select! {
                 biased;
-                Some(answer) = later.next() => {
+                Some(answer) = pending.next() => {
                     self.sink.send(vec![answer]);
                     continue;
                 }
@@ -152,7 +152,7 @@ impl Reader {
             if !request.cancels.is_empty() {
                 router.cancel(request.cancels.iter().map(|id| (self.sink.id, *id)).collect()).await;
             }
-            if !self.take(request, &mut queues, &mut later, &mut permits) {
+            if !self.take(request, &mut queues, &mut pending, &mut permits) {
                 return;
             }
             for forwarded in &queues[router.workers().count()] {
@@ -164,7 +164,7 @@ impl Reader {
                 }
             }
         }
-        while let Some(answer) = later.next().await {
+        while let Some(answer) = pending.next().await {
             self.sink.send(vec![answer]);
         }
     }

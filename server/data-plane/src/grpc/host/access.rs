@@ -27,8 +27,8 @@ impl HostAccess<'_> {
         if self.offered.iter().any(|(system, _)| **system == *target.system) {
             return Ok(());
         }
-        let wanted = Target::actor(&target.system, &target.actor_type, &target.key);
-        self.auth.check_for(Permission::Call, &wanted.action(action))
+        let resource = Target::actor(&target.system, &target.actor_type, &target.key);
+        self.auth.check_for(Permission::Call, &resource.action(action))
     }
 
     /// Authorises all calls in a turn's workflow.

@@ -78,7 +78,7 @@ impl Reader {
         ping.set_missed_tick_behavior(MissedTickBehavior::Delay);
         ping.reset();
         loop {
-            let taken = tokio::select! {
+            let result = tokio::select! {
                 message = stream.message() => match message {
                     Ok(Some(message)) => self.take(message.frames).await,
                     Ok(None) => return,
@@ -86,7 +86,7 @@ impl Reader {
                 },
                 _ = ping.tick() => self.ping(),
             };
-            if let Err(error) = taken {
+            if let Err(error) = result {
                 return self.end(&error);
             }
             if self.link.is_closed() {
@@ -206,8 +206,8 @@ impl Reader {
     async fn flush_results(&self, worker: usize, sorted: &mut FramesByWorker) {
         // A turn's messages come before its result.
         let workers = self.hosts.router.workers();
-        let own = sorted.messages.extract_if(.., |one| workers.of_turn(one.turn_id) == worker);
-        let messages: Vec<StreamedMessage> = own.collect();
+        let for_worker = sorted.messages.extract_if(.., |one| workers.of_turn(one.turn_id) == worker);
+        let messages: Vec<StreamedMessage> = for_worker.collect();
         if !messages.is_empty() {
             let session = Arc::clone(&self.link);
             workers.send(worker, Message::Yielded { session, messages }).await;
@@ -262,11 +262,11 @@ impl Reader {
     fn session_call(&self, call: TurnCall) -> Option<SessionCall> {
         let turn_id = call.turn_id;
         let call_index = call.call_index;
-        let made = convert::session_call(call).and_then(|call| {
+        let converted = convert::session_call(call).and_then(|call| {
             self.host_access().check(&call.target, &call.action)?;
             Ok(call)
         });
-        match made {
+        match converted {
             Ok(mut call) => {
                 let budget = self.hosts.router.budget();
                 call.argument.data = budget.hold(MemoryCategory::Calls, call.argument.data);

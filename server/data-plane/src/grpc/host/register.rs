@@ -154,8 +154,8 @@ impl Hosts {
         if !is_relevant || self.view().type_of(system, name).is_some() {
             return Ok(StoredActors::NotChecked);
         }
-        let found = self.store.list(system, name, "", "", 1).await;
-        Ok(match found.map_err(|error| read_error(&error))?.is_empty() {
+        let page = self.store.list(system, name, "", "", 1).await;
+        Ok(match page.map_err(|error| read_error(&error))?.is_empty() {
             true => StoredActors::None,
             false => StoredActors::Found(Millis::now()),
         })
@@ -237,12 +237,12 @@ impl Hosts {
         work: impl FnOnce() -> Result<T, CallError> + Send + 'static,
     ) -> Result<T, CallError> {
         let permit = Arc::clone(&self.registering).acquire_owned().await;
-        let done = tokio::task::spawn_blocking(move || {
+        let task = tokio::task::spawn_blocking(move || {
             // Hold the permit here, because the work continues even if its session ends.
             let _permit = permit;
             work()
         });
-        done.await.unwrap_or_else(|error| {
+        task.await.unwrap_or_else(|error| {
             let kind =
                 if error.is_panic() { ErrorKind::InvalidArgument } else { ErrorKind::ShuttingDown };
             Err(CallError::new(kind, format!("failed to read the descriptor set: {error}")))

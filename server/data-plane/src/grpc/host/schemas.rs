@@ -46,9 +46,9 @@ impl Sessions {
     /// Returns another session's copy of the same descriptor bytes if there is one. This saves memory, because most
     /// hosts are replicas.
     pub(super) fn shared(&self, set: &Bytes) -> Bytes {
-        let all = self.all();
+        let sessions = self.all();
         let mut seen = HashSet::new();
-        let mut held = all.values().flat_map(|entry| entry.schemas.values()).map(|it| &it.set);
+        let mut held = sessions.values().flat_map(|entry| entry.schemas.values()).map(|it| &it.set);
         held.find(|held| seen.insert(held.as_ptr()) && *held == set).unwrap_or(set).clone()
     }
 }
@@ -57,11 +57,11 @@ impl ConnectedHosts {
     /// Returns the distinct connected schemas of a type, oldest first. Schemas that are not in its history come last.
     fn schemas(&self, type_id: u32, history: &SchemaHistory) -> Vec<&Arc<HostSchema>> {
         let found = self.0.values().filter_map(|entry| entry.schemas.get(&type_id));
-        let mut found: Vec<_> = found.filter(|it| !it.set.is_empty()).collect();
+        let mut schemas: Vec<_> = found.filter(|it| !it.set.is_empty()).collect();
         let rank = |schema| (history.rank(schema).unwrap_or(usize::MAX), schema);
-        found.sort_by_key(|it| rank(it.candidate.schema));
-        found.dedup_by_key(|it| it.candidate.schema);
-        found
+        schemas.sort_by_key(|it| rank(it.candidate.schema));
+        schemas.dedup_by_key(|it| it.candidate.schema);
+        schemas
     }
 
     /// Decides whether a registration makes an earlier schema current again, as after a rollback. Returns `Promoted` if
@@ -74,12 +74,12 @@ impl ConnectedHosts {
         offered: &Candidate,
     ) -> RegistrationReason {
         let is_newest = || {
-            let known = view
+            let registered = view
                 .type_of(system, &offered.definition.name)
                 .filter(|it| may_promote_schemas(view, it))?;
-            let history = &view.evolutions.get(&known.id)?.history;
+            let history = &view.evolutions.get(&registered.id)?.history;
             let rank = history.rank(offered.schema)?;
-            let others = self.schemas(known.id, history);
+            let others = self.schemas(registered.id, history);
             Some(others.iter().all(|other| history.rank(other.candidate.schema) <= Some(rank)))
         };
         if is_newest() == Some(true) {
@@ -185,8 +185,8 @@ fn promotion(
 ) -> Result<Plan, CallError> {
     let candidates = schemas.iter().filter_map(|schema| {
         let mut candidate = schema.candidate.clone();
-        let known = view.type_of(system, &candidate.definition.name)?;
-        candidate.definition.clone_from(&known.definition);
+        let registered = view.type_of(system, &candidate.definition.name)?;
+        candidate.definition.clone_from(&registered.definition);
         candidate.interface.apply_to(&mut candidate.definition);
         Some((candidate, RegistrationReason::Promoted))
     });

@@ -84,32 +84,32 @@ impl StatsCollector {
         auth: AuthContext,
         asked: TraceTurnsRequest,
     ) -> Result<Turns, CallError> {
-        let mut all = vec![self.trace_here(asked.clone()).await?];
+        let mut streams = vec![self.trace_here(asked.clone()).await?];
         let others = self.others().into_iter().map(|(node, client)| trace_at(node, client, &asked));
         let mut first = TraceTurnsResponse::default();
         for begun in join_all(others).await {
             match begun {
-                Ok(turns) => all.push(turns),
+                Ok(turns) => streams.push(turns),
                 Err(node) => first.silent_nodes.push(node.0),
             }
         }
         let json_max = 2 * asked.value_bytes.max(limits::TRACE_VALUE_BYTES_DEFAULT) as usize;
-        let state = (stream::select_all(all), asked.count as usize, self.clone(), auth);
-        let turns = stream::unfold(state, move |(mut all, left, stats, auth)| async move {
+        let state = (stream::select_all(streams), asked.count as usize, self.clone(), auth);
+        let turns = stream::unfold(state, move |(mut streams, left, stats, auth)| async move {
             if left == 0 {
                 return None;
             }
-            let mut message = all.next().await?;
+            let mut message = streams.next().await?;
             message.turns.retain(|turn| stats.shows(&auth, turn));
             message.turns.truncate(left);
             message.turns.iter_mut().for_each(|turn| stats.add_json(turn, json_max));
             let left = left - message.turns.len();
-            Some((message, (all, left, stats, auth)))
+            Some((message, (streams, left, stats, auth)))
         });
         // A frozen node never ends its stream, so apply a timeout.
-        let over = tokio::time::sleep(Duration::from_millis(asked.lasts_ms) + RESPONSE_TIMEOUT);
+        let expiry = tokio::time::sleep(Duration::from_millis(asked.lasts_ms) + RESPONSE_TIMEOUT);
         let stops = self.router.readers_cut_off().cancelled_owned();
-        Ok(stream::once(ready(first)).chain(turns).take_until(over).take_until(stops).boxed())
+        Ok(stream::once(ready(first)).chain(turns).take_until(expiry).take_until(stops).boxed())
     }
 
     fn add_json(&self, turn: &mut EndedTurn, bytes_max: usize) {
@@ -133,8 +133,8 @@ async fn trace_at(
     asked: &TraceTurnsRequest,
 ) -> Result<Turns, NodeId> {
     let request = TraceRequest { trace: Some(asked.clone()) };
-    let begun = timeout(RESPONSE_TIMEOUT, client.ok_or(node)?.trace(request)).await;
-    let turns = begun.ok().and_then(Result::ok).ok_or(node)?.into_inner();
+    let result = timeout(RESPONSE_TIMEOUT, client.ok_or(node)?.trace(request)).await;
+    let turns = result.ok().and_then(Result::ok).ok_or(node)?.into_inner();
     let silent = move |_| TraceTurnsResponse { silent_nodes: vec![node.0], ..Default::default() };
     Ok(turns
         .map(move |response| response.map_or_else(silent, |it| it.turns.unwrap_or_default()))

@@ -88,16 +88,16 @@ impl LogCounter<'_> {
         actor_type: &TypeView,
         mut after: String,
     ) -> Result<(u64, String), Error> {
-        let began = Instant::now();
+        let started = Instant::now();
         let mut deleted = 0;
-        while began.elapsed() < PAGE_TIME {
-            let listed = self
+        while started.elapsed() < PAGE_TIME {
+            let summaries = self
                 .store
                 .list(&actor_type.system, &actor_type.name, "", &after, limits::LOAD_ACTORS_MAX)
                 .await?;
-            let Some(last) = listed.last() else { return Ok((deleted, String::new())) };
+            let Some(last) = summaries.last() else { return Ok((deleted, String::new())) };
             after = last.id.key.to_string();
-            let ids: Vec<ActorId> = listed.into_iter().map(|actor| actor.id).collect();
+            let ids: Vec<ActorId> = summaries.into_iter().map(|actor| actor.id).collect();
             for (id, record) in ids.iter().zip(self.store.load(&ids).await?) {
                 deleted += self.count_actor(id, &record.unwrap_or_default()).await?;
             }
@@ -132,9 +132,9 @@ impl LogCounter<'_> {
             return Ok(stored.start);
         }
         let not_before = oldest_kept(settings, self.now);
-        let read =
+        let range =
             LogRead { after: 0, before: u64::MAX, not_before, newest_first: false, limit: 1 };
-        let (entries, _) = self.store.read_log(id, read).await?;
+        let (entries, _) = self.store.read_log(id, range).await?;
         Ok(entries.first().map_or(stored.end, |entry| entry.position))
     }
 }

@@ -87,8 +87,8 @@ impl Committer {
         };
         let mut results = vec![None; batch.len()];
         for part in halves {
-            let found = Box::pin(self.commit_until_known(partitions, &part.batch)).await?;
-            for (at, result) in part.indexes.into_iter().zip(found) {
+            let part_results = Box::pin(self.commit_until_known(partitions, &part.batch)).await?;
+            for (at, result) in part.indexes.into_iter().zip(part_results) {
                 results[at] = result;
             }
         }

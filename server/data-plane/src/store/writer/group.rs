@@ -48,9 +48,9 @@ impl Group {
     ) -> bool {
         let WritePayload::Actor(commit) = &job.payload else { return true };
         at_actor.get(&commit.id).is_none_or(|at| {
-            let same = |(recipient, slot, _): &Recipient| (*recipient, *slot) == (worker, job.slot);
+            let is_same_slot = |(recipient, slot, _): &Recipient| (*recipient, *slot) == (worker, job.slot);
             let follows = commit.previous == self.batch.actors[*at].record.revision;
-            follows && self.of_actor[*at].last().is_some_and(same)
+            follows && self.of_actor[*at].last().is_some_and(is_same_slot)
         })
     }
 

@@ -66,22 +66,22 @@ impl WriteJob {
     /// Creates a job that inserts an accepted call.
     #[must_use]
     pub fn accept(slot: Slot, row: InboxInsert) -> Self {
-        let what = WriteKind::Accepted(row.sequence);
-        Self::new(slot, what, WritePayload::Inbox(Box::new(row)))
+        let kind = WriteKind::Accepted(row.sequence);
+        Self::new(slot, kind, WritePayload::Inbox(Box::new(row)))
     }
 
     /// Creates a job that deletes a completed outbox row. `ticket` is returned as [`WriteKind::Delivered`].
     #[must_use]
     pub fn delivered(ticket: u64, done: OutboxDone) -> Self {
-        let what = WriteKind::Delivered(ticket);
-        Self::new(Slot::NONE, what, WritePayload::Done(Box::new(done)))
+        let kind = WriteKind::Delivered(ticket);
+        Self::new(Slot::NONE, kind, WritePayload::Done(Box::new(done)))
     }
 
     /// Creates a job that records a step of a shard's broadcast scan. `ticket` is returned as [`WriteKind::Broadcast`].
     #[must_use]
     pub fn broadcast(ticket: u64, change: BroadcastChange) -> Self {
-        let what = WriteKind::Broadcast(ticket);
-        Self::new(Slot::NONE, what, WritePayload::Broadcast(Box::new(change)))
+        let kind = WriteKind::Broadcast(ticket);
+        Self::new(Slot::NONE, kind, WritePayload::Broadcast(Box::new(change)))
     }
 
     /// Creates the marker that an activation has restarted. The worker must send one after every discarded commit.

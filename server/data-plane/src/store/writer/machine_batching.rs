@@ -69,13 +69,13 @@ impl Batching {
             return self.order.iter().copied().find(is_full).into_iter().collect();
         }
         let mut chosen = Vec::new();
-        let mut taken = 0;
+        let mut jobs = 0;
         for partition in self.free(&waiting) {
-            if taken >= GROUP_JOBS_MIN && left >= GROUP_JOBS_MIN {
+            if jobs >= GROUP_JOBS_MIN && left >= GROUP_JOBS_MIN {
                 break;
             }
             chosen.push(partition);
-            taken += waiting(partition);
+            jobs += waiting(partition);
             left -= waiting(partition);
         }
         chosen
@@ -104,8 +104,8 @@ impl Batching {
     }
 
     fn counts(&mut self, partitions: PartitionSet) -> impl Iterator<Item = &mut u8> {
-        let all = self.transactions.iter_mut().enumerate();
-        all.filter_map(move |(at, count)| partitions.contains(at).then_some(count))
+        let counts = self.transactions.iter_mut().enumerate();
+        counts.filter_map(move |(at, count)| partitions.contains(at).then_some(count))
     }
 
     fn linger_end(&self) -> Tick {

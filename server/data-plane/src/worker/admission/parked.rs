@@ -34,19 +34,19 @@ impl ParkedCalls {
 
     /// Removes and returns the calls of one shard.
     pub(super) fn take_shard(&mut self, shard: TypeShard) -> Vec<RoutedCall> {
-        let taken = self.by_shard.remove(&shard).unwrap_or_default();
-        self.len -= taken.len();
-        taken
+        let calls = self.by_shard.remove(&shard).unwrap_or_default();
+        self.len -= calls.len();
+        calls
     }
 
     /// Removes and returns the calls that match.
     pub(super) fn take_if(&mut self, matches: impl Fn(&RoutedCall) -> bool) -> Vec<RoutedCall> {
-        let mut taken = Vec::new();
+        let mut removed = Vec::new();
         self.by_shard.retain(|_, calls| {
-            taken.extend(calls.extract_if(.., |routed| matches(routed)));
+            removed.extend(calls.extract_if(.., |routed| matches(routed)));
             !calls.is_empty()
         });
-        self.len -= taken.len();
-        taken
+        self.len -= removed.len();
+        removed
     }
 }

@@ -111,14 +111,14 @@ impl ShardBacklog {
         let Some(until) = self.reading.take() else { return Vec::new() };
         let last = found.last().filter(|_| found.len() >= limit).map(|row| row.sequence);
         let until = last.map_or(until, |last| last.min(until));
-        let later = self.rows.split_off(&(until + 1));
-        let mut read = std::mem::replace(&mut self.rows, later);
-        for row in read.values() {
+        let remaining = self.rows.split_off(&(until + 1));
+        let mut page_rows = std::mem::replace(&mut self.rows, remaining);
+        for row in page_rows.values() {
             self.unindex(row);
         }
         let mut known = |row: &InboxRow| {
             // The store may also return rows that are in memory already, or that lie beyond the page.
-            read.remove(&row.sequence).is_some()
+            page_rows.remove(&row.sequence).is_some()
         };
         found.into_iter().filter(|row| known(row)).collect()
     }

@@ -304,8 +304,8 @@ impl ShardScan {
 
     fn read_keys(&mut self, cx: &mut Context, scan: u64, after: String) {
         let actor_type = cx.shards.actor_type(self.shard.0);
-        let named = actor_type.filter(|it| it.runtime.definition.kind == Kind::Named);
-        let Some(name) = named.map(|it| it.runtime.view.name.to_string()) else {
+        let named_type = actor_type.filter(|it| it.runtime.definition.kind == Kind::Named);
+        let Some(name) = named_type.map(|it| it.runtime.view.name.to_string()) else {
             return self.read(cx, ScanRead::Keys(scan, after));
         };
         // A NAMED type has exactly one actor, even if that actor has no row yet.

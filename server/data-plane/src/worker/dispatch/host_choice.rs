@@ -116,12 +116,12 @@ fn reserve_first(
     offers: &[&HostOffer],
     wanted: RunRequirements<'_>,
 ) -> Result<Reservation, ReserveError> {
-    let found = offers.iter().find_map(|offer| {
+    let reservation = offers.iter().find_map(|offer| {
         let credits = offer.link.reserve(wanted.turns, wanted.priority);
         let only = offer.differs.then(|| Arc::clone(&offer.definition));
         (credits > 0).then(|| Reservation { link: Arc::clone(&offer.link), credits, only })
     });
-    found.ok_or(ReserveError::Full)
+    reservation.ok_or(ReserveError::Full)
 }
 
 /// Keeps only the offers that match the predicate. Keeps all offers if none matches.

@@ -47,15 +47,15 @@ impl Counts {
     }
 
     pub(super) fn to_proto(&self) -> Vec<ActionActivity> {
-        let named = self.indexes.iter().map(|(name, place)| (name, &self.actions[*place]));
-        let shown = named.map(|(name, counts)| ActionActivity {
+        let by_name = self.indexes.iter().map(|(name, place)| (name, &self.actions[*place]));
+        let activities = by_name.map(|(name, counts)| ActionActivity {
             action: name.to_string(),
             wait: Some(counts.wait.to_proto()),
             host: Some(counts.host.to_proto()),
             commit: Some(counts.commit.to_proto()),
             failures: counts.failures.clone(),
         });
-        shown.collect()
+        activities.collect()
     }
 }
 

@@ -158,10 +158,10 @@ impl Query<'_> {
         let stored = stored
             .filter_map(|key| self.table.get(self.table.find(type_id, key, key_hash(key))?));
         let rank = |entry: &Entry| insight::rank(order, self.depth(entry), state_bytes(entry));
-        let mut found: Vec<_> = found.chain(stored).map(|entry| (rank(entry), entry)).collect();
-        found.sort_unstable_by(|a, b| (a.0, &a.1.key).cmp(&(b.0, &b.1.key)));
-        found.dedup_by(|a, b| a.1.key == b.1.key);
-        let page = found.into_iter().take(request.page_size as usize);
+        let mut ranked: Vec<_> = found.chain(stored).map(|entry| (rank(entry), entry)).collect();
+        ranked.sort_unstable_by(|a, b| (a.0, &a.1.key).cmp(&(b.0, &b.1.key)));
+        ranked.dedup_by(|a, b| a.1.key == b.1.key);
+        let page = ranked.into_iter().take(request.page_size as usize);
         // Senders come first, because their entries must survive when duplicates are removed.
         let is_stuck = request.only() == ActorFilter::Stuck;
         let mut actors = if is_stuck { self.stuck_senders(type_id, search) } else { Vec::new() };

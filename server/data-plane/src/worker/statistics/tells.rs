@@ -140,6 +140,6 @@ fn by_target(mut all: Vec<Waiting<'_>>) -> Vec<PendingCall> {
     };
     let mut others = Tally::default();
     all.iter().skip(TARGETS_SHOWN_MAX).for_each(|it| others.add(it.tally));
-    let shown = all.iter().take(TARGETS_SHOWN_MAX).map(describe);
-    shown.chain((others.count > 0).then(|| summary(others))).collect()
+    let targets = all.iter().take(TARGETS_SHOWN_MAX).map(describe);
+    targets.chain((others.count > 0).then(|| summary(others))).collect()
 }

@@ -142,12 +142,12 @@ impl Traces {
         }
         let Some(captures) = self.uncommitted.get_mut(&slot) else { return Vec::new() };
         let taken = captures.extract_if(.., |(number, _)| *number <= up_to);
-        let taken: Vec<Capture> = taken.map(|(_, capture)| capture).collect();
+        let removed: Vec<Capture> = taken.map(|(_, capture)| capture).collect();
         if captures.is_empty() {
             self.uncommitted.remove(&slot);
         }
-        self.uncommitted_bytes -= taken.iter().map(Capture::bytes).sum::<usize>();
-        taken
+        self.uncommitted_bytes -= removed.iter().map(Capture::bytes).sum::<usize>();
+        removed
     }
 
     fn send(&self, Capture { mut turn, ended, recipient }: Capture, now: Tick) {

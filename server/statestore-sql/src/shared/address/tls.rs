@@ -34,16 +34,16 @@ pub(super) fn ssl_mode(
         let value = parameters.remove(name).map(|value| decoded(&value));
         value.or_else(|| variable(fallback)).map(|value| value.to_ascii_lowercase())
     };
-    let asked = take("sslmode", "PGSSLMODE").map(|name| named(&name)).transpose()?;
+    let requested = take("sslmode", "PGSSLMODE").map(|name| named(&name)).transpose()?;
     let channel_binding = take("channel_binding", "PGCHANNELBINDING");
 
     // As in libpq, use the CA file from PGSSLROOTCERT only if the mode requires TLS. The value `system` always applies.
-    let needs_tls = asked.is_some_and(|mode| [REQUIRE, VERIFY_CA, VERIFY_FULL].contains(&mode));
+    let needs_tls = requested.is_some_and(|mode| [REQUIRE, VERIFY_CA, VERIFY_FULL].contains(&mode));
     if let Some(root) = variable("PGSSLROOTCERT").filter(|root| needs_tls || root == SYSTEM) {
         let root = utf8_percent_encode(&root, NON_ALPHANUMERIC).to_string();
         parameters.entry(ROOT.to_owned()).or_insert(root);
     }
-    let mode = match (asked, parameters.contains_key(ROOT)) {
+    let mode = match (requested, parameters.contains_key(ROOT)) {
         (None, false) => PREFER,
         (None, true) => VERIFY_FULL,
         (Some(REQUIRE), true) => VERIFY_CA,
@@ -65,8 +65,8 @@ pub(super) fn ssl_mode(
 }
 
 fn named(name: &str) -> Result<SslMode, String> {
-    let found = MODES.into_iter().find(|mode| name.replace('_', "-") == mode.0 || name == mode.1);
-    found.ok_or_else(|| {
+    let entry = MODES.into_iter().find(|mode| name.replace('_', "-") == mode.0 || name == mode.1);
+    entry.ok_or_else(|| {
         "sslmode has to be one of: disable, prefer, require, verify-ca, verify-full".to_owned()
     })
 }

@@ -58,11 +58,11 @@ fn skip_completed_calls(plan: &mut CommitPlan<'_>) {
         return;
     }
     let done = plan.inbox_done.iter();
-    let mut done: HashSet<_> =
+    let mut completed: HashSet<_> =
         done.map(|&(item, sequence)| row_key(&item.id, item.shard, sequence)).collect();
-    plan.inbox.retain(|&call| !done.remove(&row_key(&call.id, call.shard, call.sequence)));
+    plan.inbox.retain(|&call| !completed.remove(&row_key(&call.id, call.shard, call.sequence)));
     plan.inbox_done
-        .retain(|&(item, sequence)| done.contains(&row_key(&item.id, item.shard, sequence)));
+        .retain(|&(item, sequence)| completed.contains(&row_key(&item.id, item.shard, sequence)));
 }
 
 /// Moves all packs to the table of the newest pack, because every combination of tables would need its own prepared

@@ -61,8 +61,8 @@ pub(super) fn write_other_rows(
 ) -> Result<(), Error> {
     let tombstones = (!plan.tombstones.is_empty()).then(|| writes::tombstones(plan));
     let packs = plan.spill.iter().map(|(slot, spill)| writes::packs(*slot, &spill.packs));
-    let mut all = tombstones.into_iter().chain(writes::dependent_rows(plan)).chain(packs);
-    all.try_for_each(|rows| write(connection, &rows).map(drop))
+    let mut statements = tombstones.into_iter().chain(writes::dependent_rows(plan)).chain(packs);
+    statements.try_for_each(|rows| write(connection, &rows).map(drop))
 }
 
 /// Inserts the index entries of the actors that have not changed since they were read.

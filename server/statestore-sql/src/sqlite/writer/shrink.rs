@@ -89,10 +89,10 @@ impl Shrinker {
             }
             return Ok(Tick::NEVER);
         }
-        let begun = Tick::now();
+        let started = Tick::now();
         let took_ms = database.write(|connection| {
             connection.run_once(&format!("PRAGMA incremental_vacuum({})", self.step_pages))?;
-            Ok(Tick::now().millis_after(begun))
+            Ok(Tick::now().millis_after(started))
         })?;
         self.is_shrinking = free_pages > self.step_pages;
         if !self.is_shrinking {
@@ -101,6 +101,6 @@ impl Shrinker {
         let next = if took_ms < STEP_MS { self.step_pages * 2 } else { self.step_pages / 2 };
         self.step_pages = next.clamp(STEP_PAGES.0, STEP_PAGES.1);
         let now = Tick::now();
-        Ok(now.plus_millis(now.millis_after(begun).max(1) * PAUSE_STEPS))
+        Ok(now.plus_millis(now.millis_after(started).max(1) * PAUSE_STEPS))
     }
 }

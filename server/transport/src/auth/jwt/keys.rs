@@ -36,8 +36,8 @@ impl Key {
             family => family.algorithms().to_vec(),
         };
         if let Some(name) = published["alg"].as_str() {
-            let only: Algorithm = name.parse().ok()?;
-            algorithms.retain(|algorithm| *algorithm == only);
+            let declared: Algorithm = name.parse().ok()?;
+            algorithms.retain(|algorithm| *algorithm == declared);
         }
         Some(Self { id: jwk.common.key_id, algorithms, material })
     }
