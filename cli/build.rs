@@ -7,8 +7,8 @@ fn main() {
     println!("cargo::rerun-if-changed=templates");
     // A build without the Git directory, such as that of the image, gets the commit from this variable.
     println!("cargo::rerun-if-env-changed=CALLBOARD_COMMIT");
-    let given = env::var("CALLBOARD_COMMIT").ok().filter(|commit| !commit.is_empty());
-    let commit = given.or_else(checked_out_commit);
+    let env_commit = env::var("CALLBOARD_COMMIT").ok().filter(|commit| !commit.is_empty());
+    let commit = env_commit.or_else(checked_out_commit);
     println!("cargo::rustc-env=CALLBOARD_COMMIT={}", commit.as_deref().unwrap_or("unknown"));
 }
 

@@ -38,7 +38,7 @@ def tree() -> str:
 def crates() -> list[str]:
     """Returns the third-party crates that the binaries depend on, each as NAME-VERSION."""
     below: dict[str, set[str]] = defaultdict(set)
-    own: set[str] = set()
+    workspace: set[str] = set()
     path: list[str] = []
     for depth, name, version, rest in re.findall(r"^(\d+)(\S+) v(\S+)(.*)", tree(), re.MULTILINE):
         crate = name if name in PROGRAMS else f"{name}-{version}"
@@ -46,13 +46,13 @@ def crates() -> list[str]:
         if len(path) > 1:
             below[path[-2]].add(crate)
         if "(/" in rest:
-            own.add(crate)
-    found: set[str] = set()
+            workspace.add(crate)
+    reachable: set[str] = set()
     new = set(PROGRAMS)
     while new:
-        found |= new
-        new = {child for crate in new for child in below[crate]} - found
-    return sorted(found - own)
+        reachable |= new
+        new = {child for crate in new for child in below[crate]} - reachable
+    return sorted(reachable - workspace)
 
 
 def source_of(crate: str) -> Path:
@@ -75,7 +75,7 @@ def licences_in(source: Path) -> list[str]:
 
 
 def main() -> None:
-    listed = []
+    entries = []
     # Print each licence text once, ignoring differences in line breaks.
     texts: dict[str, tuple[str, set[str]]] = {}
     for crate in crates():
@@ -85,13 +85,13 @@ def main() -> None:
         # Without a licence file, the list of authors is the only record of the copyright holders.
         authors = [] if licences else package.get("authors", [])
         facts = [package.get("license"), package.get("repository"), *authors]
-        listed.append(f"{crate}: {', '.join(filter(None, facts))}")
+        entries.append(f"{crate}: {', '.join(filter(None, facts))}")
         for text in licences:
             texts.setdefault("".join(text.split()), (text, set()))[1].add(crate)
     parts = [
         PREAMBLE,
         "The web console\n\n" + (ROOT / "server/console/NOTICE").read_text("utf-8").strip(),
-        "Rust crates\n\n" + "\n".join(listed),
+        "Rust crates\n\n" + "\n".join(entries),
         *(f"In {', '.join(sorted(users))}:\n\n{text}" for text, users in texts.values()),
     ]
     sys.stdout.buffer.write((f"\n\n{'=' * 80}\n".join(parts) + "\n").encode())

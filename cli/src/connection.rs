@@ -247,11 +247,11 @@ impl Connection {
         &self,
         call: impl AsyncFn() -> Result<Response<T>, Status>,
     ) -> Result<T, Failure> {
-        let begun = tokio::time::Instant::now();
+        let started_at = tokio::time::Instant::now();
         loop {
             match self.call(call()).await {
                 Err(failure)
-                    if failure.exit() == Exit::Unavailable && begun.elapsed() < self.timeout =>
+                    if failure.exit() == Exit::Unavailable && started_at.elapsed() < self.timeout =>
                 {
                     tokio::time::sleep(RETRY_PAUSE).await;
                 }

@@ -141,7 +141,7 @@ pub(crate) fn apply(global: &mut Global, matches: &ArgMatches) -> Result<(), Fai
 /// other node.
 fn guard_exported_token(global: &mut Global, is_context_typed: bool) {
     let exported = env::var("CALLBOARD_SERVER").unwrap_or_default();
-    let what = match host_and_port(&exported) {
+    let explanation = match host_and_port(&exported) {
         "" if is_context_typed => {
             "CALLBOARD_TOKEN is sent instead; unset the variable if the token belongs to another cluster"
         }
@@ -157,7 +157,7 @@ fn guard_exported_token(global: &mut Global, is_context_typed: bool) {
     if !matches!(global.output, Format::Json | Format::Jsonl) {
         global.reporter().warn(&format!(
             "the context {:?} has no key to authenticate with, and \
-            {what}",
+            {explanation}",
             global.context
         ));
     }

@@ -49,10 +49,10 @@ pub(crate) fn interval(text: &str) -> Result<Interval, String> {
         let (count, after) = rest.split_at(digits);
         let letters = after.find(|one: char| !one.is_alphabetic()).unwrap_or(after.len());
         let (unit, after) = after.split_at(letters);
-        let each = months_of(unit).ok_or_else(unclear)?;
+        let unit_months = months_of(unit).ok_or_else(unclear)?;
         let count: u32 = count.parse().map_err(|_| unclear())?;
         months = count
-            .checked_mul(each)
+            .checked_mul(unit_months)
             .and_then(|more| months.checked_add(more))
             .ok_or_else(unclear)?;
         rest = after;

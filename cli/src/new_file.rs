@@ -23,9 +23,9 @@ pub(crate) fn parent_dir(path: &Path) -> &Path {
 pub(crate) fn finish(part: &Path, path: &Path) -> Result<(), Failure> {
     check_free(path)?;
     let sync = |path: &Path| File::open(path)?.sync_all();
-    let done =
+    let result =
         sync(part).and_then(|()| fs::rename(part, path)).and_then(|()| sync(parent_dir(path)));
-    done.map_err(|error| unwritable(path, &error))
+    result.map_err(|error| unwritable(path, &error))
 }
 
 /// Returns the error for a file that could not be written.

@@ -91,8 +91,8 @@ pub(crate) fn from_value(value: prost_types::Value) -> Json {
 
 /// Returns the payload's media type, without parameters such as the state version.
 fn media_type(payload: &Payload) -> String {
-    let named = payload.content_type.split(';').next().unwrap_or_default();
-    named.trim().to_ascii_lowercase()
+    let media_type = payload.content_type.split(';').next().unwrap_or_default();
+    media_type.trim().to_ascii_lowercase()
 }
 
 /// Returns true if the payload's content type is JSON.
@@ -107,13 +107,13 @@ pub(crate) fn needs_descriptors(payload: &Payload) -> bool {
 
 /// Converts a payload to JSON for display. A payload that cannot be decoded is shown as base64 with its content type.
 pub(crate) fn to_display_json(payload: &Payload, descriptor_set: &[u8]) -> Json {
-    let read = match media_type(payload).as_str() {
+    let decoded = match media_type(payload).as_str() {
         "" => Some(Json::Null),
         JSON => std::str::from_utf8(&payload.data).ok().and_then(|text| Json::parse(text).ok()),
         "application/protobuf" => from_protobuf(payload, descriptor_set),
         _ => None,
     };
-    read.unwrap_or_else(|| {
+    decoded.unwrap_or_else(|| {
         let fields = [
             ("contentType", payload.content_type.clone()),
             ("typeUrl", payload.type_url.clone()),

@@ -85,7 +85,7 @@ impl Subscription<'_> {
         argument: &impl Serialize,
     ) -> Result<T, Failure> {
         let global = self.call.global;
-        let begun = Instant::now();
+        let started_at = Instant::now();
         let mut pause = RETRY_PAUSE;
         loop {
             let failure = match self.receive(argument).await {
@@ -102,7 +102,7 @@ impl Subscription<'_> {
             let is_reset = failure.exit() == Exit::Other && failure.reason().is_empty();
             let is_temporary =
                 is_reset || matches!(failure.exit(), Exit::Unavailable | Exit::Deadline);
-            if !is_temporary || (!self.has_received && begun.elapsed() >= global.timeout) {
+            if !is_temporary || (!self.has_received && started_at.elapsed() >= global.timeout) {
                 return Err(failure);
             }
             if pause == RETRY_PAUSE {

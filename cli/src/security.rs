@@ -204,8 +204,8 @@ impl Security {
 
     /// Returns the connection settings for `server`, which is `host:port`, `https://host:port` or `http://host:port`.
     pub(crate) fn route(&self, server: &str) -> Result<Route, Failure> {
-        let own = std::env::var_os(format!("{ENV_PREFIX}LISTEN__TLS_CERT"));
-        self.route_with_local_cert(server, own.as_ref())
+        let local_cert = std::env::var_os(format!("{ENV_PREFIX}LISTEN__TLS_CERT"));
+        self.route_with_local_cert(server, local_cert.as_ref())
     }
 
     /// Like [`route`](Self::route), with `own` as the certificate file of the node on this machine.

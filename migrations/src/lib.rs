@@ -143,8 +143,8 @@ async fn version(db: &SchemaManagerConnection<'_>, name: &str) -> Result<Option<
         return Ok(None);
     };
     let text: String = row.try_get_by_index(0)?;
-    let wrong = |_| DbErr::Custom(format!("store_meta.{name} is not a number: {text:?}"));
-    text.parse().map(Some).map_err(wrong)
+    let to_error = |_| DbErr::Custom(format!("store_meta.{name} is not a number: {text:?}"));
+    text.parse().map(Some).map_err(to_error)
 }
 
 async fn record(db: &SchemaManagerConnection<'_>, name: &str, value: i64) -> Result<(), DbErr> {

@@ -28,19 +28,19 @@ def main() -> None:
     parser.add_argument("--glibc", required=True, help="oldest supported glibc, such as 2.34")
     parser.add_argument("--level", type=int, required=True, help="compression level")
     parser.add_argument("--out", type=Path, required=True)
-    given = parser.parse_args()
+    args = parser.parse_args()
 
-    name = f"callboard_node-{given.version}"
-    tag = f"py3-none-manylinux_{given.glibc.replace('.', '_')}_{platform.machine()}"
+    name = f"callboard_node-{args.version}"
+    tag = f"py3-none-manylinux_{args.glibc.replace('.', '_')}_{platform.machine()}"
     info = f"{name}.dist-info"
     programs = {
-        f"{name}.data/scripts/callboard": given.binary.read_bytes(),
-        f"{name}.data/scripts/callboard-connect": given.connect.read_bytes(),
+        f"{name}.data/scripts/callboard": args.binary.read_bytes(),
+        f"{name}.data/scripts/callboard-connect": args.connect.read_bytes(),
     }
     files = programs | {
-        f"{info}/licenses/LICENSE": given.licence.read_bytes(),
+        f"{info}/licenses/LICENSE": args.licence.read_bytes(),
         f"{info}/METADATA": (
-            f"Metadata-Version: 2.4\nName: callboard-node\nVersion: {given.version}\n"
+            f"Metadata-Version: 2.4\nName: callboard-node\nVersion: {args.version}\n"
             f"Summary: {SUMMARY}\nLicense-Expression: Apache-2.0\nLicense-File: LICENSE\n"
         ).encode(),
         f"{info}/WHEEL": (
@@ -50,11 +50,11 @@ def main() -> None:
     record = "".join(record_line(path, content) for path, content in files.items())
     files[f"{info}/RECORD"] = f"{record}{info}/RECORD,,\n".encode()
 
-    with zipfile.ZipFile(given.out / f"{name}-{tag}.whl", "w") as wheel:
+    with zipfile.ZipFile(args.out / f"{name}-{tag}.whl", "w") as wheel:
         for path, content in files.items():
             entry = zipfile.ZipInfo(path)
             entry.external_attr = (stat.S_IFREG | (0o755 if path in programs else 0o644)) << 16
-            wheel.writestr(entry, content, zipfile.ZIP_DEFLATED, given.level)
+            wheel.writestr(entry, content, zipfile.ZIP_DEFLATED, args.level)
 
 
 if __name__ == "__main__":

@@ -181,12 +181,12 @@ fn exact_double(text: &str) -> Option<f64> {
     let (digits, exponent) = significant(text);
     // Programs print a double in its shortest form or with extra digits, so accept both. Integers must match the
     // shortest form: 2^60 is an exact double, but most programs print it as a different number.
-    let shown = if text.contains(['.', 'e', 'E']) {
+    let formatted = if text.contains(['.', 'e', 'E']) {
         format!("{:.*e}", digits.len().saturating_sub(1), double)
     } else {
         format!("{double:e}")
     };
-    (significant(&shown) == (digits, exponent)).then_some(double)
+    (significant(&formatted) == (digits, exponent)).then_some(double)
 }
 
 /// Returns a number's significant digits and the decimal exponent of the first digit.
@@ -194,12 +194,12 @@ fn significant(text: &str) -> (String, i64) {
     let text = text.trim_start_matches('-');
     let (mantissa, exponent) = text.split_once(['e', 'E']).unwrap_or((text, "0"));
     let (whole, fraction) = mantissa.split_once('.').unwrap_or((mantissa, ""));
-    let all = format!("{whole}{fraction}");
-    let digits = all.trim_start_matches('0');
+    let all_digits = format!("{whole}{fraction}");
+    let digits = all_digits.trim_start_matches('0');
     if digits.is_empty() {
         return (String::new(), 0);
     }
-    let leading = all.len() - digits.len();
+    let leading = all_digits.len() - digits.len();
     let exponent: i64 = exponent.trim_start_matches('+').parse().unwrap_or(i64::MAX / 2);
     let first =
         exponent + i64::try_from(whole.len()).unwrap_or(0) - i64::try_from(leading).unwrap_or(0);
@@ -283,19 +283,19 @@ impl<'de> Visitor<'de> for Reader<'_, '_> {
     }
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<Json, A::Error> {
-        let mut found = Vec::new();
+        let mut array = Vec::new();
         while let Some(item) = items.next_element_seed(Reader(&mut *self.0))? {
-            found.push(item);
+            array.push(item);
         }
-        Ok(Json::Array(found))
+        Ok(Json::Array(array))
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut fields: A) -> Result<Json, A::Error> {
-        let mut found = BTreeMap::new();
+        let mut object = BTreeMap::new();
         while let Some(name) = fields.next_key::<String>()? {
-            found.insert(name, fields.next_value_seed(Reader(&mut *self.0))?);
+            object.insert(name, fields.next_value_seed(Reader(&mut *self.0))?);
         }
-        Ok(Json::Object(found))
+        Ok(Json::Object(object))
     }
 }
 

@@ -126,8 +126,8 @@ pub fn language(name: &str) -> Result<&'static dyn Language, Error> {
         other => other,
     };
     languages().into_iter().find(|language| language.name() == long).ok_or_else(|| {
-        let known = languages().map(|language| language.name()).join(", ");
-        Error::Usage(format!("unknown language \"{name}\"; use one of: {known}"))
+        let choices = languages().map(|language| language.name()).join(", ");
+        Error::Usage(format!("unknown language \"{name}\"; use one of: {choices}"))
     })
 }
 
@@ -206,9 +206,9 @@ impl Options {
             }
         }
         let Some(name) = parameters.remove("lang") else {
-            let known = languages().map(|language| language.name()).join(", ");
+            let choices = languages().map(|language| language.name()).join(", ");
             return Err(Error::Usage(format!(
-                "parameter \"lang\" is missing; add lang=NAME with one of: {known}"
+                "parameter \"lang\" is missing; add lang=NAME with one of: {choices}"
             )));
         };
         let layer = parameters.remove("layer").map_or(Ok(Layer::All), |layer| layer.parse())?;
@@ -229,10 +229,10 @@ impl Options {
     /// [`Error::Usage`], listing the supported parameters or values.
     pub fn check(&self, language: &dyn Language) -> Result<(), Error> {
         for (name, value) in &self.parameters {
-            let known = language.parameters();
-            let Some(parameter) = known.iter().find(|parameter| parameter.name == name) else {
+            let supported = language.parameters();
+            let Some(parameter) = supported.iter().find(|parameter| parameter.name == name) else {
                 let names: Vec<&str> =
-                    ["lang", "layer"].into_iter().chain(known.iter().map(|p| p.name)).collect();
+                    ["lang", "layer"].into_iter().chain(supported.iter().map(|p| p.name)).collect();
                 return Err(Error::Usage(format!(
                     "{} has no parameter \"{name}\"; use one of: {}",
                     language.name(),

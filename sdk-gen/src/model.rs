@@ -194,9 +194,9 @@ impl File {
                 add(&message.messages, all);
             }
         }
-        let mut all = Vec::new();
-        add(&self.messages, &mut all);
-        all
+        let mut messages = Vec::new();
+        add(&self.messages, &mut messages);
+        messages
     }
 
     /// Returns all enums: top-level enums first, then nested enums.

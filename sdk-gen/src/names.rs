@@ -82,8 +82,8 @@ pub fn relative_path(from: &str, to: &str) -> String {
     from.pop();
     let to: Vec<&str> = to.split('/').collect();
     let shared = from.iter().zip(&to[..to.len() - 1]).take_while(|(from, to)| from == to).count();
-    let up = from.len() - shared;
-    let prefix = if up == 0 { "./".to_owned() } else { "../".repeat(up) };
+    let levels_up = from.len() - shared;
+    let prefix = if levels_up == 0 { "./".to_owned() } else { "../".repeat(levels_up) };
     prefix + &to[shared..].join("/")
 }
 

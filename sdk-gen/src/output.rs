@@ -195,9 +195,9 @@ impl Plan {
         let mut manifest = Manifest::read(folder)?;
         manifest.comment =
             "Written by callboard gen. Lists the files that it may remove.".to_owned();
-        let wanted: BTreeSet<String> = files.iter().map(|file| file.path.clone()).collect();
-        let before = manifest.files.insert(kind.to_owned(), wanted).unwrap_or_default();
-        let still: BTreeSet<&String> = manifest.files.values().flatten().collect();
+        let paths: BTreeSet<String> = files.iter().map(|file| file.path.clone()).collect();
+        let before = manifest.files.insert(kind.to_owned(), paths).unwrap_or_default();
+        let current: BTreeSet<&String> = manifest.files.values().flatten().collect();
 
         let mut report = Report::default();
         let mut foreign = Vec::new();
@@ -213,7 +213,7 @@ impl Plan {
             }
         }
         let mut others = BTreeSet::new();
-        for path in before.iter().filter(|path| !still.contains(path) && is_inside(path)) {
+        for path in before.iter().filter(|path| !current.contains(path) && is_inside(path)) {
             match read(&folder.join(path))?.filter(|text| is_generated(text)) {
                 Some(text) if origins.is_stale(&text, folder, &manifest.protos) => {
                     report.removed.push(path.clone());

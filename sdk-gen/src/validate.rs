@@ -83,8 +83,8 @@ fn check_names(file: &File, language: &dyn Language, diagnostics: &mut Vec<Diagn
             names.push(queries);
         }
         for name in names {
-            let what = format!("{name} of service {}", service.name);
-            scope.claim(name, what, &service.position, diagnostics);
+            let label = format!("{name} of service {}", service.name);
+            scope.claim(name, label, &service.position, diagnostics);
         }
     }
 }
@@ -92,13 +92,13 @@ fn check_names(file: &File, language: &dyn Language, diagnostics: &mut Vec<Diagn
 fn check_fields(message: &Message, language: &dyn Language, diagnostics: &mut Vec<Diagnostic>) {
     let mut scope = Scope::new(language);
     for field in &message.fields {
-        let what = format!("field '{}'", field.name);
+        let label = format!("field '{}'", field.name);
         let before = diagnostics.len();
-        scope.claim(language.field_name(&field.name), what.clone(), &field.position, diagnostics);
+        scope.claim(language.field_name(&field.name), label.clone(), &field.position, diagnostics);
         if let Some(name) =
             language.field_constant(&field.name).filter(|_| diagnostics.len() == before)
         {
-            scope.claim(name, what, &field.position, diagnostics);
+            scope.claim(name, label, &field.position, diagnostics);
         }
     }
     for oneof in &message.oneofs {
@@ -182,8 +182,8 @@ fn check_actions(service: &Service, language: &dyn Language, diagnostics: &mut V
             ));
         }
         let name = language.action_name(&method.name);
-        let taken = language.reserved_action_names().iter().find(|(taken, _)| *taken == name);
-        if let Some((_, what)) = taken {
+        let conflict = language.reserved_action_names().iter().find(|(taken, _)| *taken == name);
+        if let Some((_, what)) = conflict {
             diagnostics.push(Diagnostic::new(
                 &method.position,
                 format!(

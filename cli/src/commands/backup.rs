@@ -61,7 +61,7 @@ impl BackupArgs {
     /// Writes the backup. The file appears under its name only when it is complete.
     pub(super) async fn run(self, global: &Global) -> Result<(), Failure> {
         let path = &self.file;
-        let wrong = |error: std::io::Error| new_file::unwritable(path, &error);
+        let to_failure = |error: std::io::Error| new_file::unwritable(path, &error);
         if self.full && *path == *"-" {
             return Err(Failure::usage(
                 "a full backup cannot go to stdout: it needs a file, which is verified after it is written",
@@ -73,7 +73,7 @@ impl BackupArgs {
             .prefix("backup-")
             .suffix(".part")
             .tempfile_in(new_file::parent_dir(path))
-            .map_err(wrong)?;
+            .map_err(to_failure)?;
         let connection = global.connect().await?;
         let mut pieces = self.chunks(&connection).await?;
         let mut bytes = 0;
@@ -87,11 +87,11 @@ impl BackupArgs {
                 global.reporter().warn(&piece.warning);
             }
             bytes += piece.chunk.len();
-            part.write_all(&piece.chunk).map_err(wrong)?;
+            part.write_all(&piece.chunk).map_err(to_failure)?;
         }
         if self.full {
-            let whole = callboard_server::backup::verify(part.path());
-            whole.map_err(|error| {
+            let verification = callboard_server::backup::verify(part.path());
+            verification.map_err(|error| {
                 Failure::from(error).at("the backup failed verification and was discarded")
             })?;
         }

@@ -131,10 +131,10 @@ impl CertsArgs {
         let clients = leaves.iter().filter(|leaf| leaf.is_client);
         let clients = clients.map(|leaf| leaf.files(folder)[0].clone()).collect();
         let hosts = server.map(Leaf::hosts).unwrap_or_default();
-        let made =
+        let certificates =
             Certificates { written, ca: folder.join(ca::CERTIFICATE), cert, key, hosts, clients };
-        global.printer().one(&made)?;
-        if made.written.iter().any(|path| path.ends_with(ca::KEY)) {
+        global.printer().one(&certificates)?;
+        if certificates.written.iter().any(|path| path.ends_with(ca::KEY)) {
             global.reporter().paragraph(
                 "\nKeep ca.key secret: it can sign certificates, and nodes do not need it.",
             );

@@ -98,8 +98,8 @@ impl ConnectorsCommand {
                 Ok(global.printer().list(&connectors, false)?)
             }
             Self::Describe { name } => {
-                let found = read_all(global).await?.into_iter().find(|it| it.name == name);
-                let found = found.ok_or_else(|| {
+                let connector = read_all(global).await?.into_iter().find(|it| it.name == name);
+                let connector = connector.ok_or_else(|| {
                     Failure::new(
                         Exit::NotFound,
                         "UNKNOWN_CONNECTOR",
@@ -107,7 +107,7 @@ impl ConnectorsCommand {
                     )
                     .advice("see `callboard connectors list`")
                 })?;
-                Ok(global.printer().one(&found)?)
+                Ok(global.printer().one(&connector)?)
             }
             Self::Pause(args) => args.change(global, "pause", &args.named()).await,
             Self::Resume(args) => args.change(global, "resume", &args.named()).await,

@@ -93,10 +93,10 @@ impl ContextCommand {
         let mut contexts = Contexts::load()?;
         match self {
             Self::List => {
-                let shown = contexts.contexts.iter();
-                let shown = shown
+                let rows = contexts.contexts.iter();
+                let rows = rows
                     .map(|(name, context)| ContextOutput::new(name, context, &contexts.current));
-                return Ok(global.printer().list(&shown.collect::<Vec<_>>(), false)?);
+                return Ok(global.printer().list(&rows.collect::<Vec<_>>(), false)?);
             }
             Self::Add(NameArgs { name }) => {
                 // Reject invalid connection settings now, instead of at every later use.
@@ -109,8 +109,8 @@ impl ContextCommand {
                     contexts.current.clone_from(&name);
                 }
                 contexts.save()?;
-                let shown = ContextOutput::new(&name, contexts.find(&name)?, &contexts.current);
-                global.printer().one(&shown)?;
+                let output = ContextOutput::new(&name, contexts.find(&name)?, &contexts.current);
+                global.printer().one(&output)?;
             }
             Self::Use(NameArgs { name }) => {
                 if !contexts.contexts.contains_key(&name) {

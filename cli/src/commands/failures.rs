@@ -30,8 +30,8 @@ impl FailuresArgs {
     /// Prints recent failures, newest first.
     pub(super) async fn run(self, global: &Global) -> Result<(), Failure> {
         let connection = global.connect().await?;
-        let named = self.actor.as_ref().filter(|actor| !actor.key.is_empty());
-        let named = named.map(|actor| actor.in_system(&global.system));
+        let actor_id = self.actor.as_ref().filter(|actor| !actor.key.is_empty());
+        let actor_id = actor_id.map(|actor| actor.in_system(&global.system));
         let (r#type, key) =
             self.actor.map(|actor| (actor.actor_type, actor.key)).unwrap_or_default();
         // Request one extra failure to detect whether the list is truncated.
@@ -49,7 +49,7 @@ impl FailuresArgs {
             answer.failures.into_iter().take(self.limit as usize).map(Turn::from).collect();
         if turns.is_empty() {
             connection.check_system(&global.system).await?;
-            if let Some(actor) = named {
+            if let Some(actor) = actor_id {
                 connection.check_actor(actor).await?;
             }
             global.reporter().note(match self.request_id.as_str() {

@@ -143,9 +143,9 @@ async fn list(
     wait: bool,
 ) -> Result<(), Failure> {
     let mut progress = Progress::new(global.reporter());
-    let listed = loop {
-        let read = async || connection.queries().list_indexes(request.clone()).await;
-        let listed = IndexList::from(connection.call_with_retry(read).await?);
+    let indexes = loop {
+        let list_indexes = async || connection.queries().list_indexes(request.clone()).await;
+        let listed = IndexList::from(connection.call_with_retry(list_indexes).await?);
         if let Some(index) = listed.items.iter().find(|index| wait && !index.ready) {
             progress.report(&format!("{} of {} is {}", index.name, index.r#type, index.status()));
         } else if let Some(status) = listed.declarations.iter().find(|it| wait && it.changing) {
@@ -157,11 +157,11 @@ async fn list(
     };
     let mut printer = global.printer();
     match global.output {
-        Format::Table | Format::Json => printer.one(&listed)?,
-        Format::Name => printer.list(&listed.items, false)?,
+        Format::Table | Format::Json => printer.one(&indexes)?,
+        Format::Name => printer.list(&indexes.items, false)?,
         Format::Jsonl => {
-            printer.list(&listed.items, false)?;
-            printer.list(&listed.queries, false)?;
+            printer.list(&indexes.items, false)?;
+            printer.list(&indexes.queries, false)?;
         }
     }
     Ok(())
@@ -272,10 +272,10 @@ impl From<BuildProgress> for Build {
 
 impl fmt::Display for Build {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let done = self.actors_done;
+        let actors_done = self.actors_done;
         match (self.shards_waiting, self.actors_total) {
-            (0, 0) => write!(f, "{done} actors done")?,
-            (0, total) => write!(f, "{done} of {} actors done", total.max(done))?,
+            (0, 0) => write!(f, "{actors_done} actors done")?,
+            (0, total) => write!(f, "{actors_done} of {} actors done", total.max(actors_done))?,
             (shards, _) => write!(f, "waiting for {shards} shards")?,
         }
         if !self.error.is_empty() {

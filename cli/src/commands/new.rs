@@ -82,8 +82,8 @@ impl NewArgs {
             self.folder.display(),
             next.trim_end()
         ));
-        let done = Confirmation::new("created", "project", &self.folder.display());
-        global.confirm(&done.with("language", language.get_name()))
+        let confirmation = Confirmation::new("created", "project", &self.folder.display());
+        global.confirm(&confirmation.with("language", language.get_name()))
     }
 }
 

@@ -79,7 +79,7 @@ pub(super) fn run(
     role: Role<'_>,
     announce: impl FnOnce(&Ready),
 ) -> Result<ExitCode, Failure> {
-    let begun = Tick::now();
+    let started_at = Tick::now();
     telemetry::log_to_stderr(&config.log).map_err(Failure::usage)?;
     if config.otlp.endpoint.is_empty()
         && let Some(why) = otlp_endpoint_ignored(&environment().collect::<Vec<_>>())
@@ -114,7 +114,7 @@ pub(super) fn run(
             node_id: node.number(),
             data: config.node.data.clone(),
             pid: std::process::id(),
-            started_in_ms: Tick::now().micros_since(begun) / 1_000,
+            started_in_ms: Tick::now().micros_since(started_at) / 1_000,
         };
         if global.output == Format::Table {
             announce(&ready);

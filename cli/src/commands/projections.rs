@@ -55,11 +55,11 @@ impl ProjectionsCommand {
             Self::List(args) => return args.run(global, &connection).await,
             Self::Rebuild { actor_type, force, yes } => {
                 if !yes {
-                    let what = format!(
+                    let warning = format!(
                         "this deletes all {actor_type} actors of system {system} at {} to rebuild them",
                         connection.address()
                     );
-                    confirm(&what, "add --yes to confirm").await?;
+                    confirm(&warning, "add --yes to confirm").await?;
                 }
                 let request =
                     RebuildProjectionRequest { system, r#type: actor_type.clone(), force };

@@ -89,8 +89,8 @@ impl RolloutCommand {
         let (change, name) = match self {
             Self::Status { actor_type: None } => return status::list(global, &connection).await,
             Self::Status { actor_type: Some(name) } => {
-                let found = evolution::get(&connection, &global.system, &name).await?;
-                return status::show(global, &connection, found).await;
+                let evolution = evolution::get(&connection, &global.system, &name).await?;
+                return status::show(global, &connection, evolution).await;
             }
             Self::Set { actor_type, weights } => {
                 let percents: HashMap<String, u32> = weights.iter().cloned().collect();

@@ -74,12 +74,12 @@ async fn check_action(connection: &Connection, global: &Global, spec: &ScheduleS
     let problem = match connection.call(connection.types().get_actor_type(request)).await {
         Ok(found) => {
             let definition = found.r#type.and_then(|it| it.definition).unwrap_or_default();
-            let known: Vec<_> = definition.actions.iter().map(|it| it.name.as_str()).collect();
-            let has_default_reads = !known.iter().any(|it| DEFAULT_READS.contains(it));
-            if known.contains(&action) || (has_default_reads && DEFAULT_READS.contains(&action)) {
+            let actions: Vec<_> = definition.actions.iter().map(|it| it.name.as_str()).collect();
+            let has_default_reads = !actions.iter().any(|it| DEFAULT_READS.contains(it));
+            if actions.contains(&action) || (has_default_reads && DEFAULT_READS.contains(&action)) {
                 return;
             }
-            format!("type {name} has no action \"{action}\" (it has: {})", known.join(", "))
+            format!("type {name} has no action \"{action}\" (it has: {})", actions.join(", "))
         }
         Err(failure) if failure.exit() == Exit::NotFound => {
             format!("system {system} has no type {name} with an action \"{action}\"")

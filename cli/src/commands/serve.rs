@@ -145,7 +145,7 @@ impl Settings {
     pub(super) fn load(&self, global: &Global) -> Result<Loaded, Failure> {
         let mut flags: Vec<(&str, String)> =
             self.set.iter().map(|(key, value)| (key.as_str(), value.clone())).collect();
-        let named = [
+        let overrides = [
             ("listen.gateway", &self.listen),
             ("listen.admin", &self.admin),
             ("listen.peer", &self.peer_listen),
@@ -157,7 +157,7 @@ impl Settings {
             ("cluster.join_token_file", &self.join_token_file),
             ("node.data", &self.data),
         ];
-        for (key, value) in named {
+        for (key, value) in overrides {
             flags.extend(value.clone().map(|value| (key, value)));
         }
         if self.admin_key_file.is_some() {

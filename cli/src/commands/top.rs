@@ -147,11 +147,11 @@ impl Activity {
     /// Computes the activity between two samples. Stuck types and failing actions come first, then the busiest.
     fn between(before: &GetActivityResponse, now: &GetActivityResponse, seconds: f64) -> Self {
         let earlier = actions(before).collect::<HashMap<_, _>>();
-        let none = ActionActivity::default();
+        let no_activity = ActionActivity::default();
         let turns = |it: &ActionActivity| it.host.as_ref().map_or(0, |host| host.count);
         let failures = |it: &ActionActivity| it.failures.values().sum::<u64>();
         let action = |(name, action): ((&str, &str), &ActionActivity)| {
-            let then = earlier.get(&name).copied().unwrap_or(&none);
+            let then = earlier.get(&name).copied().unwrap_or(&no_activity);
             let rate = |counter: &dyn Fn(&ActionActivity) -> u64| {
                 counter(action).saturating_sub(counter(then)) as f64 / seconds
             };

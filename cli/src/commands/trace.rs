@@ -124,10 +124,10 @@ impl TraceArgs {
         let ends = Tick::now().plus_millis(request.lasts_ms);
         let mut messages = connection.call(connection.insight().trace_turns(request)).await?;
         let mut recording = self.record.as_deref().map(recording).transpose()?;
-        let lasts = humantime::format_duration(self.lasts);
-        talk.note(&format!("tracing {actor_type} for {lasts} or {count} turns; Ctrl-C ends it"));
+        let duration = humantime::format_duration(self.lasts);
+        talk.note(&format!("tracing {actor_type} for {duration} or {count} turns; Ctrl-C ends it"));
         let mut printer = global.printer();
-        let mut shown = 0;
+        let mut shown_count = 0;
         let mut dropped = 0;
         while let Some(message) = messages.message().await? {
             talk.warn_unresponsive_nodes(&message.silent_nodes);
@@ -144,13 +144,13 @@ impl TraceArgs {
                     turn.drop_values();
                 }
                 printer.one(&turn)?;
-                shown += 1;
+                shown_count += 1;
             }
         }
-        if shown < count && Tick::now().plus_millis(CLOCKS_DIFFER_MS) < ends {
+        if shown_count < count && Tick::now().plus_millis(CLOCKS_DIFFER_MS) < ends {
             return Err(node_gone(&connection));
         }
-        talk.note(&format!("the trace has ended; turns: {shown}; left out: {dropped}"));
+        talk.note(&format!("the trace has ended; turns: {shown_count}; left out: {dropped}"));
         Ok(())
     }
 
@@ -193,9 +193,9 @@ async fn other_actions(connection: &Connection, asked: &TraceTurnsRequest) -> Op
         r#type: asked.r#type.clone(),
         ..Default::default()
     };
-    let found = connection.call(connection.types().get_actor_type(request)).await.ok()?;
+    let response = connection.call(connection.types().get_actor_type(request)).await.ok()?;
     let names: Vec<String> =
-        found.r#type?.definition?.actions.into_iter().map(|it| it.name).collect();
+        response.r#type?.definition?.actions.into_iter().map(|it| it.name).collect();
     (!names.contains(&asked.action)).then(|| names.join(", "))
 }
 

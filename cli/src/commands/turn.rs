@@ -166,9 +166,9 @@ impl From<control::EndedTurn> for Turn {
 impl Turn {
     /// Returns the turn's values with their labels.
     pub(super) fn values(&self) -> impl Iterator<Item = (&'static str, &Value)> {
-        let all = [&self.argument, &self.reply, &self.state_before, &self.state_after];
-        let named = ["argument", "reply", "before", "after"].into_iter().zip(all);
-        named.filter_map(|(name, value)| Some((name, value.as_ref()?)))
+        let values = [&self.argument, &self.reply, &self.state_before, &self.state_after];
+        let pairs = ["argument", "reply", "before", "after"].into_iter().zip(values);
+        pairs.filter_map(|(name, value)| Some((name, value.as_ref()?)))
     }
 
     /// Removes the argument, reply and states from the turn.

@@ -33,7 +33,7 @@ impl VacuumArgs {
         let (before, after) =
             sizes.map_err(|error| Failure::new(Exit::Conflict, "VACUUM", error.to_string()))?;
         global.reporter().note(&format!("the store had {before} bytes and now has {after}"));
-        let done = Confirmation::new("vacuumed", "store", &self.folder.display());
-        global.confirm(&done.with("bytesBefore", before).with("bytesAfter", after))
+        let confirmation = Confirmation::new("vacuumed", "store", &self.folder.display());
+        global.confirm(&confirmation.with("bytesBefore", before).with("bytesAfter", after))
     }
 }

@@ -98,19 +98,19 @@ fn is_version_1(der: &CertificateDer<'_>) -> bool {
 
 /// Returns advice for a failed TLS handshake, based on its error text.
 pub(super) fn advice(cause: &str) -> &'static str {
-    let has = |words: &[&str]| words.iter().any(|word| cause.contains(word));
-    if has(&["UnknownIssuer"]) {
+    let mentions = |words: &[&str]| words.iter().any(|word| cause.contains(word));
+    if mentions(&["UnknownIssuer"]) {
         "set the CA of the node's certificate with --ca or CALLBOARD_CA"
-    } else if has(&["not valid for"]) {
+    } else if mentions(&["not valid for"]) {
         "use a host name that the certificate lists, or create a certificate for this name with `callboard certs`"
-    } else if has(&["CaUsedAsEndEntity"]) {
+    } else if mentions(&["CaUsedAsEndEntity"]) {
         "the node presents a CA certificate as its own; create a node certificate with `callboard certs`"
-    } else if has(&["UnsupportedCertVersion"]) {
+    } else if mentions(&["UnsupportedCertVersion"]) {
         "the node's certificate is X.509 version 1; replace it with a version 3 certificate, for example \
              from `callboard certs`"
-    } else if has(&["received fatal alert"]) {
+    } else if mentions(&["received fatal alert"]) {
         "the node rejected the client certificate; check --cert against the node's listen.tls_client_ca"
-    } else if has(&["InvalidContentType"]) {
+    } else if mentions(&["InvalidContentType"]) {
         "the node does not use TLS: prefix its address with http://, or omit --ca and --cert"
     } else {
         "check the node's log; if the node does not use TLS, prefix its address with http://"

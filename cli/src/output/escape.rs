@@ -12,14 +12,14 @@ pub(crate) use callboard_types::text::is_hidden;
 
 /// Escapes all hidden characters, including line breaks, so that the result is a single line.
 pub(crate) fn visible(text: &str) -> String {
-    let mut shown = String::with_capacity(text.len());
+    let mut escaped = String::with_capacity(text.len());
     for character in text.chars() {
         match is_hidden(character) {
-            true => shown.extend(character.escape_default()),
-            false => shown.push(character),
+            true => escaped.extend(character.escape_default()),
+            false => escaped.push(character),
         }
     }
-    shown
+    escaped
 }
 
 /// Escapes hidden characters but keeps line breaks. Use it only when the CLI itself inserted the line breaks.
@@ -30,14 +30,14 @@ pub(crate) fn visible_lines(text: &str) -> String {
 /// Escapes hidden characters with JSON syntax, which preserves the value of a JSON document. Line feeds and tabs are
 /// kept: the JSON serializer has already escaped those inside strings, so the remaining ones are indentation.
 pub(crate) fn visible_json(text: &str) -> String {
-    let mut shown = String::with_capacity(text.len());
+    let mut escaped = String::with_capacity(text.len());
     for character in text.chars() {
         match is_hidden(character) && !matches!(character, '\n' | '\t') {
-            true => _ = write!(shown, "\\u{:04x}", u32::from(character)),
-            false => shown.push(character),
+            true => _ = write!(escaped, "\\u{:04x}", u32::from(character)),
+            false => escaped.push(character),
         }
     }
-    shown
+    escaped
 }
 
 /// A writer that applies [`visible_json`] to everything. Each write must end at a character boundary, as those of

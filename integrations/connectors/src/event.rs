@@ -63,8 +63,8 @@ impl Header {
 impl Event {
     /// Returns the last value of a header, ignoring the case of its name.
     pub(crate) fn header(&self, name: &str) -> Option<&Bytes> {
-        let found = self.headers.iter().rfind(|header| header.name.eq_ignore_ascii_case(name));
-        found.map(|header| &header.value)
+        let last_match = self.headers.iter().rfind(|header| header.name.eq_ignore_ascii_case(name));
+        last_match.map(|header| &header.value)
     }
 
     /// Restores a key that [`Outgoing::key_headers`] has encoded.

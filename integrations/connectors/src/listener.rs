@@ -46,7 +46,7 @@ pub(crate) fn counted(data: Vec<u8>) -> Option<Bytes> {
 
 /// Reads a whole body, or returns the response that refuses it.
 pub(crate) async fn read_body(mut body: Incoming) -> Result<Bytes, Response<Bytes>> {
-    let read = async {
+    let reading = async {
         let mut data = Vec::new();
         let mut permit = reserve(0).ok_or_else(unavailable)?;
         while let Some(frame) = body.frame().await {
@@ -68,7 +68,7 @@ pub(crate) async fn read_body(mut body: Incoming) -> Result<Bytes, Response<Byte
         }
         Ok(Bytes::from_owner(CountedBody { data, _permit: permit }))
     };
-    match timeout(READ_TIMEOUT, read).await {
+    match timeout(READ_TIMEOUT, reading).await {
         Ok(result) => result,
         Err(_) => Err(text(StatusCode::REQUEST_TIMEOUT, "the body did not arrive in time")),
     }

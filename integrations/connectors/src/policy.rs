@@ -40,8 +40,8 @@ impl TryFrom<Value> for SecretName {
 
     // The errors do not quote the value, which may be a password.
     fn try_from(value: Value) -> Result<Self, Self::Error> {
-        let only = value.as_object().filter(|fields| fields.len() == 1);
-        let name = only.and_then(|fields| fields.get("secret")?.as_str());
+        let object = value.as_object().filter(|fields| fields.len() == 1);
+        let name = object.and_then(|fields| fields.get("secret")?.as_str());
         let name =
             name.ok_or("a definition must not contain a secret; refer to it as {secret: NAME}")?;
         let is_plain = |c: char| c.is_ascii_alphanumeric() || "._-".contains(c);

@@ -113,9 +113,9 @@ impl SchemaRegistry {
         let unusable = |cause: String| Ok((Schema::Unusable(cause.into()), 0));
         let client = Client::new(&self.settings, &self.policy)?;
         // Ids are positive 32-bit integers, and registries answer other numbers with unspecific errors.
-        let found =
+        let fetched =
             if i32::try_from(id).is_ok_and(|id| id > 0) { client.by_id(id).await? } else { None };
-        let Some(root) = found else {
+        let Some(root) = fetched else {
             return unusable(format!("the schema registry has no schema with the id {id}"));
         };
         match root.schema_type.as_deref() {
@@ -140,13 +140,13 @@ impl SchemaRegistry {
                     ));
                 }
                 Some(reference) => {
-                    let Some(found) = client.by_reference(&reference).await? else {
+                    let Some(fetched) = client.by_reference(&reference).await? else {
                         return unusable(format!(
                             "the schema {id} refers to {reference}, which the registry lacks"
                         ));
                     };
                     seen.push(reference);
-                    stack.push(found);
+                    stack.push(fetched);
                 }
             }
         }

@@ -77,12 +77,12 @@ impl Supervisor {
 
     async fn synchronize(&mut self) -> Result<Share> {
         let process = Arc::clone(&self.process);
-        let known = self.registry.as_ref().map(|registry| registry.version);
-        if known.is_none() {
+        let cached_version = self.registry.as_ref().map(|registry| registry.version);
+        if cached_version.is_none() {
             // A node without this method does not restrict the registry to admins either, so its content is not trusted.
             process.cluster.outbox(management_actor(REGISTRY)).await?;
         }
-        if let Some(newer) = process.cluster.manage(REGISTRY, "get", &known).await? {
+        if let Some(newer) = process.cluster.manage(REGISTRY, "get", &cached_version).await? {
             self.registry = Some(newer);
         }
         self.reconcile();

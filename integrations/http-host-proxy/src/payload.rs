@@ -7,8 +7,8 @@ pub(crate) const PROTOBUF: &str = "application/protobuf";
 
 /// Returns true if the payload has this media type, with any parameters.
 pub(crate) fn is(payload: &Payload, media_type: &str) -> bool {
-    let own = payload.content_type.split(';').next().unwrap_or_default();
-    own.trim().eq_ignore_ascii_case(media_type)
+    let actual = payload.content_type.split(';').next().unwrap_or_default();
+    actual.trim().eq_ignore_ascii_case(media_type)
 }
 
 /// Returns the version of a state, which is 0 if it has none.

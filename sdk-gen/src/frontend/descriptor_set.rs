@@ -25,13 +25,13 @@ pub fn read(path: &Path, targets: &[String]) -> Result<Model, Error> {
     })?;
     let pool = pool(&set.file)?;
     let targets = if targets.is_empty() {
-        let own = |name: &str| {
+        let is_builtin = |name: &str| {
             ["google/protobuf/", "callboard/type/", "callboard/options/", "spawn/actors/"]
                 .iter()
                 .any(|folder| name.starts_with(folder))
         };
         let files = pool.descriptors().files().filter(|file| !embedded::is_google_api(file));
-        files.map(|f| f.name().to_owned()).filter(|name| !own(name)).collect()
+        files.map(|f| f.name().to_owned()).filter(|name| !is_builtin(name)).collect()
     } else {
         targets.iter().cloned().collect::<BTreeSet<_>>()
     };
@@ -69,28 +69,28 @@ pub(crate) fn pool(files: &[Vec<u8>]) -> Result<Pool, Error> {
     // A file can be added to the pool only after its imports.
     while !waiting.is_empty() {
         let before = waiting.len();
-        let mut later = Vec::new();
+        let mut deferred = Vec::new();
         for (file, bytes) in waiting {
             if file.dependency.iter().all(|name| pool.has(name)) {
                 pool.add(&file, bytes).map_err(|error| Error::Descriptors(format!("{error:?}")))?;
             } else {
-                later.push((file, bytes));
+                deferred.push((file, bytes));
             }
         }
-        if later.len() == before {
-            return Err(missing_imports(&pool, &later));
+        if deferred.len() == before {
+            return Err(missing_imports(&pool, &deferred));
         }
-        waiting = later;
+        waiting = deferred;
     }
     Ok(pool)
 }
 
 fn missing_imports(pool: &Pool, files: &[(prost_types::FileDescriptorProto, &Vec<u8>)]) -> Error {
-    let known: BTreeSet<&str> = files.iter().map(|(file, _)| file.name()).collect();
+    let file_names: BTreeSet<&str> = files.iter().map(|(file, _)| file.name()).collect();
     let mut faults = Vec::new();
     for (file, _) in files {
         for import in &file.dependency {
-            if !pool.has(import) && !known.contains(import.as_str()) {
+            if !pool.has(import) && !file_names.contains(import.as_str()) {
                 faults.push(crate::error::Diagnostic::new(
                     Position::file(file.name()),
                     format!("import {import} is not in the descriptor set"),

@@ -53,9 +53,9 @@ pub(crate) fn is_google_api(file: &FileDescriptor) -> bool {
     if !file.name().starts_with("google/api/") || !has(Path::new(file.name())) {
         return false;
     }
-    let given =
+    let descriptor =
         FileDescriptorProto { source_code_info: None, ..file.file_descriptor_proto().clone() };
-    compile(file.name()).is_ok_and(|files| files.last() == Some(&given))
+    compile(file.name()).is_ok_and(|files| files.last() == Some(&descriptor))
         && file
             .dependencies()
             .all(|import| import.package_name() == "google.protobuf" || is_google_api(&import))

@@ -132,10 +132,10 @@ impl<'a> Loader<'a> {
         let name = file.name().to_owned();
         self.names.insert(name.clone(), Names::of(&file));
         let visible = self.visible(&file);
-        let all: Vec<&Names> = self.names.values().collect();
+        let all_names: Vec<&Names> = self.names.values().collect();
         let source = Source::new(&file);
         let diagnostics = Vec::new();
-        let mut resolver = Resolver { visible: &visible, all: &all, source, diagnostics };
+        let mut resolver = Resolver { visible: &visible, all: &all_names, source, diagnostics };
         resolver.file(&mut file);
         let mut diagnostics = resolver.diagnostics;
         if diagnostics.is_empty()
@@ -192,9 +192,9 @@ fn parse(name: &str, bytes: &[u8]) -> Result<FileDescriptorProto, Diagnostic> {
 /// `file:line:column: message`, because the display form has only the message.
 fn parse_diagnostic(name: &str, error: &protox::Error) -> Diagnostic {
     let message = error.to_string();
-    let whole = format!("{error:?}");
+    let debug_text = format!("{error:?}");
     let mut position = Position::file(name);
-    let numbers = whole
+    let numbers = debug_text
         .strip_prefix(name)
         .and_then(|rest| rest.strip_prefix(':'))
         .and_then(|rest| rest.strip_suffix(&message));
@@ -215,9 +215,9 @@ fn pool_diagnostic(file: &FileDescriptorProto, error: &DescriptorError) -> Diagn
         column: number(error.column()),
     };
     let message = error.to_string();
-    let about = error.path().and_then(|path| describe_declaration(file, path));
-    let message = match about {
-        Some(about) if error.file() == Some(file.name()) => format!("{about}: {message}"),
+    let declaration = error.path().and_then(|path| describe_declaration(file, path));
+    let message = match declaration {
+        Some(declaration) if error.file() == Some(file.name()) => format!("{declaration}: {message}"),
         _ => message,
     };
     Diagnostic::new(position, message, "")
@@ -259,11 +259,11 @@ fn describe_in_message(message: &DescriptorProto, path: &[i32]) -> Option<String
 /// Returns the import path of a file on disk, if the file is inside an include directory. Paths are first compared as
 /// written, so that a symbolic link keeps the name that the user gave, and then in canonical form.
 pub(super) fn import_path(proto: &Path, includes: &[PathBuf]) -> Option<String> {
-    let plain = |path: &Path| -> PathBuf {
+    let normalize = |path: &Path| -> PathBuf {
         path.components().filter(|part| *part != Component::CurDir).collect()
     };
     includes.iter().find_map(|include| {
-        relative_path(&plain(proto), &plain(include)).or_else(|| {
+        relative_path(&normalize(proto), &normalize(include)).or_else(|| {
             relative_path(&fs::canonicalize(proto).ok()?, &fs::canonicalize(include).ok()?)
         })
     })

@@ -51,8 +51,8 @@ impl Pool {
 
     /// Returns the number of imports that the file declares. Any further dependencies were added by this pool.
     pub(crate) fn imports(&self, file: &FileDescriptor) -> usize {
-        let all = file.file_descriptor_proto().dependency.len();
-        self.imports.get(file.name()).copied().unwrap_or(all)
+        let total = file.file_descriptor_proto().dependency.len();
+        self.imports.get(file.name()).copied().unwrap_or(total)
     }
 
     /// Returns the file's syntax or edition.

@@ -48,8 +48,8 @@ impl Resolver<'_> {
             self.service(service, &package, &at(&[], 6, index));
         }
         for (index, extension) in file.extension.iter_mut().enumerate() {
-            let what = format!("extension '{}'", extension.name());
-            self.field(extension, &package, &what, &at(&[], 7, index));
+            let label = format!("extension '{}'", extension.name());
+            self.field(extension, &package, &label, &at(&[], 7, index));
         }
     }
 
@@ -58,22 +58,22 @@ impl Resolver<'_> {
         let name = message.name().to_owned();
         let scope = scope::join(outer, &name);
         if let Some(options) = &mut message.options {
-            let what = format!("message {name}");
-            self.options(&mut options.uninterpreted_option, outer, &what, &extend(path, &[7]));
+            let label = format!("message {name}");
+            self.options(&mut options.uninterpreted_option, outer, &label, &extend(path, &[7]));
         }
         for (index, field) in message.field.iter_mut().enumerate() {
-            let what = format!("field '{}' of message {name}", field.name());
-            self.field(field, &scope, &what, &at(path, 2, index));
+            let label = format!("field '{}' of message {name}", field.name());
+            self.field(field, &scope, &label, &at(path, 2, index));
         }
         for (index, extension) in message.extension.iter_mut().enumerate() {
-            let what = format!("extension '{}' in message {name}", extension.name());
-            self.field(extension, &scope, &what, &at(path, 6, index));
+            let label = format!("extension '{}' in message {name}", extension.name());
+            self.field(extension, &scope, &label, &at(path, 6, index));
         }
         for (index, oneof) in message.oneof_decl.iter_mut().enumerate() {
-            let what = format!("oneof '{}' of message {name}", oneof.name());
+            let label = format!("oneof '{}' of message {name}", oneof.name());
             let path = extend(&at(path, 8, index), &[2]);
             if let Some(options) = &mut oneof.options {
-                self.options(&mut options.uninterpreted_option, &scope, &what, &path);
+                self.options(&mut options.uninterpreted_option, &scope, &label, &path);
             }
         }
         for (index, inner) in message.nested_type.iter_mut().enumerate() {
@@ -99,14 +99,14 @@ impl Resolver<'_> {
     fn enumeration(&mut self, item: &mut EnumDescriptorProto, outer: &str, path: &[i32]) {
         let name = item.name().to_owned();
         if let Some(options) = &mut item.options {
-            let what = format!("enum {name}");
-            self.options(&mut options.uninterpreted_option, outer, &what, &extend(path, &[3]));
+            let label = format!("enum {name}");
+            self.options(&mut options.uninterpreted_option, outer, &label, &extend(path, &[3]));
         }
         for (index, value) in item.value.iter_mut().enumerate() {
-            let what = format!("value {} of enum {name}", value.name());
+            let label = format!("value {} of enum {name}", value.name());
             if let Some(options) = &mut value.options {
                 let path = extend(&at(path, 2, index), &[3]);
-                self.options(&mut options.uninterpreted_option, outer, &what, &path);
+                self.options(&mut options.uninterpreted_option, outer, &label, &path);
             }
         }
     }
@@ -115,21 +115,21 @@ impl Resolver<'_> {
         let name = service.name().to_owned();
         let scope = scope::join(package, &name);
         if let Some(options) = &mut service.options {
-            let what = format!("service {name}");
-            self.options(&mut options.uninterpreted_option, package, &what, &extend(path, &[3]));
+            let label = format!("service {name}");
+            self.options(&mut options.uninterpreted_option, package, &label, &extend(path, &[3]));
         }
         for (index, method) in service.method.iter_mut().enumerate() {
-            let what = format!("rpc {} of service {name}", method.name());
+            let label = format!("rpc {} of service {name}", method.name());
             let path = at(path, 2, index);
             if let Some(name) = &mut method.input_type {
-                self.name(name, &scope, &what, "takes", &extend(&path, &[2]));
+                self.name(name, &scope, &label, "takes", &extend(&path, &[2]));
             }
             if let Some(name) = &mut method.output_type {
-                self.name(name, &scope, &what, "returns", &extend(&path, &[3]));
+                self.name(name, &scope, &label, "returns", &extend(&path, &[3]));
             }
             if let Some(options) = &mut method.options {
                 let path = extend(&path, &[4]);
-                self.options(&mut options.uninterpreted_option, &scope, &what, &path);
+                self.options(&mut options.uninterpreted_option, &scope, &label, &path);
             }
         }
     }

@@ -86,8 +86,8 @@ impl Names {
         let is_package = self.package.strip_prefix(full_name).is_some_and(|rest| {
             !full_name.is_empty() && (rest.is_empty() || rest.starts_with('.'))
         });
-        let found = self.symbols.get(full_name).copied();
-        found.or(is_package.then_some(Symbol::Scope))
+        let symbol = self.symbols.get(full_name).copied();
+        symbol.or(is_package.then_some(Symbol::Scope))
     }
 }
 

@@ -39,8 +39,8 @@ pub fn descriptors(protos: &[PathBuf], includes: &[PathBuf]) -> Result<Descripto
 
 /// Returns the compiled files, and the import paths of `protos`.
 fn load(protos: &[PathBuf], includes: &[PathBuf]) -> Result<(Pool, BTreeSet<String>), Error> {
-    let here = [PathBuf::from(".")];
-    let includes = if includes.is_empty() { &here } else { includes };
+    let current_dir = [PathBuf::from(".")];
+    let includes = if includes.is_empty() { &current_dir } else { includes };
     for include in includes {
         if !include.is_dir() {
             let missing = io::Error::new(io::ErrorKind::NotFound, "no such include directory");
@@ -83,9 +83,9 @@ fn name_of(proto: &Path, includes: &[PathBuf]) -> Result<String, Diagnostic> {
             ),
         ));
     };
-    let same = |other: &Path| fs::canonicalize(other).ok() == fs::canonicalize(proto).ok();
+    let is_same_file = |other: &Path| fs::canonicalize(other).ok() == fs::canonicalize(proto).ok();
     let first = includes.iter().map(|include| include.join(&name)).find(|path| path.is_file());
-    match first.filter(|first| !same(first)) {
+    match first.filter(|first| !is_same_file(first)) {
         None => Ok(name),
         Some(first) => Err(Diagnostic::new(
             position(),

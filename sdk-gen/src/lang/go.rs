@@ -96,10 +96,10 @@ impl Language for Go {
 
 /// Reports generated names that another declaration of the same Go package also has.
 fn check_names(model: &Model, layout: Layout<'_>) -> Result<(), Error> {
-    let mut taken = BTreeMap::new();
+    let mut owners = BTreeMap::new();
     for file in model.files() {
         let Ok(package) = layout.package(file) else { continue };
-        taken.extend(type_names(file).map(|(name, owner)| ((package.path.clone(), name), owner)));
+        owners.extend(type_names(file).map(|(name, owner)| ((package.path.clone(), name), owner)));
     }
     let mut diagnostics = Vec::new();
     for file in model.targets() {
@@ -107,7 +107,7 @@ fn check_names(model: &Model, layout: Layout<'_>) -> Result<(), Error> {
             let package = layout.package(file)?.path;
             for name in actors::declared_names(service) {
                 if let Some(other) =
-                    taken.insert((package.clone(), name.clone()), &service.full_name)
+                    owners.insert((package.clone(), name.clone()), &service.full_name)
                 {
                     let text = format!(
                         "service {} and {other} would both declare {name} in go",

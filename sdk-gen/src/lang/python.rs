@@ -108,8 +108,8 @@ fn check_paths(model: &Model) -> Result<(), Error> {
     let mut faults = Vec::new();
     for file in model.targets() {
         let path = modules::module_path(file);
-        let bad = path.split('/').find(|part| !modules::is_importable(part));
-        if let Some(part) = bad {
+        let invalid_part = path.split('/').find(|part| !modules::is_importable(part));
+        if let Some(part) = invalid_part {
             faults.push(Diagnostic::new(
                 Position::file(&file.path),
                 format!(

@@ -81,8 +81,8 @@ fn with_imports<'a>(model: &'a Model, target: &'a File) -> Vec<&'a File> {
     let mut used = BTreeSet::new();
     let mut files = Vec::new();
     for file in model.files().iter().rev() {
-        let wanted = if file.is_well_known() || file.is_callboard() { &used } else { &imported };
-        if wanted.contains(&file.path) {
+        let required = if file.is_well_known() || file.is_callboard() { &used } else { &imported };
+        if required.contains(&file.path) {
             imported.extend(&file.descriptor_dependencies);
             used.extend(field_messages(file).filter_map(|name| Some(&model.file_of(name)?.path)));
             files.push(file);

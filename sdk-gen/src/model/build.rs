@@ -167,7 +167,7 @@ impl Builder<'_> {
         outer: &[String],
         index: Vec<usize>,
     ) -> Message {
-        let inside: Vec<String> =
+        let scope: Vec<String> =
             outer.iter().cloned().chain([message.name().to_owned()]).collect();
         let oneofs: Vec<_> = message.oneofs().filter(|oneof| !oneof.is_synthetic()).collect();
         let raw = message.descriptor_proto();
@@ -199,13 +199,13 @@ impl Builder<'_> {
                     position: self.source.position(oneof.path()),
                 })
                 .collect(),
-            messages: self.messages(message.child_messages(), &inside, &index),
+            messages: self.messages(message.child_messages(), &scope, &index),
             enums: message
                 .child_enums()
                 .enumerate()
                 .map(|(number, child)| {
                     let path: Vec<usize> = index.iter().copied().chain([number]).collect();
-                    self.enumeration(&child, &inside, &path)
+                    self.enumeration(&child, &scope, &path)
                 })
                 .collect(),
             extensions: message.child_extensions().map(|e| self.extension(&e)).collect(),
@@ -222,12 +222,12 @@ impl Builder<'_> {
         let mut seen: BTreeMap<&str, &Field> = BTreeMap::new();
         for field in fields {
             if let Some(first) = seen.insert(&field.json_name, field) {
-                let one = &first.name;
+                let first_name = &first.name;
                 let other = &field.name;
                 let json = &field.json_name;
                 self.diagnostics.push(Diagnostic::new(
                     &field.position,
-                    format!("fields '{one}' and '{other}' are both \"{json}\" in JSON"),
+                    format!("fields '{first_name}' and '{other}' are both \"{json}\" in JSON"),
                     "rename one of them, or give it another json_name",
                 ));
             }

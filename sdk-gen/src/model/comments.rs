@@ -21,11 +21,11 @@ impl Model {
         service: &Service,
         settings: &ActorSettings,
     ) -> BTreeMap<String, String> {
-        let mut found = CommentCollector::default();
-        found.add(service.full_name.clone(), &service.comments);
+        let mut collector = CommentCollector::default();
+        collector.add(service.full_name.clone(), &service.comments);
         let mut waiting = VecDeque::new();
         for method in service.all_methods() {
-            found.add(format!("{}.{}", service.full_name, method.name), &method.comments);
+            collector.add(format!("{}.{}", service.full_name, method.name), &method.comments);
             waiting.extend([&method.input, &method.output]);
         }
         waiting.extend(&settings.state_type);
@@ -36,9 +36,9 @@ impl Model {
                 continue;
             }
             if let Some(message) = self.message(name) {
-                found.add(name.clone(), &message.comments);
+                collector.add(name.clone(), &message.comments);
                 for field in &message.fields {
-                    found.add(format!("{name}.{}", field.name), &field.comments);
+                    collector.add(format!("{name}.{}", field.name), &field.comments);
                     let (Shape::Singular(value) | Shape::Repeated(value) | Shape::Map(_, value)) =
                         &field.shape;
                     if let ValueType::Message(inner) | ValueType::Enum(inner) = value {
@@ -46,13 +46,13 @@ impl Model {
                     }
                 }
             } else if let Some(item) = self.enumeration(name) {
-                found.add(name.clone(), &item.comments);
+                collector.add(name.clone(), &item.comments);
                 for value in &item.values {
-                    found.add(format!("{name}.{}", value.name), &value.comments);
+                    collector.add(format!("{name}.{}", value.name), &value.comments);
                 }
             }
         }
-        found.comments
+        collector.comments
     }
 }
 

@@ -278,8 +278,8 @@ fn default_json_name(name: &str) -> String {
 }
 
 fn take_extension(options: &mut DynamicMessage, full_name: &str) -> Option<Value> {
-    let found = options.extensions().map(|(e, _)| e).find(|e| e.full_name() == full_name)?;
-    options.take_extension(&found)
+    let extension = options.extensions().map(|(e, _)| e).find(|e| e.full_name() == full_name)?;
+    options.take_extension(&extension)
 }
 
 fn strings(message: &DynamicMessage, field: &str) -> Vec<String> {

@@ -49,17 +49,17 @@ pub(super) fn service_kind(
     let adds_indexes = |own: &DynamicMessage| {
         is_projection(service) && own.fields().all(|(field, _)| field.name() == "indexes")
     };
-    let own = extension(&options, ACTOR).filter(|own| !own.as_message().is_some_and(adds_indexes));
+    let native = extension(&options, ACTOR).filter(|own| !own.as_message().is_some_and(adds_indexes));
     let spawn = extension(&options, SPAWN_ACTOR);
-    if own.is_some() && spawn.is_some() {
+    if native.is_some() && spawn.is_some() {
         diagnostics.push(Diagnostic::new(
             position,
             format!("service {} has both ({ACTOR}) and ({SPAWN_ACTOR})", service.name()),
             "remove one of the two options; they are equivalent",
         ));
     }
-    let settings = match (own, spawn) {
-        (Some(Value::Message(own)), _) => own_settings(&own, service, position, diagnostics),
+    let settings = match (native, spawn) {
+        (Some(Value::Message(native)), _) => own_settings(&native, service, position, diagnostics),
         (None, Some(Value::Message(spawn))) => {
             spawn_settings(&spawn, service, position, diagnostics)
         }
@@ -115,8 +115,8 @@ fn own_settings(
         1 => ActorKind::Named,
         3 => ActorKind::Pooled,
         other => {
-            let known = "KIND_NAMED, KIND_UNNAMED or KIND_POOLED";
-            diagnostics.push(unknown_number(position, "kind", other, known));
+            let choices = "KIND_NAMED, KIND_UNNAMED or KIND_POOLED";
+            diagnostics.push(unknown_number(position, "kind", other, choices));
             ActorKind::Unnamed
         }
     };
@@ -127,8 +127,8 @@ fn own_settings(
         2 => Durability::Snapshot,
         3 => Durability::Volatile,
         other => {
-            let known = "DURABILITY_DURABLE, DURABILITY_SNAPSHOT or DURABILITY_VOLATILE";
-            diagnostics.push(unknown_number(position, "durability", other, known));
+            let choices = "DURABILITY_DURABLE, DURABILITY_SNAPSHOT or DURABILITY_VOLATILE";
+            diagnostics.push(unknown_number(position, "durability", other, choices));
             Durability::Durable
         }
     };
@@ -296,8 +296,8 @@ fn resolve_state_type(
         Some(full_name) => vec![full_name.to_owned()],
         None => scopes(package).map(|scope| join(scope, name)).collect(),
     };
-    let found = candidates.iter().find(|name| is_message(name));
-    if found.is_none() {
+    let resolved = candidates.iter().find(|name| is_message(name));
+    if resolved.is_none() {
         diagnostics.push(Diagnostic::new(
             position,
             format!("state_type \"{name}\" is not a known message"),
@@ -306,7 +306,7 @@ fn resolve_state_type(
             ),
         ));
     }
-    found.cloned()
+    resolved.cloned()
 }
 
 /// Returns the paths of the file and of all its direct and indirect imports.

@@ -63,11 +63,11 @@ fn relative(folder: &Path, path: &Path) -> Option<String> {
     let folder = fs::canonicalize(folder).ok()?;
     let path = fs::canonicalize(path).ok()?;
     let shared = folder.components().zip(path.components()).take_while(|(a, b)| a == b).count();
-    let up = folder.components().skip(shared).map(|_| Some(".."));
-    let down = path.components().skip(shared).map(|part| match part {
+    let parent_steps = folder.components().skip(shared).map(|_| Some(".."));
+    let child_steps = path.components().skip(shared).map(|part| match part {
         Component::Normal(name) => name.to_str(),
         _ => None,
     });
-    let parts: Vec<&str> = up.chain(down).collect::<Option<_>>()?;
+    let parts: Vec<&str> = parent_steps.chain(child_steps).collect::<Option<_>>()?;
     Some(if parts.is_empty() { ".".to_owned() } else { parts.join("/") })
 }

@@ -171,8 +171,8 @@ pub(crate) struct Dialer {
 
 impl Dialer {
     pub(crate) fn new(settings: Connection) -> Result<Self> {
-        let given = settings.servers.split(',').map(str::trim).filter(|text| !text.is_empty());
-        let mut servers = given.map(parse_address).collect::<Result<Vec<_>>>()?;
+        let entries = settings.servers.split(',').map(str::trim).filter(|text| !text.is_empty());
+        let mut servers = entries.map(parse_address).collect::<Result<Vec<_>>>()?;
         if servers.is_empty() {
             servers.push((DEFAULT_SERVER.to_owned(), None));
         }
@@ -252,12 +252,12 @@ impl Dialer {
     }
 
     fn check_plaintext(&self, address: &str, host: &str) -> Result<()> {
-        let listed = |list: &[String]| list.iter().any(|item| item == address);
+        let is_listed = |list: &[String]| list.iter().any(|item| item == address);
         let loopback = host.eq_ignore_ascii_case("localhost")
             || host.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback());
         // An `http://` address extends the permission to the addresses that the nodes advertise.
         let permitted =
-            listed(&self.plaintext) || (!self.plaintext.is_empty() && !listed(&self.addresses));
+            is_listed(&self.plaintext) || (!self.plaintext.is_empty() && !is_listed(&self.addresses));
         if self.settings.token.is_none() || loopback || permitted {
             return Ok(());
         }

@@ -159,10 +159,10 @@ impl<S> Context<S> {
     /// Sets or replaces a named timer. `call` must address this actor, and gives the time with `after` or `at`.
     pub fn set_timer<R>(&mut self, name: impl Into<String>, call: Call<R>) {
         let name = name.into();
-        let me = self.handle.actor();
-        let call = call.into_effect(&me.system).and_then(|mut effect| {
+        let actor = self.handle.actor();
+        let call = call.into_effect(&actor.system).and_then(|mut effect| {
             let ActorId { system, r#type, key } = effect.target.take().unwrap_or_default();
-            if system == me.system && r#type == me.r#type && (key == me.key || key.is_empty()) {
+            if system == actor.system && r#type == actor.r#type && (key == actor.key || key.is_empty()) {
                 return Ok(Some(effect));
             }
             Err(Error::invalid(format!("timer {name:?} must call its own actor, not {type}/{key}")))

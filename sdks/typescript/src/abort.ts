@@ -14,11 +14,11 @@ export function onAbort(signal: AbortSignal | undefined, run: () => void): () =>
   if (signal === undefined) {
     return () => undefined;
   }
-  const all = waiting.get(signal) ?? listen(signal);
-  all.add(run);
+  const callbacks = waiting.get(signal) ?? listen(signal);
+  callbacks.add(run);
   return () => {
-    all.delete(run);
-    if (all.size === 0 && waiting.get(signal) === all) {
+    callbacks.delete(run);
+    if (callbacks.size === 0 && waiting.get(signal) === callbacks) {
       // Remove the unused listener, which would otherwise keep the signal in memory.
       signal.removeEventListener("abort", runCallbacks);
       waiting.delete(signal);
@@ -27,16 +27,16 @@ export function onAbort(signal: AbortSignal | undefined, run: () => void): () =>
 }
 
 function listen(signal: AbortSignal): Set<() => void> {
-  const all = new Set<() => void>();
-  waiting.set(signal, all);
+  const callbacks = new Set<() => void>();
+  waiting.set(signal, callbacks);
   signal.addEventListener("abort", runCallbacks, { once: true });
-  return all;
+  return callbacks;
 }
 
 function runCallbacks(this: AbortSignal): void {
-  const all = waiting.get(this) ?? [];
+  const callbacks = waiting.get(this) ?? [];
   waiting.delete(this);
-  for (const run of [...all]) {
+  for (const run of [...callbacks]) {
     run();
   }
 }

@@ -86,10 +86,10 @@ export function typeName(given: TypeOrName): string {
 
 /** Builds the error for a missing or invalid key. */
 function invalidKey(type: string, key: unknown): CallboardError {
-  const what = key === undefined || key === null || key === "" ? "none was given" : `${String(key)} is not a string`;
+  const problem = key === undefined || key === null || key === "" ? "none was given" : `${String(key)} is not a string`;
   return new CallboardError(
     Code.INVALID_ARGUMENT,
     "INVALID_ACTOR_KEY",
-    `Actor type "${type}" requires a key, but ${what}. The call was not sent; pass the key of the target actor.`,
+    `Actor type "${type}" requires a key, but ${problem}. The call was not sent; pass the key of the target actor.`,
   );
 }

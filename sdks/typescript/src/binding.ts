@@ -151,10 +151,10 @@ export function definitionOf(def: ActorDef): ActorTypeDefinition {
   const { log } = settings;
   const schemas = new JsonSchemas();
   const actions = Object.entries(def.actions).map(([name, action]) => {
-    const own = settingsOf(def, name);
-    const { argument = own.argument, reply = own.reply } = settings.schemas?.actions?.[name] ?? {};
+    const actionSettings = settingsOf(def, name);
+    const { argument = actionSettings.argument, reply = actionSettings.reply } = settings.schemas?.actions?.[name] ?? {};
     return {
-      ...actionOf(action, own),
+      ...actionOf(action, actionSettings),
       inputJsonSchema: action.input.schema === undefined ? schemas.of(argument) : "",
       outputJsonSchema: action.output.schema === undefined ? schemas.of(reply, "reply") : "",
     };

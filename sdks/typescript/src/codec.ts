@@ -109,8 +109,8 @@ function encodeOwn<T>(own: ValueCodec<T>, value: T, name: string): unknown {
   try {
     return own.encode(value);
   } catch (error) {
-    const why = messageOf(error);
-    throw /^[.[]/.test(why) ? new TypeError(`${name}${why}`, { cause: error }) : error;
+    const reason = messageOf(error);
+    throw /^[.[]/.test(reason) ? new TypeError(`${name}${reason}`, { cause: error }) : error;
   }
 }
 
@@ -179,9 +179,9 @@ export function messageBytes(schema: DescMessage, from: Payload): Uint8Array {
   if (mediaType(from.contentType) !== PROTOBUF_TYPE) {
     throw new Error(`its content type is ${from.contentType}, but ${schema.typeName} must be sent as ${PROTOBUF_TYPE}`);
   }
-  const named = from.typeUrl.slice(from.typeUrl.lastIndexOf("/") + 1);
-  if (named !== "" && named !== schema.typeName) {
-    throw new Error(`its message type is ${named}, but ${schema.typeName} is expected`);
+  const actualType = from.typeUrl.slice(from.typeUrl.lastIndexOf("/") + 1);
+  if (actualType !== "" && actualType !== schema.typeName) {
+    throw new Error(`its message type is ${actualType}, but ${schema.typeName} is expected`);
   }
   return from.data;
 }

@@ -120,8 +120,8 @@ export class ActorError extends CallboardError {
 
   constructor(code: Code, reason: string, message: string, facts: ActorErrorFacts & ReceivedFacts = {}) {
     const { tryAgain = false, ...rest } = facts;
-    const again = { retry: "safe", retryAfterMs: typeof tryAgain === "boolean" ? 0 : toMillis(tryAgain) } as const;
-    super(code, reason, message, { ...rest, ...(tryAgain === false ? {} : again), fromActor: true });
+    const retryFacts = { retry: "safe", retryAfterMs: typeof tryAgain === "boolean" ? 0 : toMillis(tryAgain) } as const;
+    super(code, reason, message, { ...rest, ...(tryAgain === false ? {} : retryFacts), fromActor: true });
   }
 }
 

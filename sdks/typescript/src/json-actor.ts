@@ -314,10 +314,10 @@ function withInitHint<C, A>(type: string, name: string, handler: (ctx: C, argume
       if (!(error instanceof TypeError)) {
         throw error;
       }
-      const why =
+      const hint =
         `Actor "${type}": "${name}" runs automatically on each activation, without an argument. To call it with an ` +
         'argument, give it another name, such as "open".';
-      throw new TypeError(`${error.message}. ${why}`, { cause: error });
+      throw new TypeError(`${error.message}. ${hint}`, { cause: error });
     }
   };
 }

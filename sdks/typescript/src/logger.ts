@@ -97,14 +97,14 @@ export function guarded(logger: Logger): Logger {
  * to strings.
  */
 function forAnyLogger(fields: LogFields): LogFields {
-  const shown: Record<string, unknown> = {};
+  const formatted: Record<string, unknown> = {};
   for (const [name, value] of Object.entries(fields)) {
-    shown[name] = typeof value === "bigint" ? String(value) : value;
+    formatted[name] = typeof value === "bigint" ? String(value) : value;
     if (value instanceof Error) {
-      shown["stack"] = stackOf(value);
+      formatted["stack"] = stackOf(value);
     }
   }
-  return shown;
+  return formatted;
 }
 
 /** Binds fields to a logger. @internal */

@@ -141,9 +141,9 @@ function wireTypeOf(field: DescField): WireType {
 }
 
 function accepts(field: DescField, wireType: WireType): boolean {
-  const own = wireTypeOf(field);
-  const packed = wireType === WireType.LengthDelimited && own !== WireType.StartGroup && field.fieldKind === "list";
-  return wireType === own || packed;
+  const expected = wireTypeOf(field);
+  const packed = wireType === WireType.LengthDelimited && expected !== WireType.StartGroup && field.fieldKind === "list";
+  return wireType === expected || packed;
 }
 
 /** Returns true if a scalar field can hold the stored value, or every value of a packed list. */

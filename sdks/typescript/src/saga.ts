@@ -256,9 +256,9 @@ export class Saga<State, Data> {
     const reason = isCallboardError(error) ? error.reason : "ACTION_ERROR";
     const message = isCallboardError(error) && !hasExceptionText(error) ? error.message : unexpected(progress.id);
     // Keep the error that caused the compensation, unless the compensation itself has used up its attempts.
-    const told = progress.status === "running" || attempt >= (this.#spec.attempts ?? ATTEMPTS);
-    const why = told ? { step: progress.step, reason, message } : progress.error;
-    const failed = { ...progress, attempt, error: why };
+    const isReported = progress.status === "running" || attempt >= (this.#spec.attempts ?? ATTEMPTS);
+    const failure = isReported ? { step: progress.step, reason, message } : progress.error;
+    const failed = { ...progress, attempt, error: failure };
     // Log a stack trace only for unexpected exceptions.
     const facts = isCallboardError(error) ? { reason, error: error.message } : { error };
     ctx.log.warn("saga step failed", { saga: progress.id, step: progress.step, attempt, ...facts });

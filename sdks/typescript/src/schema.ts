@@ -90,12 +90,12 @@ export function stateCodec(schema: Schema): ValueCodec<unknown> {
 
 /** Returns the codec for a reply schema. Callers receive the schema's output, so a schema can hide fields from them. */
 export function replyCodec(schema: Schema): Codec<unknown> {
-  const plain = jsonCodec<unknown>("reply");
+  const baseCodec = jsonCodec<unknown>("reply");
   return {
-    ...plain,
-    encode: (value) => plain.encode(replyInput(schema, validated(schema, inputFor(schema, value), "reply"))),
+    ...baseCodec,
+    encode: (value) => baseCodec.encode(replyInput(schema, validated(schema, inputFor(schema, value), "reply"))),
     decode: (payload) => {
-      const json = plain.decode(payload);
+      const json = baseCodec.decode(payload);
       // An action that pipes or forwards has no reply of its own.
       return json === undefined ? undefined : validated(schema, json, "reply");
     },
@@ -117,9 +117,9 @@ function replyInput(schema: Schema, output: unknown): unknown {
 
 /** Returns the codec for an argument schema. The schema's defaults and transformations apply once, in the host. */
 export function argumentCodec(schema: Schema, action: string): Codec<unknown> {
-  const plain = jsonCodec<unknown>("argument");
+  const baseCodec = jsonCodec<unknown>("argument");
   return {
-    ...plain,
+    ...baseCodec,
     encode(value) {
       const input = inputFor(schema, value);
       try {
@@ -128,9 +128,9 @@ export function argumentCodec(schema: Schema, action: string): Codec<unknown> {
       } catch (error) {
         throw error instanceof BrokenSchemaError ? error : badArgument(action, messageOf(error), error);
       }
-      return plain.encode(input);
+      return baseCodec.encode(input);
     },
-    decode: (payload) => validatedArgument(schema, plain.decode(payload)),
+    decode: (payload) => validatedArgument(schema, baseCodec.decode(payload)),
   };
 }
 
@@ -159,8 +159,8 @@ function resultOf(schema: Schema, value: unknown, name: string): Validation {
   } catch (error) {
     cause = error;
   }
-  const what = cause === undefined ? "is asynchronous" : `threw an exception or is asynchronous (${messageOf(cause)})`;
-  throw new BrokenSchemaError(`the schema of the ${name} ${what}; move checks that throw or await into the action`, { cause });
+  const problem = cause === undefined ? "is asynchronous" : `threw an exception or is asynchronous (${messageOf(cause)})`;
+  throw new BrokenSchemaError(`the schema of the ${name} ${problem}; move checks that throw or await into the action`, { cause });
 }
 
 function validated(schema: Schema, value: unknown, name: string): unknown {
@@ -172,12 +172,12 @@ function outputOf(result: Validation, name: string): unknown {
   if (result.issues === undefined) {
     return result.value;
   }
-  const shown = result.issues.slice(0, ISSUES_SHOWN_MAX).map(({ path = [], message }) => {
+  const messages = result.issues.slice(0, ISSUES_SHOWN_MAX).map(({ path = [], message }) => {
     const steps = path.map((step) => stepText(typeof step === "object" ? step.key : step));
     return `${name}${steps.join("")}: ${message}`;
   });
-  const more = result.issues.length - shown.length;
-  throw new TypeError(shown.join("; ") + (more > 0 ? `; and ${more} more` : ""));
+  const omitted = result.issues.length - messages.length;
+  throw new TypeError(messages.join("; ") + (omitted > 0 ? `; and ${omitted} more` : ""));
 }
 
 function stepText(key: PropertyKey): string {

@@ -22,9 +22,9 @@ export function stackOf(error: Error): string {
 export function stackTrace(thrown: unknown): string {
   try {
     const stacks = stacksOf(thrown);
-    const whole = stacks.join(CAUSED_BY);
-    if (Buffer.byteLength(whole) <= TRACE_BYTES_MAX) {
-      return head(whole, TRACE_BYTES_MAX);
+    const fullTrace = stacks.join(CAUSED_BY);
+    if (Buffer.byteLength(fullTrace) <= TRACE_BYTES_MAX) {
+      return head(fullTrace, TRACE_BYTES_MAX);
     }
     const share = Math.floor(TRACE_BYTES_MAX / stacks.length) - CAUSED_BY.length;
     return stacks.map((stack) => shortened(stack, share)).join(CAUSED_BY);

@@ -198,15 +198,15 @@ class VersionedFormat<Written extends string | Uint8Array> implements StateForma
     // If both migrations are set, a JSON state goes to `migrate`. Such a state dates from before the type switched to
     // protobuf.
     if (migrateBytes !== undefined && (migrate === undefined || mediaType(stored.contentType) !== JSON_TYPE)) {
-      const made = this.#resultOf("migrateBytes", version, () => migrateBytes(stored.data, version));
+      const result = this.#resultOf("migrateBytes", version, () => migrateBytes(stored.data, version));
       if (schema !== undefined) {
         requireCompatible(
           schema,
-          this.#form.bytes(made),
+          this.#form.bytes(result),
           `migrateBytes returned a state of version ${version} unconverted`,
         );
       }
-      return made;
+      return result;
     }
     // Skip the schema check for a client whose definition has no state version. Such a client reads states of all
     // versions, and newer states may have fields that its schema lacks.
@@ -224,8 +224,8 @@ class VersionedFormat<Written extends string | Uint8Array> implements StateForma
   #resultOf(name: string, version: number, migration: () => unknown): Written {
     let written: Written | undefined;
     try {
-      const made = migration();
-      written = made === undefined ? undefined : this.#form.writeMigrated(made);
+      const migrated = migration();
+      written = migrated === undefined ? undefined : this.#form.writeMigrated(migrated);
     } catch (error) {
       throw new Error(`${name} failed on a state of version ${version}: ${String(error)}`, { cause: error });
     }

@@ -70,16 +70,16 @@ impl Api {
                 arriving.data.extend_from_slice(data);
                 if arriving.data.len() >= limits::MEMORY_WEIGHED_BYTES_MIN {
                     memory.admit()?;
-                    let more = i64::try_from(data.len()).unwrap_or_default();
-                    memory.adjust(MemoryCategory::Calls, more);
-                    arriving.charged_bytes += more;
+                    let chunk_bytes = i64::try_from(data.len()).unwrap_or_default();
+                    memory.adjust(MemoryCategory::Calls, chunk_bytes);
+                    arriving.charged_bytes += chunk_bytes;
                 }
             }
             Ok(())
         };
         let late = "timed out while reading the request body; nothing was run";
-        let read = tokio::time::timeout(BODY_TIMEOUT, reading).await;
-        read.map_err(|_| CallError::new(ErrorKind::DeadlineExceeded, late))??;
+        let result = tokio::time::timeout(BODY_TIMEOUT, reading).await;
+        result.map_err(|_| CallError::new(ErrorKind::DeadlineExceeded, late))??;
         Ok(std::mem::take(&mut arriving.data).into())
     }
 
@@ -121,7 +121,7 @@ impl Api {
 }
 
 pub(crate) fn too_large() -> CallError {
-    let most = limits::MESSAGE_BYTES_MAX;
-    let text = format!("the request body exceeds the limit of {most} bytes; nothing was run");
-    CallError::new(ErrorKind::PayloadTooLarge, text).with("limit", most)
+    let limit = limits::MESSAGE_BYTES_MAX;
+    let text = format!("the request body exceeds the limit of {limit} bytes; nothing was run");
+    CallError::new(ErrorKind::PayloadTooLarge, text).with("limit", limit)
 }

@@ -49,8 +49,8 @@ fn single_value<'a>(
 }
 
 pub(crate) fn system(headers: &HeaderMap) -> Result<Cow<'_, str>, CallError> {
-    let named = single_value(headers, SYSTEM)?.filter(|name| !name.is_empty());
-    decoded(SYSTEM, named.unwrap_or(DEFAULT_SYSTEM).as_bytes())
+    let system = single_value(headers, SYSTEM)?.filter(|name| !name.is_empty());
+    decoded(SYSTEM, system.unwrap_or(DEFAULT_SYSTEM).as_bytes())
 }
 
 pub(crate) fn actor_key(headers: &HeaderMap) -> Result<Cow<'_, str>, CallError> {

@@ -237,15 +237,15 @@ impl Document<'_> {
             "The messages of the channels, each as `{\"channel\": …, \"message\": …}`.",
         );
         let name = parameters::channel_name();
-        let most = limits::SUBSCRIBE_CHANNELS_MAX;
-        let names = json!({ "type": "array", "items": name, "minItems": 1, "maxItems": most });
+        let limit = limits::SUBSCRIBE_CHANNELS_MAX;
+        let names = json!({ "type": "array", "items": name, "minItems": 1, "maxItems": limit });
         operation.parameters.push(parameter("query", CHANNEL, true, names));
         self.add(channels_path, ("channels", "subscribeMany"), operation);
 
         if self.rule_for("POST", &["v1", "channels", ANY_VALUE]).is_none() {
-            let any = content(JSON, &json!({}));
-            let mut operation = Operation::new("post", "The message was published.", &any);
-            operation.json["requestBody"] = json!({ "content": any });
+            let any_json = content(JSON, &json!({}));
+            let mut operation = Operation::new("post", "The message was published.", &any_json);
+            operation.json["requestBody"] = json!({ "content": any_json });
             operation.parameters =
                 vec![parameters::idempotency_header(), parameters::timeout_header()];
             operation.parameters.extend(parameters::system_header(system));
@@ -308,9 +308,9 @@ impl Document<'_> {
         let schema = match &rule.response_body {
             _ if rule.returns_bytes() => {
                 // The action chooses the content type.
-                let mut any = bytes();
-                any["*/*"] = any[BYTES].clone();
-                return any;
+                let mut media_types = bytes();
+                media_types["*/*"] = media_types[BYTES].clone();
+                return media_types;
             }
             None => self.schemas.message(&rule.method.output, Side::Reply),
             Some(field) if rule::is_null_when_unset(field) => {

@@ -71,11 +71,11 @@ impl ServerReflection for Reflection {
                 } else {
                     Arc::default()
                 };
-                let found = question.message_request.as_ref().and_then(|it| respond(&services, it));
+                let response = question.message_request.as_ref().and_then(|it| respond(&services, it));
                 Ok(ServerReflectionResponse {
                     valid_host: question.host.clone(),
                     original_request: Some(question),
-                    message_response: Some(found.unwrap_or_else(not_found)),
+                    message_response: Some(response.unwrap_or_else(not_found)),
                 })
             }
         }))))
@@ -87,8 +87,8 @@ fn respond(system: &System, question: &MessageRequest) -> Option<MessageResponse
     let mut pools = [&*BUILTIN_DESCRIPTORS].into_iter().chain(of_users).chain([&*STANDARD_DETAILS]);
     let file = match question {
         MessageRequest::ListServices(_) => {
-            let own = BUILTIN_DESCRIPTORS.services().map(|service| service.full_name().to_owned());
-            let names = system.services.keys().cloned().chain(own);
+            let builtin = BUILTIN_DESCRIPTORS.services().map(|service| service.full_name().to_owned());
+            let names = system.services.keys().cloned().chain(builtin);
             let service = names.map(|name| ServiceResponse { name }).collect();
             return Some(MessageResponse::ListServicesResponse(ListServiceResponse { service }));
         }

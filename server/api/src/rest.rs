@@ -112,12 +112,12 @@ async fn route(req: &RestRequest, body: Body) -> HttpResult {
     let lookup = |system: &System| {
         // Also match `/Service/Method`. If a service has no package, the router does not recognize its paths as RPC
         // paths, so its requests arrive here.
-        let plain = || match path[..] {
+        let find_method = || match path[..] {
             [service, method] if req.matches_method("POST") => system.method(service, method),
             _ => None,
         };
         find_rule(req, system, &sent)
-            .or_else(|| Some(RuleMatch(Arc::new(Rule::plain(plain()?, true)), encoded)))
+            .or_else(|| Some(RuleMatch(Arc::new(Rule::plain(find_method()?, true)), encoded)))
     };
     if api.may_describe(&req.auth, &system)
         && let Some(RuleMatch(rule, matched)) = api.services.find(&system, lookup).await
@@ -219,14 +219,14 @@ async fn no_route_error(
 fn check_system(req: &RestRequest, system: &str, path: &[&str]) -> Result<(), CallError> {
     let api = &req.api;
     let auth = &req.auth;
-    let named = match path {
+    let path_system = match path {
         ["v1", named, _, ..] if api.gateway.router().catalog().systems().of(named).is_some() => {
             named
         }
         _ => system,
     };
     let entered =
-        if api.may_describe(auth, named) { Ok(()) } else { api.check_system_access(auth, named) };
+        if api.may_describe(auth, path_system) { Ok(()) } else { api.check_system_access(auth, path_system) };
     match entered {
         Err(_) if api.may_describe(auth, system) => Ok(()),
         Err(refusal)

@@ -55,8 +55,8 @@ struct ResolvedCall {
 
 impl Rpc {
     pub(crate) fn new(api: &Arc<Api>) -> Self {
-        let most = limits::MESSAGE_BYTES_MAX;
-        let limits = Limits::default().with_max_request_body_size(most).with_max_message_size(most);
+        let limit = limits::MESSAGE_BYTES_MAX;
+        let limits = Limits::default().with_max_request_body_size(limit).with_max_message_size(limit);
         // Replies are not compressed, because that would take CPU time from the threads that run actors.
         let service = |kind| {
             let service = ConnectRpcService::new(Methods(kind)).with_limits(limits);
@@ -81,10 +81,10 @@ impl Rpc {
         {
             head.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(transcode::JSON));
         }
-        let read = async {
+        let reading = async {
             Ok::<_, CallError>((self.resolved(&head).await?, self.api.read_body(body).await?))
         };
-        let mut response = match read.await {
+        let mut response = match reading.await {
             Err(error) => for_rpc(&error).into_http_response(head.headers()),
             Ok((asked, body)) => {
                 let service = match &asked.method {
@@ -192,11 +192,11 @@ impl Dispatcher for Methods {
         request: Payload,
         format: CodecFormat,
     ) -> UnaryResult {
-        let asked = ResolvedCall::of(&mut context);
-        let call = asked.call(&context, request.bytes().clone(), format);
+        let resolved = ResolvedCall::of(&mut context);
+        let call = resolved.call(&context, request.bytes().clone(), format);
         let answer = async move {
-            let reply = asked.api.gateway.call(&asked.auth, call?).await?;
-            Ok(response(ReplyMetadata::from_reply(&reply), asked.response(reply, format)?))
+            let reply = resolved.api.gateway.call(&resolved.auth, call?).await?;
+            Ok(response(ReplyMetadata::from_reply(&reply), resolved.response(reply, format)?))
         };
         Box::pin(answer.map_err(|error: CallError| for_rpc(&error)))
     }
@@ -208,13 +208,13 @@ impl Dispatcher for Methods {
         request: Bytes,
         format: CodecFormat,
     ) -> StreamingResult {
-        let asked = ResolvedCall::of(&mut context);
-        let call = asked.call(&context, request, format);
+        let resolved = ResolvedCall::of(&mut context);
+        let call = resolved.call(&context, request, format);
         let answer = async move {
-            let (head, messages) = asked.api.stream(asked.auth.clone(), call?).await?;
+            let (head, messages) = resolved.api.stream(resolved.auth.clone(), call?).await?;
             let messages: EncodedStream = Box::pin(messages.map(move |message| {
                 message
-                    .and_then(|reply| asked.response(reply, format))
+                    .and_then(|reply| resolved.response(reply, format))
                     .map_err(|error| for_rpc(&error))
             }));
             Ok(response(ReplyMetadata::from_reply(&head), messages))

@@ -109,16 +109,16 @@ impl Services {
     ) -> Option<T> {
         let index = self.index.load();
         let catalog = self.catalog.load();
-        let found = lookup(index.systems.get(system)?)?;
+        let entry = lookup(index.systems.get(system)?)?;
         if index.version >= catalog.view.version {
-            return Some(found);
+            return Some(entry);
         }
         if let Ok(rebuild_lock) = Arc::clone(&self.rebuild_lock).try_lock_owned() {
             drop(self.rebuild(rebuild_lock));
         }
-        let name = &found.as_ref().view.name;
-        let known = &index.systems.get(system)?.types.get(name)?.registration;
-        known.is_same(catalog.type_of(system, name)?).then_some(found)
+        let name = &entry.as_ref().view.name;
+        let registration = &index.systems.get(system)?.types.get(name)?.registration;
+        registration.is_same(catalog.type_of(system, name)?).then_some(entry)
     }
 
     fn rebuild(&self, rebuild_lock: OwnedMutexGuard<()>) -> JoinHandle<()> {

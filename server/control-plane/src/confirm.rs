@@ -154,10 +154,10 @@ impl RenewalRegistry {
     /// Updates the members from the committed state, as (node, incarnation, is down).
     pub(crate) fn set_members(&self, now: Tick, members: &[(NodeId, u64, bool)]) {
         let mut registry_state = self.0.lock();
-        let up = members.iter().filter(|(_, _, down)| !down);
+        let live_members = members.iter().filter(|(_, _, down)| !down);
         registry_state
             .tracker
-            .set_members(now, up.map(|(node, incarnation, _)| (*node, *incarnation)));
+            .set_members(now, live_members.map(|(node, incarnation, _)| (*node, *incarnation)));
         let is_member = |node| members.iter().any(|(member, ..)| *member == node);
         registry_state.arrivals.retain(|node, _| is_member(*node));
         registry_state.clocks.retain(is_member);
@@ -188,13 +188,13 @@ impl RenewalRegistry {
     /// Returns the age and contents of each node's latest renewal.
     pub(crate) fn leases(&self, timings: &Timings, now: Tick) -> Vec<NodeLease> {
         let registry_state = self.0.lock();
-        let whole = u64::try_from((timings.lease + timings.margin).as_millis()).unwrap_or(u64::MAX);
+        let lease_ms = u64::try_from((timings.lease + timings.margin).as_millis()).unwrap_or(u64::MAX);
         let leases = registry_state.arrivals.iter().map(|(node, arrival)| {
             let age = now.micros_since(arrival.at) / 1_000;
             NodeLease {
                 node_id: node.0,
                 renewed_ago_ms: Some(age),
-                remaining_ms: whole.saturating_sub(age),
+                remaining_ms: lease_ms.saturating_sub(age),
                 view_version: arrival.view_version,
                 version: arrival.version.clone(),
                 time_zones: arrival.time_zones.clone(),
@@ -267,10 +267,10 @@ impl QuorumRounds {
     pub(crate) async fn run(mut self) -> Result<(), Infallible> {
         let mut batch = Vec::new();
         while self.queue.recv_many(&mut batch, QUEUE).await > 0 {
-            let began = Tick::now();
+            let started_at = Tick::now();
             let confirmed = self.proposer.read_index().await;
             if confirmed.is_some() {
-                metrics::round_confirmed(Tick::now().micros_since(began), batch.len());
+                metrics::round_confirmed(Tick::now().micros_since(started_at), batch.len());
             }
             for renewal in batch.drain(..) {
                 let answer = self.build_response(&renewal, confirmed);
@@ -305,10 +305,10 @@ impl QuorumRounds {
             answer.superseded = true;
             return answer;
         }
-        let down = member.state() == NodeState::Down;
-        self.registry.record_renewal(renewal, down);
-        // Check `down` too: an earlier leader's proposal may have marked the node as down since the renewal arrived.
-        answer.confirmed = renewal.result == RenewalResult::Accepted && !down;
+        let is_down = member.state() == NodeState::Down;
+        self.registry.record_renewal(renewal, is_down);
+        // Check `is_down` too: an earlier leader's proposal may have marked the node as down since the renewal arrived.
+        answer.confirmed = renewal.result == RenewalResult::Accepted && !is_down;
         // Before the node uses this lease, it must apply every entry that the leader has applied. The round's read
         // index would not be enough, because later entries may also affect the node.
         answer.applied_at_least = state.applied_index();

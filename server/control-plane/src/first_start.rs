@@ -81,7 +81,7 @@ impl JoiningNode<'_> {
         // Only the pauses count, so that an outage of the database is not reported as a wrong `store.url`.
         let mut mismatched_for = Duration::ZERO;
         loop {
-            let began = Tick::now();
+            let started_at = Tick::now();
             let mut seen = self.greet_seeds(seeds, false).await;
             seen.retain(|seed| {
                 only_cluster.is_none_or(|id| are_related(&seed.answer.cluster_id, id))
@@ -101,7 +101,7 @@ impl JoiningNode<'_> {
             if let Some(count) = expected
                 && seen.iter().all(|seen| seen.answer.cluster_id.is_empty())
                 && self.is_founder(&seen, count)
-                && self.collect_promises(seeds, count, began).await
+                && self.collect_promises(seeds, count, started_at).await
             {
                 return Ok(Identity::founder());
             }
@@ -161,8 +161,8 @@ impl JoiningNode<'_> {
         let mut matching = Vec::new();
         let mut mismatches = Vec::new();
         for member in members {
-            let read = store.read(NodeId(member.answer.node_id)).await;
-            let (cluster, mark) = read.map_err(Error::WrongStore)?;
+            let result = store.read(NodeId(member.answer.node_id)).await;
+            let (cluster, mark) = result.map_err(Error::WrongStore)?;
             match store_probe::compare(&member.answer, cluster.as_deref(), mark) {
                 Some(mismatch) => mismatches.push(mismatch),
                 None => matching.push(member),

@@ -202,8 +202,8 @@ impl Handle {
     pub fn fatal(&self) -> impl Future<Output = Fatal> + Send + use<> {
         let mut fatal = self.fatal.clone();
         async move {
-            let found = fatal.wait_for(Option::is_some).await.ok().and_then(|found| found.clone());
-            match found {
+            let error = fatal.wait_for(Option::is_some).await.ok().and_then(|found| found.clone());
+            match error {
                 Some(fatal) => fatal,
                 // An orderly shutdown: nothing failed.
                 None => std::future::pending().await,

@@ -138,14 +138,14 @@ pub fn starting(step: &str) -> HealthReport {
 pub fn assess(status: &GetClusterStatusResponse, seen: &Observations) -> HealthReport {
     let nodes: Vec<NodeView> = status.nodes.iter().map(responsive_view).collect();
     let tolerance = Tolerance::of(&nodes, status.leader_answered && status.lease_held);
-    let own = status.node_id;
+    let local_id = status.node_id;
     let mut problems = Vec::new();
     if seen.is_stopping {
-        problems.push(Reason::Stopping.problem(own, "the node is shutting down", ""));
+        problems.push(Reason::Stopping.problem(local_id, "the node is shutting down", ""));
     }
-    problems.extend(store_problem(own, &seen.store));
+    problems.extend(store_problem(local_id, &seen.store));
     problems.extend(quorum_problem(status, seen, &tolerance));
-    let others = status.nodes.iter().filter(|node| node.node_id != own);
+    let others = status.nodes.iter().filter(|node| node.node_id != local_id);
     let is_confirmed = tolerance.outlook != Outlook::Unconfirmed;
     let of_others = others.filter_map(|node| node_problem(node, seen, is_confirmed));
     problems.extend(of_others.take(NODE_PROBLEMS_MAX));
@@ -223,16 +223,16 @@ fn quorum_problem(
 /// Explains an expired lease. The majority counts as lost only if this node has asked the voters themselves.
 fn lease_problem(status: &GetClusterStatusResponse, seen: &Observations) -> HealthProblem {
     let voters = || status.nodes.iter().filter(|node| node.voter);
-    let all = voters().count();
+    let total = voters().count();
     let responding = voters().filter(|node| !seen.unreachable.contains(&node.node_id)).count();
-    if all == 0 || responding > all / 2 {
+    if total == 0 || responding > total / 2 {
         let text = "the node has no lease, and is waiting for a leader to grant one";
         let advice =
             "if this lasts, check that the nodes can reach each other and get enough CPU time";
         return Reason::NoLease.problem(status.node_id, text, advice);
     }
     let text =
-        format!("cannot reach a majority of the cluster: {responding} of {all} voters respond");
+        format!("cannot reach a majority of the cluster: {responding} of {total} voters respond");
     let advice = "start the nodes that are not running, and check the network between the nodes. If they can never \
         return, see \"Recover from a lost majority\" in docs/cluster.md";
     Reason::NoMajority.problem(status.node_id, text, advice)
@@ -252,8 +252,8 @@ fn node_problem(
     } else if is_confirmed && node.unresponsive {
         (Reason::NodeUnavailable, "is not renewing its lease".to_owned())
     } else {
-        let why = seen.store_failures.get(&id)?;
-        (Reason::NodeWithoutDatabase, format!("cannot use the database: {why}"))
+        let cause = seen.store_failures.get(&id)?;
+        (Reason::NodeWithoutDatabase, format!("cannot use the database: {cause}"))
     };
     Some(reason.problem(id, format!("node {id} ({}) {condition}", node.address), ""))
 }

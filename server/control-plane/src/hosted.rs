@@ -61,13 +61,13 @@ pub(crate) struct EligibilityReconciler {
 impl HostedTypes {
     pub(crate) fn set(&self, types: impl IntoIterator<Item = Key>, hosted: bool) {
         {
-            let mut all = self.0.types.lock();
+            let mut state = self.0.types.lock();
             for key in types {
-                all.departed.remove(&key);
+                state.departed.remove(&key);
                 if hosted {
-                    all.connected.insert(key);
+                    state.connected.insert(key);
                 } else {
-                    all.connected.remove(&key);
+                    state.connected.remove(&key);
                 }
             }
         }
@@ -76,10 +76,10 @@ impl HostedTypes {
 
     pub(crate) fn leave(&self, types: impl IntoIterator<Item = Key>) {
         {
-            let mut all = self.0.types.lock();
+            let mut state = self.0.types.lock();
             for key in types {
-                all.connected.remove(&key);
-                all.departed.insert(key);
+                state.connected.remove(&key);
+                state.departed.insert(key);
             }
         }
         self.0.changed.notify_one();

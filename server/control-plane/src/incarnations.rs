@@ -135,14 +135,14 @@ impl Incarnations {
 /// Returns `lives` followed by `last`. An incarnation that is in both lists appears only at the end. If the result
 /// exceeds the limit, the oldest entries are dropped.
 fn followed_by(lives: &[u64], last: &[u64]) -> Vec<u64> {
-    let mut all: Vec<u64> =
+    let mut merged: Vec<u64> =
         lives.iter().filter(|incarnation| !last.contains(incarnation)).copied().collect();
     for incarnation in last.iter().filter(|incarnation| **incarnation != 0) {
-        all.retain(|earlier| earlier != incarnation);
-        all.push(*incarnation);
+        merged.retain(|earlier| earlier != incarnation);
+        merged.push(*incarnation);
     }
-    all.drain(..all.len().saturating_sub(INCARNATIONS_MAX));
-    all
+    merged.drain(..merged.len().saturating_sub(INCARNATIONS_MAX));
+    merged
 }
 
 /// Generates a random, non-zero incarnation number.

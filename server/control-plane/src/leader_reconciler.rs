@@ -112,9 +112,9 @@ impl TaskSlot {
         let Some(work) = &mut self.work else {
             return std::future::pending().await;
         };
-        let done = work.await;
+        let result = work.await;
         self.work = None;
-        if done.is_err() {
+        if result.is_err() {
             self.not_before = Tick::now().plus_millis(FAILURE_PAUSE_MILLIS);
         }
     }
@@ -240,9 +240,9 @@ impl LeaderReconciler {
             }
             state.clone()
         };
-        let up = state.machine.members().filter(|(_, member)| member.state() == NodeState::Up);
-        let up = up.map(|(id, _)| id).collect();
-        let held = self.held_types.update(state.machine.eligibility(), &up, now);
+        let live_nodes = state.machine.members().filter(|(_, member)| member.state() == NodeState::Up);
+        let live_nodes = live_nodes.map(|(id, _)| id).collect();
+        let held_types = self.held_types.update(state.machine.eligibility(), &live_nodes, now);
         self.placement.not_before = now.plus_millis(PLAN_PAUSE_MILLIS);
         let proposer = self.proposer.clone();
         let settled = Arc::clone(&self.settled);
@@ -255,7 +255,7 @@ impl LeaderReconciler {
                 settled.store(version, Ordering::Release);
                 return Ok(());
             }
-            moves.retain(|it| !held.contains(&it.type_id));
+            moves.retain(|it| !held_types.contains(&it.type_id));
             if moves.is_empty() {
                 return Ok(());
             }
@@ -333,12 +333,12 @@ impl LeaderReconciler {
                 .collect();
             (group, matched, metrics.last_log_index.unwrap_or_default())
         };
-        let own = *self.proposer.raft.node_id();
+        let local_id = *self.proposer.raft.node_id();
         let state = self.proposer.replicated.read();
         if state.machine.cluster_id().is_empty() {
             return None;
         }
-        let wanted: BTreeMap<u64, DesiredNode> = state
+        let desired: BTreeMap<u64, DesiredNode> = state
             .machine
             .members()
             .map(|(node, member)| {
@@ -348,21 +348,21 @@ impl LeaderReconciler {
                 let ready = member.state() == NodeState::Up && caught_up;
                 // The leader never replaces itself as a voter, even if the committed state marks it as down.
                 let absent =
-                    node.0 != own && self.absences.is_down_for(node, VOTER_DOWN_TIMEOUT, now);
+                    node.0 != local_id && self.absences.is_down_for(node, VOTER_DOWN_TIMEOUT, now);
                 (node.0, DesiredNode { address, ready, absent })
             })
             .collect();
-        voters::next(&group, &wanted, self.options.voters_max)
+        voters::next(&group, &desired, self.options.voters_max)
     }
 }
 
 /// Changes the Raft membership. Returns when the change is committed or has failed.
 async fn change_membership(proposer: Proposer, change: Change) -> Result<(), CallError> {
     let raft = &proposer.raft;
-    let own = *raft.node_id();
+    let local_id = *raft.node_id();
     let at = |node: u64, address: &str| BTreeMap::from([(node, BasicNode::new(address))]);
     let members = match change {
-        Change::Demote(gone) if gone.contains(&own) => {
+        Change::Demote(gone) if gone.contains(&local_id) => {
             transfer_leadership(&proposer, 0).await?;
             // Occupy the task slot during the election, or the transfer would be requested in a busy loop.
             tokio::time::sleep(IDLE_INTERVAL).await;

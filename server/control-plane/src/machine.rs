@@ -155,8 +155,8 @@ impl Machine {
     /// Returns the node whose data directory has this id.
     #[must_use]
     pub fn node_of_data_dir(&self, data_dir_id: &str) -> Option<NodeId> {
-        let found = self.members.iter().find(|(_, member)| *member.data_dir_id == *data_dir_id);
-        found.map(|(id, _)| *id)
+        let entry = self.members.iter().find(|(_, member)| *member.data_dir_id == *data_dir_id);
+        entry.map(|(id, _)| *id)
     }
 
     /// Returns the committed cluster version: the newest command version that every node supports.

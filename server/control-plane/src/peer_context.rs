@@ -64,7 +64,7 @@ impl PeerContext {
         store: Option<Arc<dyn StoreProbe>>,
     ) -> Self {
         let promise = Mutex::default();
-        let known = OnceLock::new();
+        let committed = OnceLock::new();
         let member = OnceLock::new();
         Self(Arc::new(Inner {
             data_dir_id,
@@ -72,7 +72,7 @@ impl PeerContext {
             joins_only,
             store,
             promise,
-            committed: known,
+            committed,
             member,
         }))
     }
@@ -112,12 +112,12 @@ impl PeerContext {
     /// Promises a founder not to found another cluster. Returns false while a promise to another founder is valid.
     pub(crate) fn promise(&self, founder: &str, now: Tick) -> bool {
         let mut promise = self.0.promise.lock();
-        let taken = promise.as_ref().is_some_and(|p| p.founder != founder && now < p.until);
-        if !taken {
+        let is_taken = promise.as_ref().is_some_and(|p| p.founder != founder && now < p.until);
+        if !is_taken {
             let until = now.plus_millis(PROMISE_MILLIS);
             *promise = Some(Promise { founder: founder.to_owned(), until });
         }
-        !taken
+        !is_taken
     }
 
     /// Replies to another node's greeting.

@@ -66,8 +66,8 @@ impl Proposer {
             return 0;
         };
         let voters = metrics.membership_config.membership().voter_ids();
-        let has = voters.filter_map(|voter| Some(matched.get(&voter)?.map_or(0, |at| at.index)));
-        last.saturating_sub(has.min().unwrap_or(last))
+        let indexes = voters.filter_map(|voter| Some(matched.get(&voter)?.map_or(0, |at| at.index)));
+        last.saturating_sub(indexes.min().unwrap_or(last))
     }
 
     /// Returns true if a member responds in time, or is this node.
@@ -75,8 +75,8 @@ impl Proposer {
         let view = self.publisher.current();
         let Some(known) = view.node_of(node) else { return false };
         // Every member responds to the lease query immediately, even on older releases.
-        let asked = self.peers.list_leases(node.0, &known.peer_address, false, timeout);
-        node.0 == *self.raft.node_id() || asked.await.is_ok()
+        let request = self.peers.list_leases(node.0, &known.peer_address, false, timeout);
+        node.0 == *self.raft.node_id() || request.await.is_ok()
     }
 
     /// Returns the current cluster time.
@@ -135,8 +135,8 @@ impl Proposer {
     /// entry beyond that index.
     #[boxed]
     pub(crate) async fn read_index(&self) -> Option<u64> {
-        let asked = self.raft.ensure_linearizable(ReadPolicy::ReadIndex);
-        match tokio::time::timeout(READ_INDEX_TIMEOUT, asked).await {
+        let request = self.raft.ensure_linearizable(ReadPolicy::ReadIndex);
+        match tokio::time::timeout(READ_INDEX_TIMEOUT, request).await {
             Ok(Ok(read)) => Some(read.log_id().index),
             Ok(Err(error)) => {
                 tracing::debug!(%error, "failed to confirm leadership with a quorum");

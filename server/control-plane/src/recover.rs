@@ -87,8 +87,8 @@ impl MetadataSnapshot {
 /// that backups and databases from before and after a recovery are still recognised as [related](are_related).
 #[must_use]
 pub fn successor_id(former: &str) -> String {
-    let fresh = uuid::Uuid::now_v7().to_string();
-    let (time, _) = fresh.rsplit_once('-').expect("a UUID has five groups");
+    let new_id = uuid::Uuid::now_v7().to_string();
+    let (time, _) = new_id.rsplit_once('-').expect("a UUID has five groups");
     format!("{time}-{}", lineage(former))
 }
 
@@ -205,9 +205,9 @@ fn rebuild(
     commands.extend(lost.iter().map(|(node, _)| Command::RemoveNode(RemoveNode { node: *node })));
     let raised = epochs.iter().filter_map(|(shard, above)| {
         let mut types = machine.types();
-        let found = types.find(|it| it.system == shard.system && it.name == shard.actor_type)?;
+        let actor_type = types.find(|it| it.system == shard.system && it.name == shard.actor_type)?;
         // Pass the stored epoch plus one, because `RaiseEpochs` skips a shard whose epoch equals `above`.
-        Some(EpochRaise { type_id: found.id, shard: shard.number, above: above.next() })
+        Some(EpochRaise { type_id: actor_type.id, shard: shard.number, above: above.next() })
     });
     commands.push(Command::RaiseEpochs(RaiseEpochs { shards: raised.collect() }));
     let damage =

@@ -180,11 +180,11 @@ impl Renewals {
                 Some((leader, address)) => {
                     let envelope = Some(proposer.peers.envelope(leader));
                     let request = RenewLeaseRequest { envelope, ..request };
-                    let asked = proposer.peers.renew(leader, &address, request, timeout).await;
-                    let asked = asked.inspect_err(
+                    let response = proposer.peers.renew(leader, &address, request, timeout).await;
+                    let response = response.inspect_err(
                         |error| tracing::debug!(%error, leader, "lease renewal request failed"),
                     );
-                    asked.ok()
+                    response.ok()
                 }
             };
             RenewalResult { number, sent_at, response: answer }
@@ -244,9 +244,9 @@ impl Renewals {
         }
         let ahead = Millis::now().0 - clock.now().0;
         metrics::clock(ahead, clock.error_us());
-        let wrong = ahead.abs() > CLOCK_OFFSET_WARN_MS;
-        if wrong != std::mem::replace(&mut self.clock_is_wrong, wrong) {
-            if wrong {
+        let is_skewed = ahead.abs() > CLOCK_OFFSET_WARN_MS;
+        if is_skewed != std::mem::replace(&mut self.clock_is_wrong, is_skewed) {
+            if is_skewed {
                 tracing::warn!(
                     ahead_ms = ahead,
                     "this machine's clock differs from the clocks of most nodes; using the cluster time instead"

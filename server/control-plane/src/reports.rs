@@ -119,8 +119,8 @@ impl PendingReports {
 
 /// Returns a shard's type id and owner.
 fn find(view: &ClusterView, shard: &ShardId) -> Option<(u32, ShardOwner)> {
-    let found = view.type_of(&shard.system, &shard.actor_type)?;
-    found.shards.get(shard.number as usize).map(|owner| (found.id, *owner))
+    let actor_type = view.type_of(&shard.system, &shard.actor_type)?;
+    actor_type.shards.get(shard.number as usize).map(|owner| (actor_type.id, *owner))
 }
 
 #[cfg(test)]

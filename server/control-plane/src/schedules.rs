@@ -199,13 +199,13 @@ impl Schedules {
             once: false,
             limit: self.limit_of(system),
         };
-        let made = self.commit_create(create, request, replace).await;
+        let result = self.commit_create(create, request, replace).await;
         let Err(refusal) = first else {
-            return made;
+            return result;
         };
         // The spec has no future due time. It was proposed anyway, because it may be a late retry, which only the state
         // machine can recognise. If it was rejected, return the local error, which is more specific.
-        made.map_err(|error| if error.kind == ErrorKind::InvalidArgument { refusal } else { error })
+        result.map_err(|error| if error.kind == ErrorKind::InvalidArgument { refusal } else { error })
     }
 
     /// Schedules a single delayed call. Returns the name of its schedule; the same request id gives the same name.
@@ -284,12 +284,12 @@ impl Schedules {
     ) -> ChangeResult {
         let (has_system, is_full) = {
             let state = self.proposer.replicated.read();
-            let all = state.machine.schedules();
+            let schedules = state.machine.schedules();
             let system = &create.system;
             let name = &create.name;
-            let is_full = all.count(system) as u64 >= create.limit
-                && all.get(system, name).is_none()
-                && !request.is_some_and(|request| all.was_created(system, name, request));
+            let is_full = schedules.count(system) as u64 >= create.limit
+                && schedules.get(system, name).is_none()
+                && !request.is_some_and(|request| schedules.was_created(system, name, request));
             (state.machine.has_system(&create.system), is_full)
         };
         // Reject the change locally, so that a flood of requests over the quota does not reach the log.
@@ -343,9 +343,9 @@ impl Schedules {
         // If the schedule fires after a delay, every update restarts that delay, even if the spec is unchanged.
         let counts =
             matches!(spec.when, When::After(_)) && self.proposer.cluster_supports(RENEWAL_VERSION);
-        let known = self.get(system, name).filter(|known| !counts && known.spec() == spec);
-        if let Some(known) = known {
-            return Ok(known);
+        let unchanged = self.get(system, name).filter(|known| !counts && known.spec() == spec);
+        if let Some(unchanged) = unchanged {
+            return Ok(unchanged);
         }
         let now = self.proposer.advanced_now()?;
         let first = Some(first_time(system, name, &spec, now, self.proposer.latest())?);
@@ -362,8 +362,8 @@ impl Schedules {
         let now = self.proposer.advanced_now()?;
         let known = self.get(system, name);
         let rings = known.filter(|known| known.next().is_some_and(|next| next.due() <= now));
-        let same = rings.is_some_and(|known| known.spec() == *spec);
-        Ok(same
+        let is_same = rings.is_some_and(|known| known.spec() == *spec);
+        Ok(is_same
             && matches!(spec.when, When::After(_))
             && self.proposer.cluster_supports(SETTING_VERSION))
     }
@@ -382,8 +382,8 @@ impl Schedules {
             return Ok(spec);
         }
         if matches!(spec.when, When::Months { .. }) {
-            let what = "a schedule that repeats by calendar months";
-            self.proposer.check_version(what, CALENDAR_VERSION)?;
+            let feature = "a schedule that repeats by calendar months";
+            self.proposer.check_version(feature, CALENDAR_VERSION)?;
         }
         Ok(spec.with_fixed_window())
     }
@@ -400,18 +400,18 @@ impl Schedules {
     pub fn list(&self, system: &str, prefix: &str, after: &str, limit: usize) -> Page {
         let limit = limit.clamp(1, PAGE_MAX);
         let state = self.proposer.replicated.read();
-        let mut found: Vec<Arc<Schedule>> = state
+        let mut page: Vec<Arc<Schedule>> = state
             .machine
             .schedules()
             .list(system, after, prefix)
             .take(limit + 1)
             .cloned()
             .collect();
-        let next = (found.len() > limit).then(|| {
-            found.truncate(limit);
-            found.last().map(|last| Arc::clone(last.name())).unwrap_or_default()
+        let next = (page.len() > limit).then(|| {
+            page.truncate(limit);
+            page.last().map(|last| Arc::clone(last.name())).unwrap_or_default()
         });
-        Page { schedules: found, next }
+        Page { schedules: page, next }
     }
 
     /// Pauses a schedule, so that it does not fire.
@@ -431,7 +431,7 @@ impl Schedules {
     pub async fn resume(&self, system: &str, name: &str) -> Result<Arc<Schedule>, CallError> {
         check::name(name)?;
         for _ in 0..ATTEMPTS {
-            let known = self.get(system, name);
+            let existing = self.get(system, name);
             let now = self.proposer.advanced_now()?;
             let mut resume = Resume {
                 schedule: named(system, name),
@@ -440,11 +440,11 @@ impl Schedules {
                 next: None,
                 missed: 0,
             };
-            if let Some(known) = &known {
-                resume.generation = known.generation();
-                if let Some(pending) = known.next() {
+            if let Some(existing) = &existing {
+                resume.generation = existing.generation();
+                if let Some(pending) = existing.next() {
                     resume.number = pending.number;
-                    let step = Times::of_schedule(known)
+                    let step = Times::of_schedule(existing)
                         .map(|(_, times)| times.after_pause(pending.nominal, now));
                     (resume.next, resume.missed) =
                         step.map_or((None, 0), |step| (step.next, step.missed));

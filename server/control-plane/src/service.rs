@@ -144,8 +144,8 @@ impl OpenedControlPlane {
             }
         };
         // A node without a peer address is unreachable for other nodes, so it is always a single-node cluster.
-        let alone = options.peer_address.is_empty();
-        let clock = if alone { ClusterClock::own() } else { ClusterClock::unsynced() };
+        let is_standalone = options.peer_address.is_empty();
+        let clock = if is_standalone { ClusterClock::own() } else { ClusterClock::unsynced() };
         let proposer = Proposer { raft, replicated, publisher, peers, clock };
         // Box the future: it contains every part of the control plane, and callers keep it on their stacks.
         let running = ControlPlane::run(
@@ -361,8 +361,8 @@ impl ControlPlane {
     /// Commits the cluster's first command, which sets the cluster id, unless that is already done.
     async fn bootstrap_cluster(&self, options: &Options, startup: &Startup) -> Result<(), Error> {
         let cluster_id = self.identity.cluster_id.clone();
-        let named = self.handle.proposer.replicated.read().machine.cluster_id() == cluster_id;
-        if named {
+        let has_cluster_id = self.handle.proposer.replicated.read().machine.cluster_id() == cluster_id;
+        if has_cluster_id {
             return Ok(());
         }
         let command = Command::BootstrapCluster(BootstrapCluster {

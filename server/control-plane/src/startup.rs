@@ -62,13 +62,13 @@ impl Startup {
     /// # Errors
     /// The node was removed, another process runs as this node, or the cluster does not support this version.
     pub(crate) async fn begin(&self, first: GreetingRound) -> Result<(), Fatal> {
-        let begun = tokio::select! {
+        let result = tokio::select! {
             begun = self.keep_proposing() => begun,
             greeted = self.keep_greeting(first) => greeted.map(|never| match never {}),
         };
         // A node whose incarnation is committed may start elections, even if no peer replied to a greeting.
-        self.proposer.raft.runtime_config().elect(begun.is_ok());
-        begun
+        self.proposer.raft.runtime_config().elect(result.is_ok());
+        result
     }
 
     async fn keep_proposing(&self) -> Result<(), Fatal> {

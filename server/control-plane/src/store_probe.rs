@@ -42,19 +42,19 @@ pub(crate) fn compare(
     cluster: Option<&str>,
     mark: u64,
 ) -> Option<Mismatch> {
-    let theirs = &member.cluster_id;
+    let peer_cluster = &member.cluster_id;
     let text = match cluster {
-        Some(stored) if stored != theirs => wrong_cluster(stored, theirs),
+        Some(stored) if stored != peer_cluster => wrong_cluster(stored, peer_cluster),
         Some(_) if mark >= member.store_mark => return None,
         Some(_) => format!(
-            "the database is an outdated copy of the database of cluster {theirs}: it lacks commits of node {}. Set \
+            "the database is an outdated copy of the database of cluster {peer_cluster}: it lacks commits of node {}. Set \
              store.url to the database that the cluster's nodes use",
             member.node_id
         ),
-        None => unnamed_store(theirs),
+        None => unnamed_store(peer_cluster),
     };
     // After a recovery, a node of the former cluster may reply before a node of the new one does.
-    let is_final = cluster.is_some_and(|stored| !are_related(stored, theirs));
+    let is_final = cluster.is_some_and(|stored| !are_related(stored, peer_cluster));
     Some(Mismatch { text, is_final })
 }
 

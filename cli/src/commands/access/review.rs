@@ -62,11 +62,11 @@ pub(crate) async fn warning(connection: &Connection, change: Change<'_>) -> Opti
 /// when the rule's type is `*`. A channel has no actor key or action, so the rule's key and action are ignored for
 /// channels.
 fn denies_channels_too(rule: &Rule) -> bool {
-    let any = Pattern::any();
+    let wildcard = Pattern::any();
     rule.effect == Effect::Deny
         && rule.role.has(Permission::Subscribe)
-        && rule.actor_type == any
-        && (rule.key != any || rule.action != any)
+        && rule.actor_type == wildcard
+        && (rule.key != wildcard || rule.action != wildcard)
 }
 
 /// Returns true if the rules make at least one principal a cluster admin.

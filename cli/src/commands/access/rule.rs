@@ -240,9 +240,9 @@ impl Printable for Rule {
     fn cells(&self) -> Vec<String> {
         let texts =
             [self.who.as_str(), self.role, &self.system, &self.r#type, &self.key, &self.action];
-        let shown = texts.into_iter().map(|text| text.escape_debug().to_string());
+        let cells = texts.into_iter().map(|text| text.escape_debug().to_string());
         let effect = format!("{}{}", self.effect, if self.literal { " (literal)" } else { "" });
-        std::iter::once(effect).chain(shown).collect()
+        std::iter::once(effect).chain(cells).collect()
     }
 
     /// Returns the arguments that remove this rule when passed to `callboard access remove`.
@@ -251,11 +251,11 @@ impl Printable for Rule {
         match (self.system.as_str(), self.r#type.as_str(), self.key.as_str()) {
             (ANY, ANY, ANY) => name.push_str(" --everywhere"),
             (system, actor_type, key) => {
-                let on = match key {
+                let target = match key {
                     ANY => word(actor_type),
                     key => word(&format!("{actor_type}/{key}")),
                 };
-                name.push_str(&format!(" {on} --system {}", word(system)));
+                name.push_str(&format!(" {target} --system {}", word(system)));
             }
         }
         if self.action != ANY {

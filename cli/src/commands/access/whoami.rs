@@ -23,9 +23,9 @@ impl Printable for Identity {
     const COLUMNS: &'static [&'static str] = &["PRINCIPAL", "GROUPS", "EXPIRES"];
 
     fn cells(&self) -> Vec<String> {
-        let shown = |text: String| if text.is_empty() { "-".into() } else { text };
+        let format_cell = |text: String| if text.is_empty() { "-".into() } else { text };
         let groups = self.groups.join(" ");
-        vec![shown(self.principal.clone()), shown(groups), output::time(self.expires_at_ms)]
+        vec![format_cell(self.principal.clone()), format_cell(groups), output::time(self.expires_at_ms)]
     }
 
     fn name(&self) -> String {

@@ -150,8 +150,8 @@ impl Printable for Actor {
             Self { .. } => "idle",
         };
         let waits = self.condition.clone().filter(|condition| condition != "idle");
-        let doing = self.running.as_ref().map(HeldCall::summary).or(waits);
-        let doing = doing
+        let activity = self.running.as_ref().map(HeldCall::summary).or(waits);
+        let activity = activity
             .into_iter()
             .chain(pending::summary(&self.pending))
             .reduce(|a, b| format!("{a}; {b}"));
@@ -164,7 +164,7 @@ impl Printable for Actor {
             shard.map_or("-".into(), |shard| shard.node_id.to_string()),
             shard.map_or("-".into(), |shard| shard.shard.to_string()),
             output::time(self.updated_at_ms),
-            doing.unwrap_or_else(|| "-".into()),
+            activity.unwrap_or_else(|| "-".into()),
         ]
     }
 
@@ -180,8 +180,8 @@ impl Printable for Actor {
             trouble.map(|one| ("trouble".to_owned(), format!("{} [{}]", one.message, one.reason)));
         let running = self.running.iter().map(|call| ("running".to_owned(), call.details()));
         let waiting = labelled("waiting", self.waiting.iter().map(HeldCall::details));
-        let more = self.more_pending.then(|| "and more".to_owned());
-        let pending = labelled("pending", self.pending.iter().map(PendingCall::line).chain(more));
+        let overflow_note = self.more_pending.then(|| "and more".to_owned());
+        let pending = labelled("pending", self.pending.iter().map(PendingCall::line).chain(overflow_note));
         output::pairs(out, rows.chain(running).chain(waiting).chain(pending).chain(trouble))
     }
 }

@@ -71,7 +71,7 @@ enum Largest {
 impl ListArgs {
     /// Fetches pages of actors up to the limit and prints them.
     pub(super) async fn run(self, global: &Global) -> Result<(), Failure> {
-        let asked = self.request(&global.system)?;
+        let base_request = self.request(&global.system)?;
         let connection = global.connect().await?;
         let types = match &self.actor_type {
             Some(actor_type) => vec![actor_type.clone()],
@@ -86,12 +86,12 @@ impl ListArgs {
         let mut truncated = false;
         let mut unresponsive = BTreeSet::new();
         'types: for r#type in types {
-            let mut request = ListActorsRequest { r#type, ..asked.clone() };
+            let mut request = ListActorsRequest { r#type, ..base_request.clone() };
             loop {
                 // Request one extra actor to detect whether the list is truncated.
                 let remaining = if self.largest.is_some() { limit } else { limit - actors.len() };
-                let wanted = u32::try_from(remaining.saturating_add(1)).unwrap_or(PAGE_SIZE_MAX);
-                request.page_size = wanted.min(PAGE_SIZE_MAX);
+                let page_size = u32::try_from(remaining.saturating_add(1)).unwrap_or(PAGE_SIZE_MAX);
+                request.page_size = page_size.min(PAGE_SIZE_MAX);
                 let page =
                     connection.call(connection.actors().list_actors(request.clone())).await?;
                 unresponsive.extend(page.silent_nodes);
@@ -123,7 +123,7 @@ impl ListArgs {
     }
 
     fn request(&self, system: &str) -> Result<ListActorsRequest, Failure> {
-        let only = match self {
+        let filter = match self {
             Self { busy: true, .. } => ActorFilter::Busy,
             Self { stuck: true, .. } => ActorFilter::Stuck,
             Self { failing: true, .. } => ActorFilter::Failing,
@@ -139,7 +139,7 @@ impl ListArgs {
             system: system.to_owned(),
             key_prefix: self.prefix.clone(),
             tags: self.tags.iter().cloned().collect(),
-            only: only.into(),
+            only: filter.into(),
             order: order.into(),
             ..ListActorsRequest::default()
         })

@@ -105,8 +105,8 @@ impl LogArgs {
         let is_streamed = self.follow || matches!(global.output, Format::Jsonl | Format::Name);
         let mut stream = call.subscribe();
         let mut collected = Vec::new();
-        let mut more = left > 0;
-        while left > 0 && (more || self.follow) {
+        let mut has_more = left > 0;
+        while left > 0 && (has_more || self.follow) {
             let limit = left.min(limits::QUERY_PAGE_ROWS_MAX as u64);
             let page: Page = match self.follow {
                 true => stream.next(&json!({ "after": after })).await?,
@@ -114,7 +114,7 @@ impl LogArgs {
                     call.get(&json!({ "after": after, "before": before, "limit": limit })).await?
                 }
             };
-            more = page.more;
+            has_more = page.more;
             for entry in page.entries.into_iter().take(left as usize) {
                 if entry.position.saturating_sub(after) > 1 {
                     let first = after + 1;
@@ -134,9 +134,9 @@ impl LogArgs {
             connection.check_actor(self.actor.in_system(&global.system)).await?;
         }
         if !is_streamed {
-            global.printer().list(&collected, more)?;
+            global.printer().list(&collected, has_more)?;
         }
-        if more {
+        if has_more {
             global.reporter().note(&format!("more entries follow; continue with --after {after}"));
         }
         Ok(())

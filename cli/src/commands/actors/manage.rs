@@ -92,12 +92,12 @@ impl ActorArgs {
     pub(super) async fn delete(self, global: &Global) -> Result<(), Failure> {
         let connection = global.connect().await?;
         let request = DeleteActorRequest { actor: Some(self.actor.in_system(&global.system)) };
-        let gone = connection.call(connection.actors().delete_actor(request)).await;
-        let gone = self.explain_timeout(global, &connection, gone).await?;
-        self.check_existed(gone.revision)?;
-        global.reporter().note(&format!("deleted {} at revision {}", self.actor, gone.revision));
+        let response = connection.call(connection.actors().delete_actor(request)).await;
+        let response = self.explain_timeout(global, &connection, response).await?;
+        self.check_existed(response.revision)?;
+        global.reporter().note(&format!("deleted {} at revision {}", self.actor, response.revision));
         global.confirm(
-            &Confirmation::new("deleted", "actor", &self.actor).with("revision", gone.revision),
+            &Confirmation::new("deleted", "actor", &self.actor).with("revision", response.revision),
         )
     }
 
@@ -212,9 +212,9 @@ impl RestoreArgs {
             "restored {} to the state of revision {}; its new revision is {}",
             self.actor, answer.restored, answer.revision
         ));
-        let done = Confirmation::new("restored", "actor", &self.actor);
+        let confirmation = Confirmation::new("restored", "actor", &self.actor);
         global.confirm(
-            &done.with("revision", answer.revision).with("restoredRevision", answer.restored),
+            &confirmation.with("revision", answer.revision).with("restoredRevision", answer.restored),
         )
     }
 }

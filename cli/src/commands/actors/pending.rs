@@ -66,7 +66,7 @@ pub(super) fn summary(calls: &[PendingCall]) -> Option<String> {
 impl PendingCall {
     /// Formats the call as one line of `actors get`.
     pub(super) fn line(&self) -> String {
-        let what = match &self.target {
+        let description = match &self.target {
             _ if !self.timer.is_empty() => format!("timer {} calls {}", self.timer, self.action),
             Some(target) => format!("tell {target} {}", self.action),
             None => format!("broadcast to {}", self.channel),
@@ -75,6 +75,6 @@ impl PendingCall {
             0 => format!("since {}", output::time(self.created_at_ms)),
             due => format!("at {}", output::time(due)),
         };
-        output::visible(&format!("{what} {when}, request {}", self.request_id))
+        output::visible(&format!("{description} {when}, request {}", self.request_id))
     }
 }

@@ -70,11 +70,11 @@ impl Ca {
     }
 
     fn read(certificate: &Path, key: &Path) -> Result<Self, Failure> {
-        let read = |path: &Path| {
+        let read_file = |path: &Path| {
             fs::read(path).map_err(|error| unusable("the CA's", path, &error.to_string()))
         };
-        let text = read(certificate)?;
-        let key_text = read(key)?;
+        let text = read_file(certificate)?;
+        let key_text = read_file(key)?;
         let chain = certificates::own_chain(&text, &key_text, Millis::now());
         let chain = chain.map_err(|fault| match fault.part {
             Part::Key => unusable("the CA's", key, &fault.reason),
@@ -102,9 +102,9 @@ impl Ca {
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
         (params.not_before, params.not_after) = (now() - BACKDATE, now() + CA_VALIDITY);
         let pair = KeyPair::generate_for(ALGORITHM).map_err(|error| creation_failed(&error))?;
-        let made = params.self_signed(&pair).map_err(|error| creation_failed(&error))?;
+        let ca_cert = params.self_signed(&pair).map_err(|error| creation_failed(&error))?;
         write(key, &pair.serialize_pem(), FileMode::Private)?;
-        write(certificate, &made.pem(), FileMode::Public)?;
+        write(certificate, &ca_cert.pem(), FileMode::Public)?;
         Ok(Self { expires_at: params.not_after, issuer: Issuer::new(params, pair) })
     }
 
@@ -114,11 +114,11 @@ impl Ca {
         params.not_before = now() - BACKDATE;
         params.not_after = self.expires_at.min(now() + LEAF_VALIDITY);
         let pair = KeyPair::generate_for(ALGORITHM).map_err(|error| creation_failed(&error))?;
-        let made =
+        let leaf_cert =
             params.signed_by(&pair, &self.issuer).map_err(|error| creation_failed(&error))?;
         let [certificate, key] = leaf.files(folder);
         write(&key, &pair.serialize_pem(), FileMode::Private)?;
-        write(&certificate, &made.pem(), FileMode::Public)?;
+        write(&certificate, &leaf_cert.pem(), FileMode::Public)?;
         Ok([certificate, key])
     }
 }

@@ -34,9 +34,9 @@ pub(super) fn files(folder: &Path, name: &str) -> [PathBuf; 2] {
 impl Leaf {
     /// Describes a node certificate for `hosts`, the loopback addresses, localhost and this machine's host name.
     pub(super) fn server(hosts: &[String]) -> Result<Self, Failure> {
-        let own = nix::unistd::gethostname().ok().and_then(|name| name.into_string().ok());
+        let hostname = nix::unistd::gethostname().ok().and_then(|name| name.into_string().ok());
         let names =
-            ["localhost".to_owned()].into_iter().chain(own).filter_map(|name| host(&name).ok());
+            ["localhost".to_owned()].into_iter().chain(hostname).filter_map(|name| host(&name).ok());
         let loopback = [IpAddr::from(Ipv4Addr::LOCALHOST), IpAddr::from(Ipv6Addr::LOCALHOST)];
         let names = loopback.map(SanType::IpAddress).into_iter().chain(names).collect();
         let common_name = "Callboard node".to_owned();
@@ -90,8 +90,8 @@ impl Leaf {
         let [path, _] = files(folder, &file);
         let wrong = |reason: &str| unusable("the certificate", &path, reason);
         let bytes = fs::read(&path).map_err(|error| wrong(&error.to_string()))?;
-        let found = certificates::certificates(&bytes).map_err(|reason| wrong(&reason))?;
-        let (_, old) = X509Certificate::from_der(&found[0]).map_err(|_| wrong("is malformed"))?;
+        let chain = certificates::certificates(&bytes).map_err(|reason| wrong(&reason))?;
+        let (_, old) = X509Certificate::from_der(&chain[0]).map_err(|_| wrong("is malformed"))?;
         let names = old
             .subject_alternative_name()
             .map_err(|_| wrong("has malformed subject alternative names"))?;

@@ -46,8 +46,8 @@ impl NodeRef {
                     Err(failure) if failure.exit() == Exit::Denied => return Ok(*id),
                     status => status?.nodes,
                 };
-                let found = nodes.iter().map(|node| node.node_id).find(|known| known == id);
-                found.ok_or_else(|| unknown(format!("the cluster has no node {id}"), &nodes))
+                let node_id = nodes.iter().map(|node| node.node_id).find(|known| known == id);
+                node_id.ok_or_else(|| unknown(format!("the cluster has no node {id}"), &nodes))
             }
             Self::Connected => Ok(status.await?.node_id),
             Self::Address(wanted) => find(wanted, &status.await?.nodes),
@@ -113,8 +113,8 @@ fn unknown(text: String, nodes: &[Node]) -> Failure {
 
 fn list<'a>(nodes: impl Iterator<Item = &'a Node>) -> String {
     let nodes = nodes.map(|node| {
-        let down = if node.state() == NodeState::Down { ", down" } else { "" };
-        format!("node {} ({}{down})", node.node_id, node.address)
+        let suffix = if node.state() == NodeState::Down { ", down" } else { "" };
+        format!("node {} ({}{suffix})", node.node_id, node.address)
     });
     nodes.collect::<Vec<_>>().join(", ")
 }

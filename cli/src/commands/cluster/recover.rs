@@ -76,11 +76,11 @@ pub(in crate::commands) fn rebuild(
     global: &Global,
 ) -> Result<(), Failure> {
     let loaded = settings.load(global)?;
-    let read = |path: &Path| {
+    let read_backup = |path: &Path| {
         control_plane(path)
             .map_err(|error| Failure::usage(format!("cannot read {}: {error}", path.display())))
     };
-    let backup = backup.map(read).transpose()?;
+    let backup = backup.map(read_backup).transpose()?;
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
     let recovered = runtime.block_on(recover::run(&loaded.config, backup)).map_err(|error| {
         Failure::new(Exit::Conflict, "RECOVER", format!("nothing was recovered: {error}")).advice(

@@ -191,12 +191,12 @@ impl Cluster {
             0 => return None,
             1 => (*versions.keys().next()?).to_owned(),
             _ => {
-                let each = versions
+                let summary = versions
                     .iter()
                     .map(|(version, nodes)| format!("{version} at node {}", nodes.join(" and ")));
-                let each = each.collect::<Vec<_>>().join(", ");
+                let summary = summary.collect::<Vec<_>>().join(", ");
                 format!(
-                    "{each}; schedules may fire an hour early or late until all machines have the same tzdata"
+                    "{summary}; schedules may fire an hour early or late until all machines have the same tzdata"
                 )
             }
         };

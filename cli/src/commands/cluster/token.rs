@@ -52,12 +52,12 @@ impl TokenArgs {
         let lasts_ms = u64::try_from(self.lasts.as_millis()).unwrap_or(u64::MAX);
         let request = CreateJoinTokenRequest { lasts_ms };
         let connection = global.connect().await?;
-        let made = connection.call(connection.node().create_join_token(request)).await?;
+        let response = connection.call(connection.node().create_join_token(request)).await?;
         global.reporter().note(
             "keep this token secret: until it expires, it can be exchanged for the cluster secret",
         );
         Ok(global
             .printer()
-            .one(&JoinToken { token: made.token, expires_at_ms: made.expires_at_ms })?)
+            .one(&JoinToken { token: response.token, expires_at_ms: response.expires_at_ms })?)
     }
 }

@@ -155,7 +155,7 @@ impl Printable for ConnectorOutput {
 
     fn describe(&self, out: &mut dyn Write) -> io::Result<()> {
         let Self { accepted, filtered, duplicates, dead_letters, missed, .. } = self;
-        let listed = Self::COLUMNS.iter().copied().zip(self.cells()).take(Self::COLUMNS.len() - 1);
+        let columns = Self::COLUMNS.iter().copied().zip(self.cells()).take(Self::COLUMNS.len() - 1);
         let events = format!(
             "{accepted} accepted, {filtered} filtered, {duplicates} duplicates, {dead_letters} rejected, \
              {missed} missed since the processes started"
@@ -167,7 +167,7 @@ impl Printable for ConnectorOutput {
         ];
         output::pairs(
             out,
-            listed.chain(details).map(|(label, text)| (label.to_lowercase(), text)),
+            columns.chain(details).map(|(label, text)| (label.to_lowercase(), text)),
         )?;
         if !self.partitions.is_empty() {
             writeln!(out)?;

@@ -13,12 +13,12 @@ use crate::failure::Failure;
 pub(super) fn read(path: &Path, system: &str) -> Result<Apply, Failure> {
     let invalid = |cause: String| Failure::usage(format!("{}: {cause}", path.display()));
     let mut bytes = Vec::new();
-    let read = if path == Path::new("-") {
+    let result = if path == Path::new("-") {
         std::io::stdin().read_to_end(&mut bytes)
     } else {
         std::fs::File::open(path).and_then(|mut file| file.read_to_end(&mut bytes))
     };
-    read.map_err(|error| invalid(error.to_string()))?;
+    result.map_err(|error| invalid(error.to_string()))?;
     let text = text::decode(bytes).map_err(|error| invalid(format!("not UTF-8 text: {error}")))?;
     let is_toml = path.extension().is_some_and(|name| name.eq_ignore_ascii_case("toml"));
     documents(&text, is_toml).and_then(|documents| combine(documents, system)).map_err(invalid)
@@ -55,13 +55,13 @@ fn fields(value: Value, expected: &str) -> Result<serde_json::Map<String, Value>
 
 fn combine(documents: Vec<Value>, system: &str) -> Result<Apply, String> {
     const SECTIONS: &str = "expected the sections sources, sinks or bridges";
-    let mut all = Apply::default();
+    let mut combined = Apply::default();
     for document in documents {
         for (section, definitions) in fields(document, SECTIONS)? {
             let target = match section.as_str() {
-                "sources" => &mut all.sources,
-                "sinks" => &mut all.sinks,
-                "bridges" => &mut all.bridges,
+                "sources" => &mut combined.sources,
+                "sinks" => &mut combined.sinks,
+                "bridges" => &mut combined.bridges,
                 // As in Compose files, these hold YAML anchors.
                 name if name.starts_with("x-") => continue,
                 name => return Err(format!("{SECTIONS}, but found {name:?}")),
@@ -76,10 +76,10 @@ fn combine(documents: Vec<Value>, system: &str) -> Result<Apply, String> {
             }
         }
     }
-    if all.sources.is_empty() && all.sinks.is_empty() && all.bridges.is_empty() {
+    if combined.sources.is_empty() && combined.sinks.is_empty() && combined.bridges.is_empty() {
         return Err(format!("the file defines no connector; {SECTIONS}"));
     }
-    Ok(all)
+    Ok(combined)
 }
 
 #[cfg(test)]

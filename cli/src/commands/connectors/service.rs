@@ -60,8 +60,8 @@ impl<'a> Service<'a> {
 
     async fn state<T: DeserializeOwned + Default>(&self, name: &str) -> Result<T, Failure> {
         let request = GetStateRequest { actor: actor(name), ..GetStateRequest::default() };
-        let read = async || self.connection.gateway().get_state(request.clone()).await;
-        match self.connection.call_with_retry(read).await.map(|response| response.state) {
+        let get_state = async || self.connection.gateway().get_state(request.clone()).await;
+        match self.connection.call_with_retry(get_state).await.map(|response| response.state) {
             Ok(Some(state)) => decode(&state.data),
             Err(failure) if failure.exit() != Exit::NotFound => Err(failure),
             Ok(None) | Err(_) => Ok(T::default()),

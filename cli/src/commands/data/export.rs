@@ -75,7 +75,7 @@ impl ExportArgs {
                 let part = path.with_added_extension("part");
                 let options = path.with_added_extension("part.options");
                 let file = self.open(&part, &options, system)?;
-                let kept = keep_whole_actors(&file, &mut scan)?;
+                let resumed_count = keep_whole_actors(&file, &mut scan)?;
                 let copied = writer(Box::new(file.try_clone()?)).copy(scan).await;
                 if copied.is_err() && file.metadata()?.len() == 0 {
                     fs::remove_file(&part).and_then(|()| fs::remove_file(&options))?;
@@ -86,7 +86,7 @@ impl ExportArgs {
                 })?;
                 new_file::finish(&part, path)?;
                 fs::remove_file(options)?;
-                kept + copied
+                resumed_count + copied
             }
         };
         global.reporter().note(&format!("exported {count} actors"));
@@ -107,30 +107,30 @@ impl ExportArgs {
     /// Opens and locks the partial file. The export's options are saved in the file `options`, so that only an export
     /// with the same options can resume it.
     fn open(&self, part: &Path, options: &Path, system: &str) -> Result<File, Failure> {
-        let wrong = |error: io::Error| new_file::unwritable(part, &error);
+        let to_failure = |error: io::Error| new_file::unwritable(part, &error);
         let file = File::options()
             .read(true)
             .append(true)
             .create(true)
             .mode(0o600)
             .open(part)
-            .map_err(wrong)?;
-        let shown = part.display();
+            .map_err(to_failure)?;
+        let part_name = part.display();
         if let Err(fs::TryLockError::WouldBlock) = file.try_lock() {
-            return Err(Failure::usage(format!("another export is writing {shown}")));
+            return Err(Failure::usage(format!("another export is writing {part_name}")));
         }
-        let mut asked = serde_json::json!({ "system": system, "selection": self.selection });
+        let mut options_json = serde_json::json!({ "system": system, "selection": self.selection });
         if self.no_logs {
-            asked["noLogs"] = true.into();
+            options_json["noLogs"] = true.into();
         }
-        let asked = asked.to_string();
+        let options_json = options_json.to_string();
         if file.metadata()?.len() == 0 {
-            fs::write(options, asked).map_err(wrong)?;
+            fs::write(options, options_json).map_err(to_failure)?;
         } else if !self.resume {
-            return Err(Failure::usage(format!("{shown} is an unfinished export"))
+            return Err(Failure::usage(format!("{part_name} is an unfinished export"))
                 .advice("add --resume to continue the export, or delete the file"));
-        } else if fs::read_to_string(options).ok() != Some(asked) {
-            return Err(Failure::usage(format!("{shown} was started with different options"))
+        } else if fs::read_to_string(options).ok() != Some(options_json) {
+            return Err(Failure::usage(format!("{part_name} was started with different options"))
                 .advice(format!(
                     "use the options recorded in {}, or delete the unfinished export",
                     options.display()

@@ -203,8 +203,8 @@ impl ImportArgs {
             }
             counts.actors += batch.actors.iter().filter(|data| self.is_counted(data)).count();
             *next = last + 1;
-            let done = if validate_only { "checked" } else { "imported" };
-            progress.report(&format!("{done} up to line {last}"));
+            let verb = if validate_only { "checked" } else { "imported" };
+            progress.report(&format!("{verb} up to line {last}"));
         }
         if let Source::Spawn(reader) = source
             && validate_only
@@ -243,8 +243,8 @@ impl ImportArgs {
             .collect();
         logs.dedup_by(|(_, a), (_, b)| a.system == b.system && a.r#type == b.r#type);
         for (at, actor) in logs {
-            let read = StoredLog { connection, actor }.page(0).await;
-            read.map_err(|failure| failure.at(&self.input.place(batch.lines[at])))?;
+            let page = StoredLog { connection, actor }.page(0).await;
+            page.map_err(|failure| failure.at(&self.input.place(batch.lines[at])))?;
         }
         Ok(())
     }

@@ -67,11 +67,11 @@ impl Batch {
 
     /// Keeps the actors whose flag in `keep` is true, and their logs.
     pub(super) fn retain(&mut self, keep: &[bool]) {
-        let kept: Vec<usize> = (0..keep.len()).filter(|at| keep[*at]).collect();
+        let kept_indexes: Vec<usize> = (0..keep.len()).filter(|at| keep[*at]).collect();
         let mut flags = keep.iter();
         self.actors.retain(|_| flags.next() == Some(&true));
-        self.lines = kept.iter().map(|at| self.lines[*at]).collect();
-        self.logs.retain_mut(|(at, _)| kept.binary_search(at).map(|moved| *at = moved).is_ok());
+        self.lines = kept_indexes.iter().map(|at| self.lines[*at]).collect();
+        self.logs.retain_mut(|(at, _)| kept_indexes.binary_search(at).map(|moved| *at = moved).is_ok());
     }
 
     pub(super) fn push(&mut self, line: u64, bytes: usize, actor: ActorData) {
@@ -132,11 +132,11 @@ impl Input {
                 return Err(lines.error(text));
             };
             let number = lines.number;
-            let named = data.actor.clone().unwrap_or_default();
+            let actor_id = data.actor.clone().unwrap_or_default();
             let last = data.log_position;
             let selected = self.select(data, system).map_err(|why| lines.error(why))?;
             let mut log = (last > 0 && selected.is_some()).then(Spool::new);
-            lines.read_log(&named, last, log.as_mut())?;
+            lines.read_log(&actor_id, last, log.as_mut())?;
             let Some((id, actor)) = selected else { continue };
             let length = length + log.as_ref().map_or(0, |log| log.bytes);
             let is_full = !batch.has_capacity(1, length);
@@ -193,9 +193,9 @@ impl Lines<'_> {
     fn next(&mut self) -> Result<Option<(Record, usize)>, Failure> {
         loop {
             let mut bytes = Vec::new();
-            let read =
+            let result =
                 self.reader.by_ref().take(SENT_BYTES_MAX as u64).read_until(b'\n', &mut bytes);
-            let length = read.map_err(|error| self.input.unreadable(&error))?;
+            let length = result.map_err(|error| self.input.unreadable(&error))?;
             if length == 0 {
                 return Ok(None);
             }
@@ -227,7 +227,7 @@ impl Lines<'_> {
                 }
             };
             let position = entry.position;
-            let most = limits::LOG_ENTRY_BYTES_MAX;
+            let limit = limits::LOG_ENTRY_BYTES_MAX;
             if !(1..=last).contains(&position) || (previous > 0 && position != previous + 1) {
                 let text = format!(
                     "unexpected position {position}: positions must be consecutive, within 1 to {last}"
@@ -239,8 +239,8 @@ impl Lines<'_> {
                     format!("`timeMs` is below {earliest_ms}; times in a log cannot decrease");
                 return Err(self.error(text));
             }
-            if entry.value.as_ref().is_some_and(|value| value.data.len() > most) {
-                return Err(self.error(format!("the log entry exceeds the limit of {most} bytes")));
+            if entry.value.as_ref().is_some_and(|value| value.data.len() > limit) {
+                return Err(self.error(format!("the log entry exceeds the limit of {limit} bytes")));
             }
             if let Some(log) = &mut log {
                 log.push(&entry).map_err(|error| {
@@ -268,8 +268,8 @@ fn parse(bytes: Vec<u8>) -> Result<Option<Record>, String> {
         return Err("the input is a backup, not an export; use `callboard restore`".into());
     }
     if bytes.len() == SENT_BYTES_MAX {
-        let most = limits::STATE_BYTES_MAX;
-        return Err(format!("the line is too long; an actor's state is limited to {most} bytes"));
+        let limit = limits::STATE_BYTES_MAX;
+        return Err(format!("the line is too long; an actor's state is limited to {limit} bytes"));
     }
     if str::from_utf8(&bytes).is_err_and(|error| error.error_len().is_none()) {
         return Err("the line ends in the middle of a character: the file is truncated".into());

@@ -41,8 +41,8 @@ impl StoredLog<'_> {
     /// Returns the entries after a position. The page is empty at the end of the log.
     pub(super) async fn page(&self, after: u64) -> Result<Vec<LogEntry>, Failure> {
         let request = ExportLogRequest { actor: Some(self.actor.clone()), after };
-        let read = async || self.connection.data().export_log(request.clone()).await;
-        Ok(self.connection.call_with_retry(read).await?.entries)
+        let read_page = async || self.connection.data().export_log(request.clone()).await;
+        Ok(self.connection.call_with_retry(read_page).await?.entries)
     }
 
     /// Returns where to continue if the stored entries are a consecutive part of `imported`, and `None` otherwise. The
@@ -149,7 +149,7 @@ fn read_through(
     entries: &mut impl Iterator<Item = io::Result<LogEntry>>,
     part: &[LogEntry],
 ) -> io::Result<Option<usize>> {
-    let mut read = 0;
+    let mut read_count = 0;
     let mut matched = 0;
     while matched < part.len() {
         let Some(entry) = entries.next().transpose()? else { return Ok(None) };
@@ -159,9 +159,9 @@ fn read_through(
             is_same(&part[kept], &entry) && (kept == matched || pairs.all(|(a, b)| is_same(a, b)))
         };
         matched = (0..=matched).rev().find(|kept| can_keep(*kept)).map_or(0, |kept| kept + 1);
-        read += 1;
+        read_count += 1;
     }
-    Ok(Some(read))
+    Ok(Some(read_count))
 }
 
 #[cfg(test)]

@@ -47,16 +47,16 @@ impl Projections {
         if let Some(known) = self.0.get(&key) {
             return Ok(*known);
         }
-        let listed = list(connection, &key.0, &key.1).await?;
+        let projections = list(connection, &key.0, &key.1).await?;
         let mut sources =
-            listed.into_iter().flat_map(|it| it.sources).filter_map(|it| it.definition);
-        let found = sources.any(|source| source.source_actions.is_empty());
-        if found {
+            projections.into_iter().flat_map(|it| it.sources).filter_map(|it| it.definition);
+        let has_projection = sources.any(|source| source.source_actions.is_empty());
+        if has_projection {
             let name = &actor.r#type;
             reporter.warn(&format!("skipping the projection {name}, which its sources fill; to import it, select only --type {name}"));
         }
-        self.0.insert(key, found);
-        Ok(found)
+        self.0.insert(key, has_projection);
+        Ok(has_projection)
     }
 }
 
@@ -65,11 +65,11 @@ pub(super) struct Sources(HashMap<String, Vec<String>>);
 
 impl Sources {
     pub(super) async fn read(connection: &Connection, system: &str) -> Result<Self, Failure> {
-        let listed = list(connection, system, "").await?.into_iter().map(|projection| {
+        let projections = list(connection, system, "").await?.into_iter().map(|projection| {
             let sources = projection.sources.into_iter().filter_map(|it| it.definition);
             (projection.r#type, sources.map(|source| source.r#type).collect())
         });
-        Ok(Self(listed.collect()))
+        Ok(Self(projections.collect()))
     }
 
     /// Returns the sources of a type. A type that is not a projection has none.

@@ -131,20 +131,20 @@ impl PurgeArgs {
             plan.dead_letters.len(),
             plan.pending.calls.len(),
         ];
-        let mut what = format!(
+        let mut summary = format!(
             "{actors} actors, {schedules} schedules and {dead_letters} dead letters of system {system}"
         );
         if calls > 0 {
-            what.push_str(&format!(", and {calls} pending calls"));
+            summary.push_str(&format!(", and {calls} pending calls"));
         }
         if self.dry_run {
             global.printer().list(&plan.into_items(scope.actors), false)?;
-            global.reporter().note(&format!("would delete {what}"));
+            global.reporter().note(&format!("would delete {summary}"));
             return Ok(());
         }
         if !self.yes && counts != [0; 4] {
             confirm(
-                &format!("this permanently deletes {what} at {}", connection.address()),
+                &format!("this permanently deletes {summary} at {}", connection.address()),
                 "list the affected items with --dry-run, then add --yes to confirm",
             )
             .await?;
@@ -152,10 +152,10 @@ impl PurgeArgs {
         let deleted = plan.delete(&scope).await;
         deleted
             .map_err(|failure| failure.advice_also("run the command again to delete the rest"))?;
-        global.reporter().note(&format!("deleted {what}"));
-        let done = Confirmation::new("purged", "system", system).with("actors", actors);
-        let done = done.with("schedules", schedules).with("deadLetters", dead_letters);
-        global.confirm(&done.with("pendingCalls", calls))
+        global.reporter().note(&format!("deleted {summary}"));
+        let confirmation = Confirmation::new("purged", "system", system).with("actors", actors);
+        let confirmation = confirmation.with("schedules", schedules).with("deadLetters", dead_letters);
+        global.confirm(&confirmation.with("pendingCalls", calls))
     }
 
     async fn actors(&self, connection: &Connection, global: &Global) -> Result<Actors, Failure> {
@@ -202,10 +202,10 @@ impl PurgePlan {
     async fn find(scope: &Scope<'_>) -> Result<Self, Failure> {
         let connection = scope.connection;
         let system = &scope.global.system;
-        let mut found = Self { pending: PendingCalls::find(scope).await?, ..Self::default() };
+        let mut targets = Self { pending: PendingCalls::find(scope).await?, ..Self::default() };
         let reporter = scope.global.reporter();
-        reporter.warn_unresponsive_nodes(&Vec::from_iter(found.pending.silent_nodes.clone()));
-        if found.pending.is_unsupported {
+        reporter.warn_unresponsive_nodes(&Vec::from_iter(targets.pending.silent_nodes.clone()));
+        if targets.pending.is_unsupported {
             reporter.warn("the node runs an older release, which cannot find pending calls; they may create the actors again");
         }
         let is_theirs = |id: Option<ActorId>| id.is_some_and(|id| scope.has(&id));
@@ -218,10 +218,10 @@ impl PurgePlan {
                 ..Default::default()
             };
             let page = connection.call(connection.schedules().list_schedules(request)).await?;
-            let all = page.schedules.into_iter();
-            found
+            let schedules = page.schedules.into_iter();
+            targets
                 .schedules
-                .extend(all.filter_map(|one| is_theirs(one.spec?.target).then_some(one.name)));
+                .extend(schedules.filter_map(|one| is_theirs(one.spec?.target).then_some(one.name)));
             next = Some(page.next_page_token).filter(|token| !token.is_empty());
         }
         let mut next = Some(String::new());
@@ -234,13 +234,13 @@ impl PurgePlan {
             };
             let page =
                 connection.call(connection.dead_letters().list_dead_letters(request)).await?;
-            let all = page.letters.into_iter();
-            found.dead_letters.extend(all.filter_map(|one| {
+            let dead_letters = page.letters.into_iter();
+            targets.dead_letters.extend(dead_letters.filter_map(|one| {
                 (is_theirs(one.source) || is_theirs(one.target)).then_some(one.id)
             }));
             next = Some(page.next_page_token).filter(|token| !token.is_empty());
         }
-        Ok(found)
+        Ok(targets)
     }
 
     fn into_items(self, actors: Actors) -> Vec<Item> {
@@ -312,8 +312,8 @@ async fn purge_in_order(
             wait_for_projection(global, connection, name).await?;
             changed.insert(name);
         }
-        let own = actors.range((name.to_owned(), String::new())..).take_while(|it| it.0 == name);
-        let mut ids = own
+        let type_actors = actors.range((name.to_owned(), String::new())..).take_while(|it| it.0 == name);
+        let mut ids = type_actors
             .cloned()
             .map(|(r#type, key)| ActorId { system: system.clone(), r#type, key })
             .peekable();

@@ -99,10 +99,10 @@ impl Selection {
             return Ok(self.types.iter().map(|name| (system.to_owned(), name.clone())).collect());
         }
         let request = ListActorTypesRequest { system: system.to_owned() };
-        let listed = connection.call(connection.types().list_actor_types(request)).await?.types;
-        let named = listed.into_iter().filter_map(|one| Some((one.system, one.definition?.name)));
+        let registered = connection.call(connection.types().list_actor_types(request)).await?.types;
+        let type_names = registered.into_iter().filter_map(|one| Some((one.system, one.definition?.name)));
         let types: BTreeSet<_> =
-            named.filter(|(_, name)| self.types.is_empty() || self.types.contains(name)).collect();
+            type_names.filter(|(_, name)| self.types.is_empty() || self.types.contains(name)).collect();
         let text =
             match self.types.iter().find(|name| types.iter().all(|(_, known)| known != *name)) {
                 Some(name) => format!("no system has a type {name:?}"),
@@ -141,8 +141,8 @@ impl Scan {
         connection: &Connection,
     ) -> Result<Option<Vec<ActorData>>, Failure> {
         let Some(request) = self.0.pop_front() else { return Ok(None) };
-        let read = async || connection.data().export_actors(request.clone()).await;
-        let page = connection.call_with_retry(read).await?;
+        let read_page = async || connection.data().export_actors(request.clone()).await;
+        let page = connection.call_with_retry(read_page).await?;
         if !page.next_after_key.is_empty() {
             self.0.push_front(ExportActorsRequest { after_key: page.next_after_key, ..request });
         }

@@ -86,15 +86,15 @@ impl CreateArgs {
             self.roles.iter().map(|role| self.more.rule(global, *role, self.on.as_ref())).collect();
         let request = CreateApiKeyRequest { name: self.name, lasts_ms, rules };
         let connection = global.connect().await?;
-        let made = connection.call(connection.access().create_api_key(request)).await?;
-        let key = made.key.unwrap_or_default();
+        let response = connection.call(connection.access().create_api_key(request)).await?;
+        let key = response.key.unwrap_or_default();
         global.reporter().note(&format!(
             "the secret of key:{} is shown only once; the cluster stores only its hash",
             key.name
         ));
         Ok(global.printer().one(&NewKey {
             name: key.name,
-            secret: made.secret,
+            secret: response.secret,
             created_at_ms: key.created_at_ms,
             expires_at_ms: key.expires_at_ms,
         })?)

@@ -149,12 +149,12 @@ async fn poll(mut scanner: Scanner, changes: mpsc::Sender<Result<PathBuf, Failur
     let mut pending = None;
     loop {
         sleep(pause).await;
-        let begun = Instant::now();
+        let started_at = Instant::now();
         let Ok((result, back)) = spawn_blocking(move || (scanner.scan(), scanner)).await else {
             return;
         };
         scanner = back;
-        pause = SCAN_PAUSE_MIN.max(begun.elapsed() * PAUSE_PER_SCAN);
+        pause = SCAN_PAUSE_MIN.max(started_at.elapsed() * PAUSE_PER_SCAN);
         match result {
             Ok(Some(path)) => pending = pending.or(Some(path)),
             // A full channel already holds a change.

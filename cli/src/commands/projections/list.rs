@@ -120,9 +120,9 @@ impl ListArgs {
             system: global.system.clone(),
             r#type: self.actor_type.clone().unwrap_or_default(),
         };
-        let read = async || connection.queries().list_projections(request.clone()).await;
-        let listed = connection.call_with_retry(read).await?.projections;
-        if listed.is_empty()
+        let send_request = async || connection.queries().list_projections(request.clone()).await;
+        let projections = connection.call_with_retry(send_request).await?.projections;
+        if projections.is_empty()
             && let Some(name) = &self.actor_type
         {
             return Err(Failure::new(
@@ -132,7 +132,7 @@ impl ListArgs {
             )
             .advice("list the projections with `callboard projections list`"));
         }
-        Ok(listed.into_iter().flat_map(Source::all_of).collect())
+        Ok(projections.into_iter().flat_map(Source::all_of).collect())
     }
 }
 
@@ -239,18 +239,18 @@ impl Printable for Source {
         &["PROJECTION", "SOURCE", "ACTION", "PENDING", "LAG", "DEAD LETTERS", "STATUS"];
 
     fn cells(&self) -> Vec<String> {
-        let more = if self.truncated { "+" } else { "" };
+        let suffix = if self.truncated { "+" } else { "" };
         let lag = match self.pending {
             0 => "-".into(),
-            _ => output::micros(self.lag_ms.saturating_mul(1_000)) + more,
+            _ => output::micros(self.lag_ms.saturating_mul(1_000)) + suffix,
         };
         vec![
             self.name(),
             self.source.clone(),
             self.action.clone(),
-            format!("{}{more}", self.pending),
+            format!("{}{suffix}", self.pending),
             lag,
-            format!("{}{more}", self.dead_letters),
+            format!("{}{suffix}", self.dead_letters),
             self.describe_status(),
         ]
     }

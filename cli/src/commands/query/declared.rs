@@ -43,12 +43,12 @@ impl FieldNames {
         let actor_type = &call.actor.r#type;
         let request = ListIndexesRequest { system: system.clone(), r#type: actor_type.clone() };
         let list = async || connection.queries().list_indexes(request.clone()).await;
-        let listed = match connection.call_with_retry(list).await {
+        let response = match connection.call_with_retry(list).await {
             // The caller role may run a query, but may not read its declaration.
             Err(failure) if failure.exit() == Exit::Denied => return Ok(Self::default()),
             listed => listed?,
         };
-        let mut declared = listed.queries.into_iter().filter_map(|query| query.definition);
+        let mut declared = response.queries.into_iter().filter_map(|query| query.definition);
         let Some(query) = declared.find(|query| query.name == call.action) else {
             let text = format!("type {actor_type} declares no query {:?}", call.action);
             return Err(Failure::new(Exit::NotFound, "UNKNOWN_ACTION", text)

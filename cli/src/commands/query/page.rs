@@ -188,11 +188,11 @@ impl Fields {
     /// Returns the rows of a reply of unknown form. A list beside other fields may be part of a single row, so such a
     /// reply is shown whole.
     fn rows(&self) -> Vec<Box<RawValue>> {
-        let only = || match self.data_fields().collect::<Vec<_>>()[..] {
+        let get_sole_field = || match self.data_fields().collect::<Vec<_>>()[..] {
             [name] => self.get(name),
             _ => None,
         };
-        self.get("rows").or_else(only).unwrap_or_else(|| self.as_only_row())
+        self.get("rows").or_else(get_sole_field).unwrap_or_else(|| self.as_only_row())
     }
 
     fn as_only_row(&self) -> Vec<Box<RawValue>> {

@@ -75,10 +75,10 @@ impl SetArgs {
     /// Sets the quota and prints it.
     pub(super) async fn run(self, global: &Global) -> Result<(), Failure> {
         let connection = global.connect().await?;
-        let known = connection.call(connection.quotas().list_quotas(ListQuotasRequest {})).await?;
-        let there = known.quotas.into_iter().find(|quota| quota.system == self.system_name);
-        let there = there.and_then(|quota| quota.limits).unwrap_or_default();
-        let limits = Some(self.limits.over(there));
+        let response = connection.call(connection.quotas().list_quotas(ListQuotasRequest {})).await?;
+        let current = response.quotas.into_iter().find(|quota| quota.system == self.system_name);
+        let current = current.and_then(|quota| quota.limits).unwrap_or_default();
+        let limits = Some(self.limits.over(current));
         let request = SetQuotaRequest { system: self.system_name.clone(), limits };
         let answer = connection.call(connection.quotas().set_quota(request)).await?;
         if !answer.system_exists {

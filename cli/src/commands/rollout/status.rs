@@ -43,8 +43,8 @@ impl Rollout {
         let hosts = hosts.iter().filter(|host| !host.draining && host.types.contains(&offered));
         let running: Vec<&String> = hosts.map(|host| &host.version).collect();
         let percents = evolution.weights.unwrap_or_default().percents;
-        let named = percents.keys().chain(evolution.pins.iter().map(|pin| &pin.version));
-        let names: BTreeSet<&String> = named.chain(running.iter().copied()).collect();
+        let configured = percents.keys().chain(evolution.pins.iter().map(|pin| &pin.version));
+        let names: BTreeSet<&String> = configured.chain(running.iter().copied()).collect();
         let versions = names.into_iter().map(|version| {
             let [pinned_keys, pinned_prefixes] = [false, true].map(|prefix| {
                 let pins = evolution
@@ -131,10 +131,10 @@ pub(super) async fn show(
 /// Lists the rollouts of the system.
 pub(super) async fn list(global: &Global, connection: &Connection) -> Result<(), Failure> {
     let hosts = hosts(connection).await?;
-    let mut all = evolution::list(connection, &global.system, "").await?;
-    all.retain(|it| !it.pins.is_empty() || it.weights.iter().any(|it| !it.percents.is_empty()));
+    let mut evolutions = evolution::list(connection, &global.system, "").await?;
+    evolutions.retain(|it| !it.pins.is_empty() || it.weights.iter().any(|it| !it.percents.is_empty()));
     let rollouts: Vec<_> =
-        all.into_iter().map(|evolution| Rollout::new(&global.system, evolution, &hosts)).collect();
+        evolutions.into_iter().map(|evolution| Rollout::new(&global.system, evolution, &hosts)).collect();
     if rollouts.is_empty() {
         global.reporter().note("no type has a rollout; start one with `callboard rollout set`");
     }

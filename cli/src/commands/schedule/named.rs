@@ -82,7 +82,7 @@ impl NamedArgs {
 impl DeleteArgs {
     /// Deletes the schedule.
     pub(super) async fn run(self, global: &Global) -> Result<(), Failure> {
-        let done = format!("deleted schedule \"{}\", if it existed", self.name);
+        let message = format!("deleted schedule \"{}\", if it existed", self.name);
         let request = DeleteScheduleRequest {
             system: global.system.clone(),
             name: self.name.clone(),
@@ -92,7 +92,7 @@ impl DeleteArgs {
         connection.check_system(&global.system).await?;
         global.reporter().detail(&format!("request id {}", request.request_id));
         connection.call(connection.schedules().delete_schedule(request)).await?;
-        global.reporter().note(&done);
+        global.reporter().note(&message);
         global.confirm(&Confirmation::new("deleted", "schedule", &self.name))
     }
 }

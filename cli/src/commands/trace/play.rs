@@ -80,10 +80,10 @@ impl PlayArgs {
         if global.system != "default" {
             turns.iter_mut().for_each(|(_, turn)| turn.system.clone_from(&global.system));
         }
-        let all = turns.len();
+        let total = turns.len();
         let turns: Vec<_> = turns.into_iter().filter(|(_, turn)| can_be_played(turn)).collect();
         if turns.iter().all(|(_, turn)| turn.values().next().is_none()) {
-            let text = format!("none of the {all} turns of {} can be played", self.file.display());
+            let text = format!("none of the {total} turns of {} can be played", self.file.display());
             let advice =
                 "record with `callboard trace --record`; raise --value-bytes if values are large";
             return Err(Failure::usage(text).advice(advice));
@@ -102,11 +102,11 @@ impl PlayArgs {
         let mut differ = 0;
         for (line, turn) in &turns {
             let actor_type = &types[&(turn.system.clone(), turn.r#type.clone())];
-            let found = play(&connection, turn, actor_type)
+            let mismatches = play(&connection, turn, actor_type)
                 .await
                 .map_err(|it| it.at(&self.place(*line)))?;
-            differ += usize::from(!found.is_empty());
-            differences.extend(found.into_iter().map(|(at, recorded, played)| Difference {
+            differ += usize::from(!mismatches.is_empty());
+            differences.extend(mismatches.into_iter().map(|(at, recorded, played)| Difference {
                 line: *line,
                 actor: turn.name(),
                 action: turn.action.clone(),
@@ -121,10 +121,10 @@ impl PlayArgs {
             _ => printer.list(&differences, false)?,
         }
         let mut summary = format!("turns played: {}; that differ: {differ}", turns.len());
-        if all > turns.len() {
+        if total > turns.len() {
             summary += &format!(
                 "; skipped: {} (init turns, interrupted turns, and turns with a value too large to record)",
-                all - turns.len()
+                total - turns.len()
             );
         }
         if differ > 0 {
@@ -213,8 +213,8 @@ async fn type_of(connection: &Connection, turn: &Turn) -> Result<Type, Failure> 
         ..Default::default()
     };
     let answer = connection.call(connection.types().get_actor_type(request)).await?;
-    let found = answer.r#type.unwrap_or_default();
-    if found.hosts == 0 {
+    let actor_type = answer.r#type.unwrap_or_default();
+    if actor_type.hosts == 0 {
         let text = format!(
             "no host of {} is connected to {}; nothing was played",
             turn.r#type,
@@ -224,7 +224,7 @@ async fn type_of(connection: &Connection, turn: &Turn) -> Result<Type, Failure> 
             Failure::new(Exit::Unavailable, "NO_HOST", text).advice("connect a host to that node")
         );
     }
-    let definition = found.definition.unwrap_or_default();
+    let definition = actor_type.definition.unwrap_or_default();
     let stores = definition.durability() != Durability::Volatile;
     Ok(Type { kind: definition.kind(), stores, descriptor_set: answer.descriptor_set.into() })
 }
@@ -283,10 +283,10 @@ async fn play(connection: &Connection, turn: &Turn, actor_type: &Type) -> Result
     let json = |it: Option<Payload>| {
         Some(payload::to_display_json(&it.unwrap_or_default(), &actor_type.descriptor_set))
     };
-    let mut found = Found::new();
+    let mut differences = Found::new();
     let recorded = turn.error.as_ref().map_or("ok", |error| &error.reason);
     if outcome != recorded {
-        found.push((
+        differences.push((
             "outcome".into(),
             Some(Json::String(recorded.into())),
             Some(Json::String(outcome)),
@@ -294,11 +294,11 @@ async fn play(connection: &Connection, turn: &Turn, actor_type: &Type) -> Result
     } else {
         let reply = reply
             .and_then(|it| if let Reply::Payload(payload) = it { Some(payload) } else { None });
-        compare("reply", json(payload_of(&turn.reply)), json(reply), &mut found);
+        compare("reply", json(payload_of(&turn.reply)), json(reply), &mut differences);
     }
     let state = state_of(connection, &id, actor_type).await?;
-    compare("state", json(payload_of(&turn.state_after)), json(state), &mut found);
-    Ok(found)
+    compare("state", json(payload_of(&turn.state_after)), json(state), &mut differences);
+    Ok(differences)
 }
 
 /// Collects the paths of fields that differ, ignoring field order and number formatting.

@@ -120,9 +120,9 @@ impl CheckArgs {
     /// Checks the states and lists the unreadable ones. Fails with exit code 1 if there are any.
     pub(super) async fn run(self, global: &Global) -> Result<(), Failure> {
         let connection = global.connect().await?;
-        let most = if self.all { usize::MAX } else { self.sample };
+        let limit = if self.all { usize::MAX } else { self.sample };
         let (keys, stored) =
-            sample::keys(&connection, &global.system, &self.actor_type, most).await?;
+            sample::keys(&connection, &global.system, &self.actor_type, limit).await?;
         let port = HostPort::open().await?;
         let mut program = Child::start_quietly(&self.command, port.address())?;
         let checked = tokio::select! {
@@ -181,8 +181,8 @@ impl CheckArgs {
         let mut unreadable = Vec::new();
         for keys in keys.chunks(session.at_a_time()) {
             let states = sample::states(connection, &global.system, &self.actor_type, keys).await?;
-            let read = try_states(&mut session, states);
-            unreadable.extend(connection.within_timeout(read, "the program did not answer").await?);
+            let attempt = try_states(&mut session, states);
+            unreadable.extend(connection.within_timeout(attempt, "the program did not answer").await?);
         }
         let registration = std::mem::take(&mut session.registration);
         let deploy = Preview::read(global, connection, registration).await?;

@@ -98,13 +98,13 @@ impl PolicyArgs {
     pub(super) async fn run(self, global: &Global) -> Result<(), Failure> {
         let connection = global.connect().await?;
         let name = self.actor_type;
-        let found = match self.policy.map(CompatibilityPolicy::from) {
+        let evolution = match self.policy.map(CompatibilityPolicy::from) {
             Some(policy) => {
                 update(&connection, &global.system, name, Change::Policy(policy.into())).await?
             }
             None => get(&connection, &global.system, &name).await?,
         };
-        Ok(global.printer().one(&Compatibility::from(found))?)
+        Ok(global.printer().one(&Compatibility::from(evolution))?)
     }
 }
 
@@ -128,11 +128,11 @@ pub(crate) async fn list(
     name: &str,
 ) -> Result<Vec<Evolution>, Failure> {
     let request = ListEvolutionsRequest { system: system.to_owned(), r#type: name.to_owned() };
-    let found = connection.call(connection.evolution().list_evolutions(request)).await?.evolutions;
-    if found.is_empty() {
+    let evolutions = connection.call(connection.evolution().list_evolutions(request)).await?.evolutions;
+    if evolutions.is_empty() {
         connection.check_system(system).await?;
     }
-    Ok(found)
+    Ok(evolutions)
 }
 
 /// Fetches the policy and rollout of one type.
@@ -141,8 +141,8 @@ pub(crate) async fn get(
     system: &str,
     name: &str,
 ) -> Result<Evolution, Failure> {
-    let found = list(connection, system, name).await?.into_iter().find(|it| it.r#type == name);
-    found.ok_or_else(|| Failure::usage("the type's name is empty"))
+    let evolution = list(connection, system, name).await?.into_iter().find(|it| it.r#type == name);
+    evolution.ok_or_else(|| Failure::usage("the type's name is empty"))
 }
 
 /// Applies a change and returns the type's resulting policy and rollout.

@@ -22,7 +22,7 @@ impl RemoveArgs {
         let name = self.actor_type;
         let system = global.system.clone();
         // The removal also runs for an unknown type, because it finishes the cleanup of an interrupted one.
-        let known = connection.check_type(&system, &name).await;
+        let type_check = connection.check_type(&system, &name).await;
         let request = RemoveActorTypeRequest { system, r#type: name.clone() };
         let removed = connection.call(connection.types().remove_actor_type(request.clone())).await;
         if let Err(failure) = removed {
@@ -34,7 +34,7 @@ impl RemoveArgs {
             let connection = connection.connect_to(other).await?;
             connection.call(connection.types().remove_actor_type(request)).await?;
         }
-        known?;
+        type_check?;
         global.reporter().note(&format!("removed type {name}; its name can be reused"));
         global.confirm(&Confirmation::new("removed", "type", &name))
     }

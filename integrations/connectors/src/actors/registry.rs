@@ -88,17 +88,17 @@ impl Management {
         now_ms: i64,
     ) -> callboard::Result<Vec<Applied>> {
         let Apply { sources, sinks, bridges, prune } = request;
-        let mut wanted = Vec::new();
+        let mut desired = Vec::new();
         for (kind, definitions) in
             [(Kind::Source, sources), (Kind::Sink, sinks), (Kind::Bridge, bridges)]
         {
             for (name, definition) in definitions {
                 let valid = validate(&name, kind, definition, &self.policy);
-                wanted.push(
+                desired.push(
                     valid.map_err(|error| machine::invalid(format!("{kind} {name:?}: {error}")))?,
                 );
             }
         }
-        machine::apply::apply(registry, wanted, prune, now_ms)
+        machine::apply::apply(registry, desired, prune, now_ms)
     }
 }

@@ -88,13 +88,13 @@ pub(super) fn core_sink(section: &Value, cx: Context<'_>) -> Result<Connect<dyn 
 
 /// Parses the connection's settings and the remaining ones separately, because serde's `flatten` loses field names.
 fn parse<T: DeserializeOwned>(section: &Value, cx: Context<'_>) -> Result<(Endpoint, T)> {
-    let (own, common) =
+    let (specific, common) =
         settings::parse::<serde_json::Map<_, _>>(section)?.into_iter().partition(|(name, _)| {
             ["stream", "subject", "domain", "queue_group", "reply"].contains(&name.as_str())
         });
     let common = settings::parse(&Value::Object(common))?;
-    let own = settings::parse(&Value::Object(own))?;
-    Ok((Endpoint::new(&common, cx)?, own))
+    let specific = settings::parse(&Value::Object(specific))?;
+    Ok((Endpoint::new(&common, cx)?, specific))
 }
 
 impl StreamSettings {

@@ -48,11 +48,11 @@ pub(super) fn sink(section: &Value, cx: Context<'_>) -> Result<Connect<dyn Sink>
 
 /// Parses the connection's settings and the remaining ones separately, because serde's `flatten` loses field names.
 fn parse<T: DeserializeOwned>(section: &Value, cx: Context<'_>) -> Result<(Endpoint, T)> {
-    let (own, common) =
+    let (specific, common) =
         settings::parse::<serde_json::Map<_, _>>(section)?.into_iter().partition(|(name, _)| {
             ["queue", "prefetch", "exclusive", "exchange", "routing_key"].contains(&name.as_str())
         });
     let common = settings::parse(&Value::Object(common))?;
-    let own = settings::parse(&Value::Object(own))?;
-    Ok((Endpoint::new(common, cx)?, own))
+    let specific = settings::parse(&Value::Object(specific))?;
+    Ok((Endpoint::new(common, cx)?, specific))
 }

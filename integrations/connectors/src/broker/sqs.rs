@@ -100,20 +100,20 @@ impl Connection {
         E: std::error::Error + ProvideErrorMetadata + 'static,
     {
         let code = error.code().unwrap_or_default();
-        let has = |parts: &[&str]| parts.iter().any(|part| code.contains(part));
+        let code_contains = |parts: &[&str]| parts.iter().any(|part| code.contains(part));
         let message = error.message().unwrap_or_default();
         let status = error.raw_response().map(|response| response.status().as_u16());
-        let has_throttling_code = has(&["Throttl", "OverLimit"]);
-        let cause = if has(&["AccessDenied"]) {
+        let has_throttling_code = code_contains(&["Throttl", "OverLimit"]);
+        let cause = if code_contains(&["AccessDenied"]) {
             format!("the credentials lack a permission ({code}: {message})")
         } else if (matches!(status, Some(401 | 403)) && !has_throttling_code)
-            || has(&["Signature", "Token", "UnrecognizedClient", "InvalidSecurity"])
+            || code_contains(&["Signature", "Token", "UnrecognizedClient", "InvalidSecurity"])
         {
             // The message is left out, because it quotes the signed request with its session token.
             format!(
                 "the credentials were rejected ({code}); check the key, the region and the clock"
             )
-        } else if has(&["NonExistentQueue", "QueueDoesNotExist"]) {
+        } else if code_contains(&["NonExistentQueue", "QueueDoesNotExist"]) {
             "the queue does not exist; create it, or correct queue_url".into()
         } else if code.is_empty() {
             with_causes(error)

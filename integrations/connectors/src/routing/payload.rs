@@ -297,8 +297,8 @@ fn message_field(message: &DynamicMessage, path: &[String]) -> Option<(FieldDesc
     if field.supports_presence() && !message.has_field(&field) {
         return None;
     }
-    let whole = message.get_field(&field);
-    let (value, rest) = match (&*whole, rest.split_first()) {
+    let field_value = message.get_field(&field);
+    let (value, rest) = match (&*field_value, rest.split_first()) {
         (Value::List(items), Some((index, rest))) => {
             (items.get(index.parse::<usize>().ok()?)?, rest)
         }
@@ -326,8 +326,8 @@ fn scalar(field: &FieldDescriptor, value: Value) -> Option<Bytes> {
         Value::F32(number) => number.to_string(),
         Value::F64(number) => number.to_string(),
         Value::EnumNumber(number) => {
-            let known = field.kind().as_enum().and_then(|values| values.get_value(number));
-            known.map_or_else(|| number.to_string(), |value| value.name().to_owned())
+            let variant = field.kind().as_enum().and_then(|values| values.get_value(number));
+            variant.map_or_else(|| number.to_string(), |value| value.name().to_owned())
         }
         Value::Message(_) | Value::List(_) | Value::Map(_) => return None,
     };

@@ -249,13 +249,13 @@ impl Condition {
     /// A boolean has no spelling of its own, so it also equals YAML's `True` and `TRUE`.
     fn accepts(&self, found: Option<&[u8]>, is_boolean: bool) -> bool {
         let equals = if is_boolean { <[u8]>::eq_ignore_ascii_case } else { <[u8]>::eq };
-        let any = |values: &[String], test: fn(&[u8], &[u8]) -> bool| {
+        let matches_any = |values: &[String], test: fn(&[u8], &[u8]) -> bool| {
             found.is_some_and(|found| values.iter().any(|it| test(found, it.as_bytes())))
         };
         match &self.test {
-            Test::Equals(values) => any(values, equals),
-            Test::NotEquals(values) => !any(values, equals),
-            Test::Prefix(values) => any(values, <[u8]>::starts_with),
+            Test::Equals(values) => matches_any(values, equals),
+            Test::NotEquals(values) => !matches_any(values, equals),
+            Test::Prefix(values) => matches_any(values, <[u8]>::starts_with),
             Test::Exists(expected) => found.is_some() == *expected,
         }
     }

@@ -78,19 +78,19 @@ impl Progress {
     /// Removes the entries for one commit of at most `free` items.
     pub(super) fn take(&mut self, from: &Offset, free: usize) -> Move {
         let length = batch_length(self.steps.iter().flat_map(|step| &step.items).take(free));
-        let mut taken = Move { items: Vec::with_capacity(length), to: from.clone(), missed: 0 };
+        let mut batch = Move { items: Vec::with_capacity(length), to: from.clone(), missed: 0 };
         while let Some(step) =
-            self.steps.pop_front_if(|it| taken.items.len() + it.items.len() <= length)
+            self.steps.pop_front_if(|it| batch.items.len() + it.items.len() <= length)
         {
-            let known = step.lost.min(taken.to.gaps);
-            taken.missed += step.lost - known;
-            taken.to.gaps -= known;
-            taken.to.next = step.next;
-            taken.to.mark = step.mark;
-            taken.to.not_before_ms = step.not_before_ms;
-            taken.items.extend(step.items);
+            let known_gaps = step.lost.min(batch.to.gaps);
+            batch.missed += step.lost - known_gaps;
+            batch.to.gaps -= known_gaps;
+            batch.to.next = step.next;
+            batch.to.mark = step.mark;
+            batch.to.not_before_ms = step.not_before_ms;
+            batch.items.extend(step.items);
         }
-        taken
+        batch
     }
 }
 

@@ -58,12 +58,12 @@ impl Discoveries {
         let request = self.requested.fetch_add(1, Ordering::SeqCst) + 1;
         self.endpoint.request_check();
         let mut served = self.served.subscribe();
-        let mut read = pin!(timeout(WAIT_TIMEOUT, async {
+        let mut refresh = pin!(timeout(WAIT_TIMEOUT, async {
             let _never_closed = served.wait_for(|served| *served >= request).await;
         }));
         loop {
             exchange.heartbeat();
-            if timeout(QUEUED_HEARTBEAT, &mut read).await.is_ok() {
+            if timeout(QUEUED_HEARTBEAT, &mut refresh).await.is_ok() {
                 return;
             }
         }

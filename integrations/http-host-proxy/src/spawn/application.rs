@@ -71,22 +71,22 @@ impl Application {
         let actors: Vec<_> = registered.registry.unwrap_or_default().actors.into_values().collect();
         let protos = Protos::load(&actors)?;
         for actor in &actors {
-            let own = match protos.projection(actor)? {
+            let actor_type = match protos.projection(actor)? {
                 Some(projection) => ActorType::projection(actor.clone(), projection, options)?,
                 None => ActorType::new(actor, options)?,
             };
             for other in &actors {
-                if own.definition.sources.iter().any(|source| source.r#type == other.name()) {
+                if actor_type.definition.sources.iter().any(|source| source.r#type == other.name()) {
                     protos.check_source(actor.name(), other)?;
                 }
-                if own.rows.as_ref().is_some_and(|rows| rows.definition.name == other.name()) {
+                if actor_type.rows.as_ref().is_some_and(|rows| rows.definition.name == other.name()) {
                     return Err(format!(
                         "the actor name {} is reserved for the rows of a projection; rename the actor",
                         other.name()
                     ));
                 }
             }
-            types.insert(actor.name().to_owned(), own);
+            types.insert(actor.name().to_owned(), actor_type);
         }
         let info = request.service_info.unwrap_or_default();
         let text = [info.service_name, info.service_runtime, info.support_library_name].join(" ");
@@ -135,29 +135,29 @@ impl ActorType {
     ) -> Result<Self, String> {
         let settings = actor.settings.get_or_insert_default();
         (settings.kind, settings.stateful) = (wire::KIND_NAMED, true);
-        let mut own = Self::new(&actor, options)?;
+        let mut actor_type = Self::new(&actor, options)?;
         let name = actor.name();
         let declared = &projection.declarations;
-        if let Some(source) = declared.sources.iter().find(|it| !own.has_action(&it.action)) {
+        if let Some(source) = declared.sources.iter().find(|it| !actor_type.has_action(&it.action)) {
             return Err(format!(
                 "the projection {name:?} has the action {:?} in 'subjects', but the application does not register it",
                 source.action
             ));
         }
-        if let Some(view) = declared.queries.iter().find(|it| own.has_action(&it.name)) {
+        if let Some(view) = declared.queries.iter().find(|it| actor_type.has_action(&it.name)) {
             return Err(format!(
                 "the projection {name:?} has both a view and an action {:?}; remove one of them",
                 view.name
             ));
         }
-        own.definition.sources.clone_from(&declared.sources);
-        own.definition.actions.extend(declared.queries.iter().map(|view| ActionDefinition {
+        actor_type.definition.sources.clone_from(&declared.sources);
+        actor_type.definition.actions.extend(declared.queries.iter().map(|view| ActionDefinition {
             name: view.name.clone(),
             read_only: true,
             ..ActionDefinition::default()
         }));
-        own.rows = Some(Rows::new(name, projection));
-        Ok(own)
+        actor_type.rows = Some(Rows::new(name, projection));
+        Ok(actor_type)
     }
 
     pub(super) fn is_keyed(&self) -> bool {

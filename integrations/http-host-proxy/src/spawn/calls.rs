@@ -121,7 +121,7 @@ impl Calls<'_> {
         name: &str,
     ) -> Result<wire::ActorState, CallError> {
         let actor = self.directory.resolve(self.application, system, name, "").await?;
-        let own = self.application.find(&actor.system, &actor.r#type);
+        let actor_type = self.application.find(&actor.system, &actor.r#type);
         let request = GetStateRequest { actor: Some(actor), ..GetStateRequest::default() };
         let get = |channel, request| async {
             GatewayServiceClient::new(channel).get_state(request).await
@@ -129,7 +129,7 @@ impl Calls<'_> {
         let stored = self.client.rpc(request, get).await?;
         let state = value::to_any(stored.state.as_ref(), self.application.json_type());
         let state =
-            state.map_err(|cause| unreadable_state(&cause))?.or_else(|| own?.initial_state());
+            state.map_err(|cause| unreadable_state(&cause))?.or_else(|| actor_type?.initial_state());
         Ok(wire::ActorState { tags: stored.tags, state })
     }
 

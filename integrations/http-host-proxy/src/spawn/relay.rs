@@ -48,15 +48,15 @@ impl RunTurn for Relay {
     async fn run(&self, input: &raw::TurnInput) -> Result<raw::TurnOutput, CallError> {
         let actor = input.handle.actor();
         let action = &input.handle.turn().action;
-        let own =
+        let actor_type =
             self.application.find(&actor.system, &actor.r#type).filter(|it| it.has_action(action));
-        let own = own.ok_or_else(|| unknown_action(&actor.r#type, action))?;
-        if let Some(query) = own.rows.as_ref().and_then(|rows| rows.view(input)) {
+        let actor_type = actor_type.ok_or_else(|| unknown_action(&actor.r#type, action))?;
+        if let Some(query) = actor_type.rows.as_ref().and_then(|rows| rows.view(input)) {
             return input.handle.call(query).await.map(raw::TurnOutput::reply);
         }
         // A native caller can create the actor, and Spawn's SDKs must then find it by name.
         self.directory.record(&self.application, actor).await.map_err(directory_failed)?;
-        let body = self.invocation(own, input)?;
+        let body = self.invocation(actor_type, input)?;
         let response = self.send(input, body).await.and_then(|body| read_response(&body));
         let (context, response) = response.map_err(|fault| fault.into_error(&self.endpoint.url))?;
 
@@ -64,14 +64,14 @@ impl RunTurn for Relay {
         let state = context.state.and_then(value::to_payload);
         let is_init = INIT_ACTIONS.contains(&action.as_str());
         // A projection stores the returned state as a row, through a side effect of the turn.
-        let row = own.rows.as_ref().zip(state.as_ref()).filter(|_| !is_init);
+        let row = actor_type.rows.as_ref().zip(state.as_ref()).filter(|_| !is_init);
         let row = row.map(|(rows, state)| rows.store(&actor.system, state)).transpose();
         let row = row.map_err(|cause| Fault::BadResponse(cause).into_error(&self.endpoint.url))?;
-        let state = state.or_else(|| value::to_payload(own.initial_state().filter(|_| is_new)?));
+        let state = state.or_else(|| value::to_payload(actor_type.initial_state().filter(|_| is_new)?));
         let bytes = state.as_ref().map_or(0, |state| state.data.len());
         self.check_size("the new state", bytes, NODE_STATE_BYTES_MAX)?;
         // Several SDKs never return the tags, so no tags means no change.
-        let tags = if context.tags.is_empty() { tags(own, input) } else { context.tags };
+        let tags = if context.tags.is_empty() { tags(actor_type, input) } else { context.tags };
         let workflow = response.workflow.filter(|_| !is_init);
         let mut workflow = self.workflow(input, workflow.unwrap_or_default()).await?;
         workflow.effects.extend(row);
@@ -145,8 +145,8 @@ impl Relay {
     }
 
     fn spawn_id(&self, ActorId { system, r#type, key }: &ActorId) -> wire::ActorId {
-        let own = self.application.find(system, r#type).filter(|own| !own.is_task);
-        let is_spawned = own.map_or(r#type != key, ActorType::is_keyed);
+        let actor_type = self.application.find(system, r#type).filter(|own| !own.is_task);
+        let is_spawned = actor_type.map_or(r#type != key, ActorType::is_keyed);
         let (name, parent) =
             if is_spawned { (key, r#type.clone()) } else { (r#type, String::new()) };
         wire::ActorId { name: name.clone(), system: system.clone(), parent }

@@ -88,10 +88,10 @@ impl<'a> Layout<'a> {
         let Some(module) = self.module else { return Ok(file.stem().to_owned()) };
         let package = self.package(file)?.path;
         let path = format!("{package}/{}", file.stem().rsplit('/').next().unwrap_or_default());
-        let inside = path
+        let relative = path
             .strip_prefix(&format!("{module}/"))
             .filter(|path| !path.split('/').any(|part| part == ".."));
-        inside.map(str::to_owned).ok_or_else(|| {
+        relative.map(str::to_owned).ok_or_else(|| {
             Error::Usage(format!(
                 "the Go package of {} is \"{package}\", which is outside the output directory \"{module}\"; change \
                  or remove its go_package, or choose another output directory",

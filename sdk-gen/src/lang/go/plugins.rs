@@ -41,7 +41,7 @@ pub(super) fn enclosing_module(out: &Path) -> Result<(PathBuf, String), Error> {
             folder.push(part);
         }
     }
-    let found = folder.ancestors().find_map(|root| {
+    let enclosing = folder.ancestors().find_map(|root| {
         let text = fs::read_to_string(root.join("go.mod")).ok()?;
         let line = text.lines().find_map(|line| line.trim().strip_prefix("module"))?;
         let module = line.split("//").next()?.trim().trim_matches('"').to_owned();
@@ -51,7 +51,7 @@ pub(super) fn enclosing_module(out: &Path) -> Result<(PathBuf, String), Error> {
             parts.fold(module, |path, part| path + "/" + &part.to_string_lossy()),
         ))
     });
-    found.ok_or_else(|| {
+    enclosing.ok_or_else(|| {
         Error::Usage(format!(
             "{} is not inside a Go module; run `go mod init` first",
             out.display()

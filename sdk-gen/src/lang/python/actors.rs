@@ -129,7 +129,7 @@ impl Actors<'_> {
             None => format!("{}(dict)", self.sdk("JsonCodec")),
         };
         let def = self.sdk("ActorDef");
-        let given = self.settings(settings);
+        let settings_code = self.settings(settings);
         let state_class = self.state_class(settings);
         let module = modules::import(self.file, self.file, "pb2").qualified();
         let descriptor = self.imports.value(&module, "DESCRIPTOR", "_");
@@ -143,7 +143,7 @@ impl Actors<'_> {
                     p.line(format!("{},", constant(&service.name, &method.name)));
                 }
             });
-            p.line(format!("settings={given},"));
+            p.line(format!("settings={settings_code},"));
             p.line(format!("service={},", literal(&service.full_name)));
             p.line(format!("file={descriptor},"));
             if !comments.is_empty() {
@@ -164,15 +164,15 @@ impl Actors<'_> {
 
     fn settings(&mut self, settings: &ActorSettings) -> String {
         let class = self.sdk("Settings");
-        let mut given = Vec::new();
+        let mut arguments = Vec::new();
         if settings.kind == ActorKind::Named {
-            given.push(format!("kind={}.NAMED", self.sdk("Kind")));
+            arguments.push(format!("kind={}.NAMED", self.sdk("Kind")));
         }
         if settings.kind == ActorKind::Pooled {
             let bounds = [("min", settings.pool_min), ("max", settings.pool_max)];
             let explicit = bounds.iter().filter(|(_, bound)| *bound != 0);
             let explicit: Vec<String> = explicit.map(|(name, n)| format!("{name}={n}")).collect();
-            given.push(format!("pooled={}({})", self.sdk("Pooled"), explicit.join(", ")));
+            arguments.push(format!("pooled={}({})", self.sdk("Pooled"), explicit.join(", ")));
         }
         let durability = match settings.durability {
             _ if settings.kind == ActorKind::Pooled => None,
@@ -181,7 +181,7 @@ impl Actors<'_> {
             Durability::Volatile => Some("VOLATILE"),
         };
         if let Some(name) = durability {
-            given.push(format!("durability={}.{name}", self.sdk("Durability")));
+            arguments.push(format!("durability={}.{name}", self.sdk("Durability")));
         }
         for (name, millis) in [
             ("idle_timeout", settings.idle_timeout_ms),
@@ -190,20 +190,20 @@ impl Actors<'_> {
         ] {
             if millis != 0 {
                 let timedelta = self.imports.value("datetime", "timedelta", "_");
-                given.push(format!("{name}={timedelta}(milliseconds={millis})"));
+                arguments.push(format!("{name}={timedelta}(milliseconds={millis})"));
             }
         }
         for (name, count) in
             [("mailbox_limit", settings.mailbox_limit), ("shards", settings.shards)]
         {
             if count != 0 {
-                given.push(format!("{name}={count}"));
+                arguments.push(format!("{name}={count}"));
             }
         }
         if settings.speculation_off {
-            given.push("speculation_off=True".to_owned());
+            arguments.push("speculation_off=True".to_owned());
         }
-        format!("{class}({})", given.join(", "))
+        format!("{class}({})", arguments.join(", "))
     }
 
     /// Returns the Python type of the actor's state.
@@ -219,8 +219,8 @@ impl Actors<'_> {
         let caller = self.sdk_type("Caller");
         let name = &service.name;
         p.blanks(2).line(format!("class {name}Ref({base}):")).indent(|p| {
-            let about = format!("A reference to one {name} actor. Each call waits for the reply.");
-            doc(p, &empty(), false, &about);
+            let summary = format!("A reference to one {name} actor. Each call waits for the reply.");
+            doc(p, &empty(), false, &summary);
             p.blank().line("__slots__ = ()").blank();
             constructor(p, "caller", &caller, settings);
             for method in &service.methods {
@@ -235,10 +235,10 @@ impl Actors<'_> {
         let accepted = self.sdk_type("Accepted");
         let name = &service.name;
         p.blanks(2).line(format!("class {name}Send({base}):")).indent(|p| {
-            let about = format!(
+            let summary = format!(
                 "A reference to one {name} actor. Each call waits only until it is accepted."
             );
-            doc(p, &empty(), false, &about);
+            doc(p, &empty(), false, &summary);
             p.blank().line("__slots__ = ()").blank();
             constructor(p, "sender", &sender, settings);
             for method in &service.methods {

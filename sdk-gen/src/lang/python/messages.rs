@@ -66,11 +66,11 @@ pub(super) fn print(file: &File, model: &Model) -> String {
 
 /// Returns the code for each of the file's declarations.
 fn definitions(file: &File) -> Vec<Printer> {
-    let mut all = Vec::new();
+    let mut printers = Vec::new();
     let mut add = |print: &dyn Fn(&mut Printer)| {
         let mut p = Printer::new("    ");
         print(&mut p);
-        all.push(p);
+        printers.push(p);
     };
     for message in &file.messages {
         add(&|p| top_message(p, message));
@@ -105,7 +105,7 @@ fn definitions(file: &File) -> Vec<Printer> {
             });
         }
     }
-    all
+    printers
 }
 
 fn imports(p: &mut Printer, file: &File, model: &Model) {
@@ -225,17 +225,17 @@ fn bytes_literals(data: &[u8]) -> Vec<String> {
     let mut lines = Vec::new();
     let mut line = String::new();
     for byte in data {
-        let shown = match byte {
+        let escaped = match byte {
             b'"' => "\\\"".to_owned(),
             b'\\' => "\\\\".to_owned(),
             0x20..=0x7e => char::from(*byte).to_string(),
             other => format!("\\x{other:02x}"),
         };
-        if line.len() + shown.len() > CHUNK {
+        if line.len() + escaped.len() > CHUNK {
             lines.push(format!("b\"{line}\""));
             line.clear();
         }
-        line.push_str(&shown);
+        line.push_str(&escaped);
     }
     lines.push(format!("b\"{line}\""));
     lines

@@ -115,12 +115,12 @@ pub(super) fn import(importer: &File, imported: &File, ending: &str) -> ModuleIm
 /// Returns a directory as a package path relative to `importer`, such as `.`, `..v2` or `...type.v1`.
 fn relative(importer: &File, folder: &str) -> String {
     let path = module_path(importer);
-    let here: Vec<&str> = path.split('/').collect();
-    let here = &here[..here.len() - 1];
-    let there: Vec<&str> = folder.split('/').filter(|part| !part.is_empty()).collect();
-    let shared = here.iter().zip(&there).take_while(|(left, right)| left == right).count();
-    let dots = ".".repeat(here.len() - shared + 1);
-    format!("{dots}{}", there[shared..].join("."))
+    let source: Vec<&str> = path.split('/').collect();
+    let source = &source[..source.len() - 1];
+    let target: Vec<&str> = folder.split('/').filter(|part| !part.is_empty()).collect();
+    let shared = source.iter().zip(&target).take_while(|(left, right)| left == right).count();
+    let dots = ".".repeat(source.len() - shared + 1);
+    format!("{dots}{}", target[shared..].join("."))
 }
 
 /// Prints the import statements for the symbols that `wanted` selects: absolute imports first, then relative imports.

@@ -228,12 +228,12 @@ impl<'a> Stub<'a> {
             return;
         }
         // A field named `self` would collide with the receiver parameter.
-        let me = if fields.iter().any(|field| field.name == "self") { "_self" } else { "self" };
+        let receiver = if fields.iter().any(|field| field.name == "self") { "_self" } else { "self" };
         p.line("def __init__(");
         p.indent(|p| {
-            p.line(format!("{me},")).line("*,");
+            p.line(format!("{receiver},")).line("*,");
             for field in fields {
-                let taken = match &field.shape {
+                let annotation = match &field.shape {
                     Shape::Singular(value) => self.argument_type(value),
                     Shape::Repeated(value) => {
                         format!("_abc.Iterable[{}]", self.argument_type(value))
@@ -242,7 +242,7 @@ impl<'a> Stub<'a> {
                         format!("_abc.Mapping[{}, {}]", scalar(*key), self.argument_type(value))
                     }
                 };
-                p.line(format!("{}: {taken} | None = ...,", field.name));
+                p.line(format!("{}: {annotation} | None = ...,", field.name));
             }
         });
         p.line(") -> None: ...");

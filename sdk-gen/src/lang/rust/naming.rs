@@ -62,9 +62,9 @@ pub(super) fn message_path(model: &Model, package: &str, message: &str) -> Strin
     } else if model.file_of(message).is_some_and(|file| file.is_callboard()) {
         ("::callboard::proto::".to_owned(), 0)
     } else {
-        let here = package.split_terminator('.');
-        let shared = here.clone().zip(&modules).take_while(|(a, b)| a == *b).count();
-        ("super::".repeat(here.count() - shared), shared)
+        let segments = package.split_terminator('.');
+        let shared = segments.clone().zip(&modules).take_while(|(a, b)| a == *b).count();
+        ("super::".repeat(segments.count() - shared), shared)
     };
     modules[skipped..].iter().fold(root, |path, module| path + &snake(module) + "::") + &name
 }

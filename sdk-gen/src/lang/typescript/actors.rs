@@ -297,9 +297,9 @@ impl Writer<'_> {
             let query = format!("{define}({}, {input}, {output})", quoted(&method.name));
             self.call(&mut body, method, &query);
         }
-        let about =
+        let summary =
             format!("Queries all {name} actors. A streaming query is live, and reconnects.");
-        self.out.blank().comment(CommentStyle::JsDoc, &[about]);
+        self.out.blank().comment(CommentStyle::JsDoc, &[summary]);
         self.out.block(format!("export class {name}Queries extends {base} {{"), "}", |out| {
             out.append(&body);
         });
@@ -363,10 +363,10 @@ fn settings(out: &mut Printer, settings: &ActorSettings) {
         }
         None => {
             let bounds = [("min", settings.pool_min), ("max", settings.pool_max)];
-            let given = bounds.iter().filter(|(_, bound)| *bound != 0);
-            let given: Vec<String> = given.map(|(name, n)| format!(" {name}: {n}")).collect();
-            let space = if given.is_empty() { "" } else { " " };
-            out.line(format!("pooled: {{{}{space}}},", given.join(",")));
+            let fields = bounds.iter().filter(|(_, bound)| *bound != 0);
+            let fields: Vec<String> = fields.map(|(name, n)| format!(" {name}: {n}")).collect();
+            let space = if fields.is_empty() { "" } else { " " };
+            out.line(format!("pooled: {{{}{space}}},", fields.join(",")));
         }
     }
     for (name, value) in [

@@ -49,15 +49,15 @@ pub(super) fn long_strings(file: &File) -> BTreeSet<String> {
             visit(&full_name, nested, found);
         }
     }
-    let mut found = BTreeSet::new();
+    let mut names = BTreeSet::new();
     // This process encoded the descriptor, so it always decodes. A failure would only cause `jstype` to be ignored.
     if let Ok(descriptor) = FileDescriptorProto::decode(file.descriptor.as_slice()) {
-        add(&file.package, &descriptor.extension, &mut found);
+        add(&file.package, &descriptor.extension, &mut names);
         for message in &descriptor.message_type {
-            visit(&file.package, message, &mut found);
+            visit(&file.package, message, &mut names);
         }
     }
-    found
+    names
 }
 
 fn join(scope: &str, name: &str) -> String {

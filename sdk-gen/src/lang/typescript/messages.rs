@@ -145,10 +145,10 @@ impl Writer<'_> {
     }
 
     fn members(&mut self, message: &Message) {
-        let mut done = BTreeSet::new();
+        let mut seen_oneofs = BTreeSet::new();
         for field in &message.fields {
             match field.oneof {
-                Some(index) if done.insert(index) => self.oneof(message, index),
+                Some(index) if seen_oneofs.insert(index) => self.oneof(message, index),
                 Some(_) => {}
                 None => self.field(message, field),
             }

@@ -97,10 +97,10 @@ class Actor(ABC, Generic[S, R]):
             ) from error
         base = cls._declared()
         if base is not None:
-            made = with_options(cls, with_timers(cls, base))
-            settings = made.settings
+            spec = with_options(cls, with_timers(cls, base))
+            settings = spec.settings
             subscribed = [
-                by_wire_name(made, Channel(one) if isinstance(one, str) else one)
+                by_wire_name(spec, Channel(one) if isinstance(one, str) else one)
                 for one in channels
             ]
             settings = dataclasses.replace(
@@ -112,14 +112,14 @@ class Actor(ABC, Generic[S, R]):
                 state_version=state_version or settings.state_version,
                 indexes={**settings.indexes, **(indexes or {})},
                 queries={**settings.queries, **(queries or {})},
-                sources=tuple(by_wire_name(made, one) for one in (*settings.sources, *sources)),
+                sources=tuple(by_wire_name(spec, one) for one in (*settings.sources, *sources)),
                 log=log or settings.log,
             )
             migrate, migrate_bytes = (
                 _migrate(cls, name) if settings.state_version else None for name in _MIGRATIONS
             )
             cls.definition = dataclasses.replace(
-                made, settings=settings, migrate=migrate, migrate_bytes=migrate_bytes
+                spec, settings=settings, migrate=migrate, migrate_bytes=migrate_bytes
             )
 
     @classmethod
@@ -163,23 +163,23 @@ class JsonActor(Actor[S, JsonRef]):
         # Timers and channels refer to actions, so add them only after the `@timer` methods have
         # been registered as actions.
         settings = dataclasses.replace(cls.settings, timers=(), channels=())
-        named = _state_type(cls)
-        if named is not None:
-            cls.state_type = named
+        state_type = _state_type(cls)
+        if state_type is not None:
+            cls.state_type = state_type
         codec = cls.state_codec or _codec(cls.state_type)
-        made: ActorDef[Any] = ActorDef(name, codec, actions(cls), settings)
-        return dataclasses.replace(with_timers(cls, made), settings=cls.settings)
+        definition: ActorDef[Any] = ActorDef(name, codec, actions(cls), settings)
+        return dataclasses.replace(with_timers(cls, definition), settings=cls.settings)
 
     def initial(self) -> S:
         make = empty(converter_for, self.state_type) or self.state_type
         try:
-            made: S = make()
+            state: S = make()
         except (TypeError, ValueError) as error:
             raise TypeError(
                 f"the state of a new {type(self).__name__} cannot be created without arguments; "
                 f"give its fields defaults, or define initial(self): {error}"
             ) from error
-        return made
+        return state
 
 
 def _codec(state_type: Any) -> Codec[Any]:
@@ -199,34 +199,34 @@ def _state_type(cls: type[Any]) -> Any:
         origin = typing.get_origin(base)
         if not isinstance(origin, type) or not issubclass(origin, JsonActor):
             continue
-        named = typing.get_args(base)[0]
-        if isinstance(named, (str, typing.ForwardRef)):
+        state_type = typing.get_args(base)[0]
+        if isinstance(state_type, (str, typing.ForwardRef)):
             raise TypeError(
                 f"{cls.__name__}: the state type cannot be a quoted name; set state_type = ... in "
                 "the class body"
             )
-        if named not in (None, type(None), Any) and not isinstance(named, typing.TypeVar):
-            return named
+        if state_type not in (None, type(None), Any) and not isinstance(state_type, typing.TypeVar):
+            return state_type
     return None
 
 
 def _migrate(cls: type[Any], name: str) -> Migrate | None:
     """Returns the class's migration with this name, which must be a static or class method."""
-    found = getattr(cls, name, None)
-    if found is None:
+    method = getattr(cls, name, None)
+    if method is None:
         return None
-    if not callable(found) or len(inspect.signature(found).parameters) != 2:
+    if not callable(method) or len(inspect.signature(method).parameters) != 2:
         raise TypeError(
             f"{cls.__name__}.{name} must be a static method that takes the old state and its "
             "version, and returns the new state"
         )
-    return cast("Migrate", found)
+    return cast("Migrate", method)
 
 
 def _migrates(cls: type[Any], name: str) -> bool:
     """Returns whether `name` is a state migration, as opposed to an ordinary instance method."""
-    found = getattr(cls, name, None)
-    names = list(inspect.signature(found).parameters) if callable(found) else []
+    method = getattr(cls, name, None)
+    names = list(inspect.signature(method).parameters) if callable(method) else []
     return len(names) == 2 and names[0] != "self"
 
 

@@ -82,10 +82,10 @@ class ActorTools:
     async def checkpoint(self, actor: str | ActorDef[Any], key: str) -> int:
         """Saves a SNAPSHOT actor immediately, and returns the saved revision."""
         request = pb.CheckpointActorRequest(actor=self._other(actor, key, "ctx.checkpoint()"))
-        done: pb.CheckpointActorResponse = await self._unary(
+        response: pb.CheckpointActorResponse = await self._unary(
             ActorsService.CHECKPOINT_ACTOR, request, None
         )
-        return done.revision
+        return response.revision
 
     async def deactivate(self, actor: str | ActorDef[Any], key: str) -> None:
         """Deactivates an actor once it has no waiting calls."""
@@ -97,8 +97,8 @@ class ActorTools:
         Pending effects are still delivered. A later call starts with the initial state.
         """
         request = pb.DeleteActorRequest(actor=self._other(actor, key, "ctx.delete()"))
-        done: pb.DeleteActorResponse = await self._unary(ActorsService.DELETE_ACTOR, request, None)
-        return done.revision
+        reply: pb.DeleteActorResponse = await self._unary(ActorsService.DELETE_ACTOR, request, None)
+        return reply.revision
 
     async def cancel(self, actor: str | ActorDef[Any], key: str, request_id: str = "") -> bool:
         """Cancels the call with `request_id`, whether it is running or waiting. Without
@@ -108,8 +108,8 @@ class ActorTools:
         if there is no such call.
         """
         request = pb.CancelCallRequest(actor=self._actor(actor, key), request_id=request_id)
-        done: pb.CancelCallResponse = await self._unary(ActorsService.CANCEL_CALL, request, None)
-        return done.cancelled
+        reply: pb.CancelCallResponse = await self._unary(ActorsService.CANCEL_CALL, request, None)
+        return reply.cancelled
 
     async def history(self, actor: str | ActorDef[Any], key: str) -> AsyncIterator[Revision]:
         """Yields the revisions in an actor's history, newest first."""
@@ -146,8 +146,8 @@ class ActorTools:
                 state = actor.stored.decode(answer.state)
             else:
                 state = any_value(answer.state)
-        found = answer.revision
-        return Past(state, found.revision, from_millis(found.committed_at_ms), dict(answer.tags))
+        entry = answer.revision
+        return Past(state, entry.revision, from_millis(entry.committed_at_ms), dict(answer.tags))
 
     async def restore(
         self,
@@ -162,22 +162,22 @@ class ActorTools:
             actor=self._other(actor, key, "state_at, and assign its state to ctx.state")
         )
         _fill_at(request, revision, time)
-        done: pb.RestoreActorResponse = await self._unary(
+        response: pb.RestoreActorResponse = await self._unary(
             ActorsService.RESTORE_ACTOR, request, None
         )
-        return Restored(done.revision, done.restored)
+        return Restored(response.revision, response.restored)
 
     def _other(self, actor: str | ActorDef[Any], key: str, instead: str) -> type_pb2.ActorId:
         """Returns an actor's id. Raises `CallError` if it is called from that actor's own turn,
         because the request would wait for the turn and deadlock.
         """
-        found = self._actor(actor, key)
-        self._reject_self_call(ActorId(found.type, found.key, found.system), instead)
-        return found
+        target = self._actor(actor, key)
+        self._reject_self_call(ActorId(target.type, target.key, target.system), instead)
+        return target
 
     def _actor(self, actor: str | ActorDef[Any], key: str) -> type_pb2.ActorId:
-        named = ActorId(name_of(actor), key, self._system)
-        return type_pb2.ActorId(system=named.system, type=named.type, key=named.key)
+        actor_id = ActorId(name_of(actor), key, self._system)
+        return type_pb2.ActorId(system=actor_id.system, type=actor_id.type, key=actor_id.key)
 
 
 def _fill_at(request: Any, revision: int | None, time: datetime | None) -> None:

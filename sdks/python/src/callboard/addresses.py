@@ -31,10 +31,10 @@ def server_addresses(server: str | Iterable[str] | None) -> list[Address]:
     The default is CALLBOARD_SERVER, or else 127.0.0.1:7070. Raises ValueError for a URL that has
     more than a host and a port.
     """
-    given = server or environment.variable("CALLBOARD_SERVER") or DEFAULT_SERVER
-    texts = [given] if isinstance(given, str) else list(given)
-    named = [_address(part.strip()) for text in texts for part in text.split(",")]
-    return list(dict.fromkeys(one for one in named if one.at)) or [Address(DEFAULT_SERVER, "")]
+    configured = server or environment.variable("CALLBOARD_SERVER") or DEFAULT_SERVER
+    texts = [configured] if isinstance(configured, str) else list(configured)
+    addresses = [_address(part.strip()) for text in texts for part in text.split(",")]
+    return list(dict.fromkeys(one for one in addresses if one.at)) or [Address(DEFAULT_SERVER, "")]
 
 
 def _address(given: str) -> Address:
@@ -54,13 +54,13 @@ def is_tls(addresses: Iterable[Address], default: bool) -> bool:
     """Returns whether to connect with TLS. An address without a scheme uses TLS if `default` is
     true. Raises ValueError if some addresses use TLS and others do not.
     """
-    found = {one.scheme == "https" or (not one.scheme and default) for one in addresses}
-    if len(found) > 1:
+    tls_modes = {one.scheme == "https" or (not one.scheme and default) for one in addresses}
+    if len(tls_modes) > 1:
         raise ValueError(
             "the server addresses mix TLS and plain text: start all of them with https://, or "
             "all with http://"
         )
-    return found.pop()
+    return tls_modes.pop()
 
 
 def is_loopback(at: str) -> bool:

@@ -64,10 +64,10 @@ class CallIds:
 
     def again(self) -> dict[str, int]:
         """Returns, per call number, how many ids have been used up after this attempt."""
-        more = dict(self._again)
+        counts = dict(self._again)
         for number in self._needs_new_id:
-            more[str(number)] = more.get(str(number), 0) + 1
-        return more
+            counts[str(number)] = counts.get(str(number), 0) + 1
+        return counts
 
 
 def derived_id(key: str, caller: ActorId, number: int) -> str:

@@ -200,10 +200,10 @@ class CallQueue:
         example, in the queue A, B, A, C, the predecessor of C is B. The node counts the second A as
         accepted once it has the first A, so making A the predecessor would let C overtake B.
         """
-        found = call.previous
-        while found is not None and self._by_id.get(found.request_id, found).number < found.number:
-            found = found.previous
-        return found
+        prior = call.previous
+        while prior is not None and self._by_id.get(prior.request_id, prior).number < prior.number:
+            prior = prior.previous
+        return prior
 
     def _set_timer(self, task: Callable[[], None] | None, delay: float = 0.0) -> None:
         if self._timer is not None:

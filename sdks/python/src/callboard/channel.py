@@ -130,15 +130,15 @@ def _is_connection(number: int) -> bool:
     try:
         if not stat.S_ISSOCK(os.fstat(number).st_mode):
             return False
-        one = socket.socket(fileno=number)
+        sock = socket.socket(fileno=number)
     except OSError:
         return False  # no longer open
     try:
-        return one.getsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT) in _TIMEOUTS_MS
+        return sock.getsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT) in _TIMEOUTS_MS
     except OSError:
         return False  # not TCP
     finally:
-        one.detach()
+        sock.detach()
 
 
 if hasattr(os, "register_at_fork"):

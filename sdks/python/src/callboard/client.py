@@ -241,9 +241,9 @@ class Client(Insight, ClientQueries):
         self, target: ActorId, query: ActionDef[Any, Rep], argument: object, options: CallOptions
     ) -> AsyncGenerator[Rep, None]:
         def request() -> InvokeRequest:
-            made = self._request(target, query.name, options)
-            _fill_argument(made, query, argument)
-            return made
+            message = self._request(target, query.name, options)
+            _fill_argument(message, query, argument)
+            return message
 
         self._live = self._live or LiveStreams(self._plain)
         timeout = timeout_millis(options.get("timeout")) / 1000 or self._timeout
@@ -431,8 +431,8 @@ class Client(Insight, ClientQueries):
             return queries.call(rpc, request, remaining + GRACE_SECONDS)
 
         request_id = getattr(request, "request_id", None)
-        again = SAFE if request_id == "" else AGAIN
-        return await retried(attempt, timeout or self._timeout, request_id or "", again)
+        retryable = SAFE if request_id == "" else AGAIN
+        return await retried(attempt, timeout or self._timeout, request_id or "", retryable)
 
     def _plain(self) -> UnaryTransport:
         """Returns the transport for all RPCs other than ordinary actor calls."""

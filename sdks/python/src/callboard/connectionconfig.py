@@ -114,8 +114,8 @@ def _file_option(path: FilePath | None, option: str, variable: str) -> tuple[Fil
     """Returns the file's path and the name of the option or variable that set it."""
     if path:
         return path, option
-    found = environment.variable(variable)
-    return (found, variable) if found else None
+    value = environment.variable(variable)
+    return (value, variable) if value else None
 
 
 def _token(token: Token | None) -> Callable[[], str] | None:
@@ -124,10 +124,10 @@ def _token(token: Token | None) -> Callable[[], str] | None:
         ask = token
         return lambda: _cleaned(ask(), "the token function")
     name = "the token option" if token else "CALLBOARD_TOKEN"
-    given = token or environment.variable("CALLBOARD_TOKEN")
-    if not given:
+    source = token or environment.variable("CALLBOARD_TOKEN")
+    if not source:
         return None
-    cleaned = _cleaned(given, name)
+    cleaned = _cleaned(source, name)
     return lambda: cleaned
 
 

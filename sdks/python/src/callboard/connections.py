@@ -284,10 +284,10 @@ class Connections:
         """Opens and closes connectors to match the wanted nodes, and redistributes the credits."""
         if self._stopping:
             return
-        wanted = self._discovery.wanted()
-        for route in [one for one in self._connectors if one not in wanted]:
+        routes = self._discovery.wanted()
+        for route in [one for one in self._connectors if one not in routes]:
             self._retire(self._connectors.pop(route))
-        for route in wanted:
+        for route in routes:
             if route not in self._connectors:
                 self._connectors[route] = Connector(self, route)
         if self._discovery.searching and self._next_tick is None:

@@ -39,10 +39,10 @@ def check(before: Any, after: Any) -> None:
 def _loss(before: Any, after: Any) -> str | None:
     kind = type(before)
     if kind is not type(after) and kind not in _CONTAINERS:
-        plain = type(after).__name__
+        base = type(after).__name__
         return (
-            f"a {kind.__name__} would be read back as a {plain}; declare the field with its own "
-            f"type, or store {plain}(value)"
+            f"a {kind.__name__} would be read back as a {base}; declare the field with its own "
+            f"type, or store {base}(value)"
         )
     if isinstance(before, deque) and before.maxlen not in (None, getattr(after, "maxlen", None)):
         return (

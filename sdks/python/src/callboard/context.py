@@ -213,10 +213,10 @@ class ReadContext(Generic[S]):
     def log(self) -> logging.LoggerAdapter[logging.Logger]:
         """A logger whose records carry `actor`, `action` and `request_id`."""
         if self._log is None:
-            me = self.self
-            facts = {"actor": str(me), "action": self.action, "request_id": self.request_id}
+            actor = self.self
+            facts = {"actor": str(actor), "action": self.action, "request_id": self.request_id}
             facts = {name: logs.escaped(text) for name, text in facts.items()}
-            self._log = _Log(logs.logger(f"callboard.actor.{me.type}"), facts)
+            self._log = _Log(logs.logger(f"callboard.actor.{actor.type}"), facts)
         return self._log
 
     def actor_id(self, actor_type: str, key: str) -> ActorId:
@@ -394,8 +394,9 @@ class Context(ReadContext[S]):
         The action must return this method's result: `return ctx.forward(OtherRef(ctx, "x").add)`.
         The call is made after this turn commits, and its reply goes to the original caller.
         """
-        nothing: Any = None
-        return Forward(target(nothing))
+        # The call only identifies the target; its argument is never sent.
+        placeholder: Any = None
+        return Forward(target(placeholder))
 
     def checkpoint(self) -> None:
         """Saves a SNAPSHOT actor's state with this turn, not after the snapshot interval."""

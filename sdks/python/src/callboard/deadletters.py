@@ -150,9 +150,9 @@ def _filter(matching: DeadLetterFilter) -> letters_pb.DeadLetterFilter:
     """Converts a filter to protobuf. Raises TypeError for an unknown field, because ignoring a
     misspelled field would select every dead letter.
     """
-    known = DeadLetterFilter.__annotations__
-    for name in matching.keys() - known.keys():
-        raise TypeError(f"unknown dead letter filter {name}; the filters are {', '.join(known)}")
+    fields = DeadLetterFilter.__annotations__
+    for name in matching.keys() - fields.keys():
+        raise TypeError(f"unknown dead letter filter {name}; the filters are {', '.join(fields)}")
     before = matching.get("died_before")
     return letters_pb.DeadLetterFilter(
         target_type=matching.get("target_type", ""),
@@ -166,8 +166,8 @@ def _filter(matching: DeadLetterFilter) -> letters_pb.DeadLetterFilter:
 
 
 def _failures(pages: list[Any]) -> tuple[DeadLetterFailure, ...]:
-    found = (one for page in pages for one in page.failures)
-    return tuple(DeadLetterFailure(one.id, CallError.from_proto(one.error)) for one in found)
+    failures = (one for page in pages for one in page.failures)
+    return tuple(DeadLetterFailure(one.id, CallError.from_proto(one.error)) for one in failures)
 
 
 def _name(letter: DeadLetter | str) -> str:

@@ -94,8 +94,8 @@ def action(
         raise ValueError(f"a turn timeout must be positive, not {turn_timeout}")
 
     def mark(function: F) -> F:
-        own = name if isinstance(name, str) and name else function.__name__
-        setattr(function, _MARK, _Mark(own, read_only, speculation_off, retry, limit, internal))
+        wire = name if isinstance(name, str) and name else function.__name__
+        setattr(function, _MARK, _Mark(wire, read_only, speculation_off, retry, limit, internal))
         return function
 
     return mark(name) if callable(name) else mark
@@ -145,13 +145,13 @@ def with_timers(cls: type[Any], base: ActorDef[Any]) -> ActorDef[Any]:
     timers = {one.action: one for one in base.settings.timers}
     names = {one.method: one.name for one in actions}
     for attribute in dir(cls):
-        every = getattr(inspect.getattr_static(cls, attribute), _TIMER, None)
-        if every is None:
+        interval = getattr(inspect.getattr_static(cls, attribute), _TIMER, None)
+        if interval is None:
             continue
         if attribute not in names:
             actions.append(_timer_action(cls, attribute))
             names[attribute] = attribute
-        timers[names[attribute]] = Timer(names[attribute], every)
+        timers[names[attribute]] = Timer(names[attribute], interval)
     settings = dataclasses.replace(base.settings, timers=tuple(timers.values()))
     return dataclasses.replace(base, actions=tuple(actions), settings=settings)
 
@@ -172,7 +172,7 @@ def actions(cls: type[Any]) -> tuple[ActionDef[Any, Any], ...]:
     """Returns the definitions of a class's `@action` methods. Raises TypeError for a method that
     could never run.
     """
-    found: list[ActionDef[Any, Any]] = []
+    definitions: list[ActionDef[Any, Any]] = []
     for attribute in dir(cls):
         static = inspect.getattr_static(cls, attribute)
         function = getattr(static, "__func__", static)  # unwraps static and class methods
@@ -191,7 +191,7 @@ def actions(cls: type[Any]) -> tuple[ActionDef[Any, Any], ...]:
                 f"activated, without {argument}; rename the action (to open, for example) if you "
                 f"call it yourself, or give {argument} a default"
             )
-        found.append(
+        definitions.append(
             ActionDef(
                 mark.name,
                 attribute,
@@ -206,7 +206,7 @@ def actions(cls: type[Any]) -> tuple[ActionDef[Any, Any], ...]:
                 internal=mark.internal,
             )
         )
-    return tuple(found)
+    return tuple(definitions)
 
 
 def _argument(name: str, static: Any, function: Any) -> str:
@@ -214,18 +214,18 @@ def _argument(name: str, static: Any, function: Any) -> str:
     if inspect.isgeneratorfunction(function):
         raise TypeError(f"{name} is a synchronous generator; a streaming action must use async def")
     parameters = list(inspect.signature(function).parameters.values())
-    own = parameters if isinstance(static, staticmethod) else parameters[1:]
-    if not own and not any(one.kind is one.VAR_POSITIONAL for one in parameters):
+    declared = parameters if isinstance(static, staticmethod) else parameters[1:]
+    if not declared and not any(one.kind is one.VAR_POSITIONAL for one in parameters):
         raise TypeError(f"{name} must take a context: def {function.__name__}(self, ctx)")
-    if len(own) > 2:
-        names = ", ".join(one.name for one in own[1:])
+    if len(declared) > 2:
+        names = ", ".join(one.name for one in declared[1:])
         raise TypeError(
             f"{name} takes more than a context and one argument; make {names} the fields of one "
             "dataclass, model or dict"
         )
-    if any(one.kind is one.KEYWORD_ONLY for one in own):
+    if any(one.kind is one.KEYWORD_ONLY for one in declared):
         raise TypeError(f"{name} has a keyword-only parameter; remove the *")
-    return own[1].name if len(own) == 2 else ""
+    return declared[1].name if len(declared) == 2 else ""
 
 
 def _is_optional(function: Any, argument: str, annotated: Any) -> bool:
@@ -264,9 +264,9 @@ def _hint(function: Any, name: str) -> Any:
     """Resolves one annotation of a function. The others are ignored, because they may be
     unresolvable.
     """
-    own = getattr(function, "__annotations__", {})
-    if name not in own:
+    raw_hints = getattr(function, "__annotations__", {})
+    if name not in raw_hints:
         return None
-    alone = types.SimpleNamespace(__annotations__={name: own[name]})
-    hints = typing.get_type_hints(alone, inspect.unwrap(function).__globals__, include_extras=True)
+    holder = types.SimpleNamespace(__annotations__={name: raw_hints[name]})
+    hints = typing.get_type_hints(holder, inspect.unwrap(function).__globals__, include_extras=True)
     return hints[name]

@@ -120,12 +120,12 @@ class ActorDef(Generic[S]):
         each other.
         """
         settings = self.settings
-        known = ", ".join(sorted(actions))
+        choices = ", ".join(sorted(actions))
         for timer in settings.timers:
             if timer.action not in actions:
                 raise ValueError(
                     f"actor type {self.name}: a timer refers to the unknown action "
-                    f"{timer.action}; the actions are {known}"
+                    f"{timer.action}; the actions are {choices}"
                 )
             if _millis(timer.every) < TIMER_MILLIS_MIN:
                 raise ValueError(
@@ -136,7 +136,7 @@ class ActorDef(Generic[S]):
             if channel.action not in actions:
                 raise ValueError(
                     f"actor type {self.name}: channel {channel.name} refers to the unknown action "
-                    f"{channel.action}; the actions are {known}"
+                    f"{channel.action}; the actions are {choices}"
                 )
             if channel.deliver == Deliver.EVERY and not self.durable:
                 raise ValueError(
@@ -271,7 +271,7 @@ def descriptor_set(definitions: Iterable[ActorDef[Any]]) -> bytes:
     for definition in definitions:
         for file in definition.files():
             visit(file)
-    found = descriptor_pb2.FileDescriptorSet()
+    file_set = descriptor_pb2.FileDescriptorSet()
     for file in files.values():
-        found.file.add().ParseFromString(file.serialized_pb)
-    return found.SerializeToString()
+        file_set.file.add().ParseFromString(file.serialized_pb)
+    return file_set.SerializeToString()

@@ -59,8 +59,8 @@ class Discovery:
             self._held[node_id] = self._last[node_id] = address
         # A Welcome may be older than the last Topology, so after one it adds only unknown nodes.
         for member in nodes:
-            known = member[0] in self._members or member[0] in self._departed
-            if not self._version or not known:
+            is_known = member[0] in self._members or member[0] in self._departed
+            if not self._version or not is_known:
                 self._join(member)
         return True
 
@@ -71,11 +71,11 @@ class Discovery:
             return
         self._version = version
         self._search.reset_backoff()
-        gone = self._members.keys() - {node_id for node_id, _ in nodes}
+        departed = self._members.keys() - {node_id for node_id, _ in nodes}
         for member in nodes:
             self._departed.discard(member[0])
             self._join(member)
-        for node_id in gone:
+        for node_id in departed:
             del self._members[node_id]
             self._departed.add(node_id)
 

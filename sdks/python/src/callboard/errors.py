@@ -146,7 +146,7 @@ class CallError(Exception):
     @staticmethod
     def from_proto(error: type_pb2.CallError, request_id: str = "") -> CallError:
         """Converts a received error to an exception: `ActorError` if the actor's code raised it."""
-        made = (ActorError if error.from_actor else CallError)(
+        result = (ActorError if error.from_actor else CallError)(
             error.code,
             error.reason,
             error.message,
@@ -155,10 +155,10 @@ class CallError(Exception):
             retry=error.retry,
             retry_after=error.retry_after_ms / 1000,
         )
-        made.request_id = request_id
-        made.crashed = error.crashed
-        made.reply_metadata = dict(error.reply_metadata)
-        return made
+        result.request_id = request_id
+        result.crashed = error.crashed
+        result.reply_metadata = dict(error.reply_metadata)
+        return result
 
 
 class ActorError(CallError):

@@ -28,14 +28,14 @@ def _arguments(kind: Any) -> dict[Any, dict[Any, Any]]:
     """Returns the value of each type variable, for the class and for each of its bases."""
     cls = typing.get_origin(kind) or kind
     variables = getattr(cls, "__parameters__", ())
-    own = {}
+    bindings = {}
     if all(isinstance(one, TypeVar) for one in variables):  # a TypeVarTuple takes several arguments
-        own = dict(zip(variables, typing.get_args(kind), strict=False))
-    found = {cls: own}
+        bindings = dict(zip(variables, typing.get_args(kind), strict=False))
+    by_class = {cls: bindings}
     for base in vars(cls).get("__orig_bases__", cls.__bases__):
         if dataclasses.is_dataclass(typing.get_origin(base) or base):
-            found = {**_arguments(_substituted(base, own)), **found}
-    return found
+            by_class = {**_arguments(_substituted(base, bindings)), **by_class}
+    return by_class
 
 
 def _substituted(hint: Any, arguments: dict[Any, Any]) -> Any:

@@ -140,25 +140,25 @@ class Insight(abc.ABC):
         request = pb.ListFailuresRequest(
             system=self._system, type=name_of(actor), key=key, limit=limit
         )
-        found = await self._unary(InsightService.LIST_FAILURES, request, None)
-        return Failures(tuple(map(read_turn, found.failures)), tuple(found.silent_nodes))
+        response = await self._unary(InsightService.LIST_FAILURES, request, None)
+        return Failures(tuple(map(read_turn, response.failures)), tuple(response.silent_nodes))
 
     async def activity(self, actor: str | ActorDef[Any] = "") -> Activity:
         """Returns actor counts, turn timings and failure counts for all types or one type."""
         request = pb.GetActivityRequest(system=self._system, type=name_of(actor))
-        found = await self._unary(InsightService.GET_ACTIVITY, request, None)
+        response = await self._unary(InsightService.GET_ACTIVITY, request, None)
         return Activity(
-            at=from_millis(found.at_ms) or EPOCH,
-            types=tuple(map(_type, found.types)),
-            bounds=tuple(map(from_micros, found.bounds_micros)),
-            silent_nodes=tuple(found.silent_nodes),
+            at=from_millis(response.at_ms) or EPOCH,
+            types=tuple(map(_type, response.types)),
+            bounds=tuple(map(from_micros, response.bounds_micros)),
+            silent_nodes=tuple(response.silent_nodes),
         )
 
     async def hosts(self) -> Hosts:
         """Returns the host sessions of all nodes."""
         request = control_pb2.ListHostsRequest(all_nodes=True)
-        found = await self._unary(HostsService.LIST_HOSTS, request, None)
-        return Hosts(tuple(map(_session, found.hosts)), tuple(found.silent_nodes))
+        response = await self._unary(HostsService.LIST_HOSTS, request, None)
+        return Hosts(tuple(map(_session, response.hosts)), tuple(response.silent_nodes))
 
     def trace(
         self,

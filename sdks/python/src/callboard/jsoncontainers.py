@@ -74,7 +74,7 @@ def _write_object(value: Any) -> Any:
 
 
 def _items(converter_for: Resolver, origin: Any, item: Any) -> Converter:
-    made = converter_for(item)
+    converter = converter_for(item)
     loose = origin in (Sequence, Collection, Iterable)
     container = list if loose else set if origin is Set else origin
     takes: Any = (list, tuple) if loose else (set, frozenset) if origin is Set else origin
@@ -83,8 +83,8 @@ def _items(converter_for: Resolver, origin: Any, item: Any) -> Converter:
     def read(value: Any) -> Any:
         if not isinstance(value, list):
             raise expected("a list", value)
-        found = _each(made.read, value)
-        return found if container is list else container(found)
+        items = _each(converter.read, value)
+        return items if container is list else container(items)
 
     def write(value: Any) -> list[Any]:
         if not isinstance(value, takes):
@@ -94,7 +94,7 @@ def _items(converter_for: Resolver, origin: Any, item: Any) -> Converter:
                 f"{shown(value)} would be read back without its maxlen; use an unbounded deque, "
                 "and call popleft() when it is too long"
             )
-        written = _each(made.write, value)
+        written = _each(converter.write, value)
         return in_order(written) if unordered else written
 
     return Converter(read, write)
@@ -136,8 +136,8 @@ def _map(
             raise expected("an object", value)
         if read_key is None:
             raise PayloadError(f"{shown(key_kind)} cannot be a key in JSON")
-        found = _pairs(read_key, values.read, value)
-        return found if make is None else make(found)
+        entries = _pairs(read_key, values.read, value)
+        return entries if make is None else make(entries)
 
     def write(value: Any) -> dict[str, Any]:
         if not isinstance(value, Mapping) or (make is None and type(value) not in (dict, origin)):
@@ -223,10 +223,10 @@ def _literal(args: tuple[Any, ...]) -> Converter:
         return next((one for one in args if one == value and type(one) is type(value)), _NONE)
 
     def read(value: Any) -> Any:
-        found = of(value)
-        if found is _NONE:
+        literal = of(value)
+        if literal is _NONE:
             raise expected("one of " + ", ".join(map(repr, args)), value)
-        return found
+        return literal
 
     def write(value: Any) -> Any:
         if of(value) is _NONE:
@@ -240,9 +240,9 @@ _NONE = object()
 
 
 def _union(converter_for: Resolver, args: tuple[Any, ...]) -> Converter:
-    some = [converter_for(one) for one in args if one is not type(None)]
-    optional = len(some) < len(args)
-    one = some[0] if len(some) == 1 else _either(some)
+    converters = [converter_for(one) for one in args if one is not type(None)]
+    optional = len(converters) < len(args)
+    one = converters[0] if len(converters) == 1 else _either(converters)
 
     def read(value: Any) -> Any:
         return None if value is None and optional else one.read(value)
@@ -263,19 +263,19 @@ def _either(forms: list[Converter]) -> Converter:
     def read(value: Any) -> Any:
         problems: list[Exception] = []
         best: tuple[int, Any] | None = None
-        wanted = jsontext.text(value)
+        expected = jsontext.text(value)
         for one in forms:
             try:
-                found = one.read(value)
-                written = jsontext.text(one.write(found))
+                decoded = one.read(value)
+                written = jsontext.text(one.write(decoded))
             except (PayloadError, UnfitError) as error:
                 problems.append(error)
                 continue
-            if written == wanted:
-                return found
+            if written == expected:
+                return decoded
             lost = _count_missing(value, jsontext.loads(written))
             if best is None or lost < best[0]:
-                best = (lost, found)
+                best = (lost, decoded)
         if best is None:
             raise _union_error(problems)
         return best[1]

@@ -60,8 +60,8 @@ def shown(value: Any) -> str:
 
 def lazy(make: Callable[[], Converter]) -> Converter:
     """Returns a converter that is built on first use, for recursive types."""
-    made = functools.lru_cache(1)(make)
-    return Converter(lambda value: made().read(value), lambda value: made().write(value))
+    resolve = functools.lru_cache(1)(make)
+    return Converter(lambda value: resolve().read(value), lambda value: resolve().write(value))
 
 
 def expected(wanted: str, value: Any) -> PayloadError:

@@ -54,38 +54,38 @@ def _model_like(kind: Any) -> Converter:
 def _dataclass(converter_for: Resolver, kind: type[Any], declared: Any) -> Converter:
     """Returns the converter for a dataclass. `declared` includes any type arguments."""
     members: dict[str, Converter] = {}  # filled lazily, to support recursive types
-    later = [one.name for one in dataclasses.fields(kind) if not one.init]
+    non_init = [one.name for one in dataclasses.fields(kind) if not one.init]
 
     def known() -> dict[str, Converter]:
         if not members:
             hints = field_types(declared)
-            found = {}
+            converters = {}
             for one in dataclasses.fields(kind):
                 # Treat `name: str = None` as optional, despite its annotation.
                 hint = Union[hints[one.name], None] if one.default is None else hints[one.name]
-                found[one.name] = converter_for(hint)
-            members.update(found)
+                converters[one.name] = converter_for(hint)
+            members.update(converters)
         return members
 
     def read(value: Any) -> Any:
         if not isinstance(value, dict):
             raise expected(f"an object for {kind.__name__}", value)
-        given = {}
+        values = {}
         for name, one in known().items():
             if name in value:
                 try:
-                    given[name] = one.read(value[name])
+                    values[name] = one.read(value[name])
                 except PayloadError as error:
                     error.within(f".{name}")
                     raise
-        rest = {name: given.pop(name) for name in later if name in given}
+        rest = {name: values.pop(name) for name in non_init if name in values}
         try:
-            made = kind(**given)
+            instance = kind(**values)
         except Exception as error:
             raise rejected(kind.__name__, error) from error
         for name, item in rest.items():
-            object.__setattr__(made, name, item)
-        return made
+            object.__setattr__(instance, name, item)
+        return instance
 
     def write(value: Any) -> dict[str, Any]:
         if type(value) is not kind:
@@ -107,8 +107,8 @@ def _dataclass(converter_for: Resolver, kind: type[Any], declared: Any) -> Conve
 
 def _reject_undeclared(value: Any, kind: type[Any], members: dict[str, Converter]) -> None:
     """Rejects attributes that are not declared fields, such as typos, which would be lost."""
-    own = getattr(value, "__dict__", members)
-    if len(own) <= len(members):
+    attributes = getattr(value, "__dict__", members)
+    if len(attributes) <= len(members):
         return
     for name in _undeclared(value, members):
         raise _lost(kind, name)
@@ -177,11 +177,11 @@ def _pydantic(kind: Any) -> Converter:
 
 def _invalid(name: str, error: ValueError) -> PayloadError:
     """Converts Pydantic's first validation error to a one-line error with its path."""
-    found: list[Any] = getattr(error, "errors", list)()
-    if not found:
+    errors: list[Any] = getattr(error, "errors", list)()
+    if not errors:
         return PayloadError(f"{name}: {error}")
-    problem = PayloadError(f"{found[0]['msg']}, got {shown(found[0].get('input'))}")
-    for step in reversed(found[0]["loc"]):
+    problem = PayloadError(f"{errors[0]['msg']}, got {shown(errors[0].get('input'))}")
+    for step in reversed(errors[0]["loc"]):
         problem.within(f"[{step}]" if isinstance(step, int) else member(step))
     return problem
 
@@ -198,13 +198,13 @@ def model(value: Any, adapter: Any = None) -> Any:
         return adapter.dump_python(value, **options)
 
     try:
-        plain = adapter.dump_python(value, mode="json", **options)
-        if masked(plain):
-            plain = _unmask(plain, _parts(value, dump))
-        plain = normalized(plain, value, dump)
+        dumped = adapter.dump_python(value, mode="json", **options)
+        if masked(dumped):
+            dumped = _unmask(dumped, _parts(value, dump))
+        dumped = normalized(dumped, value, dump)
     except ValueError as error:
         raise unwritable(value, error) from error
-    return plain
+    return dumped
 
 
 def unwritable(value: Any, error: ValueError) -> UnfitError:
@@ -310,8 +310,8 @@ def _unmask(plain: Any, value: Any) -> Any:
     """Replaces the masks in Pydantic's output with the real secrets."""
     secret = getattr(value, "get_secret_value", None)
     if secret is not None:
-        found = secret()
-        return found.decode() if isinstance(found, bytes) else found
+        revealed = secret()
+        return revealed.decode() if isinstance(revealed, bytes) else revealed
     if isinstance(plain, dict) and isinstance(value, dict):
         return {name: _unmask(item, inner) for name, item, inner in _pair_fields(plain, value)}
     if isinstance(plain, list) and isinstance(value, (list, tuple)):
@@ -358,9 +358,9 @@ def difference(before: Any, after: Any) -> str | None:
             cure = "; with use_enum_values a Pydantic model also needs validate_default=True"
         return f": {shown(before)} would be read back as {shown(after)}{cure}"
     for step, one, other in steps:
-        found = difference(one, other)
-        if found is not None:
-            return step + found
+        mismatch = difference(one, other)
+        if mismatch is not None:
+            return step + mismatch
     return None
 
 

@@ -98,16 +98,16 @@ def parse_duration(value: object) -> timedelta:
     """Parses an ISO 8601 duration, or a number of seconds as older SDK versions stored it."""
     if isinstance(value, (int, float)) and not isinstance(value, bool):
         return timedelta(seconds=value)
-    found = _DURATION.fullmatch(value) if isinstance(value, str) else None
-    if found is None or not any(found.groups()[1:]):
+    match = _DURATION.fullmatch(value) if isinstance(value, str) else None
+    if match is None or not any(match.groups()[1:]):
         raise ValueError("use ISO 8601 without years or months, such as PT1H30M")
-    sign, weeks, days, hours, minutes, seconds, fraction = found.groups()
+    sign, weeks, days, hours, minutes, seconds, fraction = match.groups()
     if (fraction or "")[6:].strip("0"):
         raise ValueError("a timedelta cannot hold nanoseconds; round the value, or declare a str")
     micros = int((fraction or "").ljust(6, "0")[:6])
     if seconds and seconds.startswith("-"):
         micros = -micros
-    whole = timedelta(
+    duration = timedelta(
         weeks=int(weeks or 0),
         days=int(days or 0),
         hours=int(hours or 0),
@@ -115,4 +115,4 @@ def parse_duration(value: object) -> timedelta:
         seconds=int(seconds or 0),
         microseconds=micros,
     )
-    return -whole if sign == "-" else whole
+    return -duration if sign == "-" else duration

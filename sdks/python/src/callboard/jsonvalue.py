@@ -63,16 +63,16 @@ def _build(kind: Any) -> Converter:
         return ANY
     if kind is type(None):
         return NOTHING
-    known = REGISTERED.get(kind) or SCALARS.get(kind)
-    if known is not None:
-        return known
+    predefined = REGISTERED.get(kind) or SCALARS.get(kind)
+    if predefined is not None:
+        return predefined
     if hasattr(kind, "__supertype__"):  # NewType
         return converter_for(kind.__supertype__)
     if type(kind).__name__ == "TypeAliasType":  # `type X = ...`, which may contain itself
         return lazy(lambda: converter_for(kind.__value__))
-    made = jsonrecords.build(kind, converter_for) or jsoncontainers.build(kind, converter_for)
-    if made is not None:
-        return made
+    converter = jsonrecords.build(kind, converter_for) or jsoncontainers.build(kind, converter_for)
+    if converter is not None:
+        return converter
     if isinstance(kind, type) and issubclass(kind, enum.Enum):
         return _enum(kind)
     for base in (str, int, float):
@@ -92,9 +92,9 @@ def json_type(kind: type[T], *, write: Callable[[T], Any], read: Callable[[Any],
     def written(value: Any) -> Any:
         if not isinstance(value, kind):
             raise type_mismatch(kind.__name__, value)
-        plain = write(value)
-        jsontext.check(plain)
-        return plain
+        encoded = write(value)
+        jsontext.check(encoded)
+        return encoded
 
     def made(plain: Any) -> Any:
         try:
@@ -122,9 +122,9 @@ def _enum(kind: type[enum.Enum]) -> Converter:
     by_text = {jsontext.text(plain(one.value)): one for one in kind}
 
     def read(value: Any) -> Any:
-        found = by_text.get(jsontext.text(value))
-        if found is not None:
-            return found
+        member = by_text.get(jsontext.text(value))
+        if member is not None:
+            return member
         try:
             return kind(value)
         except ValueError as error:
@@ -136,8 +136,8 @@ def _enum(kind: type[enum.Enum]) -> Converter:
         return plain(value.value)
 
     def read_key(text: str) -> Any:
-        found = by_text.get(jsontext.text(text)) or by_text.get(text.encode())
-        return found if found is not None else read(text)
+        member = by_text.get(jsontext.text(text)) or by_text.get(text.encode())
+        return member if member is not None else read(text)
 
     def write_key(value: Any) -> str:
         written = write(value)
@@ -206,9 +206,9 @@ def _reply(value: Any, kind: Any) -> Any:
 
 def plain(value: Any, secrets: bool = False) -> Any:
     """Converts a value to plain JSON, based on its runtime type."""
-    known = registered(value)
-    if known is not None:
-        return known.write(value)
+    converter = registered(value)
+    if converter is not None:
+        return converter.write(value)
     if isinstance(value, enum.Enum):
         return plain(value.value, secrets)
     if isinstance(value, JsonNumber):
@@ -260,10 +260,10 @@ def _members(value: Mapping[Any, Any], secrets: bool) -> dict[str, Any]:
 def _key(name: Any) -> str:
     if type(name) is str:
         return name
-    known: Converter = registered(name) or converter_for(type(name))
-    if name is None or known.write_key is None:
+    converter: Converter = registered(name) or converter_for(type(name))
+    if name is None or converter.write_key is None:
         raise UnfitError(f"{name!r} cannot be a key in JSON; use str keys, or a list of pairs")
-    return known.write_key(name)
+    return converter.write_key(name)
 
 
 def _within(step: str, do: Callable[[Any, Any], Any], value: Any, how: Any) -> Any:

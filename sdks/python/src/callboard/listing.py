@@ -186,8 +186,8 @@ def _check(options: ListOptions) -> None:
         )
     for name, choices in (("only", _FILTERS), ("largest", _ORDERS)):
         if options.get(name) not in choices:
-            known = ", ".join(one for one in choices if one)
-            raise ValueError(f"{name} must be one of {known}; got {options.get(name)!r}")
+            allowed = ", ".join(one for one in choices if one)
+            raise ValueError(f"{name} must be one of {allowed}; got {options.get(name)!r}")
     limit = options.get("limit")
     if limit is not None and (limit < 1 or (options.get("largest") and limit > PAGE_MAX)):
         raise ValueError(

@@ -161,7 +161,7 @@ class Trace:
 
 def read_turn(turn: pb.EndedTurn) -> EndedTurn:
     """Converts a completed turn from protobuf."""
-    has = turn.HasField
+    has_field = turn.HasField
     return EndedTurn(
         actor=read_id(turn.actor),
         action=turn.action,
@@ -172,15 +172,15 @@ def read_turn(turn: pb.EndedTurn) -> EndedTurn:
         commit_time=from_micros(turn.commit_micros),
         attempt=turn.attempt,
         node_id=turn.node_id,
-        host=read_host(turn.host) if has("host") else None,
-        caller=read_id(turn.caller) if has("caller") else None,
+        host=read_host(turn.host) if has_field("host") else None,
+        caller=read_id(turn.caller) if has_field("caller") else None,
         trace_id=turn.trace_id,
-        error=CallError.from_proto(turn.error, turn.request_id) if has("error") else None,
+        error=CallError.from_proto(turn.error, turn.request_id) if has_field("error") else None,
         stack_trace=turn.stack_trace,
-        argument=_value(turn.argument) if has("argument") else None,
-        reply=_value(turn.reply) if has("reply") else None,
-        state_before=_value(turn.state_before) if has("state_before") else None,
-        state_after=_value(turn.state_after) if has("state_after") else None,
+        argument=_value(turn.argument) if has_field("argument") else None,
+        reply=_value(turn.reply) if has_field("reply") else None,
+        state_before=_value(turn.state_before) if has_field("state_before") else None,
+        state_after=_value(turn.state_after) if has_field("state_after") else None,
     )
 
 

@@ -19,9 +19,9 @@ _MARGIN = "  | "
 
 def logger(name: str) -> logging.Logger:
     """Returns the named logger, with a filter that escapes its records for all handlers."""
-    found = logging.getLogger(name)
-    found.addFilter(_escape_record)
-    return found
+    instance = logging.getLogger(name)
+    instance.addFilter(_escape_record)
+    return instance
 
 
 def escaped(text: str) -> str:

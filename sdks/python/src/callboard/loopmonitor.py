@@ -41,7 +41,7 @@ class LoopMonitor:
     def _run(self) -> None:
         while not self._stopped.wait(self._limit / 5):
             responded = threading.Event()
-            began = time.monotonic()
+            started_at = time.monotonic()
             try:
                 self._loop.call_soon_threadsafe(responded.set)
             except RuntimeError:
@@ -58,16 +58,16 @@ class LoopMonitor:
             while not responded.wait(self._limit):
                 if self._stopped.is_set() or self._loop.is_closed():
                     return
-            LOG.warning("the event loop was blocked for %.1f s", time.monotonic() - began)
+            LOG.warning("the event loop was blocked for %.1f s", time.monotonic() - started_at)
 
 
 def _location(frame: FrameType | None) -> str:
     """Returns the location of the innermost frame outside the SDK and the standard library."""
     library = os.path.dirname(os.__file__) + os.sep
-    found = innermost = frame
-    while found is not None and found.f_code.co_filename.startswith((_HERE, library, "<frozen")):
-        found = found.f_back
-    found = found or innermost
-    if found is None:
+    outer = innermost = frame
+    while outer is not None and outer.f_code.co_filename.startswith((_HERE, library, "<frozen")):
+        outer = outer.f_back
+    outer = outer or innermost
+    if outer is None:
         return "an unknown place"
-    return f"{found.f_code.co_filename}:{found.f_lineno} in {found.f_code.co_name}"
+    return f"{outer.f_code.co_filename}:{outer.f_lineno} in {outer.f_code.co_name}"

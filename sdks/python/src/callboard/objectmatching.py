@@ -53,18 +53,18 @@ def match_records(before: list[Record], after: list[Record], kept: set[int]) -> 
     object identity.
     """
     if None not in after[0].place:
-        same = id(after[0]) not in kept and _is_same_object(before[0], after[0])
-        return [(before[0], after[0])] if same else []
-    gone = [one for one in before if id(one) not in kept]
+        is_same = id(after[0]) not in kept and _is_same_object(before[0], after[0])
+        return [(before[0], after[0])] if is_same else []
+    unmatched = [one for one in before if id(one) not in kept]
     new = [one for one in after if id(one) not in kept]
     for name in _NAMES:
         if _have_unique_ids(before, name) and _have_unique_ids(after, name):
-            named = {one.known[name]: one for one in gone}
-            pairs = ((named.get(one.known[name]), one) for one in new)
+            by_id = {one.known[name]: one for one in unmatched}
+            pairs = ((by_id.get(one.known[name]), one) for one in new)
             return [(was, now) for was, now in pairs if was is not None]
-    pairs_equal = _equal(gone, new)
-    found = {id(one) for pair in pairs_equal for one in pair}
-    return pairs_equal + _match_similar(before, after, kept | found)
+    pairs_equal = _equal(unmatched, new)
+    matched_ids = {id(one) for pair in pairs_equal for one in pair}
+    return pairs_equal + _match_similar(before, after, kept | matched_ids)
 
 
 def _have_unique_ids(records: list[Record], name: str) -> bool:
@@ -93,15 +93,15 @@ def _match_similar(before: list[Record], after: list[Record], kept: set[int]) ->
     )
     # A candidate is the old object that has a (field, value) entry that is unique in both lists.
     owners = {entry: one for one in before for entry in _field_values(one) if was[entry] == 1}
-    found = []
+    pairs = []
     for index, one in enumerate(after):
         if id(one) in kept:
             continue
         usual = _defaults(one.owner)
-        own = [entry for entry in _field_values(one) if entry in owners and now[entry] == 1]
-        own = [entry for entry in own if entry[0] not in usual]
-        origins = {id(owners[entry]): owners[entry] for entry in own}
-        words = {id(owners[entry]) for entry in own if isinstance(one.known[entry[0]], str)}
+        unique = [entry for entry in _field_values(one) if entry in owners and now[entry] == 1]
+        unique = [entry for entry in unique if entry[0] not in usual]
+        origins = {id(owners[entry]): owners[entry] for entry in unique}
+        words = {id(owners[entry]) for entry in unique if isinstance(one.known[entry[0]], str)}
         if len(before) == len(after) and words == {id(before[index])}:
             # The object's unique strings all match the old object at the same index, so choose that
             # one. A number that matches a different old object is a coincidence.
@@ -109,8 +109,8 @@ def _match_similar(before: list[Record], after: list[Record], kept: set[int]) ->
         if len(origins) == 1:
             (origin,) = origins.values()
             if id(origin) not in kept and _mostly_unchanged(origin.known, one.known):
-                found.append((origin, one))
-    return found
+                pairs.append((origin, one))
+    return pairs
 
 
 def _field_values(record: Record) -> list[tuple[str, Any]]:
@@ -128,8 +128,8 @@ def _mostly_unchanged(before: dict[str, Any], now: dict[str, Any]) -> bool:
     A field is distinctive unless its value is empty, zero, None or a boolean.
     """
     distinctive = [name for name, item in before.items() if _is_distinctive(item)]
-    kept = [name for name in distinctive if now.get(name) == before[name]]
-    return 2 * len(kept) + (kept[:1] == list(before)[:1]) > len(distinctive)
+    unchanged = [name for name in distinctive if now.get(name) == before[name]]
+    return 2 * len(unchanged) + (unchanged[:1] == list(before)[:1]) > len(distinctive)
 
 
 def _is_same_object(before: Record, now: Record) -> bool:
@@ -161,5 +161,5 @@ def _defaults(owner: Any) -> set[str]:
     else:
         fields = getattr(type(owner), "model_fields", None)
         usual = {name: one.default for name, one in dict(fields or {}).items()}
-    plain = {name: one for name, one in usual.items() if isinstance(one, (str, int, float))}
-    return {name for name, value in plain.items() if getattr(owner, name, None) == value}
+    scalars = {name: one for name, one in usual.items() if isinstance(one, (str, int, float))}
+    return {name for name, value in scalars.items() if getattr(owner, name, None) == value}

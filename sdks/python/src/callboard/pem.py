@@ -27,10 +27,10 @@ def certificates(path: FilePath, name: str) -> bytes:
     """Returns all certificates in a file. Errors are ValueErrors that mention `name`
     and the path.
     """
-    found = _blocks(path, name, "CERTIFICATE")
-    if not found:
+    blocks = _blocks(path, name, "CERTIFICATE")
+    if not blocks:
         raise ValueError(f"{name}: there is no PEM certificate in {path}")
-    text = "\n".join(found)
+    text = "\n".join(blocks)
     try:
         ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT).load_verify_locations(cadata=text)
     except ssl.SSLError as error:
@@ -42,15 +42,15 @@ def private_key(path: FilePath, name: str) -> bytes:
     """Returns the private key in a file. Errors are ValueErrors that mention `name` and
     the path.
     """
-    found = _blocks(path, name, "PRIVATE KEY")
-    if not found:
+    blocks = _blocks(path, name, "PRIVATE KEY")
+    if not blocks:
         raise ValueError(f"{name}: there is no private key in {path}")
-    if "ENCRYPTED" in found[0]:
+    if "ENCRYPTED" in blocks[0]:
         raise ValueError(
             f"{name}: the key in {path} has a password, which gRPC does not support; "
             "remove it with: openssl pkey -in FILE -out FILE"
         )
-    return found[0].encode()
+    return blocks[0].encode()
 
 
 def check_pair(cert: bytes, key: bytes) -> None:
@@ -78,8 +78,8 @@ def system_certificates() -> bytes | None:
     """
     if os.environ.get("GRPC_DEFAULT_SSL_ROOTS_FILE_PATH"):
         return None
-    own = ssl.get_default_verify_paths().cafile  # honors SSL_CERT_FILE
-    for path in (own, *_SYSTEM):
+    default_file = ssl.get_default_verify_paths().cafile  # honors SSL_CERT_FILE
+    for path in (default_file, *_SYSTEM):
         if path and os.path.isfile(path):
             return Path(path).read_bytes()
     return None
@@ -92,8 +92,8 @@ def _blocks(path: FilePath, name: str, kind: str) -> list[str]:
     try:
         data = Path(path).read_bytes()
     except (OSError, ValueError) as error:
-        why = error.strerror if isinstance(error, OSError) else error
-        raise ValueError(f"{name}: cannot read {path}: {why}") from None
+        reason = error.strerror if isinstance(error, OSError) else error
+        raise ValueError(f"{name}: cannot read {path}: {reason}") from None
     if not data.strip():
         raise ValueError(f"{name}: {path} is empty")
     wide = data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))

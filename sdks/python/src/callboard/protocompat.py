@@ -120,20 +120,20 @@ def _is_repeated(field: Any) -> bool:
 
 
 def _accepts(field: Any, wire_type: int) -> bool:
-    own = _WIRE_TYPES.get(field.type, _VARINT)
-    packed = wire_type == _DELIMITED and own != _GROUP and _is_repeated(field)
-    return wire_type == own or packed
+    expected = _WIRE_TYPES.get(field.type, _VARINT)
+    packed = wire_type == _DELIMITED and expected != _GROUP and _is_repeated(field)
+    return wire_type == expected or packed
 
 
 def _holds(field: Any, wire_type: int, data: Any) -> bool:
     """True if a scalar field can hold a stored value, or each value of a packed list."""
     if field.type == Field.TYPE_STRING:
         return bool(data.decode(errors="replace").encode() == data)
-    own = _WIRE_TYPES.get(field.type, _VARINT)
-    if own == _VARINT:
+    expected = _WIRE_TYPES.get(field.type, _VARINT)
+    if expected == _VARINT:
         numbers = [data] if wire_type == _VARINT else _varints(data)
         return all(_in_range(field, number % 2**64) for number in numbers)
-    return wire_type == own or len(data) % (8 if own == _FIXED64 else 4) == 0
+    return wire_type == expected or len(data) % (8 if expected == _FIXED64 else 4) == 0
 
 
 def _varints(data: bytes) -> Iterable[int]:

@@ -24,12 +24,12 @@ class _Generator(GenerateJsonSchema):
     def model_schema(self, schema: Any) -> dict[str, Any]:
         if self.mode == "serialization" and schema["cls"].model_config.get("serialize_by_alias"):
             return {}
-        found = super().model_schema(schema)
+        json_schema = super().model_schema(schema)
         # Allow additional properties. An argument may use field names instead of aliases, and a
         # reply may be an instance of a subclass with more fields.
-        if found.get("additionalProperties") is False:
-            del found["additionalProperties"]
-        return found
+        if json_schema.get("additionalProperties") is False:
+            del json_schema["additionalProperties"]
+        return json_schema
 
     def ser_schema(self, schema: Any) -> dict[str, Any] | None:
         # A serializer without a return annotation can return anything, so allow any value. Pydantic

@@ -99,8 +99,8 @@ class Query:
         type_name, definition = resolve(rest.pop("actor_type", ""))
         argument, call = split_options(rest, _AD_HOC)
         argument.update(sql=sql, parameters=_parameters(parameters))
-        read = row_reader(row, definition, sql)
-        return Query(type_name, json_query("$query"), argument, call, read)
+        read_row = row_reader(row, definition, sql)
+        return Query(type_name, json_query("$query"), argument, call, read_row)
 
     async def page(self, caller: Caller, cursor: str | None = None) -> Page[Any]:
         """Returns the first page, or the page at `cursor`."""
@@ -135,20 +135,20 @@ def split_options(
     options: Mapping[str, Any], wire_names: Mapping[str, str]
 ) -> tuple[dict[str, Any], CallOptions]:
     """Separates the options that go into the JSON argument from the options of the call."""
-    known = sorted({*wire_names, *ReadOptions.__optional_keys__})
+    valid = sorted({*wire_names, *ReadOptions.__optional_keys__})
     for name in options:
-        if name not in known:
-            raise TypeError(f"there is no option {name!r} here; the options are {', '.join(known)}")
-    given = {name: one for name, one in options.items() if one is not None}
-    argument = {wire: given.pop(name) for name, wire in wire_names.items() if name in given}
-    return argument, cast("CallOptions", given)
+        if name not in valid:
+            raise TypeError(f"there is no option {name!r} here; the options are {', '.join(valid)}")
+    values = {name: one for name, one in options.items() if one is not None}
+    argument = {wire: values.pop(name) for name, wire in wire_names.items() if name in values}
+    return argument, cast("CallOptions", values)
 
 
 def _parameters(parameters: object) -> dict[str, Any]:
-    plain = {} if parameters is None else jsonvalue.plain(parameters)
-    if not isinstance(plain, dict):
+    encoded = {} if parameters is None else jsonvalue.plain(parameters)
+    if not isinstance(encoded, dict):
         raise TypeError(
             "the parameters of a query must be a dict, a dataclass or a model, not "
             + type(parameters).__name__
         )
-    return plain
+    return encoded

@@ -79,8 +79,8 @@ def row_reader(kind: Any, definition: ActorDef[Any] | None, sql: str) -> Reader:
     if definition is not None and (is_row or (kind is None and _selects_states(sql))):
         return functools.partial(_row, functools.partial(_current_state, definition))
     if is_row:
-        read = value_reader(next(iter(typing.get_args(kind)), None))
-        return functools.partial(_row, lambda state, _version: read(state))
+        read_state = value_reader(next(iter(typing.get_args(kind)), None))
+        return functools.partial(_row, lambda state, _version: read_state(state))
     return value_reader(kind)
 
 

@@ -26,8 +26,8 @@ def written(before: Any, after: Any, old: bytes, new: bytes, is_json: bool) -> s
         return _written(jsontext.loads(old), jsontext.loads(new))
     if isinstance(before, Message) and isinstance(after, Message):
         return _written(*(json_format.MessageToDict(one, True) for one in (before, after)))
-    found = difference(before, after)  # a custom codec may not be deterministic
-    return None if found is None else found.partition(": ")[0]
+    mismatch = difference(before, after)  # a custom codec may not be deterministic
+    return None if mismatch is None else mismatch.partition(": ")[0]
 
 
 def _written(before: Any, after: Any) -> str | None:
@@ -38,19 +38,19 @@ def _written(before: Any, after: Any) -> str | None:
             if name not in after:
                 return member(name)
             if name in before:
-                found = _written(before[name], after[name])
+                path = _written(before[name], after[name])
             else:
-                found = None if _is_empty(after[name]) else ""
-            if found is not None:
-                return member(name) + found
+                path = None if _is_empty(after[name]) else ""
+            if path is not None:
+                return member(name) + path
         return None
     if isinstance(before, list) and isinstance(after, list) and len(before) == len(after):
         if in_order(before) == in_order(after):
             return None  # only reordered, probably to build the reply
         for at, (one, other) in enumerate(zip(before, after, strict=True)):
-            found = _written(one, other)
-            if found is not None:
-                return f"[{at}]{found}"
+            path = _written(one, other)
+            if path is not None:
+                return f"[{at}]{path}"
         return None
     return ""
 

@@ -79,12 +79,12 @@ def call_error(error: grpc.RpcError, request_id: str = "") -> CallError:
     text = error.details() or ""
     if _TLS_MISMATCH.search(text):
         text += _TLS_ADVICE
-    made = CallError(code, code.name, text, retry=_retry_of(code))
+    result = CallError(code, code.name, text, retry=_retry_of(code))
     for key, value in error.trailing_metadata() or ():
         if key == _DETAILS_KEY:
-            made = _from_details(value, made)
-    made.request_id = request_id
-    return made
+            result = _from_details(value, result)
+    result.request_id = request_id
+    return result
 
 
 def _retry_of(code: Code) -> Retry:

@@ -156,8 +156,8 @@ class Saga(Generic[S, D]):
     ) -> None:
         watch = watch if isinstance(watch, timedelta) else timedelta(seconds=watch)
         names = [step.name for step in steps]
-        every = [*names, *(old for step in steps for old in step.formerly)]
-        if not names or len(set(every)) != len(every):
+        all_names = [*names, *(old for step in steps for old in step.formerly)]
+        if not names or len(set(all_names)) != len(all_names):
             raise ValueError("a saga needs at least one step, and step names must be unique")
         if attempts < 1 or watch <= timedelta(0):
             raise ValueError("a saga needs at least one attempt, and watch must be positive")
@@ -255,7 +255,7 @@ class Saga(Generic[S, D]):
                 if inspect.isawaitable(answered):
                     answered = await answered
                 data = data if answered is None else answered
-            plain = self._encode_data(data)
+            encoded = self._encode_data(data)
             ctx._check_state()
         except (Exception, SystemExit) as error:
             if ctx.cancelled:
@@ -268,13 +268,13 @@ class Saga(Generic[S, D]):
                 self._tell(ctx, failed, self._delay(failed.attempt, error))
             return
         ctx._end_step()
-        self._advance(ctx, dataclasses.replace(progress, data=plain))
+        self._advance(ctx, dataclasses.replace(progress, data=encoded))
 
     def _advance(self, ctx: Context[S], progress: Progress) -> None:
         following = self._following(progress)
         if following is None:
-            over: Status = "done" if progress.status == "running" else "compensated"
-            progress = dataclasses.replace(progress, status=over, attempt=0, refused=0, again={})
+            final: Status = "done" if progress.status == "running" else "compensated"
+            progress = dataclasses.replace(progress, status=final, attempt=0, refused=0, again={})
         else:
             progress = dataclasses.replace(
                 progress, step=following, turn=progress.turn + 1, attempt=0, refused=0, again={}
@@ -304,12 +304,12 @@ class Saga(Generic[S, D]):
         attempt = progress.attempt + 1
         given_up = attempt >= self._attempts
         # Keep the error that caused the compensation, unless the compensation fails permanently.
-        told = progress.status == "running" or given_up
+        is_reported = progress.status == "running" or given_up
         failed = dataclasses.replace(
             progress,
             turn=progress.turn + 1,
             attempt=attempt,
-            error=_described(progress, error) if told else progress.error,
+            error=_described(progress, error) if is_reported else progress.error,
         )
         if progress.status == "compensating":
             return dataclasses.replace(failed, status="failed") if given_up else failed
@@ -344,9 +344,9 @@ class Saga(Generic[S, D]):
         try:
             if self._data_type is None or isinstance(data, dict):
                 return loads(dumps_reply(data, self._data_type))
-            kept = loads(text(converter_for(self._data_type).write(data)))
-            self._read(kept)
-            return kept
+            encoded = loads(text(converter_for(self._data_type).write(data)))
+            self._read(encoded)
+            return encoded
         except UnfitError as error:
             error.within("data")
             raise
@@ -355,8 +355,8 @@ class Saga(Generic[S, D]):
         """Returns the seconds until the next attempt, which must come before the watchdog call."""
         if attempt == 0:
             return 0.0
-        asked = error.retry_after if isinstance(error, CallError) else 0.0
-        pause = max(RETRY_SECONDS_FIRST * 2.0 ** min(attempt - 1, 32), asked)
+        retry_after = error.retry_after if isinstance(error, CallError) else 0.0
+        pause = max(RETRY_SECONDS_FIRST * 2.0 ** min(attempt - 1, 32), retry_after)
         return min(pause, self._watch.total_seconds() / 2)
 
     def _tell(self, ctx: Context[S], progress: Progress, delay: float) -> None:

@@ -70,8 +70,8 @@ class When:
         """Converts the timing to protobuf, without a target. Raises ValueError unless exactly one
         timing field is set.
         """
-        given = [self.at is not None, self.delay is not None, self.every is not None]
-        if sum((*given, bool(self.every_months), bool(self.cron))) != 1:
+        flags = [self.at is not None, self.delay is not None, self.every is not None]
+        if sum((*flags, bool(self.every_months), bool(self.cron))) != 1:
             raise ValueError(
                 "a schedule needs exactly one of at, delay, every, every_months and cron"
             )
@@ -162,8 +162,8 @@ class Schedules:
             request_id=uuid7(),
             replace=replace,
         )
-        made = await self._unary(SchedulesService.CREATE_SCHEDULE, request, None)
-        return _schedule(made.schedule)
+        response = await self._unary(SchedulesService.CREATE_SCHEDULE, request, None)
+        return _schedule(response.schedule)
 
     async def update(
         self, name: str, call: Call[Any], when: When, *, if_generation: int = 0
@@ -174,8 +174,8 @@ class Schedules:
         request = pb.UpdateScheduleRequest(
             system=self._system, name=name, spec=_spec(call, when), if_generation=if_generation
         )
-        made = await self._unary(SchedulesService.UPDATE_SCHEDULE, request, None)
-        return _schedule(made.schedule)
+        response = await self._unary(SchedulesService.UPDATE_SCHEDULE, request, None)
+        return _schedule(response.schedule)
 
     async def get(self, name: str) -> Schedule:
         """Returns a schedule by name."""
@@ -237,16 +237,16 @@ class Schedules:
 
 
 def _spec(call: Call[Any], when: When) -> pb.ScheduleSpec:
-    given = call.describe().options
+    options = call.describe().options
     for option in ("timeout", "idempotency_key"):
-        if option in given:
+        if option in options:
             raise ValueError(
                 f"a scheduled call cannot have the option {option}, because it is a one-way call"
             )
     spec = when.spec()
     fill_target(spec.target, call.target)
     spec.action = call.action.name
-    spec.metadata.update(given.get("metadata") or {})
+    spec.metadata.update(options.get("metadata") or {})
     if call.argument is not None:
         fill_payload(spec.payload, call.action.argument, call.argument)
         check_size("argument", len(spec.payload.data))

@@ -85,9 +85,9 @@ class SideEffects:
     def _effect(
         self, call: Call[Any], delay: timedelta | float | None, at: datetime | None
     ) -> Effect:
-        given = call.describe().options
+        options = call.describe().options
         for name in ("timeout", "idempotency_key", "on_reply_metadata"):
-            if name in given:
+            if name in options:
                 raise ValueError(
                     f"a one-way call cannot have the option {name}, because it has no reply"
                 )
@@ -96,7 +96,7 @@ class SideEffects:
             action=call.action.name,
             delay_ms=delay_ms,
             due_at_ms=due_at_ms,
-            metadata={**self._trace(), **(given.get("metadata") or {})},
+            metadata={**self._trace(), **(options.get("metadata") or {})},
         )
         if call.argument is not None:
             fill_payload(effect.payload, call.action.argument, call.argument)

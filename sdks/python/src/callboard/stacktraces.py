@@ -35,8 +35,8 @@ def stack_trace(error: BaseException) -> str:
 def _shortened(part: bytes, size: int) -> bytes:
     if len(part) <= size:
         return part
-    found = _FRAMES.search(part)
-    end = found.end() if found else 0
+    match = _FRAMES.search(part)
+    end = match.end() if match else 0
     frames, message = part[:end], part[end:]
     room = max(size // 2, size - len(frames))
     if len(message) > room:

@@ -147,8 +147,8 @@ class StateCell(Generic[S]):
     def copy(self) -> S:
         """Returns a copy of the latest state, for a task that outlives its turn."""
         stored = self._stored()
-        made: S = self.initial() if stored is None else self._form.read(stored)
-        return made
+        state: S = self.initial() if stored is None else self._form.read(stored)
+        return state
 
     def keep(self, data: bytes) -> Payload:
         """Makes `data` the state for the next turn, and returns the payload to store."""

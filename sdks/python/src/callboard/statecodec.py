@@ -27,8 +27,8 @@ _VERSION = re.compile(r";\s*version=(\d+)")
 
 def state_version(stored: Payload) -> int:
     """Returns the version in a stored state's content type, or 0 if it has none."""
-    found = _VERSION.search(stored.content_type)
-    return int(found[1]) if found else 0
+    match = _VERSION.search(stored.content_type)
+    return int(match[1]) if match else 0
 
 
 class StateError(PayloadError):
@@ -213,8 +213,8 @@ class StateCodec(Generic[S]):
             text = str(error.args[0] if path else error)
             refused = UnfitError(f"{text}; the state would be unreadable if stored").within(path)
             raise refused.within("state") from error
-        found = jsonrecords.difference(value, back)
-        if found is None:
+        mismatch = jsonrecords.difference(value, back)
+        if mismatch is None:
             if self._untyped is None:  # forward references are resolvable only at this point
                 self._untyped = untypedfields.holds(getattr(codec, "value_type", None))
             try:
@@ -225,7 +225,7 @@ class StateCodec(Generic[S]):
                 error.within("state")
                 raise
             return back
-        path, _, how = found.partition(": ")
+        path, _, how = mismatch.partition(": ")
         raise UnfitError(how).within(f"state{path}")
 
     def written(self, value: S, stored: Payload) -> str | None:

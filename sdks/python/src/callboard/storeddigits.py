@@ -19,10 +19,10 @@ def find(seen: Any, stored: Any) -> Spellings:
     """Returns the truncated times in a value or in its lists. Objects have their own spellings."""
     if seen == stored:
         return {}
-    found: Spellings = {}
+    spellings: Spellings = {}
     for text, original in _pairs(seen, stored):
-        found.setdefault(text, []).append(original if _is_truncated(text, original) else text)
-    return {text: originals for text, originals in found.items() if set(originals) != {text}}
+        spellings.setdefault(text, []).append(original if _is_truncated(text, original) else text)
+    return {text: originals for text, originals in spellings.items() if set(originals) != {text}}
 
 
 def _is_truncated(text: str, original: str) -> bool:
@@ -31,14 +31,14 @@ def _is_truncated(text: str, original: str) -> bool:
         return False
     if original.endswith("S"):  # Pydantic rounds a duration, and writes it with other units
         return text.endswith("S") and abs(_fraction(text) - _fraction(original)) < 1000
-    whole = original.partition(".")[0]
-    return text.startswith(whole) and 0 < _fraction(original) - _fraction(text) < 1000
+    prefix = original.partition(".")[0]
+    return text.startswith(prefix) and 0 < _fraction(original) - _fraction(text) < 1000
 
 
 def _fraction(text: str) -> int:
     """Returns the fraction of a second in nanoseconds."""
-    found = re.search(r"\.(\d{1,9})", text)
-    return int(found[1].ljust(9, "0")) if found else 0
+    match = re.search(r"\.(\d{1,9})", text)
+    return int(match[1].ljust(9, "0")) if match else 0
 
 
 def _pairs(seen: Any, stored: Any) -> Iterator[tuple[str, str]]:

@@ -32,11 +32,11 @@ def trace_of(metadata: Mapping[str, str]) -> dict[str, str]:
 
 def with_active_trace(metadata: Mapping[str, str] | None) -> Mapping[str, str]:
     """Adds the active trace context to a call's metadata, unless it already has one."""
-    given = metadata or {}
-    if "traceparent" in given:
-        return given
+    explicit = metadata or {}
+    if "traceparent" in explicit:
+        return explicit
     active = active_trace()
-    return {**active, **given} if active else given
+    return {**active, **explicit} if active else explicit
 
 
 def active_trace() -> dict[str, str]:

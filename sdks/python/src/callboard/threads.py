@@ -70,15 +70,15 @@ class Threads:
             self._pool = ThreadPoolExecutor(THREADS_MAX, "callboard-action")
             if sys.getswitchinterval() == PYTHON_SWITCH_SECONDS:
                 sys.setswitchinterval(SWITCH_SECONDS)
-        inside = contextvars.copy_context()
-        taken: list[float] = []
-        call = functools.partial(inside.run, _finished, taken, method, *arguments)
+        context = contextvars.copy_context()
+        cpu_times: list[float] = []
+        call = functools.partial(context.run, _finished, cpu_times, method, *arguments)
         self._running += 1
         try:
             return await asyncio.get_running_loop().run_in_executor(self._pool, call)
         finally:
             self._running -= 1
-            self._ended(sum(taken))
+            self._ended(sum(cpu_times))
 
     def _ended(self, taken: float) -> None:
         self._taken += taken
@@ -106,7 +106,7 @@ class Threads:
 
 
 def _finished(taken: list[float], method: Callable[..., Any], *arguments: object) -> Any:
-    began = time.thread_time()
+    started_at = time.thread_time()
     try:
         return method(*arguments)
     except (StopIteration, KeyboardInterrupt, GeneratorExit) as error:
@@ -114,4 +114,4 @@ def _finished(taken: list[float], method: Callable[..., Any], *arguments: object
         # turn would hang. KeyboardInterrupt and GeneratorExit would stop the event loop.
         raise RuntimeError(f"the action raised {type(error).__name__}") from error
     finally:
-        taken.append(time.thread_time() - began)
+        taken.append(time.thread_time() - started_at)

@@ -42,12 +42,12 @@ class Transport(Protocol):
 
 def deadline_exceeded(last: CallError | None = None) -> CallError:
     """Returns the error for a call whose deadline has passed."""
-    why = f"; the last attempt failed: {last}" if last is not None else ""
+    detail = f"; the last attempt failed: {last}" if last is not None else ""
     return CallError(
         Code.DEADLINE_EXCEEDED,
         "DEADLINE_EXCEEDED",
         "no reply within the timeout; the action may have run, "
-        f"retry only with the same idempotency key{why}",
+        f"retry only with the same idempotency key{detail}",
         retry=Retry.SAME_ID,
     )
 

@@ -88,8 +88,8 @@ def over_limit(link: Link, reply: bytes, state: bytes | None, whole: int) -> Cal
         return too_large("STATE_TOO_LARGE", "state", len(state), link.state_bytes_max)
     limit = link.message_bytes_max - RESULT_BYTES_EXTRA
     if link.message_bytes_max and whole > limit:
-        what = "turn's result with its effects and broadcasts"
-        return too_large("PAYLOAD_TOO_LARGE", what, whole, limit)
+        subject = "turn's result with its effects and broadcasts"
+        return too_large("PAYLOAD_TOO_LARGE", subject, whole, limit)
     return None
 
 
@@ -98,8 +98,8 @@ def unknown(turn: Turn, actor_type: str, bound: BoundActor | None) -> CallError:
     if bound is None:
         text = f"this host does not run actor type {actor_type}"
     else:
-        known = ", ".join(bound.actions) or "none"
-        text = f"actor type {actor_type} has no action {turn.action}; it has {known}"
+        actions = ", ".join(bound.actions) or "none"
+        text = f"actor type {actor_type} has no action {turn.action}; it has {actions}"
         if turn.action in bound.methods:
             text += f"; its method {turn.action} is not marked with @action"
     return CallError(Code.NOT_FOUND, "UNKNOWN_ACTION", f"{text}; nothing was run")
@@ -162,6 +162,6 @@ def crashed(error: BaseException) -> CallError:
 
 
 def _crash(code: Code, reason: str, message: str, **facts: Any) -> CallError:
-    made = ActorError(code, reason, message, **facts)
-    made.crashed = True
-    return made
+    error = ActorError(code, reason, message, **facts)
+    error.crashed = True
+    return error

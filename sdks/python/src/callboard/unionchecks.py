@@ -20,7 +20,7 @@ from .jsontext import member
 
 def records_in_unions(kind: Any) -> frozenset[type[Any]]:
     """Returns the dataclasses and models that occur in a union, at any depth of a type."""
-    found: set[type[Any]] = set()
+    records: set[type[Any]] = set()
     seen: list[tuple[Any, bool]] = []  # not all types are hashable
 
     def visit(hint: Any, in_union: bool) -> None:
@@ -31,12 +31,12 @@ def records_in_unions(kind: Any) -> frozenset[type[Any]]:
         if origin in (Union, UnionType):
             in_union = in_union or sum(one is not type(None) for one in args) > 1
         if in_union and _is_record(origin or hint):
-            found.add(origin or hint)
+            records.add(origin or hint)
         for one in _inner_types(hint):
             visit(one, in_union)
 
     visit(kind, False)
-    return frozenset(found)
+    return frozenset(records)
 
 
 def _inner_types(kind: Any) -> list[Any]:

@@ -40,8 +40,8 @@ class UnknownFields:
             one.carries = one.carries or bool(one.unknown or one.digits)
             if one.parent is not None:
                 one.parent.carries |= one.carries
-        found = digits or any(one.carries for one in records)
-        return UnknownFields(records, digits) if found else None
+        has_unknown = digits or any(one.carries for one in records)
+        return UnknownFields(records, digits) if has_unknown else None
 
     def names(self) -> list[str]:
         """The names of the unknown fields, sorted."""
@@ -49,19 +49,19 @@ class UnknownFields:
 
     def added(self, value: Any, data: bytes) -> bytes:
         """Adds the unknown fields to the encoded state after a turn."""
-        plain = jsontext.loads(data)
-        now = list(_records(value, plain, None, None, ()))
+        document = jsontext.loads(data)
+        now = list(_records(value, document, None, None, ()))
         owners = {id(one.owner): one for one in self._records if one.owner is not None}
         #: Maps the id of each new record to the old record of the same object.
         origins = {id(one): owners[id(one.owner)] for one in now if id(one.owner) in owners}
-        kept = {*origins, *map(id, origins.values())}
+        matched_ids = {*origins, *map(id, origins.values())}
         before = _by_place(self._records)
         for (parent, place), records in _by_place(now).items():  # outermost first
             if parent != id(None) and parent not in origins:
                 continue
             earlier = before.get((id(origins.get(parent)), place), [])
-            if any(one.carries and id(one) not in kept for one in earlier):
-                for origin, one in match_records(earlier, records, kept):
+            if any(one.carries and id(one) not in matched_ids for one in earlier):
+                for origin, one in match_records(earlier, records, matched_ids):
                     origins[id(one)] = origin
         for one in now:
             if id(one) in origins:
@@ -70,7 +70,7 @@ class UnknownFields:
                 for name, digits in origins[id(one)].digits.items():
                     if name in one.known:
                         one.known[name] = storeddigits.restore(one.known[name], digits)
-        return jsontext.text(storeddigits.restore(plain, self._digits))
+        return jsontext.text(storeddigits.restore(document, self._digits))
 
 
 def _by_place(records: list[Record]) -> dict[tuple[int, Place], list[Record]]:

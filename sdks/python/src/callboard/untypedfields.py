@@ -75,10 +75,10 @@ def _has_untyped(kind: Any, inside: bool, seen: set[Any]) -> bool:
         if not _is_record(part) or (part, inside) in seen:
             continue
         seen.add((part, inside))
-        within = inside or _is_model(part)
+        is_in_model = inside or _is_model(part)
         if getattr(part, "model_config", {}).get("extra") == "allow":
             return True
-        if any(_has_untyped(hint, within, seen) for hint in _hints(part).values()):
+        if any(_has_untyped(hint, is_in_model, seen) for hint in _hints(part).values()):
             return True
     return False
 

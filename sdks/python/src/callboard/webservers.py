@@ -32,9 +32,9 @@ class WebServers:
         False if that takes longer than `timeout` seconds.
         """
         loop = asyncio.get_running_loop()
-        began = loop.time()
-        while self._busy(loop.time() - began):
-            if loop.time() - began >= timeout:
+        started_at = loop.time()
+        while self._busy(loop.time() - started_at):
+            if loop.time() - started_at >= timeout:
                 return False
             await asyncio.sleep(_POLL_SECONDS)
         return True
@@ -61,11 +61,11 @@ def _sockets() -> Iterator[tuple[_Port, bool]]:
         return  # Windows
     for number in numbers:
         try:
-            found = _inspect(number)
+            info = _inspect(number)
         except OSError:
             continue  # closed meanwhile
-        if found is not None:
-            yield found
+        if info is not None:
+            yield info
 
 
 def _inspect(number: int) -> tuple[_Port, bool] | None:
@@ -74,12 +74,12 @@ def _inspect(number: int) -> tuple[_Port, bool] | None:
     # This socket belongs to other code and must not be changed. Without SOCK_NONBLOCK, the
     # constructor would apply the default timeout to it.
     kind = socket.SOCK_STREAM | getattr(socket, "SOCK_NONBLOCK", 0)
-    one = socket.socket(type=kind, fileno=number)
+    sock = socket.socket(type=kind, fileno=number)
     try:
-        if one.getsockopt(socket.SOL_SOCKET, socket.SO_TYPE) != socket.SOCK_STREAM:
+        if sock.getsockopt(socket.SOL_SOCKET, socket.SO_TYPE) != socket.SOCK_STREAM:
             return None
-        name = one.getsockname()
+        name = sock.getsockname()
         port = name[1] if isinstance(name, tuple) else os.fsdecode(name)
-        return port, bool(one.getsockopt(socket.SOL_SOCKET, socket.SO_ACCEPTCONN))
+        return port, bool(sock.getsockopt(socket.SOL_SOCKET, socket.SO_ACCEPTCONN))
     finally:
-        one.detach()
+        sock.detach()

@@ -50,11 +50,11 @@ impl Digits {
         let exponent = i64::from(exponent.parse::<i32>().ok()?);
         let unsigned = mantissa.strip_prefix(['-', '+']).unwrap_or(mantissa);
         let (whole, fraction) = unsigned.split_once('.').unwrap_or((unsigned, ""));
-        let all = format!("{whole}{fraction}");
-        if all.is_empty() || !all.bytes().all(|digit| digit.is_ascii_digit()) {
+        let all_digits = format!("{whole}{fraction}");
+        if all_digits.is_empty() || !all_digits.bytes().all(|digit| digit.is_ascii_digit()) {
             return None;
         }
-        let leading = all.trim_end_matches('0');
+        let leading = all_digits.trim_end_matches('0');
         Some(match leading.trim_start_matches('0') {
             "" => Self::default(),
             significant => Self {

@@ -80,11 +80,11 @@ pub(super) fn changed_field(before: &[u8], after: &[u8]) -> Option<String> {
 
 /// Returns the known encoding and what it has lost, or `None` if nothing was lost.
 fn analyze(before: &Encodings, reencode: Reencode<'_>) -> Result<Option<(Tree, Lost)>> {
-    let known = Tree::parse(&before.known)?;
-    let Some(mut lost) = Lost::between(&Tree::parse(&before.stored)?, &known) else {
+    let known_tree = Tree::parse(&before.known)?;
+    let Some(mut lost) = Lost::between(&Tree::parse(&before.stored)?, &known_tree) else {
         return Ok(None);
     };
-    let probes = Probes::new(&known, reencode);
+    let probes = Probes::new(&known_tree, reencode);
     // A field that was not written back may still have been read, as with `alias` or `skip_serializing_if`.
     let fields =
         lost.paths(|it| it.unknown.keys().map(|name| vec![Step::Field(name.clone())]).collect());
@@ -102,7 +102,7 @@ fn analyze(before: &Encodings, reencode: Reencode<'_>) -> Result<Option<(Tree, L
             text.exact = None;
         }
     }
-    Ok(Some((known, lost)))
+    Ok(Some((known_tree, lost)))
 }
 
 /// Drops the data of elements that were aligned by their position, if their list is a set.
@@ -288,9 +288,9 @@ fn is_replaced(before: &Tree, after: &Tree) -> bool {
 /// Finds the stored element that each known element was decoded from. A set may have reordered them, so this function
 /// also returns the indexes of the known elements that only their position identifies.
 fn align(stored: &[Tree], known: &[Tree]) -> (lists::Origins, Vec<usize>) {
-    let all: Vec<_> = stored.iter().chain(known).collect();
-    let mut keys = vec![String::new(); all.len()];
-    append_keys(&all, stored.len(), &mut keys);
+    let trees: Vec<_> = stored.iter().chain(known).collect();
+    let mut keys = vec![String::new(); trees.len()];
+    append_keys(&trees, stored.len(), &mut keys);
     let (stored_keys, known_keys) = keys.split_at(stored.len());
     let origins = lists::pair(stored_keys, known_keys);
     if origins.contains(&None) && stored.len() == known.len() {

@@ -49,8 +49,8 @@ pub(super) fn warn_of_loss(
     if !origins.contains(&None) || by_id(old, new).is_some() {
         return;
     }
-    let kept = HashSet::<_>::from_iter(origins.iter().flatten());
-    if (0..old.len()).any(|index| !kept.contains(&index) && has_unknown_fields(index)) {
+    let matched = HashSet::<_>::from_iter(origins.iter().flatten());
+    if (0..old.len()).any(|index| !matched.contains(&index) && has_unknown_fields(index)) {
         tracing::warn!(
             "an element of the list {name:?} was replaced or changed beyond recognition, so its fields that this code \
              does not declare are dropped; to keep them, give it an id or a flattened map"

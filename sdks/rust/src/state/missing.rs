@@ -75,18 +75,18 @@ impl Draft {
         let levels = self.levels(&path);
         // With `flatten` or `tag`, objects at one path may have different types, which their fields tell apart.
         let field = [&path[..], &[Step::Field(name.clone())]].concat();
-        let like = self.error_with(&field, Tree::nonsense()).is_none().then_some(object);
-        let with = |value: Tree| {
+        let template = self.error_with(&field, Tree::nonsense()).is_none().then_some(object);
+        let add_field = |value: Tree| {
             let mut next = self.clone();
-            add(&mut next.state, &levels, like, (&name, &value));
+            add(&mut next.state, &levels, template, (&name, &value));
             next
         };
         // Try null first. If the field's type rejects it, serde's message says whether an empty map would fit.
-        let with_null = with(Tree::Literal("null".to_owned()));
+        let with_null = add_field(Tree::Literal("null".to_owned()));
         let problem = with_null.error().map(|error| error.inner().to_string()).unwrap_or_default();
         match problem.strip_prefix("invalid type: null, expected ") {
             Some(expected) => {
-                expected.starts_with("a map").then(|| with(Tree::Object(Default::default())))
+                expected.starts_with("a map").then(|| add_field(Tree::Object(Default::default())))
             }
             None => {
                 (problem.is_empty() || problem.starts_with("missing field `")).then_some(with_null)

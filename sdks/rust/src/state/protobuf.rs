@@ -42,13 +42,13 @@ fn unknown(message: &DynamicMessage) -> Vec<UnknownField> {
         return Vec::new();
     }
     // `Empty` declares no fields, so decoding with it yields every field in its wire format.
-    let all = decode(&().descriptor(), &message.encode_to_vec());
+    let raw_message = decode(&().descriptor(), &message.encode_to_vec());
     let descriptor = message.descriptor();
     let is_known = |number| {
         descriptor.get_field(number).is_some()
             || descriptor.reserved_ranges().any(|range| range.contains(&number))
     };
-    let fields = all.iter().flat_map(DynamicMessage::unknown_fields);
+    let fields = raw_message.iter().flat_map(DynamicMessage::unknown_fields);
     fields.filter(|field| !is_known(field.number())).cloned().collect()
 }
 
@@ -56,9 +56,9 @@ fn unknown(message: &DynamicMessage) -> Vec<UnknownField> {
 fn nested_unknown(value: &Value) -> Vec<(String, UnknownField)> {
     match value {
         Value::Message(message) => {
-            let named = |field| (message.descriptor().full_name().to_owned(), field);
+            let add_type_name = |field| (message.descriptor().full_name().to_owned(), field);
             let nested = message.fields().flat_map(|(_, value)| nested_unknown(value));
-            unknown(message).into_iter().map(named).chain(nested).collect()
+            unknown(message).into_iter().map(add_type_name).chain(nested).collect()
         }
         Value::List(items) => items.iter().flat_map(nested_unknown).collect(),
         Value::Map(entries) => entries.values().flat_map(nested_unknown).collect(),

@@ -51,8 +51,8 @@ export function stringify(root: unknown): string {
     const isNumeric = typeof original === "number" || original instanceof Date;
     const isOpaque = ArrayBuffer.isView(value) || [Map, Set, ArrayBuffer, Blob].some((type) => value instanceof type);
     if (isOpaque || (isNumeric && !Number.isFinite(Number(original)))) {
-      const what = isOpaque ? Object.prototype.toString.call(value) : String(original);
-      throw new TypeError(`JSON cannot represent ${what}${key && ` in the field "${key}"`}.`);
+      const description = isOpaque ? Object.prototype.toString.call(value) : String(original);
+      throw new TypeError(`JSON cannot represent ${description}${key && ` in the field "${key}"`}.`);
     }
     return value;
   });

@@ -94,10 +94,10 @@ export class ActorTools {
    * @returns False if the call does not exist or has already completed.
    */
   async cancel(def: Type, key?: string, options: ToolOptions & { readonly requestId?: string } = {}): Promise<boolean> {
-    const named = options.requestId !== undefined;
-    const request = { ...this.#actor(def, key), requestId: named ? requestIdOf(options.requestId) : "" };
+    const hasRequestId = options.requestId !== undefined;
+    const request = { ...this.#actor(def, key), requestId: hasRequestId ? requestIdOf(options.requestId) : "" };
     // Without a request id, a retry could cancel the next call instead of the intended one.
-    const { cancelled } = await this.#control.call(methods.cancelCall, request, { ...options, retry: named });
+    const { cancelled } = await this.#control.call(methods.cancelCall, request, { ...options, retry: hasRequestId });
     return cancelled;
   }
 

@@ -224,11 +224,11 @@ export class CallQueue {
    * A the predecessor would let C overtake B.
    */
   #predecessorOf(call: QueuedCall): QueuedCall | undefined {
-    let found = call.previous;
-    while (found !== undefined && (this.#byId.get(found.requestId)?.number ?? Infinity) < found.number) {
-      found = found.previous;
+    let predecessor = call.previous;
+    while (predecessor !== undefined && (this.#byId.get(predecessor.requestId)?.number ?? Infinity) < predecessor.number) {
+      predecessor = predecessor.previous;
     }
-    return found;
+    return predecessor;
   }
 
   #setTimer(task: (() => void) | undefined, delayMs: number): void {

@@ -261,9 +261,9 @@ export class Client extends ClientQueries implements Invoker {
     channels: C | readonly C[],
     options: SubscribeOptions = {},
   ): AsyncGenerator<SubscriptionItem<HeardOn<C>>, void, undefined> {
-    const listed = Array.isArray(channels) ? (channels as readonly C[]) : [channels as C];
+    const channelList = Array.isArray(channels) ? (channels as readonly C[]) : [channels as C];
     const typed = new Map<string, AnyChannel>();
-    const names = listed.map((channel) => {
+    const names = channelList.map((channel) => {
       if (typeof channel === "string") {
         return channel;
       }
@@ -289,8 +289,8 @@ export class Client extends ClientQueries implements Invoker {
       create(GetStateRequestSchema, { actor }),
       this.#limits({}),
     );
-    const there = { exists: answer.exists, state: readState(def, answer.state) } as MaybeThere<StateOf<Def>>;
-    return { ...there, revision: answer.revision, tags: answer.tags };
+    const snapshot = { exists: answer.exists, state: readState(def, answer.state) } as MaybeThere<StateOf<Def>>;
+    return { ...snapshot, revision: answer.revision, tags: answer.tags };
   }
 
   /**
@@ -409,8 +409,8 @@ export class Client extends ClientQueries implements Invoker {
  *   CALLBOARD_SERVER, or 127.0.0.1:7070 if it is unset.
  */
 export function connect(server?: string | readonly string[] | ClientOptions): Client {
-  const named = typeof server === "string" || Array.isArray(server);
-  return new Client(named ? { server: server as string | readonly string[] } : (server as ClientOptions | undefined));
+  const isAddress = typeof server === "string" || Array.isArray(server);
+  return new Client(isAddress ? { server: server as string | readonly string[] } : (server as ClientOptions | undefined));
 }
 
 function decodeReply(action: AnyAction, { reply }: InvokeResponse): unknown {

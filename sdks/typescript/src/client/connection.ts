@@ -165,10 +165,10 @@ export class Connection {
     try {
       const response = fromBinary(InvokeStreamResponseSchema, message);
       for (const { streamId, outcome } of response.replies) {
-        const done = this.#waiting.get(streamId);
-        if (done !== undefined && outcome.case !== undefined) {
+        const settle = this.#waiting.get(streamId);
+        if (settle !== undefined && outcome.case !== undefined) {
           this.#waiting.delete(streamId);
-          done(outcome.case === "response" ? outcome : { case: "error", value: errorFromWire(outcome.value) });
+          settle(outcome.case === "response" ? outcome : { case: "error", value: errorFromWire(outcome.value) });
         }
       }
       if (!this.broken) {

@@ -150,8 +150,8 @@ function selectionOf(filter: DeadLetterFilter) {
   const { sourceType = "", targetType = "", action = "", channel = "", reason = "", diedSince, diedBefore, ...rest } = filter;
   const [unknown] = Object.keys(rest);
   if (unknown !== undefined) {
-    const known = "sourceType, targetType, action, channel, reason, diedSince and diedBefore";
-    throw new TypeError(`Unknown field "${unknown}" in a dead letter filter. The valid fields are ${known}.`);
+    const validFields = "sourceType, targetType, action, channel, reason, diedSince and diedBefore";
+    throw new TypeError(`Unknown field "${unknown}" in a dead letter filter. The valid fields are ${validFields}.`);
   }
   const diedSinceMs = BigInt(diedSince === undefined ? 0 : unixMillis(diedSince));
   // Use at least 1, because the node reads 0 as "no limit".

@@ -53,9 +53,9 @@ export class Nodes<T> {
     if (opened !== undefined && usable(opened)) {
       return opened;
     }
-    const fresh = this.#open(address, this.#addresses.length > 1);
-    this.#opened.set(address, fresh);
-    return fresh;
+    const newConnection = this.#open(address, this.#addresses.length > 1);
+    this.#opened.set(address, newConnection);
+    return newConnection;
   }
 
   /** Discards a connection, so that the next call opens a new one. Returns false if it was already discarded. */

@@ -61,15 +61,15 @@ export function errorFromStatus(error: ServiceError, server: string): CallboardE
   const delay = details.map((any) => anyUnpack(any, RetryInfoSchema)).find((found) => found !== undefined);
   const retryAfterMs = Number(delay?.retryDelay?.seconds ?? 0n) * 1_000 + (delay?.retryDelay?.nanos ?? 0) / 1e6;
   const { [RETRY_KEY]: retry, [FROM_ACTOR_KEY]: fromActor, [CRASHED_KEY]: crash, ...metadata } = info.metadata;
-  const own = details.filter((any) => !isPlatformDetail(any));
+  const customDetails = details.filter((any) => !isPlatformDetail(any));
   if (fromActor === "true") {
     const tryAgain = retryAdvice(retry, false) === "safe" && retryAfterMs;
-    const facts = { metadata, details: own, crashed: crash === "true", tryAgain };
+    const facts = { metadata, details: customDetails, crashed: crash === "true", tryAgain };
     return new ActorError(error.code as Code, info.reason, error.details, facts);
   }
   return new CallboardError(error.code, info.reason, error.details, {
     metadata,
-    details: own,
+    details: customDetails,
     retry: retryAdvice(retry, delay !== undefined),
     retryAfterMs,
   });
@@ -78,11 +78,11 @@ export function errorFromStatus(error: ServiceError, server: string): CallboardE
 /** Builds the error for a connection that was lost or could not be established. */
 export function connectionLost(server: string, cause?: Error): CallboardError {
   const advice = ADVICE.find(([sign]) => sign.test(cause?.message ?? ""))?.[1];
-  const why = cause === undefined ? "" : ` (${cause.message}${advice === undefined ? "" : `; ${advice}`})`;
+  const detail = cause === undefined ? "" : ` (${cause.message}${advice === undefined ? "" : `; ${advice}`})`;
   return new CallboardError(
     Code.UNAVAILABLE,
     CONNECTION_LOST,
-    `There is no connection to ${server}${why}. The call may have run; retry only with the same idempotency key.`,
+    `There is no connection to ${server}${detail}. The call may have run; retry only with the same idempotency key.`,
     { retry: "same-id", cause },
   );
 }

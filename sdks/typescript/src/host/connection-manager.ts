@@ -164,15 +164,15 @@ export class ConnectionManager implements ConnectionEvents {
     if (this.#stopping) {
       return;
     }
-    const wanted = this.#directory.wanted();
+    const routes = this.#directory.wanted();
     for (const [route, link] of this.#connections) {
-      if (!wanted.has(route)) {
+      if (!routes.has(route)) {
         this.#connections.delete(route);
         this.#draining.add(link);
         link.stop(this.#config.drainMs, false);
       }
     }
-    for (const route of wanted) {
+    for (const route of routes) {
       if (!this.#connections.has(route)) {
         const link = new NodeConnection(route, this.#config, this.#config.access, this);
         this.#connections.set(route, link);

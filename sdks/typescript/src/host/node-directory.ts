@@ -83,13 +83,13 @@ export class NodeDirectory {
     }
     this.#version = version;
     this.#search.resetBackoff();
-    const gone = new Set(this.#members.keys());
+    const departed = new Set(this.#members.keys());
     for (const node of nodes) {
-      gone.delete(node.nodeId);
+      departed.delete(node.nodeId);
       this.#departed.delete(node.nodeId);
       this.#join(node);
     }
-    for (const nodeId of gone) {
+    for (const nodeId of departed) {
       this.#members.delete(nodeId);
       this.#departed.add(nodeId);
     }
@@ -171,9 +171,9 @@ export class NodeDirectory {
     if (nodeId === undefined || nodeId === 0n) {
       return undefined;
     }
-    const held = this.#sessionAddresses.get(nodeId);
-    if (held !== undefined) {
-      return held;
+    const sessionAddress = this.#sessionAddresses.get(nodeId);
+    if (sessionAddress !== undefined) {
+      return sessionAddress;
     }
     const last = this.#lastAddresses.get(nodeId);
     const tried = last !== undefined && !this.#failing.has(last) && (advertised.has(last) || this.isConfigured(last));

@@ -87,9 +87,9 @@ function fieldPayload<T>(text: string, parsed: T, name: keyof T & string, versio
  */
 export function resultText({ binding, replyMetadata }: Execution, reply: Payload | undefined, end: TurnCompletion): string {
   const { state, tags, workflow } = end;
-  const plain = { reply_metadata: replyMetadata, tags, state_version: state && (binding.def.settings?.stateVersion ?? 0) };
+  const fields = { reply_metadata: replyMetadata, tags, state_version: state && (binding.def.settings?.stateVersion ?? 0) };
   const values = { reply: valueText(reply), state: valueText(state) };
-  return objectText(plain, workflow === undefined ? values : { ...values, ...workflowFields(workflow) });
+  return objectText(fields, workflow === undefined ? values : { ...values, ...workflowFields(workflow) });
 }
 
 function workflowFields({ effects, broadcasts, timers, log, next, ...flags }: TurnWorkflow): Record<string, string> {
@@ -132,8 +132,8 @@ export function errorText(error: CallError, stackTrace?: string, replyMetadata?:
  * @throws TypeError if its argument is not JSON.
  */
 export function callText({ index, target, action, timeoutMs, metadata, requestId, payload: argument }: CallRequest): string {
-  const plain = { index, ...targetFields(target), action: action.name, timeout_ms: timeoutMs, metadata, request_id: requestId };
-  return objectText(plain, { argument: valueText(argument) });
+  const fields = { index, ...targetFields(target), action: action.name, timeout_ms: timeoutMs, metadata, request_id: requestId };
+  return objectText(fields, { argument: valueText(argument) });
 }
 
 /** Parses the response to a nested call. Throws if the text is another document, such as the error of a load balancer. */

@@ -146,9 +146,9 @@ export const codecs = {
  * own `Map` and `Set` classes.
  */
 function plain<T extends object>(collection: T, name: "Map" | "Set"): T {
-  const own = collection.constructor.name;
-  if (own !== name && Object.prototype.toString.call(collection) === `[object ${name}]`) {
-    throw new TypeError(`a ${own} would be decoded as a plain ${name}; write a codec for it`);
+  const className = collection.constructor.name;
+  if (className !== name && Object.prototype.toString.call(collection) === `[object ${name}]`) {
+    throw new TypeError(`a ${className} would be decoded as a plain ${name}; write a codec for it`);
   }
   return collection;
 }

@@ -15,17 +15,17 @@ export function partsOf(value: unknown, known = new Map<object, IdentityTree>())
   if (!isPlain(value) && !Array.isArray(value)) {
     return undefined;
   }
-  const again = known.get(value);
-  if (again !== undefined) {
-    return again;
+  const cached = known.get(value);
+  if (cached !== undefined) {
+    return cached;
   }
   const inner = Object.create(null) as Record<string, IdentityTree>;
   const part = { value, inner };
   known.set(value, part);
   for (const [name, member] of Object.entries(value)) {
-    const found = partsOf(member, known);
-    if (found !== undefined) {
-      inner[name] = found;
+    const child = partsOf(member, known);
+    if (child !== undefined) {
+      inner[name] = child;
     }
   }
   return part;

@@ -94,11 +94,11 @@ function areNamedBy(list: List, name: Name): boolean {
 function placesOf(texts: readonly string[]): Map<string, number[]> {
   const places = new Map<string, number[]>();
   texts.forEach((text, place) => {
-    const same = places.get(text);
-    if (same === undefined) {
+    const duplicates = places.get(text);
+    if (duplicates === undefined) {
       places.set(text, [place]);
     } else {
-      same.push(place);
+      duplicates.push(place);
     }
   });
   return places;

@@ -5,9 +5,9 @@ export function copyPlain<T>(value: T, copies = new Map<unknown, unknown>()): T 
   if (!isPlain(value) && !Array.isArray(value)) {
     return value;
   }
-  const known = copies.get(value);
-  if (known !== undefined) {
-    return known as T;
+  const cached = copies.get(value);
+  if (cached !== undefined) {
+    return cached as T;
   }
   // Preserve the holes of a sparse array, so that the JSON writer can reject them.
   const copy = Array.isArray(value)

@@ -53,18 +53,18 @@ function exactValue(token: string): bigint | ExactNumber | undefined {
   if (/^-?0\d/.test(token)) {
     return undefined;
   }
-  const near = Number(token);
+  const rounded = Number(token);
   if (/^-?\d+$/.test(token)) {
-    return Number.isSafeInteger(near) ? undefined : BigInt(token);
+    return Number.isSafeInteger(rounded) ? undefined : BigInt(token);
   }
-  return Number.isFinite(near) && digitsOf(token) === digitsOf(String(near)) ? undefined : new ExactNumber(token);
+  return Number.isFinite(rounded) && digitsOf(token) === digitsOf(String(rounded)) ? undefined : new ExactNumber(token);
 }
 
 /** Normalises a number's digits and exponent, so that different spellings of one number compare equal. */
 function digitsOf(number: string): string {
   const [mantissa = "", exponent = "0"] = number.replace(/^-/, "").toLowerCase().split("e");
   const [whole = "", fraction = ""] = mantissa.split(".");
-  const all = (whole + fraction).replace(/^0+/, "");
-  const digits = all.replace(/0+$/, "");
-  return digits === "" ? "0" : `${digits}e${Number(exponent) - fraction.length + all.length - digits.length}`;
+  const allDigits = (whole + fraction).replace(/^0+/, "");
+  const digits = allDigits.replace(/0+$/, "");
+  return digits === "" ? "0" : `${digits}e${Number(exponent) - fraction.length + allDigits.length - digits.length}`;
 }

@@ -116,8 +116,8 @@ class JsonValidator {
   #tooDeep(value: object): void {
     const at = this.#parents.indexOf(value);
     if (at >= 0) {
-      const again = this.#parents.indexOf(value, at + 1);
-      this.#path.length = again < 0 ? this.#path.length : again;
+      const repeatIndex = this.#parents.indexOf(value, at + 1);
+      this.#path.length = repeatIndex < 0 ? this.#path.length : repeatIndex;
       this.#refuse("an object that contains itself", "store a key instead of the reference");
     }
     if (this.#parents.length >= DEPTH_MAX) {

@@ -75,10 +75,10 @@ export function useLog<Value = unknown>(
 ): Live<readonly T.LogEntry<Value>[]> {
   type Entries = readonly T.LogEntry<Value>[];
   return useSubscription<Entries>([actor.type, actor.key, after, String(last)], enabled, (client, show, onError) => {
-    let kept: Entries = [];
+    let retained: Entries = [];
     const append = (entries: Entries): void => {
-      kept = [...kept, ...entries].slice(Math.max(kept.length + entries.length - last, 0));
-      show([...kept]);
+      retained = [...retained, ...entries].slice(Math.max(retained.length + entries.length - last, 0));
+      show([...retained]);
     };
     return client.followLog(actor, append, { after, last, onError });
   });

@@ -28,12 +28,12 @@ export class KitLog {
   #position = 0;
 
   constructor({ settings, service }: ActorDef, self: ActorAddress, now: () => number) {
-    const own = settings?.log;
-    const inProto = own === undefined ? service && getOption(service, actorOption).log : undefined;
+    const inCode = settings?.log;
+    const inProto = inCode === undefined ? service && getOption(service, actorOption).log : undefined;
     this.#self = self;
     this.#now = now;
-    this.#maxEntries = Number(own?.maxEntries ?? inProto?.maxEntries ?? 0) || Infinity;
-    this.#maxAgeMs = toMillis(own?.maxAge ?? Number(inProto?.maxAgeMs ?? 0)) || Infinity;
+    this.#maxEntries = Number(inCode?.maxEntries ?? inProto?.maxEntries ?? 0) || Infinity;
+    this.#maxAgeMs = toMillis(inCode?.maxAge ?? Number(inProto?.maxAgeMs ?? 0)) || Infinity;
   }
 
   /** The entries that have not expired, oldest first. */
@@ -56,9 +56,9 @@ export class KitLog {
       return { case: "error", value: errorToWire(needsNode(target.type, action.name), false) };
     }
     const { after = 0, before, limit, newestFirst } = argument as LogOptions;
-    const found = this.entries.filter(({ position }) => position > after && position < (before || Infinity));
-    const page = (newestFirst === true ? found.reverse() : found).slice(0, Math.min(limit || PAGE_ENTRIES_DEFAULT, PAGE_ENTRIES_MAX));
-    return { case: "reply", value: READ_LOG.output.encode({ entries: page.map(toWire), more: found.length > page.length }) };
+    const matches = this.entries.filter(({ position }) => position > after && position < (before || Infinity));
+    const page = (newestFirst === true ? matches.reverse() : matches).slice(0, Math.min(limit || PAGE_ENTRIES_DEFAULT, PAGE_ENTRIES_MAX));
+    return { case: "reply", value: READ_LOG.output.encode({ entries: page.map(toWire), more: matches.length > page.length }) };
   }
 }
 

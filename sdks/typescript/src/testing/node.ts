@@ -121,12 +121,12 @@ export class KitNode {
   replay(turn: RecordedTurn): Promise<TurnCompletion> {
     const { key, action, argument, requestId, arrivedAtMs, attempt, caller } = turn;
     const def = this.#binding.actions.get(action)?.def ?? { name: action, readOnly: false };
-    const given = this.#spec(def, argument, requestId, { attempt, ...(caller && { caller }) });
-    const spec = { ...given, actor: { ...this.#self, key }, createdAtMs: arrivedAtMs };
+    const baseSpec = this.#spec(def, argument, requestId, { attempt, ...(caller && { caller }) });
+    const spec = { ...baseSpec, actor: { ...this.#self, key }, createdAtMs: arrivedAtMs };
     const image = { state: turn.stateBefore, tags: {} };
-    const end = this.#tail.then(() => this.#runner.run({ spec, image, now: () => arrivedAtMs, callerMs: Infinity }));
-    this.#tail = end.catch(() => undefined);
-    return end;
+    const completion = this.#tail.then(() => this.#runner.run({ spec, image, now: () => arrivedAtMs, callTimeoutMs: Infinity }));
+    this.#tail = completion.catch(() => undefined);
+    return completion;
   }
 
   /** Deactivates the actor after the queued calls have completed. */
@@ -249,19 +249,19 @@ export class KitNode {
       // Skip the call: while it waited in the mailbox, an earlier turn replaced or cancelled its timer.
       return reply({ case: "cancelled" }, requestId, this.revision, {});
     }
-    const known = this.#outcomes.get(requestId);
-    if (known !== undefined && this.#environment.now() - known.atMs < this.#outcomesMs) {
-      if (known.action !== action.name || !samePayload(known.argument, payload)) {
+    const previous = this.#outcomes.get(requestId);
+    if (previous !== undefined && this.#environment.now() - previous.atMs < this.#outcomesMs) {
+      if (previous.action !== action.name || !samePayload(previous.argument, payload)) {
         throw reused(requestId);
       }
-      if (reader !== undefined && action.streaming === true && known.outcome.case === "reply") {
+      if (reader !== undefined && action.streaming === true && previous.outcome.case === "reply") {
         throw new CallboardError(Code.FAILED_PRECONDITION, "MESSAGES_NOT_KEPT", "This call has committed, and its messages are not stored.");
       }
-      return reply(known.outcome, requestId, known.revision, known.replyMetadata);
+      return reply(previous.outcome, requestId, previous.revision, previous.replyMetadata);
     }
     const spec = this.#spec(action, payload, requestId, options);
-    const callerMs = !waited ? Infinity : options.timeout === undefined ? undefined : toMillis(options.timeout);
-    const turn = { spec, image: this.image, now: this.#environment.now, callerMs, signal: options.signal };
+    const callTimeoutMs = !waited ? Infinity : options.timeout === undefined ? undefined : toMillis(options.timeout);
+    const turn = { spec, image: this.image, now: this.#environment.now, callTimeoutMs, signal: options.signal };
     const lost = options.fault === "before-commit";
     if (lost) {
       await this.#runner.run(turn);
@@ -309,7 +309,7 @@ export class KitNode {
     if (init !== undefined) {
       this.#requests += 1;
       const spec = this.#spec(init, undefined, `test-init-${this.#requests}`, {});
-      const end = await this.#runner.run({ spec, image: this.image, now: this.#environment.now, callerMs: Infinity });
+      const end = await this.#runner.run({ spec, image: this.image, now: this.#environment.now, callTimeoutMs: Infinity });
       if (end.outcome.case === "error") {
         const cause = errorFromWire(end.outcome.value);
         throw new CallboardError(

@@ -54,10 +54,10 @@ export async function play(file: string | URL, binding: Binding, run: (turn: Rec
   const differences: Difference[] = [];
   let played = 0;
   let skipped = 0;
-  let own = 0;
+  let matchingTurns = 0;
   let cutLine: number | undefined;
   for await (const turn of readRecording(file, (line) => (cutLine = line))) {
-    own += turn.type === binding.def.type ? 1 : 0;
+    matchingTurns += turn.type === binding.def.type ? 1 : 0;
     if (!turn.playable || turn.type !== binding.def.type) {
       skipped += 1;
       continue;
@@ -70,7 +70,7 @@ export async function play(file: string | URL, binding: Binding, run: (turn: Rec
       }
     }
   }
-  if (own === 0) {
+  if (matchingTurns === 0) {
     // Fail, because a test that expects no differences would otherwise pass without checking anything.
     const cut = cutLine === undefined ? "" : `; line ${cutLine} is truncated`;
     throw new Error(`${String(file)} has no turn of "${binding.def.type}"${cut}.`);

@@ -26,7 +26,7 @@ export async function* readInKit(node: KitNode, call: KitCall): AsyncGenerator<P
     options: { ...options, signal: left.signal },
     reader: (turn, message) => void events.emit("message", turn, message),
   });
-  const over = ended.catch(() => undefined).then(() => events.emit("end"));
+  const completion = ended.catch(() => undefined).then(() => events.emit("end"));
   try {
     for await (const [turn, { payload, replyMetadata }] of messages) {
       reportReplyMetadata(options, replyMetadata);
@@ -42,6 +42,6 @@ export async function* readInKit(node: KitNode, call: KitCall): AsyncGenerator<P
     leaveSignal();
     left.abort();
     // Let the action clean up before the test continues, but do not block if the action is waiting for the test.
-    await Promise.race([over, setImmediate()]);
+    await Promise.race([completion, setImmediate()]);
   }
 }

@@ -103,13 +103,13 @@ function turnOf(json: unknown, line: number): RecordedTurn {
     if (isAbsent(turn[name])) {
       return undefined;
     }
-    const one = objectOf(turn[name], name);
-    cut ||= isAbsent(one["data"]);
-    const data = textOf(one, "data", "");
+    const fields = objectOf(turn[name], name);
+    cut ||= isAbsent(fields["data"]);
+    const data = textOf(fields, "data", "");
     if (!BASE64.test(data)) {
       throw new TypeError(`the data of ${name} is not base64`);
     }
-    return payload(textOf(one, "contentType", ""), textOf(one, "typeUrl", ""), Buffer.from(data, "base64"));
+    return payload(textOf(fields, "contentType", ""), textOf(fields, "typeUrl", ""), Buffer.from(data, "base64"));
   };
   const values = { argument: value("argument"), reply: value("reply"), stateBefore: value("stateBefore"), stateAfter: value("stateAfter") };
   const error = isAbsent(turn["error"]) ? undefined : objectOf(turn["error"], "error");

@@ -37,7 +37,7 @@ export interface KitTurn {
   readonly image: ActorImage;
   readonly now: () => number;
   /** The call's timeout: Infinity for a one-way call, or undefined for the default. */
-  readonly callerMs: number | undefined;
+  readonly callTimeoutMs: number | undefined;
   readonly signal?: AbortSignal | undefined;
   /** Receives the messages of a streaming action. */
   readonly reader?: TurnEnvironment["message"] | undefined;
@@ -63,7 +63,7 @@ export class KitRunner {
 
   /** Runs a turn, and retries it if it times out. */
   async run(turn: KitTurn): Promise<KitEnd> {
-    let leftMs = turn.callerMs ?? DEFAULT_TIMEOUT_MS;
+    let leftMs = turn.callTimeoutMs ?? DEFAULT_TIMEOUT_MS;
     let streamed = false;
     const reader: TurnEnvironment["message"] = (execution, message) => {
       frames.message(0n, message, SIZES);
@@ -73,11 +73,11 @@ export class KitRunner {
     for (let earlier = 0; earlier < TURN_ATTEMPTS_MAX; earlier += 1) {
       // The default call timeout prevents further attempts, but never interrupts a running attempt. Tests of long jobs
       // and slow readers therefore do not need to set a timeout.
-      const callerMs = turn.callerMs === undefined ? Infinity : leftMs;
-      const spec = { ...turn.spec, attempt: turn.spec.attempt + earlier, timeoutMs: Math.min(turn.spec.timeoutMs, callerMs) };
+      const callTimeoutMs = turn.callTimeoutMs === undefined ? Infinity : leftMs;
+      const spec = { ...turn.spec, attempt: turn.spec.attempt + earlier, timeoutMs: Math.min(turn.spec.timeoutMs, callTimeoutMs) };
       const beganMs = turn.now();
       const realMs = performance.now();
-      const end = await this.#attempt({ ...turn, spec, callerMs, reader });
+      const end = await this.#attempt({ ...turn, spec, callTimeoutMs, reader });
       if (end !== undefined) {
         return end;
       }
@@ -111,7 +111,7 @@ export class KitRunner {
   }
 
   /** Runs one attempt. Returns undefined if it timed out. */
-  async #attempt({ spec, image, now, callerMs = Infinity, signal, reader }: KitTurn): Promise<KitEnd | undefined> {
+  async #attempt({ spec, image, now, callTimeoutMs = Infinity, signal, reader }: KitTurn): Promise<KitEnd | undefined> {
     const beganMs = performance.now();
     let activeMs = beganMs;
     const execution = new Execution(this.#binding, spec, {
@@ -122,7 +122,7 @@ export class KitRunner {
       message: (turn, message) => reader?.(turn, message),
     });
     const realMsLeft = (): number =>
-      Math.min(beganMs + callerMs, (execution.stream?.held === true ? performance.now() : activeMs) + spec.timeoutMs) - performance.now();
+      Math.min(beganMs + callTimeoutMs, (execution.stream?.held === true ? performance.now() : activeMs) + spec.timeoutMs) - performance.now();
     let timer: NodeJS.Timeout | undefined;
     const watch = (): void => {
       timer = setTimeout(() => (realMsLeft() > 0 ? watch() : execution.abort("timeout")), Math.min(realMsLeft(), TIMER_MS_MAX));
@@ -132,7 +132,7 @@ export class KitRunner {
       }
     };
     const abort = (): void => execution.abort("cancelled");
-    this.#running = { execution, callerDeadlineMs: now() + callerMs };
+    this.#running = { execution, callerDeadlineMs: now() + callTimeoutMs };
     signal?.addEventListener("abort", abort, { once: true });
     try {
       const end = await new Promise<TurnCompletion>((resolve) => {

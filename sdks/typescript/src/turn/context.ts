@@ -268,11 +268,11 @@ export class TurnContext implements Ctx<unknown> {
   nextOf(result: unknown): NextCall | undefined {
     if (result === undefined && this.#handOver !== undefined) {
       const { kind, call } = this.#handOver;
-      const whom = `${addressText(call.target)}.${call.action.name}`;
+      const callee = `${addressText(call.target)}.${call.action.name}`;
       if (this.#execution.stream !== undefined) {
-        throw new TypeError(`"${this.action}" streams and cannot ${kind} to ${whom}: use ctx.tell`);
+        throw new TypeError(`"${this.action}" streams and cannot ${kind} to ${callee}: use ctx.tell`);
       }
-      throw new TypeError(`"${this.action}" made a ${kind} to ${whom} and did not return it: write return ctx.${kind}(…)`);
+      throw new TypeError(`"${this.action}" made a ${kind} to ${callee} and did not return it: write return ctx.${kind}(…)`);
     }
     return result instanceof NextCall ? result : undefined;
   }
@@ -291,8 +291,8 @@ export class TurnContext implements Ctx<unknown> {
     if (!this.#watched) {
       return undefined;
     }
-    const shown = this.#snapshot === undefined ? undefined : this.#execution.binding.state.show(this.#state);
-    const state = shown === undefined ? undefined : changedAt(this.#snapshot, shown);
+    const current = this.#snapshot === undefined ? undefined : this.#execution.binding.state.show(this.#state);
+    const state = current === undefined ? undefined : changedAt(this.#snapshot, current);
     const tags = this.#tags === undefined ? undefined : changedAt(this.#image.tags, this.#tags);
     return state === undefined ? tags && `tags${tags}` : `state${state}`;
   }
@@ -355,9 +355,9 @@ export class TurnContext implements Ctx<unknown> {
     const after = toStringValues(this.#tags, "tags");
     const before = this.#image.tags;
     const names = Object.keys(after);
-    const same =
+    const isUnchanged =
       names.length === Object.keys(before).length && names.every((name) => before[name] === after[name]);
-    return same ? undefined : after;
+    return isUnchanged ? undefined : after;
   }
 
   #writable(): void {

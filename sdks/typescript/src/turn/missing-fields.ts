@@ -29,9 +29,9 @@ function missingFields(read: ReadState | undefined, binding: Binding): string[] 
  * field.
  */
 export function unreportedMissingFields(read: ReadState | undefined, binding: Binding): string[] {
-  const known = reported.get(binding) ?? new Set();
-  const names = missingFields(read, binding).filter((name) => !known.has(name));
-  reported.set(binding, new Set([...known, ...names]));
+  const reportedNames = reported.get(binding) ?? new Set();
+  const names = missingFields(read, binding).filter((name) => !reportedNames.has(name));
+  reported.set(binding, new Set([...reportedNames, ...names]));
   return names;
 }
 

@@ -171,8 +171,8 @@ export class TurnOutputs {
     const broadcasts = this.#broadcasts;
     const timers = this.#timers;
     const log = this.#log;
-    const nothing = effects.length + broadcasts.length + timers.length + log.length === 0 && !checkpoint && !deactivate && !gone;
-    return nothing && next === undefined
+    const isEmpty = effects.length + broadcasts.length + timers.length + log.length === 0 && !checkpoint && !deactivate && !gone;
+    return isEmpty && next === undefined
       ? undefined
       : { effects, broadcasts, timers, log, next, checkpoint, deactivate, delete: gone };
   }

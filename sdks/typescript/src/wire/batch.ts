@@ -81,11 +81,11 @@ export class BatchWriter {
     let bytes = waiting[0]?.length ?? 0;
     let count = 1;
     for (; count < waiting.length; count += 1) {
-      const more = (waiting[count] as Uint8Array).length;
-      if (bytes + more > this.maxBytes) {
+      const nextBytes = (waiting[count] as Uint8Array).length;
+      if (bytes + nextBytes > this.maxBytes) {
         break;
       }
-      bytes += more;
+      bytes += nextBytes;
     }
     if (count === waiting.length) {
       this.#waiting = [];

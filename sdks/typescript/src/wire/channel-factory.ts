@@ -144,8 +144,8 @@ function parseAddresses(given: string | readonly string[]): readonly ServerAddre
 function areEncrypted(places: readonly ServerAddress[], hasFiles: boolean): boolean {
   const kinds = new Set(places.map(({ encrypted = hasFiles }) => encrypted));
   if (kinds.size > 1) {
-    const shown = places.map(({ address, encrypted = hasFiles }) => `${encrypted ? "https" : "http"}://${address}`).join(", ");
-    throw new TypeError(`Some of these addresses are encrypted and others are not: ${shown}. Prefix all of them with https://.`);
+    const urls = places.map(({ address, encrypted = hasFiles }) => `${encrypted ? "https" : "http"}://${address}`).join(", ");
+    throw new TypeError(`Some of these addresses are encrypted and others are not: ${urls}. Prefix all of them with https://.`);
   }
   return kinds.has(true);
 }

@@ -57,8 +57,8 @@ export function openChannel(
 ): Client {
   // grpc-js would use the environment's proxy even for loopback addresses, which a proxy cannot reach.
   const proxy = isLocal(address) ? { "grpc.enable_http_proxy": 0 } : {};
-  const more = failover ? FAILOVER_OPTIONS : {};
-  return new Client(address, closingSilentSockets(credentials), { ...CHANNEL_OPTIONS, ...more, ...proxy, ...withToken(token) });
+  const failoverOptions = failover ? FAILOVER_OPTIONS : {};
+  return new Client(address, closingSilentSockets(credentials), { ...CHANNEL_OPTIONS, ...failoverOptions, ...proxy, ...withToken(token) });
 }
 
 /**

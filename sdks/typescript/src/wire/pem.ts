@@ -43,11 +43,11 @@ export function privateKeyIn(file: NamedFile): Buffer {
 }
 
 function blocksIn(file: NamedFile, kind: string): readonly string[] {
-  const found = [...read(file).matchAll(BLOCK)].filter(([, label]) => label?.endsWith(kind));
-  if (found.length === 0) {
+  const blocks = [...read(file).matchAll(BLOCK)].filter(([, label]) => label?.endsWith(kind));
+  if (blocks.length === 0) {
     throw fileError(file, `it holds no ${kind.toLowerCase()} in PEM form`);
   }
-  return found.map(([block]) => `${block.replace(/^[ \t]+|[ \t\r]+$/gm, "")}\n`);
+  return blocks.map(([block]) => `${block.replace(/^[ \t]+|[ \t\r]+$/gm, "")}\n`);
 }
 
 function read(file: NamedFile): string {

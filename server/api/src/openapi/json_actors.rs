@@ -27,12 +27,12 @@ pub(super) fn add(components: &mut Map<String, Value>, name: &str, text: &str) -
     for keyword in DEFINITIONS {
         let Some(Value::Object(definitions)) = root.remove(keyword) else { continue };
         for (key, schema) in definitions {
-            let own = reserve(components, &format!("{name}.{key}"));
+            let component = reserve(components, &format!("{name}.{key}"));
             names.definitions.insert(
                 format!("{keyword}/{}", key.replace('~', "~0").replace('/', "~1")),
-                own.clone(),
+                component.clone(),
             );
-            schemas.push((own, schema));
+            schemas.push((component, schema));
         }
     }
     schemas.push((name.clone(), root.into()));

@@ -175,15 +175,15 @@ impl Schemas {
             "details": { "type": "array", "items": scalars::any() },
         } });
         self.named.insert(format!("{STATUS}{REPLY}"), status);
-        let plain = |name: &String| {
-            let plain =
+        let strip_reply = |name: &String| {
+            let base_name =
                 name.strip_suffix(REPLY).filter(|plain| !self.named.contains_key(*plain))?;
-            Some((name.clone(), plain.to_owned()))
+            Some((name.clone(), base_name.to_owned()))
         };
-        let renamed: HashMap<_, _> = self.named.keys().filter_map(plain).collect();
-        let named = self.named.into_iter();
+        let renamed: HashMap<_, _> = self.named.keys().filter_map(strip_reply).collect();
+        let schemas = self.named.into_iter();
         document["components"]["schemas"] =
-            named.map(|(name, it)| (renamed.get(&name).cloned().unwrap_or(name), it)).collect();
+            schemas.map(|(name, it)| (renamed.get(&name).cloned().unwrap_or(name), it)).collect();
         rename_references(document, &renamed);
     }
 }

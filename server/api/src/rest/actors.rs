@@ -180,8 +180,8 @@ fn negotiate(req: &RestRequest, rule: Option<&Rule>) -> Result<Option<Framing>, 
     if rule.is_some_and(Rule::returns_bytes) {
         // The action returns raw bytes with its own content type. Use another format only if the Accept header names it
         // explicitly, not through a wildcard.
-        let named: Vec<_> = offers.into_iter().filter(|(name, _)| accept.names(name)).collect();
-        return Ok(if streams { Some(Framing::Bytes) } else { accept.choose(&named).flatten() });
+        let accepted: Vec<_> = offers.into_iter().filter(|(name, _)| accept.names(name)).collect();
+        return Ok(if streams { Some(Framing::Bytes) } else { accept.choose(&accepted).flatten() });
     }
     let offers = &offers[usize::from(streams)..];
     // If nothing matches, use the default format unless the header excludes it. RFC 9110 allows this, and it helps
@@ -218,18 +218,18 @@ async fn state(req: &RestRequest, actor: ActorId) -> HttpResult {
     let mut auth = req.auth.clone();
     auth.needs = Permission::View;
     let request = GetStateRequest { actor: Some(actor), as_json: false, as_json_text: true };
-    let read = req.api.gateway.read_state(&auth, request).await?;
-    let content = match read.state {
-        _ if !read.exists => {
+    let stored = req.api.gateway.read_state(&auth, request).await?;
+    let content = match stored.state {
+        _ if !stored.exists => {
             return Err(
                 CallError::new(ErrorKind::UnknownActor, "the actor has no state yet").into()
             );
         }
         None => Content::of(&json!(null)),
-        Some(other) if read.json_text.is_empty() => Content::Bytes(other.content_type, other.data),
-        Some(_) => Content::Json(read.json_text.into()),
+        Some(other) if stored.json_text.is_empty() => Content::Bytes(other.content_type, other.data),
+        Some(_) => Content::Json(stored.json_text.into()),
     };
     let mut headers = HeaderMap::new();
-    headers.insert(headers::REVISION, read.revision.into());
+    headers.insert(headers::REVISION, stored.revision.into());
     Ok(content.response(&req.api, headers))
 }

@@ -32,7 +32,7 @@ pub(super) fn request(
     for (path, text) in bound {
         set_text(&mut message, path, None, text.clone())?;
     }
-    let mut given = QueryFields::default();
+    let mut query_fields = QueryFields::default();
     for (name, text) in &req.query {
         let parameter = Parameter::resolve(&rule.method.input, name)
             .map_err(|why| invalid(format!("invalid query parameter: {why}")))?;
@@ -51,7 +51,7 @@ pub(super) fn request(
                 );
                 return Err(invalid(text).into());
             }
-            None => given.add(name, path)?,
+            None => query_fields.add(name, path)?,
         }
         check_subscript(&mut message, name, &parameter)?;
         set_text(&mut message, path, parameter.subscript, text.clone())?;

@@ -75,8 +75,8 @@ impl RestRequest {
     /// Returns true if the request matches the HTTP method of a `google.api.http` rule. `*` matches any method, and
     /// `GET` also matches `HEAD`.
     pub(super) fn matches_method(&self, method: &str) -> bool {
-        let own = self.head.method();
-        own == method || method == "*" || (own == Method::HEAD && method == "GET")
+        let actual = self.head.method();
+        actual == method || method == "*" || (actual == Method::HEAD && method == "GET")
     }
 
     pub(super) fn wants_events(&self) -> bool {
@@ -93,9 +93,9 @@ impl RestRequest {
                 "invalid query parameter {name:?}; write the name without brackets"
             )));
         }
-        let mut named = self.parameters("system");
-        match named.next() {
-            Some(system) if named.all(|other| other == system) => Ok(system.to_owned()),
+        let mut systems = self.parameters("system");
+        match systems.next() {
+            Some(system) if systems.all(|other| other == system) => Ok(system.to_owned()),
             Some(_) => Err(invalid(
                 "the query parameter `system` has conflicting values; specify only one system",
             )),
@@ -149,11 +149,11 @@ pub(super) fn wants_events(headers: &HeaderMap) -> bool {
 }
 
 fn query(text: &str) -> Result<Vec<(String, String)>, CallError> {
-    let read =
+    let decode =
         |text: &str| decoded("the query", text.replace('+', " ").as_bytes()).map(String::from);
     let pairs = text.split('&').filter(|pair| !pair.is_empty());
     let pairs = pairs.map(|pair| pair.split_once('=').unwrap_or((pair, "")));
-    pairs.map(|(name, value)| Ok((read(name)?, read(value)?))).collect()
+    pairs.map(|(name, value)| Ok((decode(name)?, decode(value)?))).collect()
 }
 
 /// Returns a JSON body as text, without the byte order mark that Windows tools add. An empty body becomes `null`.

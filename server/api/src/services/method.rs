@@ -50,8 +50,8 @@ impl Method {
     ) -> Self {
         let input = descriptor.input();
         let output = descriptor.output();
-        let own = input.fields().map(|field| vec![field]);
-        let key = own.chain(bound.iter().cloned()).find(|path| path.last().is_some_and(is_key));
+        let top_level = input.fields().map(|field| vec![field]);
+        let key = top_level.chain(bound.iter().cloned()).find(|path| path.last().is_some_and(is_key));
         let is_query = queries.queries.contains_key(descriptor.name());
         let key = key.filter(|_| view.definition.kind == Kind::Unnamed && !is_query);
         let options = descriptor.method_descriptor_proto().options.as_ref();
@@ -135,9 +135,9 @@ impl Method {
         if !transcode::has_content_type(&payload.content_type, transcode::JSON) {
             return Ok(convert::payload_from_proto(Some(payload)));
         }
-        let read =
+        let parsed =
             transcode::message_from_text(&self.output, &String::from_utf8_lossy(&payload.data));
-        read.map(|message| transcode::encoded(&message)).map_err(|_| {
+        parsed.map(|message| transcode::encoded(&message)).map_err(|_| {
             let text =
                 format!("the call ran, but its reply is not a valid {}", self.output.full_name());
             CallError::new(ErrorKind::InvalidHostAnswer, text)

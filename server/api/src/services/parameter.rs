@@ -17,11 +17,11 @@ impl<'a> Parameter<'a> {
     /// Finds the field by its JSON name or its proto name. A `json_name` may itself contain dots and brackets.
     pub(crate) fn resolve(message: &MessageDescriptor, name: &'a str) -> Result<Self, String> {
         let mut path = Vec::new();
-        let mut within = message.clone();
+        let mut parent = message.clone();
         let mut rest = name;
         while path.len() < FIELD_DEPTH_MAX {
-            let Some((field, after)) = leading_field(&within, rest) else {
-                return Err(format!("{} has no field {rest:?}", within.full_name()));
+            let Some((field, after)) = leading_field(&parent, rest) else {
+                return Err(format!("{} has no field {rest:?}", parent.full_name()));
             };
             path.push(field.clone());
             if after.is_empty() {
@@ -30,7 +30,7 @@ impl<'a> Parameter<'a> {
             let Some(inner) = after.strip_prefix('.') else {
                 return Ok(Self { path, subscript: Some(subscript(&field, name, after)?) });
             };
-            within = singular_message(&field).ok_or_else(|| {
+            parent = singular_message(&field).ok_or_else(|| {
                 format!("{name:?} has a dot after a field that is not a singular message; a scalar, list or map has \
                     no nested fields to select")
             })?;

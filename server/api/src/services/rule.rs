@@ -34,13 +34,13 @@ pub(super) fn of(method: &Arc<Method>) -> Vec<Result<Rule, String>> {
     let options = method.descriptor.options();
     let first = options.extensions().find(|(option, _)| option.full_name() == "google.api.http");
     let Some((_, Value::Message(first))) = first else { return Vec::new() };
-    let more = first.get_field_by_name("additional_bindings");
-    let more = more.as_deref().and_then(Value::as_list).unwrap_or_default();
-    if more.len() >= RULES_MAX {
+    let additional = first.get_field_by_name("additional_bindings");
+    let additional = additional.as_deref().and_then(Value::as_list).unwrap_or_default();
+    if additional.len() >= RULES_MAX {
         return vec![Err(format!("a method can have at most {RULES_MAX} HTTP rules"))];
     }
-    let all = std::iter::once(first).chain(more.iter().filter_map(Value::as_message));
-    all.map(|rule| Rule::read(method, rule)).collect()
+    let rules = std::iter::once(first).chain(additional.iter().filter_map(Value::as_message));
+    rules.map(|rule| Rule::read(method, rule)).collect()
 }
 
 impl Rule {
@@ -149,25 +149,25 @@ pub(crate) fn text(message: &DynamicMessage, name: &str) -> String {
 }
 
 fn field(message: &MessageDescriptor, name: &str) -> Result<FieldDescriptor, String> {
-    let found = message.get_field_by_name(name).or_else(|| message.get_field_by_json_name(name));
-    found.ok_or_else(|| format!("{} has no field {name:?}", message.full_name()))
+    let field = message.get_field_by_name(name).or_else(|| message.get_field_by_json_name(name));
+    field.ok_or_else(|| format!("{} has no field {name:?}", message.full_name()))
 }
 
 /// Resolves a dot-separated list of field names to a field path.
 pub(crate) fn field_path(message: &MessageDescriptor, names: &str) -> Result<FieldPath, String> {
     let mut path = Vec::new();
-    let mut within = Some(message.clone());
+    let mut parent = Some(message.clone());
     for name in names.split('.') {
         if path.len() == FIELD_DEPTH_MAX {
             return Err(format!("a field can be nested at most {FIELD_DEPTH_MAX} messages deep"));
         }
-        let message = within.ok_or_else(|| {
+        let message = parent.ok_or_else(|| {
             format!("{names:?} has a dot after a field that is not a singular message; a scalar, list or map has no \
                 nested fields to select")
         })?;
-        let found = field(&message, name)?;
-        within = singular_message(&found);
-        path.push(found);
+        let descriptor = field(&message, name)?;
+        parent = singular_message(&descriptor);
+        path.push(descriptor);
     }
     Ok(path)
 }

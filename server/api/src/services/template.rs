@@ -100,18 +100,18 @@ impl Template {
     /// Returns true if the template matches `path`, whose segments are still percent-encoded.
     pub(crate) fn matches(&self, path: &[&str]) -> bool {
         let count = path.len();
-        let own = self.segments.len();
-        (count == own || (self.many.is_some() && count + 1 >= own))
+        let expected = self.segments.len();
+        (count == expected || (self.many.is_some() && count + 1 >= expected))
             && path.last().unwrap_or(&"").ends_with(&self.verb)
             && self.segments.iter().enumerate().all(|(at, segment)| {
-                let mut found = self.part(path, at..at + 1);
+                let mut parts = self.part(path, at..at + 1);
                 match segment {
-                    Segment::Literal(text) => found.all(|it| {
+                    Segment::Literal(text) => parts.all(|it| {
                         it == text
                             || (it.contains('%')
                                 && decoded("", it.as_bytes()).is_ok_and(|it| it == *text))
                     }),
-                    Segment::One => found.all(|it| !it.is_empty()),
+                    Segment::One => parts.all(|it| !it.is_empty()),
                     Segment::Many => true,
                 }
             })

@@ -77,11 +77,11 @@ impl<T> Histogram<T> {
     /// Returns the upper bound of the bucket that contains the quantile `share` / 1000, or 0 if the histogram is empty.
     fn per_mille(&self, share: u128) -> u64 {
         let total: u128 = self.buckets.iter().map(|count| u128::from(*count)).sum();
-        let wanted = (total * share).div_ceil(1_000);
+        let rank = (total * share).div_ceil(1_000);
         let mut seen = 0;
         let reached = self.buckets.iter().position(|count| {
             seen += u128::from(*count);
-            wanted > 0 && seen >= wanted
+            rank > 0 && seen >= rank
         });
         match reached {
             None | Some(0) => 0,

@@ -65,9 +65,9 @@ impl AccessControl {
         let expires_at = expiry_time(created_at, lasts_ms)?;
         let secret = api_key::generate();
         let key = ApiKey { name, hash: api_key::hash_of(&secret), created_at, expires_at };
-        let shown = convert::key(&key);
+        let key_info = convert::key(&key);
         self.change(AccessChange::AddKey { key, rules }).await?;
-        Ok(CreateApiKeyResponse { secret, key: Some(shown) })
+        Ok(CreateApiKeyResponse { secret, key: Some(key_info) })
     }
 
     async fn revoke(&self, auth: &AuthContext, name: String) -> Result<(), CallError> {
@@ -153,16 +153,16 @@ fn rules_of(name: &str, rules: Vec<pb::Rule>) -> Result<Vec<Rule>, CallError> {
         );
         return Err(CallError::new(ErrorKind::InvalidArgument, text).with("field", "rules"));
     }
-    let who = format!("{KEY}{name}");
+    let principal = format!("{KEY}{name}");
     let rules = rules.into_iter().map(|mut rule| {
-        if !rule.who.is_empty() && rule.who != who {
+        if !rule.who.is_empty() && rule.who != principal {
             let text = format!(
                 "the access rules of a new API key can apply only to that key: set \"who\" to \
-                {who}, or leave it empty"
+                {principal}, or leave it empty"
             );
             return Err(CallError::new(ErrorKind::InvalidArgument, text).with("field", "who"));
         }
-        rule.who.clone_from(&who);
+        rule.who.clone_from(&principal);
         convert::parsed(Some(rule))
     });
     rules.collect()
@@ -218,9 +218,9 @@ impl AccessService for AccessControl {
         &self,
         request: Request<ListApiKeysRequest>,
     ) -> Result<Response<ListApiKeysResponse>, Status> {
-        let known = self.current_access();
+        let access = self.current_access();
         AuthContext::of(&request).check(&Target::CLUSTER).map_err(status)?;
-        let keys = known.keys().map(convert::key).collect();
+        let keys = access.keys().map(convert::key).collect();
         Ok(Response::new(ListApiKeysResponse { keys }))
     }
 
@@ -255,9 +255,9 @@ impl AccessService for AccessControl {
         &self,
         request: Request<ListRulesRequest>,
     ) -> Result<Response<ListRulesResponse>, Status> {
-        let known = self.current_access();
+        let access = self.current_access();
         AuthContext::of(&request).check(&Target::CLUSTER).map_err(status)?;
-        let rules = known.rules().map(|rule| convert::rule(rule)).collect();
+        let rules = access.rules().map(|rule| convert::rule(rule)).collect();
         Ok(Response::new(ListRulesResponse { rules }))
     }
 

@@ -74,11 +74,11 @@ impl ActorTypes {
         if !system.is_empty() && !view.has_system(system) && sees() {
             return Err(unknown_system(system));
         }
-        let wanted = |found: &&Arc<TypeView>| {
+        let is_selected = |found: &&Arc<TypeView>| {
             (system.is_empty() || *found.system == *system)
                 && auth.sees(&Target::of_type(&found.system, &found.name))
         };
-        let types = view.types.iter().filter(wanted).map(|found| self.encode(view, found));
+        let types = view.types.iter().filter(is_selected).map(|found| self.encode(view, found));
         Ok(ListActorTypesResponse { types: types.collect() })
     }
 
@@ -113,8 +113,8 @@ impl ActorTypes {
         let mut definition = encode_definition(&view.definition);
         if let Some(evolution) = cluster.evolutions.get(&view.id) {
             for action in &mut definition.actions {
-                let known = evolution.history.interface.actions.get(&action.name);
-                action.streaming = known.is_some_and(|signature| signature.streaming);
+                let recorded = evolution.history.interface.actions.get(&action.name);
+                action.streaming = recorded.is_some_and(|signature| signature.streaming);
             }
         }
         let activity = (self.activity)(&view.system, &view.name);

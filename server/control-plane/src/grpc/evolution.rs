@@ -163,8 +163,8 @@ impl EvolutionService for Evolutions {
         request: Request<ListEvolutionsRequest>,
     ) -> Result<Response<ListEvolutionsResponse>, Status> {
         let ListEvolutionsRequest { system, r#type } = request.get_ref();
-        let listed = self.list(&AuthContext::of(&request), or_default(system), r#type);
-        let evolutions = listed.map_err(|error| to_status(&error))?;
+        let result = self.list(&AuthContext::of(&request), or_default(system), r#type);
+        let evolutions = result.map_err(|error| to_status(&error))?;
         Ok(Response::new(ListEvolutionsResponse { evolutions }))
     }
 

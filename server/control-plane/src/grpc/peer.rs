@@ -49,11 +49,11 @@ impl PeerService {
 
     /// Rejects a vote whose term is too high to have been reached by elections.
     fn check_term(member: &PeerHandlers, vote: &Vote) -> Result<(), Status> {
-        let own = member.proposer.term();
-        if vote.leader_id.term > own.saturating_add(TERMS_AHEAD_MAX) {
+        let local_term = member.proposer.term();
+        if vote.leader_id.term > local_term.saturating_add(TERMS_AHEAD_MAX) {
             let text = format!(
                 "the sending node's Raft term {} is too high to have been reached by elections; the receiving node \
-                 is at term {own}. The sending node has a damaged log: empty its data directory, and let it join \
+                 is at term {local_term}. The sending node has a damaged log: empty its data directory, and let it join \
                  again",
                 vote.leader_id.term
             );

@@ -80,16 +80,16 @@ impl Schedules {
         system_name: &str,
         name: &str,
     ) -> Result<(), CallError> {
-        let own = system(system_name)?;
-        let mut found = self.all().get(own, name);
-        if found.is_none() && !auth.sees(&Target::system(own)) {
-            auth.check_within(own)?;
+        let resolved = system(system_name)?;
+        let mut found = self.all().get(resolved, name);
+        if found.is_none() && !auth.sees(&Target::system(resolved)) {
+            auth.check_within(resolved)?;
             // Catch up with the leader before concluding that there is nothing to authorize. The schedule may have just
             // been created through another node, with a target that the caller may not access.
             self.all().catch_up().await?;
-            found = self.all().get(own, name);
+            found = self.all().get(resolved, name);
         }
-        let admitted = found.map_or(Ok(()), |found| self.admit(auth, own, &found.spec()));
+        let admitted = found.map_or(Ok(()), |found| self.admit(auth, resolved, &found.spec()));
         admitted.map_err(|refusal| access::without_target(refusal, name))
     }
 
@@ -107,16 +107,16 @@ impl Schedules {
             given => given.to_owned(),
         };
         let spec = self.spec(auth, system, &name, request.spec)?;
-        let asked = spec.clone();
-        let made = if request.replace {
+        let sent_spec = spec.clone();
+        let created = if request.replace {
             self.all().set(system, &name, spec, request.paused, id).await?
         } else {
             self.all().create(system, &name, spec, request.paused, id).await?
         };
-        let gone = made.is_none();
-        let schedule = match made {
-            Some(made) => access::response(auth, &made, Some(&asked)),
-            None => convert::from_request(system, name, Some(asked)),
+        let gone = created.is_none();
+        let schedule = match created {
+            Some(created) => access::response(auth, &created, Some(&sent_spec)),
+            None => convert::from_request(system, name, Some(sent_spec)),
         };
         Ok(CreateScheduleResponse { schedule: Some(schedule), gone })
     }
@@ -153,15 +153,15 @@ impl Schedules {
 
     fn get(&self, request: &GetScheduleRequest) -> Result<Schedule, CallError> {
         let system = system(&request.system)?;
-        let found = self.all().get(system, &request.name);
-        let found = found.ok_or_else(|| {
+        let schedule = self.all().get(system, &request.name);
+        let schedule = schedule.ok_or_else(|| {
             let text = format!(
                 "system {system} has no schedule \"{}\"; run `callboard schedule list` to see its schedules",
                 request.name.escape_debug()
             );
             CallError::new(ErrorKind::UnknownSchedule, text)
         })?;
-        Ok(convert::schedule(&found))
+        Ok(convert::schedule(&schedule))
     }
 }
 
@@ -208,8 +208,8 @@ impl SchedulesService for Schedules {
             let CreateScheduleRequest { system, name, .. } = request.get_ref();
             self.admit_named(&auth, system, name).await.map_err(status)?;
         }
-        let made = self.create(&auth, request.into_inner()).await;
-        made.map(Response::new).map_err(status)
+        let result = self.create(&auth, request.into_inner()).await;
+        result.map(Response::new).map_err(status)
     }
 
     async fn update_schedule(

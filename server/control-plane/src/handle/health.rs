@@ -90,8 +90,8 @@ impl Handle {
         view: &ClusterView,
         leases: Option<&[NodeLease]>,
     ) -> GetClusterStatusResponse {
-        let held = self.lease.is_valid_at(Tick::now());
-        let mut status = status::of(view, self.cluster_version(), held, leases);
+        let has_lease = self.lease.is_valid_at(Tick::now());
+        let mut status = status::of(view, self.cluster_version(), has_lease, leases);
         for (shown, node) in status.nodes.iter_mut().zip(&view.nodes) {
             shown.unresponsive = self.is_unresponsive(node, leases);
         }

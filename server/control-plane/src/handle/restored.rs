@@ -73,17 +73,17 @@ impl Handle {
     /// [`ErrorKind::StoreUnavailable`]; see [`Handle::register_types`].
     #[boxed]
     pub async fn rebuild_derived_data(&self) -> Result<(), CallError> {
-        let mut done = BTreeSet::new();
+        let mut rebuilt = BTreeSet::new();
         for _ in 0..ROUNDS_MAX {
             let machine = self.committed_metadata().await?.0.machine;
             let mut commands: Vec<_> = SetQueries::after_restore(&machine, Some(DAMAGE)).collect();
-            commands.retain(|(type_id, _)| !done.contains(type_id));
+            commands.retain(|(type_id, _)| !rebuilt.contains(type_id));
             if commands.is_empty() {
                 return Ok(());
             }
             for (type_id, command) in commands {
                 match self.proposer.propose(&command).await {
-                    Ok(_) => done.extend([type_id]),
+                    Ok(_) => rebuilt.extend([type_id]),
                     Err(error) if is_outdated(&error) => {}
                     Err(error) => return Err(error),
                 }

@@ -30,7 +30,7 @@ impl HeldTypes {
         now: Tick,
     ) -> BTreeSet<u32> {
         let before = std::mem::take(&mut self.0);
-        let mut held = BTreeSet::new();
+        let mut held_types = BTreeSet::new();
         for (type_id, eligible) in types {
             if eligible.is_empty() || up.is_subset(eligible) {
                 self.0.insert(type_id, Eligibility::Uniform(eligible.len()));
@@ -45,9 +45,9 @@ impl HeldTypes {
                 Some(Eligibility::Uniform(_)) | None => now,
             };
             self.0.insert(type_id, Eligibility::Partial(until));
-            held.extend((now < until).then_some(type_id));
+            held_types.extend((now < until).then_some(type_id));
         }
-        held
+        held_types
     }
 }
 

@@ -59,14 +59,14 @@ pub(crate) fn next(
     wanted: &BTreeMap<u64, DesiredNode>,
     voters_max: usize,
 ) -> Option<Change> {
-    let gone: BTreeSet<u64> =
+    let departed: BTreeSet<u64> =
         group.addresses.keys().filter(|node| !wanted.contains_key(node)).copied().collect();
     // If every node of the Raft group seems to have left, the list of cluster members has not been committed yet.
     // Remove no node in that case.
-    if !gone.is_empty() && gone.len() < group.addresses.len() {
-        let voters: BTreeSet<u64> = gone.intersection(&group.voters).copied().collect();
+    if !departed.is_empty() && departed.len() < group.addresses.len() {
+        let voters: BTreeSet<u64> = departed.intersection(&group.voters).copied().collect();
         if voters.is_empty() {
-            return Some(Change::Remove(gone));
+            return Some(Change::Remove(departed));
         }
         if voters.len() < group.voters.len() {
             return Some(Change::Demote(voters));
@@ -115,10 +115,10 @@ fn substitution(
 /// Returns the learners to promote: as many ready ones as possible, while the number of voters stays odd and within
 /// `voters_max`.
 fn promotion(group: &Group, ready: Vec<u64>, voters_max: usize) -> Option<BTreeSet<u64>> {
-    let most = (group.voters.len() + ready.len()).min(voters_max);
-    let count = if most.is_multiple_of(2) { most.saturating_sub(1) } else { most };
-    let more = count.checked_sub(group.voters.len()).filter(|more| *more > 0)?;
-    Some(ready.into_iter().take(more).collect())
+    let limit = (group.voters.len() + ready.len()).min(voters_max);
+    let count = if limit.is_multiple_of(2) { limit.saturating_sub(1) } else { limit };
+    let vacancies = count.checked_sub(group.voters.len()).filter(|more| *more > 0)?;
+    Some(ready.into_iter().take(vacancies).collect())
 }
 
 #[cfg(test)]

@@ -103,8 +103,8 @@ impl Holder {
     /// Records that the state machine has applied the log up to `index`, and the node's status at that index.
     pub fn applied(&mut self, index: u64, status: MemberStatus) -> Grant {
         self.applied = self.applied.max(index);
-        let was = std::mem::replace(&mut self.status, status);
-        match (was, status) {
+        let previous = std::mem::replace(&mut self.status, status);
+        match (previous, status) {
             (MemberStatus::Member, MemberStatus::Inactive) => Grant::Revoke,
             _ => self.grant_latest(),
         }

@@ -165,10 +165,10 @@ impl OffsetEstimator {
             self.lower.record(time.time_us, arrived);
             push(&mut self.upper, SAMPLES, time.latest().saturating_sub(sent.micros()));
         }
-        let least = self.lower.best()?;
+        let lower_bound = self.lower.best()?;
         // If a clock was adjusted between samples, the upper bound can fall below the lower bound.
-        let most = self.upper.iter().min().copied().unwrap_or(least).max(least);
-        Some(TimeEstimate { time_us: least, error_us: most.saturating_sub(least) })
+        let upper_bound = self.upper.iter().min().copied().unwrap_or(lower_bound).max(lower_bound);
+        Some(TimeEstimate { time_us: lower_bound, error_us: upper_bound.saturating_sub(lower_bound) })
     }
 }
 

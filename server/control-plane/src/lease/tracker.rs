@@ -77,8 +77,8 @@ impl LeaseTracker {
         }
         let mut before = std::mem::take(&mut self.tracked);
         for (node, incarnation) in up {
-            let known = before.remove(&node).filter(|tracked| tracked.incarnation == incarnation);
-            let tracked = known.unwrap_or(TrackedLease {
+            let existing = before.remove(&node).filter(|tracked| tracked.incarnation == incarnation);
+            let tracked = existing.unwrap_or(TrackedLease {
                 incarnation,
                 renewed_at: now,
                 declared_down: false,

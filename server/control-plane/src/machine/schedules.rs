@@ -256,8 +256,8 @@ impl Schedules {
 
 impl Schedule {
     fn bytes(&self) -> usize {
-        let more = self.details.as_ref().map_or(0, |more| more.bytes());
-        self.name.len() + self.spec.len() + RECORD_BYTES + more
+        let detail_bytes = self.details.as_ref().map_or(0, |more| more.bytes());
+        self.name.len() + self.spec.len() + RECORD_BYTES + detail_bytes
     }
 }
 

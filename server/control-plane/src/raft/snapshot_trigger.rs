@@ -81,8 +81,8 @@ impl SnapshotTrigger {
 
 impl SinceSnapshot {
     fn is_due(&self, entries_min: u64) -> bool {
-        let most = entries_min.saturating_mul(ENTRIES_MAX_FACTOR);
-        self.entries >= entries_min && (self.bytes >= self.snapshot || self.entries >= most)
+        let entries_max = entries_min.saturating_mul(ENTRIES_MAX_FACTOR);
+        self.entries >= entries_min && (self.bytes >= self.snapshot || self.entries >= entries_max)
     }
 }
 

@@ -113,10 +113,10 @@ pub(super) async fn commit(
 async fn propose(proposer: Proposer, batch: Vec<QueuedChange>) {
     let (changes, waiting): (Vec<Change>, Vec<oneshot::Sender<ChangeResult>>) =
         batch.into_iter().map(|queued| (queued.change, queued.done)).unzip();
-    let began = Tick::now();
+    let started_at = Tick::now();
     let count = changes.len();
     let committed = commit(&proposer, changes).await;
-    metrics::schedules_proposed(count, Tick::now().micros_since(began));
+    metrics::schedules_proposed(count, Tick::now().micros_since(started_at));
     let results: Box<dyn Iterator<Item = ChangeResult> + Send> = match committed {
         Ok(results) => Box::new(results.into_iter()),
         Err(error) => Box::new(std::iter::repeat_n(Err::<_, CallError>(error), count)),

@@ -30,30 +30,30 @@ impl Firings<'_> {
     /// count as missed.
     #[must_use]
     pub fn due(&self, after: DueCursor, until: Millis, limit: usize) -> Vec<Occurrence> {
-        let mut found = Vec::new();
+        let mut firings = Vec::new();
         let mut after = after;
         loop {
-            let wanted = limit - found.len();
+            let remaining = limit - firings.len();
             // Clone only pointers while holding the lock.
             let due: Vec<_> = {
                 let state = self.proposer.replicated.read();
-                let due = state.machine.schedules().due(after, until).take(wanted);
+                let due = state.machine.schedules().due(after, until).take(remaining);
                 due.map(|(at, schedule)| (at, Arc::clone(schedule))).collect()
             };
             let Some((last, _)) = due.last() else {
-                return found;
+                return firings;
             };
             after = *last;
-            let is_last_page = due.len() < wanted;
+            let is_last_page = due.len() < remaining;
             for (at, schedule) in &due {
                 if let Some(one) = DueOccurrence::at(*at, schedule)
                     && self.dispatched.may_fire(self.node, &self.proposer.publisher, &one, until)
                 {
-                    found.push(one.to_occurrence());
+                    firings.push(one.to_occurrence());
                 }
             }
-            if is_last_page || found.len() >= limit {
-                return found;
+            if is_last_page || firings.len() >= limit {
+                return firings;
             }
         }
     }
@@ -78,15 +78,15 @@ impl Firings<'_> {
         };
         let changes: Vec<Change> = {
             let state = self.proposer.replicated.read();
-            let all = state.machine.schedules();
-            let known = ends.iter().map(|end| all.by_number(end.schedule).cloned());
+            let schedules = state.machine.schedules();
+            let known = ends.iter().map(|end| schedules.by_number(end.schedule).cloned());
             let known: Vec<Option<Arc<Schedule>>> = known.collect();
             drop(state);
             let ends = ends.iter().zip(known);
             let change = |(end, known): (&OccurrenceResult, Option<Arc<Schedule>>)| {
-                let known = known?;
-                let ended = firing_result::change(end, &known, now);
-                Some(if known.is_delayed_call() {
+                let schedule = known?;
+                let ended = firing_result::change(end, &schedule, now);
+                Some(if schedule.is_delayed_call() {
                     end_of_call(ended)
                 } else {
                     Change::Completion(ended)

@@ -138,9 +138,9 @@ impl LateScanner {
     /// Removes occurrences that are no longer pending from the dispatched set.
     fn prune_dispatched(&self) {
         let state = self.0.proposer.replicated.read();
-        let all = state.machine.schedules();
+        let schedules = state.machine.schedules();
         self.0.dispatched().0.lock().retain(|(schedule, number)| {
-            all.by_number(*schedule)
+            schedules.by_number(*schedule)
                 .is_some_and(|known| known.pending().any(|one| one.number == *number))
         });
     }
@@ -148,9 +148,9 @@ impl LateScanner {
     /// Returns the changes to propose for occurrences that are late at `now`. Starts at the cursor `after` and advances
     /// it. Resets the cursor once every occurrence has been checked.
     async fn scan(&self, after: &mut DueCursor, now: Millis) -> Vec<MissedOccurrences> {
-        let mut found = Vec::new();
+        let mut missed = Vec::new();
         let mut judged = 0;
-        while found.len() < FOUND_PER_SCAN_MAX && judged < CHECKED_PER_SCAN_MAX {
+        while missed.len() < FOUND_PER_SCAN_MAX && judged < CHECKED_PER_SCAN_MAX {
             let due: Vec<(DueCursor, Arc<Schedule>)> = {
                 let state = self.0.proposer.replicated.read();
                 let due = state.machine.schedules().due(*after, now).take(STRIDE);
@@ -162,31 +162,31 @@ impl LateScanner {
                 .filter(|_| due.len() == STRIDE)
                 .map_or_else(DueCursor::default, |last| last.0);
             let due = due.iter().filter_map(|(at, schedule)| DueOccurrence::at(*at, schedule));
-            found.extend(due.filter_map(|one| self.check_occurrence(&one, now)));
+            missed.extend(due.filter_map(|one| self.check_occurrence(&one, now)));
             if *after == DueCursor::default() {
                 break;
             }
             tokio::task::yield_now().await;
         }
-        found
+        missed
     }
 
     /// Returns corrections for due times that lie too far in the future because the clock was set back to `now`.
     async fn set_back_corrections(&self, now: Millis) -> Vec<MissedOccurrences> {
-        let mut found = Vec::new();
+        let mut corrections = Vec::new();
         let mut after = 0;
         loop {
-            let (last, some) = {
+            let (last, candidates) = {
                 let state = self.0.proposer.replicated.read();
                 let page = state.machine.schedules().by_numbers(after).take(STRIDE);
                 let page: Vec<&Arc<Schedule>> = page.collect();
                 // Only this cheap check runs under the lock: a correction may have to parse a cron line.
-                let some = page.iter().filter(|one| times::was_set_back(one, now));
-                let some: Vec<Arc<Schedule>> = some.copied().cloned().collect();
-                (page.last().map(|last| last.number()), some)
+                let candidates = page.iter().filter(|one| times::was_set_back(one, now));
+                let candidates: Vec<Arc<Schedule>> = candidates.copied().cloned().collect();
+                (page.last().map(|last| last.number()), candidates)
             };
-            found.extend(some.iter().filter_map(|one| set_back_correction(one, now)));
-            let Some(last) = last else { return found };
+            corrections.extend(candidates.iter().filter_map(|one| set_back_correction(one, now)));
+            let Some(last) = last else { return corrections };
             after = last;
             tokio::task::yield_now().await;
         }

@@ -239,8 +239,8 @@ impl Times {
             (passed, walked, latest, at) = (passed + 1, walked + 1, next, due_next.nominal);
             // Stop counting, and jump to the occurrences that jitter may have delayed past `now`.
             if walked == COUNTED_MAX {
-                let far = now.plus(-i64::from(self.jitter_ms) - 1);
-                at = at.max(far);
+                let jitter_start = now.plus(-i64::from(self.jitter_ms) - 1);
+                at = at.max(jitter_start);
             }
         }
     }
@@ -260,12 +260,12 @@ pub(crate) fn preview(spec: &Spec, after: Millis, count: usize) -> Result<Vec<Mi
     let count =
         spec.max_firings.map_or(count, |most| count.min(usize::try_from(most).unwrap_or(count)));
     let mut at = times.first(after).map(|next| next.nominal);
-    let mut found = Vec::new();
-    while let Some(time) = at.filter(|_| found.len() < count) {
-        found.push(time);
+    let mut occurrences = Vec::new();
+    while let Some(time) = at.filter(|_| occurrences.len() < count) {
+        occurrences.push(time);
         at = times.after(time);
     }
-    Ok(found)
+    Ok(occurrences)
 }
 
 /// Returns true if the occurrence after the pending one is also due by `now`.
@@ -312,18 +312,18 @@ pub(crate) fn after_new_rules(schedule: &Schedule, now: Millis) -> Option<NextTi
 /// Advances a schedule after its occurrence `number` has completed. If `number` is not the pending regular occurrence
 /// (for example, it was triggered manually), the result has no next occurrence.
 pub(crate) fn after_end(schedule: &Arc<Schedule>, number: u64, now: Millis) -> Step {
-    let none = Step { next: None, missed: 0 };
-    let own = schedule.next().filter(|next| next.number == number);
-    let (Some(own), Some((spec, times))) = (own, Times::of_schedule(schedule)) else {
-        return none;
+    let no_step = Step { next: None, missed: 0 };
+    let current = schedule.next().filter(|next| next.number == number);
+    let (Some(current), Some((spec, times))) = (current, Times::of_schedule(schedule)) else {
+        return no_step;
     };
     if spec.is_one_shot() {
-        return none;
+        return no_step;
     }
-    let step = times.after_end(spec.overlap, own.nominal, now);
+    let step = times.after_end(spec.overlap, current.nominal, now);
     // If the clock was set back during the call, correct the next time here. After a long call, the leader's correction
     // scans may already have finished.
-    let ahead = step.next.filter(|_| own.nominal > now.plus(SET_BACK_MS));
+    let ahead = step.next.filter(|_| current.nominal > now.plus(SET_BACK_MS));
     let earlier = ahead.and_then(|next| times.corrected_after_set_back(&spec, next.nominal, now));
     Step { next: earlier.map(|next| times.with_jitter(next)).or(step.next), ..step }
 }

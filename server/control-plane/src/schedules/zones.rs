@@ -92,11 +92,11 @@ impl Zones {
         }
         // The system's database may omit legacy zone names, so fall back to the built-in one.
         let machine = self.system.as_ref().and_then(|machine| machine.get(name).ok());
-        let found = machine.or_else(|| TimeZoneDatabase::bundled().get(name).ok());
-        found.map(Zone).ok_or_else(|| {
-            let shown: String = name.chars().take(100).flat_map(char::escape_debug).collect();
+        let zone = machine.or_else(|| TimeZoneDatabase::bundled().get(name).ok());
+        zone.map(Zone).ok_or_else(|| {
+            let escaped: String = name.chars().take(100).flat_map(char::escape_debug).collect();
             let text = format!(
-                "there is no time zone \"{shown}\"; use a name from the IANA database, such as Europe/Berlin, or \
+                "there is no time zone \"{escaped}\"; use a name from the IANA database, such as Europe/Berlin, or \
                  omit the time zone to use UTC"
             );
             CallError::new(ErrorKind::InvalidArgument, text)
@@ -131,8 +131,8 @@ impl Zone {
     /// Converts a UTC instant to the zone's local time.
     pub(crate) fn local_time(&self, instant: NaiveDateTime) -> NaiveDateTime {
         let seconds = instant.and_utc().timestamp();
-        let known = seconds.clamp(Timestamp::MIN.as_second(), Timestamp::MAX.as_second());
-        let at = Timestamp::from_second(known).unwrap_or(Timestamp::MAX);
+        let clamped = seconds.clamp(Timestamp::MIN.as_second(), Timestamp::MAX.as_second());
+        let at = Timestamp::from_second(clamped).unwrap_or(Timestamp::MAX);
         instant + delta(self.0.to_offset(at))
     }
 

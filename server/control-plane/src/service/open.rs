@@ -29,10 +29,10 @@ pub(super) fn open(
     directory: &Path,
     options: &Options,
 ) -> Result<(Option<Identity>, String, Files), Error> {
-    let mut known = Identity::load(directory)?;
+    let mut stored = Identity::load(directory)?;
     let log_path = directory.join("log.redb");
     let snapshot_path = directory.join("snapshot.redb");
-    if known.is_some() {
+    if stored.is_some() {
         for path in [&log_path, &snapshot_path] {
             if !path.exists() {
                 return Err(Error::LogMissing { path: path.clone() });
@@ -41,7 +41,7 @@ pub(super) fn open(
     } else {
         std::fs::create_dir_all(directory).map_err(|error| unusable(directory.into(), error))?;
     }
-    let is_new = known.is_none();
+    let is_new = stored.is_none();
     let log =
         open_file(log_path, is_new, |path| LogStore::open(path, Arc::clone(&options.cipher)))?;
     let snapshots = open_file(snapshot_path, is_new, |path| {
@@ -52,9 +52,9 @@ pub(super) fn open(
     if is_new && let FirstStart::Recover { .. } = options.first_start {
         let identity = recover::prepare(options, &folder_id, &snapshots)?;
         identity.save(directory)?;
-        known = Some(identity);
+        stored = Some(identity);
     }
-    Ok((known, folder_id, Files { incarnations, log, snapshots }))
+    Ok((stored, folder_id, Files { incarnations, log, snapshots }))
 }
 
 /// Returns the error for a log or snapshot that cannot be read.

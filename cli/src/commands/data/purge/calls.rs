@@ -36,7 +36,7 @@ pub(super) struct PendingCalls {
 impl PendingCalls {
     pub(super) async fn find(scope: &Scope<'_>) -> Result<Self, Failure> {
         let connection = scope.connection;
-        let mut found = Self::default();
+        let mut pending = Self::default();
         let mut request = ListPendingCallsRequest {
             system: scope.global.system.clone(),
             types: scope.selection.types.clone(),
@@ -52,16 +52,16 @@ impl PendingCalls {
                 }
                 page => page?,
             };
-            found.silent_nodes.extend(page.silent_nodes);
-            page.calls.into_iter().for_each(|call| found.add_if_selected(scope, call));
-            if found.calls.len() > CALLS_MAX {
+            pending.silent_nodes.extend(page.silent_nodes);
+            page.calls.into_iter().for_each(|call| pending.add_if_selected(scope, call));
+            if pending.calls.len() > CALLS_MAX {
                 let text =
                     format!("more than {CALLS_MAX} calls to the selected actors are pending");
                 return Err(Failure::usage(text)
                     .advice("select fewer actors at a time with --type or --prefix"));
             }
             if page.next_page_token.is_empty() {
-                return Ok(found);
+                return Ok(pending);
             }
             request.page_token = page.next_page_token;
         }
@@ -97,21 +97,21 @@ impl PendingCalls {
     pub(super) async fn delete_later_calls(self, scope: &Scope<'_>) -> Result<(), Failure> {
         let mut earlier = self;
         for round in 0..=ROUNDS_MAX {
-            let later = Self::find(scope).await?;
-            if earlier.calls.is_empty() && later.calls.is_empty() {
+            let remaining = Self::find(scope).await?;
+            if earlier.calls.is_empty() && remaining.calls.is_empty() {
                 return Ok(());
             }
-            if let Some(call) = later.calls.first().filter(|_| round == ROUNDS_MAX) {
+            if let Some(call) = remaining.calls.first().filter(|_| round == ROUNDS_MAX) {
                 let text = format!("calls are still pending, such as: {}", describe(call));
                 return Err(Failure::new(Exit::Conflict, "CALLS_PENDING", text)
                     .advice("stop the senders of these calls"));
             }
             tokio::time::sleep(ROUND_PAUSE * round).await;
-            later.delete(scope).await?;
+            remaining.delete(scope).await?;
             // An actor that was purged later may have called one that was purged earlier.
-            earlier.targets.extend(later.targets);
+            earlier.targets.extend(remaining.targets);
             purge_in_order(scope.global, scope.connection, &earlier.targets).await?;
-            earlier.calls = later.calls;
+            earlier.calls = remaining.calls;
         }
         Ok(())
     }
@@ -119,7 +119,7 @@ impl PendingCalls {
 
 /// Describes a call in one line.
 pub(super) fn describe(call: &UndeliveredCall) -> String {
-    let what = match &call.target {
+    let description = match &call.target {
         Some(target) if call.accepted => {
             format!("accepted call {} {}", name_of(target), call.action)
         }
@@ -128,7 +128,7 @@ pub(super) fn describe(call: &UndeliveredCall) -> String {
     };
     let from = call.source.as_ref().map(|id| format!(" from {}", name_of(id))).unwrap_or_default();
     match call.due_at_ms {
-        0 => format!("{what}{from}"),
-        due => format!("{what}{from} at {}", output::time(due)),
+        0 => format!("{description}{from}"),
+        due => format!("{description}{from} at {}", output::time(due)),
     }
 }

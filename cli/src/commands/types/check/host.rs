@@ -109,8 +109,8 @@ impl HostService for Host {
             credits: 1,
             registration: Register::default(),
         };
-        let taken = self.sessions.send(session).await;
-        taken.map_err(|_| Status::unavailable("the check is over"))?;
+        let result = self.sessions.send(session).await;
+        result.map_err(|_| Status::unavailable("the check is over"))?;
         Ok(Response::new(Box::pin(ReceiverStream::new(stream))))
     }
 }

@@ -84,6 +84,6 @@ pub(super) async fn states(
         let revision = answer.revision;
         Ok::<_, Failure>(answer.exists.then_some(State { actor, state, tags, revision }))
     });
-    let found: Vec<Option<State>> = reads.buffered(READS).try_collect().await?;
-    Ok(found.into_iter().flatten().collect())
+    let states: Vec<Option<State>> = reads.buffered(READS).try_collect().await?;
+    Ok(states.into_iter().flatten().collect())
 }

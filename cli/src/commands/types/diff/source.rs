@@ -38,8 +38,8 @@ pub(super) fn files(path: &Path, includes: &[PathBuf]) -> Result<Schemas, Failur
         let folder = if path.is_dir() { Some(path) } else { path.parent() };
         let folder = folder.filter(|it| !it.as_os_str().is_empty()).unwrap_or(Path::new("."));
         // Search the directory of these protos first, so that imports do not resolve to the other version's files.
-        let own = includes.iter().find(|it| path.starts_with(it)).map_or(folder, PathBuf::as_path);
-        sources::compile(&[path.to_owned()], &[&[own.to_owned()], includes].concat())
+        let import_root = includes.iter().find(|it| path.starts_with(it)).map_or(folder, PathBuf::as_path);
+        sources::compile(&[path.to_owned()], &[&[import_root.to_owned()], includes].concat())
     } else {
         descriptor_set::read(path, &[])
     };
@@ -84,7 +84,7 @@ pub(super) async fn registered(global: &Global, other: &Schemas) -> Result<Schem
             r#type: name.clone(),
             ..Default::default()
         };
-        let found = match connection.call(connection.types().get_actor_type(request)).await {
+        let response = match connection.call(connection.types().get_actor_type(request)).await {
             Err(failure) if failure.exit() == Exit::NotFound => {
                 // Report this, because a mistyped system looks the same as a first deployment.
                 global.reporter().note(&format!(
@@ -95,10 +95,10 @@ pub(super) async fn registered(global: &Global, other: &Schemas) -> Result<Schem
             }
             found => found?,
         };
-        let known = evolution::get(&connection, &global.system, name).await?;
-        let pool = pool(&found.descriptor_set)?;
-        let policy = evolution::policy(known.policy());
-        let definition = found.r#type.and_then(|it| it.definition).unwrap_or_default();
+        let evolution = evolution::get(&connection, &global.system, name).await?;
+        let pool = pool(&response.descriptor_set)?;
+        let policy = evolution::policy(evolution.policy());
+        let definition = response.r#type.and_then(|it| it.definition).unwrap_or_default();
         let actions = definition.actions.into_iter().map(|action| {
             let input_type = action.input_type;
             let output_type = action.output_type;
@@ -106,10 +106,10 @@ pub(super) async fn registered(global: &Global, other: &Schemas) -> Result<Schem
         });
         let mut interface = Interface {
             service: definition.service,
-            state_type: known.state_type,
-            state_version: known.state_version,
+            state_type: evolution.state_type,
+            state_version: evolution.state_version,
             actions: actions.collect(),
-            removed: known.removed.into_iter().collect(),
+            removed: evolution.removed.into_iter().collect(),
         };
         compat::add_methods(&mut interface, &pool);
         schemas.insert(name.clone(), Schema { interface, pool, policy, names_state: true });
@@ -118,6 +118,6 @@ pub(super) async fn registered(global: &Global, other: &Schemas) -> Result<Schem
 }
 
 fn pool(set: &[u8]) -> Result<DescriptorPool, Failure> {
-    let read = Descriptors::read(set).map(|descriptors| descriptors.pool().clone());
-    read.map_err(|error| Failure::new(Exit::Other, "DESCRIPTORS", error.message))
+    let pool = Descriptors::read(set).map(|descriptors| descriptors.pool().clone());
+    pool.map_err(|error| Failure::new(Exit::Other, "DESCRIPTORS", error.message))
 }

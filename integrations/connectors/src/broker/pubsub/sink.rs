@@ -54,10 +54,10 @@ struct Publisher {
 impl Publisher {
     async fn check_topic(&self) -> Result<()> {
         let message = GetTopicRequest { topic: self.connection.resource.name.clone() };
-        let read = self.connection.call(message, |channel, request| async {
+        let lookup = self.connection.call(message, |channel, request| async {
             PublisherClient::new(channel).get_topic(request).await
         });
-        self.connection.check("pubsub.topics.publish", read).await
+        self.connection.check("pubsub.topics.publish", lookup).await
     }
 
     /// Returns the request for an event, or the limit of Pub/Sub that the event exceeds.

@@ -159,10 +159,10 @@ impl Service for Subscriber {
     /// Pub/Sub reports its backlog only to Cloud Monitoring.
     async fn backlog(&self) -> Result<Option<u64>> {
         let message = GetSubscriptionRequest { subscription: self.name() };
-        let read = self.connection.call(message, |channel, request| async {
+        let lookup = self.connection.call(message, |channel, request| async {
             SubscriberClient::new(channel).get_subscription(request).await
         });
-        self.connection.check("pubsub.subscriptions.consume", read).await.map(|()| None)
+        self.connection.check("pubsub.subscriptions.consume", lookup).await.map(|()| None)
     }
 }
 

@@ -112,8 +112,8 @@ impl Connection {
 }
 
 async fn when_set<T: Clone>(value: &watch::Sender<Option<T>>) -> T {
-    let found = value.subscribe().wait_for(Option::is_some).await.ok().and_then(|it| it.clone());
-    found.expect("the sender is borrowed, so the wait ends only with a value")
+    let current = value.subscribe().wait_for(Option::is_some).await.ok().and_then(|it| it.clone());
+    current.expect("the sender is borrowed, so the wait ends only with a value")
 }
 
 /// Returns the counts of a queue, and fails if it is missing.

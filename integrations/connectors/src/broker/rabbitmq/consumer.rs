@@ -177,17 +177,17 @@ impl Consumer {
     /// Receives until the broker has nothing more to send. A quorum queue takes back the messages that are under way at a
     /// cancellation, and counts that as a delivery.
     async fn await_deliveries(&self, deliveries: &mut lapin::Consumer) -> Result<Vec<Delivery>> {
-        let mut held = Vec::new();
+        let mut buffered = Vec::new();
         let start = Instant::now();
-        while held.len() < self.window().into() && start.elapsed() < SUSPEND_WAIT_MAX {
+        while buffered.len() < self.window().into() && start.elapsed() < SUSPEND_WAIT_MAX {
             let was_empty = self.counts().await?.is_none_or(|it| it.message_count() == 0);
             let batch = self.connection.run(next_batch(deliveries)).await?;
             match batch.ok_or_else(|| self.problem(CANCELLED))? {
                 batch if batch.is_empty() && was_empty => break,
-                batch => held.extend(batch),
+                batch => buffered.extend(batch),
             }
         }
-        Ok(held)
+        Ok(buffered)
     }
 
     fn events(&mut self, deliveries: Vec<Delivery>) -> Vec<Event> {
@@ -245,12 +245,12 @@ impl Queue for Consumer {
 
     async fn suspend(&mut self) -> Result<Vec<Event>> {
         let Some(mut deliveries) = self.deliveries.take() else { return Ok(Vec::new()) };
-        let mut held = self.await_deliveries(&mut deliveries).await?;
+        let mut buffered = self.await_deliveries(&mut deliveries).await?;
         self.connection
             .run(self.channel.basic_cancel(deliveries.tag(), Default::default()))
             .await?;
-        held.append(&mut self.connection.run(deliveries.try_collect()).await?);
-        Ok(self.events(held))
+        buffered.append(&mut self.connection.run(deliveries.try_collect()).await?);
+        Ok(self.events(buffered))
     }
 
     async fn backlog(&mut self) -> Result<Option<u64>> {

@@ -19,9 +19,9 @@ pub(super) fn expand(headers: &HeaderMap, body: &Bytes) -> Result<Bytes, Refusal
         }
     }
     let mut data = Vec::new();
-    let read =
+    let result =
         MultiGzDecoder::new(&body[..]).take(BODY_BYTES_MAX as u64 + 1).read_to_end(&mut data);
-    read.map_err(|error| {
+    result.map_err(|error| {
         (StatusCode::BAD_REQUEST, format!("the body is not valid gzip: {error}"))
     })?;
     if data.len() > BODY_BYTES_MAX {

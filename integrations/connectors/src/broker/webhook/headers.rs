@@ -77,11 +77,11 @@ impl HeaderFilter {
 
     /// Fails if the source relies on a header that no event can have.
     pub(super) fn check(&self) -> Result<()> {
-        let listed = TRANSPORT_HEADERS
+        let builtin_names = TRANSPORT_HEADERS
             .into_iter()
             .chain(self.credential.as_deref())
             .filter(|it| self.is_named(it));
-        for name in self.selected.iter().map(String::as_str).chain(listed) {
+        for name in self.selected.iter().map(String::as_str).chain(builtin_names) {
             let problem = if HeaderName::try_from(name).is_err() {
                 "is not a valid name"
             } else if self.is_private(name) {

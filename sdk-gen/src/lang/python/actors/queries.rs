@@ -28,9 +28,9 @@ impl Actors<'_> {
             p.line(format!("{query} = {proto_query}({})", arguments.join(", ")));
         }
         p.blanks(2).line(format!("class {name}Queries({base}):")).indent(|p| {
-            let about =
+            let summary =
                 format!("Queries all {name} actors. A streaming query is live, and reconnects.");
-            doc(p, &empty(), false, &about);
+            doc(p, &empty(), false, &summary);
             p.blank().line("__slots__ = ()").blank();
             p.line(format!("def __init__(self, caller: {caller}) -> None:")).indent(|p| {
                 p.line(format!("super().__init__(caller, {}, \"\")", literal(&settings.type_name)));

@@ -368,8 +368,8 @@ class TestKit(Generic[S, R]):
 
 
 def _timeout(options: CallOptions) -> timedelta | None:
-    given = options.get("timeout")
-    return timedelta(seconds=given) if isinstance(given, (int, float)) else given
+    timeout = options.get("timeout")
+    return timedelta(seconds=timeout) if isinstance(timeout, (int, float)) else timeout
 
 
 def _reply(request: Request, result: TurnResult, options: CallOptions) -> Payload:

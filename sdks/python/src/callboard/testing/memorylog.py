@@ -51,11 +51,11 @@ class MemoryLog:
         if min(after, before, limit) < 0:
             text = "after, before and limit must not be negative"
             raise CallError(Code.INVALID_ARGUMENT, "INVALID_ARGUMENT", text)
-        found = [one for one in self.entries(now) if after < one.position < before]
+        entries = [one for one in self.entries(now) if after < one.position < before]
         if request.get("newestFirst"):
-            found.reverse()
-        page = [_to_json(one) for one in found[:limit]]
-        return any_payload({"entries": page, "more": len(found) > limit})
+            entries.reverse()
+        page = [_to_json(one) for one in entries[:limit]]
+        return any_payload({"entries": page, "more": len(entries) > limit})
 
 
 def _proto_settings(service: Any) -> LogSettings:

@@ -115,7 +115,7 @@ class Outgoing:
         due = self._due_of(effect)
         payload = effect.payload if effect.HasField("payload") else None
         target = effect.target
-        told = Effect(
+        call = Effect(
             ActorId(target.type, target.key, target.system or request.target.system),
             effect.action,
             any_value(payload),
@@ -123,9 +123,9 @@ class Outgoing:
             due=due,
             metadata=dict(effect.metadata),
         )
-        self.effects.append(told)
-        if told.target.type in self._node.actors or told.target.type in self._node.stubs:
-            self._later(due or now, told, payload, request)
+        self.effects.append(call)
+        if call.target.type in self._node.actors or call.target.type in self._node.stubs:
+            self._later(due or now, call, payload, request)
 
     def publish(
         self,
@@ -190,8 +190,8 @@ class Outgoing:
             bound = self._node.actors.get(effect.target.type)
             pause = pause_after(bound, effect.action, error, request.attempt)
         if pause is not None and request.told and not self._is_cancelled(request):
-            again = replace(request, attempt=request.attempt + 1)
-            self._queues.add(self._node.clock.now() + pause, effect, again, queue)
+            next_request = replace(request, attempt=request.attempt + 1)
+            self._queues.add(self._node.clock.now() + pause, effect, next_request, queue)
         elif request.named_timer is not None:
             record = self._node.record(request.target)
             if record.has_timer(request.named_timer):  # false if the action replaced the timer
@@ -204,8 +204,8 @@ class Outgoing:
                 result = await self._node.answer(effect, request)
                 return CallError.from_proto(result.error) if result.HasField("error") else None
             except CallFailedError as refused:
-                again = refused.error.retry in (Retry.SAFE, Retry.SAME_ID)
-                if not again or attempt == ATTEMPTS_MAX:
+                is_retryable = refused.error.retry in (Retry.SAFE, Retry.SAME_ID)
+                if not is_retryable or attempt == ATTEMPTS_MAX:
                     return refused.error
         raise AssertionError("the last attempt returns")
 
@@ -273,6 +273,6 @@ class Outgoing:
 
 
 def _is_subscribed(record: ActorRecord, subscription: Channel) -> bool:
-    named = record.bound.definition.kind == Kind.NAMED
-    deliver = subscription.deliver or (Deliver.EVERY if named else Deliver.ACTIVE)
-    return named or record.exists if deliver == Deliver.EVERY else record.active
+    is_named = record.bound.definition.kind == Kind.NAMED
+    deliver = subscription.deliver or (Deliver.EVERY if is_named else Deliver.ACTIVE)
+    return is_named or record.exists if deliver == Deliver.EVERY else record.active

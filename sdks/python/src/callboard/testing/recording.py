@@ -91,7 +91,7 @@ def _turn(turn: Any, line: int) -> RecordedTurn:
     values: list[dict[str, Any]] = [_field(turn, name, dict, {}) for name in _VALUES]
     argument, reply, before, after = map(_payload, values)
     error: dict[str, Any] = _field(turn, "error", dict, {})
-    why = (_field(error, "reason", str), _field(error, "message", str, "")) if error else None
+    failure = (_field(error, "reason", str), _field(error, "message", str, "")) if error else None
     cut = any(value and value.get("data") is None for value in values)
     return RecordedTurn(
         line=line,
@@ -102,7 +102,7 @@ def _turn(turn: Any, line: int) -> RecordedTurn:
         arrived_at_ms=_field(turn, "arrivedAtMs", int, 0),
         attempt=_field(turn, "attempt", int, 1),
         caller=_field(turn, "caller", str, ""),
-        error=why,
+        error=failure,
         playable=not cut and error.get("reason") not in _INTERRUPTED_REASONS,
         argument=argument,
         reply=reply,

@@ -82,8 +82,8 @@ async def play(file: str | os.PathLike[str], node: SimulatedNode, bound: BoundAc
             ActorRecord(bound, turn.state_before), _request(turn, node)
         )
         for what, (path, was, now) in _compared(turn, result):
-            where = (turn.line, turn.key, turn.action)
-            differences.append(Difference(*where, what, path, _clipped(was), _clipped(now)))
+            location = (turn.line, turn.key, turn.action)
+            differences.append(Difference(*location, what, path, _clipped(was), _clipped(now)))
     if not own:  # otherwise the test would pass without checking anything
         cut = f"; line {recording.cut_line} is truncated" if recording.cut_line else ""
         raise ValueError(f"{file} has no turn of {name}{cut}")

@@ -28,18 +28,18 @@ def turn_timeout(bound: BoundActor | None, action: str) -> timedelta:
     """Returns the turn timeout of an action."""
     if bound is None:
         return TURN_TIMEOUT
-    own = bound.actions[action].definition.turn_timeout if action in bound.actions else None
-    return own or bound.definition.settings.turn_timeout or TURN_TIMEOUT
+    timeout = bound.actions[action].definition.turn_timeout if action in bound.actions else None
+    return timeout or bound.definition.settings.turn_timeout or TURN_TIMEOUT
 
 
 def pause_after(
     bound: BoundActor | None, action: str, error: CallError, attempt: int
 ) -> timedelta | None:
     """Returns the delay before a one-way call is retried, or None if the error is final."""
-    found = None if bound is None else bound.actions.get(action)
-    policy = (None if found is None else found.definition.retry) or RetryPolicy()
-    wanted = error.crashed or error.retry == Retry.SAFE or error.reason in policy.reasons
-    if not error.from_actor or not wanted or attempt >= (policy.attempts or ATTEMPTS):
+    handler = None if bound is None else bound.actions.get(action)
+    policy = (None if handler is None else handler.definition.retry) or RetryPolicy()
+    is_retryable = error.crashed or error.retry == Retry.SAFE or error.reason in policy.reasons
+    if not error.from_actor or not is_retryable or attempt >= (policy.attempts or ATTEMPTS):
         return None
     pause = _span(policy.pause) or PAUSE
     longest = _span(policy.max_pause) or MAX_PAUSE

@@ -75,19 +75,19 @@ class TurnRunner:
     async def run(self, record: ActorRecord, request: Request) -> TurnResult:
         """Runs a turn, retrying on timeout. Raises `CallFailedError` if there is no outcome."""
         limit = turn_timeout(record.bound, request.action).total_seconds()
-        given = CALL_TIMEOUT if isinstance(request.timeout, str) else request.timeout
-        left = math.inf if given is None else given.total_seconds()
+        call_timeout = CALL_TIMEOUT if isinstance(request.timeout, str) else request.timeout
+        left = math.inf if call_timeout is None else call_timeout.total_seconds()
         for earlier in range(TURN_ATTEMPTS_MAX):
             # The default call timeout prevents further attempts, but never interrupts a running
             # attempt. Tests of long jobs therefore do not need to set a timeout.
             cutoff = math.inf if request.timeout == "default" else left
-            began = self.loop.time()
+            started_at = self.loop.time()
             timeout = min(limit, cutoff)
             attempt = _Attempt(request, self.loop.create_future())
             await self._attempt(attempt, _run_of(record, request, earlier, timeout), cutoff)
             if not attempt.timed_out:
                 return limits.checked(attempt.result.result(), record.named_timers)
-            left -= max(timeout, self.loop.time() - began)
+            left -= max(timeout, self.loop.time() - started_at)
             if left > 0 and attempt.streamed:
                 text = "the turn timed out after its first message"
                 raise CallFailedError(
@@ -197,5 +197,5 @@ def _run_of(record: ActorRecord, request: Request, earlier: int, timeout: float)
 
 def _metadata(request: Request) -> dict[str, str]:
     """Returns the turn's metadata. Only the node may set the principal."""
-    given = {name: one for name, one in request.metadata.items() if name != PRINCIPAL_ENTRY}
-    return {**given, PRINCIPAL_ENTRY: request.principal} if request.principal else given
+    entries = {name: one for name, one in request.metadata.items() if name != PRINCIPAL_ENTRY}
+    return {**entries, PRINCIPAL_ENTRY: request.principal} if request.principal else entries

@@ -54,9 +54,9 @@ class SimulatedNode:
 
     def begin_named(self) -> None:
         """Creates the actors of NAMED types, which exist before their first call."""
-        known = {actor.type for actor in self.records}
+        existing_types = {actor.type for actor in self.records}
         for name, bound in self.actors.items():
-            if bound.definition.kind == Kind.NAMED and name not in known:
+            if bound.definition.kind == Kind.NAMED and name not in existing_types:
                 self.record(ActorId(name, name, self.system))
 
     def deactivate_idle(self) -> None:
@@ -143,8 +143,8 @@ class SimulatedNode:
             else:
                 result = await self._turn(record, request)
             if request.fault == "before-commit":
-                again = replace(request, attempt=request.attempt + 1, fault=None)
-                result = await self._turn(record, again)
+                retry = replace(request, attempt=request.attempt + 1, fault=None)
+                result = await self._turn(record, retry)
             result = check_chain(request, result)
             self._commit(record, request, result, keeps)
             return result

@@ -93,12 +93,12 @@ impl Cluster {
     }
 
     pub(super) fn health(&self) -> Health {
-        let down = |reason| Health { connected: false, nodes: Vec::new(), reason: Some(reason) };
+        let report_down = |reason| Health { connected: false, nodes: Vec::new(), reason: Some(reason) };
         if let Some(Err(rejection)) = &*self.startup.borrow() {
-            return down(rejection.to_string());
+            return report_down(rejection.to_string());
         }
         if self.draining.is_cancelled() {
-            return down("the host is shutting down".to_owned());
+            return report_down("the host is shutting down".to_owned());
         }
         let mut nodes = Vec::new();
         let mut problems = Vec::new();
@@ -112,8 +112,8 @@ impl Cluster {
         }
         match (nodes.is_empty(), problems.is_empty()) {
             (false, _) => Health { connected: true, nodes, reason: None },
-            (true, false) => down(problems.join("; ")),
-            (true, true) => down("the host is starting".to_owned()),
+            (true, false) => report_down(problems.join("; ")),
+            (true, true) => report_down("the host is starting".to_owned()),
         }
     }
 
@@ -149,11 +149,11 @@ impl Cluster {
     fn reconcile<T>(self: &Arc<Self>, change: impl FnOnce(&mut Discovery) -> T) -> T {
         let mut nodes = self.nodes.lock();
         let result = change(&mut nodes.discovery);
-        let wanted = nodes.discovery.wanted();
-        for (_, connector) in nodes.connectors.extract_if(.., |at, _| !wanted.contains(at)) {
+        let routes = nodes.discovery.wanted();
+        for (_, connector) in nodes.connectors.extract_if(.., |at, _| !routes.contains(at)) {
             connector.stop.cancel();
         }
-        for route in wanted {
+        for route in routes {
             nodes.connectors.entry(route.clone()).or_insert_with(|| {
                 let address = address_of(&route).to_owned();
                 let status = Mutex::new(Status::Down("not connected yet".to_owned()));
@@ -192,8 +192,8 @@ impl Cluster {
                 self.startup.send_replace(Some(Err(error.clone())));
                 self.drain();
             }
-            let down = Status::Down(error.message().to_owned());
-            let status = mem::replace(&mut *connector.status.lock(), down);
+            let new_status = Status::Down(error.message().to_owned());
+            let status = mem::replace(&mut *connector.status.lock(), new_status);
             let welcomed = !matches!(status, Status::Down(_));
             self.reconcile(|discovery| discovery.closed(&connector.route, welcomed));
             if status == Status::Registered {

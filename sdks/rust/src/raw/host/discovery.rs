@@ -61,8 +61,8 @@ impl Discovery {
         // A Welcome may be older than the last Topology, so after one it adds only unknown nodes.
         for member in &welcome.nodes {
             let id = member.node_id;
-            let known = self.members.contains_key(&id) || self.departed.contains(&id);
-            if self.view_version == 0 || !known {
+            let is_known = self.members.contains_key(&id) || self.departed.contains(&id);
+            if self.view_version == 0 || !is_known {
                 self.members.insert(id, member.address.clone());
             }
         }

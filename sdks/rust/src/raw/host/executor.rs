@@ -220,10 +220,10 @@ impl Executor {
         input: TurnInput,
     ) -> TurnResult {
         let name = &turn.turn().action;
-        let known =
+        let is_known =
             action(definition, name).is_some() || (definition.is_some() && name == CHECK_ACTION);
         let work = async {
-            match known {
+            match is_known {
                 true => turn.interruptible(self.config.handler.run(input)).await,
                 false => Some(TurnOutput::error(unknown_action(turn, definition))),
             }
@@ -260,8 +260,8 @@ fn unknown_action(turn: &TurnHandle, definition: Option<&ActorTypeDefinition>) -
     let problem = match definition {
         None => format!("this host does not run actor type {actor_type}"),
         Some(definition) => {
-            let known: Vec<_> = definition.actions.iter().map(|action| &*action.name).collect();
-            format!("actor type {actor_type} has no action {action}; it has {}", known.join(", "))
+            let names: Vec<_> = definition.actions.iter().map(|action| &*action.name).collect();
+            format!("actor type {actor_type} has no action {action}; it has {}", names.join(", "))
         }
     };
     Error::platform(Code::NotFound, "UNKNOWN_ACTION", format!("{problem}; nothing was run"))

@@ -67,7 +67,7 @@ export class DirectStreams {
     if (this.#open.size + this.#checks.size >= DIRECT_STREAMS_MAX) {
       return;
     }
-    const done = (isReachable: boolean): void => {
+    const finishCheck = (isReachable: boolean): void => {
       this.#checks.delete(node);
       if (isReachable) {
         this.#connect(node);
@@ -76,9 +76,9 @@ export class DirectStreams {
       }
     };
     try {
-      this.#checks.set(node, checkReachable(node.owner.address, CONNECT_TIMEOUT_MS, done));
+      this.#checks.set(node, checkReachable(node.owner.address, CONNECT_TIMEOUT_MS, finishCheck));
     } catch {
-      done(false);
+      finishCheck(false);
     }
   }
 

@@ -57,8 +57,8 @@ export class RouteTable {
 
   /** Returns true if the node is listed with the same address and cluster. */
   lists({ clusterId, nodeId, address }: Owner): boolean {
-    const listed = this.#nodes.get(nodeId);
-    return listed?.address === address && listed.clusterId === clusterId;
+    const node = this.#nodes.get(nodeId);
+    return node?.address === address && node.clusterId === clusterId;
   }
 
   #hash(key: string): bigint | undefined {

@@ -31,9 +31,9 @@ pub(super) fn check(
 
     // Only hosts and operators may schedule an internal action. Otherwise any caller could run it through a schedule.
     let is_internal = view.is_internal(system_of(own_system, spec), &spec.actor_type, &spec.action);
-    let may = |permission| auth.may(permission, &target);
+    let is_allowed = |permission| auth.may(permission, &target);
     let manages = auth.needs == Permission::Schedule;
-    if !manages || !is_internal || may(Permission::Host) || may(Permission::Operate) {
+    if !manages || !is_internal || is_allowed(Permission::Host) || is_allowed(Permission::Operate) {
         return Ok(());
     }
     let text = format!(
@@ -68,25 +68,25 @@ pub(super) fn response(
     sent: Option<&Spec>,
 ) -> pb::Schedule {
     let spec = schedule.spec();
-    let mut shown = convert::schedule(schedule);
+    let mut response = convert::schedule(schedule);
     let target = target(schedule.system(), &spec);
     if auth.may(Permission::View, &target) {
-        return shown;
+        return response;
     }
     if !auth.sees(&target) {
         // Return only what the caller sent. If the request is a retry, the name may by now belong to another caller's
         // schedule.
-        return convert::from_request(&shown.system, shown.name, sent.cloned());
+        return convert::from_request(&response.system, response.name, sent.cloned());
     }
-    if !shown.last_error.is_empty() {
+    if !response.last_error.is_empty() {
         "the last call failed; reading the error requires the viewer role"
-            .clone_into(&mut shown.last_error);
+            .clone_into(&mut response.last_error);
     }
     let was_sent =
         sent.is_some_and(|it| it.argument == spec.argument && it.metadata == spec.metadata);
-    if let Some(spec) = shown.spec.as_mut().filter(|_| !was_sent) {
+    if let Some(spec) = response.spec.as_mut().filter(|_| !was_sent) {
         spec.argument = None;
         spec.metadata.clear();
     }
-    shown
+    response
 }

@@ -78,9 +78,9 @@ impl Machine {
         if changed.is_empty() {
             return Ok(false);
         }
-        let mut all = BTreeMap::clone(&self.evolutions);
-        all.extend(changed.into_iter().map(|(id, evolution)| (id, Arc::new(evolution))));
-        if all.values().map(|evolution| estimated_bytes(evolution)).sum::<usize>()
+        let mut evolutions = BTreeMap::clone(&self.evolutions);
+        evolutions.extend(changed.into_iter().map(|(id, evolution)| (id, Arc::new(evolution))));
+        if evolutions.values().map(|evolution| estimated_bytes(evolution)).sum::<usize>()
             > EVOLUTIONS_BYTES_MAX
         {
             return Err(limit_reached(
@@ -88,7 +88,7 @@ impl Machine {
                 EVOLUTIONS_BYTES_MAX,
             ));
         }
-        self.evolutions = Arc::new(all);
+        self.evolutions = Arc::new(evolutions);
         Ok(true)
     }
 }

@@ -19,11 +19,11 @@ pub struct ChangeQuota {
 impl ChangeQuota {
     pub(super) fn run(self, machine: &mut Machine) -> Result<bool, CallError> {
         check_name("system", &self.system)?;
-        let known = machine.quotas.get(self.system.as_str());
-        if known == self.limits.as_ref() {
+        let current = machine.quotas.get(self.system.as_str());
+        if current == self.limits.as_ref() {
             return Ok(false);
         }
-        if known.is_none() && machine.quotas.len() >= SYSTEMS_MAX {
+        if current.is_none() && machine.quotas.len() >= SYSTEMS_MAX {
             return Err(limit_reached("quotas", SYSTEMS_MAX));
         }
         let mut quotas = Quotas::clone(&machine.quotas);

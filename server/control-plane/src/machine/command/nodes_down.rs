@@ -20,21 +20,21 @@ impl NodesDown {
     /// Applies the command. Each shard goes to the target of its pending move, otherwise to a node with a host,
     /// otherwise to any live node. If no node is alive, the shard keeps its owner.
     pub(super) fn run(self, machine: &mut Machine) -> bool {
-        let mut down = Vec::new();
+        let mut down_nodes = Vec::new();
         for (node, incarnation) in self.nodes {
             if let Some(member) = machine.members.get_mut(&node)
                 && member.up
                 && member.incarnation == incarnation
             {
                 member.up = false;
-                down.push(node);
+                down_nodes.push(node);
             }
         }
-        if down.is_empty() {
+        if down_nodes.is_empty() {
             return false;
         }
         for record in machine.systems.values_mut().flat_map(BTreeMap::values_mut) {
-            for node in &down {
+            for node in &down_nodes {
                 record.eligible.remove(node);
             }
         }

@@ -79,15 +79,15 @@ impl SetQueries {
             postcard::experimental::serialized_size(queries).unwrap_or(0)
                 + tracking.and_then(Result::ok).unwrap_or(0)
         };
-        let own = size(&self.queries);
-        if own > TYPE_BYTES_MAX {
+        let type_bytes = size(&self.queries);
+        if type_bytes > TYPE_BYTES_MAX {
             return Err(limit_reached(
                 "bytes for the indexes and queries of one type",
                 TYPE_BYTES_MAX,
             ));
         }
         let others = machine.queries.iter().filter(|(id, _)| **id != self.type_id);
-        if own + others.map(|(_, queries)| size(queries)).sum::<usize>() > TOTAL_BYTES_MAX {
+        if type_bytes + others.map(|(_, queries)| size(queries)).sum::<usize>() > TOTAL_BYTES_MAX {
             return Err(limit_reached("bytes for declared indexes and queries", TOTAL_BYTES_MAX));
         }
         Ok(())

@@ -23,8 +23,8 @@ impl TypesOfferedWith {
     #[must_use]
     pub fn is_needed(types: &[TypeDefinition]) -> bool {
         // Versions that do not support settings do not support pools either.
-        let plain = TypeSettings::default();
-        types.iter().any(|one| one.kind == Kind::Pooled || one.settings != plain)
+        let defaults = TypeSettings::default();
+        types.iter().any(|one| one.kind == Kind::Pooled || one.settings != defaults)
     }
 
     /// Creates the command by copying the settings from the definitions.

@@ -79,9 +79,9 @@ impl ShardEditor<'_> {
     fn load(&self, without: &[usize]) -> BTreeMap<NodeId, usize> {
         let mut load: BTreeMap<NodeId, usize> =
             self.candidates().into_iter().map(|node| (node, 0)).collect();
-        let mut without = without.iter().peekable();
+        let mut excluded = without.iter().peekable();
         for (number, shard) in self.shards.iter().enumerate() {
-            if without.next_if(|skipped| **skipped == number).is_some() {
+            if excluded.next_if(|skipped| **skipped == number).is_some() {
                 continue;
             }
             let place = if shard.is_moving() { shard.moving_to } else { shard.node };
@@ -100,12 +100,12 @@ impl ShardEditor<'_> {
     /// * all live nodes.
     fn candidates(&self) -> Vec<NodeId> {
         let hosted = || self.eligible.iter().copied();
-        let all = || self.members.keys().copied();
+        let list_nodes = || self.members.keys().copied();
         let tiers: [Vec<NodeId>; 4] = [
             hosted().filter(|node| takes_shards(self.members, *node)).collect(),
             hosted().filter(|node| is_live(self.members, *node)).collect(),
-            all().filter(|node| takes_shards(self.members, *node)).collect(),
-            all().filter(|node| is_live(self.members, *node)).collect(),
+            list_nodes().filter(|node| takes_shards(self.members, *node)).collect(),
+            list_nodes().filter(|node| is_live(self.members, *node)).collect(),
         ];
         tiers.into_iter().find(|tier| !tier.is_empty()).unwrap_or_default()
     }

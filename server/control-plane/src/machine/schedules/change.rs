@@ -392,8 +392,8 @@ impl Update {
                 return Err(error.with("generation", schedule.generation));
             }
             let before = schedule.bytes();
-            let made = schedule.created_at();
-            schedule.details().created_at = Some(made);
+            let created_at = schedule.created_at();
+            schedule.details().created_at = Some(created_at);
             schedule.since = now;
             schedule.generation += 1;
             schedule.one_shot = spec.is_one_shot();

@@ -20,16 +20,16 @@ impl Create {
     /// its time or metadata differ. Actors recognise retries in the same way. Reusing the id for a different call is
     /// rejected.
     pub(super) fn run_later(self, all: &mut Schedules, now: Millis) -> ChangeResult {
-        let asked = hash(&self.system, &self.name, &self.spec);
-        let known = all.get(&self.system, &self.name).cloned();
-        let before = match &known {
-            Some(known) => Some(known.delayed_call_hash()),
-            None => all.removed.starting_with(upper(asked)),
+        let call_hash = hash(&self.system, &self.name, &self.spec);
+        let existing = all.get(&self.system, &self.name).cloned();
+        let before = match &existing {
+            Some(existing) => Some(existing.delayed_call_hash()),
+            None => all.removed.starting_with(upper(call_hash)),
         };
         match before {
-            Some(before) if before == asked => Ok(known),
+            Some(before) if before == call_hash => Ok(existing),
             Some(before) if before == hash_by_value(&self.system, &self.name, &self.spec) => {
-                Ok(known)
+                Ok(existing)
             }
             Some(_) => Err(CallError::id_reused(request_id(&self.spec))),
             None => self.run(all, now),
@@ -51,8 +51,8 @@ impl Schedule {
 
 /// Returns the request id that the caller gave to a delayed call.
 fn request_id(spec: &Spec) -> &str {
-    let own = spec.metadata.iter().find(|(name, _)| name == DELAYED_CALL_ID_ENTRY);
-    own.map_or("", |(_, id)| id)
+    let entry = spec.metadata.iter().find(|(name, _)| name == DELAYED_CALL_ID_ENTRY);
+    entry.map_or("", |(_, id)| id)
 }
 
 /// Hashes a delayed call. The result is stored in snapshots, so the algorithm must not change.
@@ -70,14 +70,14 @@ fn hash_by_value(system: &str, name: &str, spec: &Spec) -> u128 {
 }
 
 fn hash_with(system: &str, name: &str, spec: &Spec, argument: &[u8]) -> u128 {
-    let named = xxh3_64(&[system.as_bytes(), &[0], name.as_bytes()].concat());
+    let name_hash = xxh3_64(&[system.as_bytes(), &[0], name.as_bytes()].concat());
     let mut call = Xxh3::new();
     for part in [spec.action.as_bytes(), spec.argument.content_type.as_bytes()] {
         call.update(part);
         call.update(&[0]);
     }
     call.update(argument);
-    u128::from(named) << 64 | u128::from(call.digest())
+    u128::from(name_hash) << 64 | u128::from(call.digest())
 }
 
 fn upper(hash: u128) -> u64 {

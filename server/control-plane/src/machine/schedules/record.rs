@@ -207,15 +207,15 @@ impl Schedule {
     /// included only if it was due when the pause began.
     pub fn pending(&self) -> impl Iterator<Item = Due> {
         let paused_at = self.paused_at();
-        let own = self.next.filter(|next| paused_at.is_none_or(|since| next.due() <= since));
-        let own = own.map(|next| Due {
+        let scheduled = self.next.filter(|next| paused_at.is_none_or(|since| next.due() <= since));
+        let scheduled = scheduled.map(|next| Due {
             due: next.due(),
             number: next.number,
             generation: self.generation,
             triggered: false,
         });
         let triggers = self.details.iter().flat_map(|details| &details.triggers);
-        own.into_iter().chain(triggers.map(|trigger| Due {
+        scheduled.into_iter().chain(triggers.map(|trigger| Due {
             due: trigger.due,
             number: trigger.number,
             generation: trigger.generation,
@@ -226,8 +226,8 @@ impl Schedule {
     /// Returns true if the occurrence has not completed.
     #[must_use]
     pub fn has_pending(&self, generation: u64, number: u64) -> bool {
-        let own = self.next.is_some_and(|next| next.number == number);
-        own && self.generation == generation || self.trigger(generation, number).is_some()
+        let is_next = self.next.is_some_and(|next| next.number == number);
+        is_next && self.generation == generation || self.trigger(generation, number).is_some()
     }
 
     pub(super) fn trigger(&self, generation: u64, number: u64) -> Option<usize> {
@@ -250,14 +250,14 @@ impl Schedule {
 
     /// Records a trigger's request id. Returns false if the id is already recorded.
     pub(super) fn remember_trigger(&mut self, request: u128) -> bool {
-        let known = &mut self.details().triggered;
-        if known.contains(&request) {
+        let recent = &mut self.details().triggered;
+        if recent.contains(&request) {
             return false;
         }
-        if known.len() >= RECENT_TRIGGERS_MAX {
-            known.remove(0);
+        if recent.len() >= RECENT_TRIGGERS_MAX {
+            recent.remove(0);
         }
-        known.push(request);
+        recent.push(request);
         true
     }
 }

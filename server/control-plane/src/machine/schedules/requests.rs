@@ -51,9 +51,9 @@ impl Idempotent<Create> {
             return Err(never_fires());
         }
         let replaces = replace && all.get(&change.system, &change.name).is_some();
-        let made = if replaces { change.replace(all, now)? } else { change.run(all, now)? };
+        let schedule = if replaces { change.replace(all, now)? } else { change.run(all, now)? };
         all.requests.insert(now, hash);
-        Ok(made)
+        Ok(schedule)
     }
 }
 

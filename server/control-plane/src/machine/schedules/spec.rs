@@ -118,12 +118,12 @@ impl Spec {
     /// Copies the argument bytes from `other` if both arguments are equal as JSON, so that a retry with different
     /// whitespace counts as the same call.
     pub(crate) fn with_equal_argument_of(mut self, other: &Self) -> Self {
-        let own = &mut self.argument;
-        let theirs = &other.argument;
-        if own.content_type == theirs.content_type
-            && json_hash::same(&own.content_type, &own.data, &theirs.data)
+        let argument = &mut self.argument;
+        let other_argument = &other.argument;
+        if argument.content_type == other_argument.content_type
+            && json_hash::same(&argument.content_type, &argument.data, &other_argument.data)
         {
-            own.data.clone_from(&theirs.data);
+            argument.data.clone_from(&other_argument.data);
         }
         self
     }

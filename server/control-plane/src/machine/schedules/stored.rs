@@ -31,11 +31,11 @@ impl Schedules {
 impl From<&Schedules> for StoredSchedules {
     fn from(all: &Schedules) -> Self {
         let batches = all.batches.iter().cloned().collect();
-        let gone = all.removed.iter().collect();
+        let removed = all.removed.iter().collect();
         Self {
             last_number: all.last_number,
             schedules: all.by_number.values().cloned().collect(),
-            dedup: DedupState { batches, removed: gone },
+            dedup: DedupState { batches, removed },
         }
     }
 }
@@ -43,7 +43,7 @@ impl From<&Schedules> for StoredSchedules {
 impl From<StoredSchedules> for Schedules {
     fn from(stored: StoredSchedules) -> Self {
         let DedupState { batches, removed: gone } = stored.dedup;
-        let mut all = Self {
+        let mut schedules = Self {
             last_number: stored.last_number,
             refusals: batches.iter().map(|(_, refusals)| refusals.len()).sum(),
             batches: batches.into_iter().collect(),
@@ -55,13 +55,13 @@ impl From<StoredSchedules> for Schedules {
             let mut schedule = Arc::unwrap_or_clone(schedule);
             // Share one copy of each system name, as the original state did.
             if schedule.system != system {
-                let known = all.names.get_key_value(&schedule.system);
-                system = known
+                let entry = schedules.names.get_key_value(&schedule.system);
+                system = entry
                     .map_or_else(|| Arc::clone(&schedule.system), |(name, _)| Arc::clone(name));
             }
             schedule.system = Arc::clone(&system);
-            all.put(None, schedule);
+            schedules.put(None, schedule);
         }
-        all
+        schedules
     }
 }

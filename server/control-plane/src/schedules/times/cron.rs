@@ -96,8 +96,8 @@ fn find_match(
 ) -> Option<(DateTime<Utc>, NaiveDateTime)> {
     loop {
         // Treat the local time as UTC, which has no gaps or repeated times.
-        let found = line.cron.find_next_occurrence(&Utc.from_utc_datetime(&wall), false).ok()?;
-        wall = found.naive_utc();
+        let occurrence = line.cron.find_next_occurrence(&Utc.from_utc_datetime(&wall), false).ok()?;
+        wall = occurrence.naive_utc();
         // The module documentation gives the rules for repeated and skipped local times.
         let instant = match zone.instants(wall) {
             MappedLocalTime::Single(instant) => Some(instant),
@@ -126,7 +126,7 @@ fn matches(line: &Line, wall: NaiveDateTime) -> bool {
 
 /// Returns the first instant after the gap that skips the local time `wall`, and the length of that gap.
 pub(super) fn end_of_gap(zone: &Zone, wall: NaiveDateTime) -> Option<(DateTime<Utc>, TimeDelta)> {
-    let shown = |instant: NaiveDateTime| zone.local_time(instant);
+    let to_local = |instant: NaiveDateTime| zone.local_time(instant);
     // Binary search for the end of the gap. `before` and `past` are seconds since `low`: `before` stays before the gap,
     // and `past` stays after it.
     let low = wall.checked_sub_signed(CLOCK_CHANGE_MAX)?;
@@ -134,10 +134,10 @@ pub(super) fn end_of_gap(zone: &Zone, wall: NaiveDateTime) -> Option<(DateTime<U
     let mut past = 2 * CLOCK_CHANGE_MAX.num_seconds();
     while past - before > 1 {
         let middle = before.midpoint(past);
-        let reached = shown(low.checked_add_signed(TimeDelta::seconds(middle))?) > wall;
+        let reached = to_local(low.checked_add_signed(TimeDelta::seconds(middle))?) > wall;
         if reached { past = middle } else { before = middle }
     }
     let end = low.checked_add_signed(TimeDelta::seconds(past))?;
-    let one = TimeDelta::seconds(1);
-    Some((end.and_utc(), shown(end) - shown(end - one) - one))
+    let second = TimeDelta::seconds(1);
+    Some((end.and_utc(), to_local(end) - to_local(end - second) - second))
 }

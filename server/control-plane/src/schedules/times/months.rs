@@ -56,18 +56,18 @@ impl Months {
     /// Returns the index of an occurrence that is not later than `time`, or the index of the first occurrence if there
     /// is none.
     fn number_before(&self, time: Millis) -> Option<u32> {
-        let shown = self.zone.local_time(DateTime::from_timestamp_millis(time.0)?.naive_utc());
+        let local_time = self.zone.local_time(DateTime::from_timestamp_millis(time.0)?.naive_utc());
         let months = |time: NaiveDateTime| i64::from(time.year()) * 12 + i64::from(time.month0());
         // Subtract one month, because the day of the month may not have been reached yet.
-        let passed = (months(shown) - months(self.start) - 1) / i64::from(self.every);
+        let passed = (months(local_time) - months(self.start) - 1) / i64::from(self.every);
         Some(u32::try_from(passed).unwrap_or(0).max(self.first))
     }
 
     fn at(&self, number: u32) -> Option<Millis> {
-        let shown = self.start.checked_add_months(Span::new(number.checked_mul(self.every)?))?;
-        let instant = match self.zone.instants(shown) {
+        let local_time = self.start.checked_add_months(Span::new(number.checked_mul(self.every)?))?;
+        let instant = match self.zone.instants(local_time) {
             MappedLocalTime::Single(instant) | MappedLocalTime::Ambiguous(instant, _) => instant,
-            MappedLocalTime::None => end_of_gap(&self.zone, shown)?.0,
+            MappedLocalTime::None => end_of_gap(&self.zone, local_time)?.0,
         };
         Some(Millis(instant.timestamp_millis()))
     }

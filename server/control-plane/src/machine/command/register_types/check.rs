@@ -100,14 +100,14 @@ impl RegisterTypes {
         let new: usize = new.map(stored_bytes).sum();
         let set = self.descriptor_set.as_ref();
         let set = set.filter(|set| !machine.descriptors.contains_key(set.hash.as_str()));
-        let asked = new + set.map_or(0, |set| set.bytes.len());
-        if asked == 0 {
+        let added_bytes = new + set.map_or(0, |set| set.bytes.len());
+        if added_bytes == 0 {
             // The common case: another host has already registered the same types.
             return Ok(());
         }
         let sets: usize = machine.descriptors.values().map(|set| set.len()).sum();
         let definitions: usize = machine.types().map(|view| stored_bytes(&view.definition)).sum();
-        if sets + definitions + asked > REGISTERED_BYTES_MAX {
+        if sets + definitions + added_bytes > REGISTERED_BYTES_MAX {
             return Err(limit_reached("bytes of definitions", REGISTERED_BYTES_MAX));
         }
         Ok(())
