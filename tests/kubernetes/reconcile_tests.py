@@ -6,11 +6,14 @@ waits for therefore comes from a watch.
 
 import contextlib
 import sys
-from datetime import datetime
+from datetime import UTC, datetime, timedelta
 from itertools import pairwise
 from pathlib import Path
 
 import pytest
+from cryptography import x509
+from cryptography.hazmat.primitives.hashes import SHA256
+from cryptography.hazmat.primitives.serialization import Encoding, load_pem_private_key
 
 from control_plane import ADDRESS, ControlPlane
 from kube import FOLDER, Namespace, audit_log, eventually, host, idle, resource, run, secret, system
@@ -184,10 +187,46 @@ def test_an_idle_operator_neither_reads_nor_writes(ns):
     idle(ns.name, renewals=4)
 
 
-def test_an_operator_that_may_not_watch_secrets_still_notices_a_change(ns, plane):
+def test_the_expiry_of_a_certificate_is_noticed_without_an_event_in_kubernetes(ns, plane):
+    def restart_with(name):
+        old = ns.nodes()
+        ns.patch(SHOP, tls={"secretRef": name})
+        eventually(lambda: ns.nodes() not in ({}, old))
+        start_node(ns, plane)
+
+    tls = ns.secret("shop-tls")
+    current = x509.load_pem_x509_certificate(tls["tls.crt"].encode())
+    copy = x509.CertificateBuilder(
+        issuer_name=current.issuer,
+        subject_name=current.subject,
+        extensions=list(current.extensions),
+    )
+    copy = copy.public_key(current.public_key()).serial_number(1)
+    copy = copy.not_valid_before(current.not_valid_before_utc)
+    copy = copy.not_valid_after(datetime.now(UTC) + timedelta(seconds=60))
+    ca_key = load_pem_private_key(ns.secret("shop-ca")["tls.key"].encode(), None)
+    tls["tls.crt"] = copy.sign(ca_key, SHA256()).public_bytes(Encoding.PEM).decode()
+    ns.apply(secret("expiring", **tls))
+    restart_with("expiring")
+    ns.wait(SHOP, "InvalidSecret", "expired")
+    restart_with(None)
+    ns.ready(CART)
+
+
+@pytest.mark.parametrize("may_list", [False, True])
+def test_an_operator_that_may_not_watch_secrets_still_notices_a_change(ns, plane, may_list):
+    def notices():
+        return (FOLDER / "logs/operator.txt").read_text().count("may not watch Secrets")
+
+    before = notices()
     plane.grant("--set=watchSecrets=false")
+    if may_list:
+        # The watch is refused after the list, as when a running operator loses the permission.
+        account = f"--serviceaccount={ns.name}:callboard-operator"
+        ns.kubectl("create", "clusterrole", "lister", "--verb=list", "--resource=secrets")
+        ns.kubectl("create", "clusterrolebinding", "lister", "--clusterrole=lister", account)
     plane.start_operator()
-    eventually(lambda: "may not watch Secrets" in (FOLDER / "logs/operator.txt").read_text())
+    eventually(lambda: notices() > before)
     idle(ns.name, renewals=1)
     ns.apply(secret("keys", **KEYS | {"adminKey": "short"}))
     ns.wait(SHOP, "InvalidSecret", "adminKey")

@@ -55,11 +55,12 @@ impl Reconciler for Activators {
 }
 
 /// Deletes the schedules and connectors that the operator created in this ActorSystem, and that are no longer declared.
+/// Returns true if a deletion has to wait for a connector process.
 pub(crate) async fn remove_undeclared(
     cx: &Context,
     system: &Owner,
     cluster: &Cluster,
-) -> Result<()> {
+) -> Result<bool> {
     // An Activator is looked up only after its schedule or connector was seen. It may have been created just before.
     let declares = |name: &str, test: &dyn Fn(&Declared) -> bool| {
         let Some(activator) = cx.activators.cache.get(&system.namespace, name) else {

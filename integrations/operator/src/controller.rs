@@ -90,7 +90,8 @@ async fn attempt<R: Reconciler>(
     let work = Box::pin(reconcile(reconciler, cx, &owner, current));
     let result = tokio::time::timeout(RECONCILE_TIMEOUT, work).await;
     let Outcome { problem, due_in, version } = match result.unwrap_or_else(|_| Err(timed_out())) {
-        Ok(outcome) => outcome,
+        Ok(Some(outcome)) => outcome,
+        Ok(None) => return R::RESYNC,
         Err(problem) => {
             let Owner { kind, namespace, name, .. } = &owner;
             tracing::warn!(
@@ -141,19 +142,20 @@ async fn record_failure<S: Spec>(cx: &Context, owner: &Owner, problem: &Problem)
     Ok(())
 }
 
-/// Runs the reconciler and stores the status. Reads the resource first, unless `current` has it.
+/// Runs the reconciler and stores the status. Reads the resource first, unless `current` has it. Returns `None` for a
+/// resource that is being deleted.
 async fn reconcile<R: Reconciler>(
     reconciler: &R,
     cx: &Context,
     owner: &Owner,
     current: Option<Arc<Custom<R::Spec>>>,
-) -> Result<Outcome> {
+) -> Result<Option<Outcome>> {
     let object = match current {
         None => cx.kubernetes.api(&owner.namespace).get_opt(&owner.name).await?.map(Arc::new),
         current => current,
     };
     let Some(object) = object.filter(|it| it.metadata.deletion_timestamp.is_none()) else {
-        return Ok(Outcome::default());
+        return Ok(None);
     };
     let owner = &Owner::new(&*object);
     let status = object.status.clone();
@@ -188,5 +190,5 @@ async fn reconcile<R: Reconciler>(
         let message = problem.as_ref().map_or("ready", |it| &it.message);
         cx.kubernetes.event(owner, severity, reason, message).await;
     }
-    Ok(Outcome { problem, due_in: pass.due_in, version })
+    Ok(Some(Outcome { problem, due_in: pass.due_in, version }))
 }

@@ -23,6 +23,7 @@ use self::{
     plan::{Observed, Plan},
 };
 use crate::{
+    backoff::DELAY_MIN,
     clock,
     cluster::{Cluster, keys},
     context::{Context, Key, Pass, Reconciler, Tracked, demand, key},
@@ -112,6 +113,8 @@ impl Reconciler for Hosts {
             kubernetes.write_status::<HostSpec>(owner, &pass.status).await?;
             let message = machine_rollout::describe(&plan.rollout);
             kubernetes.event(owner, EventType::Normal, "Rollout", &message).await;
+            // The next step must not wait for the backoff of an unrelated error, such as a crashing stable Pod.
+            pass.due_in = Some(DELAY_MIN);
         }
 
         // A canary must have its weight before its first Pod connects, or it would receive its full share of the turns.

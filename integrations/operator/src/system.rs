@@ -12,7 +12,7 @@ mod objects;
 mod secrets;
 mod volumes;
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, time::Duration};
 
 use callboard::proto::control::v1::Role;
 use k8s_openapi::api::core::v1::ConfigMap;
@@ -20,7 +20,7 @@ use kube::ResourceExt;
 
 use self::{database::Database, machine::MAINTENANCE, nodes::Nodes, objects::Layout};
 use crate::{
-    activator,
+    activator, clock,
     cluster::{Cluster, keys},
     context::{Context, Pass, Reconciler, Tracked, key},
     host,
@@ -30,6 +30,9 @@ use crate::{
     resources::system::SystemSpec,
     template::Image,
 };
+
+/// How often the deletion of a connector is retried. No watch reports that the connector processes respond again.
+const DELETION_RETRY_DELAY: Duration = Duration::from_secs(5);
 
 pub(crate) struct Systems;
 
@@ -60,6 +63,7 @@ impl Reconciler for Systems {
         // If a source is missing, the nodes are still managed with the last good copy.
         let secrets = cx.secrets(owner);
         let (secret, secrets_result) = sources.copy(&secrets).await?;
+        pass.due_in = certificates::expires_in(&secret, clock::now());
         let (cluster, has_new_ca) = cx.clusters.connect(key(pass.object), &addresses, &secret)?;
         if has_new_ca {
             cx.wake_dependents(&owner.namespace);
@@ -124,7 +128,8 @@ impl Reconciler for Systems {
         ];
         if let (Some(_), Some(image)) = (&pass.status.leader, &pass.status.image) {
             let image = Image::new(pass.object, image);
-            results.push(Box::pin(reconcile_dependents(cx, owner, &cluster, spec, &image)).await);
+            let work = reconcile_dependents(cx, owner, &cluster, spec, &image, &mut pass.due_in);
+            results.push(Box::pin(work).await);
         }
         results.into_iter().collect()
     }
@@ -137,6 +142,7 @@ async fn reconcile_dependents(
     cluster: &Cluster,
     spec: &SystemSpec,
     image: &Image<'_>,
+    due_in: &mut Option<Duration>,
 ) -> Result<()> {
     let client = keys::KeySecret {
         suffix: "client",
@@ -148,9 +154,12 @@ async fn reconcile_dependents(
         keys::ensure(cluster, &cx.secrets(owner), client).await.map(drop),
         connectors::reconcile(cx, owner, cluster, spec.connectors.as_ref(), image).await,
         revoke_unused_keys(cx, owner, cluster, spec).await,
-        activator::remove_undeclared(cx, owner, cluster).await,
     ];
-    results.into_iter().collect()
+    let removal = activator::remove_undeclared(cx, owner, cluster).await;
+    if removal == Ok(true) && spec.connectors.is_some() {
+        *due_in = Some(DELETION_RETRY_DELAY);
+    }
+    results.into_iter().chain([removal.map(drop)]).collect()
 }
 
 /// Returns the image that the nodes should run.

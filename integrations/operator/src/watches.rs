@@ -7,14 +7,12 @@ use futures::{
     future::{join_all, ready},
 };
 use k8s_openapi::api::core::v1::{Pod, Secret};
-use kube::{
-    Resource, ResourceExt, api::ListParams, core::PartialObjectMeta, runtime::watcher::Event,
-};
+use kube::{Resource, ResourceExt, core::PartialObjectMeta, runtime::watcher::Event};
 
 use crate::{
     context::{Context, Tracked, key},
     host::Hosts,
-    kubernetes::cache::{Cache, Kind, api, events},
+    kubernetes::cache::{Cache, Kind, events, events_while_allowed},
     names::{HOST_LABEL, KEY_ANNOTATION, MANAGED_BY, OPERATOR, SYSTEM_LABEL},
     resources::{Custom, Spec, system::System},
 };
@@ -23,6 +21,8 @@ use crate::{
 const CLUSTER_POLL_INTERVAL: Duration = Duration::from_secs(5);
 /// How often Secrets are read again if the operator may not watch them.
 const SECRET_POLL_INTERVAL: Duration = Duration::from_secs(30);
+/// After this many polls, the operator tries to watch Secrets again.
+const SECRET_POLLS_MAX: usize = 20;
 
 pub(crate) struct Watches<'a> {
     pub(crate) cx: &'a Context,
@@ -132,16 +132,7 @@ impl Watches<'_> {
             cx.systems.wake_everywhere();
             cx.hosts.wake_everywhere();
         };
-        let secrets = api::<PartialObjectMeta<Secret>>(&cx.kubernetes.client, self.namespace);
-        let listed = secrets.list(&ListParams::default().limit(1)).await;
-        if matches!(listed, Err(kube::Error::Api(status)) if status.code == 403) {
-            tracing::info!(interval = ?SECRET_POLL_INTERVAL, "the operator may not watch Secrets, so it polls them");
-            loop {
-                tokio::time::sleep(SECRET_POLL_INTERVAL).await;
-                wake_all();
-            }
-        }
-        let on_event = |event| match event {
+        let on_event = |event: Event<PartialObjectMeta<Secret>>| match event {
             Event::Apply(secret) | Event::Delete(secret) => {
                 let (namespace, name) = key(&secret);
                 // A generated Secret has its owner's name, and a suffix of one word.
@@ -159,9 +150,15 @@ impl Watches<'_> {
             Event::InitDone => wake_all(),
             Event::Init | Event::InitApply(_) => {}
         };
-        let events =
-            events::<PartialObjectMeta<Secret>>(&cx.kubernetes.client, self.namespace, None);
-        events.map(on_event).for_each(ready).await;
+        loop {
+            let events = events_while_allowed(&cx.kubernetes.client, self.namespace);
+            events.map(on_event).for_each(ready).await;
+            tracing::info!(interval = ?SECRET_POLL_INTERVAL, "the operator may not watch Secrets, so it polls them");
+            for _ in 0..SECRET_POLLS_MAX {
+                tokio::time::sleep(SECRET_POLL_INTERVAL).await;
+                wake_all();
+            }
+        }
     }
 
     async fn clusters(&self) {
@@ -173,10 +170,16 @@ impl Watches<'_> {
                 let old = std::mem::replace(&mut *cluster.summary.lock(), new.clone());
                 // The nodes answer again, or a key is gone and its host needs a new one.
                 let old_keys = old.as_ref().map(|it| &it.keys);
-                if new.as_ref().is_some_and(|new| old_keys.is_none_or(|it| !it.is_subset(&new.keys))) {
+                if new
+                    .as_ref()
+                    .is_some_and(|new| old_keys.is_none_or(|it| !it.is_subset(&new.keys)))
+                {
                     cx.wake_dependents(&key.0);
                 }
-                if old != new {
+                // A reconciliation may have reached the nodes between two failed polls.
+                let system = cx.systems.cache.get(&key.0, &key.1);
+                let shows_leader = system.is_some_and(|it| it.status.leader.is_some());
+                if old != new || (new.is_none() && shows_leader) {
                     cx.systems.wake(key);
                 }
             });

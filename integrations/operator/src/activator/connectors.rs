@@ -92,16 +92,17 @@ pub(super) async fn apply(
     }
 }
 
-/// Deletes each of the operator's connectors for which `keep` returns false. That needs a connector process.
+/// Deletes each of the operator's connectors for which `keep` returns false. Returns true if a deletion has to wait
+/// for a connector process.
 pub(super) async fn retain(
     cx: &Context,
     system: &Owner,
     cluster: &Cluster,
     keep: impl Fn(&str) -> bool,
-) -> Result<()> {
-    for name in listed(cx, system) {
-        if keep(&name) || running_status(cluster).await?.is_none() {
-            continue;
+) -> Result<bool> {
+    for name in listed(cx, system).into_iter().filter(|name| !keep(name)) {
+        if running_status(cluster).await?.is_none() {
+            return Ok(true);
         }
         let exists = state::<Registry>(cluster, REGISTRY).await?.connectors.contains_key(&name);
         // The Activator may have been applied again during these requests.
@@ -114,7 +115,7 @@ pub(super) async fn retain(
         }
         set_listed(cx, system, &name, false).await?;
     }
-    Ok(())
+    Ok(false)
 }
 
 fn listed(cx: &Context, system: &Owner) -> Vec<String> {

@@ -186,7 +186,8 @@ fn unused(
 ) -> Vec<String> {
     let parsed_keys: Vec<_> = keys.iter().filter_map(|key| Some((key, parse(key)?))).collect();
     let unused = parsed_keys.iter().filter(|(key, (secret, created))| {
-        let is_replaced = || parsed_keys.iter().any(|(_, other)| other.0 == *secret && other.1 > *created);
+        let is_replaced =
+            || parsed_keys.iter().any(|(_, other)| other.0 == *secret && other.1 > *created);
         !in_use.contains(*key)
             && now > *created + PROPAGATION
             && (!secrets.contains(*secret) || is_replaced())

@@ -44,7 +44,7 @@ impl<K> Kind for K where
 }
 
 /// Returns the API for one namespace, or for all of them.
-pub(crate) fn api<K: Kind>(client: &Client, namespace: Option<&str>) -> Api<K> {
+fn api<K: Kind>(client: &Client, namespace: Option<&str>) -> Api<K> {
     namespace.map_or_else(|| Api::all(client.clone()), |it| Api::namespaced(client.clone(), it))
 }
 
@@ -54,6 +54,31 @@ pub(crate) fn events<K: Kind>(
     namespace: Option<&str>,
     labels: Option<&str>,
 ) -> BoxStream<'static, Event<K>> {
+    without_errors(watch(client, namespace, labels))
+}
+
+/// Watches all objects, like [`events`]. The stream ends if the operator lacks or loses the permission.
+pub(crate) fn events_while_allowed<K: Kind>(
+    client: &Client,
+    namespace: Option<&str>,
+) -> BoxStream<'static, Event<K>> {
+    let results = watch(client, namespace, None);
+    without_errors(results.take_while(|it| ready(!it.as_ref().is_err_and(is_forbidden))).boxed())
+}
+
+fn is_forbidden(error: &watcher::Error) -> bool {
+    match error {
+        watcher::Error::InitialListFailed(kube::Error::Api(status))
+        | watcher::Error::WatchStartFailed(kube::Error::Api(status))
+        | watcher::Error::WatchFailed(kube::Error::Api(status))
+        | watcher::Error::WatchError(status) => status.code == 403,
+        _ => false,
+    }
+}
+
+type Watch<K> = BoxStream<'static, watcher::Result<Event<K>>>;
+
+fn watch<K: Kind>(client: &Client, namespace: Option<&str>, labels: Option<&str>) -> Watch<K> {
     let mut config = watcher::Config::default().page_size(PAGE_SIZE);
     config.label_selector = labels.map(str::to_owned);
     let events = watcher::watcher(api(client, namespace), config).default_backoff().modify(
@@ -62,6 +87,10 @@ pub(crate) fn events<K: Kind>(
             object.annotations_mut().remove("kubectl.kubernetes.io/last-applied-configuration");
         },
     );
+    events.boxed()
+}
+
+fn without_errors<K: Kind>(events: Watch<K>) -> BoxStream<'static, Event<K>> {
     let log =
         |error: &watcher::Error| tracing::warn!(kind = &*K::kind(&()), %error, "cannot watch");
     events.filter_map(move |event| ready(event.inspect_err(log).ok())).boxed()

@@ -97,6 +97,12 @@ pub(super) fn check(secret: &Secret, addresses: &Addresses, now: Time) -> Result
     Err(secret.invalid(&format!("tls.crt must also be valid for {}", missing.join(" and "))))
 }
 
+/// Returns the time until a Secret's certificate expires, or `None` if it is not valid now.
+pub(super) fn expires_in(secret: &Secret, now: Time) -> Option<Duration> {
+    let (_, expiry) = read(secret).ok()?;
+    expiry.checked_sub(now)
+}
+
 fn required_names(addresses: &Addresses) -> [String; 2] {
     [addresses.service.clone(), format!("*.{}", addresses.nodes)]
 }
