@@ -251,7 +251,8 @@ impl Connection {
         loop {
             match self.call(call()).await {
                 Err(failure)
-                    if failure.exit() == Exit::Unavailable && started_at.elapsed() < self.timeout =>
+                    if failure.exit() == Exit::Unavailable
+                        && started_at.elapsed() < self.timeout =>
                 {
                     tokio::time::sleep(RETRY_PAUSE).await;
                 }

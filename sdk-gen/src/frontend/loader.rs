@@ -217,7 +217,9 @@ fn pool_diagnostic(file: &FileDescriptorProto, error: &DescriptorError) -> Diagn
     let message = error.to_string();
     let declaration = error.path().and_then(|path| describe_declaration(file, path));
     let message = match declaration {
-        Some(declaration) if error.file() == Some(file.name()) => format!("{declaration}: {message}"),
+        Some(declaration) if error.file() == Some(file.name()) => {
+            format!("{declaration}: {message}")
+        }
         _ => message,
     };
     Diagnostic::new(position, message, "")

@@ -167,8 +167,7 @@ impl Builder<'_> {
         outer: &[String],
         index: Vec<usize>,
     ) -> Message {
-        let scope: Vec<String> =
-            outer.iter().cloned().chain([message.name().to_owned()]).collect();
+        let scope: Vec<String> = outer.iter().cloned().chain([message.name().to_owned()]).collect();
         let oneofs: Vec<_> = message.oneofs().filter(|oneof| !oneof.is_synthetic()).collect();
         let raw = message.descriptor_proto();
         // List fields in declaration order; the pool sorts them by number.

@@ -49,7 +49,8 @@ pub(super) fn service_kind(
     let adds_indexes = |own: &DynamicMessage| {
         is_projection(service) && own.fields().all(|(field, _)| field.name() == "indexes")
     };
-    let native = extension(&options, ACTOR).filter(|own| !own.as_message().is_some_and(adds_indexes));
+    let native =
+        extension(&options, ACTOR).filter(|own| !own.as_message().is_some_and(adds_indexes));
     let spawn = extension(&options, SPAWN_ACTOR);
     if native.is_some() && spawn.is_some() {
         diagnostics.push(Diagnostic::new(

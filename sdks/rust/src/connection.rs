@@ -256,8 +256,8 @@ impl Dialer {
         let loopback = host.eq_ignore_ascii_case("localhost")
             || host.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback());
         // An `http://` address extends the permission to the addresses that the nodes advertise.
-        let permitted =
-            is_listed(&self.plaintext) || (!self.plaintext.is_empty() && !is_listed(&self.addresses));
+        let permitted = is_listed(&self.plaintext)
+            || (!self.plaintext.is_empty() && !is_listed(&self.addresses));
         if self.settings.token.is_none() || loopback || permitted {
             return Ok(());
         }

@@ -162,7 +162,10 @@ impl<S> Context<S> {
         let actor = self.handle.actor();
         let call = call.into_effect(&actor.system).and_then(|mut effect| {
             let ActorId { system, r#type, key } = effect.target.take().unwrap_or_default();
-            if system == actor.system && r#type == actor.r#type && (key == actor.key || key.is_empty()) {
+            if system == actor.system
+                && r#type == actor.r#type
+                && (key == actor.key || key.is_empty())
+            {
                 return Ok(Some(effect));
             }
             Err(Error::invalid(format!("timer {name:?} must call its own actor, not {type}/{key}")))

@@ -45,7 +45,8 @@ impl TestNode {
 
     /// Like [`start`](Self::start), with the path of the `callboard` program.
     pub async fn start_program(program: &str, host: HostBuilder) -> Result<Self> {
-        let description = format!("starting {program:?} (set CALLBOARD to the path of the program)");
+        let description =
+            format!("starting {program:?} (set CALLBOARD to the path of the program)");
         let (_process, addresses) = step(&description, START_TIMEOUT, spawn(program)).await?;
         let connection = Connection::new(&addresses.address);
         let client = Client::new(connection.clone())?.in_system(&host.registration.system);

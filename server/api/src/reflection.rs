@@ -71,7 +71,8 @@ impl ServerReflection for Reflection {
                 } else {
                     Arc::default()
                 };
-                let response = question.message_request.as_ref().and_then(|it| respond(&services, it));
+                let response =
+                    question.message_request.as_ref().and_then(|it| respond(&services, it));
                 Ok(ServerReflectionResponse {
                     valid_host: question.host.clone(),
                     original_request: Some(question),
@@ -87,7 +88,8 @@ fn respond(system: &System, question: &MessageRequest) -> Option<MessageResponse
     let mut pools = [&*BUILTIN_DESCRIPTORS].into_iter().chain(of_users).chain([&*STANDARD_DETAILS]);
     let file = match question {
         MessageRequest::ListServices(_) => {
-            let builtin = BUILTIN_DESCRIPTORS.services().map(|service| service.full_name().to_owned());
+            let builtin =
+                BUILTIN_DESCRIPTORS.services().map(|service| service.full_name().to_owned());
             let names = system.services.keys().cloned().chain(builtin);
             let service = names.map(|name| ServiceResponse { name }).collect();
             return Some(MessageResponse::ListServicesResponse(ListServiceResponse { service }));

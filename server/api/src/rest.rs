@@ -225,8 +225,11 @@ fn check_system(req: &RestRequest, system: &str, path: &[&str]) -> Result<(), Ca
         }
         _ => system,
     };
-    let entered =
-        if api.may_describe(auth, path_system) { Ok(()) } else { api.check_system_access(auth, path_system) };
+    let entered = if api.may_describe(auth, path_system) {
+        Ok(())
+    } else {
+        api.check_system_access(auth, path_system)
+    };
     match entered {
         Err(_) if api.may_describe(auth, system) => Ok(()),
         Err(refusal)

@@ -56,7 +56,8 @@ struct ResolvedCall {
 impl Rpc {
     pub(crate) fn new(api: &Arc<Api>) -> Self {
         let limit = limits::MESSAGE_BYTES_MAX;
-        let limits = Limits::default().with_max_request_body_size(limit).with_max_message_size(limit);
+        let limits =
+            Limits::default().with_max_request_body_size(limit).with_max_message_size(limit);
         // Replies are not compressed, because that would take CPU time from the threads that run actors.
         let service = |kind| {
             let service = ConnectRpcService::new(Methods(kind)).with_limits(limits);

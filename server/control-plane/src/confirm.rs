@@ -188,7 +188,8 @@ impl RenewalRegistry {
     /// Returns the age and contents of each node's latest renewal.
     pub(crate) fn leases(&self, timings: &Timings, now: Tick) -> Vec<NodeLease> {
         let registry_state = self.0.lock();
-        let lease_ms = u64::try_from((timings.lease + timings.margin).as_millis()).unwrap_or(u64::MAX);
+        let lease_ms =
+            u64::try_from((timings.lease + timings.margin).as_millis()).unwrap_or(u64::MAX);
         let leases = registry_state.arrivals.iter().map(|(node, arrival)| {
             let age = now.micros_since(arrival.at) / 1_000;
             NodeLease {

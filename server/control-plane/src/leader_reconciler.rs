@@ -240,7 +240,8 @@ impl LeaderReconciler {
             }
             state.clone()
         };
-        let live_nodes = state.machine.members().filter(|(_, member)| member.state() == NodeState::Up);
+        let live_nodes =
+            state.machine.members().filter(|(_, member)| member.state() == NodeState::Up);
         let live_nodes = live_nodes.map(|(id, _)| id).collect();
         let held_types = self.held_types.update(state.machine.eligibility(), &live_nodes, now);
         self.placement.not_before = now.plus_millis(PLAN_PAUSE_MILLIS);

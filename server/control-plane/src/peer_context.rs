@@ -66,15 +66,7 @@ impl PeerContext {
         let promise = Mutex::default();
         let committed = OnceLock::new();
         let member = OnceLock::new();
-        Self(Arc::new(Inner {
-            data_dir_id,
-            peers,
-            joins_only,
-            store,
-            promise,
-            committed,
-            member,
-        }))
+        Self(Arc::new(Inner { data_dir_id, peers, joins_only, store, promise, committed, member }))
     }
 
     pub(crate) fn data_dir_id(&self) -> &str {

@@ -66,7 +66,8 @@ impl Proposer {
             return 0;
         };
         let voters = metrics.membership_config.membership().voter_ids();
-        let indexes = voters.filter_map(|voter| Some(matched.get(&voter)?.map_or(0, |at| at.index)));
+        let indexes =
+            voters.filter_map(|voter| Some(matched.get(&voter)?.map_or(0, |at| at.index)));
         last.saturating_sub(indexes.min().unwrap_or(last))
     }
 

@@ -205,7 +205,8 @@ fn rebuild(
     commands.extend(lost.iter().map(|(node, _)| Command::RemoveNode(RemoveNode { node: *node })));
     let raised = epochs.iter().filter_map(|(shard, above)| {
         let mut types = machine.types();
-        let actor_type = types.find(|it| it.system == shard.system && it.name == shard.actor_type)?;
+        let actor_type =
+            types.find(|it| it.system == shard.system && it.name == shard.actor_type)?;
         // Pass the stored epoch plus one, because `RaiseEpochs` skips a shard whose epoch equals `above`.
         Some(EpochRaise { type_id: actor_type.id, shard: shard.number, above: above.next() })
     });

@@ -205,7 +205,8 @@ impl Schedules {
         };
         // The spec has no future due time. It was proposed anyway, because it may be a late retry, which only the state
         // machine can recognise. If it was rejected, return the local error, which is more specific.
-        result.map_err(|error| if error.kind == ErrorKind::InvalidArgument { refusal } else { error })
+        result
+            .map_err(|error| if error.kind == ErrorKind::InvalidArgument { refusal } else { error })
     }
 
     /// Schedules a single delayed call. Returns the name of its schedule; the same request id gives the same name.

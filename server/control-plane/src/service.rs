@@ -361,7 +361,8 @@ impl ControlPlane {
     /// Commits the cluster's first command, which sets the cluster id, unless that is already done.
     async fn bootstrap_cluster(&self, options: &Options, startup: &Startup) -> Result<(), Error> {
         let cluster_id = self.identity.cluster_id.clone();
-        let has_cluster_id = self.handle.proposer.replicated.read().machine.cluster_id() == cluster_id;
+        let has_cluster_id =
+            self.handle.proposer.replicated.read().machine.cluster_id() == cluster_id;
         if has_cluster_id {
             return Ok(());
         }

@@ -239,7 +239,14 @@ impl Catalog {
                         CompiledQueries::new(view, next, subscribers, is_encrypted, pool_of);
                     let old_runtime = known.map(AsRef::as_ref);
                     let evolution = Arc::clone(evolution);
-                    TypeRuntime::new(Arc::clone(next), old_runtime, usage, evolution, pool, compiled)
+                    TypeRuntime::new(
+                        Arc::clone(next),
+                        old_runtime,
+                        usage,
+                        evolution,
+                        pool,
+                        compiled,
+                    )
                 }
             }
         });

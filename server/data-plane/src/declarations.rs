@@ -74,7 +74,8 @@ impl Declarations {
         for ((id, (name, fields)), layout) in (1..).zip(definitions).zip(layouts) {
             declarations.indexes.push(Index { id, name, fields, layout, build: None });
         }
-        let metadata = TypeQueries { indexes: declarations.indexes.clone(), ..TypeQueries::default() };
+        let metadata =
+            TypeQueries { indexes: declarations.indexes.clone(), ..TypeQueries::default() };
         let table = Table::new(&from.name, schema, Arc::new(metadata), is_encrypted)?;
         for (name, query) in &declarations.queries {
             let is_built_in =

@@ -251,7 +251,8 @@ impl Scheduler {
             return;
         }
         let pauses_end = self.firings.next_pause() <= started.tick;
-        let is_pass_due = (self.firings.is_stale() || pauses_end) && started.tick >= self.pass_after;
+        let is_pass_due =
+            (self.firings.is_stale() || pauses_end) && started.tick >= self.pass_after;
         if is_pass_due && !self.firings.is_pass_unfinished() {
             self.firings.begin_pass(started);
         }

@@ -107,10 +107,11 @@ impl SessionLink {
         // Turns that wait behind their own actor would use up a strict limit, while other actors could run.
         let limit = wanted.min(if self.info.strict_limit { 1 } else { self.available(priority) });
         let mut reserved = 0;
-        let update = self.in_flight.fetch_update(Ordering::AcqRel, Ordering::Relaxed, |in_flight| {
-            reserved = credits.saturating_sub(in_flight).min(limit);
-            (reserved > 0).then_some(in_flight + reserved)
-        });
+        let update =
+            self.in_flight.fetch_update(Ordering::AcqRel, Ordering::Relaxed, |in_flight| {
+                reserved = credits.saturating_sub(in_flight).min(limit);
+                (reserved > 0).then_some(in_flight + reserved)
+            });
         if update.is_err() {
             self.starved.store(true, Ordering::Release);
             return 0;

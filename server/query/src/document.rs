@@ -181,7 +181,12 @@ impl<'a> Reader<'a> {
 
     fn find_in_other_message(&self, field: &Field) -> Option<Found<Value>> {
         let counterpart = self.counterpart(field)?;
-        Some(counterpart.wire()?.find(self.document.state).map(|it| counterpart.stored_type.present(it)))
+        Some(
+            counterpart
+                .wire()?
+                .find(self.document.state)
+                .map(|it| counterpart.stored_type.present(it)),
+        )
     }
 
     /// Returns a field as JSON, as it is stored: a type from an index does not apply.

@@ -80,7 +80,9 @@ impl StateSchema {
         match segments[..] {
             [(KEY, false)] => Ok(Field::KEY),
             [(TAGS, false)] => make_field(Location::AllTags, Type::Composite),
-            [(TAGS, false), (name, false)] => make_field(Location::Tag(name.to_owned()), Type::Text),
+            [(TAGS, false), (name, false)] => {
+                make_field(Location::Tag(name.to_owned()), Type::Text)
+            }
             [(KEY | TAGS, _), ..] => {
                 Err("_key and _tags.NAME are strings without fields or elements; \
                  if a tag's name has a dot, put the name in `backticks`"

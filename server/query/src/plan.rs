@@ -112,7 +112,8 @@ impl Plan {
         }
         let parts = self.index.as_ref().map_or(&[][..], |it| &it.parts);
         let mut needed_slots = needs.narrowing_fields().into_iter().chain(needs.extreme);
-        let lacks_field = needed_slots.any(|slot| parts.iter().all(|it| it.field != bound.fields[slot]));
+        let lacks_field =
+            needed_slots.any(|slot| parts.iter().all(|it| it.field != bound.fields[slot]));
         let fields = needs.declaration(table.encrypted);
         if (self.gives_order && !lacks_field) || fields.is_empty() {
             error.message.push_str(

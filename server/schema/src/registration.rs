@@ -304,9 +304,13 @@ pub fn prune(before: &SchemaHistory, schemas: &[(&Candidate, &[u8])]) -> Result<
     let mut merged = Descriptors::default();
     for (candidate, set) in schemas {
         let offered = Descriptors::read(set)?;
-        let diff =
-            compat::diff((&history.interface, merged.pool()), (&candidate.interface, offered.pool()));
-        merged = plan.merge_descriptors(&candidate.definition.name, &offered, &merged).unwrap_or(offered);
+        let diff = compat::diff(
+            (&history.interface, merged.pool()),
+            (&candidate.interface, offered.pool()),
+        );
+        merged = plan
+            .merge_descriptors(&candidate.definition.name, &offered, &merged)
+            .unwrap_or(offered);
         promote(&mut history, candidate, diff.removed, merged.pool());
     }
     if let Some((newest, _)) = schemas.last() {

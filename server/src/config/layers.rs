@@ -217,7 +217,11 @@ impl Layers {
         {
             parse([(key, value)]).map_err(|error| {
                 let problem = if value.as_str() == Some("") { "is empty" } else { "is invalid" };
-                Error::Invalid(format!("{}: {key} {problem}: {}", self.origins[key], error.message()))
+                Error::Invalid(format!(
+                    "{}: {key} {problem}: {}",
+                    self.origins[key],
+                    error.message()
+                ))
             })?;
         }
         parse(&self.values).map_err(|error| Error::Invalid(error.to_string()))

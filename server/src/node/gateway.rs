@@ -222,9 +222,13 @@ pub(super) async fn routes(
         .add_service(
             GatewayServiceServer::new(data.gateway.clone()).max_decoding_message_size(bytes_max),
         )
-        .add_service(HostServiceServer::new(data.hosts.clone()).max_decoding_message_size(bytes_max))
+        .add_service(
+            HostServiceServer::new(data.hosts.clone()).max_decoding_message_size(bytes_max),
+        )
         .add_service(ActorsServiceServer::new(data.actors.clone()))
-        .add_service(DataServiceServer::new(data.actors.clone()).max_decoding_message_size(bytes_max))
+        .add_service(
+            DataServiceServer::new(data.actors.clone()).max_decoding_message_size(bytes_max),
+        )
         .add_service(BackupServiceServer::new(Backups::new(control.clone(), store)))
         .add_service(HostsServiceServer::new(data.actors.clone()))
         .add_service(DemandServiceServer::new(data.insight.clone()))

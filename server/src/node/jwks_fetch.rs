@@ -56,7 +56,8 @@ pub(super) fn of(config: &AccessConfig) -> Result<Option<Issuer>, Error> {
     } else {
         Source::File(given.into())
     };
-    let or_default = |given: &str, default: &str| if given.is_empty() { default } else { given }.to_owned();
+    let or_default =
+        |given: &str, default: &str| if given.is_empty() { default } else { given }.to_owned();
     let trusted = Trusted {
         name: name.clone(),
         audience: config.jwt_audience.clone(),

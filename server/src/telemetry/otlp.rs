@@ -146,7 +146,9 @@ impl Source {
                 scope_spans,
                 ..Default::default()
             };
-            sender.send(&ExportTraceServiceRequest { resource_spans: vec![resource_spans] }, count).await;
+            sender
+                .send(&ExportTraceServiceRequest { resource_spans: vec![resource_spans] }, count)
+                .await;
             if turns.len() < BATCH_TURNS_MAX {
                 stop.run_until_cancelled(tokio::time::sleep(BATCH_DELAY)).await;
             }
@@ -171,7 +173,9 @@ impl Source {
                 scope_metrics,
                 ..Default::default()
             };
-            sender.send(&ExportMetricsServiceRequest { resource_metrics: vec![resource_metrics] }, 1).await;
+            sender
+                .send(&ExportMetricsServiceRequest { resource_metrics: vec![resource_metrics] }, 1)
+                .await;
         }
     }
 

@@ -44,7 +44,8 @@ impl Reads {
         query.columns([Key, actors::Column::Revision, UpdatedAt]).expr(size(self.0, State));
         query.and_where(if after >= prefix { Key.gt(after) } else { Key.gte(prefix) });
         query.and_where(is_not_deleted()).first(limit, &[Key]);
-        let template = ActorId { system: system.into(), actor_type: actor_type.into(), key: "".into() };
+        let template =
+            ActorId { system: system.into(), actor_type: actor_type.into(), key: "".into() };
         Select::new(self.0, &query, move |row| {
             Ok(ActorSummary {
                 id: ActorId { key: row.text(0)?.into(), ..template.clone() },

@@ -350,7 +350,8 @@ impl Access {
                 None => "an admin can grant the role with `callboard access allow`".to_owned(),
             },
         };
-        let text = format!("{name} may not {} {target}; nothing was run: {reason}", permission.verb());
+        let text =
+            format!("{name} may not {} {target}; nothing was run: {reason}", permission.verb());
         let error = CallError::new(ErrorKind::PermissionDenied, text).with("role", role);
         Err(error.with("principal", name))
     }

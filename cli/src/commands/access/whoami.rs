@@ -25,7 +25,11 @@ impl Printable for Identity {
     fn cells(&self) -> Vec<String> {
         let format_cell = |text: String| if text.is_empty() { "-".into() } else { text };
         let groups = self.groups.join(" ");
-        vec![format_cell(self.principal.clone()), format_cell(groups), output::time(self.expires_at_ms)]
+        vec![
+            format_cell(self.principal.clone()),
+            format_cell(groups),
+            output::time(self.expires_at_ms),
+        ]
     }
 
     fn name(&self) -> String {

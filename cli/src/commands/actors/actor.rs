@@ -181,7 +181,8 @@ impl Printable for Actor {
         let running = self.running.iter().map(|call| ("running".to_owned(), call.details()));
         let waiting = labelled("waiting", self.waiting.iter().map(HeldCall::details));
         let overflow_note = self.more_pending.then(|| "and more".to_owned());
-        let pending = labelled("pending", self.pending.iter().map(PendingCall::line).chain(overflow_note));
+        let pending =
+            labelled("pending", self.pending.iter().map(PendingCall::line).chain(overflow_note));
         output::pairs(out, rows.chain(running).chain(waiting).chain(pending).chain(trouble))
     }
 }

@@ -95,7 +95,9 @@ impl ActorArgs {
         let response = connection.call(connection.actors().delete_actor(request)).await;
         let response = self.explain_timeout(global, &connection, response).await?;
         self.check_existed(response.revision)?;
-        global.reporter().note(&format!("deleted {} at revision {}", self.actor, response.revision));
+        global
+            .reporter()
+            .note(&format!("deleted {} at revision {}", self.actor, response.revision));
         global.confirm(
             &Confirmation::new("deleted", "actor", &self.actor).with("revision", response.revision),
         )
@@ -214,7 +216,9 @@ impl RestoreArgs {
         ));
         let confirmation = Confirmation::new("restored", "actor", &self.actor);
         global.confirm(
-            &confirmation.with("revision", answer.revision).with("restoredRevision", answer.restored),
+            &confirmation
+                .with("revision", answer.revision)
+                .with("restoredRevision", answer.restored),
         )
     }
 }

@@ -35,8 +35,10 @@ impl Leaf {
     /// Describes a node certificate for `hosts`, the loopback addresses, localhost and this machine's host name.
     pub(super) fn server(hosts: &[String]) -> Result<Self, Failure> {
         let hostname = nix::unistd::gethostname().ok().and_then(|name| name.into_string().ok());
-        let names =
-            ["localhost".to_owned()].into_iter().chain(hostname).filter_map(|name| host(&name).ok());
+        let names = ["localhost".to_owned()]
+            .into_iter()
+            .chain(hostname)
+            .filter_map(|name| host(&name).ok());
         let loopback = [IpAddr::from(Ipv4Addr::LOCALHOST), IpAddr::from(Ipv6Addr::LOCALHOST)];
         let names = loopback.map(SanType::IpAddress).into_iter().chain(names).collect();
         let common_name = "Callboard node".to_owned();

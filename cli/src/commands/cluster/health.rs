@@ -81,8 +81,12 @@ impl Health {
     fn tolerance(&self) -> String {
         let has_problem = |reason: Reason| reason.find(&self.report).is_some();
         match self.report.losses_tolerated {
-            0 if has_problem(Reason::NoMajority) => "nothing: this node cannot reach a majority".to_owned(),
-            0 if has_problem(Reason::NoLease) || has_problem(Reason::LeaderUnconfirmed) => "unknown".to_owned(),
+            0 if has_problem(Reason::NoMajority) => {
+                "nothing: this node cannot reach a majority".to_owned()
+            }
+            0 if has_problem(Reason::NoLease) || has_problem(Reason::LeaderUnconfirmed) => {
+                "unknown".to_owned()
+            }
             0 => "no loss".to_owned(),
             1 => "the loss of any node".to_owned(),
             losses => format!("the loss of any {losses} nodes"),

@@ -71,7 +71,8 @@ impl Batch {
         let mut flags = keep.iter();
         self.actors.retain(|_| flags.next() == Some(&true));
         self.lines = kept_indexes.iter().map(|at| self.lines[*at]).collect();
-        self.logs.retain_mut(|(at, _)| kept_indexes.binary_search(at).map(|moved| *at = moved).is_ok());
+        self.logs
+            .retain_mut(|(at, _)| kept_indexes.binary_search(at).map(|moved| *at = moved).is_ok());
     }
 
     pub(super) fn push(&mut self, line: u64, bytes: usize, actor: ActorData) {

@@ -154,7 +154,8 @@ impl PurgeArgs {
             .map_err(|failure| failure.advice_also("run the command again to delete the rest"))?;
         global.reporter().note(&format!("deleted {summary}"));
         let confirmation = Confirmation::new("purged", "system", system).with("actors", actors);
-        let confirmation = confirmation.with("schedules", schedules).with("deadLetters", dead_letters);
+        let confirmation =
+            confirmation.with("schedules", schedules).with("deadLetters", dead_letters);
         global.confirm(&confirmation.with("pendingCalls", calls))
     }
 
@@ -219,9 +220,9 @@ impl PurgePlan {
             };
             let page = connection.call(connection.schedules().list_schedules(request)).await?;
             let schedules = page.schedules.into_iter();
-            targets
-                .schedules
-                .extend(schedules.filter_map(|one| is_theirs(one.spec?.target).then_some(one.name)));
+            targets.schedules.extend(
+                schedules.filter_map(|one| is_theirs(one.spec?.target).then_some(one.name)),
+            );
             next = Some(page.next_page_token).filter(|token| !token.is_empty());
         }
         let mut next = Some(String::new());
@@ -312,7 +313,8 @@ async fn purge_in_order(
             wait_for_projection(global, connection, name).await?;
             changed.insert(name);
         }
-        let type_actors = actors.range((name.to_owned(), String::new())..).take_while(|it| it.0 == name);
+        let type_actors =
+            actors.range((name.to_owned(), String::new())..).take_while(|it| it.0 == name);
         let mut ids = type_actors
             .cloned()
             .map(|(r#type, key)| ActorId { system: system.clone(), r#type, key })

@@ -100,9 +100,11 @@ impl Selection {
         }
         let request = ListActorTypesRequest { system: system.to_owned() };
         let registered = connection.call(connection.types().list_actor_types(request)).await?.types;
-        let type_names = registered.into_iter().filter_map(|one| Some((one.system, one.definition?.name)));
-        let types: BTreeSet<_> =
-            type_names.filter(|(_, name)| self.types.is_empty() || self.types.contains(name)).collect();
+        let type_names =
+            registered.into_iter().filter_map(|one| Some((one.system, one.definition?.name)));
+        let types: BTreeSet<_> = type_names
+            .filter(|(_, name)| self.types.is_empty() || self.types.contains(name))
+            .collect();
         let text =
             match self.types.iter().find(|name| types.iter().all(|(_, known)| known != *name)) {
                 Some(name) => format!("no system has a type {name:?}"),

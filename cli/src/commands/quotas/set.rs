@@ -75,7 +75,8 @@ impl SetArgs {
     /// Sets the quota and prints it.
     pub(super) async fn run(self, global: &Global) -> Result<(), Failure> {
         let connection = global.connect().await?;
-        let response = connection.call(connection.quotas().list_quotas(ListQuotasRequest {})).await?;
+        let response =
+            connection.call(connection.quotas().list_quotas(ListQuotasRequest {})).await?;
         let current = response.quotas.into_iter().find(|quota| quota.system == self.system_name);
         let current = current.and_then(|quota| quota.limits).unwrap_or_default();
         let limits = Some(self.limits.over(current));

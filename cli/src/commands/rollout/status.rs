@@ -132,9 +132,12 @@ pub(super) async fn show(
 pub(super) async fn list(global: &Global, connection: &Connection) -> Result<(), Failure> {
     let hosts = hosts(connection).await?;
     let mut evolutions = evolution::list(connection, &global.system, "").await?;
-    evolutions.retain(|it| !it.pins.is_empty() || it.weights.iter().any(|it| !it.percents.is_empty()));
-    let rollouts: Vec<_> =
-        evolutions.into_iter().map(|evolution| Rollout::new(&global.system, evolution, &hosts)).collect();
+    evolutions
+        .retain(|it| !it.pins.is_empty() || it.weights.iter().any(|it| !it.percents.is_empty()));
+    let rollouts: Vec<_> = evolutions
+        .into_iter()
+        .map(|evolution| Rollout::new(&global.system, evolution, &hosts))
+        .collect();
     if rollouts.is_empty() {
         global.reporter().note("no type has a rollout; start one with `callboard rollout set`");
     }

@@ -83,7 +83,8 @@ impl PlayArgs {
         let total = turns.len();
         let turns: Vec<_> = turns.into_iter().filter(|(_, turn)| can_be_played(turn)).collect();
         if turns.iter().all(|(_, turn)| turn.values().next().is_none()) {
-            let text = format!("none of the {total} turns of {} can be played", self.file.display());
+            let text =
+                format!("none of the {total} turns of {} can be played", self.file.display());
             let advice =
                 "record with `callboard trace --record`; raise --value-bytes if values are large";
             return Err(Failure::usage(text).advice(advice));

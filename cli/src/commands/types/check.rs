@@ -182,7 +182,8 @@ impl CheckArgs {
         for keys in keys.chunks(session.at_a_time()) {
             let states = sample::states(connection, &global.system, &self.actor_type, keys).await?;
             let attempt = try_states(&mut session, states);
-            unreadable.extend(connection.within_timeout(attempt, "the program did not answer").await?);
+            unreadable
+                .extend(connection.within_timeout(attempt, "the program did not answer").await?);
         }
         let registration = std::mem::take(&mut session.registration);
         let deploy = Preview::read(global, connection, registration).await?;

@@ -90,8 +90,11 @@ impl DiffArgs {
             (None, None) => return Err(Failure::usage("OLD and NEW cannot both be `registered`")),
         };
         if old.is_empty() && new.is_empty() {
-            let qualifier = self.actor_type.map(|name| format!(" named {name}")).unwrap_or_default();
-            return Err(Failure::usage(format!("the protos have no service{qualifier} to compare")));
+            let qualifier =
+                self.actor_type.map(|name| format!(" named {name}")).unwrap_or_default();
+            return Err(Failure::usage(format!(
+                "the protos have no service{qualifier} to compare"
+            )));
         }
         for name in new.keys().filter(|name| !old.contains_key(*name)) {
             global.reporter().note(&format!("type {name} is new"));

@@ -128,7 +128,8 @@ pub(crate) async fn list(
     name: &str,
 ) -> Result<Vec<Evolution>, Failure> {
     let request = ListEvolutionsRequest { system: system.to_owned(), r#type: name.to_owned() };
-    let evolutions = connection.call(connection.evolution().list_evolutions(request)).await?.evolutions;
+    let evolutions =
+        connection.call(connection.evolution().list_evolutions(request)).await?.evolutions;
     if evolutions.is_empty() {
         connection.check_system(system).await?;
     }

@@ -76,10 +76,12 @@ impl Application {
                 None => ActorType::new(actor, options)?,
             };
             for other in &actors {
-                if actor_type.definition.sources.iter().any(|source| source.r#type == other.name()) {
+                if actor_type.definition.sources.iter().any(|source| source.r#type == other.name())
+                {
                     protos.check_source(actor.name(), other)?;
                 }
-                if actor_type.rows.as_ref().is_some_and(|rows| rows.definition.name == other.name()) {
+                if actor_type.rows.as_ref().is_some_and(|rows| rows.definition.name == other.name())
+                {
                     return Err(format!(
                         "the actor name {} is reserved for the rows of a projection; rename the actor",
                         other.name()
@@ -138,7 +140,8 @@ impl ActorType {
         let mut actor_type = Self::new(&actor, options)?;
         let name = actor.name();
         let declared = &projection.declarations;
-        if let Some(source) = declared.sources.iter().find(|it| !actor_type.has_action(&it.action)) {
+        if let Some(source) = declared.sources.iter().find(|it| !actor_type.has_action(&it.action))
+        {
             return Err(format!(
                 "the projection {name:?} has the action {:?} in 'subjects', but the application does not register it",
                 source.action
@@ -151,10 +154,12 @@ impl ActorType {
             ));
         }
         actor_type.definition.sources.clone_from(&declared.sources);
-        actor_type.definition.actions.extend(declared.queries.iter().map(|view| ActionDefinition {
-            name: view.name.clone(),
-            read_only: true,
-            ..ActionDefinition::default()
+        actor_type.definition.actions.extend(declared.queries.iter().map(|view| {
+            ActionDefinition {
+                name: view.name.clone(),
+                read_only: true,
+                ..ActionDefinition::default()
+            }
         }));
         actor_type.rows = Some(Rows::new(name, projection));
         Ok(actor_type)

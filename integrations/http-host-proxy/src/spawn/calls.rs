@@ -128,8 +128,9 @@ impl Calls<'_> {
         };
         let stored = self.client.rpc(request, get).await?;
         let state = value::to_any(stored.state.as_ref(), self.application.json_type());
-        let state =
-            state.map_err(|cause| unreadable_state(&cause))?.or_else(|| actor_type?.initial_state());
+        let state = state
+            .map_err(|cause| unreadable_state(&cause))?
+            .or_else(|| actor_type?.initial_state());
         Ok(wire::ActorState { tags: stored.tags, state })
     }
 

@@ -67,7 +67,8 @@ impl RunTurn for Relay {
         let row = actor_type.rows.as_ref().zip(state.as_ref()).filter(|_| !is_init);
         let row = row.map(|(rows, state)| rows.store(&actor.system, state)).transpose();
         let row = row.map_err(|cause| Fault::BadResponse(cause).into_error(&self.endpoint.url))?;
-        let state = state.or_else(|| value::to_payload(actor_type.initial_state().filter(|_| is_new)?));
+        let state =
+            state.or_else(|| value::to_payload(actor_type.initial_state().filter(|_| is_new)?));
         let bytes = state.as_ref().map_or(0, |state| state.data.len());
         self.check_size("the new state", bytes, NODE_STATE_BYTES_MAX)?;
         // Several SDKs never return the tags, so no tags means no change.

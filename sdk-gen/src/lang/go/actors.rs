@@ -72,8 +72,8 @@ impl Imports<'_> {
     /// Returns the Go type of a message, and imports its package.
     pub(super) fn message(&mut self, full_name: &str) -> Result<String, Error> {
         let definition = self.model.message(full_name).zip(self.model.file_of(full_name));
-        let (message, file) =
-            definition.ok_or_else(|| Error::Descriptors(format!("{full_name} is not a message")))?;
+        let (message, file) = definition
+            .ok_or_else(|| Error::Descriptors(format!("{full_name} is not a message")))?;
         let name = Go.type_name(&message.outer, &message.name);
         let package = self.layout.package(file)?;
         if package.path == self.own {

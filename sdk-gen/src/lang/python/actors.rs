@@ -219,7 +219,8 @@ impl Actors<'_> {
         let caller = self.sdk_type("Caller");
         let name = &service.name;
         p.blanks(2).line(format!("class {name}Ref({base}):")).indent(|p| {
-            let summary = format!("A reference to one {name} actor. Each call waits for the reply.");
+            let summary =
+                format!("A reference to one {name} actor. Each call waits for the reply.");
             doc(p, &empty(), false, &summary);
             p.blank().line("__slots__ = ()").blank();
             constructor(p, "caller", &caller, settings);

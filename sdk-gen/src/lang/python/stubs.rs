@@ -228,7 +228,8 @@ impl<'a> Stub<'a> {
             return;
         }
         // A field named `self` would collide with the receiver parameter.
-        let receiver = if fields.iter().any(|field| field.name == "self") { "_self" } else { "self" };
+        let receiver =
+            if fields.iter().any(|field| field.name == "self") { "_self" } else { "self" };
         p.line("def __init__(");
         p.indent(|p| {
             p.line(format!("{receiver},")).line("*,");

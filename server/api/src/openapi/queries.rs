@@ -137,7 +137,8 @@ impl Operation {
 fn json_query(http_method: &str, names: &[String], reply: &Value) -> Operation {
     let mut operation = Operation::of_query(http_method, &content(JSON, reply));
     let parameters = names.iter().map(|name| (name.as_str(), json!({})));
-    let fields: Map<_, _> = parameters.chain(paging()).map(|(name, it)| (name.to_owned(), it)).collect();
+    let fields: Map<_, _> =
+        parameters.chain(paging()).map(|(name, it)| (name.to_owned(), it)).collect();
     if http_method == "POST" {
         operation.json["requestBody"] = body(&fields.into(), names);
     } else {

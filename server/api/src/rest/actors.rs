@@ -226,7 +226,9 @@ async fn state(req: &RestRequest, actor: ActorId) -> HttpResult {
             );
         }
         None => Content::of(&json!(null)),
-        Some(other) if stored.json_text.is_empty() => Content::Bytes(other.content_type, other.data),
+        Some(other) if stored.json_text.is_empty() => {
+            Content::Bytes(other.content_type, other.data)
+        }
         Some(_) => Content::Json(stored.json_text.into()),
     };
     let mut headers = HeaderMap::new();

@@ -51,7 +51,8 @@ impl Method {
         let input = descriptor.input();
         let output = descriptor.output();
         let top_level = input.fields().map(|field| vec![field]);
-        let key = top_level.chain(bound.iter().cloned()).find(|path| path.last().is_some_and(is_key));
+        let key =
+            top_level.chain(bound.iter().cloned()).find(|path| path.last().is_some_and(is_key));
         let is_query = queries.queries.contains_key(descriptor.name());
         let key = key.filter(|_| view.definition.kind == Kind::Unnamed && !is_query);
         let options = descriptor.method_descriptor_proto().options.as_ref();

@@ -168,7 +168,10 @@ impl OffsetEstimator {
         let lower_bound = self.lower.best()?;
         // If a clock was adjusted between samples, the upper bound can fall below the lower bound.
         let upper_bound = self.upper.iter().min().copied().unwrap_or(lower_bound).max(lower_bound);
-        Some(TimeEstimate { time_us: lower_bound, error_us: upper_bound.saturating_sub(lower_bound) })
+        Some(TimeEstimate {
+            time_us: lower_bound,
+            error_us: upper_bound.saturating_sub(lower_bound),
+        })
     }
 }
 

@@ -77,7 +77,8 @@ impl LeaseTracker {
         }
         let mut before = std::mem::take(&mut self.tracked);
         for (node, incarnation) in up {
-            let existing = before.remove(&node).filter(|tracked| tracked.incarnation == incarnation);
+            let existing =
+                before.remove(&node).filter(|tracked| tracked.incarnation == incarnation);
             let tracked = existing.unwrap_or(TrackedLease {
                 incarnation,
                 renewed_at: now,

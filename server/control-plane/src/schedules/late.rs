@@ -140,7 +140,8 @@ impl LateScanner {
         let state = self.0.proposer.replicated.read();
         let schedules = state.machine.schedules();
         self.0.dispatched().0.lock().retain(|(schedule, number)| {
-            schedules.by_number(*schedule)
+            schedules
+                .by_number(*schedule)
                 .is_some_and(|known| known.pending().any(|one| one.number == *number))
         });
     }

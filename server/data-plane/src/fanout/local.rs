@@ -94,7 +94,8 @@ impl LocalDelivery {
         let mut waiting = Vec::new();
         for worker in 0..self.workers.count() {
             let of_worker = |places: &[TypeShard]| -> Vec<TypeShard> {
-                let worker_places = places.iter().filter(|(id, at)| self.workers.of(*id, *at) == worker);
+                let worker_places =
+                    places.iter().filter(|(id, at)| self.workers.of(*id, *at) == worker);
                 worker_places.copied().collect()
             };
             let record = of_worker(record);

@@ -248,7 +248,9 @@ fn check_age(created_at: Millis, wall: Millis) -> Result<(), CallError> {
 fn check_subscribers_can_read(catalog: &Catalog, message: &Publication) -> Result<(), CallError> {
     for found in catalog.types().iter().filter(|found| found.view.system == message.system) {
         let subscriptions = found.definition.settings.subscriptions.iter();
-        for subscription in subscriptions.filter(|subscription| *subscription.channel == *message.channel) {
+        for subscription in
+            subscriptions.filter(|subscription| *subscription.channel == *message.channel)
+        {
             transcode::to_argument(found, &subscription.action, &message.payload).map_err(|error| {
                 let text = format!(
                     "action {} of type {} subscribes to the channel and cannot read the message, so nothing \

@@ -144,7 +144,8 @@ fn show_state(
     let shown = state.as_ref().filter(|_| as_json);
     let json = shown.and_then(|state| transcode::value(&route.actor_type, state).ok().flatten());
     let text_source = state.as_ref().filter(|_| as_text);
-    let text = text_source.and_then(|state| transcode::text(&route.actor_type, state).ok().flatten());
+    let text =
+        text_source.and_then(|state| transcode::text(&route.actor_type, state).ok().flatten());
     GetStateResponse {
         exists: true,
         state: state.and_then(convert::payload_to_proto),

@@ -52,7 +52,8 @@ impl StatsCollector {
         let mut response = SurveyResponse::default();
         if let About::Hosts(_) = about {
             let sessions = self.sessions.all();
-            response.hosts = sessions.values().map(|entry| host(entry, self.router.node())).collect();
+            response.hosts =
+                sessions.values().map(|entry| host(entry, self.router.node())).collect();
             return response;
         }
         if let About::Demand(_) = about {

@@ -55,8 +55,7 @@ impl Inspector {
         let catalog = self.router.catalog_reader().load_full();
         let limited = catalog.systems().limited().map(|(system, usage)| {
             let here = usage.current();
-            let others =
-                remote.as_ref().map(|all| all.get(&**system).copied().unwrap_or_default());
+            let others = remote.as_ref().map(|all| all.get(&**system).copied().unwrap_or_default());
             let sum = |here: Option<u64>, amount: fn(&Amounts) -> Option<u64>| {
                 Some(here? + amount(others.as_ref()?).unwrap_or_default())
             };

@@ -51,7 +51,8 @@ async fn monitor_store(catalog: &CatalogReader, store: &dyn StateStore) {
     loop {
         let started = Instant::now();
         let snapshot = catalog.load_full();
-        for (system, usage) in snapshot.systems().limited().filter(|(_, usage)| usage.limits_stored())
+        for (system, usage) in
+            snapshot.systems().limited().filter(|(_, usage)| usage.limits_stored())
         {
             if let Err(error) = count(&snapshot, store, system, usage).await {
                 tracing::debug!(%error, %system, "failed to count the system's stored actors");

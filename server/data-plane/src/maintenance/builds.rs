@@ -110,8 +110,12 @@ impl Progress<'_> {
             let building_feed =
                 current.projection.feeds.iter().find(|it| it.id == feed && it.build.is_some());
             let Some(building_feed) = building_feed else { return Ok(()) };
-            let probe =
-                Probe { store: &*self.node.store, projection, source: &building_feed.source, source_type };
+            let probe = Probe {
+                store: &*self.node.store,
+                projection,
+                source: &building_feed.source,
+                source_type,
+            };
             let is_behind = probe.has_change_until(until, &mut positions).await;
             if !is_behind.map_err(|error| read_error(&error))? {
                 return Ok(());

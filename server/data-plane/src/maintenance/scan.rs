@@ -125,7 +125,8 @@ impl<'a> Step<'a> {
             let actor_type = Arc::clone(self.actor_type);
             let ids = ids.to_vec();
             has_more = page.more;
-            let page_entries = off_thread(move || entries_of(&actor_type, &ids, &page.rows)).await?;
+            let page_entries =
+                off_thread(move || entries_of(&actor_type, &ids, &page.rows)).await?;
             bytes += page_entries
                 .iter()
                 .flat_map(|it| &it.entries)

@@ -418,7 +418,8 @@ fn delete_if_not_due(cx: &mut Context, shard: TypeShard, sequence: u64, due_at: 
     let Some(id) = cx.shards.id(shard).filter(|_| due_at > cx.round.advanced_wall()) else {
         return false;
     };
-    let deletion = OutboxDone { shard: id, epoch: cx.shards.epoch(shard), sequence, dead_letter: None };
+    let deletion =
+        OutboxDone { shard: id, epoch: cx.shards.epoch(shard), sequence, dead_letter: None };
     cx.out.write(WriteJob::delivered(NO_TICKET, deletion));
     true
 }

@@ -37,7 +37,8 @@ pub(super) fn on_call(executor: &mut Executor, session: &Arc<SessionLink>, reque
         let built = if catalog.is_read([system, &target.actor_type, &target.key], &request.action) {
             build_read(round, &caller, parent.call, request)
         } else {
-            resolve(catalog, &caller, target).and_then(|()| build(round, caller, parent.call, request))
+            resolve(catalog, &caller, target)
+                .and_then(|()| build(round, caller, parent.call, request))
         };
         Some(built.map(|call| (slot, call)))
     });

@@ -75,5 +75,8 @@ pub(super) fn of(SampledTurn { ids, awaited, turn }: SampledTurn) -> Vec<Span> {
         host.status.clone_from(&turn_span.status);
     }
     let commit = (ended > answered).then(|| part("commit", TurnPhase::Commit, answered, ended));
-    [turn_span, part("wait", TurnPhase::Wait, arrived, started), host].into_iter().chain(commit).collect()
+    [turn_span, part("wait", TurnPhase::Wait, arrived, started), host]
+        .into_iter()
+        .chain(commit)
+        .collect()
 }

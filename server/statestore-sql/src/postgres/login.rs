@@ -113,7 +113,8 @@ fn tls(url: &Url, mode: PgSslMode) -> Result<ClientConfig, ConnectError> {
     if matches!(mode, PgSslMode::VerifyCa | PgSslMode::VerifyFull) {
         let roots = roots.insert(RootCertStore::empty());
         roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-        let custom_roots = parameter(url, "sslrootcert").map(|file| certificates(&file)).transpose()?;
+        let custom_roots =
+            parameter(url, "sslrootcert").map(|file| certificates(&file)).transpose()?;
         custom_roots.into_iter().flatten().try_for_each(|root| roots.add(root)).map_err(refused)?;
     }
     #[expect(deprecated, reason = "the recommended replacement needs a large C library")]

@@ -72,7 +72,8 @@ impl SqliteOptions {
         for setting in settings.split('&').filter(|setting| !setting.is_empty()) {
             let (name, value) = setting.split_once('=').unwrap_or((setting, ""));
             let number = || {
-                let to_error = |_| Error::Refused(format!("{name} must be a number, not \"{value}\""));
+                let to_error =
+                    |_| Error::Refused(format!("{name} must be a number, not \"{value}\""));
                 value.parse::<u32>().map_err(to_error)
             };
             match name {

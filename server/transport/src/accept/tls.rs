@@ -184,8 +184,7 @@ impl Wire {
         let stream = opened.map_err(io::Error::from)?.map_err(failure)?;
         let connection = stream.get_ref().1;
         let leaf = connection.peer_certificates().and_then(<[_]>::first);
-        let certificate =
-            leaf.map(PeerCertificate::read).transpose().map_err(Refusal::Nameless)?;
+        let certificate = leaf.map(PeerCertificate::read).transpose().map_err(Refusal::Nameless)?;
         let binding =
             binding_of(connection).map_err(|error| Refusal::Handshake(io::Error::other(error)))?;
         *self = Self::Secure(Box::new(stream));

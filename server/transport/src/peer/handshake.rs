@@ -118,7 +118,9 @@ impl Handshake {
             let text = match local_id {
                 0 => "the receiving node has no id yet, because it has not joined a cluster"
                     .to_owned(),
-                local_id => format!("the receiving node is node {local_id}, not node {}", request.to_node),
+                local_id => {
+                    format!("the receiving node is node {local_id}, not node {}", request.to_node)
+                }
             };
             return Err(refused(OTHER_NODE, text));
         }

@@ -83,9 +83,9 @@ impl PeerTls {
         let listening = ServerConfig::builder_with_provider(Arc::clone(&provider))
             .with_protocol_versions(&[&TLS13])
             .expect("the provider supports TLS 1.3");
-        let mut listening = listening
-            .with_no_client_auth()
-            .with_cert_resolver(Arc::new(AlwaysResolvesServerRawPublicKeys::new(Arc::new(certified_key))));
+        let mut listening = listening.with_no_client_auth().with_cert_resolver(Arc::new(
+            AlwaysResolvesServerRawPublicKeys::new(Arc::new(certified_key)),
+        ));
         listening.send_tls13_tickets = 0;
         let dialing = ClientConfig::builder_with_provider(provider)
             .with_protocol_versions(&[&TLS13])

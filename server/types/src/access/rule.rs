@@ -264,7 +264,9 @@ impl Rule {
             self.actor_type.as_str().starts_with(CHANNEL) && self.key == Pattern::any();
         let applies = is_channel && self.effect == Effect::Allow && self.role == Role::Caller;
         let is_action = |action: &str| applies && self.action.as_str().eq_ignore_ascii_case(action);
-        is_action("publish").then_some(Role::Publisher).or(is_action("subscribe").then_some(Role::Subscriber))
+        is_action("publish")
+            .then_some(Role::Publisher)
+            .or(is_action("subscribe").then_some(Role::Subscriber))
     }
 
     /// Returns true if only [`literal`](Self::literal) can recreate this rule from its text, because

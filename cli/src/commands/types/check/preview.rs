@@ -41,10 +41,11 @@ impl Preview {
         };
         let mut log_entries_deleted = 0;
         loop {
-            let read_page = async || match connection.queries().preview_deploy(request.clone()).await {
-                Err(status) if status.code() == Code::Unimplemented => Ok(Response::new(None)),
-                page => page.map(|page| page.map(Some)),
-            };
+            let read_page =
+                async || match connection.queries().preview_deploy(request.clone()).await {
+                    Err(status) if status.code() == Code::Unimplemented => Ok(Response::new(None)),
+                    page => page.map(|page| page.map(Some)),
+                };
             let Some(page) = connection.call_with_retry(read_page).await? else {
                 global.reporter().note("the node's release cannot show what a deploy would do");
                 return Ok(None);

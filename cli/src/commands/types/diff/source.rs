@@ -38,7 +38,8 @@ pub(super) fn files(path: &Path, includes: &[PathBuf]) -> Result<Schemas, Failur
         let folder = if path.is_dir() { Some(path) } else { path.parent() };
         let folder = folder.filter(|it| !it.as_os_str().is_empty()).unwrap_or(Path::new("."));
         // Search the directory of these protos first, so that imports do not resolve to the other version's files.
-        let import_root = includes.iter().find(|it| path.starts_with(it)).map_or(folder, PathBuf::as_path);
+        let import_root =
+            includes.iter().find(|it| path.starts_with(it)).map_or(folder, PathBuf::as_path);
         sources::compile(&[path.to_owned()], &[&[import_root.to_owned()], includes].concat())
     } else {
         descriptor_set::read(path, &[])

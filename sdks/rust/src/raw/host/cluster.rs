@@ -93,7 +93,8 @@ impl Cluster {
     }
 
     pub(super) fn health(&self) -> Health {
-        let report_down = |reason| Health { connected: false, nodes: Vec::new(), reason: Some(reason) };
+        let report_down =
+            |reason| Health { connected: false, nodes: Vec::new(), reason: Some(reason) };
         if let Some(Err(rejection)) = &*self.startup.borrow() {
             return report_down(rejection.to_string());
         }

@@ -96,7 +96,8 @@ fn find_match(
 ) -> Option<(DateTime<Utc>, NaiveDateTime)> {
     loop {
         // Treat the local time as UTC, which has no gaps or repeated times.
-        let occurrence = line.cron.find_next_occurrence(&Utc.from_utc_datetime(&wall), false).ok()?;
+        let occurrence =
+            line.cron.find_next_occurrence(&Utc.from_utc_datetime(&wall), false).ok()?;
         wall = occurrence.naive_utc();
         // The module documentation gives the rules for repeated and skipped local times.
         let instant = match zone.instants(wall) {

@@ -64,7 +64,8 @@ impl Months {
     }
 
     fn at(&self, number: u32) -> Option<Millis> {
-        let local_time = self.start.checked_add_months(Span::new(number.checked_mul(self.every)?))?;
+        let local_time =
+            self.start.checked_add_months(Span::new(number.checked_mul(self.every)?))?;
         let instant = match self.zone.instants(local_time) {
             MappedLocalTime::Single(instant) | MappedLocalTime::Ambiguous(instant, _) => instant,
             MappedLocalTime::None => end_of_gap(&self.zone, local_time)?.0,

@@ -248,7 +248,8 @@ impl ActorState {
     ) -> (Vec<HistoryInsert>, Option<HistoryCutoff>) {
         let retention = env.definition.settings.history;
         let no_cutoff = HistoryCutoff { below: Revision::ZERO, before: Millis::default() };
-        let mut cutoff = HistoryCutoff { below: std::mem::take(&mut self.prune_below), ..no_cutoff };
+        let mut cutoff =
+            HistoryCutoff { below: std::mem::take(&mut self.prune_below), ..no_cutoff };
         if !self.new_history.is_empty() && retention.is_kept() {
             if retention.revisions > 0 {
                 let kept_from =

@@ -62,7 +62,8 @@ impl Env<'_> {
     /// Returns the turn timeout for an action, in milliseconds.
     #[must_use]
     pub fn turn_timeout_ms(&self, action: &str) -> u64 {
-        let action_ms = self.settings.actions.get(action).map_or(0, |action| action.turn_timeout_ms);
+        let action_ms =
+            self.settings.actions.get(action).map_or(0, |action| action.turn_timeout_ms);
         if action_ms == 0 { self.definition.turn_timeout_ms } else { action_ms }
     }
 

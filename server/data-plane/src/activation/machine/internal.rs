@@ -114,7 +114,8 @@ impl Activation {
     /// Looks up the requested outcome, or waits if the row is not loaded or the call has not arrived.
     pub(super) fn wait_for_outcome(&mut self, env: Env<'_>, call: Call, fx: &mut Vec<Effect>) {
         let id = &call.request_id;
-        let is_same_call = |item: &&mut QueuedCall| item.call.delivery && item.call.request_id == *id;
+        let is_same_call =
+            |item: &&mut QueuedCall| item.call.delivery && item.call.request_id == *id;
         let in_flight = self.busy.as_mut().and_then(|busy| busy.items_mut().find(is_same_call));
         if let Some(item) = in_flight {
             let deadline = call.deadline;

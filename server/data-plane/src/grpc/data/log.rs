@@ -40,8 +40,11 @@ pub(super) async fn export(
     actors.router.budget().admit()?;
     let range = LogRange::after(request.after)
         .to_read(route.actor_type.queries.log, actors.router.clock().advanced_now());
-    let (stored, _) =
-        actors.store.read_log(&route.actor_id(), range).await.map_err(|error| read_error(&error))?;
+    let (stored, _) = actors
+        .store
+        .read_log(&route.actor_id(), range)
+        .await
+        .map_err(|error| read_error(&error))?;
     let entries = stored.iter().map(|entry| {
         let value = convert::payload_to_proto(decode_entry(entry)?);
         Ok(LogEntry { position: entry.position, time_ms: entry.at.0, value })

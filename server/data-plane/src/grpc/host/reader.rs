@@ -206,7 +206,8 @@ impl Reader {
     async fn flush_results(&self, worker: usize, sorted: &mut FramesByWorker) {
         // A turn's messages come before its result.
         let workers = self.hosts.router.workers();
-        let for_worker = sorted.messages.extract_if(.., |one| workers.of_turn(one.turn_id) == worker);
+        let for_worker =
+            sorted.messages.extract_if(.., |one| workers.of_turn(one.turn_id) == worker);
         let messages: Vec<StreamedMessage> = for_worker.collect();
         if !messages.is_empty() {
             let session = Arc::clone(&self.link);

@@ -48,7 +48,8 @@ impl Group {
     ) -> bool {
         let WritePayload::Actor(commit) = &job.payload else { return true };
         at_actor.get(&commit.id).is_none_or(|at| {
-            let is_same_slot = |(recipient, slot, _): &Recipient| (*recipient, *slot) == (worker, job.slot);
+            let is_same_slot =
+                |(recipient, slot, _): &Recipient| (*recipient, *slot) == (worker, job.slot);
             let follows = commit.previous == self.batch.actors[*at].record.revision;
             follows && self.of_actor[*at].last().is_some_and(is_same_slot)
         })
