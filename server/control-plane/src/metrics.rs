@@ -1,141 +1,54 @@
 //! The control plane's metrics. Values use base units, and each label has a fixed set of values.
 
-use ::metrics::{
-    Unit, counter, describe_counter, describe_gauge, describe_histogram, gauge, histogram,
-};
+use ::metrics::{counter, gauge, histogram};
 
-/// The number of commands applied to the replicated state. Label: `command`.
-pub const COMMANDS_APPLIED: &str = "callboard_control_commands_applied_total";
-/// The duration of one durable write to the Raft log.
-pub const LOG_COMMIT_SECONDS: &str = "callboard_control_log_commit_seconds";
-/// The size of the latest snapshot.
-pub const SNAPSHOT_BYTES: &str = "callboard_control_snapshot_bytes";
-/// 1 while this node is the control plane's leader, otherwise 0.
-pub const IS_LEADER: &str = "callboard_control_is_leader";
-/// The current Raft term.
-pub const TERM: &str = "callboard_control_term";
-/// The version of the latest cluster view.
-pub const VIEW_VERSION: &str = "callboard_control_view_version";
-/// The version of the time zone database that this node uses: 1 for the version in the `version` label.
-pub const TIME_ZONES: &str = "callboard_control_time_zones";
-/// The number of renewals of this node's lease. Label: `confirmed`.
-pub const RENEWALS: &str = "callboard_control_lease_renewals_total";
-/// The time from sending a lease renewal to receiving its confirmation.
-pub const RENEWAL_SECONDS: &str = "callboard_control_lease_renewal_seconds";
-/// The duration of one quorum round that confirms this node's leadership.
-pub const ROUND_SECONDS: &str = "callboard_control_lease_round_seconds";
-/// The number of lease renewals confirmed by one quorum round.
-pub const ROUND_RENEWALS: &str = "callboard_control_lease_round_renewals";
-/// How far this node's wall clock is ahead of cluster time. The value is negative if the clock is behind.
-pub const CLOCK_AHEAD: &str = "callboard_control_clock_ahead_seconds";
-/// How far this node's estimate of cluster time may lag the true value. Delayed calls can be late by this much.
-pub const CLOCK_ERROR: &str = "callboard_control_clock_error_seconds";
-/// How long this node had no known leader, recorded each time it finds one.
-pub const LEADERLESS_SECONDS: &str = "callboard_control_leaderless_seconds";
-/// The number of nodes that this node declared down while it was the leader.
-pub const NODES_DOWN: &str = "callboard_control_nodes_down_total";
-/// The number of voters that the cluster can lose and still keep running.
-pub const LOSSES_TOLERATED: &str = "callboard_control_losses_tolerated";
-/// The number of planned shard moves that this node started while it was the leader.
-pub const MOVES_PLANNED: &str = "callboard_control_moves_planned_total";
-/// The number of shard ownership changes that this node observed. Label `why`: `moved` or `taken_over`.
-pub const SHARDS_MOVED: &str = "callboard_control_shards_moved_total";
-/// The number of schedules in the cluster.
-pub const SCHEDULES: &str = "callboard_control_schedules";
-/// The number of schedule changes in each batch that this node proposed.
-pub const SCHEDULE_BATCH_CHANGES: &str = "callboard_control_schedule_batch_changes";
-/// The time from proposing a batch of schedule changes to applying it on this node.
-pub const SCHEDULE_BATCH_SECONDS: &str = "callboard_control_schedule_batch_seconds";
-/// The number of occurrences that this node skipped because they were too late to fire.
-pub const SCHEDULE_LATE: &str = "callboard_control_schedule_late_total";
-/// On the leader, the number of log entries by which the slowest voter lags. 0 on other nodes.
-pub const REPLICATION_LAG: &str = "callboard_control_replication_lag_entries";
-
-/// Registers names, units and help texts with the installed recorder. Called whenever a control plane is opened.
-pub fn describe() {
-    describe_counter!(
-        COMMANDS_APPLIED,
-        Unit::Count,
-        "Commands applied to the replicated state, by command"
-    );
-    describe_histogram!(
-        LOG_COMMIT_SECONDS,
-        Unit::Seconds,
-        "Duration of one durable write to the control plane's Raft log"
-    );
-    describe_gauge!(SNAPSHOT_BYTES, Unit::Bytes, "Size of the control plane's newest snapshot");
-    describe_gauge!(IS_LEADER, Unit::Count, "1 while this node is the control plane leader");
-    describe_gauge!(REPLICATION_LAG, Unit::Count, "Log entries by which the slowest voter lags");
-    describe_gauge!(TERM, Unit::Count, "Current Raft term of the control plane");
-    describe_gauge!(VIEW_VERSION, Unit::Count, "Version of the newest cluster view");
-    describe_gauge!(
-        TIME_ZONES,
-        Unit::Count,
-        "Time zone database in use: 1 for the version in the label"
-    );
-    describe_gauge!(
-        CLOCK_AHEAD,
-        Unit::Seconds,
-        "How far the node's wall clock is ahead of cluster time"
-    );
-    describe_gauge!(
-        CLOCK_ERROR,
-        Unit::Seconds,
-        "How far the node's estimate of cluster time may lag the true value"
-    );
-    describe_counter!(
-        RENEWALS,
-        Unit::Count,
-        "Lease renewals sent by this node, by confirmation result"
-    );
-    describe_histogram!(
-        RENEWAL_SECONDS,
-        Unit::Seconds,
-        "Time from sending a lease renewal to receiving its confirmation"
-    );
-    describe_histogram!(
-        ROUND_SECONDS,
-        Unit::Seconds,
-        "Duration of one quorum round that confirms this node's leadership"
-    );
-    describe_histogram!(
-        ROUND_RENEWALS,
-        Unit::Count,
-        "Lease renewals confirmed by one quorum round"
-    );
-    describe_histogram!(
-        LEADERLESS_SECONDS,
-        Unit::Seconds,
-        "Duration of each period in which this node had no known control plane leader"
-    );
-    describe_counter!(
-        NODES_DOWN,
-        Unit::Count,
-        "Nodes that this node declared down while it was the leader"
-    );
-    describe_gauge!(
-        LOSSES_TOLERATED,
-        Unit::Count,
-        "Voters that the cluster can lose and still keep running; 0 on a standalone node"
-    );
-    describe_counter!(MOVES_PLANNED, Unit::Count, "Planned shard moves started by this node");
-    describe_gauge!(SCHEDULES, Unit::Count, "Number of schedules in the cluster");
-    describe_histogram!(
-        SCHEDULE_BATCH_CHANGES,
-        Unit::Count,
-        "Schedule changes per batch proposed by this node"
-    );
-    describe_histogram!(
-        SCHEDULE_BATCH_SECONDS,
-        Unit::Seconds,
-        "Time from proposing a batch of schedule changes to applying it on this node"
-    );
-    describe_counter!(
-        SCHEDULE_LATE,
-        Unit::Count,
-        "Schedule occurrences that this node skipped because they were too late to fire"
-    );
-    describe_counter!(SHARDS_MOVED, Unit::Count, "Shard ownership changes, by reason");
+callboard_transport::metric_names! {
+    /// The number of commands applied to the replicated state. Label: `command`.
+    pub const COMMANDS_APPLIED: &str = "callboard_control_commands_applied_total";
+    /// The duration of one durable write to the Raft log.
+    pub const LOG_COMMIT_SECONDS: &str = "callboard_control_log_commit_seconds";
+    /// The size of the latest snapshot.
+    pub const SNAPSHOT_BYTES: &str = "callboard_control_snapshot_bytes";
+    /// 1 while this node is the control plane's leader, otherwise 0.
+    pub const IS_LEADER: &str = "callboard_control_is_leader";
+    /// The current Raft term.
+    pub const TERM: &str = "callboard_control_term";
+    /// The version of the latest cluster view.
+    pub const VIEW_VERSION: &str = "callboard_control_view_version";
+    /// The version of the time zone database that this node uses: 1 for the version in the `version` label.
+    pub const TIME_ZONES: &str = "callboard_control_time_zones";
+    /// The number of renewals of this node's lease. Label: `confirmed`.
+    pub const RENEWALS: &str = "callboard_control_lease_renewals_total";
+    /// The time from sending a lease renewal to receiving its confirmation.
+    pub const RENEWAL_SECONDS: &str = "callboard_control_lease_renewal_seconds";
+    /// The duration of one quorum round that confirms this node's leadership.
+    pub const ROUND_SECONDS: &str = "callboard_control_lease_round_seconds";
+    /// The number of lease renewals confirmed by one quorum round.
+    pub const ROUND_RENEWALS: &str = "callboard_control_lease_round_renewals";
+    /// How far this node's wall clock is ahead of cluster time. The value is negative if the clock is behind.
+    pub const CLOCK_AHEAD: &str = "callboard_control_clock_ahead_seconds";
+    /// How far this node's estimate of cluster time may lag the true value. Delayed calls can be late by this much.
+    pub const CLOCK_ERROR: &str = "callboard_control_clock_error_seconds";
+    /// How long this node had no known leader, recorded each time it finds one.
+    pub const LEADERLESS_SECONDS: &str = "callboard_control_leaderless_seconds";
+    /// The number of nodes that this node declared down while it was the leader.
+    pub const NODES_DOWN: &str = "callboard_control_nodes_down_total";
+    /// The number of voters that the cluster can lose and still keep running.
+    pub const LOSSES_TOLERATED: &str = "callboard_control_losses_tolerated";
+    /// The number of planned shard moves that this node started while it was the leader.
+    pub const MOVES_PLANNED: &str = "callboard_control_moves_planned_total";
+    /// The number of shard ownership changes that this node observed. Label `why`: `moved` or `taken_over`.
+    pub const SHARDS_MOVED: &str = "callboard_control_shards_moved_total";
+    /// The number of schedules in the cluster.
+    pub const SCHEDULES: &str = "callboard_control_schedules";
+    /// The number of schedule changes in each batch that this node proposed.
+    pub const SCHEDULE_BATCH_CHANGES: &str = "callboard_control_schedule_batch_changes";
+    /// The time from proposing a batch of schedule changes to applying it on this node.
+    pub const SCHEDULE_BATCH_SECONDS: &str = "callboard_control_schedule_batch_seconds";
+    /// The number of occurrences that this node skipped because they were too late to fire.
+    pub const SCHEDULE_LATE: &str = "callboard_control_schedule_late_total";
+    /// On the leader, the number of log entries by which the slowest voter lags. 0 on other nodes.
+    pub const REPLICATION_LAG: &str = "callboard_control_replication_lag_entries";
 }
 
 pub(crate) fn replication_lag(entries: u64) {

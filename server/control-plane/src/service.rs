@@ -171,7 +171,6 @@ impl ControlPlane {
     #[boxed]
     pub async fn open(options: Options) -> Result<OpenedControlPlane, Error> {
         options.check()?;
-        crate::metrics::describe();
         let directory = options.data_dir.join(DIRECTORY);
         let peers = Peers::new(options.peer.clone());
         let place = directory.clone();

@@ -63,7 +63,9 @@ impl Storage<Key> for Atomics {
 
 impl Recorder {
     pub(super) fn new() -> Self {
-        Self { registry: Registry::new(Atomics), help: Mutex::default() }
+        let texts = [callboard_transport::metrics::HELP, callboard_control_plane::metrics::HELP];
+        let help = texts.concat().into_iter().map(|(name, text)| (name.to_owned(), text.into()));
+        Self { registry: Registry::new(Atomics), help: Mutex::new(help.collect()) }
     }
 
     /// Returns the current value of every series.

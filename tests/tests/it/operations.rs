@@ -226,6 +226,18 @@ async fn idle_connections_to_the_admin_port_are_limited_and_fail_no_probe() {
 }
 
 #[tokio::test]
+async fn the_metrics_of_connections_and_of_the_control_plane_have_help_texts() {
+    let service = Service::spawn(&[]);
+    service.until_readyz(200, "").await;
+    let _connection = TcpStream::connect(("127.0.0.1", service.gateway)).expect("the node listens");
+    let with_connection = |text: &String| text.contains("callboard_connections_open");
+    let scrape = || Some(get(service.admin, "/metrics")).filter(with_connection);
+    let text = eventually("a connection", scrape).await;
+    assert!(text.contains("# HELP callboard_connections_open Connections that"), "{text}");
+    assert!(text.contains("# HELP callboard_control_commands_applied_total The number"), "{text}");
+}
+
+#[tokio::test]
 async fn every_distribution_is_a_histogram() {
     let service = Service::spawn(&[]);
     let with_renewals = |text: &String| text.contains("callboard_control_lease_round_renewals");
