@@ -8,6 +8,9 @@
 //! - It returns no error if the broker refuses a fetch. Without the permission Read, a topic appears to be empty.
 //! - It continues a recreated topic at the old offset.
 //! - It waits for the long polls of all brokers. With two brokers and its default settings, events took 270 to 957 ms.
+//!
+//! The crate kafka-protocol has public codecs, but no connections, and krafka does not export its SASL mechanisms. Its
+//! decoder also drops repeated headers and the broker's time. krafka is therefore pinned to one version.
 
 use std::{sync::Arc, time::Duration};
 
