@@ -80,11 +80,6 @@ impl Imports {
             (module.as_str(), symbols.collect())
         })
     }
-
-    /// Returns true if nothing is imported.
-    pub fn is_empty(&self) -> bool {
-        self.modules.is_empty()
-    }
 }
 
 #[cfg(test)]

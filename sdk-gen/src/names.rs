@@ -45,11 +45,6 @@ pub fn camel(name: &str) -> String {
     words.fold(first, |name, word| name + &capital(&word))
 }
 
-/// Converts `set_language` to `SetLanguage`.
-pub fn pascal(name: &str) -> String {
-    words(name).iter().map(|word| capital(word)).collect()
-}
-
 /// Returns a field's name in ProtoJSON and in protobuf-es: each underscore is removed and the next letter is
 /// capitalised. Other characters are unchanged.
 pub fn proto_camel(name: &str) -> String {
@@ -93,17 +88,16 @@ mod tests {
 
     #[test]
     fn case_changes_keep_acronyms_and_digits_together() {
-        for (name, snake_name, camel_name, pascal_name) in [
-            ("SetLanguage", "set_language", "setLanguage", "SetLanguage"),
-            ("GetHTTPStatus2", "get_http_status2", "getHttpStatus2", "GetHttpStatus2"),
-            ("add", "add", "add", "Add"),
-            ("get_state", "get_state", "getState", "GetState"),
-            ("A", "a", "a", "A"),
-            ("V2Add", "v2_add", "v2Add", "V2Add"),
+        for (name, snake_name, camel_name) in [
+            ("SetLanguage", "set_language", "setLanguage"),
+            ("GetHTTPStatus2", "get_http_status2", "getHttpStatus2"),
+            ("add", "add", "add"),
+            ("get_state", "get_state", "getState"),
+            ("A", "a", "a"),
+            ("V2Add", "v2_add", "v2Add"),
         ] {
             assert_eq!(snake(name), snake_name);
             assert_eq!(camel(name), camel_name);
-            assert_eq!(pascal(name), pascal_name);
         }
         assert_eq!(proto_camel("foo_bar_2x"), "fooBar2x");
         assert_eq!(proto_camel("FooBar"), "FooBar");

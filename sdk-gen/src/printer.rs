@@ -141,11 +141,6 @@ impl Printer {
         self
     }
 
-    /// Returns true if nothing has been printed.
-    pub fn is_empty(&self) -> bool {
-        self.text.is_empty()
-    }
-
     /// Returns the text, which is empty or ends with exactly one newline.
     pub fn finish(self) -> String {
         let mut text = self.text;

@@ -272,18 +272,6 @@ impl ControlPlane {
         Ok((plane, handle))
     }
 
-    /// Returns the gRPC service for Raft traffic between nodes. It is served on the cluster listener.
-    #[must_use]
-    pub fn peer_service(&self) -> PeerService {
-        PeerService::new(self.peer_context.clone())
-    }
-
-    /// Returns the gRPC service for cluster membership. It is served on the cluster listener.
-    #[must_use]
-    pub fn membership_service(&self) -> Membership {
-        Membership::new(self.peer_context.clone(), self.handle.timings)
-    }
-
     /// Returns the cluster's id.
     #[must_use]
     pub fn cluster_id(&self) -> &str {

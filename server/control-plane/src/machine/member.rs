@@ -34,12 +34,6 @@ impl Member {
         &self.peer_address
     }
 
-    /// Returns the id of the node's data directory. It is empty if the record was created by command version 1.
-    #[must_use]
-    pub fn data_dir_id(&self) -> &Arc<str> {
-        &self.data_dir_id
-    }
-
     /// Returns the node's recorded incarnation id, or 0 if the node has not started since it joined.
     #[must_use]
     pub fn incarnation(&self) -> u64 {

@@ -68,13 +68,6 @@ struct PrefaceCheck {
 // === impl ConnectInfo ===
 
 impl ConnectInfo {
-    /// Creates the information without a real connection, for tests.
-    #[must_use]
-    pub fn new(tcp: TcpConnectInfo, certificate: Option<PeerCertificate>) -> Self {
-        let secured = TlsInfo { binding: Binding::default(), certificate };
-        Self { tcp, shared: Arc::new(Shared { secured: secured.into(), ..Shared::default() }) }
-    }
-
     /// Returns the local and remote addresses.
     #[must_use]
     pub fn tcp(&self) -> &TcpConnectInfo {

@@ -93,14 +93,6 @@ impl PeerDialer {
 
 // === impl PeerChannel ===
 
-impl PeerChannel {
-    /// Returns the peer's address.
-    #[must_use]
-    pub fn address(&self) -> &str {
-        &self.0.to.address
-    }
-}
-
 impl fmt::Debug for PeerChannel {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "PeerChannel({})", self.0.to)
