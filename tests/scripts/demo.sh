@@ -101,7 +101,9 @@ print(uuid.UUID(int=bits))'
 clean_run_minutes() {
   (cd tests && python3 -B -c '
 from runner import machine
-serial, parallel, calibration = 200, 950, 3.5
+serial = 80
+parallel = 560
+calibration = 1.25
 seconds = (serial + parallel / machine.processors()) * machine.calibration_seconds() / calibration
 print(max(1, round(0.6 * seconds / 60)), "to", max(3, round(1.4 * seconds / 60)))')
 }
