@@ -225,7 +225,9 @@ impl ForwardQueue {
                 continue;
             }
             let slot = QueueSlot::acquire(&self.held);
+            // The call may have started on this node before its shard moved.
             let sent = routed.call.begun;
+            // A delivery has no deadline, so limit its wait for an owner. Its sender retries it.
             let expires_at = match routed.call.delivery {
                 true => Tick::now().plus_millis(DELIVERY_TIMEOUT_MS),
                 false => Tick::NEVER,
@@ -236,7 +238,7 @@ impl ForwardQueue {
             let mut pending =
                 PendingForward { routed, returns, not_before, sent, refreshed, expires_at, slot };
             if pending.slot.is_none() {
-                pending.refuse(&mut answers, full);
+                pending.refuse(&mut answers, queue_full);
             } else {
                 forwards.push(pending);
             }
@@ -246,7 +248,7 @@ impl ForwardQueue {
             && let ForwardEvent::Calls(forwards) = unsent.into_inner()
         {
             for mut pending in forwards {
-                pending.refuse(&mut answers, full);
+                pending.refuse(&mut answers, queue_full);
             }
         }
         answers.flush();
@@ -301,7 +303,7 @@ fn cancelled(_: &PendingForward) -> CallError {
     )
 }
 
-fn full(pending: &PendingForward) -> CallError {
+fn queue_full(pending: &PendingForward) -> CallError {
     let (kind, text) = if pending.sent {
         let text = "this node's forwarding queue is full, and an earlier attempt of the call may have been applied. \
              Retry it later with the same request id";

@@ -199,14 +199,16 @@ impl Router {
         Ok(self.route_to(actor_type, key, None))
     }
 
+    /// Returns a permit for one instance of a pool. Another node or an operator names the instance in `key`. For a
+    /// client, this node chooses it.
     fn acquire_pool_permit(
         &self,
         requester: Requester,
-        pool: &TypeRuntime,
+        actor_type: &TypeRuntime,
         key: &str,
     ) -> Result<PoolPermit, CallError> {
         let invalid = || {
-            let name = &pool.view.name;
+            let name = &actor_type.view.name;
             let text = match key {
                 "" => format!(
                     "{name} is a pool: specify an instance number as the actor key. `callboard actors list {name} \
@@ -216,15 +218,16 @@ impl Router {
             };
             CallError::new(ErrorKind::InvalidActorKey, text)
         };
-        let asynchronous = match requester {
+        match requester {
             Requester::Node => {
-                let number = pool.view.instance_of(key).ok_or_else(invalid)?;
-                return pool.pool().map(|instances| instances.acquire(number)).ok_or_else(invalid);
+                let number = actor_type.view.instance_of(key).ok_or_else(invalid)?;
+                actor_type.pool().map(|pool| pool.acquire(number)).ok_or_else(invalid)
             }
-            Requester::Caller { asynchronous } => asynchronous,
-        };
-        let request = PoolRequest { node: self.node, asynchronous, chain: &[] };
-        pool.acquire_pool_permit(key, request)?.ok_or_else(invalid)
+            Requester::Caller { asynchronous } => {
+                let request = PoolRequest { node: self.node, asynchronous, chain: &[] };
+                actor_type.acquire_pool_permit(key, request)?.ok_or_else(invalid)
+            }
+        }
     }
 
     /// Builds the route to an actor whose key has been validated.

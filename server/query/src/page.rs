@@ -98,8 +98,8 @@ impl Page {
         )
     }
 
-    /// Encodes the splices that turn `earlier` into this page. Returns the whole page for a protobuf query, and if no
-    /// row remains.
+    /// Encodes the splices that turn `earlier` into this page. Returns the whole page for a protobuf query, and if the
+    /// two pages have no row in common.
     #[must_use]
     pub fn changes_since(&self, earlier: &Page) -> Encoded {
         if self.query.output.is_some() {

@@ -14,7 +14,7 @@ from typing import Any, Union
 
 
 def undeclared(kind: Any, stored: Any) -> Iterator[str]:
-    """Yields the names of undeclared fields at any depth of a JSON value of type `kind`."""
+    """Yields the undeclared fields of TypedDicts at any depth of a JSON value of type `kind`."""
     if not isinstance(stored, (dict, list)):
         return
     origin = typing.get_origin(kind)
@@ -24,7 +24,7 @@ def undeclared(kind: Any, stored: Any) -> Iterator[str]:
         yield from min((list(undeclared(one, stored)) for one in args), key=len)
     elif args and not isinstance(origin, type):  # NotRequired, and the like
         yield from undeclared(args[0], stored)
-    elif args and len(args) == (2 if isinstance(stored, dict) else 1):
+    elif args and len(args) == (2 if isinstance(stored, dict) else 1):  # dict[K, V], or list[T]
         for item in stored.values() if isinstance(stored, dict) else stored:
             yield from undeclared(args[-1], item)
     elif isinstance(stored, dict) and isinstance(kind, type):

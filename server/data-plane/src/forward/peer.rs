@@ -20,8 +20,8 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
 
 use super::{
-    Cancelled, ForwardEvent, PendingForward, cancelled, full, maybe_run, peers::Client, too_late,
-    wire,
+    Cancelled, ForwardEvent, PendingForward, cancelled, maybe_run, peers::Client, queue_full,
+    too_late, wire,
 };
 use crate::{
     budget::{Budget, MemoryCategory},
@@ -420,7 +420,7 @@ impl Peer {
 
     fn take(&mut self, mut pending: PendingForward) {
         if self.waiting.len() + self.flights.len() >= limits::FORWARDS_PER_PEER_MAX {
-            return pending.refuse(&mut self.answers, full);
+            return pending.refuse(&mut self.answers, queue_full);
         }
         // The delay applied only to the owner that rejected the call.
         pending.not_before = Tick(0);

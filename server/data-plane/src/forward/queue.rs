@@ -11,9 +11,9 @@ use hashbrown::{HashMap, HashSet};
 use tokio::{sync::mpsc, task::JoinSet};
 
 use super::{
-    Cancelled, ForwardEvent, Peers, PendingForward, cancelled, full,
+    Cancelled, ForwardEvent, Peers, PendingForward, cancelled,
     peer::{Peer, ToPeer},
-    too_late,
+    queue_full, too_late,
 };
 use crate::{
     call::{MessageSink, interrupted},
@@ -259,7 +259,7 @@ impl Forwarder {
                 && let ToPeer::Calls(forwards) = unsent.into_inner()
             {
                 for mut pending in forwards {
-                    pending.refuse(&mut self.answers, full);
+                    pending.refuse(&mut self.answers, queue_full);
                 }
             }
         }

@@ -272,18 +272,19 @@ fn sort_oneofs(message: &mut Message) {
     let optional = message.field.iter().filter(|field| field.proto3_optional());
     let synthetic: HashSet<i32> = optional.filter_map(|field| field.oneof_index).collect();
     let mut oneofs: Vec<_> = (0..).zip(std::mem::take(&mut message.oneof_decl)).collect();
-    oneofs.sort_by_key(|(was, _)| synthetic.contains(was));
-    let moved: HashMap<i32, i32> = oneofs.iter().map(|(was, _)| *was).zip(0..).collect();
+    oneofs.sort_by_key(|(index, _)| synthetic.contains(index));
+    let new_indexes: HashMap<i32, i32> = oneofs.iter().map(|(index, _)| *index).zip(0..).collect();
     message.oneof_decl = oneofs.into_iter().map(|(_, oneof)| oneof).collect();
-    let mut firsts = HashMap::new();
+    // Each field of a oneof takes the position of the oneof's first field. The stable sort then makes them adjacent.
+    let mut first_positions = HashMap::new();
     let mut fields: Vec<_> = std::mem::take(&mut message.field).into_iter().enumerate().collect();
-    for (at, field) in &mut fields {
-        if let Some(was) = field.oneof_index {
-            field.oneof_index = moved.get(&was).copied();
-            *at = *firsts.entry(was).or_insert(*at);
+    for (position, field) in &mut fields {
+        if let Some(index) = field.oneof_index {
+            field.oneof_index = new_indexes.get(&index).copied();
+            *position = *first_positions.entry(index).or_insert(*position);
         }
     }
-    fields.sort_by_key(|(at, _)| *at);
+    fields.sort_by_key(|(position, _)| *position);
     message.field = fields.into_iter().map(|(_, field)| field).collect();
 }
 
