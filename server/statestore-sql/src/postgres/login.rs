@@ -14,8 +14,9 @@ use tokio_postgres::{
 };
 use tokio_postgres_rustls::MakeRustlsConnect;
 use tokio_rustls::rustls::{
-    self, ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme,
+    self, ClientConfig, ConfigBuilder, DigitallySignedStruct, RootCertStore, SignatureScheme,
     client::{
+        WantsClientCert,
         danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
         verify_server_cert_signed_by_trust_anchor, verify_server_name,
     },
@@ -44,11 +45,8 @@ pub(super) async fn connect(target: &Target) -> Result<Connection, ConnectError>
         config.options(startup_options);
     }
     // sqlx reveals the password only in a URL, and cannot build one for every user and host.
-    if let Some(password) =
-        options.clone().username("user").socket("/socket").to_url_lossy().password()
-    {
-        config.password(Vec::from_iter(percent_decode_str(password)));
-    }
+    let login = options.clone().username("user").socket("/socket").to_url_lossy();
+    config.password(Vec::from_iter(percent_decode_str(login.password().unwrap_or_default())));
     // Without keepalive, an idle connection to a dead machine stays open for hours. The intervals are whole seconds.
     let pause = target.lease.max(Duration::from_secs(1));
     config.keepalives_idle(pause).keepalives_interval(pause).tcp_user_timeout(pause);
@@ -57,11 +55,15 @@ pub(super) async fn connect(target: &Target) -> Result<Connection, ConnectError>
         PgSslMode::Prefer => SslMode::Prefer,
         PgSslMode::Require | PgSslMode::VerifyCa | PgSslMode::VerifyFull => SslMode::Require,
     });
-    let tls = match (tls(&url, options.get_ssl_mode()), options.get_ssl_mode()) {
-        // An unusable client certificate must not prevent the fallback to plain text.
-        (Err(error), PgSslMode::Prefer) => return Err(ConnectError::Tls(error.why().into())),
-        (tls, _) => MakeRustlsConnect::new(tls?),
+    // An unusable client certificate is an error only if the server offers TLS. To find that out, connect with a
+    // configuration that trusts no server.
+    let (tls, tls_error) = match (tls(&url, options.get_ssl_mode()), options.get_ssl_mode()) {
+        (Err(error), PgSslMode::Prefer) => {
+            (builder(Some(RootCertStore::empty()), true)?.with_no_client_auth(), Some(error))
+        }
+        (tls, _) => (tls?, None),
     };
+    let tls = MakeRustlsConnect::new(tls);
     let host = match options.get_socket() {
         Some(folder) => folder.to_string_lossy(),
         None => options.get_host().trim_matches(['[', ']']).into(),
@@ -79,6 +81,7 @@ pub(super) async fn connect(target: &Target) -> Result<Connection, ConnectError>
         config.hostaddr(address.ip());
         match Connection::open(&config, tls.clone(), target.modes.pooled).await {
             Err(ConnectError::Unavailable(why)) => reasons.push(why),
+            Err(error @ ConnectError::Tls(_)) => return Err(tls_error.unwrap_or(error)),
             answer => return answer,
         }
     }
@@ -117,17 +120,7 @@ fn tls(url: &Url, mode: PgSslMode) -> Result<ClientConfig, ConnectError> {
             parameter(url, "sslrootcert").map(|file| certificates(&file)).transpose()?;
         custom_roots.into_iter().flatten().try_for_each(|root| roots.add(root)).map_err(refused)?;
     }
-    #[expect(deprecated, reason = "the recommended replacement needs a large C library")]
-    let provider = Arc::new(ring::default_provider());
-    let verifier = Verifier {
-        roots,
-        checks_name: matches!(mode, PgSslMode::VerifyFull),
-        algorithms: provider.signature_verification_algorithms,
-    };
-    let builder =
-        ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
-    let builder =
-        builder.map_err(refused)?.dangerous().with_custom_certificate_verifier(Arc::new(verifier));
+    let builder = builder(roots, matches!(mode, PgSslMode::VerifyFull))?;
     match (setting(url, "sslcert", "PGSSLCERT"), setting(url, "sslkey", "PGSSLKEY")) {
         _ if matches!(mode, PgSslMode::Disable | PgSslMode::Allow) => {
             Ok(builder.with_no_client_auth())
@@ -141,6 +134,19 @@ fn tls(url: &Url, mode: PgSslMode) -> Result<ClientConfig, ConnectError> {
         }
         _ => Err(refused("sslcert and sslkey must be given together")),
     }
+}
+
+fn builder(
+    roots: Option<RootCertStore>,
+    checks_name: bool,
+) -> Result<ConfigBuilder<ClientConfig, WantsClientCert>, ConnectError> {
+    #[expect(deprecated, reason = "the recommended replacement needs a large C library")]
+    let provider = Arc::new(ring::default_provider());
+    let algorithms = provider.signature_verification_algorithms;
+    let verifier = Arc::new(Verifier { roots, checks_name, algorithms });
+    let builder =
+        ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
+    Ok(builder.map_err(refused)?.dangerous().with_custom_certificate_verifier(verifier))
 }
 
 /// Verifies the server's certificate as far as the TLS mode asks.

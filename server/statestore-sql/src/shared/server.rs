@@ -168,7 +168,14 @@ impl Server {
         let mut options = self.dialect.pool(target);
         options.max_connections(2).connect_timeout(OPENING_WAIT).sqlx_logging(false);
         let pool = Database::connect(options).await;
-        pool.map_err(|error| Error::Unavailable(format!("{}: {error}", self.address)))
+        pool.map_err(|error| match error.to_string() {
+            // The driver's text would reveal a character of the password.
+            text if text.contains("saslprep") => Error::Refused(format!(
+                "{}: the user name or password has a character that SASLprep prohibits, such as an emoji; change it",
+                self.address
+            )),
+            text => Error::Unavailable(format!("{}: {text}", self.address)),
+        })
     }
 
     fn record_primary(&self, host: usize, session: &dyn Session, stage: Stage) {

@@ -212,3 +212,13 @@ fn sockets_connected_to(port: u16) -> Vec<TcpStream> {
         .filter(|socket| seen.insert(socket.local_addr().ok()))
         .collect()
 }
+
+#[tokio::test]
+async fn a_missing_or_unsupported_password_is_explained_without_showing_it() {
+    let server = Postgres::start();
+    server.sql("CREATE ROLE shop LOGIN PASSWORD 'secret😀'");
+    let why = refusal(&format!("postgres://shop@{}/postgres", server.host())).await;
+    assert!(why.contains("failed for user \"shop\""), "{why}");
+    let why = refusal(&format!("postgres://shop:secret😀@{}/postgres", server.host())).await;
+    assert!(why.contains("SASLprep") && !why.contains('😀'), "{why}");
+}

@@ -53,3 +53,13 @@ async fn on_mysql() {
     server.sql("CREATE USER certified REQUIRE X509; GRANT ALL ON callboard.* TO certified");
     is_verified(&server).await;
 }
+
+#[tokio::test]
+async fn an_unusable_client_certificate_is_an_error_only_if_the_server_offers_tls() {
+    let server = Postgres::start_tls();
+    let without_key = format!("?sslcert={}", server.file("ca.pem"));
+    let why = refusal(&format!("{}{without_key}", server.url())).await;
+    assert!(why.contains("sslkey"), "{why}");
+    let plain = Postgres::start();
+    open(&format!("{}{without_key}", plain.url())).await;
+}
