@@ -263,7 +263,8 @@ pub(crate) fn stored(columns: impl IntoIterator<Item: sea_orm::IdenStatic>) -> S
 }
 
 /// Starts an insert of all columns of an entity. It names them, because a newer release may have added a column.
-pub(crate) fn insert_into<E: EntityTrait>(entity: E) -> String {
-    let names = Vec::from_iter(E::Column::iter().map(|column| column.as_str()));
+pub(crate) fn insert_into<E: EntityTrait>(entity: E, quote: char) -> String {
+    let names =
+        Vec::from_iter(E::Column::iter().map(|it| format!("{quote}{}{quote}", it.as_str())));
     format!("INSERT INTO {} ({})", entity.table_name(), names.join(", "))
 }

@@ -165,7 +165,7 @@ impl Sql<'_> {
             ),
             Action::FinishBroadcasts => {
                 let columns = stored(broadcast_done::Column::iter());
-                let insert = insert_into(broadcast_done::Entity);
+                let insert = insert_into(broadcast_done::Entity, '`');
                 format!("{insert} SELECT {columns} FROM {} {}", self.join(index), keep(done_table))
             }
         }

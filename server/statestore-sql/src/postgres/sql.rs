@@ -96,7 +96,7 @@ impl<'a> Sql<'a> {
             ),
             Action::FinishBroadcasts => format!(
                 "{} SELECT r.* FROM {} ON CONFLICT DO NOTHING",
-                insert_into(broadcast_done::Entity),
+                insert_into(broadcast_done::Entity, '"'),
                 self.each_stored(&stored(broadcast_done::Column::iter()), "OFFSET 0")
             ),
         }

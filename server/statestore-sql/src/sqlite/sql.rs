@@ -48,7 +48,7 @@ pub(super) fn write(Write { action, rows }: &Write<'_>) -> String {
         ),
         Action::FinishBroadcasts => {
             let select = look_up(&stored(broadcast_done::Column::iter()), rows);
-            format!("{} {select} ON CONFLICT DO NOTHING", insert_into(broadcast_done::Entity))
+            format!("{} {select} ON CONFLICT DO NOTHING", insert_into(broadcast_done::Entity, '"'))
         }
     }
 }
