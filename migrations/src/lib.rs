@@ -12,6 +12,8 @@
 //! [`SCHEMA_VERSION`] is the number of migrations. [`MINIMUM_VERSION`] is the schema version of the oldest code that
 //! can work with this schema. Both are recorded in the database, and older code fails with [`MigrateError::Newer`].
 
+#![expect(elided_lifetimes_in_paths, reason = "a named lifetime would not match MigrationTrait")]
+
 use sea_orm::{ConnectionTrait, DbErr, ExprTrait};
 use sea_orm_migration::prelude::*;
 

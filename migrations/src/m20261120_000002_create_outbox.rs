@@ -19,10 +19,6 @@ const INDEX_EXISTS: &str = "1061 (42000)";
 pub(crate) struct Migration;
 
 #[async_trait::async_trait]
-#[expect(
-    elided_lifetimes_in_paths,
-    reason = "the trait hides the lifetime, and a named one would not match it"
-)]
 impl MigrationTrait for Migration {
     // A transaction leaves no partial schema after a crash.
     fn use_transaction(&self) -> Option<bool> {

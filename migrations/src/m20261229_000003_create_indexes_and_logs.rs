@@ -13,10 +13,6 @@ use crate::{
 pub(crate) struct Migration;
 
 #[async_trait::async_trait]
-#[expect(
-    elided_lifetimes_in_paths,
-    reason = "the trait hides the lifetime, and a named one would not match it"
-)]
 impl MigrationTrait for Migration {
     // A transaction leaves no partial schema after a crash.
     fn use_transaction(&self) -> Option<bool> {

@@ -6,6 +6,7 @@ use callboard_proto::{
     host::v1::{ConnectResponse, NodeFrame, Topology, node_frame},
     types::v1::{CallError, Kind, NodeAddress, Retry},
 };
+use prost::Message as _;
 use serde_json::json;
 use uuid::Uuid;
 
@@ -16,7 +17,6 @@ use super::{
     gateway,
     program::HOST_VERSION,
     second_version::SECOND,
-    server::Outgoing,
     session::{reply, run, turn},
     settings,
     versions::MOVED,
@@ -161,9 +161,9 @@ async fn unknown_frames(fixture: Fixture) -> Check {
     let mut session = host.session;
     // Unknown fields, as a later minor version might add: field 99 of NodeFrame, then field 98 of ConnectResponse.
     let unknown: &[u8] = &[0x0a, 0x04, 0x9a, 0x06, 0x01, 0x78, 0x92, 0x06, 0x01, 0x79];
-    session.send_message(Ok(Outgoing::Raw(unknown.into()))).await;
+    session.send_message(Ok(unknown.into())).await;
     let empty = ConnectResponse { frames: vec![NodeFrame { frame: None }] };
-    session.send_message(Ok(Outgoing::Frames(empty))).await;
+    session.send_message(Ok(empty.encode_to_vec().into())).await;
     let nodes = vec![NodeAddress { node_id: 1, address: host.server.address().to_string() }];
     let topology = Topology { nodes, view_version: 4 };
     session.send([node_frame::Frame::Topology(topology)]).await;

@@ -16,7 +16,6 @@ use super::{
     Scenario,
     check::{Check, Failure, ensure, json as payload, same},
     fixture::{Fixture, START_TIMEOUT},
-    server::Outgoing,
     session::{End, Session, error, reply, run, turn},
 };
 
@@ -237,7 +236,7 @@ async fn garbage(fixture: Fixture) -> Check {
     let mut host = fixture.host().await?;
     let (hello, _) = host.session.handshake().await?;
     let bytes: &[u8] = &[0x0a, 0xff, 0xff, 0xff, 0xff, 0x0f, 0x01];
-    host.session.send_message(Ok(Outgoing::Raw(bytes.into()))).await;
+    host.session.send_message(Ok(bytes.into())).await;
     // The stream is now unusable. Whether the runtime closes the connection or only fails the RPC, the host must
     // reconnect.
     let again = host

@@ -13,10 +13,9 @@ use std::{
     time::Duration,
 };
 
-use bytes::{Buf, BufMut, Bytes};
+use bytes::{Buf, Bytes};
 use callboard_proto::{
-    gateway::v1::gateway_service_server::GatewayServiceServer,
-    host::v1::{ConnectRequest, ConnectResponse},
+    gateway::v1::gateway_service_server::GatewayServiceServer, host::v1::ConnectRequest,
 };
 use prost::Message;
 use tokio::{net::TcpListener, runtime::Runtime, sync::mpsc, time::timeout};
@@ -24,7 +23,7 @@ use tokio_stream::wrappers::{ReceiverStream, TcpListenerStream};
 use tonic::{
     Request, Response, Status, Streaming,
     body::Body,
-    codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder},
+    codec::{Codec, DecodeBuf, Decoder},
     server::{Grpc, NamedService, StreamingService},
 };
 
@@ -35,18 +34,10 @@ use super::{
     session::Session,
     tools::{FakeActors, FakeDeadLetters, FakeSchedules},
 };
+use crate::codec::BytesCodec;
 
 /// The capacity of the queues of sessions and events.
 const WAITING_MAX: usize = 4096;
-
-/// A message from the server: valid frames or raw bytes.
-#[derive(Debug)]
-pub enum Outgoing {
-    /// A valid message.
-    Frames(ConnectResponse),
-    /// Arbitrary bytes, for testing that the SDK survives invalid input.
-    Raw(Bytes),
-}
 
 /// A running fake server. Dropping it closes the port and all connections.
 #[derive(Debug)]
@@ -201,8 +192,8 @@ impl tonic::codegen::Service<http::Request<Body>> for FakeHostService {
 }
 
 impl StreamingService<ConnectRequest> for FakeHostService {
-    type Response = Outgoing;
-    type ResponseStream = ReceiverStream<Result<Outgoing, Status>>;
+    type Response = Bytes;
+    type ResponseStream = ReceiverStream<Result<Bytes, Status>>;
     type Future =
         Pin<Box<dyn Future<Output = Result<Response<Self::ResponseStream>, Status>> + Send>>;
 
@@ -218,36 +209,22 @@ impl StreamingService<ConnectRequest> for FakeHostService {
     }
 }
 
+/// Sends raw bytes, so that a scenario can test an SDK with invalid messages.
 #[derive(Debug, Clone, Copy)]
 struct HostCodec;
 
 impl Codec for HostCodec {
-    type Encode = Outgoing;
+    type Encode = Bytes;
     type Decode = ConnectRequest;
-    type Encoder = HostCodec;
+    type Encoder = BytesCodec;
     type Decoder = HostCodec;
 
-    fn encoder(&mut self) -> HostCodec {
-        HostCodec
+    fn encoder(&mut self) -> BytesCodec {
+        BytesCodec
     }
 
     fn decoder(&mut self) -> HostCodec {
         HostCodec
-    }
-}
-
-impl Encoder for HostCodec {
-    type Item = Outgoing;
-    type Error = Status;
-
-    fn encode(&mut self, item: Outgoing, buffer: &mut EncodeBuf<'_>) -> Result<(), Status> {
-        match item {
-            Outgoing::Raw(bytes) => buffer.put(bytes),
-            Outgoing::Frames(message) => {
-                message.encode(buffer).map_err(|error| Status::internal(error.to_string()))?;
-            }
-        }
-        Ok(())
     }
 }
 

@@ -5,6 +5,7 @@ use std::{
     time::Duration,
 };
 
+use bytes::Bytes;
 use callboard_proto::{
     host::v1::{
         ConnectRequest, ConnectResponse, Hello, Limits, NodeFrame, Ping, Register, Registered,
@@ -13,6 +14,7 @@ use callboard_proto::{
     },
     types::v1::{ActorId, CallError, NodeAddress},
 };
+use prost::Message as _;
 use serde_json::Value;
 use tokio::{
     sync::mpsc,
@@ -20,10 +22,7 @@ use tokio::{
 };
 use tonic::{Status, Streaming};
 
-use super::{
-    check::{Check, Failure, ensure, json, read_json, same},
-    server::Outgoing,
-};
+use super::check::{Check, Failure, ensure, json, read_json, same};
 
 /// The timeout for an expected frame.
 pub const FRAME_TIMEOUT: Duration = Duration::from_secs(60);
@@ -51,7 +50,7 @@ pub struct Session {
     /// The minor version of the protocol to send in Welcome.
     pub protocol_minor: u32,
     inbound: Streaming<ConnectRequest>,
-    outbound: Option<mpsc::Sender<Result<Outgoing, Status>>>,
+    outbound: Option<mpsc::Sender<Result<Bytes, Status>>>,
     waiting: VecDeque<host_frame::Frame>,
     /// The number of stream messages received so far.
     pub messages: usize,
@@ -63,7 +62,7 @@ impl Session {
     pub(super) fn new(
         number: usize,
         inbound: Streaming<ConnectRequest>,
-        outbound: mpsc::Sender<Result<Outgoing, Status>>,
+        outbound: mpsc::Sender<Result<Bytes, Status>>,
     ) -> Self {
         Session {
             number,
@@ -149,11 +148,11 @@ impl Session {
     /// Sends frames in one message. If the host has disconnected, this succeeds and the next read fails.
     pub async fn send(&self, frames: impl IntoIterator<Item = node_frame::Frame>) {
         let frames = frames.into_iter().map(|frame| NodeFrame { frame: Some(frame) }).collect();
-        self.send_message(Ok(Outgoing::Frames(ConnectResponse { frames }))).await;
+        self.send_message(Ok(ConnectResponse { frames }.encode_to_vec().into())).await;
     }
 
     /// Sends a prebuilt message, or ends the stream with a status.
-    pub async fn send_message(&self, message: Result<Outgoing, Status>) {
+    pub async fn send_message(&self, message: Result<Bytes, Status>) {
         if let Some(outbound) = &self.outbound {
             // The send fails if the host has closed the connection.
             let _ = outbound.send(message).await;
