@@ -158,6 +158,7 @@ impl Reconciler {
         let is_tracked = !self.metadata.catalog.load().view.before_version_14;
         let differs = next.queries != current.queries
             || next.indexes != current.indexes
+            || next.deployment.origins != current.deployment.origins
             || next.log != current.log
             || next.projection.declared != current.projection.declared;
         is_tracked && applied.is_ok() && differs
