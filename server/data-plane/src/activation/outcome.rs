@@ -131,7 +131,8 @@ impl Outcomes {
             _ if may_be_forgotten => return OutcomeLookup::AskStore(created_at),
             _ => {}
         }
-        if self.older.iter().any(|(known, _)| *known == hash) {
+        // Most calls are newer than every pack. The store would find nothing for them, so they skip this scan.
+        if created_at <= self.spilled_until && self.older.iter().any(|(known, _)| *known == hash) {
             return OutcomeLookup::AskStore(created_at);
         }
         OutcomeLookup::New

@@ -28,6 +28,19 @@ fn the_newest_outcomes_are_answered_from_memory_and_older_ones_from_the_store() 
 }
 
 #[test]
+fn the_newest_spilled_outcome_is_found_with_and_without_its_creation_time() {
+    let created_at = Millis(1_790_000_000_000);
+    let id = crate::call::generate_id(created_at);
+    let mut outcomes = Outcomes::default();
+    outcomes.spill(StoredOutcome { request_id: id.clone(), created_at, ..outcome(1) });
+    outcomes.take_spill(1);
+    outcomes.on_committed(1);
+    for time in [created_at, Millis(0)] {
+        assert_eq!(outcomes.find(&id, time), OutcomeLookup::AskStore(time));
+    }
+}
+
+#[test]
 fn an_outcome_that_is_asked_for_again_and_again_is_never_forgotten() {
     let mut outcomes = Outcomes::default();
     outcomes.record(outcome(1));
