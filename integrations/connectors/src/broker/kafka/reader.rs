@@ -10,7 +10,8 @@
 //! - It waits for the long polls of all brokers. With two brokers and its default settings, events took 270 to 957 ms.
 //!
 //! The crate kafka-protocol has public codecs, but no connections, and krafka does not export its SASL mechanisms. Its
-//! decoder also drops repeated headers and the broker's time. krafka is therefore pinned to one version.
+//! decoder also drops repeated headers and the broker's time. rdkafka 0.40 hides transaction markers too, and its safe
+//! interface has no leader epochs or topic ids. krafka is therefore pinned to one version.
 
 use std::{sync::Arc, time::Duration};
 
