@@ -29,11 +29,20 @@ pub(super) fn parameters(rows: &Rows<'_>, row: usize) -> impl Params {
 
 /// Writes rows. Returns the positions of those for which the statement changed nothing.
 pub(super) fn write(connection: &StoreConnection, write: &Write<'_>) -> Result<Vec<usize>, Error> {
-    let mut unchanged = Vec::new();
     if write.rows.is_empty() {
-        return Ok(unchanged);
+        return Ok(Vec::new());
     }
-    let mut statement = connection.prepare(&sql::write(write))?;
+    write_with(connection, &sql::write(write), write)
+}
+
+/// Like [`write()`], with the text that [`sql::write`] has built for the same columns and action.
+pub(super) fn write_with(
+    connection: &StoreConnection,
+    text: &str,
+    write: &Write<'_>,
+) -> Result<Vec<usize>, Error> {
+    let mut unchanged = Vec::new();
+    let mut statement = connection.prepare(text)?;
     for row in 0..write.rows.len() {
         if statement.execute(parameters(&write.rows, row))? == 0 {
             unchanged.push(row);

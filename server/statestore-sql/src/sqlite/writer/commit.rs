@@ -1,6 +1,6 @@
 //! Writes the rows of a commit plan, in the caller's transaction.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, sync::OnceLock};
 
 use callboard_migrations::entities::actors::Column;
 use callboard_statestore::{ActorCommit, Error, IndexBackfill};
@@ -12,7 +12,7 @@ use crate::{
     rows::{Action, stored},
     sqlite::{
         connection::StoreConnection,
-        executor::{parameters, write},
+        executor::{parameters, write, write_with},
         sql,
     },
     writes,
@@ -23,9 +23,12 @@ pub(super) fn write_actors<'a>(
     connection: &StoreConnection,
     actors: &[&'a ActorCommit],
 ) -> Result<BTreeMap<&'a ActorId, Revision>, Error> {
+    // Nearly every commit runs this statement, so its text is built only once.
+    static UPDATE: OnceLock<String> = OnceLock::new();
     let (new, known): (Vec<&ActorCommit>, Vec<&ActorCommit>) =
         actors.iter().partition(|item| item.previous == Revision::ZERO);
-    let not_updated = write(connection, &writes::known_actors(&known).write(Action::Update))?;
+    let update = writes::known_actors(&known).write(Action::Update);
+    let not_updated = write_with(connection, UPDATE.get_or_init(|| sql::write(&update)), &update)?;
     let mut missed = Vec::from_iter(not_updated.into_iter().map(|at| &known[at].id));
     if !new.is_empty() {
         let not_created = write(connection, &writes::new_actors(&new).write(Action::CreateActors))?;
