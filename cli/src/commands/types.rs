@@ -8,10 +8,10 @@ pub(super) mod evolution;
 mod list;
 mod remove;
 
-use callboard_proto::control::v1::GetActorTypeRequest;
+use callboard_proto::{control::v1::GetActorTypeRequest, json::Json, types::v1 as pb};
 use clap::Subcommand;
 
-use crate::{args::Global, connection::Connection, failure::Failure};
+use crate::{args::Global, connection::Connection, failure::Failure, payload};
 
 /// The subcommands of `callboard types`.
 #[derive(Subcommand)]
@@ -62,4 +62,19 @@ pub(super) async fn descriptor_set(
     };
     let answer = connection.call(connection.types().get_actor_type(request)).await?;
     Ok(answer.descriptor_set.into())
+}
+
+/// Converts an actor's state to JSON for display. Fetches the type's descriptors if the state needs them.
+pub(super) async fn state_as_json(
+    connection: &Connection,
+    actor: &pb::ActorId,
+    state: Option<pb::Payload>,
+) -> Result<Json, Failure> {
+    let Some(state) = state else { return Ok(Json::Null) };
+    let descriptors = if payload::needs_descriptors(&state) {
+        descriptor_set(connection, &actor.system, &actor.r#type).await?
+    } else {
+        Vec::new()
+    };
+    Ok(payload::to_display_json(&state, &descriptors))
 }

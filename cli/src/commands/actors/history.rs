@@ -15,10 +15,9 @@ use serde::Serialize;
 use crate::{
     actor_ref::{ActorRef, name_of},
     args::Global,
-    commands::{actors::manage::AtArgs, types::descriptor_set},
+    commands::{actors::manage::AtArgs, types::state_as_json},
     failure::Failure,
     output::{self, Printable},
-    payload,
 };
 
 /// The arguments of `callboard actors history`.
@@ -134,17 +133,7 @@ impl StateAtArgs {
         let request = GetRevisionRequest { actor: Some(actor.clone()), at, as_json: false };
         let answer = connection.call(connection.actors().get_revision(request)).await?;
         let revision = answer.revision.unwrap_or_default();
-        let state = match answer.state {
-            None => Json::Null,
-            Some(state) => {
-                let descriptors = if payload::needs_descriptors(&state) {
-                    descriptor_set(&connection, &actor.system, &actor.r#type).await?
-                } else {
-                    Vec::new()
-                };
-                payload::to_display_json(&state, &descriptors)
-            }
-        };
+        let state = state_as_json(&connection, &actor, answer.state).await?;
         global.reporter().detail(&format!("{} at revision {}", self.actor, revision.revision));
         Ok(global.printer().one(&PastState {
             actor: name_of(&actor),

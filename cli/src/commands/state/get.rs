@@ -5,21 +5,16 @@ use std::{
     io::{self, Write},
 };
 
-use callboard_proto::{
-    gateway::v1::{GetStateRequest, GetStateResponse},
-    json::Json,
-};
+use callboard_proto::{gateway::v1::GetStateRequest, json::Json};
 use clap::Args;
 use serde::Serialize;
 
 use crate::{
     actor_ref::{ActorRef, name_of},
     args::Global,
-    commands::types::descriptor_set,
-    connection::Connection,
+    commands::types::state_as_json,
     failure::{Exit, Failure},
     output::Printable,
-    payload,
 };
 
 /// The arguments of `callboard state get`.
@@ -75,31 +70,13 @@ impl GetArgs {
         }
         global.reporter().detail(&format!("{} is at revision {}", self.actor, answer.revision));
         let revision = answer.revision;
-        let tags = answer.tags.clone().into_iter().collect();
-        let state = read(&connection, &actor.system, &actor.r#type, answer).await?;
+        let tags = answer.tags.into_iter().collect();
+        let state = match Json::parse(&answer.json_text) {
+            Ok(from_server) => from_server,
+            Err(_) => state_as_json(&connection, &actor, answer.state).await?,
+        };
         Ok(global.printer().one(&State { actor: name_of(&actor), revision, state, tags })?)
     }
-}
-
-/// Returns the state as JSON, using the server's conversion if present and decoding the payload otherwise.
-async fn read(
-    connection: &Connection,
-    system: &str,
-    actor_type: &str,
-    answer: GetStateResponse,
-) -> Result<Json, Failure> {
-    if let Ok(json) = Json::parse(&answer.json_text) {
-        return Ok(json);
-    }
-    let Some(state) = answer.state else {
-        return Ok(Json::Null);
-    };
-    let descriptors = if payload::needs_descriptors(&state) {
-        descriptor_set(connection, system, actor_type).await?
-    } else {
-        Vec::new()
-    };
-    Ok(payload::to_display_json(&state, &descriptors))
 }
 
 #[cfg(test)]
@@ -112,7 +89,7 @@ mod tests {
         let state = State {
             actor: "Counter/u1".into(),
             revision: 4,
-            state: payload::parse_inline(r#"{"total": "12"}"#).expect("JSON"),
+            state: crate::payload::parse_inline(r#"{"total": "12"}"#).expect("JSON"),
             tags: BTreeMap::from([("tier".into(), "gold".into())]),
         };
         let mut out = Vec::new();
