@@ -25,6 +25,8 @@ use crate::{
 
 /// Commits, and restores the server's default idle timeout for the time between transactions.
 const COMMIT: &str = "SET wait_timeout = DEFAULT; COMMIT";
+/// On Galera these are two requests, and a client that stalls between them must not keep its locks.
+const GALERA_COMMIT: &str = "COMMIT; SET wait_timeout = DEFAULT";
 const ROLLBACK: &str = "ROLLBACK; SET wait_timeout = DEFAULT";
 
 #[derive(Debug)]
@@ -65,6 +67,7 @@ impl Columns for MySqlRow {
 }
 
 impl MySqlSession {
+    /// Runs statements that may be part of a transaction. Their values are digits, so a semicolon always ends a statement.
     async fn run(&mut self, text: String) -> Result<Vec<Row>, Failure> {
         if text.len() + 1 >= self.packet_bytes {
             let bytes = text.len();
@@ -73,7 +76,16 @@ impl MySqlSession {
             );
             return Err(Error::Rejected(reason).into());
         }
-        script(&mut self.connection, text).await
+        if !self.is_galera {
+            return script(&mut self.connection, text).await;
+        }
+        // If Galera aborts a transaction during a request with several statements, it may report no error and run the
+        // rest outside the transaction. COMMIT would then succeed although the writes were rolled back.
+        let mut rows = Vec::new();
+        for statement in text.split(';') {
+            rows.extend(script(&mut self.connection, statement.into()).await?);
+        }
+        Ok(rows)
     }
 
     /// Runs one statement for each chunk of the rows.
@@ -148,11 +160,12 @@ impl Session for MySqlSession {
     /// Treats every error as an unknown outcome. A Galera member that loses contact with its cluster reports an error
     /// for COMMIT, although the other members may have applied the transaction.
     async fn commit(&mut self) -> Result<(), CommitError> {
-        script(&mut self.connection, COMMIT.into()).await.map(drop).map_err(CommitError::Unknown)
+        let text = if self.is_galera { GALERA_COMMIT } else { COMMIT };
+        self.run(text.into()).await.map(drop).map_err(CommitError::Unknown)
     }
 
     async fn roll_back(&mut self) -> Result<(), Failure> {
-        script(&mut self.connection, ROLLBACK.into()).await.map(drop)
+        self.run(ROLLBACK.into()).await.map(drop)
     }
 
     async fn query(&mut self, statement: &Statement) -> Result<Vec<Row>, Failure> {

@@ -47,6 +47,7 @@ struct Shared {
     next: AtomicU8,
     hit: AtomicUsize,
     requests: AtomicUsize,
+    scripts: AtomicUsize,
     /// Changes whenever a response is withheld from the client.
     swallowed: watch::Sender<()>,
     held: watch::Sender<bool>,
@@ -65,6 +66,7 @@ impl Proxy {
             next: AtomicU8::new(Fault::None as u8),
             hit: AtomicUsize::new(0),
             requests: AtomicUsize::new(0),
+            scripts: AtomicUsize::new(0),
             swallowed: watch::Sender::new(()),
             held: watch::Sender::new(false),
             cut: watch::Sender::new(0),
@@ -110,6 +112,11 @@ impl Proxy {
     /// Returns the number of requests since the last call. A request that exceeds one packet may count several times.
     pub(crate) fn take_round_trips(&self) -> usize {
         self.shared.requests.swap(0, Ordering::SeqCst)
+    }
+
+    /// Returns how many requests in MySQL transactions had several statements.
+    pub(crate) fn scripts(&self) -> usize {
+        self.shared.scripts.load(Ordering::SeqCst)
     }
 
     /// Cuts every connection.
@@ -175,11 +182,15 @@ async fn requests(
     responses: &Responses,
 ) {
     let mut commits = Commits::default();
+    let mut in_transaction = false;
     let mut buffer = vec![0; 64 * 1_024];
     loop {
         let Ok(count @ 1..) = from.read(&mut buffer).await else { return };
         let part = &buffer[..count];
         shared.requests.fetch_add(1, Ordering::SeqCst);
+        let is_script = in_transaction && part.windows(2).any(|pair| pair == b"; ");
+        shared.scripts.fetch_add(is_script.into(), Ordering::SeqCst);
+        in_transaction = part.ends_with(b"BEGIN") || in_transaction && !part.ends_with(b"COMMIT");
         let fault = match commits.is_commit(part) {
             true => shared.next.swap(Fault::None as u8, Ordering::SeqCst),
             false => Fault::None as u8,

@@ -66,6 +66,18 @@ async fn a_commit_whose_connection_is_cut_at_once_is_never_guessed(kind: Kind) {
     assert_eq!(proxy.hits(), 40);
 }
 
+/// Galera may hide an abort in a request with several statements. That race is too rare to provoke here.
+#[tokio::test]
+async fn galera_gets_the_statements_of_a_transaction_one_at_a_time() {
+    let database = Kind::Galera.database();
+    let (proxy, url) = Proxy::start(&format!("{}?sslmode=disable", &*database)).await;
+    let store = open(&url).await;
+    proxy.next(Fault::CutAfter);
+    commit(&store, vec![turn("a", 0, b"1")]).await;
+    assert_eq!(proxy.hits(), 1);
+    assert_eq!(proxy.scripts(), 0);
+}
+
 async fn an_accepted_call_is_looked_up_too(kind: Kind) {
     let database = kind.database();
     let (proxy, url) = Proxy::start(&database).await;
