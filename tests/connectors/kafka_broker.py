@@ -1,5 +1,6 @@
 """Apache Kafka from its Maven artifacts, with a listener for each kind of authentication."""
 
+import contextlib
 import fcntl
 import subprocess
 
@@ -163,6 +164,18 @@ class Kafka(Broker):
         for consumer in self.consumers.values():
             consumer.close()
         self.service.kill()
+
+    @contextlib.contextmanager
+    def extra_server(self, number):
+        """Adds a broker to the cluster for the duration of the block."""
+        server = Server(self.folder, number, self.controller)
+        try:
+            yield server.start()
+        finally:
+            server.kill()
+            # Kafka advertises a killed broker until its heartbeat times out. The next test's
+            # connector would refuse the cluster, because that address is not an allowed host.
+            eventually(lambda: number not in self.admin.list_topics(timeout=TIMEOUT).brokers)
 
     def create(self, name, partitions=4, config=None, replicas=(1,), last=None):
         """`last` replaces the replicas of the last partition."""

@@ -11,7 +11,7 @@ import contract  # noqa: E402
 import kafka_formats  # noqa: E402
 import kafka_security  # noqa: E402
 import kafka_source  # noqa: E402
-from kafka_broker import Kafka, Server  # noqa: E402
+from kafka_broker import Kafka  # noqa: E402
 from processes import eventually  # noqa: E402
 from services import Message  # noqa: E402
 
@@ -94,11 +94,8 @@ def test_a_rejected_event_does_not_affect_the_others_in_its_batch(app, broker, n
 
 @pytest.fixture
 def second(broker):
-    server = Server(broker.folder, 2, broker.controller)
-    try:
-        yield server.start()
-    finally:
-        server.kill()
+    with broker.extra_server(2) as server:
+        yield server
 
 
 def test_source_and_sink_follow_a_new_leader(app, broker, second, name):
@@ -133,10 +130,7 @@ def test_source_and_sink_follow_a_new_leader(app, broker, second, name):
 
 def test_an_unclean_election_stops_the_source(app, broker, second, name):
     """The log has grown past the cursor again before the source sees it."""
-    third = Server(broker.folder, 3, broker.controller)
-    with contextlib.ExitStack() as stack:
-        stack.callback(third.kill)
-        third.start()
+    with broker.extra_server(3) as third:
         broker.create(name, 1, {"unclean.leader.election.enable": "true"}, replicas=(2, 3))
         hosts = [f"--allow-host={it.addresses['SASL']}" for it in (second, third)]
         connector = app.add_connector(broker, *hosts)
