@@ -17,12 +17,13 @@ import type {
   Deliver as DeliverName,
   Durability as DurabilityName,
   Kind as KindName,
+  RetrySettings,
 } from "./definition.js";
 import type { Duration } from "./duration.js";
 import { toMillis } from "./duration.js";
 import { action as actionOption } from "./gen/callboard/options/v1/options_pb.js";
-import type { ActionDefinition, ActorTypeDefinition } from "./gen/callboard/type/v1/type_pb.js";
-import { ActionDefinitionSchema, ActorTypeDefinitionSchema, Deliver, Durability, Kind } from "./gen/callboard/type/v1/type_pb.js";
+import type { ActionDefinition, ActorTypeDefinition, RetryPolicy } from "./gen/callboard/type/v1/type_pb.js";
+import { ActionDefinitionSchema, ActorTypeDefinitionSchema, Deliver, Durability, Kind, RetryPolicySchema } from "./gen/callboard/type/v1/type_pb.js";
 import type { JsonActor } from "./json-actor.js";
 import { JsonSchemas } from "./json-schema.js";
 import type { JsonSafe } from "./json/type-check.js";
@@ -221,21 +222,17 @@ function actionOf(action: AnyAction, { internal, retry, turnTimeout }: ActionSet
     speculationOff: action.speculationOff,
     streaming: action.streaming ?? false,
     turnTimeoutMs: millis(turnTimeout),
-    ...(retry === undefined
-      ? {}
-      : {
-          retry: {
-            attemptsMax: retry.attempts ?? 0,
-            pauseMs: millis(retry.pause),
-            pauseMaxMs: millis(retry.maxPause),
-            reasons: [...(retry.reasons ?? [])],
-          },
-        }),
+    ...(retry && { retry: retryPolicyOf(retry) }),
   });
 }
 
+/** Converts a retry policy for the protocol. */
+export function retryPolicyOf({ attempts = 0, pause, maxPause, reasons = [] }: RetrySettings): RetryPolicy {
+  return create(RetryPolicySchema, { attemptsMax: attempts, pauseMs: millis(pause), pauseMaxMs: millis(maxPause), reasons: [...reasons] });
+}
+
 /** Converts an optional duration to milliseconds for the protocol, where 0 selects the server's default. */
-function millis(duration: Duration | undefined): bigint {
+export function millis(duration: Duration | undefined): bigint {
   return BigInt(duration === undefined ? 0 : toMillis(duration));
 }
 

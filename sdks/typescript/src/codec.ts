@@ -31,6 +31,9 @@ export const JSON_TYPE = "application/json";
 /** Media type of protobuf payloads. */
 export const PROTOBUF_TYPE = "application/protobuf";
 
+/** The payload for "no value". @internal */
+export const NO_VALUE = payload("", "", new Uint8Array());
+
 const decoder = new TextDecoder("utf-8", { fatal: true });
 
 /** Returns true if the payload represents "no value". @internal */

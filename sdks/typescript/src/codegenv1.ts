@@ -9,3 +9,6 @@ export { protobufAction, protobufQuery, protobufStreamingAction } from "./defini
 export type { Next } from "./describe.js";
 export type { CallOptions, Invoker } from "./invoker.js";
 export { ActorRef } from "./invoker.js";
+export type { HostedWorkflow, WorkflowDef } from "./workflow/definition.js";
+export { declareWorkflow, defineWorkflow } from "./workflow/definition.js";
+export type { Workflow } from "./workflow/handle.js";

@@ -57,3 +57,8 @@ export type { SagaProgress, SagaSpec, SagaStatus, SagaStep, SagaTurn } from "./s
 export { defineSaga, Saga } from "./saga.js";
 export type { ActionSchemas, ActorSchemas, Schema } from "./schema.js";
 export { SDK_VERSION } from "./version.js";
+export type { CallsToRun, HostedWorkflow, ValueType, WorkflowDef, WorkflowSpec } from "./workflow/definition.js";
+export { declareWorkflow, defineWorkflow, jsonValue, toRun } from "./workflow/definition.js";
+export type { Limit, RaceResult, StepOptions, Workflow, WorkflowCallOptions } from "./workflow/handle.js";
+export type { RunStarted, RunStatus, WorkflowRun } from "./workflow/run.js";
+export type { StepContext } from "./workflow/step.js";

@@ -190,6 +190,8 @@ export interface ActionDef<Arg = unknown, ArgInit = Arg, Reply = unknown, ReplyI
   readonly streaming?: boolean;
   /** True for a query or log read, which any node serves without a host. */
   readonly query?: boolean;
+  /** True if a call may wait for a long time, so that a client's later calls must not queue behind it. */
+  readonly unordered?: boolean;
   /** The argument's codec. */
   readonly input: Codec<Arg, ArgInit>;
   /** The reply's codec. */

@@ -82,7 +82,7 @@ type ReadBy<S, Otherwise> = [S] extends [Schema] ? OutputOf<S> : Otherwise;
  * The type that can be encoded with schema `S`. For Zod 4 this includes the output type, because Zod can convert an
  * output back to its input.
  */
-type WrittenFor<S, Otherwise> = [S] extends [Schema] ? InputOf<S> | (S extends { readonly encode: unknown } ? OutputOf<S> : never) : Otherwise;
+export type WrittenFor<S, Otherwise> = [S] extends [Schema] ? InputOf<S> | (S extends { readonly encode: unknown } ? OutputOf<S> : never) : Otherwise;
 /** The state type: the state schema's output or, without a schema, the return type of `initial`. */
 type StateBy<Schemas, State> = Schemas extends { readonly state: infer S extends Schema } ? OutputOf<S> : State;
 /**

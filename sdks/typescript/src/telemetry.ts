@@ -43,22 +43,22 @@ export function withActiveTrace(metadata: Record<string, string>): Record<string
   return active === undefined || "traceparent" in metadata ? metadata : { ...active, ...metadata };
 }
 
-/** Starts the span of a turn. Returns undefined if no tracer provider is registered. */
-export function beginSpan(spec: TurnSpec): TurnSpan | undefined {
+/** Starts the span of a turn, or of a step's attempt. Returns undefined if no tracer provider is registered. */
+export function beginSpan(spec: TurnSpec, action = spec.action, attempt = spec.attempt): TurnSpan | undefined {
   const api = registered();
   const provider = api?.trace;
   if (api === undefined || provider === undefined) {
     return undefined;
   }
   return ignoringErrors(() => {
-    const { actor, action } = spec;
+    const { actor } = spec;
     const attributes = {
       "callboard.system": actor.system,
       "callboard.actor.type": actor.type,
       "callboard.actor.key": actor.key,
       "callboard.action": action,
       "callboard.request_id": spec.requestId,
-      "callboard.attempt": spec.attempt,
+      "callboard.attempt": attempt,
     };
     const parent = parentOf(spec.metadata, api.propagation);
     const tracer = provider.getTracer(SDK_NAME, SDK_VERSION);

@@ -33,7 +33,7 @@ test("durations have units, and invalid ones are rejected", () => {
   assert.deepEqual([toMillis(250), toMillis("1.5s"), toMillis("2m"), toMillis("1h"), toMillis("7ms")], [
     250, 1_500, 120_000, 3_600_000, 7,
   ]);
-  for (const nonsense of [-1, Number.NaN, "2 s", "s", "1d"]) {
+  for (const nonsense of [-1, Number.NaN, "2 s", "s", "1w"]) {
     assert.throws(() => toMillis(nonsense as number), RangeError, String(nonsense));
   }
 });

@@ -1,6 +1,7 @@
 /** The methods of the browser client. Each one converts its arguments to a request, and frames to results. */
 import type { ActorDef } from "../definition.js";
 import { toMillis } from "../duration.js";
+import { WorkflowRun } from "../workflow/run.js";
 import { CallboardError, localError } from "./errors.js";
 import { randomId, stringify } from "./json.js";
 import { type Request, Requests } from "./requests.js";
@@ -54,6 +55,16 @@ export class Client {
         typeof name === "symbol" || name in target || name === "then" || name === "toJSON"
           ? Reflect.get(target, name)
           : (argument: unknown, options?: T.CallOptions) => this.call({ type, key }, name, argument, options),
+    });
+  }
+
+  /** Returns the handle for a run of a workflow: `client.workflow<typeof onboard>("Onboard", id).signal("approved")`. */
+  workflow<Def extends T.WorkflowTypes = T.WorkflowTypes>(type: string, id: string): T.RunOf<Def> {
+    return new WorkflowRun(id, async (action, argument, options = {}) => {
+      const target = ordered("call", { type, key: id }, action, options);
+      // A signal must not queue behind a wait for the result that depends on it.
+      const { orderKey: _, ...unordered } = target;
+      return this.#once(action === "run" || action === "result" ? unordered : target, argument, options);
     });
   }
 

@@ -1,6 +1,7 @@
 /** The client for web pages: calls, channels, live queries and logs on one WebSocket. It has no dependencies. */
 export type { Duration } from "../duration.js";
 export { ExactNumber } from "../json/exact-number.js";
+export type { RunStarted, RunStatus } from "../workflow/run.js";
 export { Client, connect } from "./client.js";
 export { CallboardError } from "./errors.js";
 export type * from "./types.js";

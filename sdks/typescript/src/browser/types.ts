@@ -1,6 +1,7 @@
 /** The options and results of the browser client. */
-import type { ActorDef, ArgInitOf, ReplyOf, Streaming } from "../definition.js";
+import type { ActorDef, AnyAction, ArgInitOf, ReplyOf, Streaming } from "../definition.js";
 import type { Duration } from "../duration.js";
+import type { WorkflowRun } from "../workflow/run.js";
 import type { CallboardError } from "./errors.js";
 
 /** The part of `WebSocket` that the client uses. */
@@ -67,6 +68,20 @@ export type ActorRef<Def extends ActorDef> = {
     options?: CallOptions,
   ) => Promise<ReplyOf<Def["actions"][Name]>>;
 };
+
+/** The part of a workflow's definition that has the types of its values. */
+export interface WorkflowTypes {
+  readonly actions: { readonly run: AnyAction };
+  readonly signalValues?: Readonly<Record<string, unknown>>;
+}
+
+/** The handle for a run of a JSON workflow. */
+export type RunOf<Def extends WorkflowTypes> = WorkflowRun<
+  ArgInitOf<Def["actions"]["run"]>,
+  ReplyOf<Def["actions"]["run"]>,
+  NonNullable<Def["signalValues"]>,
+  CallOptions
+>;
 
 /** Selects a page of a query. */
 export interface PageOptions {

@@ -32,6 +32,9 @@ import { toStringValues } from "../string-values.js";
 import { unixMillis } from "../turn/outputs.js";
 import type { ServerOptions } from "../wire/channel-factory.js";
 import { ChannelFactory } from "../wire/channel-factory.js";
+import type { WorkflowDef } from "../workflow/definition.js";
+import { signalAction } from "../workflow/definition.js";
+import { WorkflowRun } from "../workflow/run.js";
 import { readAction } from "./action-stream.js";
 import { ActorTools } from "./actors.js";
 import { CallOrder } from "./call-order.js";
@@ -168,6 +171,13 @@ export class Client extends ClientQueries implements Invoker {
       this.#pools.add(def.type);
     }
     return refTo(this, def, key);
+  }
+
+  /** Returns the handle for a run of a workflow. The run need not exist yet. */
+  workflow<Input, Result, Signals>(def: WorkflowDef<Input, Result, Signals>, id: string): WorkflowRun<Input, Result, Signals, CallOptions> {
+    const ref = new ActorRef(this, { system: this.system, type: def.type, key: keyOf(def, id, true) });
+    const actionOf = (name: string): AnyAction => (def.actions as ActionMap)[name] ?? signalAction(def.spec, name.slice("signal.".length));
+    return new WorkflowRun(id, (name, argument, options) => ref.$call(actionOf(name), argument, options));
   }
 
   /** Calls an action and waits for its reply. The methods of an actor reference call this method. */
@@ -352,7 +362,7 @@ export class Client extends ClientQueries implements Invoker {
   ): Promise<InvokeResponse> {
     const request = this.#request(target, action, argument, mode, options);
     const now = Number(request.createdAtMs);
-    const isOrdered = !action.query && request.delayMs === 0n && request.dueAtMs === 0n && !this.#pools.has(target.type);
+    const isOrdered = !action.query && !action.unordered && request.delayMs === 0n && request.dueAtMs === 0n && !this.#pools.has(target.type);
     const attempts: Attempts<InvokeResponse> = {
       createdAtMs: now,
       requestId: request.requestId,

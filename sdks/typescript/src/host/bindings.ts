@@ -3,14 +3,21 @@ import type { AnyActor, Binding } from "../binding.js";
 import { bind } from "../binding.js";
 import { INIT_NAMES } from "../definition.js";
 import type { Logger } from "../logger.js";
+import type { HostedWorkflow } from "../workflow/definition.js";
+
+/** The types of a host, by name. */
+export interface HostedTypes {
+  readonly bindings: ReadonlyMap<string, Binding>;
+  readonly workflows: ReadonlyMap<string, HostedWorkflow>;
+}
 
 /**
- * Returns the bindings by type name.
+ * Binds the actors, and checks that all names are unique.
  *
  * @param entry The function that the user called, for error messages.
  */
-export function bindAll(entry: string, actors: readonly AnyActor[], logger: Logger): Map<string, Binding> {
-  if (actors.length === 0) {
+export function bindAll(entry: string, actors: readonly AnyActor[], defs: readonly HostedWorkflow[], logger: Logger): HostedTypes {
+  if (actors.length + defs.length === 0) {
     throw new TypeError(`A host needs at least one actor type: ${entry}({ actors: [counter] }).`);
   }
   const bindings = new Map<string, Binding>();
@@ -22,7 +29,14 @@ export function bindAll(entry: string, actors: readonly AnyActor[], logger: Logg
     bindings.set(binding.def.type, binding);
   }
   bindings.forEach((binding) => warnOfSetup(binding, logger));
-  return bindings;
+  const workflows = new Map<string, HostedWorkflow>();
+  for (const def of defs) {
+    if (bindings.has(def.type) || workflows.has(def.type)) {
+      throw new TypeError(`The workflow "${def.type}" has the name of another workflow or actor type; rename one of them.`);
+    }
+    workflows.set(def.type, def);
+  }
+  return { bindings, workflows };
 }
 
 /** Warns about an action named "setup". Its author may not know that it also runs automatically on each activation. */

@@ -1,5 +1,5 @@
 /**
- * Checks for features that need protocol 1.1 or 1.2. An older node would silently ignore their fields, so the host
+ * Checks for features that need protocol 1.1 or later. An older node would silently ignore their fields, so the host
  * reports an error instead.
  */
 import { getOption } from "@bufbuild/protobuf";
@@ -14,6 +14,14 @@ import type { TurnCompletion } from "../turn/execution.js";
 const MINOR_NEEDED = 1;
 /** The minor version that added indexes, queries, projections and logs. */
 const QUERIES_MINOR = 2;
+/** The minor version that added workflows. */
+const WORKFLOWS_MINOR = 3;
+
+/** Returns an error if there are workflows and the node would take them for actor types without actions. */
+export function unsupportedWorkflows(defs: readonly ActorDef[], nodeMinor: number): CallboardError | undefined {
+  const names = nodeMinor >= WORKFLOWS_MINOR ? [] : defs.map(({ type }) => type);
+  return names.length === 0 ? undefined : tooOld(`workflows (${names.join(", ")}). Nothing was registered`);
+}
 
 /** Returns an error if the types have internal actions and the node is too old to enforce them, otherwise undefined. */
 export function unsupportedTypes(types: readonly ActorTypeDefinition[], nodeMinor: number): CallboardError | undefined {

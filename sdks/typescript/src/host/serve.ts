@@ -10,6 +10,7 @@ import { guarded, stderrLogger } from "../logger.js";
 import { handleUnawaitedErrors } from "../turn/unawaited-errors.js";
 import type { ServerOptions } from "../wire/channel-factory.js";
 import { ChannelFactory } from "../wire/channel-factory.js";
+import type { HostedWorkflow } from "../workflow/definition.js";
 import { bindAll } from "./bindings.js";
 import type { HostHealth, HostMode } from "./connection-manager.js";
 import { ConnectionManager } from "./connection-manager.js";
@@ -19,7 +20,9 @@ import { StrictLimit } from "./strict-limit.js";
 /** Settings of a host. */
 export interface ServeOptions extends ServerOptions {
   /** The actor types to run: classes, `actorOf(…)`, `defineActor(…)`. */
-  readonly actors: readonly AnyActor[];
+  readonly actors?: readonly AnyActor[];
+  /** The workflows to run. */
+  readonly workflows?: readonly HostedWorkflow[];
   /** The system that the types belong to. Default "default". */
   readonly system?: string;
   /**
@@ -88,7 +91,7 @@ const DRAIN_SECONDS_MAX = 604_800;
  * Starts a host for the given actor types. Resolves once a node is reachable and has registered the types.
  *
  * @throws CallboardError if the node rejects the types.
- * @throws TypeError if `actors` is empty, two actors have the same type name, a sidecar host has several nodes, or the
+ * @throws TypeError if there are no types, two types have the same name, a sidecar host has several nodes, or the
  *   connection settings or the CALLBOARD_HOST_* variables are invalid.
  */
 export async function serve(options: ServeOptions): Promise<Host> {
@@ -96,13 +99,13 @@ export async function serve(options: ServeOptions): Promise<Host> {
     options.drainTimeout ?? `${wholeNumber("CALLBOARD_HOST_DRAIN_SECONDS", 0, DRAIN_SECONDS_MAX) ?? DEFAULT_DRAIN_SECONDS}s`,
   );
   const logger = guarded(options.logger ?? stderrLogger());
-  const bindings = bindAll("serve", options.actors, logger);
+  const types = bindAll("serve", options.actors ?? [], options.workflows ?? [], logger);
   const credits =
     options.maxConcurrentTurns ?? wholeNumber("CALLBOARD_HOST_CONCURRENCY", 1, CONCURRENCY_MAX) ?? DEFAULT_TURNS;
   const connections = new ConnectionManager({
     identity: { instanceId: randomUUID(), labels: labelsOf(options) },
     system: options.system ?? "default",
-    bindings,
+    ...types,
     logger,
     access: new ChannelFactory(options),
     mode: options.mode ?? "cluster",

@@ -6,7 +6,6 @@ import { fromBinary } from "@bufbuild/protobuf";
 import type { ClientDuplexStream, ServiceError } from "@grpc/grpc-js";
 
 import { addressText, idToAddress } from "../address.js";
-import type { Binding } from "../binding.js";
 import { definitionOf, descriptorSetOf } from "../binding.js";
 import { CallboardError, Code, errorFromWire, errorToWire } from "../errors.js";
 import type { Limits, NodeFrame, Topology, Turn, TurnRun, Welcome } from "../gen/callboard/host/v1/host_pb.js";
@@ -17,8 +16,12 @@ import type { CallRequest } from "../turn/calls.js";
 import type { TurnCompletion, TurnEnvironment } from "../turn/execution.js";
 import { Execution } from "../turn/execution.js";
 import { BatchWriter } from "../wire/batch.js";
+import { workflowDefinitionOf } from "../workflow/definition.js";
+import type { WorkflowEnvironment } from "../workflow/execution.js";
+import { WorkflowExecution } from "../workflow/execution.js";
+import type { HostedTypes } from "./bindings.js";
 import { watchDeadline } from "./deadline.js";
-import { supportedEnd, unsupportedDeclarations, unsupportedTypes } from "./features.js";
+import { supportedEnd, unsupportedDeclarations, unsupportedTypes, unsupportedWorkflows } from "./features.js";
 import type { HostIdentity } from "./frames.js";
 import * as frames from "./frames.js";
 import type { StrictLimit } from "./strict-limit.js";
@@ -31,11 +34,9 @@ import { RecentIds } from "./recent-ids.js";
 export type SessionStream = ClientDuplexStream<Buffer, Buffer>;
 
 /** The configuration of a session. */
-export interface SessionConfig {
+export interface SessionConfig extends HostedTypes {
   readonly identity: HostIdentity;
   readonly system: string;
-  /** The bindings, keyed by actor type name. */
-  readonly bindings: ReadonlyMap<string, Binding>;
   readonly logger: Logger;
   readonly strictLimit: StrictLimit;
 }
@@ -71,6 +72,8 @@ export class Session implements TurnQueueEvents {
   readonly #queues = new Map<string, TurnQueue>();
   readonly #scheduler: TurnScheduler;
   readonly #turns = new Map<bigint, Execution>();
+  readonly #workflowEnvironment: WorkflowEnvironment;
+  readonly #executions = new Map<bigint, WorkflowExecution>();
   readonly #seen = new RecentIds();
   #unwatched: Execution[] = [];
   #limits: Limits | undefined;
@@ -99,6 +102,16 @@ export class Session implements TurnQueueEvents {
       alive: (turn) => this.#sendHeartbeat([turn]),
       message: (turn, message) => this.#writer.push(frames.message(turn.spec.turnId, message, this.#limits)),
     };
+    this.#workflowEnvironment = {
+      logger: config.logger,
+      payloadBytesMax: () => this.#limits?.payloadBytesMax || Infinity,
+      send: (value) => this.#writer.push(frames.encodeFrame({ case: "workflowRequest", value })),
+      end: ({ spec }, end) => {
+        this.#writer.push(frames.result(spec.turnId, end));
+        this.#executions.delete(spec.turnId);
+        this.#closeIfDone();
+      },
+    };
     this.#scheduler = new TurnScheduler((waiting) => this.#sendHeartbeat(waiting));
     stream.on("data", (message: Buffer) => this.#receive(message));
     stream.on("error", (error: ServiceError) => this.#close(error));
@@ -113,14 +126,16 @@ export class Session implements TurnQueueEvents {
   /** Registers the types. The result is reported through the `registered` or `refused` event. */
   register(): void {
     const defs = [...this.#config.bindings.values()].map(({ def }) => def);
-    const types = defs.map(definitionOf);
-    const refusal = unsupportedTypes(types, this.#nodeMinor) ?? unsupportedDeclarations(defs, this.#nodeMinor);
+    const workflows = [...this.#config.workflows.values()];
+    const types = [...defs.map(definitionOf), ...workflows.map(workflowDefinitionOf)];
+    const minor = this.#nodeMinor;
+    const refusal = unsupportedTypes(types, minor) ?? unsupportedDeclarations(defs, minor) ?? unsupportedWorkflows(workflows, minor);
     if (refusal !== undefined) {
       this.#events.refused(refusal);
       return;
     }
     this.#registerId += 1n;
-    this.#writer.push(frames.register(this.#registerId, this.#config.system, types, descriptorSetOf(defs)));
+    this.#writer.push(frames.register(this.#registerId, this.#config.system, types, descriptorSetOf([...defs, ...workflows])));
   }
 
   /** Sets the maximum number of concurrent turns. A strict limit is not divided. */
@@ -187,7 +202,12 @@ export class Session implements TurnQueueEvents {
           this.#registered(frame.value.error && errorFromWire(frame.value.error));
         }
         return;
+      case "workflowResponse":
+        return this.#executions.get(frame.value.turnId)?.receive(frame.value);
+      case "idleCheck":
+        return this.#executions.get(frame.value.turnId)?.answerIdleCheck(frame.value.number);
       case "cancel":
+        this.#executions.get(frame.value.turnId)?.cancel();
         return this.#turns.get(frame.value.turnId)?.abort("cancelled");
       case "window":
         return this.#turns.get(frame.value.turnId)?.stream?.grant(frame.value.bytes);
@@ -222,7 +242,7 @@ export class Session implements TurnQueueEvents {
     this.#limits = welcome.limits;
     this.#nodeMinor = welcome.protocolMinor;
     this.#strictLimit = welcome.strictLimit ? this.#config.strictLimit : undefined;
-    this.#strictLimit?.sessions.add(this.#turns);
+    this.#strictLimit?.sessions.add(this.#turns).add(this.#executions);
     if (welcome.limits !== undefined && welcome.limits.messageBytesMax > 0) {
       this.#writer.maxBytes = welcome.limits.messageBytesMax;
     }
@@ -274,7 +294,7 @@ export class Session implements TurnQueueEvents {
         continue;
       }
       if (binding === undefined) {
-        this.#writer.push(frames.result(turn.turnId, this.#unknownType(actor, turn)));
+        this.#execute(run, actor, turn);
         continue;
       }
       const execution = new Execution(binding, frames.specOf(run, actor, turn), this.#environment);
@@ -293,6 +313,17 @@ export class Session implements TurnQueueEvents {
     const state = run.state.case === "stateFull" ? run.state.value : undefined;
     queue.add({ image: { state, tags: run.tags }, turns });
     return queue;
+  }
+
+  /** Starts the execution of a workflow. It has no state, and so needs no queue. */
+  #execute(run: TurnRun, actor: ActorAddress, turn: Turn): void {
+    const def = this.#config.workflows.get(actor.type);
+    if (def === undefined || turn.execution === undefined) {
+      return this.#writer.push(frames.result(turn.turnId, this.#unknownType(actor, turn)));
+    }
+    const execution = new WorkflowExecution(def, frames.specOf(run, actor, turn), turn.execution.token, this.#workflowEnvironment);
+    this.#executions.set(turn.turnId, execution);
+    execution.start(turn.execution.eager);
   }
 
   #unknownType(actor: ActorAddress, { action, attempt, requestId }: Turn): TurnCompletion {
@@ -366,7 +397,7 @@ export class Session implements TurnQueueEvents {
   // === shutdown ===
 
   #closeIfDone(): void {
-    if (this.#drained && this.#turns.size === 0 && !this.#closed && !this.#halfClosed) {
+    if (this.#drained && this.#turns.size + this.#executions.size === 0 && !this.#closed && !this.#halfClosed) {
       this.#halfClosed = true;
       this.#writer.flushAll();
       this.#stream.end();
@@ -391,6 +422,8 @@ export class Session implements TurnQueueEvents {
     }
     this.#turns.clear();
     this.#strictLimit?.sessions.delete(this.#turns);
+    this.#executions.forEach((execution) => execution.cancel());
+    this.#strictLimit?.sessions.delete(this.#executions);
     this.#queues.clear();
     this.#scheduler.clear();
     this.#events.closed(error);

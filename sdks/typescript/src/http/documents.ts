@@ -30,9 +30,10 @@ interface TurnDocument {
   readonly epoch: number;
   readonly revision: number;
   readonly callback_url: string;
+  readonly execution?: { readonly value_bytes_max: number };
 }
 
-interface ErrorDocument extends Pick<CallError, "code" | "reason" | "message" | "metadata"> {
+export interface ErrorDocument extends Pick<CallError, "code" | "reason" | "message" | "metadata"> {
   readonly kind: "declared" | "exception" | "platform";
   readonly retry: boolean;
   readonly retry_after_ms: number;
@@ -44,6 +45,8 @@ export interface TurnRequest {
   readonly spec: TurnSpec;
   readonly image: ActorImage;
   readonly callbackUrl: string;
+  /** The size limit of a value, if the turn executes a workflow. */
+  readonly valueBytesMax: number | undefined;
 }
 
 /** Parses a turn. Throws if the text is not one. */
@@ -73,10 +76,11 @@ export function parseTurn(text: string): TurnRequest {
     clockOffsetMs: turn.clock_offset_ms,
   };
   const state = fieldPayload(text, turn, "state", turn.state_version);
-  return { spec, image: { state, tags: turn.tags }, callbackUrl: turn.callback_url };
+  return { spec, image: { state, tags: turn.tags }, callbackUrl: turn.callback_url, valueBytesMax: turn.execution?.value_bytes_max };
 }
 
-function fieldPayload<T>(text: string, parsed: T, name: keyof T & string, version = 0): Payload | undefined {
+/** Returns a field of a document as a payload, or undefined if it is absent. */
+export function fieldPayload<T>(text: string, parsed: T, name: keyof T & string, version = 0): Payload | undefined {
   return parsed[name] === undefined ? undefined : payload(withVersion(JSON_TYPE, version), "", Buffer.from(rawField(text, name)));
 }
 
@@ -118,12 +122,17 @@ function targetFields({ system, type, key }: ActorAddress): object {
 
 /** Writes the result of a failed turn. */
 export function errorText(error: CallError, stackTrace?: string, replyMetadata?: Record<string, string>): string {
+  return objectText({ error: errorFields(error, stackTrace), reply_metadata: replyMetadata });
+}
+
+/** Converts an error to its document. */
+export function errorFields(error: CallError, stackTrace: string | undefined): object {
   const { code, reason, message, metadata } = error;
   const kind = error.crashed ? "exception" : error.fromActor ? "declared" : "platform";
   const details = error.details.map(({ typeUrl, value }) => ({ type_url: typeUrl, value: Buffer.from(value).toString("base64") }));
   const retry = error.retry === Retry.SAFE;
   const fields: ErrorDocument = { kind, code, reason, message, metadata, details, retry, retry_after_ms: error.retryAfterMs };
-  return objectText({ error: { ...fields, stack_trace: stackTrace }, reply_metadata: replyMetadata });
+  return { ...fields, stack_trace: stackTrace };
 }
 
 /**
@@ -145,10 +154,14 @@ export function parseCallResult(text: string): CallOutcome {
     }
     return { case: "reply", value: fieldPayload(text, result, "reply") };
   }
-  const { kind, retry, retry_after_ms: retryAfterMs, ...fields } = result.error;
+  return { case: "error", value: parseError(result.error) };
+}
+
+/** Converts a document to an error. */
+export function parseError({ kind, retry, retry_after_ms: retryAfterMs, ...fields }: ErrorDocument): CallError {
   const details = fields.details.map(({ type_url: typeUrl, value }) => ({ typeUrl, value: Buffer.from(value, "base64") }));
   const origin = { fromActor: kind !== "platform", crashed: kind === "exception" };
   // The protocol has one retry flag. After a platform error, the call may have been applied.
   const advice = origin.fromActor ? Retry.SAFE : Retry.SAME_ID;
-  return { case: "error", value: create(CallErrorSchema, { ...fields, ...origin, details, retry: retry ? advice : Retry.NEVER, retryAfterMs }) };
+  return create(CallErrorSchema, { ...fields, ...origin, details, retry: retry ? advice : Retry.NEVER, retryAfterMs });
 }

@@ -1,15 +1,18 @@
 /** Authenticates and routes the proxy's requests, independently of the HTTP server. */
-import type { AnyActor, Binding } from "../binding.js";
+import type { AnyActor } from "../binding.js";
 import { variable } from "../environment.js";
 import { errorToWire, messageOf } from "../errors.js";
+import type { HostedTypes } from "../host/bindings.js";
 import { bindAll } from "../host/bindings.js";
 import type { Logger } from "../logger.js";
 import { guarded, stderrLogger } from "../logger.js";
 import { unknownAction } from "../turn/host-errors.js";
+import type { HostedWorkflow } from "../workflow/definition.js";
 import type { TurnRequest } from "./documents.js";
 import { errorText, parseTurn } from "./documents.js";
 import type { Respond } from "./http-turn.js";
 import { HttpTurn, refuse } from "./http-turn.js";
+import { HttpWorkflow } from "./http-workflow.js";
 import { manifestText } from "./manifest.js";
 import type { HeaderLookup } from "./signature.js";
 import { parseSecrets, signatureProblem } from "./signature.js";
@@ -17,7 +20,9 @@ import { parseSecrets, signatureProblem } from "./signature.js";
 /** Settings of an HTTP host. */
 export interface EndpointOptions {
   /** The actor types to run. They must use JSON and have no streaming actions. */
-  readonly actors: readonly AnyActor[];
+  readonly actors?: readonly AnyActor[];
+  /** The workflows to run. They must use JSON. */
+  readonly workflows?: readonly HostedWorkflow[];
   /** The proxy's signing secret, or several separated by commas. Default: the variable CALLBOARD_ENDPOINT_SECRET. */
   readonly secret?: string | undefined;
   /** Accepts unsigned requests if no secret is set. Use it only if nothing but the proxy can reach the endpoint. */
@@ -36,7 +41,7 @@ const DEFAULT_BODY_BYTES = 16 * 1024 * 1024;
 export class Endpoint {
   readonly logger: Logger;
   readonly maxBodyBytes: number;
-  readonly #bindings: ReadonlyMap<string, Binding>;
+  readonly #types: HostedTypes;
   readonly #manifest: string;
   readonly #keys: readonly Buffer[] | undefined;
 
@@ -55,9 +60,10 @@ export class Endpoint {
       throw new TypeError(`maxBodyBytes must be a positive integer, not ${this.maxBodyBytes}.`);
     }
     this.logger = guarded(options.logger ?? stderrLogger());
-    this.#bindings = bindAll(entry, options.actors, this.logger);
-    const defs = [...this.#bindings.values()].map(({ def }) => def);
-    this.#manifest = manifestText(defs, options.version || variable("CALLBOARD_HOST_VERSION"));
+    const { actors = [], workflows = [] } = options;
+    this.#types = bindAll(entry, actors, workflows, this.logger);
+    const defs = [...this.#types.bindings.values()].map(({ def }) => def);
+    this.#manifest = manifestText(defs, workflows, options.version || variable("CALLBOARD_HOST_VERSION"));
   }
 
   /**
@@ -90,7 +96,11 @@ export class Endpoint {
     } catch (error) {
       return refuse(respond, 400, `The request is not a turn: ${messageOf(error)}`);
     }
-    const binding = this.#bindings.get(request.spec.actor.type);
+    const workflow = this.#types.workflows.get(request.spec.actor.type);
+    if (workflow !== undefined) {
+      return new HttpWorkflow(workflow, request, this.logger, respond).start();
+    }
+    const binding = this.#types.bindings.get(request.spec.actor.type);
     if (binding === undefined) {
       respond(200, errorText(errorToWire(unknownAction(request.spec), false)));
       return undefined;

@@ -17,6 +17,19 @@ export function refuse(respond: Respond, status: number, message: string): undef
   respond(status, JSON.stringify({ message }));
 }
 
+/** Posts a document to one of the proxy's callback routes. */
+export async function postCallback({ callbackUrl }: TurnRequest, route: string, body: string, signal: AbortSignal): Promise<{ status: number; text: string }> {
+  const headers = { "content-type": "application/json" };
+  const response = await fetch(`${callbackUrl}/${route}`, { method: "POST", headers, body, signal, redirect: "manual" });
+  return { status: response.status, text: await response.text() };
+}
+
+/** Describes a failed callback without its URL, which contains a token. */
+export function explainCallback({ callbackUrl }: TurnRequest, error: unknown): string {
+  const cause = messageOf((error as Error).cause ?? error).replaceAll(callbackUrl, "CALLBACK_URL");
+  return `${cause}; check that the endpoint can reach the proxy's --callback-url`;
+}
+
 /** One turn. It responds exactly once. */
 export class HttpTurn implements TurnEnvironment {
   readonly logger: Logger;
@@ -65,7 +78,7 @@ export class HttpTurn implements TurnEnvironment {
   alive(execution: Execution): void {
     this.#post("heartbeat", "{}").catch((error: unknown) => {
       if (!execution.ended) {
-        execution.log("warn", "a heartbeat failed", { why: this.#explain(error) });
+        execution.log("warn", "a heartbeat failed", { why: explainCallback(this.#request, error) });
       }
     });
   }
@@ -76,12 +89,10 @@ export class HttpTurn implements TurnEnvironment {
 
   async #post(route: string, body: string): Promise<string> {
     const { signal } = (this.#callbacks ??= new AbortController());
-    const headers = { "content-type": "application/json" };
-    const response = await fetch(`${this.#request.callbackUrl}/${route}`, { method: "POST", headers, body, signal, redirect: "manual" });
-    const text = await response.text();
+    const { status, text } = await postCallback(this.#request, route, body, signal);
     // Status 400 has an error document for the action.
-    if (response.status !== 200 && response.status !== 400) {
-      throw new Error(`status ${response.status}`);
+    if (status !== 200 && status !== 400) {
+      throw new Error(`status ${status}`);
     }
     return text;
   }
@@ -92,17 +103,11 @@ export class HttpTurn implements TurnEnvironment {
    */
   #abandon(error: unknown): void {
     if (!this.#execution.ended) {
-      const why = this.#explain(error);
+      const why = explainCallback(this.#request, error);
       this.#execution.log("error", "a turn was abandoned, because a nested call got no result", { why });
       this.#execution.abort("detached");
       refuse(this.#respond, 503, `A nested call got no result: ${why}`);
     }
-  }
-
-  /** Describes a failed callback without its URL, which contains a token. */
-  #explain(error: unknown): string {
-    const cause = messageOf((error as Error).cause ?? error).replaceAll(this.#request.callbackUrl, "CALLBACK_URL");
-    return `${cause}; check that the endpoint can reach the proxy's --callback-url`;
   }
 
   #finish(end: TurnCompletion): void {

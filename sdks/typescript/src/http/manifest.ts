@@ -1,8 +1,10 @@
 /** Writes the manifest, in which an endpoint declares its actor types. */
 import { definitionOf } from "../binding.js";
 import type { ActorDef } from "../definition.js";
-import type { ActionDefinition, ActorTypeDefinition } from "../gen/callboard/type/v1/type_pb.js";
+import type { ActionDefinition, ActorTypeDefinition, RetryPolicy, WorkflowDefinition } from "../gen/callboard/type/v1/type_pb.js";
 import { Deliver, Durability, Kind } from "../gen/callboard/type/v1/type_pb.js";
+import type { WorkflowDef } from "../workflow/definition.js";
+import { workflowDefinitionOf } from "../workflow/definition.js";
 
 const KINDS: Record<number, string> = { [Kind.UNNAMED]: "keyed", [Kind.NAMED]: "named", [Kind.POOLED]: "pooled" };
 const DELIVERS: Record<number, string> = { [Deliver.ACTIVE]: "active", [Deliver.EVERY]: "every" };
@@ -17,10 +19,10 @@ const DURABILITIES: Record<number, string> = {
  *
  * @throws TypeError if a type uses protobuf or has a streaming action.
  */
-export function manifestText(defs: readonly ActorDef[], version: string | undefined): string {
+export function manifestText(defs: readonly ActorDef[], workflows: readonly WorkflowDef[], version: string | undefined): string {
   const types = defs.map(definitionOf);
   types.forEach(checkSupported);
-  return JSON.stringify({ version, types: types.map(typeEntry) }, (_name, value: unknown) =>
+  return JSON.stringify({ version, types: [...types.map(typeEntry), ...workflows.map(workflowEntry)] }, (_name, value: unknown) =>
     typeof value === "bigint" ? Number(value) : value,
   );
 }
@@ -86,10 +88,29 @@ function actionEntry({ retry, ...action }: ActionDefinition): object {
     internal: action.internal,
     speculation_off: action.speculationOff,
     turn_timeout_ms: action.turnTimeoutMs,
-    retry: retry && { attempts_max: retry.attemptsMax, pause_ms: retry.pauseMs, pause_max_ms: retry.pauseMaxMs, reasons: retry.reasons },
+    retry: retry && retryEntry(retry),
     argument_schema: parseSchema(action.inputJsonSchema),
     reply_schema: parseSchema(action.outputJsonSchema),
   };
+}
+
+/** Converts a retry policy to its document. */
+export function retryEntry({ attemptsMax, pauseMs, pauseMaxMs, reasons }: RetryPolicy): object {
+  return { attempts_max: attemptsMax, pause_ms: Number(pauseMs), pause_max_ms: Number(pauseMaxMs), reasons };
+}
+
+function workflowEntry(def: WorkflowDef): object {
+  const declared = workflowDefinitionOf(def).workflow as WorkflowDefinition;
+  if (declared.outputType || [declared, ...declared.signals].some(({ inputType }) => inputType)) {
+    throw new TypeError(`The workflow "${def.type}" uses protobuf, but an HTTP host supports only JSON. Run it with serve().`);
+  }
+  const workflow = {
+    retention_ms: declared.retentionMs,
+    input_schema: parseSchema(declared.inputJsonSchema),
+    result_schema: parseSchema(declared.outputJsonSchema),
+    signals: declared.signals.map(({ name, inputJsonSchema }) => ({ name, schema: parseSchema(inputJsonSchema) })),
+  };
+  return { name: def.type, workflow };
 }
 
 function parseSchema(text: string): unknown {

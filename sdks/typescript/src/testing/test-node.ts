@@ -8,12 +8,15 @@ import { serve } from "../host/serve.js";
 import type { Logger } from "../logger.js";
 import { stderrLogger } from "../logger.js";
 import type { ServerOptions } from "../wire/channel-factory.js";
+import type { HostedWorkflow } from "../workflow/definition.js";
 import { NodeProcess } from "./node-process.js";
 
 /** Settings of a test node. */
 export interface TestNodeOptions {
   /** The actor types to run. */
   readonly actors?: readonly AnyActor[];
+  /** The workflows to run. */
+  readonly workflows?: readonly HostedWorkflow[];
   /** The logger of the host. Default: standard error, at level "warn" and above. */
   readonly logger?: Logger;
 }
@@ -41,10 +44,10 @@ export class TestNode {
   }
 
   /** Starts a node and a host for the actors, and waits until they are ready. */
-  static async start({ actors = [], logger = stderrLogger("warn") }: TestNodeOptions = {}): Promise<TestNode> {
+  static async start({ actors = [], workflows = [], logger = stderrLogger("warn") }: TestNodeOptions = {}): Promise<TestNode> {
     const node = new TestNode(await NodeProcess.start(), logger);
     try {
-      await node.deploy(actors);
+      await node.deploy(actors, workflows);
     } catch (error) {
       await node.stop();
       throw error;
@@ -56,12 +59,12 @@ export class TestNode {
    * Replaces the host with one for these types. The actors keep their states, so a test can check a migration. Without
    * types, this only stops the host.
    */
-  async deploy(actors: readonly AnyActor[]): Promise<void> {
+  async deploy(actors: readonly AnyActor[], workflows: readonly HostedWorkflow[] = []): Promise<void> {
     await this.#host?.stop();
     this.#host = undefined;
-    if (actors.length > 0) {
+    if (actors.length + workflows.length > 0) {
       const labels = { "callboard.types": "" };
-      this.#host = await serve({ ...this.connection, actors, labels, logger: this.#logger, drainTimeout: DRAIN_TIMEOUT, handleSignals: false });
+      this.#host = await serve({ ...this.connection, actors, workflows, labels, logger: this.#logger, drainTimeout: DRAIN_TIMEOUT, handleSignals: false });
     }
   }
 

@@ -6,7 +6,7 @@
  */
 import { addressText } from "../address.js";
 import type { Binding, BoundAction } from "../binding.js";
-import { isNoValue, payload } from "../codec.js";
+import { isNoValue, NO_VALUE } from "../codec.js";
 import type { CallboardError } from "../errors.js";
 import { badArgument, errorToWire, isCrash, messageOf, stateUnreadable } from "../errors.js";
 import type { CallError, Payload } from "../gen/callboard/type/v1/type_pb.js";
@@ -97,7 +97,6 @@ export interface TurnCompletion {
 /** Why a turn is aborted. */
 export type AbortCause = "cancelled" | "timeout" | "detached";
 
-const NO_VALUE = payload("", "", new Uint8Array());
 const CANCELLED: TurnCompletion = { outcome: { case: "cancelled" } };
 
 /** A built-in action of every type. It decodes the state and reports whether that succeeded. */
@@ -408,7 +407,8 @@ function replyOf({ def }: BoundAction, result: unknown): Payload | undefined {
   return def.streaming === true ? undefined : (def.output.encode(result) as Payload | undefined);
 }
 
-function isThenable(value: unknown): value is PromiseLike<unknown> {
+/** Returns true for a value that `await` would wait for. */
+export function isThenable(value: unknown): value is PromiseLike<unknown> {
   return (
     typeof value === "object" && value !== null && typeof (value as PromiseLike<unknown>).then === "function"
   );

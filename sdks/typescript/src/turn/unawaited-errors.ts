@@ -13,6 +13,8 @@ import type { Logger } from "../logger.js";
 export interface ActionOrigin {
   readonly actor: ActorAddress;
   readonly action: string;
+  /** True if `action` names the step of a workflow. */
+  readonly isStep?: boolean;
 }
 
 const callers = new WeakMap<object, ActionOrigin>();
@@ -28,6 +30,11 @@ export function attributeError<E extends object>(caller: ActionOrigin, error: E)
 /** Runs an action in an async context, so that its unawaited work can be attributed to it. */
 export function runAs<T>(caller: ActionOrigin, action: () => T): T {
   return running.run(caller, action);
+}
+
+/** Returns the origin of the running code. */
+export function currentOrigin(): ActionOrigin | undefined {
+  return running.getStore();
 }
 
 /**

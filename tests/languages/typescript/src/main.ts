@@ -1,6 +1,7 @@
 // The TypeScript host of tests/proxy/languages_tests.py.
 import { defineActor, jsonAction, serve, to } from "@callboard/sdk";
 
+import { script } from "./script.js";
 import { values } from "./values.js";
 
 interface Pass {
@@ -27,4 +28,4 @@ const relay = defineActor({
   },
 });
 
-await serve({ actors: [relay, values] });
+await serve(process.env["SCRIPT_DIRECTORY"] ? { workflows: [script] } : { actors: [relay, values] });

@@ -11,7 +11,7 @@ import { file_google_protobuf_descriptor } from "@bufbuild/protobuf/wkt";
 
 /** Describes the file callboard/options/v1/options.proto. */
 export const file_callboard_options_v1_options: GenFile = /*@__PURE__*/ fileDesc(
-  "CiJjYWxsYm9hcmQvb3B0aW9ucy92MS9vcHRpb25zLnByb3RvEhRjYWxsYm9hcmQub3B0aW9ucy52MRocY2FsbGJvYXJkL3R5cGUvdjEvdHlwZS5wcm90bxogZ29vZ2xlL3Byb3RvYnVmL2Rlc2NyaXB0b3IucHJvdG8i1gMKDEFjdG9yT3B0aW9ucxIMCgRuYW1lGAEgASgJEiUKBGtpbmQYAiABKA4yFy5jYWxsYm9hcmQudHlwZS52MS5LaW5kEjEKCmR1cmFiaWxpdHkYAyABKA4yHS5jYWxsYm9hcmQudHlwZS52MS5EdXJhYmlsaXR5EhIKCnN0YXRlX3R5cGUYBCABKAkSFwoPaWRsZV90aW1lb3V0X21zGAUgASgEEhwKFHNuYXBzaG90X2ludGVydmFsX21zGAYgASgEEhcKD3R1cm5fdGltZW91dF9tcxgHIAEoBBIVCg1tYWlsYm94X2xpbWl0GAggASgNEg4KBnNoYXJkcxgJIAEoDRIXCg9zcGVjdWxhdGlvbl9vZmYYCiABKAgSEAoIcG9vbF9taW4YCyABKA0SEAoIcG9vbF9tYXgYDCABKA0SMwoHaW5kZXhlcxgNIAMoCzIiLmNhbGxib2FyZC50eXBlLnYxLkluZGV4RGVmaW5pdGlvbhI0Cgdzb3VyY2VzGA4gAygLMiMuY2FsbGJvYXJkLnR5cGUudjEuU291cmNlRGVmaW5pdGlvbhIrCgNsb2cYDyABKAsyHi5jYWxsYm9hcmQudHlwZS52MS5Mb2dTZXR0aW5ncyJCCgxRdWVyeU9wdGlvbnMSCwoDc3FsGAEgASgJEhIKCnJvd3NfZmllbGQYAiABKAkSEQoJcGFnZV9zaXplGAMgASgNIjoKDUFjdGlvbk9wdGlvbnMSFwoPc3BlY3VsYXRpb25fb2ZmGAEgASgIEhAKCGludGVybmFsGAIgASgIOlQKBWFjdG9yEh8uZ29vZ2xlLnByb3RvYnVmLlNlcnZpY2VPcHRpb25zGPGMAyABKAsyIi5jYWxsYm9hcmQub3B0aW9ucy52MS5BY3Rvck9wdGlvbnM6VQoGYWN0aW9uEh4uZ29vZ2xlLnByb3RvYnVmLk1ldGhvZE9wdGlvbnMY8owDIAEoCzIjLmNhbGxib2FyZC5vcHRpb25zLnYxLkFjdGlvbk9wdGlvbnM6UwoFcXVlcnkSHi5nb29nbGUucHJvdG9idWYuTWV0aG9kT3B0aW9ucxj1jAMgASgLMiIuY2FsbGJvYXJkLm9wdGlvbnMudjEuUXVlcnlPcHRpb25zOjEKCGFjdG9yX2lkEh0uZ29vZ2xlLnByb3RvYnVmLkZpZWxkT3B0aW9ucxjzjAMgASgIQhsKF2lvLmNhbGxib2FyZC5vcHRpb25zLnYxUAFiBnByb3RvMw",
+  "CiJjYWxsYm9hcmQvb3B0aW9ucy92MS9vcHRpb25zLnByb3RvEhRjYWxsYm9hcmQub3B0aW9ucy52MRocY2FsbGJvYXJkL3R5cGUvdjEvdHlwZS5wcm90bxogZ29vZ2xlL3Byb3RvYnVmL2Rlc2NyaXB0b3IucHJvdG8i1gMKDEFjdG9yT3B0aW9ucxIMCgRuYW1lGAEgASgJEiUKBGtpbmQYAiABKA4yFy5jYWxsYm9hcmQudHlwZS52MS5LaW5kEjEKCmR1cmFiaWxpdHkYAyABKA4yHS5jYWxsYm9hcmQudHlwZS52MS5EdXJhYmlsaXR5EhIKCnN0YXRlX3R5cGUYBCABKAkSFwoPaWRsZV90aW1lb3V0X21zGAUgASgEEhwKFHNuYXBzaG90X2ludGVydmFsX21zGAYgASgEEhcKD3R1cm5fdGltZW91dF9tcxgHIAEoBBIVCg1tYWlsYm94X2xpbWl0GAggASgNEg4KBnNoYXJkcxgJIAEoDRIXCg9zcGVjdWxhdGlvbl9vZmYYCiABKAgSEAoIcG9vbF9taW4YCyABKA0SEAoIcG9vbF9tYXgYDCABKA0SMwoHaW5kZXhlcxgNIAMoCzIiLmNhbGxib2FyZC50eXBlLnYxLkluZGV4RGVmaW5pdGlvbhI0Cgdzb3VyY2VzGA4gAygLMiMuY2FsbGJvYXJkLnR5cGUudjEuU291cmNlRGVmaW5pdGlvbhIrCgNsb2cYDyABKAsyHi5jYWxsYm9hcmQudHlwZS52MS5Mb2dTZXR0aW5ncyI1Cg9Xb3JrZmxvd09wdGlvbnMSDAoEbmFtZRgBIAEoCRIUCgxyZXRlbnRpb25fbXMYAiABKAQiQgoMUXVlcnlPcHRpb25zEgsKA3NxbBgBIAEoCRISCgpyb3dzX2ZpZWxkGAIgASgJEhEKCXBhZ2Vfc2l6ZRgDIAEoDSI6Cg1BY3Rpb25PcHRpb25zEhcKD3NwZWN1bGF0aW9uX29mZhgBIAEoCBIQCghpbnRlcm5hbBgCIAEoCDpUCgVhY3RvchIfLmdvb2dsZS5wcm90b2J1Zi5TZXJ2aWNlT3B0aW9ucxjxjAMgASgLMiIuY2FsbGJvYXJkLm9wdGlvbnMudjEuQWN0b3JPcHRpb25zOloKCHdvcmtmbG93Eh8uZ29vZ2xlLnByb3RvYnVmLlNlcnZpY2VPcHRpb25zGPaMAyABKAsyJS5jYWxsYm9hcmQub3B0aW9ucy52MS5Xb3JrZmxvd09wdGlvbnM6VQoGYWN0aW9uEh4uZ29vZ2xlLnByb3RvYnVmLk1ldGhvZE9wdGlvbnMY8owDIAEoCzIjLmNhbGxib2FyZC5vcHRpb25zLnYxLkFjdGlvbk9wdGlvbnM6UwoFcXVlcnkSHi5nb29nbGUucHJvdG9idWYuTWV0aG9kT3B0aW9ucxj1jAMgASgLMiIuY2FsbGJvYXJkLm9wdGlvbnMudjEuUXVlcnlPcHRpb25zOjEKCGFjdG9yX2lkEh0uZ29vZ2xlLnByb3RvYnVmLkZpZWxkT3B0aW9ucxjzjAMgASgIQhsKF2lvLmNhbGxib2FyZC5vcHRpb25zLnYxUAFiBnByb3RvMw",
   [file_callboard_type_v1_type, file_google_protobuf_descriptor],
 );
 
@@ -71,6 +71,22 @@ export const ActorOptionsSchema: GenMessage<ActorOptions> = /*@__PURE__*/
   messageDesc(file_callboard_options_v1_options, 0);
 
 /**
+ * Makes a service a workflow. Its method Run has the input and the result. The optional methods Start, Result and
+ * Cancel call the built-in actions of these names. Every other method is a signal.
+ */
+export type WorkflowOptions = Message<"callboard.options.v1.WorkflowOptions"> & {
+  /** The workflow's name. Empty means the service's own name without the package. */
+  name: string;
+
+  /** How long a finished run is kept, in milliseconds. 0 means 30 days. */
+  retentionMs: bigint;
+};
+
+/** Describes the message callboard.options.v1.WorkflowOptions. Use `create(WorkflowOptionsSchema)` to create one. */
+export const WorkflowOptionsSchema: GenMessage<WorkflowOptions> = /*@__PURE__*/
+  messageDesc(file_callboard_options_v1_options, 1);
+
+/**
  * Makes a method a query, which the node runs without a host. The fields of the request are its parameters. A method
  * that returns a stream is a live query.
  */
@@ -87,7 +103,7 @@ export type QueryOptions = Message<"callboard.options.v1.QueryOptions"> & {
 
 /** Describes the message callboard.options.v1.QueryOptions. Use `create(QueryOptionsSchema)` to create one. */
 export const QueryOptionsSchema: GenMessage<QueryOptions> = /*@__PURE__*/
-  messageDesc(file_callboard_options_v1_options, 1);
+  messageDesc(file_callboard_options_v1_options, 2);
 
 /** Describes one action. Read-only actions are marked with the standard option `idempotency_level = NO_SIDE_EFFECTS`. */
 export type ActionOptions = Message<"callboard.options.v1.ActionOptions"> & {
@@ -100,20 +116,24 @@ export type ActionOptions = Message<"callboard.options.v1.ActionOptions"> & {
 
 /** Describes the message callboard.options.v1.ActionOptions. Use `create(ActionOptionsSchema)` to create one. */
 export const ActionOptionsSchema: GenMessage<ActionOptions> = /*@__PURE__*/
-  messageDesc(file_callboard_options_v1_options, 2);
+  messageDesc(file_callboard_options_v1_options, 3);
 
 /** Makes the service an actor type. */
 export const actor: GenExtension<ServiceOptions, ActorOptions> = /*@__PURE__*/
   extDesc(file_callboard_options_v1_options, 0);
 
+/** Makes the service a workflow. */
+export const workflow: GenExtension<ServiceOptions, WorkflowOptions> = /*@__PURE__*/
+  extDesc(file_callboard_options_v1_options, 1);
+
 /** Describes the action. */
 export const action: GenExtension<MethodOptions, ActionOptions> = /*@__PURE__*/
-  extDesc(file_callboard_options_v1_options, 1);
+  extDesc(file_callboard_options_v1_options, 2);
 
 /** Makes the method a query instead of an action. */
 export const query: GenExtension<MethodOptions, QueryOptions> = /*@__PURE__*/
-  extDesc(file_callboard_options_v1_options, 2);
+  extDesc(file_callboard_options_v1_options, 3);
 
 /** Marks the request field whose value is the actor's key. */
 export const actor_id: GenExtension<FieldOptions, boolean> = /*@__PURE__*/
-  extDesc(file_callboard_options_v1_options, 3);
+  extDesc(file_callboard_options_v1_options, 4);

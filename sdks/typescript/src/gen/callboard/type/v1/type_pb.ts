@@ -9,7 +9,7 @@ import { file_google_protobuf_any } from "@bufbuild/protobuf/wkt";
 
 /** Describes the file callboard/type/v1/type.proto. */
 export const file_callboard_type_v1_type: GenFile = /*@__PURE__*/ fileDesc(
-  "ChxjYWxsYm9hcmQvdHlwZS92MS90eXBlLnByb3RvEhFjYWxsYm9hcmQudHlwZS52MRoZZ29vZ2xlL3Byb3RvYnVmL2FueS5wcm90byI0CgdBY3RvcklkEg4KBnN5c3RlbRgBIAEoCRIMCgR0eXBlGAIgASgJEgsKA2tleRgDIAEoCSI/CgdQYXlsb2FkEhQKDGNvbnRlbnRfdHlwZRgBIAEoCRIQCgh0eXBlX3VybBgCIAEoCRIMCgRkYXRhGAMgASgMIrUDCglDYWxsRXJyb3ISDAoEY29kZRgBIAEoBRIOCgZyZWFzb24YAiABKAkSDwoHbWVzc2FnZRgDIAEoCRInCgVyZXRyeRgEIAEoDjIYLmNhbGxib2FyZC50eXBlLnYxLlJldHJ5EhYKDnJldHJ5X2FmdGVyX21zGAUgASgNEhIKCmZyb21fYWN0b3IYBiABKAgSPAoIbWV0YWRhdGEYByADKAsyKi5jYWxsYm9hcmQudHlwZS52MS5DYWxsRXJyb3IuTWV0YWRhdGFFbnRyeRIlCgdkZXRhaWxzGAggAygLMhQuZ29vZ2xlLnByb3RvYnVmLkFueRIPCgdjcmFzaGVkGAkgASgIEkcKDnJlcGx5X21ldGFkYXRhGAogAygLMi8uY2FsbGJvYXJkLnR5cGUudjEuQ2FsbEVycm9yLlJlcGx5TWV0YWRhdGFFbnRyeRovCg1NZXRhZGF0YUVudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAEaNAoSUmVwbHlNZXRhZGF0YUVudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAEimQIKEEFjdGlvbkRlZmluaXRpb24SDAoEbmFtZRgBIAEoCRISCgppbnB1dF90eXBlGAIgASgJEhMKC291dHB1dF90eXBlGAMgASgJEhEKCXJlYWRfb25seRgEIAEoCBIXCg9zcGVjdWxhdGlvbl9vZmYYBSABKAgSLQoFcmV0cnkYBiABKAsyHi5jYWxsYm9hcmQudHlwZS52MS5SZXRyeVBvbGljeRIXCg90dXJuX3RpbWVvdXRfbXMYByABKAQSEQoJc3RyZWFtaW5nGAggASgIEhAKCGludGVybmFsGAkgASgIEhkKEWlucHV0X2pzb25fc2NoZW1hGAogASgJEhoKEm91dHB1dF9qc29uX3NjaGVtYRgLIAEoCSJcCgtSZXRyeVBvbGljeRIUCgxhdHRlbXB0c19tYXgYASABKA0SEAoIcGF1c2VfbXMYAiABKAQSFAoMcGF1c2VfbWF4X21zGAMgASgEEg8KB3JlYXNvbnMYBCADKAkivwcKE0FjdG9yVHlwZURlZmluaXRpb24SDAoEbmFtZRgBIAEoCRIlCgRraW5kGAIgASgOMhcuY2FsbGJvYXJkLnR5cGUudjEuS2luZBIxCgpkdXJhYmlsaXR5GAMgASgOMh0uY2FsbGJvYXJkLnR5cGUudjEuRHVyYWJpbGl0eRI0CgdhY3Rpb25zGAQgAygLMiMuY2FsbGJvYXJkLnR5cGUudjEuQWN0aW9uRGVmaW5pdGlvbhISCgpzdGF0ZV90eXBlGAUgASgJEg8KB3NlcnZpY2UYBiABKAkSFwoPaWRsZV90aW1lb3V0X21zGAcgASgEEhwKFHNuYXBzaG90X2ludGVydmFsX21zGAggASgEEhcKD3R1cm5fdGltZW91dF9tcxgJIAEoBBIVCg1tYWlsYm94X2xpbWl0GAogASgNEg4KBnNoYXJkcxgLIAEoDRIXCg9zcGVjdWxhdGlvbl9vZmYYDCABKAgSMgoGdGltZXJzGA0gAygLMiIuY2FsbGJvYXJkLnR5cGUudjEuVGltZXJEZWZpbml0aW9uEj0KDXN1YnNjcmlwdGlvbnMYDiADKAsyJi5jYWxsYm9hcmQudHlwZS52MS5DaGFubmVsU3Vic2NyaXB0aW9uEhAKCHBvb2xfbWluGA8gASgNEhAKCHBvb2xfbWF4GBAgASgNEhkKEWhpc3RvcnlfcmV2aXNpb25zGBEgASgNEhYKDmhpc3RvcnlfYWdlX21zGBIgASgEEhUKDXN0YXRlX3ZlcnNpb24YEyABKA0SEwoLb3V0Y29tZXNfbXMYFCABKAQSRgoIY29tbWVudHMYFSADKAsyNC5jYWxsYm9hcmQudHlwZS52MS5BY3RvclR5cGVEZWZpbml0aW9uLkNvbW1lbnRzRW50cnkSGQoRc3RhdGVfanNvbl9zY2hlbWEYFiABKAkSMwoHaW5kZXhlcxgXIAMoCzIiLmNhbGxib2FyZC50eXBlLnYxLkluZGV4RGVmaW5pdGlvbhIzCgdxdWVyaWVzGBggAygLMiIuY2FsbGJvYXJkLnR5cGUudjEuUXVlcnlEZWZpbml0aW9uEjQKB3NvdXJjZXMYGSADKAsyIy5jYWxsYm9hcmQudHlwZS52MS5Tb3VyY2VEZWZpbml0aW9uEisKA2xvZxgaIAEoCzIeLmNhbGxib2FyZC50eXBlLnYxLkxvZ1NldHRpbmdzGi8KDUNvbW1lbnRzRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgJOgI4ASIvCg9JbmRleERlZmluaXRpb24SDAoEbmFtZRgBIAEoCRIOCgZmaWVsZHMYAiABKAkifAoPUXVlcnlEZWZpbml0aW9uEgwKBG5hbWUYASABKAkSCwoDc3FsGAIgASgJEhIKCmlucHV0X3R5cGUYAyABKAkSEwoLb3V0cHV0X3R5cGUYBCABKAkSEgoKcm93c19maWVsZBgFIAEoCRIRCglwYWdlX3NpemUYBiABKA0ieQoQU291cmNlRGVmaW5pdGlvbhIMCgR0eXBlGAEgASgJEg4KBmFjdGlvbhgCIAEoCRILCgNrZXkYAyABKAkSDgoGZmllbGRzGAQgAygJEhYKDnNvdXJjZV9hY3Rpb25zGAUgAygJEhIKCnN0YXRlX29ubHkYBiABKAgiSAoLTG9nU2V0dGluZ3MSEwoLbWF4X2VudHJpZXMYASABKAQSEgoKbWF4X2FnZV9tcxgCIAEoBBIQCghpbnRlcm5hbBgDIAEoCCI2Cg9UaW1lckRlZmluaXRpb24SDgoGYWN0aW9uGAEgASgJEhMKC2ludGVydmFsX21zGAIgASgEImMKE0NoYW5uZWxTdWJzY3JpcHRpb24SDwoHY2hhbm5lbBgBIAEoCRIOCgZhY3Rpb24YAiABKAkSKwoHZGVsaXZlchgDIAEoDjIaLmNhbGxib2FyZC50eXBlLnYxLkRlbGl2ZXIiLwoLTm9kZUFkZHJlc3MSDwoHbm9kZV9pZBgBIAEoBBIPCgdhZGRyZXNzGAIgASgJKlIKBVJldHJ5EhUKEVJFVFJZX1VOU1BFQ0lGSUVEEAASDwoLUkVUUllfTkVWRVIQARIOCgpSRVRSWV9TQUZFEAISEQoNUkVUUllfU0FNRV9JRBADKk8KBEtpbmQSFAoQS0lORF9VTlNQRUNJRklFRBAAEg4KCktJTkRfTkFNRUQQARIQCgxLSU5EX1VOTkFNRUQQAhIPCgtLSU5EX1BPT0xFRBADKnIKCkR1cmFiaWxpdHkSGgoWRFVSQUJJTElUWV9VTlNQRUNJRklFRBAAEhYKEkRVUkFCSUxJVFlfRFVSQUJMRRABEhcKE0RVUkFCSUxJVFlfU05BUFNIT1QQAhIXChNEVVJBQklMSVRZX1ZPTEFUSUxFEAMqSQoHRGVsaXZlchIXChNERUxJVkVSX1VOU1BFQ0lGSUVEEAASEgoOREVMSVZFUl9BQ1RJVkUQARIRCg1ERUxJVkVSX0VWRVJZEAJCGAoUaW8uY2FsbGJvYXJkLnR5cGUudjFQAWIGcHJvdG8z",
+  "ChxjYWxsYm9hcmQvdHlwZS92MS90eXBlLnByb3RvEhFjYWxsYm9hcmQudHlwZS52MRoZZ29vZ2xlL3Byb3RvYnVmL2FueS5wcm90byI0CgdBY3RvcklkEg4KBnN5c3RlbRgBIAEoCRIMCgR0eXBlGAIgASgJEgsKA2tleRgDIAEoCSI/CgdQYXlsb2FkEhQKDGNvbnRlbnRfdHlwZRgBIAEoCRIQCgh0eXBlX3VybBgCIAEoCRIMCgRkYXRhGAMgASgMIrUDCglDYWxsRXJyb3ISDAoEY29kZRgBIAEoBRIOCgZyZWFzb24YAiABKAkSDwoHbWVzc2FnZRgDIAEoCRInCgVyZXRyeRgEIAEoDjIYLmNhbGxib2FyZC50eXBlLnYxLlJldHJ5EhYKDnJldHJ5X2FmdGVyX21zGAUgASgNEhIKCmZyb21fYWN0b3IYBiABKAgSPAoIbWV0YWRhdGEYByADKAsyKi5jYWxsYm9hcmQudHlwZS52MS5DYWxsRXJyb3IuTWV0YWRhdGFFbnRyeRIlCgdkZXRhaWxzGAggAygLMhQuZ29vZ2xlLnByb3RvYnVmLkFueRIPCgdjcmFzaGVkGAkgASgIEkcKDnJlcGx5X21ldGFkYXRhGAogAygLMi8uY2FsbGJvYXJkLnR5cGUudjEuQ2FsbEVycm9yLlJlcGx5TWV0YWRhdGFFbnRyeRovCg1NZXRhZGF0YUVudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAEaNAoSUmVwbHlNZXRhZGF0YUVudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAEimQIKEEFjdGlvbkRlZmluaXRpb24SDAoEbmFtZRgBIAEoCRISCgppbnB1dF90eXBlGAIgASgJEhMKC291dHB1dF90eXBlGAMgASgJEhEKCXJlYWRfb25seRgEIAEoCBIXCg9zcGVjdWxhdGlvbl9vZmYYBSABKAgSLQoFcmV0cnkYBiABKAsyHi5jYWxsYm9hcmQudHlwZS52MS5SZXRyeVBvbGljeRIXCg90dXJuX3RpbWVvdXRfbXMYByABKAQSEQoJc3RyZWFtaW5nGAggASgIEhAKCGludGVybmFsGAkgASgIEhkKEWlucHV0X2pzb25fc2NoZW1hGAogASgJEhoKEm91dHB1dF9qc29uX3NjaGVtYRgLIAEoCSJcCgtSZXRyeVBvbGljeRIUCgxhdHRlbXB0c19tYXgYASABKA0SEAoIcGF1c2VfbXMYAiABKAQSFAoMcGF1c2VfbWF4X21zGAMgASgEEg8KB3JlYXNvbnMYBCADKAki+AcKE0FjdG9yVHlwZURlZmluaXRpb24SDAoEbmFtZRgBIAEoCRIlCgRraW5kGAIgASgOMhcuY2FsbGJvYXJkLnR5cGUudjEuS2luZBIxCgpkdXJhYmlsaXR5GAMgASgOMh0uY2FsbGJvYXJkLnR5cGUudjEuRHVyYWJpbGl0eRI0CgdhY3Rpb25zGAQgAygLMiMuY2FsbGJvYXJkLnR5cGUudjEuQWN0aW9uRGVmaW5pdGlvbhISCgpzdGF0ZV90eXBlGAUgASgJEg8KB3NlcnZpY2UYBiABKAkSFwoPaWRsZV90aW1lb3V0X21zGAcgASgEEhwKFHNuYXBzaG90X2ludGVydmFsX21zGAggASgEEhcKD3R1cm5fdGltZW91dF9tcxgJIAEoBBIVCg1tYWlsYm94X2xpbWl0GAogASgNEg4KBnNoYXJkcxgLIAEoDRIXCg9zcGVjdWxhdGlvbl9vZmYYDCABKAgSMgoGdGltZXJzGA0gAygLMiIuY2FsbGJvYXJkLnR5cGUudjEuVGltZXJEZWZpbml0aW9uEj0KDXN1YnNjcmlwdGlvbnMYDiADKAsyJi5jYWxsYm9hcmQudHlwZS52MS5DaGFubmVsU3Vic2NyaXB0aW9uEhAKCHBvb2xfbWluGA8gASgNEhAKCHBvb2xfbWF4GBAgASgNEhkKEWhpc3RvcnlfcmV2aXNpb25zGBEgASgNEhYKDmhpc3RvcnlfYWdlX21zGBIgASgEEhUKDXN0YXRlX3ZlcnNpb24YEyABKA0SEwoLb3V0Y29tZXNfbXMYFCABKAQSRgoIY29tbWVudHMYFSADKAsyNC5jYWxsYm9hcmQudHlwZS52MS5BY3RvclR5cGVEZWZpbml0aW9uLkNvbW1lbnRzRW50cnkSGQoRc3RhdGVfanNvbl9zY2hlbWEYFiABKAkSMwoHaW5kZXhlcxgXIAMoCzIiLmNhbGxib2FyZC50eXBlLnYxLkluZGV4RGVmaW5pdGlvbhIzCgdxdWVyaWVzGBggAygLMiIuY2FsbGJvYXJkLnR5cGUudjEuUXVlcnlEZWZpbml0aW9uEjQKB3NvdXJjZXMYGSADKAsyIy5jYWxsYm9hcmQudHlwZS52MS5Tb3VyY2VEZWZpbml0aW9uEisKA2xvZxgaIAEoCzIeLmNhbGxib2FyZC50eXBlLnYxLkxvZ1NldHRpbmdzEjcKCHdvcmtmbG93GBsgASgLMiUuY2FsbGJvYXJkLnR5cGUudjEuV29ya2Zsb3dEZWZpbml0aW9uGi8KDUNvbW1lbnRzRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgJOgI4ASLAAQoSV29ya2Zsb3dEZWZpbml0aW9uEhIKCmlucHV0X3R5cGUYASABKAkSEwoLb3V0cHV0X3R5cGUYAiABKAkSGQoRaW5wdXRfanNvbl9zY2hlbWEYAyABKAkSGgoSb3V0cHV0X2pzb25fc2NoZW1hGAQgASgJEjQKB3NpZ25hbHMYBSADKAsyIy5jYWxsYm9hcmQudHlwZS52MS5TaWduYWxEZWZpbml0aW9uEhQKDHJldGVudGlvbl9tcxgGIAEoBCJPChBTaWduYWxEZWZpbml0aW9uEgwKBG5hbWUYASABKAkSEgoKaW5wdXRfdHlwZRgCIAEoCRIZChFpbnB1dF9qc29uX3NjaGVtYRgDIAEoCSIvCg9JbmRleERlZmluaXRpb24SDAoEbmFtZRgBIAEoCRIOCgZmaWVsZHMYAiABKAkifAoPUXVlcnlEZWZpbml0aW9uEgwKBG5hbWUYASABKAkSCwoDc3FsGAIgASgJEhIKCmlucHV0X3R5cGUYAyABKAkSEwoLb3V0cHV0X3R5cGUYBCABKAkSEgoKcm93c19maWVsZBgFIAEoCRIRCglwYWdlX3NpemUYBiABKA0ieQoQU291cmNlRGVmaW5pdGlvbhIMCgR0eXBlGAEgASgJEg4KBmFjdGlvbhgCIAEoCRILCgNrZXkYAyABKAkSDgoGZmllbGRzGAQgAygJEhYKDnNvdXJjZV9hY3Rpb25zGAUgAygJEhIKCnN0YXRlX29ubHkYBiABKAgiSAoLTG9nU2V0dGluZ3MSEwoLbWF4X2VudHJpZXMYASABKAQSEgoKbWF4X2FnZV9tcxgCIAEoBBIQCghpbnRlcm5hbBgDIAEoCCI2Cg9UaW1lckRlZmluaXRpb24SDgoGYWN0aW9uGAEgASgJEhMKC2ludGVydmFsX21zGAIgASgEImMKE0NoYW5uZWxTdWJzY3JpcHRpb24SDwoHY2hhbm5lbBgBIAEoCRIOCgZhY3Rpb24YAiABKAkSKwoHZGVsaXZlchgDIAEoDjIaLmNhbGxib2FyZC50eXBlLnYxLkRlbGl2ZXIiLwoLTm9kZUFkZHJlc3MSDwoHbm9kZV9pZBgBIAEoBBIPCgdhZGRyZXNzGAIgASgJKlIKBVJldHJ5EhUKEVJFVFJZX1VOU1BFQ0lGSUVEEAASDwoLUkVUUllfTkVWRVIQARIOCgpSRVRSWV9TQUZFEAISEQoNUkVUUllfU0FNRV9JRBADKk8KBEtpbmQSFAoQS0lORF9VTlNQRUNJRklFRBAAEg4KCktJTkRfTkFNRUQQARIQCgxLSU5EX1VOTkFNRUQQAhIPCgtLSU5EX1BPT0xFRBADKnIKCkR1cmFiaWxpdHkSGgoWRFVSQUJJTElUWV9VTlNQRUNJRklFRBAAEhYKEkRVUkFCSUxJVFlfRFVSQUJMRRABEhcKE0RVUkFCSUxJVFlfU05BUFNIT1QQAhIXChNEVVJBQklMSVRZX1ZPTEFUSUxFEAMqSQoHRGVsaXZlchIXChNERUxJVkVSX1VOU1BFQ0lGSUVEEAASEgoOREVMSVZFUl9BQ1RJVkUQARIRCg1ERUxJVkVSX0VWRVJZEAJCGAoUaW8uY2FsbGJvYXJkLnR5cGUudjFQAWIGcHJvdG8z",
   [file_google_protobuf_any],
 );
 
@@ -286,11 +286,58 @@ export type ActorTypeDefinition = Message<"callboard.type.v1.ActorTypeDefinition
 
   /** The settings of each actor's log. Unset means that entries are kept until the actor is deleted. */
   log?: LogSettings | undefined;
+
+  /**
+   * Makes the type a workflow, whose actions and state the node defines. The definition may then also have only name,
+   * service, comments and shards. An older node ignores this field, so it needs protocol version 1.3.
+   */
+  workflow?: WorkflowDefinition | undefined;
 };
 
 /** Describes the message callboard.type.v1.ActorTypeDefinition. Use `create(ActorTypeDefinitionSchema)` to create one. */
 export const ActorTypeDefinitionSchema: GenMessage<ActorTypeDefinition> = /*@__PURE__*/
   messageDesc(file_callboard_type_v1_type, 5);
+
+/** The definition of a workflow: a function whose progress the node stores. */
+export type WorkflowDefinition = Message<"callboard.type.v1.WorkflowDefinition"> & {
+  /** Full name of the protobuf input message. Empty for JSON. */
+  inputType: string;
+
+  /** Full name of the protobuf result message. Empty for JSON. */
+  outputType: string;
+
+  /** The JSON Schema of a JSON input, in the format of ActionDefinition.input_json_schema. */
+  inputJsonSchema: string;
+
+  /** The JSON Schema of a JSON result. */
+  outputJsonSchema: string;
+
+  /** The signals. If the list is empty, a run accepts signals of any name. */
+  signals: SignalDefinition[];
+
+  /** How long a finished run is kept, in milliseconds: at least 10 minutes. 0 means 30 days. */
+  retentionMs: bigint;
+};
+
+/** Describes the message callboard.type.v1.WorkflowDefinition. Use `create(WorkflowDefinitionSchema)` to create one. */
+export const WorkflowDefinitionSchema: GenMessage<WorkflowDefinition> = /*@__PURE__*/
+  messageDesc(file_callboard_type_v1_type, 6);
+
+/** A signal that a workflow accepts. */
+export type SignalDefinition = Message<"callboard.type.v1.SignalDefinition"> & {
+  /** The signal's name. Callers send it with the action "signal.NAME". */
+  name: string;
+
+  /** Full name of the protobuf message. Empty for JSON. */
+  inputType: string;
+
+  /** The JSON Schema of a JSON value. */
+  inputJsonSchema: string;
+};
+
+/** Describes the message callboard.type.v1.SignalDefinition. Use `create(SignalDefinitionSchema)` to create one. */
+export const SignalDefinitionSchema: GenMessage<SignalDefinition> = /*@__PURE__*/
+  messageDesc(file_callboard_type_v1_type, 7);
 
 /** An index on fields of the state, or on tags. */
 export type IndexDefinition = Message<"callboard.type.v1.IndexDefinition"> & {
@@ -303,7 +350,7 @@ export type IndexDefinition = Message<"callboard.type.v1.IndexDefinition"> & {
 
 /** Describes the message callboard.type.v1.IndexDefinition. Use `create(IndexDefinitionSchema)` to create one. */
 export const IndexDefinitionSchema: GenMessage<IndexDefinition> = /*@__PURE__*/
-  messageDesc(file_callboard_type_v1_type, 6);
+  messageDesc(file_callboard_type_v1_type, 8);
 
 /**
  * A query that callers run by name, like an action of the type with an empty actor key. The node runs it without a
@@ -331,7 +378,7 @@ export type QueryDefinition = Message<"callboard.type.v1.QueryDefinition"> & {
 
 /** Describes the message callboard.type.v1.QueryDefinition. Use `create(QueryDefinitionSchema)` to create one. */
 export const QueryDefinitionSchema: GenMessage<QueryDefinition> = /*@__PURE__*/
-  messageDesc(file_callboard_type_v1_type, 7);
+  messageDesc(file_callboard_type_v1_type, 9);
 
 /** A source of a projection: a durable type of the same system, whose committed changes the projection receives. */
 export type SourceDefinition = Message<"callboard.type.v1.SourceDefinition"> & {
@@ -362,7 +409,7 @@ export type SourceDefinition = Message<"callboard.type.v1.SourceDefinition"> & {
 
 /** Describes the message callboard.type.v1.SourceDefinition. Use `create(SourceDefinitionSchema)` to create one. */
 export const SourceDefinitionSchema: GenMessage<SourceDefinition> = /*@__PURE__*/
-  messageDesc(file_callboard_type_v1_type, 8);
+  messageDesc(file_callboard_type_v1_type, 10);
 
 /** The settings of the log that each durable actor has. */
 export type LogSettings = Message<"callboard.type.v1.LogSettings"> & {
@@ -378,7 +425,7 @@ export type LogSettings = Message<"callboard.type.v1.LogSettings"> & {
 
 /** Describes the message callboard.type.v1.LogSettings. Use `create(LogSettingsSchema)` to create one. */
 export const LogSettingsSchema: GenMessage<LogSettings> = /*@__PURE__*/
-  messageDesc(file_callboard_type_v1_type, 9);
+  messageDesc(file_callboard_type_v1_type, 11);
 
 /**
  * An action that runs at a fixed interval while the actor is in memory. If the actor falls behind, the missed ticks are
@@ -394,7 +441,7 @@ export type TimerDefinition = Message<"callboard.type.v1.TimerDefinition"> & {
 
 /** Describes the message callboard.type.v1.TimerDefinition. Use `create(TimerDefinitionSchema)` to create one. */
 export const TimerDefinitionSchema: GenMessage<TimerDefinition> = /*@__PURE__*/
-  messageDesc(file_callboard_type_v1_type, 10);
+  messageDesc(file_callboard_type_v1_type, 12);
 
 /** An actor type's subscription to a channel. */
 export type ChannelSubscription = Message<"callboard.type.v1.ChannelSubscription"> & {
@@ -413,7 +460,7 @@ export type ChannelSubscription = Message<"callboard.type.v1.ChannelSubscription
 
 /** Describes the message callboard.type.v1.ChannelSubscription. Use `create(ChannelSubscriptionSchema)` to create one. */
 export const ChannelSubscriptionSchema: GenMessage<ChannelSubscription> = /*@__PURE__*/
-  messageDesc(file_callboard_type_v1_type, 11);
+  messageDesc(file_callboard_type_v1_type, 13);
 
 /** The id and address of a cluster node. */
 export type NodeAddress = Message<"callboard.type.v1.NodeAddress"> & {
@@ -426,7 +473,7 @@ export type NodeAddress = Message<"callboard.type.v1.NodeAddress"> & {
 
 /** Describes the message callboard.type.v1.NodeAddress. Use `create(NodeAddressSchema)` to create one. */
 export const NodeAddressSchema: GenMessage<NodeAddress> = /*@__PURE__*/
-  messageDesc(file_callboard_type_v1_type, 12);
+  messageDesc(file_callboard_type_v1_type, 14);
 
 /** Whether the same call may be sent again. */
 export const Retry = {

@@ -1,0 +1,95 @@
+/** Runs the workflow execution of one HTTP request, and posts its operations to the proxy. */
+import { setMaxListeners } from "node:events";
+
+import { addressText } from "../address.js";
+import type { WorkflowRequest, WorkflowResponse } from "../gen/callboard/host/v1/workflow_pb.js";
+import type { Logger } from "../logger.js";
+import type { TurnCompletion } from "../turn/execution.js";
+import type { HostedWorkflow } from "../workflow/definition.js";
+import type { WorkflowEnvironment } from "../workflow/execution.js";
+import { WorkflowExecution } from "../workflow/execution.js";
+import type { TurnRequest } from "./documents.js";
+import { errorText } from "./documents.js";
+import type { Respond } from "./http-turn.js";
+import { explainCallback, postCallback, refuse } from "./http-turn.js";
+import { objectText, valueText } from "./raw-json.js";
+import type { ResponseDocument } from "./workflow-documents.js";
+import { requestText, responseOf } from "./workflow-documents.js";
+
+/** One execution. It responds exactly once. */
+export class HttpWorkflow implements WorkflowEnvironment {
+  readonly logger: Logger;
+  readonly onlyJson = true;
+  readonly #request: TurnRequest;
+  readonly #execution: WorkflowExecution;
+  readonly #respond: Respond;
+  readonly #callbacks = new AbortController();
+  /** The responses that have overtaken an earlier one, by sequence number. */
+  readonly #early = new Map<number, WorkflowResponse>();
+  #sequence = 0;
+
+  constructor(def: HostedWorkflow, request: TurnRequest, logger: Logger, respond: Respond) {
+    this.logger = logger;
+    this.#request = request;
+    // Only eager steps need the token, and an HTTP host has none.
+    this.#execution = new WorkflowExecution(def, request.spec, "", this);
+    this.#respond = respond;
+    // `fetch` leaves a listener for each request until the garbage collector runs.
+    setMaxListeners(Infinity, this.#callbacks.signal);
+  }
+
+  /** Starts the execution, and returns a function that cancels it. */
+  start(): () => void {
+    this.#execution.start(false);
+    return () => this.#execution.cancel();
+  }
+
+  payloadBytesMax(): number {
+    return this.#request.valueBytesMax ?? Infinity;
+  }
+
+  send(request: WorkflowRequest): void {
+    this.#post(request, requestText(request)).catch((error: unknown) => {
+      if (!this.#callbacks.signal.aborted) {
+        const fields = { run: addressText(this.#request.spec.actor), why: explainCallback(this.#request, error) };
+        this.logger.log("error", "an execution was abandoned, because an operation got no response", fields);
+        this.#execution.cancel();
+      }
+    });
+  }
+
+  end(_execution: WorkflowExecution, { outcome, stackTrace }: TurnCompletion): void {
+    this.#callbacks.abort();
+    if (outcome.case === "cancelled") {
+      return refuse(this.#respond, 503, "The execution was suspended, or lost its connection to the proxy.");
+    }
+    this.#respond(200, outcome.case === "reply" ? objectText({}, { reply: valueText(outcome.value) }) : errorText(outcome.value, stackTrace));
+  }
+
+  async #post({ index, name, request }: WorkflowRequest, firstBody: string): Promise<void> {
+    for (let body = firstBody; ; body = JSON.stringify({ index })) {
+      const { status, text } = await postCallback(this.#request, "workflow", body, this.#callbacks.signal);
+      if (status === 410) {
+        return this.#execution.cancel();
+      }
+      if (status !== 200 && (status !== 400 || request.case === "finish")) {
+        throw new Error(`status ${status}`);
+      }
+      const parsed = JSON.parse(text) as ResponseDocument;
+      if (status === 400) {
+        return this.#execution.fail(new TypeError(`The proxy rejected the operation "${name}": ${parsed.error?.message}`));
+      }
+      if (!parsed.repeat) {
+        return this.#receive(parsed.sequence, responseOf(index, text, parsed));
+      }
+    }
+  }
+
+  #receive(sequence: number, response: WorkflowResponse): void {
+    this.#early.set(sequence, response);
+    for (let next = this.#early.get(this.#sequence); next !== undefined; next = this.#early.get(this.#sequence)) {
+      this.#early.delete(this.#sequence++);
+      this.#execution.receive(next);
+    }
+  }
+}

@@ -1,0 +1,96 @@
+/** Converts the requests and responses of a workflow to and from the JSON of docs/http-hosts.md. */
+import type { MessageInitShape } from "@bufbuild/protobuf";
+import { create } from "@bufbuild/protobuf";
+
+import { NO_VALUE } from "../codec.js";
+import type { FlowLimit, StepReport, WorkflowRequest, WorkflowResponse } from "../gen/callboard/host/v1/workflow_pb.js";
+import { WorkflowResponseSchema } from "../gen/callboard/host/v1/workflow_pb.js";
+import type { ErrorDocument } from "./documents.js";
+import { errorFields, fieldPayload, parseError } from "./documents.js";
+import { retryEntry } from "./manifest.js";
+import { objectText, rawField, valueText } from "./raw-json.js";
+
+/** The proxy's response to a request. */
+export interface ResponseDocument {
+  readonly repeat?: boolean;
+  readonly sequence: number;
+  readonly ended_at_ms: number;
+  readonly value?: unknown;
+  readonly error?: ErrorDocument;
+  readonly attempt?: { readonly number: number; readonly idempotency_key: string };
+  readonly stop_within_ms?: number;
+  readonly undo?: { readonly of: string; readonly name: string; readonly completed: boolean; readonly value?: unknown };
+  readonly timed_out?: boolean;
+  readonly winner?: string;
+  readonly patched?: boolean;
+}
+
+/** Writes a request. */
+export function requestText({ index, name, hasUndo, shielded, request }: WorkflowRequest): string {
+  const field = request.case === "raceBranch" ? "race_branch" : String(request.case);
+  return objectText({ index, name, has_undo: hasUndo, shielded }, { [field]: contentText(request) });
+}
+
+function contentText({ case: kind, value }: WorkflowRequest["request"]): string {
+  switch (kind) {
+    case "step":
+      return objectText({ retry: value.retry && retryEntry(value.retry), timeout_ms: Number(value.timeoutMs), limit: value.limit && limitFields(value.limit) });
+    case "report":
+      return reportText(value);
+    case "sleep":
+      return objectText({ duration_ms: Number(value.durationMs), until_ms: Number(value.untilMs) });
+    case "signal":
+      return objectText({ signal: value.signal, timeout_ms: value.timeoutMs === undefined ? undefined : Number(value.timeoutMs) });
+    case "call":
+    case "tell":
+    case "child":
+      return objectText({ ...value.target, $typeName: undefined, action: value.action, metadata: value.metadata }, { argument: valueText(value.payload) });
+    case "permit":
+      return objectText(limitFields(value));
+    case "raceBranch":
+      return JSON.stringify(value);
+    case "restart":
+      return objectText({}, { argument: valueText(value) });
+    case "finish":
+      return objectText(value.outcome.case === undefined ? {} : { [value.outcome.case]: errorFields(value.outcome.value, value.stackTrace) });
+    default:
+      return "{}";
+  }
+}
+
+function reportText({ outcome, stackTrace }: StepReport): string {
+  switch (outcome.case) {
+    case "value":
+      return objectText({}, { value: valueText(outcome.value) });
+    case "error":
+      return objectText({ error: errorFields(outcome.value, stackTrace) });
+    case "invalidResult":
+      return objectText({ invalid_result: outcome.value });
+    default:
+      return objectText({ unfinished: true });
+  }
+}
+
+function limitFields({ key, concurrency, rate, periodMs, workflow }: FlowLimit): object {
+  return { key, concurrency, rate, period_ms: Number(periodMs), workflow };
+}
+
+/** Converts a response. Values are taken from its text, so that numbers stay exact. */
+export function responseOf(index: number, text: string, parsed: ResponseDocument): WorkflowResponse {
+  return create(WorkflowResponseSchema, { index, endedAtMs: BigInt(parsed.ended_at_ms), response: contentOf(text, parsed) });
+}
+
+function contentOf(text: string, parsed: ResponseDocument): NonNullable<MessageInitShape<typeof WorkflowResponseSchema>["response"]> {
+  const { attempt, error, undo } = parsed;
+  if (undo) {
+    const value = fieldPayload(rawField(text, "undo"), undo, "value") ?? NO_VALUE;
+    return { case: "undo", value: { of: undo.of, name: undo.name, ...(undo.completed && { value }) } };
+  }
+  if (attempt) return { case: "attempt", value: { number: attempt.number, idempotencyKey: attempt.idempotency_key } };
+  if (error) return { case: "error", value: parseError(error) };
+  if (parsed.timed_out) return { case: "timedOut", value: {} };
+  if (parsed.stop_within_ms !== undefined) return { case: "stopWithinMs", value: parsed.stop_within_ms };
+  if (parsed.winner !== undefined) return { case: "winner", value: parsed.winner };
+  if (parsed.patched !== undefined) return { case: "patched", value: parsed.patched };
+  return { case: "value", value: fieldPayload(text, parsed, "value") ?? NO_VALUE };
+}

@@ -1,0 +1,247 @@
+/** The handle with which a workflow function performs its operations. */
+import { create, toBinary } from "@bufbuild/protobuf";
+
+import type { Awaitable } from "../actor.js";
+import { addressToId } from "../address.js";
+import { millis, retryPolicyOf } from "../binding.js";
+import type { Codec } from "../codec.js";
+import type { RetrySettings } from "../definition.js";
+import type { Call } from "../describe.js";
+import type { Duration } from "../duration.js";
+import type { FlowLimit, StepOperation, WorkflowResponse } from "../gen/callboard/host/v1/workflow_pb.js";
+import { CallOperationSchema, FlowLimitSchema, SignalOperationSchema, SleepOperationSchema, StepOperationSchema } from "../gen/callboard/host/v1/workflow_pb.js";
+import { toStringValues } from "../string-values.js";
+import { unixMillis } from "../turn/outputs.js";
+import { currentOrigin } from "../turn/unawaited-errors.js";
+import type { AnySignals, Decoded, Encodable, ValueType, WorkflowDef } from "./definition.js";
+import { codecOf, signalAction } from "./definition.js";
+import type { Compensation, Operation, Request, WorkflowExecution } from "./execution.js";
+import type { Step, StepContext } from "./step.js";
+import { EMPTY, runStep } from "./step.js";
+
+/** A limit on concurrency, on rate, or on both. All runs that use the same workflow and key share it. */
+export interface Limit {
+  readonly key: string;
+  /** The number of permits that may be held at a time. */
+  readonly concurrency?: number;
+  /** The number of permits that may be granted within any `period`, which is 1 s by default. */
+  readonly rate?: number;
+  readonly period?: Duration;
+  /** The workflow whose limit to share. Default: the run's own. */
+  readonly workflow?: string;
+}
+
+/** The options of a step whose result is a `T`. */
+export interface StepOptions<T> {
+  /** Default: 10 attempts, with pauses from 1 s to 1 minute. */
+  readonly retry?: RetrySettings;
+  /** The time limit of one attempt. Default 5 minutes. */
+  readonly timeout?: Duration;
+  /** The limit from which each attempt needs a permit. */
+  readonly limit?: Limit;
+  /** The compensation. It gets no result if the step failed, but may have taken effect. */
+  readonly undo?: (result: T | undefined, step: StepContext) => unknown;
+}
+
+/** The options of a call or a child whose result is a `T`. */
+export interface WorkflowCallOptions<T> {
+  readonly metadata?: Readonly<Record<string, string>>;
+  /** Returns the compensating call. It gets no result if the operation failed, but may have taken effect. */
+  readonly undo?: (result: T | undefined) => Call;
+}
+
+/** The branch that has won a race, and its result. */
+export type RaceResult<Results> = { [K in keyof Results]: { readonly winner: K; readonly value: Awaited<Results[K]> } }[keyof Results];
+
+const DEFAULT_STEP = create(StepOperationSchema);
+const ignore = (): void => {};
+
+/** The first argument of a workflow function. Each operation needs a name that is unique within the run. */
+export class Workflow<Signals = AnySignals, Input = unknown> {
+  /** The run's id. */
+  readonly id: string;
+  readonly #execution: WorkflowExecution;
+  readonly #prefix: string;
+  readonly #shielded: boolean;
+
+  /** @internal */
+  constructor(execution: WorkflowExecution, prefix: string, shielded: boolean) {
+    this.id = execution.spec.actor.key;
+    this.#execution = execution;
+    this.#prefix = prefix;
+    this.#shielded = shielded;
+  }
+
+  /** Runs `body` and stores its result. A result that is not plain JSON needs its type in the option `result`. */
+  step<V extends ValueType>(name: string, body: (step: StepContext) => Awaitable<NoInfer<Encodable<V>>>, options: StepOptions<NoInfer<Decoded<V>>> & { readonly result: V }): Promise<Decoded<V>>;
+  step<T>(name: string, body: (step: StepContext) => T, options?: StepOptions<NoInfer<Awaited<T>>>): Promise<Awaited<T>>;
+  step(name: string, body: (step: StepContext) => unknown, options: StepOptions<any> & { readonly result?: ValueType } = {}): Promise<unknown> {
+    const { undo } = options;
+    const codec = codecOf(options.result);
+    const compensation = undo && this.#compensation(codec, (undoName, result) =>
+      this.#step({ name: undoName, settings: DEFAULT_STEP, codec: codecOf(undefined), body: async (step) => void (await undo(result, step)) }),
+    );
+    return this.#step({ name: this.#fullName(name), shielded: this.#shielded, undo: compensation, settings: settingsOf(options), codec, body });
+  }
+
+  /** Waits for a duration. */
+  sleep(name: string, duration: Duration): Promise<void> {
+    return this.#request(this.#operation(name), { case: "sleep", value: create(SleepOperationSchema, { durationMs: millis(duration) }) }, ignore);
+  }
+
+  /** Waits until a time. */
+  sleepUntil(name: string, time: Date): Promise<void> {
+    return this.#request(this.#operation(name), { case: "sleep", value: create(SleepOperationSchema, { untilMs: BigInt(unixMillis(time)) }) }, ignore);
+  }
+
+  /** Stores the current time, so that a replay sees the same one. */
+  now(name: string): Promise<Date> {
+    return this.#request(this.#operation(name), { case: "sleep", value: create(SleepOperationSchema) }, ({ endedAtMs }) => new Date(Number(endedAtMs)));
+  }
+
+  /**
+   * Waits for a signal, and returns its value. With a timeout, returns `{ value }`, or undefined if no signal arrived.
+   * The operation has the signal's name, so use a scope to wait for the same signal again.
+   */
+  signal<K extends keyof Signals & string>(name: K): Promise<Decoded<Signals[K]>>;
+  signal<K extends keyof Signals & string>(name: K, options: { readonly timeout: Duration }): Promise<{ readonly value: Decoded<Signals[K]> } | undefined>;
+  signal(name: string, { timeout }: { readonly timeout?: Duration } = {}): Promise<unknown> {
+    const value = create(SignalOperationSchema, { signal: name, ...(timeout !== undefined && { timeoutMs: millis(timeout) }) });
+    return this.#request(this.#operation(name), { case: "signal", value }, (frame) => {
+      if (frame.response.case === "timedOut") {
+        return undefined;
+      }
+      const received = this.#valueOf(signalAction(this.#execution.def.spec, name).input, frame);
+      return timeout === undefined ? received : { value: received };
+    });
+  }
+
+  /** Calls an actor exactly once, and returns its reply: `wf.call("credit", to(wallet, id).add(10))`. */
+  call<Reply>(name: string, call: Call<Reply>, options: WorkflowCallOptions<NoInfer<Reply>> = {}): Promise<Reply> {
+    return this.#call("call", this.#operation(name), call, options);
+  }
+
+  /** Calls an actor exactly once, without waiting for its reply. */
+  tell(name: string, call: Call, options: Pick<WorkflowCallOptions<never>, "metadata"> = {}): Promise<void> {
+    return this.#request(this.#operation(name), this.#callRequest("tell", call, options.metadata), ignore);
+  }
+
+  /** Starts another run, and returns its result. Without the option `id`, the node chooses the id. */
+  child<I, R>(name: string, def: WorkflowDef<I, R>, input: NoInfer<I>, options: WorkflowCallOptions<NoInfer<R>> & { readonly id?: string } = {}): Promise<R> {
+    const target = { system: "", type: def.type, key: options.id ?? "" };
+    return this.#call("child", this.#operation(name), { target, action: { ...def.actions.run, name: "" }, argument: input }, options);
+  }
+
+  /** Runs the branches, and stops the others when one has ended. Each branch must use the handle that it receives. */
+  race<Results>(name: string, branches: { readonly [K in keyof Results]: (wf: Workflow<Signals, Input>) => Results[K] }): Promise<RaceResult<Results>> {
+    const operation = this.#operation(name);
+    const outcomes = new Map<unknown, Promise<any>>();
+    return handled((resolve, reject) => {
+      const decide = ({ response: { value: winner } }: WorkflowResponse): void => {
+        const outcome = outcomes.get(winner) ?? Promise.reject(new Error(`The race "${operation.name}" lacks its stored winner, the branch "${String(winner)}".`));
+        outcome.then(resolve, reject);
+      };
+      for (const [branch, run] of Object.entries<(wf: Workflow<Signals, Input>) => unknown>(branches)) {
+        const outcome = (async () => ({ winner: branch, value: await run(this.scope(`${name}/${branch}`)) }))();
+        const report = (): void => this.#execution.request(operation, { case: "raceBranch", value: branch }, decide, reject);
+        outcomes.set(branch, outcome);
+        outcome.then(report, report);
+      }
+      if (outcomes.size === 0) {
+        throw new TypeError(`The race "${operation.name}" needs at least one branch.`);
+      }
+    });
+  }
+
+  /** Waits for a permit, which the run holds until it ends. */
+  limit(name: string, limit: Limit): Promise<void> {
+    return this.#request(this.#operation(name), { case: "permit", value: flowLimitOf(limit) }, ignore);
+  }
+
+  /** Returns false for a run that passed this point before the code had this operation. */
+  patched(name: string): Promise<boolean> {
+    return this.#request(this.#operation(name), { case: "patch", value: EMPTY }, ({ response }) => response.value === true);
+  }
+
+  /** Starts the function again with a new input and an empty journal. Write `return wf.restart(input)`. */
+  restart(input: Input): Promise<never> {
+    const value = this.#execution.encode(this.#execution.def.actions.run.input, input);
+    return this.#request({ ...this.#operation("restart"), name: "" }, { case: "restart", value }, ignore as () => never);
+  }
+
+  /** Returns a handle that prefixes the names of its operations with `NAME/`. */
+  scope(name: string): Workflow<Signals, Input> {
+    return new Workflow(this.#execution, `${this.#prefix}${name}/`, this.#shielded);
+  }
+
+  /** Returns a handle whose operations also run after a cancellation. */
+  shielded(): Workflow<Signals, Input> {
+    return new Workflow(this.#execution, this.#prefix, true);
+  }
+
+  #fullName(name: string): string {
+    const origin = currentOrigin();
+    if (origin?.isStep && origin.actor === this.#execution.spec.actor) {
+      throw new Error(`The operation "${name}" is inside the step "${origin.action}", whose body a replay does not run. Move it out of the step.`);
+    }
+    return this.#prefix + name;
+  }
+
+  #operation(name: string): Operation {
+    return { name: this.#fullName(name), shielded: this.#shielded };
+  }
+
+  #step(step: Step): Promise<unknown> {
+    return handled((resolve, reject) => runStep(this.#execution, step, resolve, reject));
+  }
+
+  #request<T>(operation: Operation, request: Request, read: (frame: WorkflowResponse) => T): Promise<T> {
+    return handled((resolve, reject) => this.#execution.request(operation, request, (frame) => resolve(read(frame)), reject));
+  }
+
+  #call<T>(kind: "call" | "child", operation: Operation, call: Call, { undo, metadata }: WorkflowCallOptions<T>): Promise<T> {
+    const { output } = call.action;
+    const compensation = undo && this.#compensation(output, (name, result) => this.#request({ name }, this.#callRequest("call", undo(result), metadata), ignore));
+    return this.#request({ ...operation, undo: compensation }, this.#callRequest(kind, call, metadata), (frame) => this.#valueOf(output, frame));
+  }
+
+  #callRequest(kind: "call" | "tell" | "child", { target, action, argument }: Call, metadata: Readonly<Record<string, string>> = {}): Request {
+    const payload = this.#execution.encode(action.input, argument);
+    const fields = { target: addressToId(target), action: action.name, payload, metadata: toStringValues({ ...metadata }, "metadata") };
+    return { case: kind, value: create(CallOperationSchema, fields) };
+  }
+
+  #compensation<T>(codec: Codec<T>, run: (name: string, result: T | undefined) => Promise<unknown>): Compensation {
+    return (name, value) => run(name, value && this.#execution.decode(codec, value));
+  }
+
+  #valueOf<T>(codec: Codec<T>, { response }: WorkflowResponse): T {
+    return this.#execution.decode(codec, response.case === "value" ? response.value : undefined);
+  }
+}
+
+/** Creates a promise whose rejection counts as handled, because an operation can fail before the function awaits it. */
+function handled<T>(start: (resolve: (value: T) => void, reject: (error: unknown) => void) => void): Promise<T> {
+  const promise = new Promise<T>((resolve, reject) =>
+    start(resolve, (error) => {
+      promise.catch(ignore);
+      reject(error);
+    }),
+  );
+  return promise;
+}
+
+function settingsOf({ retry, timeout, limit }: StepOptions<never>): StepOperation {
+  if ((retry ?? timeout ?? limit) === undefined) {
+    return DEFAULT_STEP;
+  }
+  const fields = { timeoutMs: millis(timeout), ...(retry && { retry: retryPolicyOf(retry) }), ...(limit && { limit: flowLimitOf(limit) }) };
+  const settings = create(StepOperationSchema, fields);
+  // Reject invalid numbers now, because an eager step's request is encoded after its body has started.
+  toBinary(StepOperationSchema, settings);
+  return settings;
+}
+
+function flowLimitOf({ period, ...limit }: Limit): FlowLimit {
+  return create(FlowLimitSchema, { ...limit, periodMs: millis(period) });
+}

@@ -1,0 +1,131 @@
+// The workflow of tests/workflows/README.md, which interprets its input as a program.
+import { appendFileSync, existsSync } from "node:fs";
+import { join } from "node:path";
+import { setTimeout } from "node:timers/promises";
+
+import type { Call, HostedWorkflow, Limit, StepContext, Workflow } from "@callboard/sdk";
+import { ActorError, Code, defineWorkflow, isCallboardError, jsonAction, to } from "@callboard/sdk";
+
+interface Body {
+  until?: string;
+  hang?: boolean;
+  throws?: number;
+  fail?: string;
+  nested?: boolean;
+  bytes?: number;
+  unencodable?: boolean;
+  value?: unknown;
+}
+
+type ScriptLimit = Limit & { period_ms?: number };
+type Program = Instruction[];
+type Instruction = { name: string } & (
+  | ({ op: "step"; attempts?: number; pause_ms?: number; timeout_ms?: number; limit?: ScriptLimit; undo?: Body } & Body)
+  | { op: "sleep"; ms: number; until_ms?: number }
+  | { op: "now" | "throw" }
+  | { op: "signal"; timeout_ms?: number }
+  | { op: "call" | "tell"; type: string; key: string; action: string; argument: unknown; undo?: string }
+  | { op: "child"; id?: string; do: Program }
+  | { op: "all"; branches: Program[] }
+  | { op: "race"; branches: Record<string, Program> }
+  | { op: "limit"; limit: ScriptLimit }
+  | { op: "patched"; new: Program; old: Program }
+  | { op: "version"; programs: Record<string, Program> }
+  | { op: "scope" | "shielded" | "catch" | "restart"; do: Program }
+  | { op: "repeat"; times: number; do: Program }
+  | { op: "fail"; reason: string }
+);
+
+const directory = process.env["SCRIPT_DIRECTORY"] ?? "";
+
+export const script: HostedWorkflow = defineWorkflow({ name: "Script", run: (wf, program: Program) => runProgram(wf, "", program) });
+
+async function runProgram(wf: Workflow, scope: string, program: Program): Promise<unknown[]> {
+  const results: unknown[] = [];
+  for (const instruction of program) {
+    results.push((await runInstruction(wf, scope, instruction)) ?? null);
+  }
+  return results;
+}
+
+async function runInstruction(wf: Workflow, scope: string, it: Instruction): Promise<unknown> {
+  const { name } = it;
+  switch (it.op) {
+    case "step": {
+      const { undo, limit } = it;
+      return wf.step(name, (step) => runBody(wf, it, step, { name: scope + name, event: "step", value: null }), {
+        retry: { attempts: it.attempts ?? 0, pause: it.pause_ms ?? 0 },
+        timeout: it.timeout_ms ?? 0,
+        ...(limit && { limit: limitOf(limit) }),
+        ...(undo && { undo: (value: unknown, step: StepContext) => runBody(wf, undo, step, { name: scope + name, event: "undo", value: value ?? null }) }),
+      });
+    }
+    case "sleep":
+      return it.until_ms === undefined ? wf.sleep(name, it.ms) : wf.sleepUntil(name, new Date(it.until_ms));
+    case "now":
+      return (await wf.now(name)).getTime();
+    case "signal":
+      return it.timeout_ms === undefined ? wf.signal(name) : ((await wf.signal(name, { timeout: it.timeout_ms })) ?? { value: "timeout" }).value;
+    case "call":
+    case "tell": {
+      const { type, undo } = it;
+      const callOf = (action: string): Call => to({ type, actions: { call: jsonAction<unknown, unknown>(action) } }, it.key).call(it.argument);
+      return wf[it.op](name, callOf(it.action), undo ? { undo: () => callOf(undo) } : {});
+    }
+    case "child":
+      return wf.child(name, script, it.do, it.id ? { id: it.id } : {});
+    case "all":
+      return Promise.all(it.branches.map((branch) => runProgram(wf, scope, branch)));
+    case "race": {
+      const branches = Object.entries(it.branches).map(([key, program]) => [key, (inner: Workflow) => runProgram(inner, `${scope}${name}/${key}/`, program)]);
+      return wf.race(name, Object.fromEntries(branches));
+    }
+    case "limit":
+      return wf.limit(name, limitOf(it.limit));
+    case "patched":
+      return runProgram(wf, scope, (await wf.patched(name)) ? it.new : it.old);
+    case "version":
+      return runProgram(wf, scope, it.programs[process.env["CALLBOARD_HOST_VERSION"] ?? ""] as Program);
+    case "scope":
+      return runProgram(wf.scope(name), `${scope}${name}/`, it.do);
+    case "shielded":
+      return runProgram(wf.shielded(), scope, it.do);
+    case "repeat": {
+      let last: unknown;
+      for (let round = 0; round < it.times; round += 1) {
+        last = await runInstruction(wf, scope, { op: "scope", name: `${name}-${round}`, do: it.do });
+      }
+      return last;
+    }
+    case "catch":
+      return runProgram(wf, scope, it.do).catch((error: unknown) => ({ caught: isCallboardError(error) ? error.reason : "OTHER" }));
+    case "restart":
+      return wf.restart(it.do);
+    case "fail":
+      throw new ActorError(Code.ABORTED, it.reason, "The program failed.");
+    case "throw":
+      throw new Error("boom");
+  }
+}
+
+function limitOf({ period_ms: period = 0, ...limit }: ScriptLimit): Limit {
+  return { ...limit, period };
+}
+
+async function runBody(wf: Workflow, body: Body, step: StepContext, line: { name: string; event: string; value: unknown }): Promise<unknown> {
+  const record = (event: string): void =>
+    appendFileSync(join(directory, "events"), `${JSON.stringify({ ...line, event, run: wf.id, attempt: step.attempt, key: step.idempotencyKey })}\n`);
+  record(line.event);
+  while (body.until !== undefined && !existsSync(join(directory, body.until))) {
+    await setTimeout(10, undefined, { signal: step.signal }).catch((error: unknown) => {
+      record("aborted");
+      throw error;
+    });
+  }
+  if (body.hang) await setTimeout(3_600_000);
+  if (step.attempt <= (body.throws ?? 0)) throw new Error("boom");
+  if (body.fail) throw new ActorError(Code.ABORTED, body.fail, "The step failed.");
+  if (body.nested) await wf.sleep("nested", 1);
+  if (body.bytes !== undefined) return "x".repeat(body.bytes);
+  return body.unencodable ? new Map() : (body.value ?? null);
+}
