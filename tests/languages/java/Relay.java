@@ -42,7 +42,8 @@ public final class Relay {
           .build();
 
   public static void main(String[] args) throws Exception {
-    Host.builder().actor(ACTOR).actor(Values.ACTOR).start().awaitShutdown();
+    Host.Builder host = Script.DIRECTORY == null ? Host.builder().actor(ACTOR).actor(Values.ACTOR) : Host.builder().workflow(Script.WORKFLOW);
+    host.start().awaitShutdown();
   }
 
   private Relay() {}

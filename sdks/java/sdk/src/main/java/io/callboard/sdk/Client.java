@@ -120,6 +120,11 @@ public final class Client implements Caller, AutoCloseable {
     return new TypedStream<>(items, target, action, options);
   }
 
+  /** Returns the handle for a run of a workflow. The run need not exist yet. */
+  public <I, O> WorkflowRun<I, O> workflow(WorkflowType<I, O> type, String id) {
+    return new WorkflowRun<>(this, type, id, CallOptions.DEFAULT);
+  }
+
   @Override
   public <I, O> O callQuery(ActorId target, Action<I, O> query, I argument, CallOptions options) {
     return queries.call(target, query, argument, options);

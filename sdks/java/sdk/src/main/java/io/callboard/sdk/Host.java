@@ -11,7 +11,9 @@ import io.callboard.sdk.internal.Token;
 import io.callboard.sdk.internal.TurnEngine;
 import io.callboard.sdk.internal.TurnExecutor;
 import io.callboard.sdk.internal.Wire;
+import io.callboard.sdk.internal.WorkflowExecution;
 import java.time.Duration;
+import java.util.ArrayList;
 import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
@@ -23,6 +25,7 @@ import java.util.concurrent.CompletionException;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.TimeoutException;
+import java.util.function.Consumer;
 import java.util.function.Supplier;
 
 /**
@@ -115,6 +118,8 @@ public final class Host implements AutoCloseable {
   /** Builds and starts a {@link Host}. */
   public static final class Builder {
     private final Map<String, TurnEngine<?, ?>> engines = new LinkedHashMap<>();
+    private final Map<String, Consumer<WorkflowExecution>> workflows = new LinkedHashMap<>();
+    private final List<WorkflowType<?, ?>> workflowTypes = new ArrayList<>();
     private List<String> servers = List.of();
     private String ca;
     private String cert;
@@ -141,7 +146,7 @@ public final class Host implements AutoCloseable {
      */
     public <S> Builder actor(Supplier<? extends Actor<S>> actors) {
       TurnEngine<?, S> engine = TurnEngine.of(actors);
-      if (engines.put(engine.definition().name(), engine) != null) {
+      if (workflows.containsKey(engine.definition().name()) || engines.put(engine.definition().name(), engine) != null) {
         throw new IllegalArgumentException("actor type " + engine.definition().name() + " was added to the host twice");
       }
       return this;
@@ -157,6 +162,16 @@ public final class Host implements AutoCloseable {
      */
     public <S> Builder actor(JsonActor<S> actor) {
       return actor(() -> actor);
+    }
+
+    /** Adds a workflow, whose name must differ from those of all other workflows and actor types. */
+    public Builder workflow(WorkflowDefinition<?, ?> workflow) {
+      String name = workflow.type().name();
+      if (engines.containsKey(name) || workflows.putIfAbsent(name, workflow::execute) != null) {
+        throw new IllegalArgumentException("the host already has a workflow or actor type named " + name);
+      }
+      workflowTypes.add(workflow.type());
+      return this;
     }
 
     /**
@@ -344,8 +359,8 @@ public final class Host implements AutoCloseable {
      *     over the network without TLS, or a CALLBOARD_HOST_* variable is invalid
      */
     public Host start() {
-      if (engines.isEmpty()) {
-        throw new IllegalStateException("a host needs at least one actor type: call actor(...)");
+      if (engines.isEmpty() && workflows.isEmpty()) {
+        throw new IllegalStateException("a host needs at least one actor type: call actor(...) or workflow(...)");
       }
       ConnectionSettings access = ConnectionSettings.of(new ConnectionSettings.Options(servers, ca, cert, certKey, token), System::getenv);
       List<String> addresses = access.addresses();
@@ -357,7 +372,9 @@ public final class Host implements AutoCloseable {
               access,
               system,
               Map.copyOf(engines),
-              Registration.of(system, engines.values()),
+              Map.copyOf(workflows),
+              Thread.currentThread().getContextClassLoader(),
+              Registration.of(system, engines.values(), workflowTypes),
               HostEnvironment.labels(labels, version),
               UUID.randomUUID().toString(),
               Objects.requireNonNullElseGet(credits, HostEnvironment::credits),

@@ -83,6 +83,8 @@ class TelemetryTest {
               })
           .build();
 
+  private static final WorkflowType<Void, String> JOB = WorkflowType.of("Job", Void.class, String.class);
+
   @AutoClose private static RealNode node;
 
   private static OpenTelemetrySdk sdk(SpanProcessor processor) {
@@ -106,13 +108,22 @@ class TelemetryTest {
 
   @BeforeAll
   static void start() throws Exception {
-    node = new RealNode(Host.builder().actor(CLERK).actor(DESK));
+    var job = JOB.define((wf, none) -> wf.step("work", String.class, step -> Span.current().getSpanContext().getSpanId()));
+    node = new RealNode(Host.builder().actor(CLERK).actor(DESK).workflow(job));
   }
 
   @AfterEach
   void forget() {
     GlobalOpenTelemetry.resetForTest();
     EXPORTER.reset();
+  }
+
+  @Test
+  void aStepIsASpanInTheTraceOfItsRunsStart() {
+    GlobalOpenTelemetry.set(SDK);
+    String current = within("starting", () -> node.client.workflow(JOB, "a").run(null));
+    assertEquals(span("Job/work").getSpanId(), current);
+    assertEquals(span("starting").getTraceId(), span("Job/work").getTraceId());
   }
 
   @Test

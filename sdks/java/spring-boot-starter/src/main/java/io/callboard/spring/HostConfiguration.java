@@ -2,24 +2,39 @@ package io.callboard.spring;
 
 import io.callboard.sdk.Actor;
 import io.callboard.sdk.Host;
+import io.callboard.sdk.WorkflowDefinition;
 import java.util.function.Supplier;
 import org.springframework.aop.framework.autoproxy.AutoProxyUtils;
 import org.springframework.aop.scope.ScopedProxyUtils;
 import org.springframework.beans.factory.ListableBeanFactory;
 import org.springframework.beans.factory.ObjectProvider;
 import org.springframework.beans.factory.config.BeanFactoryPostProcessor;
+import org.springframework.boot.autoconfigure.condition.AnyNestedCondition;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnBean;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnBooleanProperty;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnMissingBean;
 import org.springframework.context.annotation.Bean;
+import org.springframework.context.annotation.Conditional;
 import org.springframework.context.annotation.Configuration;
 
-/** Hosts the actor beans, unless the application has its own {@link Host} bean. */
+/** Hosts the actor and workflow beans, unless the application has its own {@link Host} bean. */
 @Configuration(proxyBeanMethods = false)
-@ConditionalOnBean(Actor.class)
+@Conditional(HostConfiguration.HasHostedBeans.class)
 @ConditionalOnMissingBean(Host.class)
 @ConditionalOnBooleanProperty(name = "callboard.host.enabled", matchIfMissing = true)
 class HostConfiguration {
+  static class HasHostedBeans extends AnyNestedCondition {
+    HasHostedBeans() {
+      super(ConfigurationPhase.REGISTER_BEAN);
+    }
+
+    @ConditionalOnBean(Actor.class)
+    static class Actors {}
+
+    @ConditionalOnBean(WorkflowDefinition.class)
+    static class Workflows {}
+  }
+
   @Bean
   CallboardHost callboardHost(CallboardProperties properties, ListableBeanFactory beans, ObjectProvider<HostCustomizer> customizers) {
     // The actors are looked up when the host starts, so they may depend on any bean, including this one.
@@ -30,6 +45,7 @@ class HostConfiguration {
           builder.actor(instances(beans, name));
         }
       }
+      beans.getBeansOfType(WorkflowDefinition.class).values().forEach(builder::workflow);
       customizers.orderedStream().forEach(customizer -> customizer.customize(builder));
       return builder;
     };

@@ -22,6 +22,7 @@ import io.callboard.host.v1.TurnResult;
 import io.callboard.host.v1.TurnRun;
 import io.callboard.host.v1.TurnsAlive;
 import io.callboard.host.v1.Welcome;
+import io.callboard.host.v1.WorkflowRequest;
 import io.callboard.sdk.ActorId;
 import io.callboard.sdk.CallException;
 import io.callboard.sdk.ErrorCode;
@@ -92,6 +93,7 @@ final class HostSession {
             }
           });
   private final Map<Long, RunningTurn> turns = new ConcurrentHashMap<>();
+  private final Map<Long, WorkflowExecution> executions = new ConcurrentHashMap<>();
   private volatile Limits limits = Limits.getDefaultInstance();
   private volatile NodeFeatures features = new NodeFeatures(0);
   private volatile boolean closed;
@@ -165,7 +167,7 @@ final class HostSession {
   }
 
   int turnCount() {
-    return turns.size();
+    return turns.size() + executions.size();
   }
 
   boolean isClosed() {
@@ -187,11 +189,12 @@ final class HostSession {
     List<RunningTurn> left = new ArrayList<>(turns.values());
     turns.clear();
     left.forEach(turn -> turn.abort(lost));
+    executions.values().forEach(WorkflowExecution::cancel);
     owner.sessionEnded(this, cause, permanent);
   }
 
   private void endWhenIdle() {
-    if (noMoreTurns && turns.isEmpty() && !halfClosed && !closed) {
+    if (noMoreTurns && turns.isEmpty() && executions.isEmpty() && !halfClosed && !closed) {
       halfClosed = true;
       sendBuffer.flushThen(
           () -> {
@@ -215,7 +218,12 @@ final class HostSession {
       case PING ->
           sendBuffer.add(
               HostFrame.newBuilder().setPong(Pong.newBuilder().setNonce(frame.getPing().getNonce())).build());
+      case WORKFLOW_RESPONSE ->
+          execution(frame.getWorkflowResponse().getTurnId()).ifPresent(found -> found.receive(frame.getWorkflowResponse()));
+      case IDLE_CHECK ->
+          execution(frame.getIdleCheck().getTurnId()).ifPresent(found -> found.answerIdleCheck(loop, frame.getIdleCheck().getNumber(), false));
       case CANCEL -> {
+        execution(frame.getCancel().getTurnId()).ifPresent(WorkflowExecution::cancel);
         RunningTurn turn = turns.get(frame.getCancel().getTurnId());
         if (turn != null) {
           TurnLog.overdue(turn);
@@ -314,7 +322,7 @@ final class HostSession {
     ActorId self = Wire.actorId(run.getActor());
     TurnEngine<?, ?> engine = settings.engines().get(run.getActor().getType());
     for (Turn turn : run.getTurnsList()) {
-      if (seen.add(turn.getTurnId())) {
+      if (seen.add(turn.getTurnId()) && !startExecution(self, turn)) {
         long limitMs = engine == null ? 0 : engine.turnTimeout(turn.getAction()).toMillis();
         RunningTurn running = new RunningTurn(self, turn, limitMs, callbackRunner, this::send);
         turns.put(turn.getTurnId(), running);
@@ -332,6 +340,35 @@ final class HostSession {
     }
     start(engine, run, fresh);
     scheduleTimeoutCheck(fresh.get(0).timeoutMs());
+  }
+
+  // === workflows ===
+
+  /** Returns false if the turn is not the execution of one of this host's workflows. */
+  private boolean startExecution(ActorId self, Turn turn) {
+    if (!turn.hasExecution() || !settings.workflows().containsKey(self.type())) {
+      return false;
+    }
+    WorkflowExecution execution = new WorkflowExecution(this, self, turn, settings.loader());
+    executions.put(turn.getTurnId(), execution);
+    settings.workflows().get(self.type()).accept(execution);
+    return true;
+  }
+
+  private Optional<WorkflowExecution> execution(long turnId) {
+    return Optional.ofNullable(executions.get(turnId));
+  }
+
+  void send(WorkflowRequest request) {
+    sendBuffer.add(HostFrame.newBuilder().setWorkflowRequest(request).build());
+  }
+
+  void endExecution(TurnResult result) {
+    sendBuffer.add(HostFrame.newBuilder().setResult(result).build());
+    executions.remove(result.getTurnId());
+    if (noMoreTurns) {
+      loop.nextTick(this::endWhenIdle);
+    }
   }
 
   // === turn timeouts, on the event loop ===

@@ -4,6 +4,7 @@ import io.callboard.host.v1.Hello;
 import io.callboard.host.v1.Register;
 import java.time.Duration;
 import java.util.Map;
+import java.util.function.Consumer;
 
 /**
  * The settings that all sessions of a host share.
@@ -11,6 +12,8 @@ import java.util.Map;
  * @param access the connection settings
  * @param system the system that the types belong to
  * @param engines the engines by type name
+ * @param workflows starts an execution, by workflow name
+ * @param loader the context class loader of workflow threads
  * @param registration the message that registers the types
  * @param labels labels that the node may use for placement
  * @param instanceId the id of this host process
@@ -22,6 +25,8 @@ public record HostSettings(
     ConnectionSettings access,
     String system,
     Map<String, TurnEngine<?, ?>> engines,
+    Map<String, Consumer<WorkflowExecution>> workflows,
+    ClassLoader loader,
     Register registration,
     Map<String, String> labels,
     String instanceId,

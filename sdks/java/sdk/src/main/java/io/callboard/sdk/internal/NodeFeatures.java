@@ -18,9 +18,14 @@ record NodeFeatures(int protocolMinor) {
   private static final int MINOR_WITH_TIMERS = 1;
   /** The version that added indexes, queries, projections and logs. */
   private static final int MINOR_WITH_QUERIES = 2;
+  private static final int MINOR_WITH_WORKFLOWS = 3;
 
   /** Returns why these types cannot be registered with the node, or empty if they can. */
   Optional<String> unsupported(Register register) {
+    List<String> workflows = register.getTypesList().stream().filter(ActorTypeDefinition::hasWorkflow).map(ActorTypeDefinition::getName).toList();
+    if (protocolMinor < MINOR_WITH_WORKFLOWS && !workflows.isEmpty()) {
+      return Optional.of("the node does not support workflows (" + String.join(", ", workflows) + "). Nothing was registered; upgrade the node");
+    }
     List<String> declaring = protocolMinor < MINOR_WITH_QUERIES ? QueryDeclarations.declaringTypes(register) : List.of();
     if (!declaring.isEmpty()) {
       return Optional.of(

@@ -161,7 +161,7 @@ final class NodeLink implements HostSession.Owner {
         System.Logger.Level.INFO,
         "connected to {0}, serving {1}",
         address,
-        String.join(", ", settings.engines().keySet()));
+        String.join(", ", settings.registration().getTypesList().stream().map(type -> type.getName()).toList()));
     owner.registered();
   }
 

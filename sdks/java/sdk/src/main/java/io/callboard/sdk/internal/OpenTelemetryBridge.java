@@ -87,8 +87,7 @@ final class OpenTelemetryBridge {
    * created, and the node's span is used instead. Any spans that the action creates then become
    * children of the node's span.
    */
-  static Telemetry.TurnSpan begin(TurnInput input) {
-    Turn turn = input.turn();
+  static Telemetry.TurnSpan begin(ActorId self, Turn turn) {
     try {
       boolean traces = HAS_GLOBAL.call();
       if (!traces && !turn.containsMetadata("traceparent")) {
@@ -99,7 +98,6 @@ final class OpenTelemetryBridge {
       if (!traces) {
         return new ActiveSpan(parent);
       }
-      ActorId self = input.self();
       Span span =
           GlobalOpenTelemetry.getTracer("callboard-java", Version.SDK)
               .spanBuilder(self.type() + "/" + turn.getAction())

@@ -4,6 +4,8 @@ import com.google.protobuf.Descriptors.FileDescriptor;
 import io.callboard.host.v1.Register;
 import io.callboard.sdk.ActorDefinition;
 import io.callboard.sdk.Codec;
+import io.callboard.sdk.Signal;
+import io.callboard.sdk.WorkflowType;
 import io.callboard.sdk.internal.json.JsonCodec;
 import io.callboard.sdk.internal.json.JsonSchemas.Use;
 import io.callboard.type.v1.ActionDefinition;
@@ -30,13 +32,15 @@ public final class Registration {
    * Builds the message. It inspects the user's classes, so it must not run on the event loop.
    *
    * @param system the system that the types belong to
-   * @param engines the types
+   * @param engines the actor types
+   * @param workflows the workflows
    * @return the message, without a register id
    */
-  public static Register of(String system, Collection<TurnEngine<?, ?>> engines) {
+  public static Register of(String system, Collection<TurnEngine<?, ?>> engines, Collection<WorkflowType<?, ?>> workflows) {
     Registration registration = new Registration();
     Register.Builder register = Register.newBuilder().setSystem(system);
     engines.forEach(engine -> register.addTypes(registration.type(engine)));
+    workflows.forEach(workflow -> register.addTypes(registration.type(workflow)));
     return register.setDescriptorSet(Descriptors.set(registration.files)).build();
   }
 
@@ -52,6 +56,25 @@ public final class Registration {
       addFile(action.output());
       sent.setInputJsonSchema(schema(action.input(), Use.ARGUMENT));
       sent.setOutputJsonSchema(schema(action.output(), Use.REPLY));
+    }
+    return out;
+  }
+
+  private ActorTypeDefinition.Builder type(WorkflowType<?, ?> type) {
+    ActorTypeDefinition.Builder out = ActorTypeDefinition.newBuilder().setName(type.name());
+    if (type.service() != null) {
+      out.setService(type.service().getFullName());
+      files.add(type.service().getFile());
+    }
+    addFile(type.input());
+    addFile(type.result());
+    var workflow = out.getWorkflowBuilder().setRetentionMs(type.retention().toMillis());
+    workflow.setInputType(type.input().typeName()).setInputJsonSchema(schema(type.input(), Use.ARGUMENT));
+    workflow.setOutputType(type.result().typeName()).setOutputJsonSchema(schema(type.result(), Use.REPLY));
+    for (Signal<?> signal : type.signals()) {
+      Codec<?> codec = signal.codec();
+      addFile(codec);
+      workflow.addSignalsBuilder().setName(signal.name()).setInputType(codec.typeName()).setInputJsonSchema(schema(codec, Use.ARGUMENT));
     }
     return out;
   }

@@ -1,5 +1,7 @@
 package io.callboard.sdk.internal;
 
+import io.callboard.host.v1.Turn;
+import io.callboard.sdk.ActorId;
 import java.util.HashMap;
 import java.util.Map;
 import java.util.concurrent.Executor;
@@ -53,8 +55,8 @@ public final class Telemetry {
   }
 
   /** Starts the span of a turn. Returns null if the program does not use tracing. */
-  static TurnSpan begin(TurnInput input) {
-    return PRESENT ? OpenTelemetryBridge.begin(input) : null;
+  static TurnSpan begin(ActorId self, Turn turn) {
+    return PRESENT ? OpenTelemetryBridge.begin(self, turn) : null;
   }
 
   /** Returns an executor that runs tasks in the current trace context. */

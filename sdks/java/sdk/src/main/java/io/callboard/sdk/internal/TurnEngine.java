@@ -142,7 +142,7 @@ public final class TurnEngine<A, S> {
       done.accept(check(input, cell));
       return;
     }
-    Telemetry.TurnSpan span = Telemetry.begin(input);
+    Telemetry.TurnSpan span = Telemetry.begin(input.self(), input.turn());
     if (span == null) {
       dispatch(input, null, cell, done);
       return;

@@ -205,7 +205,8 @@ public final class Wire {
     return out.build();
   }
 
-  private static RetryPolicy retry(io.callboard.sdk.RetryPolicy retry) {
+  /** Converts a retry policy for the protocol. */
+  public static RetryPolicy retry(io.callboard.sdk.RetryPolicy retry) {
     return RetryPolicy.newBuilder()
         .setAttemptsMax(retry.attempts())
         .setPauseMs(retry.pause().toMillis())

@@ -21,6 +21,8 @@ import io.callboard.sdk.Client;
 import io.callboard.sdk.Context;
 import io.callboard.sdk.ReadContext;
 import io.callboard.sdk.Reply;
+import io.callboard.sdk.WorkflowDefinition;
+import io.callboard.sdk.WorkflowType;
 import io.callboard.spring.CallboardHost;
 import io.callboard.spring.HostCustomizer;
 import java.util.List;
@@ -103,6 +105,16 @@ class ActorBeansTest {
         client.call(ID, IncrementorDef.TOTAL, TotalRequest.getDefaultInstance());
         assertThat(client.call(ID, IncrementorDef.TOTAL, TotalRequest.getDefaultInstance()).getTotal()).isEqualTo(turns);
       });
+    }
+  }
+
+  @Test
+  void aWorkflowBeanIsHostedWithoutAnyActor() throws Exception {
+    WorkflowType<Integer, Integer> type = WorkflowType.of("Double", Integer.class, Integer.class);
+    try (Node node = new Node()) {
+      node.context()
+          .withBean(WorkflowDefinition.class, () -> type.define((wf, number) -> wf.step("double", Integer.class, step -> 2 * number)))
+          .run(app -> assertThat(app.getBean(Client.class).workflow(type, "a").run(21)).isEqualTo(42));
     }
   }
 

@@ -1,0 +1,225 @@
+package io.callboard.sdk;
+
+import io.callboard.host.v1.CallOperation;
+import io.callboard.host.v1.SignalOperation;
+import io.callboard.host.v1.SleepOperation;
+import io.callboard.host.v1.WorkflowEmpty;
+import io.callboard.host.v1.WorkflowRequest;
+import io.callboard.host.v1.WorkflowResponse;
+import io.callboard.sdk.internal.Wire;
+import io.callboard.sdk.internal.WorkflowExecution;
+import java.time.Duration;
+import java.time.Instant;
+import java.util.ArrayList;
+import java.util.HashMap;
+import java.util.List;
+import java.util.Map;
+import java.util.Optional;
+import java.util.concurrent.Callable;
+import java.util.concurrent.CompletableFuture;
+import java.util.function.Function;
+
+/**
+ * The handle with which a workflow function performs its operations. Each needs a name that is unique within the run.
+ *
+ * <p>Operations block, ignore interrupts, and may be called from several threads. When the node suspends the run, they
+ * throw an {@link Error} that releases the thread, so {@code finally} blocks run although the run has not ended.
+ *
+ * @param <I> the workflow's input
+ */
+public final class Workflow<I> {
+  /** The code of a step or of a race's branch. */
+  @FunctionalInterface
+  public interface Body<A, T> {
+    T run(A argument) throws Exception;
+  }
+
+  /** The code of a step without a result. */
+  @FunctionalInterface
+  public interface VoidBody {
+    void run(StepContext step) throws Exception;
+  }
+
+  /** The branch that has won a race, and its result. */
+  public record Winner<T>(String name, T value) {}
+
+  private static final StepOptions<Void> NO_RESULT = StepOptions.of(WorkflowType.NOTHING);
+
+  private final WorkflowExecution execution;
+  private final Codec<I> input;
+  private final String prefix;
+  private final boolean shielded;
+
+  Workflow(WorkflowExecution execution, Codec<I> input, String prefix, boolean shielded) {
+    this.execution = execution;
+    this.input = input;
+    this.prefix = prefix;
+    this.shielded = shielded;
+  }
+
+  /** Returns the run's id. */
+  public String id() {
+    return execution.self().key();
+  }
+
+  /** Runs a step that has no result. */
+  public void step(String name, VoidBody body) {
+    step(name, NO_RESULT, step -> {
+      body.run(step);
+      return null;
+    });
+  }
+
+  /** Runs a step, and stores its result as JSON or as a protobuf message. */
+  public <T> T step(String name, Class<T> result, Body<StepContext, T> body) {
+    return step(name, StepOptions.of(result), body);
+  }
+
+  /** Runs a step with a retry policy, a timeout, a limit or a compensation. */
+  public <T> T step(String name, StepOptions<T> options, Body<StepContext, T> body) {
+    WorkflowRequest.Builder request = operation(name).setStep(options.settings);
+    if (options.undo != null) {
+      execution.onUndo(request, options.codec, (undoName, result) -> root().step(undoName, step -> options.undo.run(result, step)));
+    }
+    return execution.step(request, options.codec, body);
+  }
+
+  /** Waits for a duration. */
+  public void sleep(String name, Duration duration) {
+    execution.request(operation(name).setSleep(SleepOperation.newBuilder().setDurationMs(millis(duration))));
+  }
+
+  /** Waits until a time. */
+  public void sleepUntil(String name, Instant time) {
+    execution.request(operation(name).setSleep(SleepOperation.newBuilder().setUntilMs(time.toEpochMilli())));
+  }
+
+  /** Stores the current time, so that a replay sees the same one. */
+  public Instant now(String name) {
+    return Instant.ofEpochMilli(execution.request(operation(name).setSleep(SleepOperation.newBuilder())).getEndedAtMs());
+  }
+
+  /** Waits for a signal. The operation has the signal's name, so use a scope to wait for the same signal again. */
+  public <T> T signal(Signal<T> signal) {
+    return receive(signal, SignalOperation.newBuilder()).orElseThrow().value();
+  }
+
+  /** Waits for a signal. The result is empty if none arrives in time. */
+  public <T> Optional<Signal.Received<T>> signal(Signal<T> signal, Duration timeout) {
+    return receive(signal, SignalOperation.newBuilder().setTimeoutMs(millis(timeout)));
+  }
+
+  /** Calls an actor exactly once, and returns its reply. */
+  public <O> O call(String name, ActorCall<?, O> call) {
+    return call(name, call, null);
+  }
+
+  /** Calls an actor. {@code undo} returns the compensating call, and gets null if the outcome is unknown. */
+  public <O> O call(String name, ActorCall<?, O> call, Function<O, ActorCall<?, ?>> undo) {
+    return reply(operation(name).setCall(message(call)), call.action().output(), undo);
+  }
+
+  /** Calls an actor exactly once, without waiting for its reply. */
+  public void tell(String name, ActorCall<?, ?> call) {
+    execution.request(operation(name).setTell(message(call)));
+  }
+
+  /** Starts another run, whose id the node chooses, and returns its result. */
+  public <A, O> O child(String name, WorkflowType<A, O> type, A argument) {
+    return child(name, type, argument, "", null);
+  }
+
+  /** Runs a child with an id, which may be empty, and a compensation as in {@code call}, which may be null. */
+  public <A, O> O child(String name, WorkflowType<A, O> type, A argument, String id, Function<O, ActorCall<?, ?>> undo) {
+    return reply(operation(name).setChild(message(type.startCall(id, argument)).clearAction()), type.result(), undo);
+  }
+
+  /** Runs a part of the function on a thread of its own. */
+  public <T> CompletableFuture<T> async(Callable<T> branch) {
+    execution.checkOutsideStep("async");
+    return execution.branch(branch);
+  }
+
+  /** Runs the branches, and stops the others when one has ended. Each branch must use the handle that it receives. */
+  public <T> Winner<T> race(String name, Map<String, Body<Workflow<I>, T>> branches) throws Exception {
+    if (branches.isEmpty()) {
+      throw new IllegalArgumentException("the race \"" + prefix + name + "\" needs at least one branch");
+    }
+    Map<String, CompletableFuture<T>> outcomes = new HashMap<>();
+    List<CompletableFuture<String>> reports = new ArrayList<>();
+    branches.forEach((key, body) -> {
+      CompletableFuture<T> outcome = new CompletableFuture<>();
+      outcomes.put(key, outcome);
+      reports.add(async(() -> {
+        WorkflowExecution.complete(outcome, () -> body.run(scope(name + "/" + key)));
+        return execution.request(operation(name).setRaceBranch(key)).getWinner();
+      }));
+    });
+    String winner = (String) WorkflowExecution.join(CompletableFuture.anyOf(reports.toArray(CompletableFuture<?>[]::new)));
+    if (!outcomes.containsKey(winner)) {
+      throw new IllegalStateException("the race \"" + prefix + name + "\" lacks its stored winner, the branch \"" + winner + "\"");
+    }
+    return new Winner<>(winner, WorkflowExecution.join(outcomes.get(winner)));
+  }
+
+  /** Waits for a permit, which the run holds until it ends. */
+  public void limit(String name, Limit limit) {
+    execution.request(operation(name).setPermit(limit.message()));
+  }
+
+  /** Returns false for a run that passed this point before the code had this operation. */
+  public boolean patched(String name) {
+    return execution.request(operation(name).setPatch(WorkflowEmpty.newBuilder())).getPatched();
+  }
+
+  /** Starts the function again with an empty journal. It never returns; write {@code return wf.restart(next)}. */
+  public <T> T restart(I next) {
+    execution.request(operation("restart").clearName().setRestart(execution.encode(input, next)));
+    throw new IllegalStateException("the node answered a restart instead of ending the execution");
+  }
+
+  /** Returns a handle that prefixes the names of its operations with {@code NAME/}. */
+  public Workflow<I> scope(String name) {
+    return new Workflow<>(execution, input, prefix + name + "/", shielded);
+  }
+
+  /** Returns a handle whose operations also run after a cancellation. */
+  public Workflow<I> shielded() {
+    return new Workflow<>(execution, input, prefix, true);
+  }
+
+  /** The protocol's durations are unsigned, so a negative one would mean an endless wait. */
+  static long millis(Duration duration) {
+    return Math.max(0, duration.toMillis());
+  }
+
+  /** Returns the handle for compensations, whose names the node chooses. */
+  private Workflow<I> root() {
+    return new Workflow<>(execution, input, "", false);
+  }
+
+  private WorkflowRequest.Builder operation(String name) {
+    execution.checkOutsideStep(name);
+    return WorkflowRequest.newBuilder().setName(prefix + name).setShielded(shielded);
+  }
+
+  private <T> Optional<Signal.Received<T>> receive(Signal<T> signal, SignalOperation.Builder wait) {
+    WorkflowResponse response = execution.request(operation(signal.name()).setSignal(wait.setSignal(signal.name())));
+    return response.hasTimedOut() ? Optional.empty() : Optional.of(new Signal.Received<>(signal.codec().decode(response.getValue())));
+  }
+
+  private <O> O reply(WorkflowRequest.Builder request, Codec<O> codec, Function<O, ActorCall<?, ?>> undo) {
+    if (undo != null) {
+      execution.onUndo(request, codec, (name, result) -> execution.request(root().operation(name).setCall(message(undo.apply(result)))));
+    }
+    return codec.decode(execution.request(request).getValue());
+  }
+
+  private <A> CallOperation.Builder message(ActorCall<A, ?> call) {
+    return CallOperation.newBuilder()
+        .setTarget(Wire.actorId(call.target(), ""))
+        .setAction(call.action().name())
+        .setPayload(execution.encode(call.action().input(), call.argument()))
+        .putAllMetadata(call.metadata());
+  }
+}

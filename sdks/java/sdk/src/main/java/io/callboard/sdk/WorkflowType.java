@@ -1,0 +1,58 @@
+package io.callboard.sdk;
+
+import com.google.protobuf.Descriptors.ServiceDescriptor;
+import java.time.Duration;
+import java.util.List;
+
+/**
+ * A workflow without its code. Callers need only this.
+ *
+ * @param signals the signals; if the list is empty, a run accepts signals of any name
+ * @param retention how long a finished run is kept: at least 10 minutes, or zero for 30 days
+ * @param service the protobuf service that declares the workflow, or null
+ */
+public record WorkflowType<I, O>(
+    String name, Codec<I> input, Codec<O> result, List<Signal<?>> signals, Duration retention, ServiceDescriptor service) {
+  static final Codec<Void> NOTHING = Codecs.json(Void.class);
+  private static final Codec<WorkflowRun.Started> STARTED = Codecs.json(WorkflowRun.Started.class);
+
+  /** Describes a workflow whose input and result are JSON or protobuf messages. */
+  public static <I, O> WorkflowType<I, O> of(String name, Class<I> input, Class<O> result) {
+    return of(name, Codecs.of(input), Codecs.of(result));
+  }
+
+  /** Describes a workflow with these codecs. */
+  public static <I, O> WorkflowType<I, O> of(String name, Codec<I> input, Codec<O> result) {
+    return new WorkflowType<>(name, input, result, List.of(), Duration.ZERO, null);
+  }
+
+  /** Declares the signals. A run then rejects all others. */
+  public WorkflowType<I, O> withSignals(Signal<?>... declared) {
+    return new WorkflowType<>(name, input, result, List.of(declared), retention, service);
+  }
+
+  /** Sets how long a finished run is kept. */
+  public WorkflowType<I, O> withRetention(Duration duration) {
+    return new WorkflowType<>(name, input, result, signals, duration, service);
+  }
+
+  /** Sets the protobuf service that declares the workflow. */
+  public WorkflowType<I, O> withService(ServiceDescriptor descriptor) {
+    return new WorkflowType<>(name, input, result, signals, retention, descriptor);
+  }
+
+  /** Adds the function. Pass the definition to {@link Host.Builder#workflow}. */
+  public WorkflowDefinition<I, O> define(WorkflowDefinition.Body<I, O> function) {
+    return new WorkflowDefinition<>(this, function);
+  }
+
+  /** Describes the call that starts a run, for a tell or a schedule. */
+  public ActorCall<I, WorkflowRun.Started> startCall(String id, I value) {
+    return ActorId.of(name, id).action(new Action<>("start", input, STARTED)).with(value);
+  }
+
+  /** Describes the call that sends a signal, for a tell or a schedule. */
+  public <T> ActorCall<T, Void> signalCall(String id, Signal<T> signal, T value) {
+    return ActorId.of(name, id).action(new Action<>("signal." + signal.name(), signal.codec(), NOTHING)).with(value);
+  }
+}

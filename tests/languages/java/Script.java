@@ -1,0 +1,198 @@
+import com.fasterxml.jackson.databind.JsonNode;
+import com.fasterxml.jackson.databind.node.ArrayNode;
+import com.fasterxml.jackson.databind.node.JsonNodeFactory;
+import com.fasterxml.jackson.databind.node.ObjectNode;
+import io.callboard.sdk.Action;
+import io.callboard.sdk.ActorCall;
+import io.callboard.sdk.ActorError;
+import io.callboard.sdk.ActorId;
+import io.callboard.sdk.CallException;
+import io.callboard.sdk.ErrorCode;
+import io.callboard.sdk.Limit;
+import io.callboard.sdk.RetryPolicy;
+import io.callboard.sdk.Signal;
+import io.callboard.sdk.StepContext;
+import io.callboard.sdk.StepOptions;
+import io.callboard.sdk.Workflow;
+import io.callboard.sdk.WorkflowDefinition;
+import io.callboard.sdk.WorkflowType;
+import java.io.IOException;
+import java.nio.file.Files;
+import java.nio.file.Path;
+import java.nio.file.StandardOpenOption;
+import java.time.Duration;
+import java.time.Instant;
+import java.util.ArrayList;
+import java.util.Collections;
+import java.util.LinkedHashMap;
+import java.util.List;
+import java.util.Map;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CompletionException;
+import java.util.concurrent.TimeUnit;
+
+/** The workflow of tests/workflows/README.md, which interprets its input as a program. */
+record Script(Workflow<JsonNode> wf, String scope) {
+  static final String DIRECTORY = System.getenv("SCRIPT_DIRECTORY");
+  static final WorkflowType<JsonNode, JsonNode> TYPE = WorkflowType.of("Script", JsonNode.class, JsonNode.class);
+  static final WorkflowDefinition<JsonNode, JsonNode> WORKFLOW = TYPE.define((wf, program) -> new Script(wf, "").run(program));
+  private static final JsonNodeFactory JSON = JsonNodeFactory.instance;
+
+  private JsonNode run(JsonNode program) throws Exception {
+    ArrayNode results = JSON.arrayNode();
+    for (JsonNode instruction : program) {
+      results.add(instruction(instruction, instruction.path("name").asText()));
+    }
+    return results;
+  }
+
+  private JsonNode instruction(JsonNode it, String name) throws Exception {
+    return switch (it.get("op").asText()) {
+      case "step" -> step(it, name);
+      case "sleep" -> it.has("until_ms")
+          ? nothing(() -> wf.sleepUntil(name, Instant.ofEpochMilli(it.get("until_ms").asLong())))
+          : nothing(() -> wf.sleep(name, duration(it, "ms")));
+      case "now" -> JSON.numberNode(wf.now(name).toEpochMilli());
+      case "signal" -> signal(it, Signal.of(name, JsonNode.class));
+      case "call" -> wf.call(name, call(it, "action"), it.has("undo") ? reply -> call(it, "undo") : null);
+      case "tell" -> nothing(() -> wf.tell(name, call(it, "action")));
+      case "child" -> wf.child(name, TYPE, it.get("do"), it.path("id").asText(), null);
+      case "all" -> all(it.get("branches"));
+      case "race" -> race(it.get("branches"), name);
+      case "limit" -> nothing(() -> wf.limit(name, limit(it.get("limit"))));
+      case "patched" -> run(it.get(wf.patched(name) ? "new" : "old"));
+      case "version" -> run(it.get("programs").get(System.getenv("CALLBOARD_HOST_VERSION")));
+      case "scope" -> scoped(name).run(it.get("do"));
+      case "shielded" -> new Script(wf.shielded(), scope).run(it.get("do"));
+      case "repeat" -> repeat(it, name);
+      case "catch" -> catching(it.get("do"));
+      case "restart" -> wf.restart(it.get("do"));
+      case "fail" -> throw new ActorError(ErrorCode.ABORTED, it.get("reason").asText(), "the program failed");
+      case "throw" -> throw new IllegalStateException("boom");
+      default -> throw new IllegalArgumentException("unknown instruction " + it);
+    };
+  }
+
+  private Script scoped(String name) {
+    return new Script(wf.scope(name), scope + name + "/");
+  }
+
+  private JsonNode signal(JsonNode it, Signal<JsonNode> signal) {
+    if (!it.has("timeout_ms")) {
+      return wf.signal(signal);
+    }
+    var received = wf.signal(signal, duration(it, "timeout_ms"));
+    return received.isPresent() ? received.get().value() : JSON.textNode("timeout");
+  }
+
+  private JsonNode all(JsonNode programs) {
+    List<CompletableFuture<JsonNode>> branches = new ArrayList<>();
+    programs.forEach(program -> branches.add(wf.async(() -> run(program))));
+    CompletableFuture<Void> all = CompletableFuture.allOf(branches.toArray(CompletableFuture<?>[]::new));
+    branches.forEach(branch -> branch.exceptionally(error -> nothing(() -> all.completeExceptionally(error))));
+    all.join();
+    return JSON.arrayNode().addAll(branches.stream().map(CompletableFuture::join).toList());
+  }
+
+  private JsonNode race(JsonNode programs, String name) throws Exception {
+    Map<String, Workflow.Body<Workflow<JsonNode>, JsonNode>> branches = new LinkedHashMap<>();
+    for (var entry : programs.properties()) {
+      branches.put(entry.getKey(), inner -> new Script(inner, scope + name + "/" + entry.getKey() + "/").run(entry.getValue()));
+    }
+    Workflow.Winner<JsonNode> winner = wf.race(name, branches);
+    return JSON.objectNode().put("winner", winner.name()).set("value", winner.value());
+  }
+
+  private JsonNode repeat(JsonNode it, String name) throws Exception {
+    JsonNode last = null;
+    for (int round = 0; round < it.get("times").asInt(); round++) {
+      last = scoped(name + "-" + round).run(it.get("do"));
+    }
+    return last;
+  }
+
+  private JsonNode catching(JsonNode program) {
+    try {
+      return run(program);
+    } catch (Throwable thrown) {
+      Throwable cause = thrown instanceof CompletionException ? thrown.getCause() : thrown;
+      return JSON.objectNode().put("caught", cause instanceof CallException error ? error.reason() : "OTHER");
+    }
+  }
+
+  private JsonNode step(JsonNode it, String name) {
+    Duration pause = Duration.ofMillis(it.path("pause_ms").asLong(1_000));
+    Duration longest = Collections.max(List.of(pause, RetryPolicy.DEFAULT.maxPause()));
+    RetryPolicy retry = RetryPolicy.DEFAULT.withAttempts(it.path("attempts").asInt(10)).withPause(pause, longest);
+    StepOptions<JsonNode> options = StepOptions.of(JsonNode.class).withRetry(retry).withTimeout(duration(it, "timeout_ms"));
+    if (it.has("limit")) {
+      options = options.withLimit(limit(it.get("limit")));
+    }
+    if (it.has("undo")) {
+      options = options.withUndo((value, step) -> body(it.get("undo"), step, event(name, "undo", step, value)));
+    }
+    return wf.step(name, options, step -> body(it, step, event(name, "step", step, null)));
+  }
+
+  private ObjectNode event(String name, String event, StepContext step, JsonNode value) {
+    ObjectNode line = JSON.objectNode().put("run", wf.id()).put("name", scope + name).put("event", event);
+    return line.put("attempt", step.attempt()).put("key", step.idempotencyKey()).set("value", value);
+  }
+
+  private JsonNode body(JsonNode body, StepContext step, ObjectNode event) throws Exception {
+    append(event);
+    try {
+      while (body.has("until") && !Files.exists(Path.of(DIRECTORY, body.get("until").asText()))) {
+        Thread.sleep(10);
+      }
+    } catch (InterruptedException e) {
+      append(event.put("event", "aborted"));
+      throw e;
+    }
+    if (body.path("hang").asBoolean()) {
+      new CompletableFuture<Void>().completeOnTimeout(null, 1, TimeUnit.HOURS).join();
+    }
+    if (step.attempt() <= body.path("throws").asInt()) {
+      throw new IllegalStateException("boom");
+    }
+    if (body.has("fail")) {
+      throw new ActorError(ErrorCode.ABORTED, body.get("fail").asText(), "the step failed");
+    }
+    if (body.path("nested").asBoolean()) {
+      wf.sleep("nested", Duration.ofMillis(1));
+    }
+    if (body.has("bytes")) {
+      return JSON.textNode("x".repeat(body.get("bytes").asInt()));
+    }
+    return body.path("unencodable").asBoolean() ? JSON.pojoNode(new Unencodable(0)) : body.get("value");
+  }
+
+  record Unencodable(int value) {
+    @Override
+    public int value() {
+      throw new UnsupportedOperationException("this value cannot be read");
+    }
+  }
+
+  private static void append(JsonNode event) throws IOException {
+    Files.writeString(Path.of(DIRECTORY, "events"), event + "\n", StandardOpenOption.CREATE, StandardOpenOption.APPEND);
+  }
+
+  private static ActorCall<JsonNode, JsonNode> call(JsonNode it, String actionField) {
+    ActorId target = ActorId.of(it.get("type").asText(), it.get("key").asText());
+    return target.action(Action.json(it.get(actionField).asText(), JsonNode.class, JsonNode.class)).with(it.get("argument"));
+  }
+
+  private static Limit limit(JsonNode it) {
+    return new Limit(it.get("key").asText(), it.path("concurrency").asInt(), it.path("rate").asInt(), duration(it, "period_ms"), "");
+  }
+
+  private static Duration duration(JsonNode it, String field) {
+    return Duration.ofMillis(it.path(field).asLong());
+  }
+
+  private static JsonNode nothing(Runnable operation) {
+    operation.run();
+    return null;
+  }
+}
