@@ -8,8 +8,8 @@ import { context, createTraceState, propagation, ROOT_CONTEXT, SpanKind, SpanSta
 import type { ReadableSpan } from "@opentelemetry/sdk-trace-node";
 import { InMemorySpanExporter, NodeTracerProvider, SimpleSpanProcessor } from "@opentelemetry/sdk-trace-node";
 
-import { defineActor, to } from "@callboard/sdk";
-import { TestKit } from "@callboard/sdk/testing";
+import { defineActor, defineWorkflow, to } from "@callboard/sdk";
+import { TestKit, TestNode } from "@callboard/sdk/testing";
 import { realNode } from "./support/real-node.js";
 
 const GIVEN = { traceId: "1".repeat(32), spanId: "2".repeat(16) };
@@ -124,4 +124,13 @@ test("calls work without OpenTelemetry, and with a provider that throws", async 
   const shouldSample = (): never => assert.fail("the user's sampler");
   register(new NodeTracerProvider({ sampler: { shouldSample } }));
   assert.deepEqual(await ref.ask(), {});
+});
+
+test("a workflow's step is a span in the trace of the run's start", async (t) => {
+  register();
+  const job = defineWorkflow({ name: "Job", run: (wf) => wf.step("work", () => trace.getActiveSpan()?.spanContext().spanId) });
+  const node = await TestNode.start({ workflows: [job] });
+  t.after(() => node.stop());
+  assert.equal(await node.client.workflow(job, "a").run(undefined, { metadata: { traceparent: TRACEPARENT } }), idOf("Job/work"));
+  assert.equal(span("Job/work").spanContext().traceId, GIVEN.traceId);
 });

@@ -1,5 +1,8 @@
 // The TypeScript host of tests/proxy/languages_tests.py.
+import { createServer } from "node:http";
+
 import { defineActor, jsonAction, serve, to } from "@callboard/sdk";
+import { endpointAddress, requestListener } from "@callboard/sdk/http";
 
 import { script } from "./script.js";
 import { values } from "./values.js";
@@ -28,4 +31,10 @@ const relay = defineActor({
   },
 });
 
-await serve(process.env["SCRIPT_DIRECTORY"] ? { workflows: [script] } : { actors: [relay, values] });
+const types = process.env["SCRIPT_DIRECTORY"] ? { workflows: [script] } : { actors: [relay, values] };
+// `callboard proxy` sets this variable for the program that it starts.
+if (process.env["CALLBOARD_ENDPOINT_SECRET"]) {
+  createServer(requestListener(types)).listen(endpointAddress());
+} else {
+  await serve(types);
+}

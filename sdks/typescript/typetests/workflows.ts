@@ -1,0 +1,35 @@
+/** A workflow's definition types its operations, and the handles of its runs. */
+import type { Client } from "@callboard/sdk";
+import { declareWorkflow, defineWorkflow, jsonValue, toRun } from "@callboard/sdk";
+import { connect } from "@callboard/sdk/browser";
+
+const ship = declareWorkflow({ name: "Ship", input: jsonValue<string>(), result: jsonValue<number>() });
+
+const order = defineWorkflow({
+  name: "Order",
+  signals: { paid: jsonValue<number>() },
+  async run(wf, input: { item: string }) {
+    const item: string = await wf.step("reserve", async () => input.item, { undo: (reserved) => reserved?.length });
+    // @ts-expect-error: a compensation may get no result
+    await wf.step("count", ({ attempt }) => attempt, { undo: (count) => count.toFixed() });
+    // @ts-expect-error: there is no such signal
+    await wf.signal("other");
+    // @ts-expect-error: the child's input has the wrong type
+    await wf.child("wrong", ship, 1);
+    const race = await wf.race("pay", { paid: (inner) => inner.signal("paid"), late: (inner) => inner.sleep("wait", "1d") });
+    return race.winner === "paid" ? race.value : wf.child("ship", ship, item);
+  },
+});
+
+declare const client: Client;
+const run = client.workflow(order, "a");
+const inPage = connect({ server: "/" }).workflow<typeof order>("Order", "a");
+export const results: Promise<number>[] = [run.run({ item: "vase" }), inPage.run({ item: "vase" })];
+// @ts-expect-error: the input is missing
+void run.start();
+// @ts-expect-error: the value has the wrong type
+void run.signal("paid", "1");
+// @ts-expect-error: the value has the wrong type
+void inPage.signal("paid", "1");
+// @ts-expect-error: there is no such signal
+toRun(order, "a").signal("other", 1);
