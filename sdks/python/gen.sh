@@ -8,7 +8,7 @@ protocol=proto/callboard
 "$callboard" gen --lang python --layer messages "$@" -I proto --out sdks/python/src/callboard/protocol \
     -I sdk-gen/proto sdk-gen/proto/google/api \
     $protocol/type/v1/type.proto $protocol/gateway/v1/gateway.proto \
-    $protocol/host/v1/host.proto $protocol/control/v1/control.proto \
+    $protocol/host/v1/host.proto $protocol/host/v1/workflow.proto $protocol/control/v1/control.proto \
     $protocol/control/v1/schedules.proto $protocol/control/v1/dead_letters.proto \
     $protocol/control/v1/access.proto $protocol/control/v1/quotas.proto \
     $protocol/control/v1/insight.proto \

@@ -32,6 +32,7 @@ def programs(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
         "caller.py",
         "test_greeter.py",
         "test_on_a_node.py",
+        "test_refund.py",
         "invoices.py",
         "jobs.py",
         "lots.py",
@@ -49,14 +50,14 @@ def programs(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 
 def the_tests_of_the_readme_pass(programs: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("CALLBOARD", str(binary()))
-    command = [sys.executable, "-m", "pytest", "-q", "test_greeter.py", "test_on_a_node.py"]
+    command = [sys.executable, "-m", "pytest", "-q"]
     done = subprocess.run(command, cwd=programs, capture_output=True, text=True, check=False)
-    assert done.returncode == 0 and "3 passed" in done.stdout, done.stdout
+    assert done.returncode == 0 and "4 passed" in done.stdout, done.stdout
 
 
 def all_programs_of_the_readme_pass_mypy(programs: Path) -> None:
     names = ["greeter.py", "caller.py", "jobs.py", "orders.py", "reports.py", "trips.py"]
-    names += ["invoices.py", "lots.py", "watch.py", "web.py"]
+    names += ["invoices.py", "lots.py", "watch.py", "web.py", "test_refund.py"]
     command = [sys.executable, "-m", "mypy", "--strict", *names]
     done = subprocess.run(command, cwd=programs, capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stdout

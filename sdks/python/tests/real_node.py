@@ -12,7 +12,7 @@ from contextlib import asynccontextmanager, contextmanager
 from pathlib import Path
 from typing import Any, TypeVar
 
-from callboard import Actor, Client, Host
+from callboard import Actor, Client, Host, WorkflowDef
 
 T = TypeVar("T")
 
@@ -53,7 +53,9 @@ def real_node() -> Iterator[str]:
 
 
 @asynccontextmanager
-async def served(server: str, *actors: type[Actor[Any, Any]]) -> AsyncIterator[Client]:
+async def served(
+    server: str, *actors: type[Actor[Any, Any]] | WorkflowDef[Any, Any]
+) -> AsyncIterator[Client]:
     """Runs a host with these actors, and yields a client."""
     async with Host(*actors, server=server, version="v7") as host:
         await host.ready()

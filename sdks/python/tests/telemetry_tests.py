@@ -14,7 +14,7 @@ from opentelemetry.sdk.trace import ReadableSpan, SpanProcessor, TracerProvider
 from opentelemetry.sdk.trace.export import SimpleSpanProcessor
 from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
 
-from callboard import ActorError, BlockingClient, Context, JsonActor, action
+from callboard import ActorError, BlockingClient, Context, JsonActor, Workflow, action, workflow
 from callboard.testing import TestKit
 from real_node import TIMEOUT, served
 
@@ -160,7 +160,7 @@ async def a_span_processor_that_raises_does_not_fail_the_turn(
 def a_program_without_opentelemetry_does_not_import_it() -> None:
     program = """
 import asyncio, sys
-from callboard import JsonActor, action
+from callboard import JsonActor, Workflow, action, workflow
 from callboard.testing import TestKit
 
 class One(JsonActor[None]):
@@ -172,3 +172,17 @@ asyncio.run(TestKit(One).call("ask"))
 assert "opentelemetry" not in sys.modules
 """
     subprocess.run([sys.executable, "-c", program], check=True)
+
+
+async def an_attempt_of_a_step_is_a_span_in_the_trace_of_its_run(
+    server: str, registered: None
+) -> None:
+    @workflow
+    async def traced(wf: Workflow, _: None) -> None:
+        await wf.step("work", lambda: TRACER.start_span("inner").end())
+
+    async with served(server, traced) as client:
+        with TRACER.start_as_current_span("outer"):
+            await traced.ref(client, "r").run()
+    assert span("traced/work").context.trace_id == span("outer").context.trace_id
+    assert span("inner").parent.span_id == span("traced/work").context.span_id

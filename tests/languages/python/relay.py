@@ -1,9 +1,11 @@
 """The Python host of tests/proxy/languages_tests.py."""
 
 import asyncio
+import os
 from dataclasses import dataclass
 
 from callboard import Context, JsonActor, action, serve
+from script import script
 from values import ValuesPython
 
 
@@ -35,4 +37,4 @@ class RelayPython(JsonActor[State]):
         ctx.state.told += argument["amount"]
 
 
-asyncio.run(serve(RelayPython, ValuesPython))
+asyncio.run(serve(script) if os.getenv("SCRIPT_DIRECTORY") else serve(RelayPython, ValuesPython))

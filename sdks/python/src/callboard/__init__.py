@@ -63,6 +63,9 @@ from .services import ServiceClient
 from .sideeffects import Forward, Pipe
 from .subscription import Message, Missed, Published, Subscription
 from .version import VERSION as __version__
+from .workflowdef import RunRef, RunStarted, RunStatus, Signal, WorkflowDef
+from .workflows import Limit, Received, StepOptions, Workflow, workflow
+from .workflowstep import Attempt
 
 __all__ = [
     "Accepted",
@@ -77,6 +80,7 @@ __all__ = [
     "ActorRef",
     "ActorTools",
     "Answer",
+    "Attempt",
     "BlockingClient",
     "Call",
     "CallError",
@@ -114,6 +118,7 @@ __all__ = [
     "JsonNumber",
     "JsonRef",
     "Kind",
+    "Limit",
     "ListOptions",
     "LogEntry",
     "LogOptions",
@@ -134,12 +139,16 @@ __all__ = [
     "Published",
     "QueryOptions",
     "ReadContext",
+    "Received",
     "Restored",
     "RetriedLetters",
     "Retry",
     "RetryPolicy",
     "Revision",
     "Row",
+    "RunRef",
+    "RunStarted",
+    "RunStatus",
     "Saga",
     "SagaError",
     "SagaTurn",
@@ -150,9 +159,11 @@ __all__ = [
     "Sender",
     "ServiceClient",
     "Settings",
+    "Signal",
     "Source",
     "SqlOptions",
     "Step",
+    "StepOptions",
     "Stored",
     "StreamingCall",
     "Subscription",
@@ -163,6 +174,8 @@ __all__ = [
     "TypeActivity",
     "UnfitError",
     "When",
+    "Workflow",
+    "WorkflowDef",
     "__version__",
     "action",
     "json_type",
@@ -172,4 +185,5 @@ __all__ = [
     "run",
     "serve",
     "timer",
+    "workflow",
 ]

@@ -166,7 +166,7 @@ class JsonActor(Actor[S, JsonRef]):
         state_type = _state_type(cls)
         if state_type is not None:
             cls.state_type = state_type
-        codec = cls.state_codec or _codec(cls.state_type)
+        codec = cls.state_codec or default_codec(cls.state_type)
         definition: ActorDef[Any] = ActorDef(name, codec, actions(cls), settings)
         return dataclasses.replace(with_timers(cls, definition), settings=cls.settings)
 
@@ -182,11 +182,11 @@ class JsonActor(Actor[S, JsonRef]):
         return state
 
 
-def _codec(state_type: Any) -> Codec[Any]:
-    """Returns the default state codec: protobuf for messages, JSON for other types."""
-    if isinstance(state_type, type) and issubclass(state_type, Message):
-        return ProtoCodec(state_type)
-    return JsonCodec(state_type)
+def default_codec(kind: Any, json_codec: type[JsonCodec[Any]] = JsonCodec) -> Codec[Any]:
+    """Returns the default codec of a type: protobuf for messages, JSON for other types."""
+    if isinstance(kind, type) and issubclass(kind, Message):
+        return ProtoCodec(kind)
+    return json_codec(kind)
 
 
 def _state_type(cls: type[Any]) -> Any:

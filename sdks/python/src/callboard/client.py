@@ -217,7 +217,8 @@ class Client(Insight, ClientQueries):
             self._reject_self_call(target, "a direct method call, or client.send")
         request = self._request(target, action.name, options)
         _fill_argument(request, action, argument)
-        response = await self._attempts(request, options, ordered=not action.query)
+        ordered = action.ordered and not action.query
+        response = await self._attempts(request, options, ordered=ordered)
         return read_reply(action, response.payload)
 
     def invoke_streaming(

@@ -9,7 +9,7 @@ from google.protobuf import descriptor_pool, json_format, message_factory
 from google.protobuf.message import DecodeError, Message
 
 from . import jsontext, jsonvalue, unionchecks
-from .errors import PayloadError
+from .errors import PayloadError, UnfitError
 from .protocol.callboard.type.v1.type_pb2 import Payload
 
 T = TypeVar("T")
@@ -146,6 +146,16 @@ class ReplyCodec(JsonCodec[T]):
 
     def encode(self, value: T) -> bytes:
         return self._with_checked_unions(value, jsonvalue.dumps_reply(value, self.value_type))
+
+
+class ExactCodec(JsonCodec[T]):
+    """The JSON codec for a step's result, which must decode to an equal value."""
+
+    def encode(self, value: T) -> bytes:
+        try:
+            return self.encode_exactly(value)
+        except UnfitError as error:
+            raise TypeError(f"{error} (a step declares its type with returns=)") from error
 
 
 def fill_payload(payload: Payload, codec: Codec[T], value: T) -> None:

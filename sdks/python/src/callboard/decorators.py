@@ -236,7 +236,7 @@ def _is_optional(function: Any, argument: str, annotated: Any) -> bool:
 
 def _annotation(cls: type[Any], function: Any, parameter: str) -> Any:
     try:
-        return _hint(function, parameter)
+        return annotation(function, parameter)
     except NameError as error:
         raise TypeError(
             f"action {cls.__name__}.{function.__name__}: {error}; "
@@ -247,7 +247,7 @@ def _annotation(cls: type[Any], function: Any, parameter: str) -> Any:
 def _reply_type(function: Any) -> Any:
     """Returns the annotated reply or stream item type, or None if it is missing or unresolvable."""
     try:
-        hint = _hint(function, "return")
+        hint = annotation(function, "return")
     except (NameError, TypeError, AttributeError):
         return None
     return next(iter(typing.get_args(hint)), None) if _streams(function) else hint
@@ -260,7 +260,7 @@ def _streams(function: Any) -> bool:
     return any(map(inspect.isasyncgenfunction, (function, inspect.unwrap(function))))
 
 
-def _hint(function: Any, name: str) -> Any:
+def annotation(function: Any, name: str) -> Any:
     """Resolves one annotation of a function. The others are ignored, because they may be
     unresolvable.
     """

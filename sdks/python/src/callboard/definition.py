@@ -8,7 +8,7 @@ import functools
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from datetime import timedelta
-from typing import Any, Generic, TypeVar
+from typing import Any, Generic, Protocol, TypeVar
 
 from google.protobuf import descriptor_pb2
 from google.protobuf.message import Message
@@ -63,6 +63,8 @@ class ActionDef(Generic[Req, Rep]):
     internal: bool = False
     #: True for a query or log read, which any node serves without a host.
     query: bool = False
+    #: False for a long wait, which must not hold back a client's later calls to the same actor.
+    ordered: bool = True
 
 
 def proto_action(
@@ -256,7 +258,11 @@ def _millis(value: timedelta | None) -> int:
     return 0 if value is None else max(1, round(value.total_seconds() * 1000))
 
 
-def descriptor_set(definitions: Iterable[ActorDef[Any]]) -> bytes:
+class _HasFiles(Protocol):
+    def files(self) -> list[Any]: ...
+
+
+def descriptor_set(definitions: Iterable[_HasFiles]) -> bytes:
     """Returns a serialized FileDescriptorSet for all messages that the types use, with dependencies
     first. It is empty if no type uses protos.
     """

@@ -25,6 +25,7 @@ from .context import Context, ReadContext
 from .currentturn import TURN
 from .definition import ActorDef
 from .errors import CallError, PayloadError
+from .execution import Execution
 from .protocol.callboard.host.v1.host_pb2 import Tags, Turn, TurnRun
 from .protocol.callboard.type.v1.type_pb2 import Payload
 from .runningturn import RunningTurn, log_timeout
@@ -37,6 +38,8 @@ from .threads import Threads
 from .turnprotocols import Link
 from .turnstream import TurnStream
 from .turntracker import TurnTracker
+from .workflowdef import WorkflowDef
+from .workflows import Workflow
 
 LOG = logs.logger("callboard.host")
 NEVER = math.inf
@@ -99,8 +102,10 @@ class Executor:
         actors: Mapping[str, BoundActor],
         clock: Callable[[], float],
         threads: int | None = None,
+        workflows: Mapping[str, WorkflowDef[Any, Any]] | None = None,
     ) -> None:
         self.actors = actors
+        self._workflows = workflows or {}
         self.clock = clock
         self.loop = asyncio.get_running_loop()
         self.thread = threading.get_ident()
@@ -165,9 +170,24 @@ class Executor:
                 run, admitted, link = queue.runs.popleft()
                 shared = _Run(self.actors.get(key[3]), run, link, queue.task)
                 for turn in admitted:
-                    await self._turn(shared, turn)
+                    if shared.bound is None and key[3] in self._workflows:
+                        await self._execute(run, turn, link)
+                    else:
+                        await self._turn(shared, turn)
         finally:
             del self._queues[key]
+
+    async def _execute(self, run: TurnRun, turn: Turn, turns: TurnTracker) -> None:
+        definition = self._workflows[run.actor.type]
+        execution = Execution(definition, run.actor, turn, turns.link, self.threads)
+        turns.begins(turn.turn_id, self.loop.time())
+        turns.executions[turn.turn_id] = execution
+        try:
+            if not turns.refused(turn.turn_id):
+                await execution.run(Workflow(execution))
+        finally:
+            turns.executions.pop(turn.turn_id).cancel()
+            turns.ended(turn.turn_id)
 
     async def _turn(self, run: _Run, turn: Turn) -> None:
         link = run.link

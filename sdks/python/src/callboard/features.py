@@ -1,4 +1,4 @@
-"""Checks for features that need protocol 1.1 or 1.2. An older node would silently ignore their
+"""Checks for features that need protocol 1.1 to 1.3. An older node would silently ignore their
 fields, so the host raises an error instead.
 """
 
@@ -17,12 +17,20 @@ from .protocol.callboard.type.v1.type_pb2 import ActorTypeDefinition
 MINOR_NEEDED = 1
 #: The minor version that added indexes, queries, projections and logs.
 QUERIES_MINOR = 2
+#: The minor version that added workflows.
+WORKFLOWS_MINOR = 3
 #: The error reason of a turn that uses a feature that its node is too old to support.
 TOO_OLD = "PROTOCOL_VERSION"
 
 
 def check_types(register: Register, node_minor: int) -> None:
     """Raises `HostError` if the types declare something that this node would ignore."""
+    names = [one.name for one in register.types if one.HasField("workflow")]
+    if names and node_minor < WORKFLOWS_MINOR:
+        raise HostError(
+            f"the node does not support workflows ({', '.join(names)}). Nothing was registered; "
+            "upgrade the node"
+        )
     names = [
         f"{one.name}.{action.name}"
         for one in register.types

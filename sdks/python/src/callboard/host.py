@@ -29,6 +29,7 @@ from .pem import FilePath
 from .session import HostConfig
 from .signals import on_shutdown_signal
 from .webservers import WebServers
+from .workflowdef import WorkflowDef
 
 LOG = logs.logger("callboard.host")
 T = TypeVar("T")
@@ -39,7 +40,7 @@ _DRAIN_SECONDS_MAX = 604_800
 
 
 class Host:
-    """Runs actors inside an `async with` block, and drains when the block exits.
+    """Runs actors and workflows inside an `async with` block, and drains when the block exits.
 
     Example: `async with Host(Counter) as host: ...`.
 
@@ -59,7 +60,7 @@ class Host:
 
     def __init__(
         self,
-        *actors: type[Actor[Any, Any]],
+        *actors: type[Actor[Any, Any]] | WorkflowDef[Any, Any],
         server: str | Iterable[str] | None = None,
         mode: Literal["cluster", "sidecar"] = "cluster",
         system: str = "default",
@@ -86,16 +87,20 @@ class Host:
             )
         if credits < 1:
             raise ValueError("credits must be at least 1")
-        bound = [bind(actor) for actor in actors]
+        bound = [bind(actor) for actor in actors if not isinstance(actor, WorkflowDef)]
+        self._workflows = {one.name: one for one in actors if isinstance(one, WorkflowDef)}
+        for name, definition in self._workflows.items():
+            if definition.function is None:
+                raise TypeError(f"workflow {name} has no function; define it with @workflow")
         self._actors = {one.definition.name: one for one in bound}
-        if len(self._actors) != len(bound):
-            raise TypeError("two actor classes have the same actor type name")
+        if len({*self._actors, *self._workflows}) != len(actors):
+            raise TypeError("two actor classes or workflows have the same actor type name")
         access = ConnectionConfig(
             server, credentials=credentials, ca=ca, cert=cert, cert_key=cert_key, token=token
         )
         self._config = HostConfig(
             system=system,
-            definitions=tuple(one.definition for one in bound),
+            definitions=(*(one.definition for one in bound), *self._workflows.values()),
             instance_id=str(uuid4()),
             credits=credits,
             drain_timeout=drain_timeout,
@@ -120,7 +125,7 @@ class Host:
         return ",".join(self._servers)
 
     async def __aenter__(self) -> Host:
-        self._executor = Executor(self._actors, time.time, self._threads)
+        self._executor = Executor(self._actors, time.time, self._threads, self._workflows)
         self._connections = Connections(
             self._config, self._executor, self._servers, self._discovers
         )
@@ -227,7 +232,7 @@ def _labels(labels: Mapping[str, str], version: str | None) -> dict[str, str]:
 
 
 async def serve(
-    *actors: type[Actor[Any, Any]],
+    *actors: type[Actor[Any, Any]] | WorkflowDef[Any, Any],
     server: str | Iterable[str] | None = None,
     mode: Literal["cluster", "sidecar"] = "cluster",
     system: str = "default",

@@ -31,6 +31,7 @@ from .protocol.callboard.host.v1.host_rpc import HostService
 from .rpcstatus import call_error
 from .strictlimit import StrictLimit
 from .version import VERSION
+from .workflowdef import WorkflowDef
 
 LOG = logs.logger("callboard.host")
 PROTOCOL_MAJOR = 1
@@ -46,7 +47,7 @@ class HostConfig:
     """The host's settings and actor types, which all of its sessions share."""
 
     system: str
-    definitions: tuple[ActorDef[Any], ...]
+    definitions: tuple[ActorDef[Any] | WorkflowDef[Any, Any], ...]
     instance_id: str
     #: The maximum number of turns in flight, across all sessions.
     credits: int
@@ -274,6 +275,12 @@ class Session:
             self._turns.cancel(frame.cancel.turn_id)
         elif kind == "window":
             self._turns.grant(frame.window.turn_id, frame.window.bytes)
+        elif kind == "workflow_response":
+            if execution := self._turns.executions.get(frame.workflow_response.turn_id):
+                execution.answer(frame.workflow_response)
+        elif kind == "idle_check":
+            if execution := self._turns.executions.get(frame.idle_check.turn_id):
+                execution.spawn(execution.report_idle(frame.idle_check.number))
         elif kind == "ping":
             self._send_buffer.batch(8).frames.add().pong.nonce = frame.ping.nonce
         elif kind == "registered":

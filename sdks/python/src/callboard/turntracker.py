@@ -6,6 +6,7 @@ import asyncio
 import math
 from collections import deque
 
+from .execution import Execution
 from .protocol.callboard.host.v1.host_pb2 import Turn, TurnCallResult
 from .runningturn import HEARTBEAT_SECONDS, RunningTurn, log_timeout
 from .turnprotocols import Link
@@ -20,6 +21,7 @@ class TurnTracker:
     def __init__(self, link: Link) -> None:
         self.link = link
         self.running: dict[int, RunningTurn] = {}
+        self.executions: dict[int, Execution] = {}
         self._waiting: set[int] = set()
         #: For each turn that has not started: its timeout, arrival time and last heartbeat time.
         self._queued: dict[int, tuple[float, float, float]] = {}
@@ -102,6 +104,8 @@ class TurnTracker:
             if running.overdue and not running.cancelling:
                 log_timeout(running)
             running.cancel()
+        elif turn_id in self.executions:
+            self.executions[turn_id].cancel()
         elif turn_id in self._waiting:
             self._cancelled.add(turn_id)
 
@@ -126,5 +130,7 @@ class TurnTracker:
     def abort(self) -> None:
         """Cancels all turns, because the link cannot deliver their results."""
         self.broken = True
+        for execution in self.executions.values():
+            execution.cancel()
         for running in list(self.running.values()):
             running.cancel()

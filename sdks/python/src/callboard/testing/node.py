@@ -16,6 +16,7 @@ from ..actor import Actor
 from ..client import Client
 from ..host import Host
 from ..times import millis
+from ..workflowdef import WorkflowDef
 
 #: The node stops when `cat` exits, and `cat` exits when its input closes. The node thus cannot
 #: outlive the tests.
@@ -91,7 +92,7 @@ class TestNode:
     server: str
     _process: _NodeProcess
 
-    def __init__(self, *actors: type[Actor[Any, Any]]) -> None:
+    def __init__(self, *actors: type[Actor[Any, Any]] | WorkflowDef[Any, Any]) -> None:
         self._actors = actors
         self._host = contextlib.AsyncExitStack()
         self._cleanup = contextlib.AsyncExitStack()
@@ -112,7 +113,7 @@ class TestNode:
     async def __aexit__(self, *_: object) -> None:
         await self._cleanup.aclose()
 
-    async def deploy(self, *actors: type[Actor[Any, Any]]) -> None:
+    async def deploy(self, *actors: type[Actor[Any, Any]] | WorkflowDef[Any, Any]) -> None:
         """Replaces the host with one for these types. The actors keep their states, so a test can
         check a migration. Without types, this only stops the host.
         """

@@ -12,6 +12,7 @@ import typing as _typing
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
 from google.protobuf.internal import containers as _containers
+from . import workflow_pb2 as _callboard_host_v1_workflow_pb2
 from ...type.v1 import type_pb2 as _callboard_type_v1_type_pb2
 
 DESCRIPTOR: _descriptor.FileDescriptor
@@ -61,6 +62,7 @@ class HostFrame(_message.Message):
     ALIVE_FIELD_NUMBER: _typing.Literal[9]
     MESSAGE_FIELD_NUMBER: _typing.Literal[10]
     DECLINE_FIELD_NUMBER: _typing.Literal[11]
+    WORKFLOW_REQUEST_FIELD_NUMBER: _typing.Literal[12]
     @_builtins.property
     def hello(self) -> Hello:
         """Identifies the host. Must be the first frame, and is sent only once."""
@@ -105,6 +107,10 @@ class HostFrame(_message.Message):
     def decline(self) -> Decline:
         """The host has no capacity for a run."""
         ...
+    @_builtins.property
+    def workflow_request(self) -> _callboard_host_v1_workflow_pb2.WorkflowRequest:
+        """A request of a workflow function."""
+        ...
     def __init__(
         self,
         *,
@@ -119,9 +125,10 @@ class HostFrame(_message.Message):
         alive: TurnsAlive | None = ...,
         message: TurnMessage | None = ...,
         decline: Decline | None = ...,
+        workflow_request: _callboard_host_v1_workflow_pb2.WorkflowRequest | None = ...,
     ) -> None: ...
-    def HasField(self, field_name: _typing.Literal["hello", "register", "result", "call", "credit", "drain", "pong", "state_missing", "alive", "message", "decline", "frame"]) -> _builtins.bool: ...
-    def WhichOneof(self, oneof_group: _typing.Literal["frame"]) -> _typing.Literal["hello", "register", "result", "call", "credit", "drain", "pong", "state_missing", "alive", "message", "decline"] | None: ...
+    def HasField(self, field_name: _typing.Literal["hello", "register", "result", "call", "credit", "drain", "pong", "state_missing", "alive", "message", "decline", "workflow_request", "frame"]) -> _builtins.bool: ...
+    def WhichOneof(self, oneof_group: _typing.Literal["frame"]) -> _typing.Literal["hello", "register", "result", "call", "credit", "drain", "pong", "state_missing", "alive", "message", "decline", "workflow_request"] | None: ...
 
 
 class NodeFrame(_message.Message):
@@ -138,6 +145,8 @@ class NodeFrame(_message.Message):
     DRAINING_FIELD_NUMBER: _typing.Literal[9]
     TOPOLOGY_FIELD_NUMBER: _typing.Literal[10]
     WINDOW_FIELD_NUMBER: _typing.Literal[11]
+    WORKFLOW_RESPONSE_FIELD_NUMBER: _typing.Literal[12]
+    IDLE_CHECK_FIELD_NUMBER: _typing.Literal[13]
     @_builtins.property
     def welcome(self) -> Welcome:
         """The answer to Hello."""
@@ -182,6 +191,14 @@ class NodeFrame(_message.Message):
     def window(self) -> TurnWindow:
         """Extends the flow control window of a streaming action."""
         ...
+    @_builtins.property
+    def workflow_response(self) -> _callboard_host_v1_workflow_pb2.WorkflowResponse:
+        """The answer to a WorkflowRequest."""
+        ...
+    @_builtins.property
+    def idle_check(self) -> _callboard_host_v1_workflow_pb2.WorkflowIdleCheck:
+        """Asks whether a workflow function only waits for the node."""
+        ...
     def __init__(
         self,
         *,
@@ -196,9 +213,11 @@ class NodeFrame(_message.Message):
         draining: Draining | None = ...,
         topology: Topology | None = ...,
         window: TurnWindow | None = ...,
+        workflow_response: _callboard_host_v1_workflow_pb2.WorkflowResponse | None = ...,
+        idle_check: _callboard_host_v1_workflow_pb2.WorkflowIdleCheck | None = ...,
     ) -> None: ...
-    def HasField(self, field_name: _typing.Literal["welcome", "registered", "run", "cancel", "call_result", "deactivated", "ping", "drained", "draining", "topology", "window", "frame"]) -> _builtins.bool: ...
-    def WhichOneof(self, oneof_group: _typing.Literal["frame"]) -> _typing.Literal["welcome", "registered", "run", "cancel", "call_result", "deactivated", "ping", "drained", "draining", "topology", "window"] | None: ...
+    def HasField(self, field_name: _typing.Literal["welcome", "registered", "run", "cancel", "call_result", "deactivated", "ping", "drained", "draining", "topology", "window", "workflow_response", "idle_check", "frame"]) -> _builtins.bool: ...
+    def WhichOneof(self, oneof_group: _typing.Literal["frame"]) -> _typing.Literal["welcome", "registered", "run", "cancel", "call_result", "deactivated", "ping", "drained", "draining", "topology", "window", "workflow_response", "idle_check"] | None: ...
 
 
 class Hello(_message.Message):
@@ -274,7 +293,7 @@ class Welcome(_message.Message):
     """The protocol's major version that the session speaks."""
     protocol_minor: _builtins.int
     """The highest minor version that the node knows. Version 1 adds internal actions and named timers. Version 2 adds
-    indexes, queries, projections and logs.
+    indexes, queries, projections and logs. Version 3 adds workflows.
     """
     server_version: _builtins.str
     """The server's version, for display."""
@@ -480,6 +499,7 @@ class Turn(_message.Message):
     REVISION_FIELD_NUMBER: _typing.Literal[11]
     READ_ONLY_FIELD_NUMBER: _typing.Literal[12]
     WINDOW_BYTES_FIELD_NUMBER: _typing.Literal[13]
+    EXECUTION_FIELD_NUMBER: _typing.Literal[14]
     turn_id: _builtins.int
     """The id of this attempt to run the turn. A turn that is run again has a new id, and a result for an old id is
     dropped.
@@ -518,6 +538,10 @@ class Turn(_message.Message):
     """For a streaming action, the initial flow control window in bytes; see TurnMessage. 0 means that there is no reader:
     the host runs the action to completion and sends no messages.
     """
+    @_builtins.property
+    def execution(self) -> _callboard_host_v1_workflow_pb2.WorkflowExecution:
+        """Set if the turn executes a workflow function. Its action is "$execute", and it has no state."""
+        ...
     def __init__(
         self,
         *,
@@ -534,8 +558,9 @@ class Turn(_message.Message):
         revision: _builtins.int | None = ...,
         read_only: _builtins.bool | None = ...,
         window_bytes: _builtins.int | None = ...,
+        execution: _callboard_host_v1_workflow_pb2.WorkflowExecution | None = ...,
     ) -> None: ...
-    def HasField(self, field_name: _typing.Literal["payload", "caller"]) -> _builtins.bool: ...
+    def HasField(self, field_name: _typing.Literal["payload", "caller", "execution"]) -> _builtins.bool: ...
 
 
 class TurnResult(_message.Message):

@@ -23,15 +23,18 @@ try:
         b"min\x18\x0b \x01(\x0d\x12\x10\x0a\x08pool_max\x18\x0c \x01(\x0d\x123\x0a\x07indexes\x18"
         b"\x0d \x03(\x0b2\".callboard.type.v1.IndexDefinition\x124\x0a\x07sources\x18\x0e \x03("
         b"\x0b2#.callboard.type.v1.SourceDefinition\x12+\x0a\x03log\x18\x0f \x01(\x0b2\x1e.callboa"
-        b"rd.type.v1.LogSettings\"B\x0a\x0cQueryOptions\x12\x0b\x0a\x03sql\x18\x01 \x01(\x09\x12"
-        b"\x12\x0a\x0arows_field\x18\x02 \x01(\x09\x12\x11\x0a\x09page_size\x18\x03 \x01(\x0d\":"
-        b"\x0a\x0dActionOptions\x12\x17\x0a\x0fspeculation_off\x18\x01 \x01(\x08\x12\x10\x0a\x08in"
-        b"ternal\x18\x02 \x01(\x08:T\x0a\x05actor\x12\x1f.google.protobuf.ServiceOptions\x18\xf1"
-        b"\x8c\x03 \x01(\x0b2\".callboard.options.v1.ActorOptions:U\x0a\x06action\x12\x1e.google.p"
-        b"rotobuf.MethodOptions\x18\xf2\x8c\x03 \x01(\x0b2#.callboard.options.v1.ActionOptions:S"
-        b"\x0a\x05query\x12\x1e.google.protobuf.MethodOptions\x18\xf5\x8c\x03 \x01(\x0b2\".callboa"
-        b"rd.options.v1.QueryOptions:1\x0a\x08actor_id\x12\x1d.google.protobuf.FieldOptions\x18"
-        b"\xf3\x8c\x03 \x01(\x08B\x1b\x0a\x17io.callboard.options.v1P\x01b\x06proto3"
+        b"rd.type.v1.LogSettings\"5\x0a\x0fWorkflowOptions\x12\x0c\x0a\x04name\x18\x01 \x01(\x09"
+        b"\x12\x14\x0a\x0cretention_ms\x18\x02 \x01(\x04\"B\x0a\x0cQueryOptions\x12\x0b\x0a\x03sql"
+        b"\x18\x01 \x01(\x09\x12\x12\x0a\x0arows_field\x18\x02 \x01(\x09\x12\x11\x0a\x09page_size"
+        b"\x18\x03 \x01(\x0d\":\x0a\x0dActionOptions\x12\x17\x0a\x0fspeculation_off\x18\x01 \x01("
+        b"\x08\x12\x10\x0a\x08internal\x18\x02 \x01(\x08:T\x0a\x05actor\x12\x1f.google.protobuf.Se"
+        b"rviceOptions\x18\xf1\x8c\x03 \x01(\x0b2\".callboard.options.v1.ActorOptions:Z\x0a\x08wor"
+        b"kflow\x12\x1f.google.protobuf.ServiceOptions\x18\xf6\x8c\x03 \x01(\x0b2%.callboard.optio"
+        b"ns.v1.WorkflowOptions:U\x0a\x06action\x12\x1e.google.protobuf.MethodOptions\x18\xf2\x8c"
+        b"\x03 \x01(\x0b2#.callboard.options.v1.ActionOptions:S\x0a\x05query\x12\x1e.google.protob"
+        b"uf.MethodOptions\x18\xf5\x8c\x03 \x01(\x0b2\".callboard.options.v1.QueryOptions:1\x0a"
+        b"\x08actor_id\x12\x1d.google.protobuf.FieldOptions\x18\xf3\x8c\x03 \x01(\x08B\x1b\x0a\x17"
+        b"io.callboard.options.v1P\x01b\x06proto3"
     )
 except TypeError as _refused:
     # Another module may have registered a different version of this file. Use it if it has the same types.
@@ -40,18 +43,22 @@ except TypeError as _refused:
     except KeyError:
         raise _refused from None
     _types = {*_known.message_types_by_name, *_known.enum_types_by_name}
-    if _known.package != "callboard.options.v1" or not _types.issuperset(["ActorOptions", "QueryOptions", "ActionOptions"]):
+    if _known.package != "callboard.options.v1" or not _types.issuperset(["ActorOptions", "WorkflowOptions", "QueryOptions", "ActionOptions"]):
         raise
 DESCRIPTOR = _pool.FindFileByName("callboard/options/v1/options.proto")
 
 ActorOptions = _message_factory.GetMessageClass(DESCRIPTOR.message_types_by_name["ActorOptions"])
 ActorOptions.__module__ = __name__
+WorkflowOptions = _message_factory.GetMessageClass(DESCRIPTOR.message_types_by_name["WorkflowOptions"])
+WorkflowOptions.__module__ = __name__
 QueryOptions = _message_factory.GetMessageClass(DESCRIPTOR.message_types_by_name["QueryOptions"])
 QueryOptions.__module__ = __name__
 ActionOptions = _message_factory.GetMessageClass(DESCRIPTOR.message_types_by_name["ActionOptions"])
 ActionOptions.__module__ = __name__
 actor = DESCRIPTOR.extensions_by_name["actor"]
 ACTOR_FIELD_NUMBER = 50801
+workflow = DESCRIPTOR.extensions_by_name["workflow"]
+WORKFLOW_FIELD_NUMBER = 50806
 action = DESCRIPTOR.extensions_by_name["action"]
 ACTION_FIELD_NUMBER = 50802
 query = DESCRIPTOR.extensions_by_name["query"]

@@ -97,6 +97,25 @@ class ActorOptions(_message.Message):
     def HasField(self, field_name: _typing.Literal["log"]) -> _builtins.bool: ...
 
 
+class WorkflowOptions(_message.Message):
+    """Makes a service a workflow. Its method Run has the input and the result. The optional methods Start, Result and
+    Cancel call the built-in actions of these names. Every other method is a signal.
+    """
+    DESCRIPTOR: _descriptor.Descriptor
+    NAME_FIELD_NUMBER: _typing.Literal[1]
+    RETENTION_MS_FIELD_NUMBER: _typing.Literal[2]
+    name: _builtins.str
+    """The workflow's name. Empty means the service's own name without the package."""
+    retention_ms: _builtins.int
+    """How long a finished run is kept, in milliseconds. 0 means 30 days."""
+    def __init__(
+        self,
+        *,
+        name: _builtins.str | None = ...,
+        retention_ms: _builtins.int | None = ...,
+    ) -> None: ...
+
+
 class QueryOptions(_message.Message):
     """Makes a method a query, which the node runs without a host. The fields of the request are its parameters. A method
     that returns a stream is a live query.
@@ -139,6 +158,10 @@ class ActionOptions(_message.Message):
 actor: _extension_dict._ExtensionFieldDescriptor[_google_protobuf_descriptor_pb2.ServiceOptions, ActorOptions]
 """Makes the service an actor type."""
 ACTOR_FIELD_NUMBER: _typing.Literal[50801]
+
+workflow: _extension_dict._ExtensionFieldDescriptor[_google_protobuf_descriptor_pb2.ServiceOptions, WorkflowOptions]
+"""Makes the service a workflow."""
+WORKFLOW_FIELD_NUMBER: _typing.Literal[50806]
 
 action: _extension_dict._ExtensionFieldDescriptor[_google_protobuf_descriptor_pb2.MethodOptions, ActionOptions]
 """Describes the action."""

@@ -328,6 +328,7 @@ class ActorTypeDefinition(_message.Message):
     QUERIES_FIELD_NUMBER: _typing.Literal[24]
     SOURCES_FIELD_NUMBER: _typing.Literal[25]
     LOG_FIELD_NUMBER: _typing.Literal[26]
+    WORKFLOW_FIELD_NUMBER: _typing.Literal[27]
     name: _builtins.str
     """The type's name within its system, 1 to 128 bytes."""
     kind: _builtins.int
@@ -416,6 +417,12 @@ class ActorTypeDefinition(_message.Message):
     def log(self) -> LogSettings:
         """The settings of each actor's log. Unset means that entries are kept until the actor is deleted."""
         ...
+    @_builtins.property
+    def workflow(self) -> WorkflowDefinition:
+        """Makes the type a workflow, whose actions and state the node defines. The definition may then also have only name,
+        service, comments and shards. An older node ignores this field, so it needs protocol version 1.3.
+        """
+        ...
     def __init__(
         self,
         *,
@@ -445,8 +452,65 @@ class ActorTypeDefinition(_message.Message):
         queries: _abc.Iterable[QueryDefinition] | None = ...,
         sources: _abc.Iterable[SourceDefinition] | None = ...,
         log: LogSettings | None = ...,
+        workflow: WorkflowDefinition | None = ...,
     ) -> None: ...
-    def HasField(self, field_name: _typing.Literal["log"]) -> _builtins.bool: ...
+    def HasField(self, field_name: _typing.Literal["log", "workflow"]) -> _builtins.bool: ...
+
+
+class WorkflowDefinition(_message.Message):
+    """The definition of a workflow: a function whose progress the node stores."""
+    DESCRIPTOR: _descriptor.Descriptor
+    INPUT_TYPE_FIELD_NUMBER: _typing.Literal[1]
+    OUTPUT_TYPE_FIELD_NUMBER: _typing.Literal[2]
+    INPUT_JSON_SCHEMA_FIELD_NUMBER: _typing.Literal[3]
+    OUTPUT_JSON_SCHEMA_FIELD_NUMBER: _typing.Literal[4]
+    SIGNALS_FIELD_NUMBER: _typing.Literal[5]
+    RETENTION_MS_FIELD_NUMBER: _typing.Literal[6]
+    input_type: _builtins.str
+    """Full name of the protobuf input message. Empty for JSON."""
+    output_type: _builtins.str
+    """Full name of the protobuf result message. Empty for JSON."""
+    input_json_schema: _builtins.str
+    """The JSON Schema of a JSON input, in the format of ActionDefinition.input_json_schema."""
+    output_json_schema: _builtins.str
+    """The JSON Schema of a JSON result."""
+    @_builtins.property
+    def signals(self) -> _containers.RepeatedCompositeFieldContainer[SignalDefinition]:
+        """The signals. If the list is empty, a run accepts signals of any name."""
+        ...
+    retention_ms: _builtins.int
+    """How long a finished run is kept, in milliseconds: at least 10 minutes. 0 means 30 days."""
+    def __init__(
+        self,
+        *,
+        input_type: _builtins.str | None = ...,
+        output_type: _builtins.str | None = ...,
+        input_json_schema: _builtins.str | None = ...,
+        output_json_schema: _builtins.str | None = ...,
+        signals: _abc.Iterable[SignalDefinition] | None = ...,
+        retention_ms: _builtins.int | None = ...,
+    ) -> None: ...
+
+
+class SignalDefinition(_message.Message):
+    """A signal that a workflow accepts."""
+    DESCRIPTOR: _descriptor.Descriptor
+    NAME_FIELD_NUMBER: _typing.Literal[1]
+    INPUT_TYPE_FIELD_NUMBER: _typing.Literal[2]
+    INPUT_JSON_SCHEMA_FIELD_NUMBER: _typing.Literal[3]
+    name: _builtins.str
+    """The signal's name. Callers send it with the action "signal.NAME"."""
+    input_type: _builtins.str
+    """Full name of the protobuf message. Empty for JSON."""
+    input_json_schema: _builtins.str
+    """The JSON Schema of a JSON value."""
+    def __init__(
+        self,
+        *,
+        name: _builtins.str | None = ...,
+        input_type: _builtins.str | None = ...,
+        input_json_schema: _builtins.str | None = ...,
+    ) -> None: ...
 
 
 class IndexDefinition(_message.Message):

@@ -1,0 +1,156 @@
+"""Definitions of workflows and signals, and the reference through which callers use a run."""
+
+from __future__ import annotations
+
+import asyncio
+import math
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from dataclasses import dataclass, field
+from datetime import timedelta
+from typing import TYPE_CHECKING, Any, Generic, TypedDict, TypeVar
+
+from .actor import default_codec
+from .codec import Codec, JsonCodec
+from .definition import ActionDef, Rep, Req
+from .errors import CallError
+from .jsonschemas import JsonSchemas
+from .protocol.callboard.type.v1.type_pb2 import ActorTypeDefinition, WorkflowDefinition
+from .ref import ActorRef, Call, Caller, CallOptions
+from .times import millis
+
+if TYPE_CHECKING:
+    from typing_extensions import NotRequired, Unpack
+
+T = TypeVar("T")
+#: A timedelta, or a number of seconds.
+Duration = timedelta | float
+#: The timeout of each request in a wait for a result.
+POLL_SECONDS = 30.0
+_ANY: Codec[Any] = JsonCodec()
+
+
+class Signal(Generic[Req]):
+    """Declares a signal and the type of its value: `approved = Signal("approved", Approval)`."""
+
+    def __init__(self, name: str, value_type: type[Req] | None = None) -> None:
+        self.name = name
+        self.codec: Codec[Req] = default_codec(value_type)
+
+
+@dataclass(frozen=True)
+class WorkflowDef(Generic[Req, Rep]):
+    """A workflow, as `@workflow` creates it. A caller's definition needs no function."""
+
+    name: str
+    input: Codec[Req] = _ANY
+    result: Codec[Rep] = _ANY
+    function: Callable[[Any, Req], Awaitable[Rep]] | None = None
+    signals: Sequence[Signal[Any]] = ()
+    retention: timedelta | None = None
+    #: The proto service, its file and its comments, as in `ActorDef`.
+    service: str = ""
+    file: Any = None
+    comments: Mapping[str, str] = field(default_factory=dict, compare=False, repr=False)
+
+    def ref(self, caller: Caller, run_id: str) -> RunRef[Req, Rep]:
+        """Returns a reference to a run. `caller` is a client, a turn's context or a `Workflow`."""
+        return RunRef(caller, self, run_id)
+
+    def find_signal(self, signal: Signal[Any] | str) -> Signal[Any]:
+        """Returns the declaration of a signal. An undeclared signal has plain JSON values."""
+        if isinstance(signal, Signal):
+            return signal
+        return next((one for one in self.signals if one.name == signal), None) or Signal(signal)
+
+    def to_proto(self) -> ActorTypeDefinition:
+        """Converts the definition to protobuf."""
+        schemas = JsonSchemas()
+        workflow = WorkflowDefinition(
+            input_type=self.input.type_url,
+            output_type=self.result.type_url,
+            input_json_schema=schemas.of(self.input, "argument"),
+            output_json_schema=schemas.of(self.result, "reply"),
+            retention_ms=millis(self.retention or 0),
+        )
+        for signal in self.signals:
+            declared = workflow.signals.add(name=signal.name, input_type=signal.codec.type_url)
+            declared.input_json_schema = schemas.of(signal.codec, "argument")
+        return ActorTypeDefinition(
+            name=self.name, service=self.service, comments=self.comments, workflow=workflow
+        )
+
+    def files(self) -> list[Any]:
+        """Returns the files that declare the service and its messages."""
+        files = [self.input.file, self.result.file, *(one.codec.file for one in self.signals)]
+        return [file for file in (*files, self.file) if file is not None]
+
+
+class RunStarted(TypedDict):
+    """The reply to a start. `created` is false if the run already existed."""
+
+    id: str
+    status: str
+    created: bool
+
+
+class RunStatus(TypedDict):
+    """A run's status and the operations that it waits for. Times are Unix milliseconds."""
+
+    id: str
+    status: str
+    startedAt: int
+    finishedAt: NotRequired[int | None]
+    waiting: list[dict[str, Any]]
+    reason: NotRequired[str | None]
+
+
+class RunRef(ActorRef, Generic[Req, Rep]):
+    """A reference to one run. Await its calls, or pass them to `ctx.tell` or `wf.tell`."""
+
+    def __init__(self, caller: Caller, definition: WorkflowDef[Req, Rep], run_id: str) -> None:
+        super().__init__(caller, definition.name, run_id)
+        self._definition = definition
+
+    def start(self, value: Req | None = None, **options: Unpack[CallOptions]) -> Call[RunStarted]:
+        """Starts the run, unless it exists. Another input fails with `RUN_CONFLICT`."""
+        return self._call("start", self._definition.input, value, options)
+
+    async def run(self, value: Req | None = None, *, timeout: Duration | None = None) -> Rep:
+        """Starts the run, and waits like `result`."""
+        return await self._wait("run", value, timeout)
+
+    async def result(self, *, timeout: Duration | None = None) -> Rep:
+        """Waits for the run's result, by default without a time limit. Raises the run's error."""
+        return await self._wait("result", None, timeout)
+
+    def status(self, **options: Unpack[CallOptions]) -> Call[RunStatus]:
+        """Reads the run's status."""
+        return self._call("status", _ANY, None, options)
+
+    def signal(
+        self, signal: Signal[T] | str, value: T | None = None, **options: Unpack[CallOptions]
+    ) -> Call[None]:
+        """Sends a signal, which the run keeps until it waits for it."""
+        declared = self._definition.find_signal(signal)
+        return self._call(f"signal.{declared.name}", declared.codec, value, options)
+
+    def cancel(self, reason: str = "", **options: Unpack[CallOptions]) -> Call[None]:
+        """Cancels the run, which then compensates its operations."""
+        return self._call("cancel", _ANY, {"reason": reason} if reason else None, options)
+
+    def _call(self, name: str, codec: Codec[Any], value: object, options: CallOptions) -> Call[Any]:
+        return Call(self._caller, self._id, ActionDef(name, name, codec, _ANY), value, options)
+
+    async def _wait(self, name: str, value: Req | None, limit: Duration | None) -> Rep:
+        definition = self._definition
+        action = ActionDef(name, name, definition.input, definition.result, ordered=False)
+        now = asyncio.get_running_loop().time
+        deadline = math.inf if limit is None else now() + millis(limit) / 1000
+        while True:
+            seconds = max(0.001, min(POLL_SECONDS, deadline - now()))
+            try:
+                return await self._caller.invoke(self._id, action, value, {"timeout": seconds})
+            except CallError as error:
+                is_outcome = error.from_actor or "operation" in error.metadata
+                if error.reason != "DEADLINE_EXCEEDED" or is_outcome or now() >= deadline:
+                    raise

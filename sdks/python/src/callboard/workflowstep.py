@@ -1,0 +1,102 @@
+"""Runs one attempt of a workflow's step, and encodes its outcome."""
+
+from __future__ import annotations
+
+import asyncio
+import inspect
+import threading
+from collections.abc import Callable
+from contextvars import ContextVar
+from dataclasses import dataclass, field
+
+from . import turnresults
+from .errors import CallError
+from .protocol.callboard.host.v1.host_pb2 import Turn
+from .protocol.callboard.host.v1.workflow_pb2 import StepReport
+from .protocol.callboard.type.v1.type_pb2 import ActorId, Payload
+from .stacktraces import TRACE_BYTES_MAX, stack_trace
+from .telemetry import TurnSpan
+from .threads import Threads
+
+
+@dataclass(frozen=True, slots=True)
+class Attempt:
+    """The running attempt of a step or a compensation."""
+
+    #: Starts at 1.
+    number: int
+    #: The same for all attempts of the step. Pass it to the services that the step calls.
+    idempotency_key: str
+    #: Set when a blocking body should stop. An async body is also cancelled.
+    aborted: threading.Event = field(default_factory=threading.Event)
+
+
+ATTEMPT: ContextVar[Attempt | None] = ContextVar("callboard_attempt", default=None)
+
+
+@dataclass(frozen=True, slots=True)
+class StepBody:
+    """A step's code, and the encoder of its result."""
+
+    function: Callable[[], object]
+    encode: Callable[[object], Payload]
+
+
+def describe_exception(error: BaseException) -> CallError:
+    """Converts an unexpected exception to an error that fits into a frame."""
+    described = turnresults.crashed(error)
+    described.message = f"{type(error).__name__}: {error}".removesuffix(": ")[:TRACE_BYTES_MAX]
+    return described
+
+
+class RunningStep:
+    """One attempt, which can be aborted."""
+
+    def __init__(self, body: StepBody, attempt: Attempt, threads: Threads) -> None:
+        self._body = body
+        self.attempt = attempt
+        self._threads = threads
+        #: Unset while the body runs in a thread, which cannot be cancelled.
+        self._task: asyncio.Task[object] | None = None
+
+    def abort(self) -> None:
+        """Asks the body to stop."""
+        self.attempt.aborted.set()
+        if self._task is not None:
+            self._task.cancel()
+
+    async def run(self, actor: ActorId, traced: Turn) -> StepReport:
+        """Runs the body in a span that `traced` describes."""
+        ATTEMPT.set(self.attempt)
+        span = TurnSpan.begin(actor, traced)
+        try:
+            value = await self._invoke()
+        except (KeyboardInterrupt, GeneratorExit):
+            raise
+        except BaseException as cause:
+            if isinstance(cause, CallError) and cause.from_actor and not cause.crashed:
+                error, stack = cause, ""
+            else:
+                error, stack = describe_exception(cause), stack_trace(cause)
+            if span is not None:
+                span.failed(error, cause, stack)
+            return StepReport(error=error.to_proto(), stack_trace=stack)
+        finally:
+            if span is not None:
+                span.end()
+        try:
+            return StepReport(value=self._body.encode(value))
+        except Exception as cause:
+            return StepReport(invalid_result=describe_exception(cause).to_proto().message)
+
+    async def _invoke(self) -> object:
+        function = self._body.function
+        # A step takes no permit of the pool, because long steps would hold back plain actions.
+        is_async = inspect.iscoroutinefunction(function)
+        value = function() if is_async else await self._threads.run(function, ())
+        if not inspect.isawaitable(value):
+            return value
+        self._task = asyncio.current_task()
+        if self.attempt.aborted.is_set():
+            self.abort()
+        return await value

@@ -1,0 +1,127 @@
+"""The workflow Script, which tests/workflows/README.md specifies."""
+
+import asyncio
+import contextlib
+import json
+import os
+from datetime import datetime, timezone
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+from callboard import ActorError, Code, Limit, RetryPolicy, Workflow, workflow
+
+Fields = dict[str, Any]
+DIRECTORY = Path(os.getenv("SCRIPT_DIRECTORY", ""))
+
+
+@workflow(name="Script")
+async def script(wf: Workflow, program: list[Fields]) -> list[Any]:
+    return await run(program, "", wf)
+
+
+async def run(program: list[Fields], prefix: str, wf: Workflow) -> list[Any]:
+    return [await perform(instruction, prefix, wf) for instruction in program]
+
+
+async def perform(it: Fields, prefix: str, wf: Workflow) -> Any:
+    name = it.get("name", "")
+    path = prefix + name
+    match it["op"]:
+        case "step":
+            return await wf.step(
+                name,
+                partial(body, wf, it, path, "step", None),
+                undo=partial(body, wf, it["undo"], path, "undo") if "undo" in it else None,
+                retry=RetryPolicy(it.get("attempts", 0), it.get("pause_ms", 0) / 1000),
+                timeout=it.get("timeout_ms", 0) / 1000,
+                limit=limit(**it["limit"]) if "limit" in it else None,
+            )
+        case "sleep" if "until_ms" in it:
+            await wf.sleep_until(name, datetime.fromtimestamp(it["until_ms"] / 1000, timezone.utc))
+        case "sleep":
+            await wf.sleep(name, it["ms"] / 1000)
+        case "now":
+            return round((await wf.now(name)).timestamp() * 1000)
+        case "signal" if "timeout_ms" in it:
+            received = await wf.signal(name, timeout=it["timeout_ms"] / 1000)
+            return received.value if received else "timeout"
+        case "signal":
+            return (await wf.signal(name)).value
+        case "call":
+            call = partial(wf.ref(it["type"], it["key"]).call, argument=it["argument"])
+            undo = (lambda _: call(it["undo"])) if "undo" in it else None
+            return await wf.call(name, call(it["action"]), undo=undo)
+        case "tell":
+            await wf.tell(name, wf.ref(it["type"], it["key"]).call(it["action"], it["argument"]))
+        case "child":
+            return await wf.child(name, script, it["do"], id=it.get("id", ""))
+        case "all":
+            return await asyncio.gather(*(run(one, prefix, wf) for one in it["branches"]))
+        case "race":
+            programs = it["branches"].items()
+            branches = {key: partial(run, program, f"{path}/{key}/") for key, program in programs}
+            winner, value = await wf.race(name, **branches)
+            return {"winner": winner, "value": value}
+        case "limit":
+            await wf.limit(name, limit(**it["limit"]))
+        case "patched":
+            return await run(it["new" if await wf.patched(name) else "old"], prefix, wf)
+        case "version":
+            return await run(it["programs"][os.environ["CALLBOARD_HOST_VERSION"]], prefix, wf)
+        case "scope":
+            return await run(it["do"], f"{path}/", wf.scope(name))
+        case "shielded":
+            return await run(it["do"], prefix, wf.shielded())
+        case "repeat":
+            result = None
+            for index in range(it["times"]):
+                result = await run(it["do"], f"{path}-{index}/", wf.scope(f"{name}-{index}"))
+            return result
+        case "catch":
+            try:
+                return await run(it["do"], prefix, wf)
+            except BaseException as error:
+                return {"caught": getattr(error, "reason", "OTHER")}
+        case "restart":
+            await wf.restart(it["do"])
+        case "fail":
+            raise ActorError(Code.ABORTED, it["reason"])
+        case "throw":
+            raise RuntimeError("boom")
+        case other:
+            raise ValueError(f"unknown instruction {other}")
+
+
+def limit(period_ms: int = 0, **fields: Any) -> Limit:
+    return Limit(period=period_ms / 1000, **fields)
+
+
+async def body(wf: Workflow, it: Fields, name: str, event: str, value: Any) -> Any:
+    record(wf, name, event, value)
+    try:
+        while "until" in it and not (DIRECTORY / it["until"]).exists():  # noqa: ASYNC110
+            await asyncio.sleep(0.01)
+    except asyncio.CancelledError:
+        record(wf, name, "aborted", value)
+        raise
+    if it.get("hang"):
+        with contextlib.suppress(asyncio.CancelledError):
+            await asyncio.sleep(3600)
+        await asyncio.sleep(3600)
+    if wf.attempt.number <= it.get("throws", 0):
+        raise RuntimeError("boom")
+    if "fail" in it:
+        raise ActorError(Code.ABORTED, it["fail"])
+    if it.get("nested"):
+        await wf.sleep("nested", 0.001)
+    if "bytes" in it:
+        return "x" * it["bytes"]
+    return object() if it.get("unencodable") else it.get("value")
+
+
+def record(wf: Workflow, name: str, event: str, value: Any) -> None:
+    line = {"run": wf.id, "name": name, "event": event, "value": value}
+    line |= {"attempt": wf.attempt.number, "key": wf.attempt.idempotency_key}
+    with (DIRECTORY / "events").open("ab", buffering=0) as events:
+        events.write(f"{json.dumps(line)}\n".encode())
