@@ -8,12 +8,22 @@ from processes import CALLBOARD, ROOT, eventually, kill_tree, run
 
 FOLDER = ROOT / "tests/languages"
 SDK_LANGUAGES = ["typescript", "python", "java", "go", "rust", "elixir", "dotnet"]
-PROXIES = {"elixir": ["0"], "dotnet": ["0"], "spawn": ["0", "--spawn", "--listen", "0"]}
+PROXIES = {
+    "elixir": ["0"],
+    "dotnet": ["0"],
+    "http": ["0"],
+    "spawn": ["0", "--spawn", "--listen", "0"],
+}
 
 
 def build(languages):
     for language in languages:
         subprocess.run([FOLDER / language / "run.sh", "build"], check=True)
+
+
+def host_command(language):
+    proxy = [CALLBOARD, "proxy", *PROXIES[language], "--"] if language in PROXIES else []
+    return [*proxy, FOLDER / language / "run.sh"]
 
 
 @contextlib.contextmanager
@@ -22,8 +32,7 @@ def hosts(node, languages):
     env = os.environ | {"CALLBOARD_SERVER": node.address, "PROXY_ACTOR_SYSTEM_NAME": "default"}
     with contextlib.ExitStack() as stack:
         for language in languages:
-            proxy = [CALLBOARD, "proxy", *PROXIES[language], "--"] if language in PROXIES else []
-            command = [*proxy, FOLDER / language / "run.sh"]
+            command = host_command(language)
             stack.callback(kill_tree, subprocess.Popen(command, env=env, stdin=subprocess.DEVNULL))
         yield
 

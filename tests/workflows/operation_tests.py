@@ -1,0 +1,124 @@
+"""Runs under restarts, backups, exports, rollouts, access rules, encryption and quotas."""
+
+import pytest
+
+import processes
+from processes import Node, eventually, request
+from programs import (
+    DAY,
+    call,
+    child,
+    limit,
+    signal,
+    sleep,
+    step,
+    version,
+)
+from script_app import EphemeralNode
+
+ADMIN_KEY = "the-admin-key-of-this-test-node-1"
+ENCRYPTION_KEY = "first:AAECAwQFBgcICQoLDA0ODxAREhMUFRYXGBkaGxwdHh8="
+
+
+@pytest.mark.parametrize("recovery", ["restart", "restore"])
+def test_runs_continue_on_their_own_after_the_node_is_killed(own, tmp_path, recovery):
+    data = tmp_path / "data"
+    own.use(Node(data))
+    slot = limit("slot", "k", concurrency=1)
+    busy = own.start(slot, step("a"), call("b", "Ledger/k/add"), step("c", until="go")).waits("c")
+    queued = own.start(slot).waits("slot")
+    parent = own.start(child("c", sleep("nap", 3000), step("a", until="go", value=1))).waits("c")
+    if recovery == "restore":
+        data = tmp_path / "restored"
+        own.cli("backup", "--full", tmp_path / "backup")
+        assert processes.run("restore", tmp_path / "backup", "--data", data).returncode == 0
+    own.node.kill()
+    own.close()
+    own.release("go")
+    own.use(Node(data))
+    assert queued.result() == [None]
+    assert parent.result() == [[None, 1]]
+    assert busy.result() == [None, None, 1, None]
+    assert busy.names() == ["a", "c", "c"]
+    assert own.ledger("k") == [1]
+
+
+def test_imported_runs_continue(app, own, tmp_path):
+    waiting = app.start(step("a", value=1), signal("go")).waits("go")
+    sleeping = app.start(step("a", value=1), sleep("nap", DAY)).suspends("nap")
+    app.cli("export", tmp_path / "runs", "--key", waiting.id, "--key", sleeping.id)
+    own.use(EphemeralNode())
+    own.cli("import", tmp_path / "runs")
+    own.run(waiting.id).signal("go", 2)
+    assert own.run(waiting.id).result() == [1, 2]
+    own.node.advance(2 * DAY)
+    assert own.run(sleeping.id).result() == [1, None]
+    assert own.run(waiting.id).names() == own.run(sleeping.id).names() == []
+
+
+def test_a_purge_deletes_a_run_and_stops_its_step(app):
+    run = app.start(step("a", value=1), step("b", until="never")).logs("b")
+    app.cli("purge", "--key", run.id, "--yes")
+    assert run.rejection("status") == "UNKNOWN_RUN"
+    eventually(lambda: run.names("aborted"))
+    assert run.call("run", [step("a", value=2)]) == [2]
+
+
+@pytest.mark.parametrize("is_encrypted", [False, True])
+def test_encryption_covers_the_state_and_the_journal(own, tmp_path, is_encrypted):
+    env = {"CALLBOARD__STORE__ENCRYPTION_KEYS": ENCRYPTION_KEY} if is_encrypted else {}
+    own.use(Node(tmp_path / "data", env=env))
+    run = own.start(child("c", step("a", value="classified-1")), signal("go"))
+    run.suspends("go").signal("go", "classified-2")
+    assert run.result() == [["classified-1"], "classified-2"]
+    own.close()
+    files = [path for path in (tmp_path / "data").rglob("*") if path.is_file()]
+    assert any(b"classified" in path.read_bytes() for path in files) != is_encrypted
+
+
+@pytest.mark.parametrize("quota", ["--actors=1", "--stored-bytes=400KB"])
+def test_a_quota_rejects_only_new_runs(own, tmp_path, quota):
+    own.use(Node(tmp_path / "data"))
+    run = own.start(step("a", bytes=500_000), signal("go")).waits("go")
+    own.cli("quotas", "set", "default", quota)
+    eventually(lambda: own.node.post(f"{own.run().actor}/start", [])[0] != 200)
+    assert own.run().rejection("start", []) == "SYSTEM_OVER_QUOTA"
+    run.signal("go")
+    run.reaches("completed")
+
+
+def test_access_rules_name_each_action(own, tmp_path):
+    own.token = ADMIN_KEY
+    env = {"CALLBOARD__ACCESS__REQUIRED": "true", "CALLBOARD__ACCESS__ADMIN_KEY": ADMIN_KEY}
+    own.use(Node(tmp_path / "data", env=env))
+    public = ["start", "startNew", "run", "signal.a", "signal.b", "status", "result", "cancel"]
+    actions = [*public, "terminate", "retry", "fork"]
+
+    def allowed(name, role, *restriction):
+        secret = own.cli("keys", "create", name, "--role", role, *restriction)["secret"]
+        headers = {"Authorization": f"Bearer {secret}"}
+        url = f"http://{own.node.address}/v1/default/Script/r"
+        statuses = {action: request(f"{url}/{action}", b"[]", headers)[0] for action in actions}
+        statuses["state"] = request(url, None, headers)[0]
+        statuses["log"] = request(f"{url}/:log", None, headers)[0]
+        return [action for action, status in statuses.items() if status != 403]
+
+    for index, action in enumerate(public):
+        assert allowed(f"k{index}", "caller", "--on", "Script", "--action", action) == [action]
+    assert allowed("caller", "caller") == public
+    assert allowed("viewer", "viewer") == ["state", "log"]
+    assert allowed("operator", "operator") == [*actions, "state", "log"]
+
+
+def test_a_rollout_assigns_runs_and_old_runs_fall_back_to_their_version(own):
+    own.use(EphemeralNode())
+    code = version(v1=[step("old", value=1)], v2=[step("new", value=2)])
+    old = own.start(code, signal("go")).suspends("go")
+    own.deploy("v1", "v2")
+    own.cli("rollout", "set", "Script", "v2=100")
+    own.cli("rollout", "pin", "Script/pinned", "v1")
+    assert [own.start(code).result() for _ in range(10)] == [[[2]]] * 10
+    assert own.run("pinned").call("run", [code]) == [[1]]
+    old.signal("go")
+    assert old.call("result") == [[1], None]
+    assert old.names() == ["old"]
