@@ -72,8 +72,8 @@ func (c *Client) start(ctx context.Context, to ActorID, action string, in any, o
 			"this client has %d unanswered calls; the call was not sent, so wait for some to complete", callsMax).WithRetry(0)
 	}
 	c.calls++
-	if out.delayMs != 0 || out.dueAtMs != 0 {
-		p.queue = c.newQueue(p.actor) // delayed calls are not ordered
+	if out.delayMs != 0 || out.dueAtMs != 0 || out.unordered {
+		p.queue = c.newQueue(p.actor) // delayed calls and long waits are not ordered
 	} else if p.queue = c.queues[p.actor]; p.queue == nil {
 		p.queue = c.newQueue(p.actor)
 		c.queues[p.actor] = p.queue

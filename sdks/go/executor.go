@@ -155,6 +155,14 @@ func (e *executor) with(id uint64, f func(*turn)) {
 	}
 }
 
+func (e *executor) withExecution(id uint64, f func(*execution)) {
+	e.with(id, func(t *turn) {
+		if x := t.execution.Load(); x != nil {
+			f(x)
+		}
+	})
+}
+
 func (e *executor) unfinished() []*turn {
 	e.mu.Lock()
 	defer e.mu.Unlock()

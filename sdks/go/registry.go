@@ -27,6 +27,7 @@ type registry struct {
 	files       []*descriptorpb.FileDescriptorProto
 	hasInternal bool
 	withQueries []string // the types that need minorWithQueries
+	workflows   []string
 	unfillable  []string // the fields with an initial value to which Type.FillMissing does not apply
 	tracer      trace.Tracer
 }

@@ -19,8 +19,9 @@ const (
 	// minorWithTimers is the minor version that added named timers and internal actions. Older nodes ignore both.
 	minorWithTimers = 1
 	// minorWithQueries added indexes, queries, projections and logs. Older nodes ignore them.
-	minorWithQueries = 2
-	handshakeTimeout = 10 * time.Second
+	minorWithQueries   = 2
+	minorWithWorkflows = 3
+	handshakeTimeout   = 10 * time.Second
 )
 
 var (
@@ -161,6 +162,8 @@ func (s *session) register(ctx context.Context, welcome *hostv1.Welcome) error {
 	case welcome.ProtocolMinor < minorWithQueries && len(s.host.registry.withQueries) > 0:
 		return fmt.Errorf("%w: it does not support the indexes, queries, sources or log settings of %v; upgrade the node",
 			errRejected, s.host.registry.withQueries)
+	case welcome.ProtocolMinor < minorWithWorkflows && len(s.host.registry.workflows) > 0:
+		return fmt.Errorf("%w: it does not support the workflows %v; upgrade the node", errRejected, s.host.registry.workflows)
 	case !s.host.opened(s, welcome):
 		return errDuplicate
 	}
@@ -196,6 +199,10 @@ func (s *session) handle(frame *hostv1.NodeFrame) error {
 		s.executor.with(f.Window.TurnId, func(t *turn) { t.grant(f.Window.Bytes) })
 	case *hostv1.NodeFrame_Cancel:
 		s.executor.with(f.Cancel.TurnId, (*turn).interrupt)
+	case *hostv1.NodeFrame_WorkflowResponse:
+		s.executor.withExecution(f.WorkflowResponse.TurnId, func(x *execution) { x.deliver(f.WorkflowResponse) })
+	case *hostv1.NodeFrame_IdleCheck:
+		s.executor.withExecution(f.IdleCheck.TurnId, func(x *execution) { go x.reportIdle(f.IdleCheck.Number) })
 	case *hostv1.NodeFrame_Ping:
 		s.send(&hostv1.HostFrame{Frame: &hostv1.HostFrame_Pong{Pong: &hostv1.Pong{Nonce: f.Ping.Nonce}}})
 	case *hostv1.NodeFrame_Registered:

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"maps"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"go.opentelemetry.io/otel/trace"
@@ -34,6 +35,8 @@ type turn struct {
 	frame    *hostv1.Turn
 	arrived  time.Time
 	readOnly bool
+
+	execution atomic.Pointer[execution] // set once a workflow function runs
 
 	mu            sync.Mutex
 	started       bool

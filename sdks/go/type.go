@@ -78,7 +78,7 @@ type Type[S any] struct {
 	Comments map[string]string
 }
 
-// AnyType is a *[Type] with any state type.
+// AnyType is a *[Type] with any state type, or a *[WorkflowType].
 type AnyType interface {
 	register(*registry) error
 }
@@ -151,7 +151,7 @@ func TurnTimeout(timeout time.Duration) ActionOption {
 	return func(d *typev1.ActionDefinition) { d.TurnTimeoutMs = millis(timeout) }
 }
 
-// RetryPolicy controls the retries of failed one-way calls. Zero means the node's default.
+// RetryPolicy controls the retries of failed one-way calls and steps. Zero means the node's default.
 type RetryPolicy struct {
 	Attempts        uint32        // in total; 1 disables retries
 	Pause, PauseMax time.Duration // the first and the longest delay
@@ -160,7 +160,9 @@ type RetryPolicy struct {
 
 // Retries sets the action's retry policy.
 func Retries(p RetryPolicy) ActionOption {
-	return func(d *typev1.ActionDefinition) {
-		d.Retry = &typev1.RetryPolicy{AttemptsMax: p.Attempts, PauseMs: millis(p.Pause), PauseMaxMs: millis(p.PauseMax), Reasons: p.Reasons}
-	}
+	return func(d *typev1.ActionDefinition) { d.Retry = p.proto() }
+}
+
+func (p RetryPolicy) proto() *typev1.RetryPolicy {
+	return &typev1.RetryPolicy{AttemptsMax: p.Attempts, PauseMs: millis(p.Pause), PauseMaxMs: millis(p.PauseMax), Reasons: p.Reasons}
 }

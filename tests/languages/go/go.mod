@@ -5,6 +5,7 @@ go 1.26
 require (
 	callboard.invalid/callboard v0.0.0
 	github.com/shopspring/decimal v1.6.0
+	google.golang.org/grpc v1.84.0
 )
 
 require (
@@ -22,7 +23,6 @@ require (
 	golang.org/x/sys v0.47.0 // indirect
 	golang.org/x/text v0.40.0 // indirect
 	google.golang.org/genproto/googleapis/rpc v0.0.0-20260706201446-f0a921348800 // indirect
-	google.golang.org/grpc v1.84.0 // indirect
 	google.golang.org/protobuf v1.36.12 // indirect
 )
 

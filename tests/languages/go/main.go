@@ -58,7 +58,11 @@ func main() {
 		callboard.Handle(noteOf(name), note),
 		callboard.Handle(callboard.NewAction[callboard.None, state](name, "get"), get, callboard.ReadOnly()),
 	}}
-	if err := callboard.Serve(callboard.Config{}, relay, values); err != nil {
+	types := []callboard.AnyType{relay, values}
+	if scriptDirectory != "" {
+		types = []callboard.AnyType{script.Define(runScript)}
+	}
+	if err := callboard.Serve(callboard.Config{}, types...); err != nil {
 		log.Fatal(err)
 	}
 }

@@ -145,6 +145,7 @@ type HostFrame struct {
 	//	*HostFrame_Alive
 	//	*HostFrame_Message
 	//	*HostFrame_Decline
+	//	*HostFrame_WorkflowRequest
 	Frame         isHostFrame_Frame `protobuf_oneof:"frame"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -286,6 +287,15 @@ func (x *HostFrame) GetDecline() *Decline {
 	return nil
 }
 
+func (x *HostFrame) GetWorkflowRequest() *WorkflowRequest {
+	if x != nil {
+		if x, ok := x.Frame.(*HostFrame_WorkflowRequest); ok {
+			return x.WorkflowRequest
+		}
+	}
+	return nil
+}
+
 type isHostFrame_Frame interface {
 	isHostFrame_Frame()
 }
@@ -345,6 +355,11 @@ type HostFrame_Decline struct {
 	Decline *Decline `protobuf:"bytes,11,opt,name=decline,proto3,oneof"`
 }
 
+type HostFrame_WorkflowRequest struct {
+	// A request of a workflow function.
+	WorkflowRequest *WorkflowRequest `protobuf:"bytes,12,opt,name=workflow_request,json=workflowRequest,proto3,oneof"`
+}
+
 func (*HostFrame_Hello) isHostFrame_Frame() {}
 
 func (*HostFrame_Register) isHostFrame_Frame() {}
@@ -367,6 +382,8 @@ func (*HostFrame_Message) isHostFrame_Frame() {}
 
 func (*HostFrame_Decline) isHostFrame_Frame() {}
 
+func (*HostFrame_WorkflowRequest) isHostFrame_Frame() {}
+
 // One frame from the node.
 type NodeFrame struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -385,6 +402,8 @@ type NodeFrame struct {
 	//	*NodeFrame_Draining
 	//	*NodeFrame_Topology
 	//	*NodeFrame_Window
+	//	*NodeFrame_WorkflowResponse
+	//	*NodeFrame_IdleCheck
 	Frame         isNodeFrame_Frame `protobuf_oneof:"frame"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -526,6 +545,24 @@ func (x *NodeFrame) GetWindow() *TurnWindow {
 	return nil
 }
 
+func (x *NodeFrame) GetWorkflowResponse() *WorkflowResponse {
+	if x != nil {
+		if x, ok := x.Frame.(*NodeFrame_WorkflowResponse); ok {
+			return x.WorkflowResponse
+		}
+	}
+	return nil
+}
+
+func (x *NodeFrame) GetIdleCheck() *WorkflowIdleCheck {
+	if x != nil {
+		if x, ok := x.Frame.(*NodeFrame_IdleCheck); ok {
+			return x.IdleCheck
+		}
+	}
+	return nil
+}
+
 type isNodeFrame_Frame interface {
 	isNodeFrame_Frame()
 }
@@ -585,6 +622,16 @@ type NodeFrame_Window struct {
 	Window *TurnWindow `protobuf:"bytes,11,opt,name=window,proto3,oneof"`
 }
 
+type NodeFrame_WorkflowResponse struct {
+	// The answer to a WorkflowRequest.
+	WorkflowResponse *WorkflowResponse `protobuf:"bytes,12,opt,name=workflow_response,json=workflowResponse,proto3,oneof"`
+}
+
+type NodeFrame_IdleCheck struct {
+	// Asks whether a workflow function only waits for the node.
+	IdleCheck *WorkflowIdleCheck `protobuf:"bytes,13,opt,name=idle_check,json=idleCheck,proto3,oneof"`
+}
+
 func (*NodeFrame_Welcome) isNodeFrame_Frame() {}
 
 func (*NodeFrame_Registered) isNodeFrame_Frame() {}
@@ -606,6 +653,10 @@ func (*NodeFrame_Draining) isNodeFrame_Frame() {}
 func (*NodeFrame_Topology) isNodeFrame_Frame() {}
 
 func (*NodeFrame_Window) isNodeFrame_Frame() {}
+
+func (*NodeFrame_WorkflowResponse) isNodeFrame_Frame() {}
+
+func (*NodeFrame_IdleCheck) isNodeFrame_Frame() {}
 
 // Identifies the host and its capabilities.
 type Hello struct {
@@ -741,7 +792,7 @@ type Welcome struct {
 	// The protocol's major version that the session speaks.
 	ProtocolMajor uint32 `protobuf:"varint,3,opt,name=protocol_major,json=protocolMajor,proto3" json:"protocol_major,omitempty"`
 	// The highest minor version that the node knows. Version 1 adds internal actions and named timers. Version 2 adds
-	// indexes, queries, projections and logs.
+	// indexes, queries, projections and logs. Version 3 adds workflows.
 	ProtocolMinor uint32 `protobuf:"varint,4,opt,name=protocol_minor,json=protocolMinor,proto3" json:"protocol_minor,omitempty"`
 	// The server's version, for display.
 	ServerVersion string `protobuf:"bytes,5,opt,name=server_version,json=serverVersion,proto3" json:"server_version,omitempty"`
@@ -1285,7 +1336,9 @@ type Turn struct {
 	ReadOnly bool `protobuf:"varint,12,opt,name=read_only,json=readOnly,proto3" json:"read_only,omitempty"`
 	// For a streaming action, the initial flow control window in bytes; see TurnMessage. 0 means that there is no reader:
 	// the host runs the action to completion and sends no messages.
-	WindowBytes   uint32 `protobuf:"varint,13,opt,name=window_bytes,json=windowBytes,proto3" json:"window_bytes,omitempty"`
+	WindowBytes uint32 `protobuf:"varint,13,opt,name=window_bytes,json=windowBytes,proto3" json:"window_bytes,omitempty"`
+	// Set if the turn executes a workflow function. Its action is "$execute", and it has no state.
+	Execution     *WorkflowExecution `protobuf:"bytes,14,opt,name=execution,proto3" json:"execution,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1409,6 +1462,13 @@ func (x *Turn) GetWindowBytes() uint32 {
 		return x.WindowBytes
 	}
 	return 0
+}
+
+func (x *Turn) GetExecution() *WorkflowExecution {
+	if x != nil {
+		return x.Execution
+	}
+	return nil
 }
 
 // The result of a turn.
@@ -2994,11 +3054,11 @@ var File_callboard_host_v1_host_proto protoreflect.FileDescriptor
 
 const file_callboard_host_v1_host_proto_rawDesc = "" +
 	"\n" +
-	"\x1ccallboard/host/v1/host.proto\x12\x11callboard.host.v1\x1a%callboard/options/v1/permission.proto\x1a\x1ccallboard/type/v1/type.proto\">\n" +
+	"\x1ccallboard/host/v1/host.proto\x12\x11callboard.host.v1\x1a callboard/host/v1/workflow.proto\x1a%callboard/options/v1/permission.proto\x1a\x1ccallboard/type/v1/type.proto\">\n" +
 	"\x0eConnectRequest\x12,\n" +
 	"\x06frames\x18\x01 \x03(\v2\x1c.callboard.host.v1.HostFrame\"?\n" +
 	"\x0fConnectResponse\x12,\n" +
-	"\x06frames\x18\x01 \x03(\v2\x1c.callboard.host.v1.NodeFrame\"\x9b\x04\n" +
+	"\x06frames\x18\x01 \x03(\v2\x1c.callboard.host.v1.NodeFrame\"\xdb\x04\n" +
 	"\tHostFrame\x12)\n" +
 	"\x05hello\x18\x01 \x01(\v2\x18.callboard.host.v1.HelloH\x00\x12/\n" +
 	"\bregister\x18\x02 \x01(\v2\x1b.callboard.host.v1.RegisterH\x00\x12/\n" +
@@ -3011,8 +3071,9 @@ const file_callboard_host_v1_host_proto_rawDesc = "" +
 	"\x05alive\x18\t \x01(\v2\x1d.callboard.host.v1.TurnsAliveH\x00\x121\n" +
 	"\amessage\x18\n" +
 	" \x01(\v2\x1e.callboard.host.v1.TurnMessageH\x00\x12-\n" +
-	"\adecline\x18\v \x01(\v2\x1a.callboard.host.v1.DeclineH\x00B\a\n" +
-	"\x05frame\"\xb0\x04\n" +
+	"\adecline\x18\v \x01(\v2\x1a.callboard.host.v1.DeclineH\x00\x12>\n" +
+	"\x10workflow_request\x18\f \x01(\v2\".callboard.host.v1.WorkflowRequestH\x00B\a\n" +
+	"\x05frame\"\xae\x05\n" +
 	"\tNodeFrame\x12-\n" +
 	"\awelcome\x18\x01 \x01(\v2\x1a.callboard.host.v1.WelcomeH\x00\x123\n" +
 	"\n" +
@@ -3026,7 +3087,10 @@ const file_callboard_host_v1_host_proto_rawDesc = "" +
 	"\bdraining\x18\t \x01(\v2\x1b.callboard.host.v1.DrainingH\x00\x12/\n" +
 	"\btopology\x18\n" +
 	" \x01(\v2\x1b.callboard.host.v1.TopologyH\x00\x12/\n" +
-	"\x06window\x18\v \x01(\v2\x1d.callboard.host.v1.TurnWindowH\x00B\a\n" +
+	"\x06window\x18\v \x01(\v2\x1d.callboard.host.v1.TurnWindowH\x00\x12@\n" +
+	"\x11workflow_response\x18\f \x01(\v2#.callboard.host.v1.WorkflowResponseH\x00\x12:\n" +
+	"\n" +
+	"idle_check\x18\r \x01(\v2$.callboard.host.v1.WorkflowIdleCheckH\x00B\a\n" +
 	"\x05frame\"\x95\x02\n" +
 	"\x05Hello\x12\x16\n" +
 	"\x0eprotocol_major\x18\x01 \x01(\r\x12\x16\n" +
@@ -3083,7 +3147,7 @@ const file_callboard_host_v1_host_proto_rawDesc = "" +
 	"\tTagsEntry\x12\v\n" +
 	"\x03key\x18\x01 \x01(\t\x12\r\n" +
 	"\x05value\x18\x02 \x01(\t:\x028\x01B\a\n" +
-	"\x05state\"\xa0\x03\n" +
+	"\x05state\"\xd9\x03\n" +
 	"\x04Turn\x12\x0f\n" +
 	"\aturn_id\x18\x01 \x01(\x04\x12\x0e\n" +
 	"\x06action\x18\x02 \x01(\t\x12+\n" +
@@ -3100,7 +3164,8 @@ const file_callboard_host_v1_host_proto_rawDesc = "" +
 	" \x03(\v2\x1a.callboard.type.v1.ActorId\x12\x10\n" +
 	"\brevision\x18\v \x01(\x04\x12\x11\n" +
 	"\tread_only\x18\f \x01(\b\x12\x14\n" +
-	"\fwindow_bytes\x18\r \x01(\r\x1a/\n" +
+	"\fwindow_bytes\x18\r \x01(\r\x127\n" +
+	"\texecution\x18\x0e \x01(\v2$.callboard.host.v1.WorkflowExecution\x1a/\n" +
 	"\rMetadataEntry\x12\v\n" +
 	"\x03key\x18\x01 \x01(\t\x12\r\n" +
 	"\x05value\x18\x02 \x01(\t:\x028\x01\"\xcd\x03\n" +
@@ -3285,11 +3350,15 @@ var file_callboard_host_v1_host_proto_goTypes = []any{
 	nil,                                // 42: callboard.host.v1.Broadcast.MetadataEntry
 	nil,                                // 43: callboard.host.v1.Tags.ValuesEntry
 	nil,                                // 44: callboard.host.v1.TurnCall.MetadataEntry
-	(*typev1.NodeAddress)(nil),         // 45: callboard.type.v1.NodeAddress
-	(*typev1.ActorTypeDefinition)(nil), // 46: callboard.type.v1.ActorTypeDefinition
-	(*typev1.CallError)(nil),           // 47: callboard.type.v1.CallError
-	(*typev1.ActorId)(nil),             // 48: callboard.type.v1.ActorId
-	(*typev1.Payload)(nil),             // 49: callboard.type.v1.Payload
+	(*WorkflowRequest)(nil),            // 45: callboard.host.v1.WorkflowRequest
+	(*WorkflowResponse)(nil),           // 46: callboard.host.v1.WorkflowResponse
+	(*WorkflowIdleCheck)(nil),          // 47: callboard.host.v1.WorkflowIdleCheck
+	(*typev1.NodeAddress)(nil),         // 48: callboard.type.v1.NodeAddress
+	(*typev1.ActorTypeDefinition)(nil), // 49: callboard.type.v1.ActorTypeDefinition
+	(*typev1.CallError)(nil),           // 50: callboard.type.v1.CallError
+	(*typev1.ActorId)(nil),             // 51: callboard.type.v1.ActorId
+	(*typev1.Payload)(nil),             // 52: callboard.type.v1.Payload
+	(*WorkflowExecution)(nil),          // 53: callboard.host.v1.WorkflowExecution
 }
 var file_callboard_host_v1_host_proto_depIdxs = []int32{
 	2,  // 0: callboard.host.v1.ConnectRequest.frames:type_name -> callboard.host.v1.HostFrame
@@ -3305,68 +3374,72 @@ var file_callboard_host_v1_host_proto_depIdxs = []int32{
 	33, // 10: callboard.host.v1.HostFrame.alive:type_name -> callboard.host.v1.TurnsAlive
 	13, // 11: callboard.host.v1.HostFrame.message:type_name -> callboard.host.v1.TurnMessage
 	25, // 12: callboard.host.v1.HostFrame.decline:type_name -> callboard.host.v1.Decline
-	5,  // 13: callboard.host.v1.NodeFrame.welcome:type_name -> callboard.host.v1.Welcome
-	8,  // 14: callboard.host.v1.NodeFrame.registered:type_name -> callboard.host.v1.Registered
-	10, // 15: callboard.host.v1.NodeFrame.run:type_name -> callboard.host.v1.TurnRun
-	31, // 16: callboard.host.v1.NodeFrame.cancel:type_name -> callboard.host.v1.CancelTurn
-	23, // 17: callboard.host.v1.NodeFrame.call_result:type_name -> callboard.host.v1.TurnCallResult
-	32, // 18: callboard.host.v1.NodeFrame.deactivated:type_name -> callboard.host.v1.Deactivated
-	29, // 19: callboard.host.v1.NodeFrame.ping:type_name -> callboard.host.v1.Ping
-	27, // 20: callboard.host.v1.NodeFrame.drained:type_name -> callboard.host.v1.Drained
-	28, // 21: callboard.host.v1.NodeFrame.draining:type_name -> callboard.host.v1.Draining
-	35, // 22: callboard.host.v1.NodeFrame.topology:type_name -> callboard.host.v1.Topology
-	14, // 23: callboard.host.v1.NodeFrame.window:type_name -> callboard.host.v1.TurnWindow
-	36, // 24: callboard.host.v1.Hello.labels:type_name -> callboard.host.v1.Hello.LabelsEntry
-	45, // 25: callboard.host.v1.Welcome.nodes:type_name -> callboard.type.v1.NodeAddress
-	6,  // 26: callboard.host.v1.Welcome.limits:type_name -> callboard.host.v1.Limits
-	46, // 27: callboard.host.v1.Register.types:type_name -> callboard.type.v1.ActorTypeDefinition
-	47, // 28: callboard.host.v1.Registered.error:type_name -> callboard.type.v1.CallError
-	48, // 29: callboard.host.v1.TurnRun.actor:type_name -> callboard.type.v1.ActorId
-	49, // 30: callboard.host.v1.TurnRun.state_full:type_name -> callboard.type.v1.Payload
-	9,  // 31: callboard.host.v1.TurnRun.state_token:type_name -> callboard.host.v1.StateToken
-	37, // 32: callboard.host.v1.TurnRun.tags:type_name -> callboard.host.v1.TurnRun.TagsEntry
-	11, // 33: callboard.host.v1.TurnRun.turns:type_name -> callboard.host.v1.Turn
-	49, // 34: callboard.host.v1.Turn.payload:type_name -> callboard.type.v1.Payload
-	48, // 35: callboard.host.v1.Turn.caller:type_name -> callboard.type.v1.ActorId
-	38, // 36: callboard.host.v1.Turn.metadata:type_name -> callboard.host.v1.Turn.MetadataEntry
-	48, // 37: callboard.host.v1.Turn.chain:type_name -> callboard.type.v1.ActorId
-	49, // 38: callboard.host.v1.TurnResult.reply:type_name -> callboard.type.v1.Payload
-	47, // 39: callboard.host.v1.TurnResult.error:type_name -> callboard.type.v1.CallError
-	21, // 40: callboard.host.v1.TurnResult.cancelled:type_name -> callboard.host.v1.Cancelled
-	49, // 41: callboard.host.v1.TurnResult.state:type_name -> callboard.type.v1.Payload
-	20, // 42: callboard.host.v1.TurnResult.tags:type_name -> callboard.host.v1.Tags
-	15, // 43: callboard.host.v1.TurnResult.workflow:type_name -> callboard.host.v1.Workflow
-	39, // 44: callboard.host.v1.TurnResult.reply_metadata:type_name -> callboard.host.v1.TurnResult.ReplyMetadataEntry
-	49, // 45: callboard.host.v1.TurnMessage.payload:type_name -> callboard.type.v1.Payload
-	40, // 46: callboard.host.v1.TurnMessage.reply_metadata:type_name -> callboard.host.v1.TurnMessage.ReplyMetadataEntry
-	17, // 47: callboard.host.v1.Workflow.effects:type_name -> callboard.host.v1.Effect
-	18, // 48: callboard.host.v1.Workflow.broadcasts:type_name -> callboard.host.v1.Broadcast
-	19, // 49: callboard.host.v1.Workflow.pipe:type_name -> callboard.host.v1.NextCall
-	19, // 50: callboard.host.v1.Workflow.forward:type_name -> callboard.host.v1.NextCall
-	16, // 51: callboard.host.v1.Workflow.timers:type_name -> callboard.host.v1.TimerChange
-	49, // 52: callboard.host.v1.Workflow.log:type_name -> callboard.type.v1.Payload
-	17, // 53: callboard.host.v1.TimerChange.call:type_name -> callboard.host.v1.Effect
-	48, // 54: callboard.host.v1.Effect.target:type_name -> callboard.type.v1.ActorId
-	49, // 55: callboard.host.v1.Effect.payload:type_name -> callboard.type.v1.Payload
-	41, // 56: callboard.host.v1.Effect.metadata:type_name -> callboard.host.v1.Effect.MetadataEntry
-	49, // 57: callboard.host.v1.Broadcast.payload:type_name -> callboard.type.v1.Payload
-	42, // 58: callboard.host.v1.Broadcast.metadata:type_name -> callboard.host.v1.Broadcast.MetadataEntry
-	48, // 59: callboard.host.v1.NextCall.target:type_name -> callboard.type.v1.ActorId
-	43, // 60: callboard.host.v1.Tags.values:type_name -> callboard.host.v1.Tags.ValuesEntry
-	48, // 61: callboard.host.v1.TurnCall.target:type_name -> callboard.type.v1.ActorId
-	49, // 62: callboard.host.v1.TurnCall.payload:type_name -> callboard.type.v1.Payload
-	44, // 63: callboard.host.v1.TurnCall.metadata:type_name -> callboard.host.v1.TurnCall.MetadataEntry
-	49, // 64: callboard.host.v1.TurnCallResult.reply:type_name -> callboard.type.v1.Payload
-	47, // 65: callboard.host.v1.TurnCallResult.error:type_name -> callboard.type.v1.CallError
-	48, // 66: callboard.host.v1.Deactivated.actor:type_name -> callboard.type.v1.ActorId
-	45, // 67: callboard.host.v1.Topology.nodes:type_name -> callboard.type.v1.NodeAddress
-	0,  // 68: callboard.host.v1.HostService.Connect:input_type -> callboard.host.v1.ConnectRequest
-	1,  // 69: callboard.host.v1.HostService.Connect:output_type -> callboard.host.v1.ConnectResponse
-	69, // [69:70] is the sub-list for method output_type
-	68, // [68:69] is the sub-list for method input_type
-	68, // [68:68] is the sub-list for extension type_name
-	68, // [68:68] is the sub-list for extension extendee
-	0,  // [0:68] is the sub-list for field type_name
+	45, // 13: callboard.host.v1.HostFrame.workflow_request:type_name -> callboard.host.v1.WorkflowRequest
+	5,  // 14: callboard.host.v1.NodeFrame.welcome:type_name -> callboard.host.v1.Welcome
+	8,  // 15: callboard.host.v1.NodeFrame.registered:type_name -> callboard.host.v1.Registered
+	10, // 16: callboard.host.v1.NodeFrame.run:type_name -> callboard.host.v1.TurnRun
+	31, // 17: callboard.host.v1.NodeFrame.cancel:type_name -> callboard.host.v1.CancelTurn
+	23, // 18: callboard.host.v1.NodeFrame.call_result:type_name -> callboard.host.v1.TurnCallResult
+	32, // 19: callboard.host.v1.NodeFrame.deactivated:type_name -> callboard.host.v1.Deactivated
+	29, // 20: callboard.host.v1.NodeFrame.ping:type_name -> callboard.host.v1.Ping
+	27, // 21: callboard.host.v1.NodeFrame.drained:type_name -> callboard.host.v1.Drained
+	28, // 22: callboard.host.v1.NodeFrame.draining:type_name -> callboard.host.v1.Draining
+	35, // 23: callboard.host.v1.NodeFrame.topology:type_name -> callboard.host.v1.Topology
+	14, // 24: callboard.host.v1.NodeFrame.window:type_name -> callboard.host.v1.TurnWindow
+	46, // 25: callboard.host.v1.NodeFrame.workflow_response:type_name -> callboard.host.v1.WorkflowResponse
+	47, // 26: callboard.host.v1.NodeFrame.idle_check:type_name -> callboard.host.v1.WorkflowIdleCheck
+	36, // 27: callboard.host.v1.Hello.labels:type_name -> callboard.host.v1.Hello.LabelsEntry
+	48, // 28: callboard.host.v1.Welcome.nodes:type_name -> callboard.type.v1.NodeAddress
+	6,  // 29: callboard.host.v1.Welcome.limits:type_name -> callboard.host.v1.Limits
+	49, // 30: callboard.host.v1.Register.types:type_name -> callboard.type.v1.ActorTypeDefinition
+	50, // 31: callboard.host.v1.Registered.error:type_name -> callboard.type.v1.CallError
+	51, // 32: callboard.host.v1.TurnRun.actor:type_name -> callboard.type.v1.ActorId
+	52, // 33: callboard.host.v1.TurnRun.state_full:type_name -> callboard.type.v1.Payload
+	9,  // 34: callboard.host.v1.TurnRun.state_token:type_name -> callboard.host.v1.StateToken
+	37, // 35: callboard.host.v1.TurnRun.tags:type_name -> callboard.host.v1.TurnRun.TagsEntry
+	11, // 36: callboard.host.v1.TurnRun.turns:type_name -> callboard.host.v1.Turn
+	52, // 37: callboard.host.v1.Turn.payload:type_name -> callboard.type.v1.Payload
+	51, // 38: callboard.host.v1.Turn.caller:type_name -> callboard.type.v1.ActorId
+	38, // 39: callboard.host.v1.Turn.metadata:type_name -> callboard.host.v1.Turn.MetadataEntry
+	51, // 40: callboard.host.v1.Turn.chain:type_name -> callboard.type.v1.ActorId
+	53, // 41: callboard.host.v1.Turn.execution:type_name -> callboard.host.v1.WorkflowExecution
+	52, // 42: callboard.host.v1.TurnResult.reply:type_name -> callboard.type.v1.Payload
+	50, // 43: callboard.host.v1.TurnResult.error:type_name -> callboard.type.v1.CallError
+	21, // 44: callboard.host.v1.TurnResult.cancelled:type_name -> callboard.host.v1.Cancelled
+	52, // 45: callboard.host.v1.TurnResult.state:type_name -> callboard.type.v1.Payload
+	20, // 46: callboard.host.v1.TurnResult.tags:type_name -> callboard.host.v1.Tags
+	15, // 47: callboard.host.v1.TurnResult.workflow:type_name -> callboard.host.v1.Workflow
+	39, // 48: callboard.host.v1.TurnResult.reply_metadata:type_name -> callboard.host.v1.TurnResult.ReplyMetadataEntry
+	52, // 49: callboard.host.v1.TurnMessage.payload:type_name -> callboard.type.v1.Payload
+	40, // 50: callboard.host.v1.TurnMessage.reply_metadata:type_name -> callboard.host.v1.TurnMessage.ReplyMetadataEntry
+	17, // 51: callboard.host.v1.Workflow.effects:type_name -> callboard.host.v1.Effect
+	18, // 52: callboard.host.v1.Workflow.broadcasts:type_name -> callboard.host.v1.Broadcast
+	19, // 53: callboard.host.v1.Workflow.pipe:type_name -> callboard.host.v1.NextCall
+	19, // 54: callboard.host.v1.Workflow.forward:type_name -> callboard.host.v1.NextCall
+	16, // 55: callboard.host.v1.Workflow.timers:type_name -> callboard.host.v1.TimerChange
+	52, // 56: callboard.host.v1.Workflow.log:type_name -> callboard.type.v1.Payload
+	17, // 57: callboard.host.v1.TimerChange.call:type_name -> callboard.host.v1.Effect
+	51, // 58: callboard.host.v1.Effect.target:type_name -> callboard.type.v1.ActorId
+	52, // 59: callboard.host.v1.Effect.payload:type_name -> callboard.type.v1.Payload
+	41, // 60: callboard.host.v1.Effect.metadata:type_name -> callboard.host.v1.Effect.MetadataEntry
+	52, // 61: callboard.host.v1.Broadcast.payload:type_name -> callboard.type.v1.Payload
+	42, // 62: callboard.host.v1.Broadcast.metadata:type_name -> callboard.host.v1.Broadcast.MetadataEntry
+	51, // 63: callboard.host.v1.NextCall.target:type_name -> callboard.type.v1.ActorId
+	43, // 64: callboard.host.v1.Tags.values:type_name -> callboard.host.v1.Tags.ValuesEntry
+	51, // 65: callboard.host.v1.TurnCall.target:type_name -> callboard.type.v1.ActorId
+	52, // 66: callboard.host.v1.TurnCall.payload:type_name -> callboard.type.v1.Payload
+	44, // 67: callboard.host.v1.TurnCall.metadata:type_name -> callboard.host.v1.TurnCall.MetadataEntry
+	52, // 68: callboard.host.v1.TurnCallResult.reply:type_name -> callboard.type.v1.Payload
+	50, // 69: callboard.host.v1.TurnCallResult.error:type_name -> callboard.type.v1.CallError
+	51, // 70: callboard.host.v1.Deactivated.actor:type_name -> callboard.type.v1.ActorId
+	48, // 71: callboard.host.v1.Topology.nodes:type_name -> callboard.type.v1.NodeAddress
+	0,  // 72: callboard.host.v1.HostService.Connect:input_type -> callboard.host.v1.ConnectRequest
+	1,  // 73: callboard.host.v1.HostService.Connect:output_type -> callboard.host.v1.ConnectResponse
+	73, // [73:74] is the sub-list for method output_type
+	72, // [72:73] is the sub-list for method input_type
+	72, // [72:72] is the sub-list for extension type_name
+	72, // [72:72] is the sub-list for extension extendee
+	0,  // [0:72] is the sub-list for field type_name
 }
 
 func init() { file_callboard_host_v1_host_proto_init() }
@@ -3374,6 +3447,7 @@ func file_callboard_host_v1_host_proto_init() {
 	if File_callboard_host_v1_host_proto != nil {
 		return
 	}
+	file_callboard_host_v1_workflow_proto_init()
 	file_callboard_host_v1_host_proto_msgTypes[2].OneofWrappers = []any{
 		(*HostFrame_Hello)(nil),
 		(*HostFrame_Register)(nil),
@@ -3386,6 +3460,7 @@ func file_callboard_host_v1_host_proto_init() {
 		(*HostFrame_Alive)(nil),
 		(*HostFrame_Message)(nil),
 		(*HostFrame_Decline)(nil),
+		(*HostFrame_WorkflowRequest)(nil),
 	}
 	file_callboard_host_v1_host_proto_msgTypes[3].OneofWrappers = []any{
 		(*NodeFrame_Welcome)(nil),
@@ -3399,6 +3474,8 @@ func file_callboard_host_v1_host_proto_init() {
 		(*NodeFrame_Draining)(nil),
 		(*NodeFrame_Topology)(nil),
 		(*NodeFrame_Window)(nil),
+		(*NodeFrame_WorkflowResponse)(nil),
+		(*NodeFrame_IdleCheck)(nil),
 	}
 	file_callboard_host_v1_host_proto_msgTypes[10].OneofWrappers = []any{
 		(*TurnRun_StateFull)(nil),

@@ -201,6 +201,62 @@ func (x *ActorOptions) GetLog() *typev1.LogSettings {
 	return nil
 }
 
+// Makes a service a workflow. Its method Run has the input and the result. The optional methods Start, Result and
+// Cancel call the built-in actions of these names. Every other method is a signal.
+type WorkflowOptions struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The workflow's name. Empty means the service's own name without the package.
+	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// How long a finished run is kept, in milliseconds. 0 means 30 days.
+	RetentionMs   uint64 `protobuf:"varint,2,opt,name=retention_ms,json=retentionMs,proto3" json:"retention_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WorkflowOptions) Reset() {
+	*x = WorkflowOptions{}
+	mi := &file_callboard_options_v1_options_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WorkflowOptions) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WorkflowOptions) ProtoMessage() {}
+
+func (x *WorkflowOptions) ProtoReflect() protoreflect.Message {
+	mi := &file_callboard_options_v1_options_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WorkflowOptions.ProtoReflect.Descriptor instead.
+func (*WorkflowOptions) Descriptor() ([]byte, []int) {
+	return file_callboard_options_v1_options_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *WorkflowOptions) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *WorkflowOptions) GetRetentionMs() uint64 {
+	if x != nil {
+		return x.RetentionMs
+	}
+	return 0
+}
+
 // Makes a method a query, which the node runs without a host. The fields of the request are its parameters. A method
 // that returns a stream is a live query.
 type QueryOptions struct {
@@ -217,7 +273,7 @@ type QueryOptions struct {
 
 func (x *QueryOptions) Reset() {
 	*x = QueryOptions{}
-	mi := &file_callboard_options_v1_options_proto_msgTypes[1]
+	mi := &file_callboard_options_v1_options_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -229,7 +285,7 @@ func (x *QueryOptions) String() string {
 func (*QueryOptions) ProtoMessage() {}
 
 func (x *QueryOptions) ProtoReflect() protoreflect.Message {
-	mi := &file_callboard_options_v1_options_proto_msgTypes[1]
+	mi := &file_callboard_options_v1_options_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -242,7 +298,7 @@ func (x *QueryOptions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryOptions.ProtoReflect.Descriptor instead.
 func (*QueryOptions) Descriptor() ([]byte, []int) {
-	return file_callboard_options_v1_options_proto_rawDescGZIP(), []int{1}
+	return file_callboard_options_v1_options_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *QueryOptions) GetSql() string {
@@ -279,7 +335,7 @@ type ActionOptions struct {
 
 func (x *ActionOptions) Reset() {
 	*x = ActionOptions{}
-	mi := &file_callboard_options_v1_options_proto_msgTypes[2]
+	mi := &file_callboard_options_v1_options_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -291,7 +347,7 @@ func (x *ActionOptions) String() string {
 func (*ActionOptions) ProtoMessage() {}
 
 func (x *ActionOptions) ProtoReflect() protoreflect.Message {
-	mi := &file_callboard_options_v1_options_proto_msgTypes[2]
+	mi := &file_callboard_options_v1_options_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -304,7 +360,7 @@ func (x *ActionOptions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ActionOptions.ProtoReflect.Descriptor instead.
 func (*ActionOptions) Descriptor() ([]byte, []int) {
-	return file_callboard_options_v1_options_proto_rawDescGZIP(), []int{2}
+	return file_callboard_options_v1_options_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *ActionOptions) GetSpeculationOff() bool {
@@ -328,6 +384,14 @@ var file_callboard_options_v1_options_proto_extTypes = []protoimpl.ExtensionInfo
 		Field:         50801,
 		Name:          "callboard.options.v1.actor",
 		Tag:           "bytes,50801,opt,name=actor",
+		Filename:      "callboard/options/v1/options.proto",
+	},
+	{
+		ExtendedType:  (*descriptorpb.ServiceOptions)(nil),
+		ExtensionType: (*WorkflowOptions)(nil),
+		Field:         50806,
+		Name:          "callboard.options.v1.workflow",
+		Tag:           "bytes,50806,opt,name=workflow",
 		Filename:      "callboard/options/v1/options.proto",
 	},
 	{
@@ -362,6 +426,10 @@ var (
 	//
 	// optional callboard.options.v1.ActorOptions actor = 50801;
 	E_Actor = &file_callboard_options_v1_options_proto_extTypes[0]
+	// Makes the service a workflow.
+	//
+	// optional callboard.options.v1.WorkflowOptions workflow = 50806;
+	E_Workflow = &file_callboard_options_v1_options_proto_extTypes[1]
 )
 
 // Extension fields to descriptorpb.MethodOptions.
@@ -369,11 +437,11 @@ var (
 	// Describes the action.
 	//
 	// optional callboard.options.v1.ActionOptions action = 50802;
-	E_Action = &file_callboard_options_v1_options_proto_extTypes[1]
+	E_Action = &file_callboard_options_v1_options_proto_extTypes[2]
 	// Makes the method a query instead of an action.
 	//
 	// optional callboard.options.v1.QueryOptions query = 50805;
-	E_Query = &file_callboard_options_v1_options_proto_extTypes[2]
+	E_Query = &file_callboard_options_v1_options_proto_extTypes[3]
 )
 
 // Extension fields to descriptorpb.FieldOptions.
@@ -381,7 +449,7 @@ var (
 	// Marks the request field whose value is the actor's key.
 	//
 	// optional bool actor_id = 50803;
-	E_ActorId = &file_callboard_options_v1_options_proto_extTypes[3]
+	E_ActorId = &file_callboard_options_v1_options_proto_extTypes[4]
 )
 
 var File_callboard_options_v1_options_proto protoreflect.FileDescriptor
@@ -407,7 +475,10 @@ const file_callboard_options_v1_options_proto_rawDesc = "" +
 	"\bpool_max\x18\f \x01(\r\x123\n" +
 	"\aindexes\x18\r \x03(\v2\".callboard.type.v1.IndexDefinition\x124\n" +
 	"\asources\x18\x0e \x03(\v2#.callboard.type.v1.SourceDefinition\x12+\n" +
-	"\x03log\x18\x0f \x01(\v2\x1e.callboard.type.v1.LogSettings\"B\n" +
+	"\x03log\x18\x0f \x01(\v2\x1e.callboard.type.v1.LogSettings\"5\n" +
+	"\x0fWorkflowOptions\x12\f\n" +
+	"\x04name\x18\x01 \x01(\t\x12\x14\n" +
+	"\fretention_ms\x18\x02 \x01(\x04\"B\n" +
 	"\fQueryOptions\x12\v\n" +
 	"\x03sql\x18\x01 \x01(\t\x12\x12\n" +
 	"\n" +
@@ -416,7 +487,8 @@ const file_callboard_options_v1_options_proto_rawDesc = "" +
 	"\rActionOptions\x12\x17\n" +
 	"\x0fspeculation_off\x18\x01 \x01(\b\x12\x10\n" +
 	"\binternal\x18\x02 \x01(\b:T\n" +
-	"\x05actor\x12\x1f.google.protobuf.ServiceOptions\x18\xf1\x8c\x03 \x01(\v2\".callboard.options.v1.ActorOptions:U\n" +
+	"\x05actor\x12\x1f.google.protobuf.ServiceOptions\x18\xf1\x8c\x03 \x01(\v2\".callboard.options.v1.ActorOptions:Z\n" +
+	"\bworkflow\x12\x1f.google.protobuf.ServiceOptions\x18\xf6\x8c\x03 \x01(\v2%.callboard.options.v1.WorkflowOptions:U\n" +
 	"\x06action\x12\x1e.google.protobuf.MethodOptions\x18\xf2\x8c\x03 \x01(\v2#.callboard.options.v1.ActionOptions:S\n" +
 	"\x05query\x12\x1e.google.protobuf.MethodOptions\x18\xf5\x8c\x03 \x01(\v2\".callboard.options.v1.QueryOptions:1\n" +
 	"\bactor_id\x12\x1d.google.protobuf.FieldOptions\x18\xf3\x8c\x03 \x01(\bB\x1b\n" +
@@ -434,37 +506,40 @@ func file_callboard_options_v1_options_proto_rawDescGZIP() []byte {
 	return file_callboard_options_v1_options_proto_rawDescData
 }
 
-var file_callboard_options_v1_options_proto_msgTypes = make([]protoimpl.MessageInfo, 3)
+var file_callboard_options_v1_options_proto_msgTypes = make([]protoimpl.MessageInfo, 4)
 var file_callboard_options_v1_options_proto_goTypes = []any{
 	(*ActorOptions)(nil),                // 0: callboard.options.v1.ActorOptions
-	(*QueryOptions)(nil),                // 1: callboard.options.v1.QueryOptions
-	(*ActionOptions)(nil),               // 2: callboard.options.v1.ActionOptions
-	(typev1.Kind)(0),                    // 3: callboard.type.v1.Kind
-	(typev1.Durability)(0),              // 4: callboard.type.v1.Durability
-	(*typev1.IndexDefinition)(nil),      // 5: callboard.type.v1.IndexDefinition
-	(*typev1.SourceDefinition)(nil),     // 6: callboard.type.v1.SourceDefinition
-	(*typev1.LogSettings)(nil),          // 7: callboard.type.v1.LogSettings
-	(*descriptorpb.ServiceOptions)(nil), // 8: google.protobuf.ServiceOptions
-	(*descriptorpb.MethodOptions)(nil),  // 9: google.protobuf.MethodOptions
-	(*descriptorpb.FieldOptions)(nil),   // 10: google.protobuf.FieldOptions
+	(*WorkflowOptions)(nil),             // 1: callboard.options.v1.WorkflowOptions
+	(*QueryOptions)(nil),                // 2: callboard.options.v1.QueryOptions
+	(*ActionOptions)(nil),               // 3: callboard.options.v1.ActionOptions
+	(typev1.Kind)(0),                    // 4: callboard.type.v1.Kind
+	(typev1.Durability)(0),              // 5: callboard.type.v1.Durability
+	(*typev1.IndexDefinition)(nil),      // 6: callboard.type.v1.IndexDefinition
+	(*typev1.SourceDefinition)(nil),     // 7: callboard.type.v1.SourceDefinition
+	(*typev1.LogSettings)(nil),          // 8: callboard.type.v1.LogSettings
+	(*descriptorpb.ServiceOptions)(nil), // 9: google.protobuf.ServiceOptions
+	(*descriptorpb.MethodOptions)(nil),  // 10: google.protobuf.MethodOptions
+	(*descriptorpb.FieldOptions)(nil),   // 11: google.protobuf.FieldOptions
 }
 var file_callboard_options_v1_options_proto_depIdxs = []int32{
-	3,  // 0: callboard.options.v1.ActorOptions.kind:type_name -> callboard.type.v1.Kind
-	4,  // 1: callboard.options.v1.ActorOptions.durability:type_name -> callboard.type.v1.Durability
-	5,  // 2: callboard.options.v1.ActorOptions.indexes:type_name -> callboard.type.v1.IndexDefinition
-	6,  // 3: callboard.options.v1.ActorOptions.sources:type_name -> callboard.type.v1.SourceDefinition
-	7,  // 4: callboard.options.v1.ActorOptions.log:type_name -> callboard.type.v1.LogSettings
-	8,  // 5: callboard.options.v1.actor:extendee -> google.protobuf.ServiceOptions
-	9,  // 6: callboard.options.v1.action:extendee -> google.protobuf.MethodOptions
-	9,  // 7: callboard.options.v1.query:extendee -> google.protobuf.MethodOptions
-	10, // 8: callboard.options.v1.actor_id:extendee -> google.protobuf.FieldOptions
-	0,  // 9: callboard.options.v1.actor:type_name -> callboard.options.v1.ActorOptions
-	2,  // 10: callboard.options.v1.action:type_name -> callboard.options.v1.ActionOptions
-	1,  // 11: callboard.options.v1.query:type_name -> callboard.options.v1.QueryOptions
-	12, // [12:12] is the sub-list for method output_type
-	12, // [12:12] is the sub-list for method input_type
-	9,  // [9:12] is the sub-list for extension type_name
-	5,  // [5:9] is the sub-list for extension extendee
+	4,  // 0: callboard.options.v1.ActorOptions.kind:type_name -> callboard.type.v1.Kind
+	5,  // 1: callboard.options.v1.ActorOptions.durability:type_name -> callboard.type.v1.Durability
+	6,  // 2: callboard.options.v1.ActorOptions.indexes:type_name -> callboard.type.v1.IndexDefinition
+	7,  // 3: callboard.options.v1.ActorOptions.sources:type_name -> callboard.type.v1.SourceDefinition
+	8,  // 4: callboard.options.v1.ActorOptions.log:type_name -> callboard.type.v1.LogSettings
+	9,  // 5: callboard.options.v1.actor:extendee -> google.protobuf.ServiceOptions
+	9,  // 6: callboard.options.v1.workflow:extendee -> google.protobuf.ServiceOptions
+	10, // 7: callboard.options.v1.action:extendee -> google.protobuf.MethodOptions
+	10, // 8: callboard.options.v1.query:extendee -> google.protobuf.MethodOptions
+	11, // 9: callboard.options.v1.actor_id:extendee -> google.protobuf.FieldOptions
+	0,  // 10: callboard.options.v1.actor:type_name -> callboard.options.v1.ActorOptions
+	1,  // 11: callboard.options.v1.workflow:type_name -> callboard.options.v1.WorkflowOptions
+	3,  // 12: callboard.options.v1.action:type_name -> callboard.options.v1.ActionOptions
+	2,  // 13: callboard.options.v1.query:type_name -> callboard.options.v1.QueryOptions
+	14, // [14:14] is the sub-list for method output_type
+	14, // [14:14] is the sub-list for method input_type
+	10, // [10:14] is the sub-list for extension type_name
+	5,  // [5:10] is the sub-list for extension extendee
 	0,  // [0:5] is the sub-list for field type_name
 }
 
@@ -479,8 +554,8 @@ func file_callboard_options_v1_options_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_callboard_options_v1_options_proto_rawDesc), len(file_callboard_options_v1_options_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   3,
-			NumExtensions: 4,
+			NumMessages:   4,
+			NumExtensions: 5,
 			NumServices:   0,
 		},
 		GoTypes:           file_callboard_options_v1_options_proto_goTypes,

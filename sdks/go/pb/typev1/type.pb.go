@@ -797,7 +797,10 @@ type ActorTypeDefinition struct {
 	// The types whose changes this type receives. A durable type with sources is a projection.
 	Sources []*SourceDefinition `protobuf:"bytes,25,rep,name=sources,proto3" json:"sources,omitempty"`
 	// The settings of each actor's log. Unset means that entries are kept until the actor is deleted.
-	Log           *LogSettings `protobuf:"bytes,26,opt,name=log,proto3" json:"log,omitempty"`
+	Log *LogSettings `protobuf:"bytes,26,opt,name=log,proto3" json:"log,omitempty"`
+	// Makes the type a workflow, whose actions and state the node defines. The definition may then also have only name,
+	// service, comments and shards. An older node ignores this field, so it needs protocol version 1.3.
+	Workflow      *WorkflowDefinition `protobuf:"bytes,27,opt,name=workflow,proto3" json:"workflow,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1014,6 +1017,168 @@ func (x *ActorTypeDefinition) GetLog() *LogSettings {
 	return nil
 }
 
+func (x *ActorTypeDefinition) GetWorkflow() *WorkflowDefinition {
+	if x != nil {
+		return x.Workflow
+	}
+	return nil
+}
+
+// The definition of a workflow: a function whose progress the node stores.
+type WorkflowDefinition struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Full name of the protobuf input message. Empty for JSON.
+	InputType string `protobuf:"bytes,1,opt,name=input_type,json=inputType,proto3" json:"input_type,omitempty"`
+	// Full name of the protobuf result message. Empty for JSON.
+	OutputType string `protobuf:"bytes,2,opt,name=output_type,json=outputType,proto3" json:"output_type,omitempty"`
+	// The JSON Schema of a JSON input, in the format of ActionDefinition.input_json_schema.
+	InputJsonSchema string `protobuf:"bytes,3,opt,name=input_json_schema,json=inputJsonSchema,proto3" json:"input_json_schema,omitempty"`
+	// The JSON Schema of a JSON result.
+	OutputJsonSchema string `protobuf:"bytes,4,opt,name=output_json_schema,json=outputJsonSchema,proto3" json:"output_json_schema,omitempty"`
+	// The signals. If the list is empty, a run accepts signals of any name.
+	Signals []*SignalDefinition `protobuf:"bytes,5,rep,name=signals,proto3" json:"signals,omitempty"`
+	// How long a finished run is kept, in milliseconds: at least 10 minutes. 0 means 30 days.
+	RetentionMs   uint64 `protobuf:"varint,6,opt,name=retention_ms,json=retentionMs,proto3" json:"retention_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WorkflowDefinition) Reset() {
+	*x = WorkflowDefinition{}
+	mi := &file_callboard_type_v1_type_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WorkflowDefinition) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WorkflowDefinition) ProtoMessage() {}
+
+func (x *WorkflowDefinition) ProtoReflect() protoreflect.Message {
+	mi := &file_callboard_type_v1_type_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WorkflowDefinition.ProtoReflect.Descriptor instead.
+func (*WorkflowDefinition) Descriptor() ([]byte, []int) {
+	return file_callboard_type_v1_type_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *WorkflowDefinition) GetInputType() string {
+	if x != nil {
+		return x.InputType
+	}
+	return ""
+}
+
+func (x *WorkflowDefinition) GetOutputType() string {
+	if x != nil {
+		return x.OutputType
+	}
+	return ""
+}
+
+func (x *WorkflowDefinition) GetInputJsonSchema() string {
+	if x != nil {
+		return x.InputJsonSchema
+	}
+	return ""
+}
+
+func (x *WorkflowDefinition) GetOutputJsonSchema() string {
+	if x != nil {
+		return x.OutputJsonSchema
+	}
+	return ""
+}
+
+func (x *WorkflowDefinition) GetSignals() []*SignalDefinition {
+	if x != nil {
+		return x.Signals
+	}
+	return nil
+}
+
+func (x *WorkflowDefinition) GetRetentionMs() uint64 {
+	if x != nil {
+		return x.RetentionMs
+	}
+	return 0
+}
+
+// A signal that a workflow accepts.
+type SignalDefinition struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The signal's name. Callers send it with the action "signal.NAME".
+	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// Full name of the protobuf message. Empty for JSON.
+	InputType string `protobuf:"bytes,2,opt,name=input_type,json=inputType,proto3" json:"input_type,omitempty"`
+	// The JSON Schema of a JSON value.
+	InputJsonSchema string `protobuf:"bytes,3,opt,name=input_json_schema,json=inputJsonSchema,proto3" json:"input_json_schema,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
+}
+
+func (x *SignalDefinition) Reset() {
+	*x = SignalDefinition{}
+	mi := &file_callboard_type_v1_type_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SignalDefinition) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SignalDefinition) ProtoMessage() {}
+
+func (x *SignalDefinition) ProtoReflect() protoreflect.Message {
+	mi := &file_callboard_type_v1_type_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SignalDefinition.ProtoReflect.Descriptor instead.
+func (*SignalDefinition) Descriptor() ([]byte, []int) {
+	return file_callboard_type_v1_type_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *SignalDefinition) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *SignalDefinition) GetInputType() string {
+	if x != nil {
+		return x.InputType
+	}
+	return ""
+}
+
+func (x *SignalDefinition) GetInputJsonSchema() string {
+	if x != nil {
+		return x.InputJsonSchema
+	}
+	return ""
+}
+
 // An index on fields of the state, or on tags.
 type IndexDefinition struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1027,7 +1192,7 @@ type IndexDefinition struct {
 
 func (x *IndexDefinition) Reset() {
 	*x = IndexDefinition{}
-	mi := &file_callboard_type_v1_type_proto_msgTypes[6]
+	mi := &file_callboard_type_v1_type_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1039,7 +1204,7 @@ func (x *IndexDefinition) String() string {
 func (*IndexDefinition) ProtoMessage() {}
 
 func (x *IndexDefinition) ProtoReflect() protoreflect.Message {
-	mi := &file_callboard_type_v1_type_proto_msgTypes[6]
+	mi := &file_callboard_type_v1_type_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1052,7 +1217,7 @@ func (x *IndexDefinition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IndexDefinition.ProtoReflect.Descriptor instead.
 func (*IndexDefinition) Descriptor() ([]byte, []int) {
-	return file_callboard_type_v1_type_proto_rawDescGZIP(), []int{6}
+	return file_callboard_type_v1_type_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *IndexDefinition) GetName() string {
@@ -1091,7 +1256,7 @@ type QueryDefinition struct {
 
 func (x *QueryDefinition) Reset() {
 	*x = QueryDefinition{}
-	mi := &file_callboard_type_v1_type_proto_msgTypes[7]
+	mi := &file_callboard_type_v1_type_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1103,7 +1268,7 @@ func (x *QueryDefinition) String() string {
 func (*QueryDefinition) ProtoMessage() {}
 
 func (x *QueryDefinition) ProtoReflect() protoreflect.Message {
-	mi := &file_callboard_type_v1_type_proto_msgTypes[7]
+	mi := &file_callboard_type_v1_type_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1116,7 +1281,7 @@ func (x *QueryDefinition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryDefinition.ProtoReflect.Descriptor instead.
 func (*QueryDefinition) Descriptor() ([]byte, []int) {
-	return file_callboard_type_v1_type_proto_rawDescGZIP(), []int{7}
+	return file_callboard_type_v1_type_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *QueryDefinition) GetName() string {
@@ -1184,7 +1349,7 @@ type SourceDefinition struct {
 
 func (x *SourceDefinition) Reset() {
 	*x = SourceDefinition{}
-	mi := &file_callboard_type_v1_type_proto_msgTypes[8]
+	mi := &file_callboard_type_v1_type_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1196,7 +1361,7 @@ func (x *SourceDefinition) String() string {
 func (*SourceDefinition) ProtoMessage() {}
 
 func (x *SourceDefinition) ProtoReflect() protoreflect.Message {
-	mi := &file_callboard_type_v1_type_proto_msgTypes[8]
+	mi := &file_callboard_type_v1_type_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1209,7 +1374,7 @@ func (x *SourceDefinition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SourceDefinition.ProtoReflect.Descriptor instead.
 func (*SourceDefinition) Descriptor() ([]byte, []int) {
-	return file_callboard_type_v1_type_proto_rawDescGZIP(), []int{8}
+	return file_callboard_type_v1_type_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *SourceDefinition) GetType() string {
@@ -1269,7 +1434,7 @@ type LogSettings struct {
 
 func (x *LogSettings) Reset() {
 	*x = LogSettings{}
-	mi := &file_callboard_type_v1_type_proto_msgTypes[9]
+	mi := &file_callboard_type_v1_type_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1281,7 +1446,7 @@ func (x *LogSettings) String() string {
 func (*LogSettings) ProtoMessage() {}
 
 func (x *LogSettings) ProtoReflect() protoreflect.Message {
-	mi := &file_callboard_type_v1_type_proto_msgTypes[9]
+	mi := &file_callboard_type_v1_type_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1294,7 +1459,7 @@ func (x *LogSettings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogSettings.ProtoReflect.Descriptor instead.
 func (*LogSettings) Descriptor() ([]byte, []int) {
-	return file_callboard_type_v1_type_proto_rawDescGZIP(), []int{9}
+	return file_callboard_type_v1_type_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *LogSettings) GetMaxEntries() uint64 {
@@ -1332,7 +1497,7 @@ type TimerDefinition struct {
 
 func (x *TimerDefinition) Reset() {
 	*x = TimerDefinition{}
-	mi := &file_callboard_type_v1_type_proto_msgTypes[10]
+	mi := &file_callboard_type_v1_type_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1344,7 +1509,7 @@ func (x *TimerDefinition) String() string {
 func (*TimerDefinition) ProtoMessage() {}
 
 func (x *TimerDefinition) ProtoReflect() protoreflect.Message {
-	mi := &file_callboard_type_v1_type_proto_msgTypes[10]
+	mi := &file_callboard_type_v1_type_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1357,7 +1522,7 @@ func (x *TimerDefinition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TimerDefinition.ProtoReflect.Descriptor instead.
 func (*TimerDefinition) Descriptor() ([]byte, []int) {
-	return file_callboard_type_v1_type_proto_rawDescGZIP(), []int{10}
+	return file_callboard_type_v1_type_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *TimerDefinition) GetAction() string {
@@ -1390,7 +1555,7 @@ type ChannelSubscription struct {
 
 func (x *ChannelSubscription) Reset() {
 	*x = ChannelSubscription{}
-	mi := &file_callboard_type_v1_type_proto_msgTypes[11]
+	mi := &file_callboard_type_v1_type_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1402,7 +1567,7 @@ func (x *ChannelSubscription) String() string {
 func (*ChannelSubscription) ProtoMessage() {}
 
 func (x *ChannelSubscription) ProtoReflect() protoreflect.Message {
-	mi := &file_callboard_type_v1_type_proto_msgTypes[11]
+	mi := &file_callboard_type_v1_type_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1415,7 +1580,7 @@ func (x *ChannelSubscription) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChannelSubscription.ProtoReflect.Descriptor instead.
 func (*ChannelSubscription) Descriptor() ([]byte, []int) {
-	return file_callboard_type_v1_type_proto_rawDescGZIP(), []int{11}
+	return file_callboard_type_v1_type_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ChannelSubscription) GetChannel() string {
@@ -1452,7 +1617,7 @@ type NodeAddress struct {
 
 func (x *NodeAddress) Reset() {
 	*x = NodeAddress{}
-	mi := &file_callboard_type_v1_type_proto_msgTypes[12]
+	mi := &file_callboard_type_v1_type_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1464,7 +1629,7 @@ func (x *NodeAddress) String() string {
 func (*NodeAddress) ProtoMessage() {}
 
 func (x *NodeAddress) ProtoReflect() protoreflect.Message {
-	mi := &file_callboard_type_v1_type_proto_msgTypes[12]
+	mi := &file_callboard_type_v1_type_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1477,7 +1642,7 @@ func (x *NodeAddress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeAddress.ProtoReflect.Descriptor instead.
 func (*NodeAddress) Descriptor() ([]byte, []int) {
-	return file_callboard_type_v1_type_proto_rawDescGZIP(), []int{12}
+	return file_callboard_type_v1_type_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *NodeAddress) GetNodeId() uint64 {
@@ -1544,7 +1709,7 @@ const file_callboard_type_v1_type_proto_rawDesc = "" +
 	"\fattempts_max\x18\x01 \x01(\r\x12\x10\n" +
 	"\bpause_ms\x18\x02 \x01(\x04\x12\x14\n" +
 	"\fpause_max_ms\x18\x03 \x01(\x04\x12\x0f\n" +
-	"\areasons\x18\x04 \x03(\t\"\xbf\a\n" +
+	"\areasons\x18\x04 \x03(\t\"\xf8\a\n" +
 	"\x13ActorTypeDefinition\x12\f\n" +
 	"\x04name\x18\x01 \x01(\t\x12%\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x17.callboard.type.v1.Kind\x121\n" +
@@ -1574,10 +1739,24 @@ const file_callboard_type_v1_type_proto_rawDesc = "" +
 	"\aindexes\x18\x17 \x03(\v2\".callboard.type.v1.IndexDefinition\x123\n" +
 	"\aqueries\x18\x18 \x03(\v2\".callboard.type.v1.QueryDefinition\x124\n" +
 	"\asources\x18\x19 \x03(\v2#.callboard.type.v1.SourceDefinition\x12+\n" +
-	"\x03log\x18\x1a \x01(\v2\x1e.callboard.type.v1.LogSettings\x1a/\n" +
+	"\x03log\x18\x1a \x01(\v2\x1e.callboard.type.v1.LogSettings\x127\n" +
+	"\bworkflow\x18\x1b \x01(\v2%.callboard.type.v1.WorkflowDefinition\x1a/\n" +
 	"\rCommentsEntry\x12\v\n" +
 	"\x03key\x18\x01 \x01(\t\x12\r\n" +
-	"\x05value\x18\x02 \x01(\t:\x028\x01\"/\n" +
+	"\x05value\x18\x02 \x01(\t:\x028\x01\"\xc0\x01\n" +
+	"\x12WorkflowDefinition\x12\x12\n" +
+	"\n" +
+	"input_type\x18\x01 \x01(\t\x12\x13\n" +
+	"\voutput_type\x18\x02 \x01(\t\x12\x19\n" +
+	"\x11input_json_schema\x18\x03 \x01(\t\x12\x1a\n" +
+	"\x12output_json_schema\x18\x04 \x01(\t\x124\n" +
+	"\asignals\x18\x05 \x03(\v2#.callboard.type.v1.SignalDefinition\x12\x14\n" +
+	"\fretention_ms\x18\x06 \x01(\x04\"O\n" +
+	"\x10SignalDefinition\x12\f\n" +
+	"\x04name\x18\x01 \x01(\t\x12\x12\n" +
+	"\n" +
+	"input_type\x18\x02 \x01(\t\x12\x19\n" +
+	"\x11input_json_schema\x18\x03 \x01(\t\"/\n" +
 	"\x0fIndexDefinition\x12\f\n" +
 	"\x04name\x18\x01 \x01(\t\x12\x0e\n" +
 	"\x06fields\x18\x02 \x01(\t\"|\n" +
@@ -1650,7 +1829,7 @@ func file_callboard_type_v1_type_proto_rawDescGZIP() []byte {
 }
 
 var file_callboard_type_v1_type_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_callboard_type_v1_type_proto_msgTypes = make([]protoimpl.MessageInfo, 16)
+var file_callboard_type_v1_type_proto_msgTypes = make([]protoimpl.MessageInfo, 18)
 var file_callboard_type_v1_type_proto_goTypes = []any{
 	(Retry)(0),                  // 0: callboard.type.v1.Retry
 	(Kind)(0),                   // 1: callboard.type.v1.Kind
@@ -1662,40 +1841,44 @@ var file_callboard_type_v1_type_proto_goTypes = []any{
 	(*ActionDefinition)(nil),    // 7: callboard.type.v1.ActionDefinition
 	(*RetryPolicy)(nil),         // 8: callboard.type.v1.RetryPolicy
 	(*ActorTypeDefinition)(nil), // 9: callboard.type.v1.ActorTypeDefinition
-	(*IndexDefinition)(nil),     // 10: callboard.type.v1.IndexDefinition
-	(*QueryDefinition)(nil),     // 11: callboard.type.v1.QueryDefinition
-	(*SourceDefinition)(nil),    // 12: callboard.type.v1.SourceDefinition
-	(*LogSettings)(nil),         // 13: callboard.type.v1.LogSettings
-	(*TimerDefinition)(nil),     // 14: callboard.type.v1.TimerDefinition
-	(*ChannelSubscription)(nil), // 15: callboard.type.v1.ChannelSubscription
-	(*NodeAddress)(nil),         // 16: callboard.type.v1.NodeAddress
-	nil,                         // 17: callboard.type.v1.CallError.MetadataEntry
-	nil,                         // 18: callboard.type.v1.CallError.ReplyMetadataEntry
-	nil,                         // 19: callboard.type.v1.ActorTypeDefinition.CommentsEntry
-	(*anypb.Any)(nil),           // 20: google.protobuf.Any
+	(*WorkflowDefinition)(nil),  // 10: callboard.type.v1.WorkflowDefinition
+	(*SignalDefinition)(nil),    // 11: callboard.type.v1.SignalDefinition
+	(*IndexDefinition)(nil),     // 12: callboard.type.v1.IndexDefinition
+	(*QueryDefinition)(nil),     // 13: callboard.type.v1.QueryDefinition
+	(*SourceDefinition)(nil),    // 14: callboard.type.v1.SourceDefinition
+	(*LogSettings)(nil),         // 15: callboard.type.v1.LogSettings
+	(*TimerDefinition)(nil),     // 16: callboard.type.v1.TimerDefinition
+	(*ChannelSubscription)(nil), // 17: callboard.type.v1.ChannelSubscription
+	(*NodeAddress)(nil),         // 18: callboard.type.v1.NodeAddress
+	nil,                         // 19: callboard.type.v1.CallError.MetadataEntry
+	nil,                         // 20: callboard.type.v1.CallError.ReplyMetadataEntry
+	nil,                         // 21: callboard.type.v1.ActorTypeDefinition.CommentsEntry
+	(*anypb.Any)(nil),           // 22: google.protobuf.Any
 }
 var file_callboard_type_v1_type_proto_depIdxs = []int32{
 	0,  // 0: callboard.type.v1.CallError.retry:type_name -> callboard.type.v1.Retry
-	17, // 1: callboard.type.v1.CallError.metadata:type_name -> callboard.type.v1.CallError.MetadataEntry
-	20, // 2: callboard.type.v1.CallError.details:type_name -> google.protobuf.Any
-	18, // 3: callboard.type.v1.CallError.reply_metadata:type_name -> callboard.type.v1.CallError.ReplyMetadataEntry
+	19, // 1: callboard.type.v1.CallError.metadata:type_name -> callboard.type.v1.CallError.MetadataEntry
+	22, // 2: callboard.type.v1.CallError.details:type_name -> google.protobuf.Any
+	20, // 3: callboard.type.v1.CallError.reply_metadata:type_name -> callboard.type.v1.CallError.ReplyMetadataEntry
 	8,  // 4: callboard.type.v1.ActionDefinition.retry:type_name -> callboard.type.v1.RetryPolicy
 	1,  // 5: callboard.type.v1.ActorTypeDefinition.kind:type_name -> callboard.type.v1.Kind
 	2,  // 6: callboard.type.v1.ActorTypeDefinition.durability:type_name -> callboard.type.v1.Durability
 	7,  // 7: callboard.type.v1.ActorTypeDefinition.actions:type_name -> callboard.type.v1.ActionDefinition
-	14, // 8: callboard.type.v1.ActorTypeDefinition.timers:type_name -> callboard.type.v1.TimerDefinition
-	15, // 9: callboard.type.v1.ActorTypeDefinition.subscriptions:type_name -> callboard.type.v1.ChannelSubscription
-	19, // 10: callboard.type.v1.ActorTypeDefinition.comments:type_name -> callboard.type.v1.ActorTypeDefinition.CommentsEntry
-	10, // 11: callboard.type.v1.ActorTypeDefinition.indexes:type_name -> callboard.type.v1.IndexDefinition
-	11, // 12: callboard.type.v1.ActorTypeDefinition.queries:type_name -> callboard.type.v1.QueryDefinition
-	12, // 13: callboard.type.v1.ActorTypeDefinition.sources:type_name -> callboard.type.v1.SourceDefinition
-	13, // 14: callboard.type.v1.ActorTypeDefinition.log:type_name -> callboard.type.v1.LogSettings
-	3,  // 15: callboard.type.v1.ChannelSubscription.deliver:type_name -> callboard.type.v1.Deliver
-	16, // [16:16] is the sub-list for method output_type
-	16, // [16:16] is the sub-list for method input_type
-	16, // [16:16] is the sub-list for extension type_name
-	16, // [16:16] is the sub-list for extension extendee
-	0,  // [0:16] is the sub-list for field type_name
+	16, // 8: callboard.type.v1.ActorTypeDefinition.timers:type_name -> callboard.type.v1.TimerDefinition
+	17, // 9: callboard.type.v1.ActorTypeDefinition.subscriptions:type_name -> callboard.type.v1.ChannelSubscription
+	21, // 10: callboard.type.v1.ActorTypeDefinition.comments:type_name -> callboard.type.v1.ActorTypeDefinition.CommentsEntry
+	12, // 11: callboard.type.v1.ActorTypeDefinition.indexes:type_name -> callboard.type.v1.IndexDefinition
+	13, // 12: callboard.type.v1.ActorTypeDefinition.queries:type_name -> callboard.type.v1.QueryDefinition
+	14, // 13: callboard.type.v1.ActorTypeDefinition.sources:type_name -> callboard.type.v1.SourceDefinition
+	15, // 14: callboard.type.v1.ActorTypeDefinition.log:type_name -> callboard.type.v1.LogSettings
+	10, // 15: callboard.type.v1.ActorTypeDefinition.workflow:type_name -> callboard.type.v1.WorkflowDefinition
+	11, // 16: callboard.type.v1.WorkflowDefinition.signals:type_name -> callboard.type.v1.SignalDefinition
+	3,  // 17: callboard.type.v1.ChannelSubscription.deliver:type_name -> callboard.type.v1.Deliver
+	18, // [18:18] is the sub-list for method output_type
+	18, // [18:18] is the sub-list for method input_type
+	18, // [18:18] is the sub-list for extension type_name
+	18, // [18:18] is the sub-list for extension extendee
+	0,  // [0:18] is the sub-list for field type_name
 }
 
 func init() { file_callboard_type_v1_type_proto_init() }
@@ -1709,7 +1892,7 @@ func file_callboard_type_v1_type_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_callboard_type_v1_type_proto_rawDesc), len(file_callboard_type_v1_type_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   16,
+			NumMessages:   18,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

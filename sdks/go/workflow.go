@@ -1,0 +1,247 @@
+package callboard
+
+import (
+	"cmp"
+	"fmt"
+	"time"
+
+	"callboard.invalid/callboard/pb/hostv1"
+)
+
+// Workflow is the handle through which a workflow function requests operations. Each operation needs a name that is
+// unique within the run. Goroutines may share the handle.
+type Workflow struct {
+	execution *execution
+	prefix    string
+	shielded  bool
+}
+
+// ID returns the run's id.
+func (wf *Workflow) ID() string { return wf.execution.turn.Self().Key }
+
+// Scope returns a handle that prefixes the names of its operations with name and a slash.
+func (wf *Workflow) Scope(name string) *Workflow {
+	return &Workflow{wf.execution, wf.prefix + name + "/", wf.shielded}
+}
+
+// Shielded returns a handle whose operations also run after a cancellation.
+func (wf *Workflow) Shielded() *Workflow { return &Workflow{wf.execution, wf.prefix, true} }
+
+// Sleep waits for a duration.
+func (wf *Workflow) Sleep(name string, d time.Duration) error {
+	_, err := wf.sleep(name, &hostv1.SleepOperation{DurationMs: millis(d)})
+	return err
+}
+
+// SleepUntil waits until a time.
+func (wf *Workflow) SleepUntil(name string, t time.Time) error {
+	var due options
+	At(t).apply(&due)
+	_, err := wf.sleep(name, &hostv1.SleepOperation{UntilMs: due.dueAtMs})
+	return err
+}
+
+// Now stores and returns the node's time.
+func (wf *Workflow) Now(name string) (time.Time, error) {
+	return wf.sleep(name, new(hostv1.SleepOperation))
+}
+
+func (wf *Workflow) sleep(name string, sleep *hostv1.SleepOperation) (time.Time, error) {
+	response, err := wf.request(name, &hostv1.WorkflowRequest{Request: &hostv1.WorkflowRequest_Sleep{Sleep: sleep}}, nil)
+	return time.UnixMilli(response.GetEndedAtMs()).UTC(), err
+}
+
+// Wait waits for the signal. The operation has the signal's name, so use a scope to wait again.
+func (s Signal[T]) Wait(wf *Workflow) (T, error) { return operationResult[T](s.wait(wf, nil)) }
+
+// WaitFor is like Wait, but has a timeout. With 0, it takes only a signal that has already arrived.
+func (s Signal[T]) WaitFor(wf *Workflow, timeout time.Duration) (value T, received bool, err error) {
+	response, err := s.wait(wf, new(millis(timeout)))
+	value, err = operationResult[T](response, err)
+	return value, err == nil && response.GetTimedOut() == nil, err
+}
+
+func (s Signal[T]) wait(wf *Workflow, timeoutMs *uint64) (*hostv1.WorkflowResponse, error) {
+	signal := &hostv1.SignalOperation{Signal: s.signal, TimeoutMs: timeoutMs}
+	return wf.request(s.signal, &hostv1.WorkflowRequest{Request: &hostv1.WorkflowRequest_Signal{Signal: signal}}, nil)
+}
+
+// Invocation describes a workflow's call to an actor, or its start of a child.
+type Invocation[Out any] struct {
+	target   ActorID
+	action   string // empty for a child
+	argument any
+	opts     []Option
+	undo     func(*Out) AnyInvocation
+}
+
+// AnyInvocation is an [Invocation] with any reply type.
+type AnyInvocation interface {
+	encode(*execution) (*hostv1.CallOperation, error)
+}
+
+// With describes a call that a workflow makes: Add.With(key, 10).Call(wf, "credit").
+func (a Action[In, Out]) With(key string, in In, opts ...Option) Invocation[Out] {
+	return Invocation[Out]{target: a.target(key), action: a.name, argument: in, opts: opts}
+}
+
+// Child describes a child run: Ship.Child("", order).Call(wf, "ship"). The node chooses the id if it is empty.
+func (w WorkflowRef[In, Out]) Child(id string, in In, opts ...Option) Invocation[Out] {
+	return NewAction[In, Out](w.name, "").With(id, in, opts...)
+}
+
+// Undo adds a compensating call. The reply is nil if the operation failed, but may have taken effect.
+func (i Invocation[Out]) Undo(undo func(reply *Out) AnyInvocation) Invocation[Out] {
+	i.undo = undo
+	return i
+}
+
+// Call waits for the actor's reply or the child's result.
+func (i Invocation[Out]) Call(wf *Workflow, name string) (Out, error) {
+	call, err := i.encode(wf.execution)
+	if err != nil {
+		return *new(Out), err
+	}
+	request := &hostv1.WorkflowRequest{Request: &hostv1.WorkflowRequest_Call{Call: call}, HasUndo: i.undo != nil}
+	if i.action == "" {
+		request.Request = &hostv1.WorkflowRequest_Child{Child: call}
+	}
+	return operationResult[Out](wf.request(name, request, func(undo *hostv1.UndoOperation) error {
+		reply, err := undoneResult[Out](undo)
+		if err != nil {
+			return err
+		}
+		call, err := i.undo(reply).encode(wf.execution)
+		if err == nil {
+			_, err = wf.execution.request(&hostv1.WorkflowRequest{Name: undo.Name, Request: &hostv1.WorkflowRequest_Call{Call: call}})
+		}
+		return err
+	}))
+}
+
+// Tell calls the actor without waiting for its reply.
+func (i Invocation[Out]) Tell(wf *Workflow, name string) error {
+	if i.undo != nil || i.action == "" {
+		return fmt.Errorf("the operation %q is a child or has a compensation, so it needs Call instead of Tell", name)
+	}
+	call, err := i.encode(wf.execution)
+	if err == nil {
+		_, err = wf.request(name, &hostv1.WorkflowRequest{Request: &hostv1.WorkflowRequest_Tell{Tell: call}}, nil)
+	}
+	return err
+}
+
+func (i Invocation[Out]) encode(x *execution) (*hostv1.CallOperation, error) {
+	out, err := newOutgoing(i.target, i.action, nil, i.opts, []string{"InSystem", "Metadata"})
+	if err != nil {
+		return nil, err
+	}
+	payload, err := x.encode("argument", i.argument)
+	return &hostv1.CallOperation{Target: out.target, Action: i.action, Payload: payload, Metadata: out.metadata}, err
+}
+
+// Race returns the name and the outcome of the first branch that ends, and stops the others. Each branch must use the
+// handle that it receives.
+func Race[T any](wf *Workflow, name string, branches map[string]func(*Workflow) (T, error)) (winner string, value T, err error) {
+	if len(branches) == 0 || wf.execution.isInsideStep() {
+		return "", value, fmt.Errorf("the race %q needs at least one branch, and must not be inside a step", name)
+	}
+	tasks := map[string]*task[T]{}
+	decisions := make(chan task[string], len(branches))
+	for branch, f := range branches {
+		running := spawn(func() (T, error) { return f(wf.Scope(name).Scope(branch)) })
+		tasks[branch] = running
+		go func() {
+			<-running.done
+			response, err := wf.request(name, &hostv1.WorkflowRequest{Request: &hostv1.WorkflowRequest_RaceBranch{RaceBranch: branch}}, nil)
+			decisions <- task[string]{value: response.GetWinner(), err: err}
+		}()
+	}
+	select {
+	case <-wf.execution.turn.Done():
+		return "", value, ErrSuspended
+	case decision := <-decisions:
+		won := tasks[decision.value]
+		if decision.err != nil || won == nil {
+			return "", value, cmp.Or(decision.err, fmt.Errorf("the race %q no longer has its winner %q", name, decision.value))
+		}
+		<-won.done
+		return decision.value, won.value, won.err
+	}
+}
+
+// Limit is a limit on concurrency, on rate, or on both. The runs that use the same key share it.
+type Limit struct {
+	Key         string
+	Concurrency uint32
+	Rate        uint32        // the number of permits in any period
+	Period      time.Duration // the default is one second
+	Workflow    string        // whose limit to share; the default is the run's own workflow
+}
+
+func (l *Limit) proto() *hostv1.FlowLimit {
+	if l == nil {
+		return nil
+	}
+	return &hostv1.FlowLimit{Key: l.Key, Concurrency: l.Concurrency, Rate: l.Rate, PeriodMs: millis(l.Period), Workflow: l.Workflow}
+}
+
+// Limit waits for a permit, which the run holds until it ends or restarts.
+func (wf *Workflow) Limit(name string, limit Limit) error {
+	_, err := wf.request(name, &hostv1.WorkflowRequest{Request: &hostv1.WorkflowRequest_Permit{Permit: limit.proto()}}, nil)
+	return err
+}
+
+// Patched returns false for a run that passed this point before the condition was added.
+func (wf *Workflow) Patched(name string) (bool, error) {
+	response, err := wf.request(name, &hostv1.WorkflowRequest{Request: &hostv1.WorkflowRequest_Patch{Patch: new(hostv1.WorkflowEmpty)}}, nil)
+	return response.GetPatched(), err
+}
+
+// Restart starts the function again with a new input and an empty journal. The function must return its error.
+func (wf *Workflow) Restart(input any) error {
+	payload, err := wf.execution.encode("input", input)
+	if err == nil {
+		unscoped := Workflow{execution: wf.execution}
+		_, err = unscoped.request("", &hostv1.WorkflowRequest{Request: &hostv1.WorkflowRequest_Restart{Restart: payload}}, nil)
+	}
+	return err
+}
+
+// request begins an operation. It ignores undo unless r.HasUndo is set.
+func (wf *Workflow) request(name string, r *hostv1.WorkflowRequest, undo compensation) (*hostv1.WorkflowResponse, error) {
+	x := wf.execution
+	r.Name = wf.prefix + name
+	r.Shielded = wf.shielded
+	if x.isInsideStep() {
+		return nil, fmt.Errorf("the operation %q is inside a step, which a replay does not run", r.Name)
+	}
+	if r.HasUndo {
+		x.mu.Lock()
+		put(&x.compensations, r.Name, undo)
+		x.mu.Unlock()
+	}
+	return checkResponse(x.request(r))
+}
+
+func checkResponse(response *hostv1.WorkflowResponse, err error) (*hostv1.WorkflowResponse, error) {
+	if failure := errorFromProto(response.GetError()); failure != nil {
+		return nil, failure
+	}
+	return response, err
+}
+
+func operationResult[T any](response *hostv1.WorkflowResponse, err error) (T, error) {
+	if err != nil {
+		return *new(T), err
+	}
+	return decode[T]("result", response.GetValue())
+}
+
+func undoneResult[T any](undo *hostv1.UndoOperation) (*T, error) {
+	if undo.Value == nil {
+		return nil, nil
+	}
+	result, err := decode[T]("result", undo.Value)
+	return &result, err
+}
