@@ -148,6 +148,12 @@ impl<E: Into<Box<dyn StdError + Send + Sync>>> From<E> for ActionError {
 }
 
 impl ActionError {
+    /// Returns the original error if it has the type `E`, such as [`Error`].
+    pub fn downcast_ref<E: StdError + 'static>(&self) -> Option<&E> {
+        let Exit::Failed(cause, _) = &self.0 else { return None };
+        cause.downcast_ref()
+    }
+
     pub(crate) fn into_output(self) -> TurnOutput {
         let error = match &self.0 {
             Exit::NotRun(error) => return TurnOutput::error(error.clone()),

@@ -14,6 +14,7 @@ use serde_json::value::RawValue;
 use tonic::Extensions;
 
 use self::dispatch::Route;
+pub(crate) use self::dispatch::bad_argument;
 use crate::{
     ActionFn, ActionResult, Codec, Context, Deliver, Durability, Error, IntoAction, Json, Payload,
     PayloadExt, Result, RetryPolicy, Source, StreamFn,

@@ -4,7 +4,7 @@ use std::time::{Duration, SystemTime};
 
 use callboard_proto::{
     gateway::v1::{InvokeMode, InvokeRequest, PublishRequest, invoke_request::Argument},
-    host::v1::{Effect, NextCall, TurnCall},
+    host::v1::{CallOperation, Effect, NextCall, TurnCall},
 };
 use serde::{Serialize, de::DeserializeOwned};
 
@@ -115,6 +115,15 @@ impl<R> Call<R> {
         check_side_effect(request.timeout_ms, &request.request_id)?;
         let InvokeRequest { actor: target, action, delay_ms, due_at_ms, metadata, .. } = request;
         Ok(Effect { target, action, payload, delay_ms, due_at_ms, metadata })
+    }
+
+    pub(crate) fn into_operation(self) -> Result<CallOperation> {
+        let Effect { target, action, payload, metadata, delay_ms: 0, due_at_ms: 0 } =
+            self.into_effect("")?
+        else {
+            return Err(Error::invalid("a workflow's call cannot be delayed; sleep before it"));
+        };
+        Ok(CallOperation { target, action, payload, metadata })
     }
 
     pub(crate) fn into_next(self, system: &str) -> Result<(NextCall, Payload)> {

@@ -141,7 +141,7 @@ impl Client {
         self.raw.follow_log(ActorId { system, r#type, key }, after).await
     }
 
-    async fn read<R>(&self, call: Call<R>) -> Result<R> {
+    pub(crate) async fn read<R>(&self, call: Call<R>) -> Result<R> {
         let decoder = call.reply;
         let response = self.raw.query(call.into_request(&self.system, InvokeMode::Sync)?).await?;
         decode_reply(decoder, response.reply)

@@ -27,6 +27,10 @@ impl Descriptors {
         let names = actions.flat_map(|action| [&action.input_type, &action.output_type]);
         let queries = definition.queries.iter();
         let names = names.chain(queries.flat_map(|query| [&query.input_type, &query.output_type]));
+        let names = names.chain(definition.workflow.iter().flat_map(|workflow| {
+            let signals = workflow.signals.iter().map(|signal| &signal.input_type);
+            signals.chain([&workflow.input_type, &workflow.output_type])
+        }));
         let names: Vec<_> =
             names.chain([&definition.state_type]).filter(|n| !n.is_empty()).collect();
         if names.is_empty() && definition.service.is_empty() {

@@ -2,12 +2,14 @@
 
 use std::{collections::BTreeMap, io, sync::Arc};
 
+use callboard_proto::types::v1::ActorTypeDefinition;
 use futures::stream::{Stream, StreamExt, poll_fn};
 
 use crate::{
     ActorType, Code, Connection, Error, Host, HostOptions, Result,
     descriptors::Descriptors,
     raw::{BoxFuture, Handler, Registration, TurnInput, TurnOutput},
+    workflow::WorkflowType,
 };
 
 impl Host {
@@ -31,13 +33,27 @@ pub struct HostBuilder {
 impl HostBuilder {
     /// Adds an actor type.
     pub fn actor<S: Default + Send + Sync + 'static>(mut self, mut actor: ActorType<S>) -> Self {
-        match actor.prepare(&mut self.descriptors) {
+        let definition = actor.prepare(&mut self.descriptors);
+        self.add(definition, Box::new(actor))
+    }
+
+    /// Adds a workflow.
+    pub fn workflow(mut self, workflow: WorkflowType) -> Self {
+        let mut definition = workflow.definition.clone();
+        let added = self.descriptors.add(&workflow.files, &mut definition).map_err(|mistake| {
+            Error::invalid(format!("workflow {:?} is invalid: {mistake}", definition.name))
+        });
+        self.add(added.map(|_| definition), Box::new(workflow))
+    }
+
+    fn add(mut self, definition: Result<ActorTypeDefinition>, handler: Box<dyn Handler>) -> Self {
+        match definition {
             Ok(definition) if self.router.0.contains_key(&definition.name) => {
                 let message = format!("actor type {:?} is added twice", definition.name);
                 self.mistake = Some(Error::invalid(message));
             }
             Ok(definition) => {
-                self.router.0.insert(definition.name.clone(), Box::new(actor));
+                self.router.0.insert(definition.name.clone(), handler);
                 self.registration.types.push(definition);
             }
             Err(mistake) => self.mistake = Some(mistake),

@@ -8,6 +8,7 @@
 //! | query them, and read their logs | [`Query`], [`LogRead`] |
 //! | share times, bytes and decimals with other languages | [`formats`] |
 //! | test them | [`testing::TestNode`] |
+//! | write a long process as one function | [`workflow`] |
 //! | work with types that are known only at run time | [`raw`] |
 //!
 //! ```no_run
@@ -45,6 +46,7 @@ mod telemetry;
 pub mod testing;
 mod time;
 mod tree;
+pub mod workflow;
 
 pub use action::{Action, ActionError, ActionFn, ActionResult, IntoAction, StreamFn};
 pub use actor::{ActorType, JsonState};
@@ -76,5 +78,9 @@ mod telemetry {
 
     pub(crate) fn in_span<F>(_: &crate::raw::TurnHandle, run: F) -> F {
         run
+    }
+
+    pub(crate) fn in_step_span<F>(_: &str, _: u32, attempt: F) -> F {
+        attempt
     }
 }

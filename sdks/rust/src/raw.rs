@@ -29,9 +29,10 @@ mod send_buffer;
 pub(crate) use client::gateway;
 pub use client::{Client, ClientOptions, RpcOptions, Transport};
 pub use futures::{future::BoxFuture, stream::BoxStream};
+pub(crate) use host::panic_message;
 pub use host::{
-    CHECK_ACTION, Handler, Health, Host, HostOptions, Mode, Registration, TurnHandle, TurnInput,
-    TurnOutput, concurrency_from_env, drain_timeout_from_env,
+    CHECK_ACTION, ExecutionEvent, Handler, Health, Host, HostOptions, Mode, Registration,
+    TurnHandle, TurnInput, TurnOutput, concurrency_from_env, drain_timeout_from_env,
 };
 
 pub use crate::connection::{Channel, routing_from_env, variable};

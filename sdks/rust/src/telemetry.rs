@@ -2,7 +2,7 @@
 //!
 //! The metadata always has W3C's format, whatever the program's propagator is, because the nodes read it.
 
-use callboard_proto::host::v1::{TurnResult, turn_result::Outcome};
+use callboard_proto::host::v1::{StepReport, TurnResult, step_report, turn_result::Outcome};
 use opentelemetry::{
     Context, InstrumentationScope, KeyValue, global,
     trace::{
@@ -38,8 +38,34 @@ pub(crate) async fn in_span(
 ) -> TurnResult {
     let context = start(turn);
     let result = run.with_context(context.clone()).await;
-    end(&context, &result);
+    // A suspension is not a failure.
+    if turn.turn().execution.is_some() && matches!(result.outcome, Some(Outcome::Cancelled(_))) {
+        context.span().end();
+    } else {
+        end(&context, &result);
+    }
     result
+}
+
+/// Runs an attempt of a workflow's step in a span under the execution's span.
+pub(crate) async fn in_step_span(
+    name: &str,
+    number: u32,
+    attempt: impl Future<Output = StepReport>,
+) -> StepReport {
+    let context = Context::current_with_span(tracer().start(format!("step {name}")));
+    context.span().set_attribute(KeyValue::new("callboard.attempt", i64::from(number)));
+    let report = attempt.with_context(context.clone()).await;
+    if let Some(step_report::Outcome::Error(error)) = &report.outcome {
+        context.span().set_status(Status::error(error.message.clone()));
+    }
+    context.span().end();
+    report
+}
+
+fn tracer() -> global::BoxedTracer {
+    let scope = InstrumentationScope::builder("callboard").with_version(env!("CARGO_PKG_VERSION"));
+    global::tracer_with_scope(scope.build())
 }
 
 fn start(handle: &TurnHandle) -> Context {
@@ -50,8 +76,7 @@ fn start(handle: &TurnHandle) -> Context {
         true => Context::new().with_remote_span_context(parent),
         false => Context::new(),
     };
-    let scope = InstrumentationScope::builder("callboard").with_version(env!("CARGO_PKG_VERSION"));
-    let tracer = global::tracer_with_scope(scope.build());
+    let tracer = tracer();
     let span = tracer
         .span_builder(format!("{}/{}", actor.r#type, turn.action))
         .with_kind(SpanKind::Server)

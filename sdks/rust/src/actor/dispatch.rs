@@ -48,7 +48,7 @@ impl<S> Route<S> {
     }
 }
 
-fn bad_argument(action: &str, problem: &str) -> ActionError {
+pub(crate) fn bad_argument(action: &str, problem: &str) -> ActionError {
     let message = format!("the argument of {action} cannot be read: {problem}; nothing was run");
     let error = Error::platform(Code::InvalidArgument, "INVALID_ARGUMENT_PAYLOAD", message);
     ActionError(Exit::NotRun(error))

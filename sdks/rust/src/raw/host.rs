@@ -23,10 +23,11 @@ use tokio::{runtime, sync::watch};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use self::cluster::Cluster;
+pub(crate) use self::executor::panic_message;
 pub use self::{
     environment::{concurrency_from_env, drain_timeout_from_env},
     handler::{CHECK_ACTION, Handler, TurnInput, TurnOutput},
-    turn::TurnHandle,
+    turn::{ExecutionEvent, TurnHandle},
 };
 use crate::{
     Code, Connection, Error, Metadata, Result,

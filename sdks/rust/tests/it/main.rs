@@ -9,6 +9,7 @@ mod logs;
 mod queries;
 mod security;
 mod values;
+mod workflows;
 
 use callboard::{Action, ActionResult, ActorType, Context, Host, HostBuilder, testing::TestNode};
 

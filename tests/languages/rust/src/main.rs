@@ -1,5 +1,6 @@
 //! The Rust host of the test across languages. It passes an amount along a route of actor types.
 
+mod script;
 mod values;
 
 use callboard::{ActionResult, ActorType, Call, Context, Host};
@@ -48,6 +49,9 @@ async fn get(ctx: &Context<Relay>, (): ()) -> ActionResult<Relay> {
 #[tokio::main]
 async fn main() -> callboard::Result<()> {
     tracing_subscriber::fmt().with_writer(std::io::stderr).init();
+    if std::env::var_os("SCRIPT_DIRECTORY").is_some() {
+        return Host::builder().workflow(script::workflow()).serve().await;
+    }
     let relay = ActorType::json("RelayRust")
         .action("pass", pass)
         .action("note", note)

@@ -220,8 +220,11 @@ impl Executor {
         input: TurnInput,
     ) -> TurnResult {
         let name = &turn.turn().action;
-        let is_known =
-            action(definition, name).is_some() || (definition.is_some() && name == CHECK_ACTION);
+        let is_known = action(definition, name).is_some()
+            || definition.is_some_and(|it| match it.workflow {
+                Some(_) => turn.turn().execution.is_some(),
+                None => name == CHECK_ACTION,
+            });
         let work = async {
             match is_known {
                 true => turn.interruptible(self.config.handler.run(input)).await,
@@ -273,7 +276,7 @@ fn panicked(panic: &(dyn Any + Send)) -> TurnOutput {
     TurnOutput { stack_trace, ..TurnOutput::error(error) }
 }
 
-fn panic_message(panic: &(dyn Any + Send)) -> &str {
+pub(crate) fn panic_message(panic: &(dyn Any + Send)) -> &str {
     let formatted = panic.downcast_ref::<String>().map(String::as_str);
     formatted.or_else(|| panic.downcast_ref().copied()).unwrap_or("no message")
 }

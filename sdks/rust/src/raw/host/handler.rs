@@ -12,7 +12,7 @@ pub const CHECK_ACTION: &str = "$check";
 /// Runs turns.
 ///
 /// The host orders the turns of each actor, ignores duplicates, enforces timeouts and size limits, catches panics, and
-/// logs failures. It passes on only registered actions and [`CHECK_ACTION`].
+/// logs failures. It passes on only registered actions, [`CHECK_ACTION`] and the executions of workflows.
 pub trait Handler: Send + Sync + 'static {
     /// Runs one turn. The future is dropped if the turn is cancelled, times out or loses its session.
     fn run(&self, input: TurnInput) -> BoxFuture<'_, TurnOutput>;

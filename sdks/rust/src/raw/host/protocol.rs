@@ -7,15 +7,18 @@ use super::Registration;
 use crate::{Code, Error, Result};
 
 pub(super) const MAJOR: u32 = 1;
-pub(super) const MINOR: u32 = MINOR_QUERIES;
+pub(super) const MINOR: u32 = MINOR_WORKFLOWS;
 /// The minor version that added named timers and internal actions.
 pub(super) const MINOR_TIMERS: u32 = 1;
 /// The minor version that added indexes, queries, projections and logs.
 pub(super) const MINOR_QUERIES: u32 = 2;
+/// The minor version that added workflows.
+const MINOR_WORKFLOWS: u32 = 3;
 
 /// Fails if the node would ignore a declaration.
 pub(super) fn check(registrations: &[Registration], welcome: &Welcome) -> Result<()> {
     let types = registrations.iter().flat_map(|system| &system.types);
+    let workflow = types.clone().find(|definition| definition.workflow.is_some());
     let internal = types.flat_map(|definition| &definition.actions).find(|action| action.internal);
     let message = if welcome.protocol_major != MAJOR {
         format!(
@@ -33,6 +36,11 @@ pub(super) fn check(registrations: &[Registration], welcome: &Welcome) -> Result
         format!(
             "the node does not support the indexes, queries, sources or log settings of {:?}; upgrade the node",
             definition.name
+        )
+    } else if let Some(workflow) = workflow.filter(|_| welcome.protocol_minor < MINOR_WORKFLOWS) {
+        format!(
+            "the node does not support workflows, such as {:?}; upgrade the node",
+            workflow.name
         )
     } else {
         return Ok(());

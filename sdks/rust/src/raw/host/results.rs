@@ -58,8 +58,12 @@ fn build(turn: &TurnHandle, output: TurnOutput) -> TurnResult {
 }
 
 fn truncate(mut text: String) -> String {
-    text.truncate(text.floor_char_boundary(ERROR_TEXT_BYTES_MAX));
+    shorten(&mut text);
     text
+}
+
+pub(super) fn shorten(text: &mut String) {
+    text.truncate(text.floor_char_boundary(ERROR_TEXT_BYTES_MAX));
 }
 
 fn inherit_trace_context(turn: &Metadata, workflow: &mut Workflow) {
@@ -146,7 +150,9 @@ impl Link {
 
 /// Logs every error that the action did not return deliberately, because a one-way call has no caller to see it.
 fn log_failure(turn: &TurnHandle, error: &CallError, details: &str) {
-    if error.from_actor && !error.crashed {
+    // The error of a workflow's operation, such as a cancellation, is stored in its run.
+    let is_stored = turn.turn().execution.is_some() && error.metadata.contains_key("operation");
+    if is_stored || (error.from_actor && !error.crashed) {
         return;
     }
     let error = Error::from(error.clone());

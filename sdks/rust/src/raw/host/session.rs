@@ -15,7 +15,7 @@ use tokio::{
 use tonic::{Status, Streaming};
 
 use super::{
-    Config,
+    Config, ExecutionEvent,
     cluster::{Cluster, Connector},
     executor::Executor,
     protocol,
@@ -236,6 +236,15 @@ impl Session {
                 Node::Window(window) => {
                     self.executor
                         .with_turn(window.turn_id, |turn| turn.extend_window(window.bytes));
+                }
+                Node::WorkflowResponse(response) => {
+                    self.executor.with_turn(response.turn_id, |turn| {
+                        turn.push_event(ExecutionEvent::Response(Box::new(response)));
+                    });
+                }
+                Node::IdleCheck(check) => {
+                    let event = ExecutionEvent::IdleCheck(check.number);
+                    self.executor.with_turn(check.turn_id, |turn| turn.push_event(event));
                 }
                 Node::Ping(ping) => self.outgoing.0.send(Frame::Pong(Pong { nonce: ping.nonce })),
                 Node::Registered(registered) => {

@@ -1,7 +1,9 @@
 //! One turn from its arrival to its end: the timeout, cancellation, nested calls and streamed messages.
 
+mod execution;
+
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, VecDeque},
     fmt, mem,
     sync::Arc,
     time::{Duration, SystemTime},
@@ -22,6 +24,7 @@ use tokio::{
     time::Instant,
 };
 
+pub use self::execution::ExecutionEvent;
 use super::{executor::Link, results::check_reply_metadata};
 use crate::{
     ActorId, Code, Error, Metadata, Payload,
@@ -80,6 +83,7 @@ struct Progress {
     next_call: u32,
     next_read: u32,
     calls: BTreeMap<u32, oneshot::Sender<Option<Outcome>>>,
+    events: VecDeque<ExecutionEvent>,
     window: i64,
     has_streamed: bool,
 }
@@ -288,6 +292,7 @@ impl TurnHandle {
             next_call: 0,
             next_read: FIRST_READ_INDEX,
             calls: BTreeMap::new(),
+            events: VecDeque::new(),
             window: turn.window_bytes.into(),
             has_streamed: false,
         });

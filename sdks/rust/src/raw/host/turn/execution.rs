@@ -1,0 +1,91 @@
+//! The frames of a turn that executes a workflow function.
+
+use callboard_proto::host::v1::{
+    StepReport, WorkflowRequest, WorkflowResponse, host_frame::Frame, step_report, workflow_finish,
+    workflow_request::Request,
+};
+
+use super::{TurnHandle, turn_is_over};
+use crate::{Payload, Result, raw::host::results::shorten};
+
+/// A frame from the node for an execution.
+#[derive(Debug)]
+#[non_exhaustive]
+pub enum ExecutionEvent {
+    /// The response to a request.
+    Response(Box<WorkflowResponse>),
+    /// Asks whether the function only waits for the node. Answer with the request `idle` and this number.
+    IdleCheck(u32),
+}
+
+impl TurnHandle {
+    /// Sends a request of a workflow function. The host sets `turn_id`, and the caller chooses a unique `index`.
+    ///
+    /// Fails if the turn is over or the request is too large. A step's oversized result is sent as `invalid_result`.
+    pub fn send_request(&self, mut request: WorkflowRequest) -> Result<()> {
+        let link = &self.0.run.link;
+        match &mut request.request {
+            Some(Request::Call(call) | Request::Tell(call) | Request::Child(call)) => {
+                link.check_payload("argument", call.payload.as_ref())?;
+            }
+            Some(Request::Restart(input)) => link.check_payload("input", Some(input))?,
+            Some(Request::Report(report)) => self.fit_report(report),
+            Some(Request::Step(step)) => step.report.iter_mut().for_each(|it| self.fit_report(it)),
+            Some(Request::Finish(finish)) => {
+                use workflow_finish::Outcome::{Exception, Failure};
+                shorten(&mut finish.stack_trace);
+                if let Some(Failure(error) | Exception(error)) = &mut finish.outcome {
+                    shorten(&mut error.message);
+                }
+            }
+            _ => {}
+        }
+        request.turn_id = self.turn().turn_id;
+        link.check_frame("workflow request", &request)?;
+        let progress = self.0.progress.lock();
+        if progress.is_over() {
+            return Err(turn_is_over().into());
+        }
+        link.outgoing.send(Frame::WorkflowRequest(Box::new(request)));
+        Ok(())
+    }
+
+    /// Returns the execution's next frame, in the node's order. It never returns once the turn is over.
+    pub async fn next_event(&self) -> ExecutionEvent {
+        loop {
+            self.wait_until(|progress| !progress.is_over() && !progress.events.is_empty()).await;
+            if let Some(event) = self.0.progress.lock().events.pop_front() {
+                return event;
+            }
+        }
+    }
+
+    /// The size limit of an argument, a reply or a step's result.
+    pub fn payload_bytes_max(&self) -> u32 {
+        self.0.run.link.limits.payload_bytes_max
+    }
+
+    pub(crate) fn check_result(&self, result: &Payload) -> Result<()> {
+        self.0.run.link.check_payload("result", Some(result))
+    }
+
+    pub(in crate::raw::host) fn push_event(&self, event: ExecutionEvent) {
+        self.0.progress.lock().events.push_back(event);
+        self.0.changed.notify_waiters();
+    }
+
+    fn fit_report(&self, report: &mut StepReport) {
+        use step_report::Outcome::{Error, InvalidResult, Value};
+        shorten(&mut report.stack_trace);
+        match &mut report.outcome {
+            Some(Value(value)) => {
+                if let Err(error) = self.check_result(value) {
+                    report.outcome = Some(InvalidResult(error.message().to_owned()));
+                }
+            }
+            Some(Error(error)) => shorten(&mut error.message),
+            Some(InvalidResult(cause)) => shorten(cause),
+            None => {}
+        }
+    }
+}

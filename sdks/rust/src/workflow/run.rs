@@ -1,0 +1,103 @@
+//! A client's handle for one run.
+
+use serde::Deserialize;
+use serde_json::json;
+
+use super::{Signal, WorkflowRef, execution::fails_run};
+use crate::{Call, Client, Payload, Result};
+
+/// A run of a workflow, which need not exist yet.
+#[derive(Clone, Debug)]
+pub struct Run<I, R> {
+    client: Client,
+    workflow: WorkflowRef<I, R>,
+    id: String,
+}
+
+/// The reply to a start.
+#[derive(Clone, Debug, Deserialize)]
+pub struct Started {
+    /// The run's id.
+    pub id: String,
+    /// False if the run already existed.
+    pub created: bool,
+}
+
+/// The progress of a run. Times are Unix milliseconds.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct RunStatus {
+    /// `running`, `blocked`, `compensating`, `completed`, `failed`, `cancelled` or `terminated`.
+    pub status: String,
+    /// When the run started.
+    pub started_at: i64,
+    /// When the run finished.
+    pub finished_at: Option<i64>,
+    /// The operations in progress.
+    pub waiting: Vec<PendingOperation>,
+    /// Why the run is blocked, or did not complete.
+    pub reason: Option<String>,
+}
+
+/// An operation that a run waits for.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct PendingOperation {
+    /// The name, including its scopes.
+    pub name: String,
+    /// The kind, such as `step` or `signal`.
+    pub kind: String,
+    /// The operation's progress.
+    pub state: String,
+    /// When the wait ends, in Unix milliseconds.
+    pub due_at: Option<i64>,
+}
+
+impl Client {
+    /// Returns a handle for the run with this id.
+    pub fn workflow<I, R>(&self, workflow: WorkflowRef<I, R>, id: &str) -> Run<I, R> {
+        Run { client: self.clone(), workflow, id: id.to_owned() }
+    }
+}
+
+impl<I, R> Run<I, R> {
+    /// Starts the run. A repeated start with the same input changes nothing.
+    pub async fn start(&self, input: &I) -> Result<Started> {
+        self.client.call(self.workflow.start(&self.id, input)).await
+    }
+
+    /// Starts the run, and waits for its result.
+    pub async fn run(&self, input: &I) -> Result<R> {
+        self.start(input).await?;
+        self.result().await
+    }
+
+    /// Waits for the result without a time limit. Dropping the future does not affect the run.
+    pub async fn result(&self) -> Result<R> {
+        let names = [self.workflow.name, &self.id, "result"];
+        let call = Call::new(names, Ok(Payload::default()), self.workflow.result.decoder);
+        loop {
+            // A read is not ordered, so it cannot hold back a later signal.
+            match self.client.read(call.clone()).await {
+                Err(error) if error.is_platform(&["DEADLINE_EXCEEDED"]) && !fails_run(&error) => {}
+                result => return result,
+            }
+        }
+    }
+
+    /// Reads the run's status.
+    pub async fn status(&self) -> Result<RunStatus> {
+        self.client.call(Call::json(self.workflow.name, &self.id, "status", &())).await
+    }
+
+    /// Sends a signal, which the run keeps until it waits for it.
+    pub async fn signal<T>(&self, signal: Signal<'_, T>, value: &T) -> Result<()> {
+        self.client.call(self.workflow.signal(&self.id, signal, value)).await
+    }
+
+    /// Cancels the run, which then compensates.
+    pub async fn cancel(&self, reason: &str) -> Result<()> {
+        let argument = json!({"reason": reason});
+        self.client.call(Call::json(self.workflow.name, &self.id, "cancel", &argument)).await
+    }
+}

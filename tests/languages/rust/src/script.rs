@@ -1,0 +1,220 @@
+//! The workflow `Script` of tests/workflows/README.md.
+
+use std::{
+    env,
+    fs::OpenOptions,
+    io::{self, Write},
+    path::PathBuf,
+    time::{Duration, UNIX_EPOCH},
+};
+
+use callboard::{
+    ActionResult, Call, Code, Error, RetryPolicy,
+    workflow::{Attempt, FlowLimit, Signal, Workflow, WorkflowRef, WorkflowType},
+};
+use futures::future::{BoxFuture, try_join_all};
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+use tokio::time::sleep;
+
+const SCRIPT: WorkflowRef<Value, Value> = WorkflowRef::json("Script");
+
+#[derive(Serialize, Deserialize)]
+#[serde(untagged)]
+enum Output {
+    Json(Value),
+    Float(f64),
+}
+
+/// Records the event `aborted` if an attempt's future is dropped.
+struct AbortRecorder(Option<Value>);
+
+impl Drop for AbortRecorder {
+    fn drop(&mut self) {
+        if let Some(mut event) = self.0.take() {
+            event["event"] = "aborted".into();
+            record(&event).expect("the events are writable");
+        }
+    }
+}
+
+pub(crate) fn workflow() -> WorkflowType {
+    async fn script(wf: Workflow<'_>, program: Value) -> ActionResult<Value> {
+        run(wf, &program).await
+    }
+    WorkflowType::new(SCRIPT, script)
+}
+
+fn run<'a>(wf: Workflow<'a>, program: &'a Value) -> BoxFuture<'a, ActionResult<Value>> {
+    Box::pin(async move {
+        let mut results = Vec::new();
+        for instruction in program.as_array().ok_or("a program must be a list")? {
+            results.push(apply(wf.clone(), instruction).await?);
+        }
+        Ok(results.into())
+    })
+}
+
+async fn apply<'a>(wf: Workflow<'a>, it: &'a Value) -> ActionResult<Value> {
+    let name = text(&it["name"]);
+    Ok(match text(&it["op"]) {
+        "step" => step(&wf, it).await?,
+        "sleep" => match duration(&it["until_ms"]) {
+            Some(time) => json!(wf.sleep_until(name, UNIX_EPOCH + time).await?),
+            None => json!(wf.sleep(name, duration(&it["ms"]).unwrap_or_default()).await?),
+        },
+        "now" => json!(wf.now(name).await?.duration_since(UNIX_EPOCH)?.as_millis()),
+        "signal" => match duration(&it["timeout_ms"]) {
+            Some(timeout) => wf
+                .signal_within(Signal::json(name), timeout)
+                .await?
+                .unwrap_or_else(|| json!("timeout")),
+            None => wf.signal(Signal::json(name)).await?,
+        },
+        "call" if it["undo"].is_null() => wf.call(name, call(it, "action")).await?,
+        "call" => {
+            let undo = call(it, "undo");
+            wf.call(name, call(it, "action")).undo(|_| undo).await?
+        }
+        "tell" => json!(wf.tell(name, call(it, "action")).await?),
+        "child" => wf.child(name, SCRIPT, text(&it["id"]), &it["do"]).await?,
+        "all" => {
+            let programs = it["branches"].as_array().ok_or("no branches")?;
+            let branches: Vec<_> =
+                programs.iter().map(|program| run(wf.clone(), program)).collect();
+            try_join_all(branches).await?.into()
+        }
+        "race" => {
+            let mut race = wf.race(name);
+            for (branch, program) in it["branches"].as_object().ok_or("no branches")? {
+                race = race.branch(branch, |wf| run(wf, program));
+            }
+            let (winner, value) = race.await?;
+            json!({"winner": winner, "value": value})
+        }
+        "limit" => json!(wf.limit(name, limit(&it["limit"])).await?),
+        "patched" if wf.patched(name).await? => run(wf, &it["new"]).await?,
+        "patched" => run(wf, &it["old"]).await?,
+        "version" => run(wf, &it["programs"][env::var("CALLBOARD_HOST_VERSION")?]).await?,
+        "scope" => run(wf.scope(name), &it["do"]).await?,
+        "shielded" => run(wf.shielded(), &it["do"]).await?,
+        "repeat" => {
+            let mut result = Value::Null;
+            for index in 0..number(&it["times"]) {
+                result = run(wf.scope(&format!("{name}-{index}")), &it["do"]).await?;
+            }
+            result
+        }
+        "catch" => run(wf, &it["do"]).await.unwrap_or_else(|error| {
+            // The SDK's own errors, which block a run, stand for the ordinary exceptions of other languages.
+            let error = error.downcast_ref::<Error>();
+            let error =
+                error.filter(|it| it.is_from_actor() || it.metadata().contains_key("operation"));
+            json!({"caught": error.map_or("OTHER", Error::reason)})
+        }),
+        "restart" => wf.restart(SCRIPT, &it["do"]).await?,
+        "fail" => return Err(failure(text(&it["reason"])).into()),
+        _ => return Err("boom".into()),
+    })
+}
+
+async fn step(wf: &Workflow<'_>, it: &Value) -> ActionResult<Value> {
+    let name = text(&it["name"]);
+    let event = json!({"run": wf.id(), "name": format!("{}{name}", wf.prefix()), "event": "step", "value": null});
+    let policy = RetryPolicy {
+        attempts_max: number(&it["attempts"]),
+        pause_ms: number(&it["pause_ms"]).into(),
+        ..RetryPolicy::default()
+    };
+    let mut step =
+        wf.step(name, |attempt| body(Some(wf), it, event.clone(), attempt)).retry(policy);
+    if let Some(timeout) = duration(&it["timeout_ms"]) {
+        step = step.timeout(timeout);
+    }
+    if let Some(settings) = it.get("limit") {
+        step = step.limit(limit(settings));
+    }
+    if let Some(undo) = it.get("undo").cloned() {
+        let event = event.clone();
+        step = step.undo(move |value, attempt| {
+            let undo = undo.clone();
+            let mut event = event.clone();
+            event["event"] = "undo".into();
+            event["value"] = json!(value);
+            async move { body(None, &undo, event, attempt).await.map(drop) }
+        });
+    }
+    Ok(json!(step.await?))
+}
+
+async fn body(
+    wf: Option<&Workflow<'_>>,
+    it: &Value,
+    mut event: Value,
+    attempt: Attempt,
+) -> ActionResult<Output> {
+    event["attempt"] = attempt.number.into();
+    event["key"] = attempt.idempotency_key.into();
+    record(&event)?;
+    let mut recorder = AbortRecorder(Some(event));
+    while it["until"].as_str().is_some_and(|name| !path(name).exists()) {
+        sleep(Duration::from_millis(10)).await;
+    }
+    recorder.0.take();
+    if it["hang"] == true {
+        sleep(Duration::from_hours(1)).await;
+    }
+    if attempt.number <= number(&it["throws"]) {
+        return Err("boom".into());
+    }
+    if let Some(reason) = it["fail"].as_str() {
+        return Err(failure(reason).into());
+    }
+    if let Some(wf) = wf.filter(|_| it["nested"] == true) {
+        wf.sleep("nested", Duration::from_millis(1)).await?;
+    }
+    Ok(match it.get("bytes") {
+        Some(bytes) => Output::Json("x".repeat(number(bytes) as usize).into()),
+        None if it["unencodable"] == true => Output::Float(f64::NAN),
+        None => Output::Json(it["value"].clone()),
+    })
+}
+
+fn record(event: &Value) -> io::Result<()> {
+    let mut file = OpenOptions::new().create(true).append(true).open(path("events"))?;
+    file.write_all(format!("{event}\n").as_bytes())
+}
+
+fn path(name: &str) -> PathBuf {
+    PathBuf::from(env::var_os("SCRIPT_DIRECTORY").unwrap_or_default()).join(name)
+}
+
+fn call(it: &Value, action_field: &str) -> Call<Value> {
+    Call::json(text(&it["type"]), text(&it["key"]), text(&it[action_field]), &it["argument"])
+}
+
+fn limit(it: &Value) -> FlowLimit {
+    FlowLimit {
+        key: text(&it["key"]).to_owned(),
+        concurrency: number(&it["concurrency"]),
+        rate: number(&it["rate"]),
+        period_ms: number(&it["period_ms"]).into(),
+        ..FlowLimit::default()
+    }
+}
+
+fn failure(reason: &str) -> Error {
+    Error::new(Code::FailedPrecondition, reason, "the script failed")
+}
+
+fn text(value: &Value) -> &str {
+    value.as_str().unwrap_or_default()
+}
+
+fn number(value: &Value) -> u32 {
+    u32::deserialize(value).unwrap_or_default()
+}
+
+fn duration(millis: &Value) -> Option<Duration> {
+    millis.as_u64().map(Duration::from_millis)
+}
