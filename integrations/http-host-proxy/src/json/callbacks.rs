@@ -1,4 +1,4 @@
-//! The routes through which a running turn makes nested calls and sends heartbeats.
+//! The routes through which a running turn makes nested calls and workflow requests, and sends heartbeats.
 //!
 //! Each turn gets a random token, which is valid only until the turn ends. The token is the only credential, and it
 //! allows only what the turn's actor may do.
@@ -19,7 +19,9 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::{sync::watch, time::timeout};
 
-use super::{empty, failure::Failure, redeploy::Names, result::target, value::Value};
+use super::{
+    empty, execution::Execution, failure::Failure, redeploy::Names, result::target, value::Value,
+};
 use crate::{
     errors::{INTERNAL, invalid_request, rejection},
     exchange::Exchange,
@@ -29,7 +31,7 @@ use crate::{
 /// The node's limit on the nested calls of a turn. It closes the whole session of a host that exceeds it.
 const CALLS_MAX: u32 = 1_024;
 /// How long a call waits for the call before it. Concurrent calls use separate connections, and can arrive in any order.
-const REORDER_TIMEOUT: Duration = Duration::from_secs(2);
+pub(super) const REORDER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The body of a POST to `CALLBACK_URL/call`.
 #[derive(Deserialize)]
@@ -70,6 +72,7 @@ pub(super) struct Callbacks {
 
 pub(super) struct RunningTurn {
     pub(super) exchange: Exchange,
+    pub(super) execution: Option<Execution>,
     names: Arc<Names>,
     /// The indexes of the calls that are waiting for their reply.
     pending: watch::Sender<HashSet<u32>>,
@@ -94,7 +97,8 @@ impl Callbacks {
 
     pub(super) fn grant(&self, exchange: Exchange, names: Arc<Names>) -> Grant<'_> {
         let (pending, next_index, calls) = Default::default();
-        let turn = Arc::new(RunningTurn { exchange, names, pending, next_index, calls });
+        let execution = exchange.handle.turn().execution.is_some().then(Execution::default);
+        let turn = Arc::new(RunningTurn { exchange, execution, names, pending, next_index, calls });
         let token = rand::random();
         self.turns.lock().insert(token, Arc::clone(&turn));
         Grant { turn, url: format!("{}/turns/{token:032x}", self.base_url), token, callbacks: self }
@@ -103,12 +107,12 @@ impl Callbacks {
     pub(super) async fn handle(&self, request: Request) -> Response {
         // A reverse proxy may leave the path of --callback-url in front.
         let route = request.uri().path().rsplit_once("/turns/").and_then(|it| it.1.split_once('/'));
-        let (Some((token, route @ ("call" | "heartbeat"))), &Method::POST) =
+        let (Some((token, route @ ("call" | "heartbeat" | "workflow"))), &Method::POST) =
             (route, request.method())
         else {
             return refuse(
                 StatusCode::NOT_FOUND,
-                "expected a POST to CALLBACK_URL/call or CALLBACK_URL/heartbeat",
+                "expected a POST to CALLBACK_URL/call, CALLBACK_URL/heartbeat or CALLBACK_URL/workflow",
             );
         };
         let token = u128::from_str_radix(token, 16).ok();
@@ -118,6 +122,14 @@ impl Callbacks {
         if route == "heartbeat" {
             turn.exchange.heartbeat();
             return listener::json(StatusCode::OK, &serde_json::json!({}));
+        }
+        if (route == "workflow") != turn.execution.is_some() {
+            let message =
+                "an action must use CALLBACK_URL/call, and a workflow CALLBACK_URL/workflow";
+            return refuse(StatusCode::BAD_REQUEST, message);
+        }
+        if let Some(execution) = &turn.execution {
+            return turn.request(execution, request).await;
         }
         let call = listener::read_body(request).await.and_then(|body| {
             let call = super::parse(crate::without_bom(&body));
@@ -152,6 +164,19 @@ impl Callbacks {
 impl RunningTurn {
     pub(super) fn has_called(&self) -> bool {
         self.calls.load(Ordering::Relaxed) > 0
+    }
+
+    /// Handles a request of a workflow function.
+    async fn request(&self, execution: &Execution, request: Request) -> Response {
+        let body = listener::read_body(request).await;
+        tokio::select! {
+            biased;
+            () = self.exchange.handle.cancelled() => refuse(StatusCode::GONE, "the execution has ended"),
+            answer = async { execution.handle(crate::without_bom(&body?)).await } => match answer {
+                Ok(response) => listener::json(StatusCode::OK, &response),
+                Err(cause) => refuse(StatusCode::BAD_REQUEST, &cause),
+            },
+        }
     }
 
     /// Makes a nested call. Calls are sent in the order of their indexes; queries and log reads are sent at once.

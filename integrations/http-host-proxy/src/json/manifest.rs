@@ -21,7 +21,10 @@ pub(super) struct Manifest {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(super) struct ActorType {
     name: String,
-    actions: Vec<Action>,
+    /// Required, except for a workflow.
+    actions: Option<Vec<Action>>,
+    #[serde(default, deserialize_with = "empty::object")]
+    workflow: Option<Workflow>,
     kind: Option<Kind>,
     durability: Option<Durability>,
     state_version: Option<u32>,
@@ -52,6 +55,35 @@ pub(super) struct ActorType {
     pool_max: Option<u32>,
     /// True if a turn waits until the previous turn has committed.
     speculation_off: Option<bool>,
+}
+
+impl ActorType {
+    pub(super) fn name_if_incomplete(&self) -> Option<&str> {
+        (self.actions.is_none() && self.workflow.is_none()).then_some(&self.name)
+    }
+}
+
+/// Makes a type a workflow. Such a type may also have only `name` and `shards`.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+struct Workflow {
+    /// How long a finished run is kept.
+    retention_ms: Option<u64>,
+    input_schema: Option<Value>,
+    result_schema: Option<Value>,
+    /// If no signal is declared, a run accepts signals of any name.
+    #[serde(default, deserialize_with = "empty::list")]
+    signals: Option<Vec<Signal>>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields, expecting = "an object with the name of a signal")]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+struct Signal {
+    name: String,
+    /// The JSON Schema of the value, for the OpenAPI document.
+    schema: Option<Value>,
 }
 
 #[derive(Deserialize)]
@@ -91,11 +123,11 @@ struct Action {
     reply_schema: Option<Value>,
 }
 
-/// How failed one-way calls are retried.
+/// How failed one-way calls or steps are retried.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-struct RetryPolicy {
+pub(super) struct RetryPolicy {
     attempts_max: Option<u32>,
     pause_ms: Option<u64>,
     pause_max_ms: Option<u64>,
@@ -201,7 +233,8 @@ impl From<ActorType> for proto::ActorTypeDefinition {
             name: from.name,
             kind: kind.into(),
             durability: durability.into(),
-            actions: sorted(from.actions, |action| &action.name),
+            actions: sorted(from.actions.unwrap_or_default(), |action| &action.name),
+            workflow: from.workflow.map(Into::into),
             indexes: sorted(from.indexes.unwrap_or_default(), |index| &index.name),
             queries: sorted(from.queries.unwrap_or_default(), |query| &query.name),
             sources: sorted(from.sources.unwrap_or_default(), |source| &source.r#type),
@@ -234,16 +267,40 @@ impl From<Action> for proto::ActionDefinition {
             internal: from.internal.unwrap_or_default(),
             speculation_off: from.speculation_off.unwrap_or_default(),
             turn_timeout_ms: from.turn_timeout_ms.unwrap_or_default(),
-            retry: from.retry.map(|retry| proto::RetryPolicy {
-                attempts_max: retry.attempts_max.unwrap_or_default(),
-                pause_ms: retry.pause_ms.unwrap_or_default(),
-                pause_max_ms: retry.pause_max_ms.unwrap_or_default(),
-                reasons: retry.reasons.unwrap_or_default(),
-            }),
+            retry: from.retry.map(Into::into),
             input_json_schema: schema_text(from.argument_schema.as_ref()),
             output_json_schema: schema_text(from.reply_schema.as_ref()),
             ..Self::default()
         }
+    }
+}
+
+impl From<RetryPolicy> for proto::RetryPolicy {
+    fn from(from: RetryPolicy) -> Self {
+        Self {
+            attempts_max: from.attempts_max.unwrap_or_default(),
+            pause_ms: from.pause_ms.unwrap_or_default(),
+            pause_max_ms: from.pause_max_ms.unwrap_or_default(),
+            reasons: from.reasons.unwrap_or_default(),
+        }
+    }
+}
+
+impl From<Workflow> for proto::WorkflowDefinition {
+    fn from(from: Workflow) -> Self {
+        Self {
+            retention_ms: from.retention_ms.unwrap_or_default(),
+            input_json_schema: schema_text(from.input_schema.as_ref()),
+            output_json_schema: schema_text(from.result_schema.as_ref()),
+            signals: sorted(from.signals.unwrap_or_default(), |signal| &signal.name),
+            ..Self::default()
+        }
+    }
+}
+
+impl From<Signal> for proto::SignalDefinition {
+    fn from(Signal { name, schema }: Signal) -> Self {
+        Self { name, input_json_schema: schema_text(schema.as_ref()), ..Self::default() }
     }
 }
 

@@ -32,6 +32,20 @@ const WAIT_TIMEOUT: Duration = Duration::from_secs(10);
 const OTHER_TYPES_MAX: usize = 1_024;
 /// The same for channels. It is lower, because an application may have a channel for each actor.
 const OTHER_CHANNELS_MAX: usize = 16;
+/// The actions and the query that the nodes define for every workflow, apart from its signals.
+const WORKFLOW_NAMES: [&str; 10] = [
+    "start",
+    "startNew",
+    "run",
+    "result",
+    "status",
+    "cancel",
+    "terminate",
+    "retry",
+    "fork",
+    "runs",
+];
+const SIGNAL_PREFIX: &str = "signal.";
 
 /// Lets turns wait for the monitor's next read of the manifest. Concurrent turns share one read.
 pub(super) struct Discoveries {
@@ -88,6 +102,15 @@ struct TypeNames {
     callable: HashSet<String>,
     /// The actions that a timer may run.
     writing: HashSet<String>,
+    /// True for a workflow that declares no signals.
+    accepts_any_signal: bool,
+}
+
+impl TypeNames {
+    fn accepts(&self, action: &str) -> bool {
+        self.callable.contains(action)
+            || (self.accepts_any_signal && action.starts_with(SIGNAL_PREFIX))
+    }
 }
 
 impl Names {
@@ -102,8 +125,12 @@ impl Names {
             let actions = it.actions.iter().map(|action| action.name.clone());
             let queries = it.queries.iter().map(|query| query.name.clone());
             let writing = it.actions.iter().filter(|action| !action.read_only);
+            let built_in = it.workflow.iter().flat_map(|_| WORKFLOW_NAMES).map(str::to_owned);
+            let signals = it.workflow.iter().flat_map(|workflow| &workflow.signals);
+            let signals = signals.map(|signal| format!("{SIGNAL_PREFIX}{}", signal.name));
             let names = TypeNames {
-                callable: actions.chain(queries).collect(),
+                accepts_any_signal: it.workflow.as_ref().is_some_and(|it| it.signals.is_empty()),
+                callable: actions.chain(queries).chain(built_in).chain(signals).collect(),
                 writing: writing.map(|action| action.name.clone()).collect(),
             };
             (it.name.clone(), names)
@@ -181,7 +208,7 @@ impl Names {
         // The nodes implement the actions that start with a dollar sign.
         self.is_in_system(target)
             && !action.starts_with('$')
-            && self.types.get(&target.r#type).is_some_and(|it| !it.callable.contains(action))
+            && self.types.get(&target.r#type).is_some_and(|it| !it.accepts(action))
     }
 
     /// Like [`lacks`](Self::lacks), but also true for a type that the manifest has not been checked for.

@@ -2,15 +2,17 @@
 
 use std::{collections::HashMap, sync::Arc};
 
+use bytes::Bytes;
 use callboard::raw;
 use callboard_proto::types::v1::{CallError, Retry};
 use tokio::sync::Semaphore;
 
 use super::{
     callbacks::Callbacks,
+    execution::Execution,
     redeploy::Names,
     result::{Before, TurnResult},
-    turn::Turn,
+    turn::{Turn, WorkflowExecution},
     value::Value,
 };
 use crate::{
@@ -46,6 +48,30 @@ impl Relay {
             tags: &input.tags,
         })
     }
+
+    /// Sends an execution only once, because the node would take a second call of the function for part of the first.
+    async fn execute(
+        &self,
+        execution: &Execution,
+        exchange: &Exchange,
+        body: Bytes,
+        before: &Before<'_>,
+    ) -> Result<raw::TurnOutput, Fault> {
+        let response = tokio::select! {
+            response = exchange.send(&self.endpoint, body, OnClose::Fail) => response?,
+            fault = execution.relay(exchange, &self.names) => return Err(fault),
+        };
+        let output = read_result(&response, before)?;
+        let has_effects = output.workflow.as_ref().is_some_and(|it| *it != <_>::default());
+        let mistake = if has_effects || output.state.is_some() || output.tags.is_some() {
+            "returned a state, tags or side effects from a workflow; use its operations instead"
+        } else if output.outcome.is_ok() && !execution.is_finished() {
+            "returned a workflow's result before its request `finish` was accepted"
+        } else {
+            return Ok(output);
+        };
+        Err(Fault::BadResponse(mistake.to_owned()))
+    }
 }
 
 impl RunTurn for Relay {
@@ -76,10 +102,19 @@ impl RunTurn for Relay {
             epoch: input.handle.epoch(),
             revision: turn.revision,
             callback_url: &grant.url,
+            execution: turn
+                .execution
+                .as_ref()
+                .map(|_| WorkflowExecution { value_bytes_max: input.handle.payload_bytes_max() }),
         };
         let body = serde_json::to_vec(&request).expect("plain data encodes").into();
-        let response = exchange.send(&self.endpoint, body, OnClose::Resend);
-        let result = response.await.and_then(|body| read_result(&body, &before));
+        let result = if let Some(execution) = &grant.turn.execution {
+            // The box keeps the future of an ordinary turn small.
+            Box::pin(self.execute(execution, exchange, body, &before)).await
+        } else {
+            let response = exchange.send(&self.endpoint, body, OnClose::Resend);
+            response.await.and_then(|body| read_result(&body, &before))
+        };
         let mut output = result
             .unwrap_or_else(|fault| raw::TurnOutput::error(fault.into_error(&self.endpoint.url)));
         if grant.turn.has_called() {

@@ -112,7 +112,9 @@ struct NextCall {
 }
 
 /// Also reads a number such as `1500.0`, which arithmetic gives in PHP, Python and Ruby.
-fn whole_number<'de, D: Deserializer<'de>, T: FromStr>(from: D) -> Result<Option<T>, D::Error> {
+pub(super) fn whole_number<'de, D: Deserializer<'de>, T: FromStr>(
+    from: D,
+) -> Result<Option<T>, D::Error> {
     let Some(number) = Option::<Number>::deserialize(from)? else { return Ok(None) };
     let parsed = number.to_string().trim_end_matches(".0").parse();
     parsed.map(Some).map_err(|_| {

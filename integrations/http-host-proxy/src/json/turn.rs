@@ -44,6 +44,16 @@ pub(super) struct Turn<'a> {
     pub(super) revision: u64,
     /// The base URL for nested calls and heartbeats of this turn.
     pub(super) callback_url: &'a str,
+    /// Set if the turn executes a workflow function.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) execution: Option<WorkflowExecution>,
+}
+
+#[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub(super) struct WorkflowExecution {
+    /// The size limit of a value's JSON text.
+    pub(super) value_bytes_max: u32,
 }
 
 #[derive(Serialize)]

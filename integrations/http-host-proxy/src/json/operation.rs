@@ -1,0 +1,342 @@
+//! The requests and responses of a workflow function, and their conversion to and from the host protocol.
+
+use std::collections::HashMap;
+
+use callboard_proto::{
+    host::v1::{
+        self as proto, step_report, workflow_finish, workflow_request::Request,
+        workflow_response::Response,
+    },
+    types::v1::{CallError, Payload},
+};
+use serde::{Deserialize, Serialize};
+
+use super::{
+    empty,
+    failure::Failure,
+    manifest::RetryPolicy,
+    result::{target, whole_number},
+    value::Value,
+};
+
+/// The body of a POST to `CALLBACK_URL/workflow`. It has exactly one of the fields that name a kind of request.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub(super) struct WorkflowRequest {
+    /// The position of this request in the execution, from 0. After the response `repeat`, only this field is needed.
+    index: u32,
+    /// The operation's name, including its scopes.
+    name: Option<String>,
+    /// True if the endpoint has a compensation for this step, call or child.
+    has_undo: Option<bool>,
+    /// True if the operation runs even though the run was cancelled.
+    shielded: Option<bool>,
+    #[serde(default, deserialize_with = "empty::object")]
+    step: Option<StepOperation>,
+    #[serde(default, deserialize_with = "empty::object")]
+    report: Option<StepReport>,
+    watch: Option<Empty>,
+    #[serde(default, deserialize_with = "empty::object")]
+    sleep: Option<SleepOperation>,
+    signal: Option<SignalOperation>,
+    call: Option<CallOperation>,
+    tell: Option<CallOperation>,
+    child: Option<CallOperation>,
+    permit: Option<FlowLimit>,
+    patch: Option<Empty>,
+    /// The name of the race's branch that has ended.
+    race_branch: Option<String>,
+    abandon: Option<Empty>,
+    #[serde(default, deserialize_with = "empty::object")]
+    restart: Option<Restart>,
+    #[serde(default, deserialize_with = "empty::object")]
+    finish: Option<Finish>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+struct Empty {}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+struct StepOperation {
+    #[serde(default, deserialize_with = "empty::object")]
+    retry: Option<RetryPolicy>,
+    /// The time limit of one attempt.
+    #[serde(default, deserialize_with = "whole_number")]
+    timeout_ms: Option<u64>,
+    limit: Option<FlowLimit>,
+}
+
+/// The outcome of a step's attempt. It is empty if the attempt succeeded without a value.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+struct StepReport {
+    #[serde(default, deserialize_with = "Value::present")]
+    value: Option<Value>,
+    #[serde(default, deserialize_with = "empty::object")]
+    error: Option<Failure>,
+    /// The reason why the result cannot be encoded or sent.
+    invalid_result: Option<String>,
+    /// True if the attempt was stopped, and did not end in time.
+    unfinished: Option<bool>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+struct SleepOperation {
+    #[serde(default, deserialize_with = "whole_number")]
+    duration_ms: Option<u64>,
+    #[serde(default, deserialize_with = "whole_number")]
+    until_ms: Option<i64>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+struct SignalOperation {
+    /// The signal's name, without scopes.
+    signal: String,
+    #[serde(default, deserialize_with = "whole_number")]
+    timeout_ms: Option<u64>,
+}
+
+/// A call to an actor, or the start of a child run, which has no `action`.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+struct CallOperation {
+    system: Option<String>,
+    r#type: String,
+    key: Option<String>,
+    action: Option<String>,
+    #[serde(default, deserialize_with = "Value::present")]
+    argument: Option<Value>,
+    #[serde(default, deserialize_with = "empty::object")]
+    metadata: Option<HashMap<String, String>>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+struct FlowLimit {
+    key: String,
+    concurrency: Option<u32>,
+    /// The number of permits per period.
+    rate: Option<u32>,
+    #[serde(default, deserialize_with = "whole_number")]
+    period_ms: Option<u64>,
+    /// The workflow whose limit to share.
+    workflow: Option<String>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+struct Restart {
+    #[serde(default, deserialize_with = "Value::present")]
+    argument: Option<Value>,
+}
+
+/// The end of the function. It is empty if the function returned.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+struct Finish {
+    /// A deliberate error, or the error of an operation. It fails the run.
+    failure: Option<Failure>,
+    /// Any other error. It blocks the run.
+    exception: Option<Failure>,
+}
+
+/// The response of `CALLBACK_URL/workflow`.
+#[derive(Default, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub(super) struct WorkflowResponse {
+    /// The position of this response in the node's order, from 0. Omitted with `repeat`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    sequence: Option<u64>,
+    /// When the operation ended, in Unix milliseconds. Omitted with `repeat`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    ended_at_ms: Option<i64>,
+    #[serde(flatten)]
+    content: Option<Content>,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "snake_case")]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+enum Content {
+    Repeat(bool),
+    Value(Value),
+    Error(Failure),
+    Attempt {
+        number: u32,
+        idempotency_key: String,
+    },
+    StopWithinMs(u32),
+    Undo {
+        /// The operation to compensate.
+        of: String,
+        /// The name of the compensating step or call.
+        name: String,
+        /// False if the operation failed, but may have taken effect.
+        completed: bool,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        value: Option<Value>,
+    },
+    TimedOut(bool),
+    Winner(String),
+    Patched(bool),
+}
+
+impl WorkflowResponse {
+    pub(super) fn repeat() -> Self {
+        Self { content: Some(Content::Repeat(true)), ..Self::default() }
+    }
+
+    pub(super) fn new(from: proto::WorkflowResponse, sequence: u64) -> Result<Self, String> {
+        let read = |value: Option<Payload>| {
+            Value::read(value.as_ref()).map_err(|cause| format!("the operation's result {cause}"))
+        };
+        let content = match from.response {
+            None => None,
+            Some(Response::Value(value)) => read(Some(value))?.map(Content::Value),
+            Some(Response::Error(error)) => Some(Content::Error(error.into())),
+            Some(Response::Attempt(proto::StepAttempt { number, idempotency_key })) => {
+                Some(Content::Attempt { number, idempotency_key })
+            }
+            Some(Response::StopWithinMs(millis)) => Some(Content::StopWithinMs(millis)),
+            Some(Response::Undo(proto::UndoOperation { of, name, value })) => {
+                Some(Content::Undo { of, name, completed: value.is_some(), value: read(value)? })
+            }
+            Some(Response::TimedOut(_)) => Some(Content::TimedOut(true)),
+            Some(Response::Winner(branch)) => Some(Content::Winner(branch)),
+            Some(Response::Patched(is_new)) => Some(Content::Patched(is_new)),
+        };
+        Ok(Self { sequence: Some(sequence), ended_at_ms: Some(from.ended_at_ms), content })
+    }
+}
+
+impl TryFrom<WorkflowRequest> for proto::WorkflowRequest {
+    type Error = String;
+
+    fn try_from(from: WorkflowRequest) -> Result<Self, String> {
+        let empty = proto::WorkflowEmpty {};
+        let kinds = [
+            from.step.map(Into::into).map(Request::Step),
+            from.report.map(TryInto::try_into).transpose()?.map(Request::Report),
+            from.watch.map(|_| Request::Watch(empty)),
+            from.sleep.map(Into::into).map(Request::Sleep),
+            from.signal.map(|SignalOperation { signal, timeout_ms }| {
+                Request::Signal(proto::SignalOperation { signal, timeout_ms })
+            }),
+            from.call.map(Into::into).map(Request::Call),
+            from.tell.map(Into::into).map(Request::Tell),
+            from.child.map(Into::into).map(Request::Child),
+            from.permit.map(Into::into).map(Request::Permit),
+            from.patch.map(|_| Request::Patch(empty)),
+            from.race_branch.map(Request::RaceBranch),
+            from.abandon.map(|_| Request::Abandon(empty)),
+            from.restart
+                .map(|it| Request::Restart(it.argument.map(Into::into).unwrap_or_default())),
+            from.finish.map(TryInto::try_into).transpose()?.map(Request::Finish),
+        ];
+        let mut kinds = kinds.into_iter().flatten();
+        let (Some(request), None) = (kinds.next(), kinds.next()) else {
+            return Err("it needs exactly one field such as `step`, `sleep` or `finish`".to_owned());
+        };
+        Ok(Self {
+            index: from.index,
+            name: from.name.unwrap_or_default(),
+            has_undo: from.has_undo.unwrap_or_default(),
+            shielded: from.shielded.unwrap_or_default(),
+            request: Some(request),
+            ..Self::default()
+        })
+    }
+}
+
+impl TryFrom<StepReport> for proto::StepReport {
+    type Error = String;
+
+    fn try_from(from: StepReport) -> Result<Self, String> {
+        use step_report::Outcome;
+        let outcome = if let Some(error) = from.error {
+            let (error, stack_trace) = with_stack_trace(error)?;
+            return Ok(Self { outcome: Some(Outcome::Error(error)), stack_trace });
+        } else if let Some(cause) = from.invalid_result {
+            Some(Outcome::InvalidResult(cause))
+        } else if from.unfinished == Some(true) {
+            None
+        } else {
+            Some(Outcome::Value(from.value.map(Into::into).unwrap_or_default()))
+        };
+        Ok(Self { outcome, ..Self::default() })
+    }
+}
+
+impl TryFrom<Finish> for proto::WorkflowFinish {
+    type Error = String;
+
+    fn try_from(from: Finish) -> Result<Self, String> {
+        use workflow_finish::Outcome;
+        let outcome = if from.exception.is_some() { Outcome::Exception } else { Outcome::Failure };
+        let Some(error) = from.exception.or(from.failure) else { return Ok(Self::default()) };
+        let (error, stack_trace) = with_stack_trace(error)?;
+        Ok(Self { outcome: Some(outcome(error)), stack_trace })
+    }
+}
+
+fn with_stack_trace(mut error: Failure) -> Result<(CallError, String), String> {
+    let stack_trace = error.stack_trace.take().unwrap_or_default();
+    Ok((error.try_into()?, stack_trace))
+}
+
+impl From<StepOperation> for proto::StepOperation {
+    fn from(from: StepOperation) -> Self {
+        Self {
+            retry: from.retry.map(Into::into),
+            timeout_ms: from.timeout_ms.unwrap_or_default(),
+            limit: from.limit.map(Into::into),
+            ..Self::default()
+        }
+    }
+}
+
+impl From<SleepOperation> for proto::SleepOperation {
+    fn from(from: SleepOperation) -> Self {
+        Self {
+            duration_ms: from.duration_ms.unwrap_or_default(),
+            until_ms: from.until_ms.unwrap_or_default(),
+        }
+    }
+}
+
+impl From<CallOperation> for proto::CallOperation {
+    fn from(from: CallOperation) -> Self {
+        Self {
+            target: target(from.system, from.r#type, from.key),
+            action: from.action.unwrap_or_default(),
+            payload: from.argument.map(Into::into),
+            metadata: from.metadata.unwrap_or_default(),
+        }
+    }
+}
+
+impl From<FlowLimit> for proto::FlowLimit {
+    fn from(from: FlowLimit) -> Self {
+        Self {
+            key: from.key,
+            concurrency: from.concurrency.unwrap_or_default(),
+            rate: from.rate.unwrap_or_default(),
+            period_ms: from.period_ms.unwrap_or_default(),
+            workflow: from.workflow.unwrap_or_default(),
+        }
+    }
+}
