@@ -6,6 +6,7 @@ const FILES: &[&str] = &[
     "callboard/type/v1/type.proto",
     "callboard/gateway/v1/gateway.proto",
     "callboard/host/v1/host.proto",
+    "callboard/host/v1/workflow.proto",
     "callboard/control/v1/access.proto",
     "callboard/control/v1/control.proto",
     "callboard/control/v1/data.proto",
@@ -36,6 +37,8 @@ fn main() -> Result<(), Box<dyn Error>> {
         // The generated `connect` constructors would clash with HostService.Connect; channels are made by hand anyway.
         .build_transport(false)
         .bytes(".")
+        // Otherwise this message would make every frame larger.
+        .boxed(".callboard.host.v1.HostFrame.frame.workflow_request")
         .compile_fds(compiler.file_descriptor_set())?;
     Ok(())
 }

@@ -14,4 +14,5 @@ pub mod operate;
 pub mod order;
 pub mod outcome;
 pub mod outcome_cache;
+pub mod run;
 pub mod workflow;

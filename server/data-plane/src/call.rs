@@ -21,7 +21,7 @@ use callboard_types::{
 use tokio::sync::{mpsc, oneshot};
 
 pub use delivery::{DeliveryOutcome, DeliveryWaiter};
-pub use ids::{generate_id, id_timestamp, is_turn_call_id, turn_call_id};
+pub use ids::{AWAITED_ID_SUFFIX, generate_id, id_timestamp, is_turn_call_id, turn_call_id};
 pub use redaction::ErrorRedaction;
 pub use reply::{Link, Outcome, Reply, ReplyExtras};
 pub use sink::{MessageSink, Messages, StreamedMessage, interrupted};
@@ -192,7 +192,14 @@ impl Call {
     pub fn priority(&self) -> Priority {
         let is_one_way =
             self.asynchronous || self.delivery || matches!(self.reply_to, ReplyTo::Scan(_));
-        if is_one_way && self.hops.is_none() { Priority::Background } else { Priority::Interactive }
+        let is_background = is_one_way && self.hops.is_none() && !self.is_awaited();
+        if is_background { Priority::Background } else { Priority::Interactive }
+    }
+
+    /// Returns true if a workflow waits for the outcome. Only the node chooses the id of a call from an actor's outbox.
+    #[must_use]
+    pub fn is_awaited(&self) -> bool {
+        self.delivery && self.lineage.is_some() && self.request_id.ends_with(AWAITED_ID_SUFFIX)
     }
 
     /// Returns the call's criteria for choosing a pool instance.

@@ -3,6 +3,7 @@
 //! [`machine::Deliveries`] is a pure state machine. Each worker has one and executes its effects. An [`Item`] is a call
 //! or a channel message. Deliveries are ordered per source and target, as `server/ARCHITECTURE.md` describes.
 
+pub(crate) mod awaited;
 pub mod broadcast;
 pub mod confirm;
 pub mod dead_letter;

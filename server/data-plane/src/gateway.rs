@@ -8,6 +8,7 @@ mod channels;
 pub(crate) mod delayed;
 mod identity;
 pub(crate) mod reads;
+mod runs;
 mod state;
 mod streaming;
 
@@ -153,6 +154,9 @@ impl Gateway {
                 Target::actor(&view.system, &view.name, &route.key).action(&request.action);
             auth.audit_refusal(Permission::Call, &target.to_string(), &error);
             return Err(error);
+        }
+        if view.definition.is_workflow() {
+            runs::check(auth, &route.actor_type, &route.key, &request.action)?;
         }
         let permit = route.actor_type.usage().admit(tick)?;
         let latest = self.router.clock().latest_at(tick);

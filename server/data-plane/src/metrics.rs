@@ -1,6 +1,9 @@
 //! The data plane's metrics. Names use base units. Labels have few values and never contain an actor's key.
 
+use std::sync::Arc;
+
 use callboard_types::{ActorId, CallError, ErrorKind};
+use callboard_workflow::{Count, Status};
 use metrics::{Counter, Gauge, Histogram, counter, gauge, histogram};
 
 /// Completed calls, by outcome: `ok`, `actor_error`, or the reason for a rejection.
@@ -51,6 +54,10 @@ pub const CALLS_GIVEN_UP_TOTAL: &str = "callboard_calls_given_up_total";
 pub const CHANNEL_DELIVERIES_TOTAL: &str = "callboard_channel_deliveries_total";
 /// Turns that produced a state of at least three quarters of the size limit, by `system` and `type`.
 pub const LARGE_STATES_TOTAL: &str = "callboard_large_states_total";
+/// Runs of workflows that have started (`running`), were blocked or have finished, by `system`, `workflow` and `status`.
+pub const WORKFLOW_RUNS_TOTAL: &str = "callboard_workflow_runs_total";
+/// Failed attempts of steps, by `system` and `workflow`.
+pub const WORKFLOW_STEP_FAILURES_TOTAL: &str = "callboard_workflow_step_failures_total";
 /// Host sessions.
 pub const HOST_SESSIONS: &str = "callboard_host_sessions";
 
@@ -254,6 +261,24 @@ pub fn commit_failed() {
 /// Counts replies that were withheld because the lease had lapsed.
 pub fn answers_withheld(count: usize) {
     counter!(ANSWERS_WITHHELD_TOTAL).increment(count as u64);
+}
+
+/// Counts an event of a run.
+pub fn workflow_event(run: &ActorId, event: Count) {
+    let system = Arc::clone(&run.system);
+    let name = Arc::clone(&run.actor_type);
+    if event == Count::Run(Status::Blocked) {
+        tracing::warn!(%run, "a run is blocked; `callboard workflows describe` shows why");
+    }
+    let counter = match event {
+        Count::Run(status) => {
+            counter!(WORKFLOW_RUNS_TOTAL, "system" => system, "workflow" => name, "status" => status.name())
+        }
+        Count::FailedAttempt => {
+            counter!(WORKFLOW_STEP_FAILURES_TOTAL, "system" => system, "workflow" => name)
+        }
+    };
+    counter.increment(1);
 }
 
 /// Adjusts the number of host sessions.

@@ -4,6 +4,7 @@
 //! can cancel it.
 
 mod dead_letters;
+mod log_reader;
 mod read_queue;
 mod reader;
 mod writer;

@@ -263,6 +263,9 @@ impl Worker {
             Message::SessionCalls { session, calls } => {
                 calls.into_iter().for_each(|call| turn_calls::on_call(executor, &session, call));
             }
+            Message::WorkflowRequests { session, requests } => {
+                turn_calls::on_workflow_requests(executor, session, requests);
+            }
             Message::Heartbeat { session, turns } => {
                 host_events::on_heartbeat(executor, session, &turns);
             }
@@ -276,10 +279,9 @@ impl Worker {
             }
 
             Message::Loaded(rows) => commits::on_loaded(executor, rows),
-            Message::LookedUp(outcomes) => {
-                for (slot, id, found) in outcomes {
-                    executor.step(slot, |actor, env, fx| actor.on_looked_up(env, &id, found, fx));
-                }
+            Message::LookedUp(outcomes) => commits::on_looked_up(executor, outcomes),
+            Message::LogRead(slot, log) => {
+                executor.step(slot, |actor, env, fx| actor.on_log(env, log, fx));
             }
             Message::InboxRead { place, epoch, limit, bytes, rows } => {
                 let Executor { cx, backlog, .. } = executor;

@@ -4,6 +4,7 @@ use std::{collections::HashSet, sync::Arc};
 
 use arc_swap::ArcSwap;
 use bytes::Bytes;
+use callboard_proto::host::v1::WorkflowRequest;
 use callboard_proto::{
     control::v1::Actor,
     peer::v1::{DiscardCallsRequest, SurveyResponse, survey_request::About},
@@ -18,6 +19,7 @@ use callboard_types::{
 use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::{
+    activation::run::LogResult,
     activation::{machine::TurnCompletion, outcome::StoreLookup},
     activity::Activity,
     call::{Call, Payload, StreamedMessage},
@@ -85,7 +87,8 @@ pub struct RoutedCall {
 impl RoutedCall {
     /// Returns true if the call is for an action of the user's code, and not for one that the node runs itself.
     pub(crate) fn needs_host(&self) -> bool {
-        self.actor_type.definition.actions.contains_key(&self.call.action)
+        let definition = &self.actor_type.definition;
+        definition.actions.contains_key(&self.call.action) && !definition.is_workflow()
     }
 
     /// Routes a call that this node makes, to the actor with this key or to an instance of a pool.
@@ -304,6 +307,13 @@ pub enum Message {
         /// The calls.
         calls: Vec<SessionCall>,
     },
+    /// Requests of the workflow functions that a session executes.
+    WorkflowRequests {
+        /// The session.
+        session: SessionId,
+        /// The requests, each with the error of the call that it describes.
+        requests: Vec<(WorkflowRequest, Option<Box<CallError>>)>,
+    },
     /// A session has registered types, each with its host's definition.
     Offered {
         /// The session.
@@ -333,6 +343,8 @@ pub enum Message {
     Catalog(Arc<Catalog>),
     /// Actor rows that were loaded.
     Loaded(Vec<LoadedRow>),
+    /// A log that a workflow has requested.
+    LogRead(Slot, LogResult),
     /// The results of outcome lookups.
     LookedUp(Vec<(Slot, String, Result<StoreLookup, String>)>),
     /// Shards of a type that were claimed.

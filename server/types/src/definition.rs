@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     actor_id::check_name, annotations::Annotations, error::CallError, error::ErrorKind, limits,
-    settings::TypeSettings,
+    settings::TypeSettings, workflows,
 };
 
 /// How the actors of a type are addressed and created.
@@ -122,6 +122,12 @@ impl TypeDefinition {
         requested_ms.clamp(limits::OUTCOME_WINDOW_MS, limits::OUTCOME_WINDOW_MAX_MS)
     }
 
+    /// Returns true if the type is a workflow, whose actions the node executes.
+    #[must_use]
+    pub fn is_workflow(&self) -> bool {
+        self.actions.first_key_value().is_some_and(|(name, _)| name == workflows::EXECUTE)
+    }
+
     /// Returns the name of the action that initialises an actor, if the type has one.
     #[must_use]
     pub fn init_action(&self) -> Option<&str> {
@@ -132,6 +138,7 @@ impl TypeDefinition {
     #[must_use]
     pub fn is_default_read(&self, action: &str) -> bool {
         DEFAULT_READS.contains(&action)
+            && !self.is_workflow()
             && !DEFAULT_READS.iter().any(|name| self.actions.contains_key(*name))
     }
 
@@ -159,7 +166,8 @@ impl TypeDefinition {
                 ));
             }
         }
-        if let Some(action) = self.actions.keys().find(|action| action.starts_with('$')) {
+        let is_reserved = |name: &&String| name.starts_with('$') && *name != workflows::EXECUTE;
+        if let Some(action) = self.actions.keys().find(is_reserved) {
             return reject(format!(
                 "type {}: action {action:?} cannot be registered: names that begin with $ are reserved",
                 self.name
@@ -213,6 +221,10 @@ impl TypeDefinition {
                 self.name
             ))
         };
+        if self.is_workflow() != next.is_workflow() {
+            let label = |it: &Self| if it.is_workflow() { "a workflow" } else { "an actor" };
+            return clash("the code of", label(self).into(), label(next).into());
+        }
         if self.kind != next.kind {
             return clash("kind", format!("{:?}", self.kind), format!("{:?}", next.kind));
         }

@@ -162,6 +162,22 @@ kinds! {
     ScanBudgetExceeded = "SCAN_BUDGET_EXCEEDED", 9, Never;
     /// A projection could not process a change. The change is retried, and later changes of its source wait.
     ProjectionFailed = "PROJECTION_FAILED", 10, Safe;
+    /// The workflow has no run with this id. It was never started, or its retention has ended.
+    UnknownRun = "UNKNOWN_RUN", 5, Never;
+    /// A run with this id exists, and was started with another input.
+    RunConflict = "RUN_CONFLICT", 6, Never;
+    /// The run has finished, so the request cannot change it.
+    RunFinished = "RUN_FINISHED", 9, Never;
+    /// The run cannot continue with the deployed code. It continues after a corrected deploy.
+    RunBlocked = "RUN_BLOCKED", 9, Never;
+    /// The run was cancelled or terminated.
+    RunCancelled = "RUN_CANCELLED", 10, Never;
+    /// A workflow's operation was stopped, because it lost a race, its task was cancelled, or its run is failing.
+    OperationStopped = "OPERATION_STOPPED", 10, Never;
+    /// The last attempt of a step exceeded the step's timeout. The step may have taken effect.
+    StepTimedOut = "STEP_TIMED_OUT", 4, Never;
+    /// A step's result is too large or cannot be encoded. The step has taken effect, and is not retried.
+    InvalidStepResult = "INVALID_STEP_RESULT", 9, Never;
 }
 
 /// The reason why a call failed. This is the only error type on the call path.

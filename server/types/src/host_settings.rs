@@ -11,6 +11,8 @@ use crate::limits;
 pub struct HostSettings {
     /// The newest state version that the host can read, or 0 if the state is unversioned.
     pub state_version: u32,
+    /// How long a workflow's finished runs are kept, in milliseconds, or 0 for the default.
+    pub retention_ms: u64,
     /// The settings of the actions that have any, by action name.
     pub actions: BTreeMap<String, ActionSettings>,
 }
@@ -31,11 +33,13 @@ pub struct ActionSettings {
 
 impl HostSettings {
     /// The settings of a host that declares none.
-    pub const NONE: &Self = &Self { state_version: 0, actions: BTreeMap::new() };
+    pub const NONE: &Self = &Self { state_version: 0, retention_ms: 0, actions: BTreeMap::new() };
 
     /// Merges another host's settings into these. If both have settings for an action, `self` takes precedence.
     pub fn merge(&mut self, other: &Self) {
         self.state_version = self.state_version.max(other.state_version);
+        // No version may delete runs that another version keeps.
+        self.retention_ms = self.retention_ms.max(other.retention_ms);
         for (name, action) in &other.actions {
             let merged = self.actions.entry(name.clone()).or_insert_with(|| action.clone());
             // Treat the action as streaming if any host does, so that its messages are not lost whichever host runs the

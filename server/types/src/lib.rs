@@ -26,6 +26,7 @@ pub mod settings;
 pub mod shard;
 pub mod text;
 pub mod view;
+pub mod workflows;
 
 pub use access::{Access, Caller, Permission, Target};
 pub use actor_id::ActorId;

@@ -426,6 +426,33 @@ pub const TEST_CLOCK_ADVANCE_MAX_MS: u64 = 240_000;
 /// Largest body of a request to advance the test clock, in bytes.
 pub const TEST_CLOCK_BODY_BYTES_MAX: usize = 1_024;
 
+/// The maximum number of operations in a run's journal. A run that needs more is blocked until its code restarts it.
+pub const RUN_OPERATIONS_MAX: u32 = 100_000;
+/// The maximum size of a run's journal, in bytes.
+pub const JOURNAL_BYTES_MAX: u64 = 64 * 1_024 * 1_024;
+/// The maximum length of an operation's name with its scopes, and of a limit's key, in bytes.
+pub const OPERATION_NAME_BYTES_MAX: usize = 256;
+/// The maximum number of a run's operations that are in progress. Further operations wait.
+pub const RUN_PENDING_MAX: usize = 1_024;
+/// The maximum number of unread signals of a run.
+pub const RUN_SIGNALS_MAX: u32 = 10_000;
+/// The maximum total size of a run's unread signals, in bytes.
+pub const RUN_SIGNAL_BYTES_MAX: u64 = 8 * 1_024 * 1_024;
+/// The maximum number of runs that wait for one child, and of the permits that one run holds.
+pub const RUN_LINKS_MAX: usize = 256;
+/// The maximum size of the journal that a fork copies, in bytes.
+pub const FORK_BYTES_MAX: u64 = 8 * 1_024 * 1_024;
+/// The default time limit of a step's attempt, in milliseconds.
+pub const STEP_TIMEOUT_DEFAULT_MS: u64 = 5 * 60 * 1_000;
+/// How long a finished run is kept by default, in milliseconds.
+pub const RUN_RETENTION_DEFAULT_MS: u64 = 30 * 24 * 3_600 * 1_000;
+/// How long a run waits for the outcome of a call to an actor, in milliseconds.
+pub const RUN_CALL_WAIT_MAX_MS: u64 = 30 * 24 * 3_600 * 1_000;
+/// The maximum concurrency of a workflow's limit.
+pub const LIMIT_CONCURRENCY_MAX: u32 = 2_048;
+/// The maximum number of requests that wait for one limit. Further requests wait at their runs.
+pub const LIMIT_QUEUE_MAX: u64 = 10_000_000;
+
 const _: () = assert!(STATE_BYTES_MAX + PAYLOAD_BYTES_MAX < MESSAGE_BYTES_MAX);
 const _: () = assert!(3 * STATE_BYTES_MAX < CHANGE_BYTES_MAX);
 const _: () = assert!(RUN_TURNS_MAX < SPECULATION_DEPTH_MAX);

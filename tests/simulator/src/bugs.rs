@@ -52,6 +52,8 @@ bugs! {
     RetentionWithoutDelay = "retention-without-delay";
     /// A change becomes a dead letter without a mark on its projection.
     SkipWithoutMark = "skip-without-mark";
+    /// The commit that makes a workflow's run active lacks the inbox row.
+    RunWithoutRow = "run-without-row";
 }
 
 impl FromStr for Bug {

@@ -10,6 +10,7 @@
 //! `faults` schedules the faults, and `invariants` checks the resulting history.
 //!
 //! Every eighth seed also runs a second simulation, `deploys`, in which host versions come and go under writes.
+//! Another eighth runs `workflows`.
 
 pub mod bugs;
 mod callers;
@@ -27,6 +28,7 @@ mod raft;
 mod rng;
 mod state;
 mod store;
+mod workflows;
 mod world;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -36,8 +38,8 @@ use coverage::Coverage;
 use world::World;
 pub use world::sizing::{Reassignment, Sizing};
 
-/// The simulation of deploys takes as long as this many seeds of the cluster, so only one in so many seeds runs it.
-const DEPLOYS_EVERY: u64 = 8;
+/// A second simulation takes as long as this many seeds of the cluster, so only one in so many seeds runs it.
+const SECOND_EVERY: u64 = 8;
 
 /// The size of a simulated cluster. Such a cluster starts balanced, and uses the server's default intervals.
 #[derive(Clone, Copy, Debug)]
@@ -75,12 +77,13 @@ pub fn run_sized(seed: u64, size: Option<ClusterSize>, bug: Option<Bug>, trace: 
     let mut world = World::new(seed, size, bug, trace);
     let panicked = catch_unwind(AssertUnwindSafe(|| world.run())).is_err();
     let mut violations = invariants::check_all(&world.history);
-    let deploys = catch_unwind(|| match seed % DEPLOYS_EVERY {
+    let second = catch_unwind(|| match seed % SECOND_EVERY {
         0 => deploys::run(seed, bug, trace),
+        1 => workflows::run(seed, bug, trace),
         _ => Ok(()),
     });
-    violations.extend(deploys.as_ref().ok().and_then(|result| result.clone().err()));
-    if panicked || deploys.is_err() {
+    violations.extend(second.as_ref().ok().and_then(|result| result.clone().err()));
+    if panicked || second.is_err() {
         violations.insert(0, ("no_panic", "a state machine panicked".into()));
     }
     Report {

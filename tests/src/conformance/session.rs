@@ -374,6 +374,7 @@ pub fn turn(turn_id: u64, action: &str, argument: &Value) -> Turn {
         revision: turn_id,
         read_only: READ_ONLY.contains(&action),
         window_bytes: 0,
+        execution: None,
     }
 }
 

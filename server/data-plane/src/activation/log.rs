@@ -151,14 +151,20 @@ pub fn encode_entries(entries: Vec<Payload>) -> Result<Vec<Bytes>, CallError> {
             return Err(CallError::new(ErrorKind::PayloadTooLarge, text).with("limit", limit));
         }
     }
-    let encode = |Payload { content_type, type_url, data }| {
-        let record = match content_type == JSON && type_url.is_empty() {
-            true => EntryRecord::Json(data),
-            false => EntryRecord::Other { content_type, type_url, data },
-        };
-        postcard::to_stdvec(&record).expect("plain data always encodes").into()
-    };
-    Ok(entries.into_iter().map(encode).collect())
+    Ok(entries.into_iter().map(encode_entry).collect())
+}
+
+/// Encodes an entry of any size.
+pub(crate) fn encode_entry(Payload { content_type, type_url, data }: Payload) -> Bytes {
+    if content_type == JSON && type_url.is_empty() {
+        return encode_json(data);
+    }
+    let record = EntryRecord::Other { content_type, type_url, data };
+    postcard::to_stdvec(&record).expect("plain data always encodes").into()
+}
+
+pub(crate) fn encode_json(data: Bytes) -> Bytes {
+    postcard::to_stdvec(&EntryRecord::Json(data)).expect("plain data always encodes").into()
 }
 
 /// Decodes a stored entry.

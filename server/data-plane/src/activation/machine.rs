@@ -14,6 +14,7 @@ mod commit;
 mod completion;
 mod effect;
 mod env;
+mod executions;
 mod extension;
 mod fingerprints;
 mod generation;
@@ -26,6 +27,7 @@ mod pending_work;
 mod queued_call;
 mod reply_extras;
 mod retries;
+mod runs;
 mod sizes;
 mod snapshot_schedule;
 mod status;
@@ -38,7 +40,9 @@ mod turns;
 use callboard_types::{CallError, Durability, SessionId, Tick};
 use thin_vec::ThinVec;
 
-use super::{order::CompletedCalls, outcome::Outcomes, outcome_cache::OutcomeCache};
+use super::{
+    order::CompletedCalls, outcome::Outcomes, outcome_cache::OutcomeCache, run::WorkflowActor,
+};
 
 use actor_state::ActorState;
 pub use admission::Admission;
@@ -95,6 +99,8 @@ pub struct Activation {
     avoided_session: SessionId,
     /// `None` while the actor is idle.
     busy: Option<Box<PendingWork>>,
+    /// `None` unless the actor's type is a workflow.
+    workflow: Option<Box<WorkflowActor>>,
 }
 
 impl Activation {
@@ -123,6 +129,7 @@ impl Activation {
             blocking_error: None,
             avoided_session: SessionId::default(),
             busy: None,
+            workflow: env.definition.is_workflow().then(Box::default),
         }
     }
 

@@ -89,6 +89,12 @@ impl NamedTimers {
         self.0.as_ref().is_none_or(|timers| timers.by_name.is_empty())
     }
 
+    /// Returns when the timer with this name is due.
+    #[must_use]
+    pub fn due_at(&self, name: &str) -> Option<Millis> {
+        Some(self.0.as_ref()?.by_name.get(name)?.due_at)
+    }
+
     /// Returns true if the call with this request id was neither replaced nor cancelled.
     #[must_use]
     pub fn is_current(&self, request_id: &str) -> bool {

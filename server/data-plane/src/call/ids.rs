@@ -2,6 +2,9 @@
 
 use callboard_types::{ActorId, Millis, shard::key_hash};
 
+/// The suffix of the request id of a delivery whose outcome a workflow waits for.
+pub const AWAITED_ID_SUFFIX: &str = "/awaited";
+
 /// Generates a request id that contains the given cluster time: a version 7 UUID.
 #[must_use]
 pub fn generate_id(now: Millis) -> String {

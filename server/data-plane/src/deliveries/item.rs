@@ -2,9 +2,10 @@
 
 use bytes::Bytes;
 use callboard_types::{ActorId, CallError, Millis, Retry};
+use callboard_workflow::MESSAGE_ACTION;
 use serde::{Deserialize, Serialize};
 
-use crate::call::{Call, Hop, Lineage, Metadata, Payload, ReplyTo};
+use crate::call::{AWAITED_ID_SUFFIX, Call, Hop, Lineage, Metadata, Payload, ReplyTo};
 
 /// A side effect of a turn, with its due time.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -214,6 +215,19 @@ impl Item {
     pub fn is_change(&self) -> bool {
         let suffix = self.id().get(uuid::fmt::Hyphenated::LENGTH..);
         suffix.is_some_and(|suffix| suffix.starts_with("/change-"))
+    }
+
+    /// Returns true if a workflow waits for the item's outcome.
+    #[must_use]
+    pub fn is_awaited(&self) -> bool {
+        self.id().ends_with(AWAITED_ID_SUFFIX)
+    }
+
+    /// Returns true if the item becomes a dead letter when it is too old. A run that depends on an item would then hang.
+    #[must_use]
+    pub fn can_expire(&self) -> bool {
+        let is_message = matches!(self, Self::Call(call) if call.action == MESSAGE_ACTION);
+        !is_message && !self.is_awaited()
     }
 
     /// Returns when the turn that produced the item settled.

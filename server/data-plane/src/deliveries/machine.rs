@@ -376,7 +376,8 @@ impl Deliveries {
         };
         let bytes = row.bytes;
         let since = row.item.created_at().max(row.due_at);
-        let too_old = since.plus(limits::DELIVERY_AGE_MAX_MS) < now.real_wall();
+        let too_old =
+            since.plus(limits::DELIVERY_AGE_MAX_MS) < now.real_wall() && row.item.can_expire();
         let within_timeout = now.tick < first_tried.plus_millis(UNKNOWN_TARGET_TIMEOUT_MS);
         let place = target_queue.key.place;
         let mut policy_pause = None;
@@ -405,6 +406,9 @@ impl Deliveries {
             target_queue.state = State::Paused(at);
             self.pauses.insert((at, queue));
             return;
+        }
+        if target_queue.rows[0].answer(outcome) {
+            return self.send_answer(queue);
         }
         let error = outcome.as_ref().err().filter(|_| result != DeliveryResult::Delivered).cloned();
         self.complete_head(queue, error, now, fx);
@@ -439,7 +443,7 @@ impl Deliveries {
     /// Returns `None` and cancels nothing in two cases:
     ///
     /// - The row is in any other state, so the call may already have been applied.
-    /// - The call is a step of a pipe or forward, so the original caller is waiting for its outcome.
+    /// - The call belongs to a pipe, a forward or a workflow, so a caller is waiting for its outcome.
     pub fn cancel_retry(
         &mut self,
         place: TypeShard,
@@ -451,8 +455,11 @@ impl Deliveries {
             let queue = self.queues.get(*queue);
             queue.has_head_failed && queue.has_head(place, sequence)
         })?;
-        let request_id = match &self.queues.get(queue).rows.front()?.item {
-            Item::Call(call) if call.hops.is_empty() => call.request_id.clone(),
+        let item = &self.queues.get(queue).rows.front()?.item;
+        let request_id = match item {
+            Item::Call(call) if call.hops.is_empty() && item.can_expire() => {
+                call.request_id.clone()
+            }
             Item::Call(_) | Item::Broadcast(_) => return None,
         };
         self.complete_paused(queue, now, fx);
@@ -501,14 +508,7 @@ impl Deliveries {
             let origin = Origin::Turn;
             Box::new(FailedDelivery { source, item, due_at, error, attempts, origin })
         });
-        let confirm = match &row.item {
-            Item::Call(call) => {
-                let restamped = call.created_at.plus(RESTAMPED_AGE_MS) < now.real_wall();
-                let confirmed = Confirmation { request_id: call.request_id.clone(), restamped };
-                Some((call.target.clone(), confirmed))
-            }
-            Item::Broadcast(_) => None,
-        };
+        let confirm = row.confirmation(now.real_wall());
         self.delete_row(place, (sequence, row.bytes), dead, confirm, fx);
     }
 

@@ -94,9 +94,12 @@ pub(crate) fn from_wire(call: ForwardedCall, now: Tick) -> Result<Call, CallErro
     let holds_states = generation_of_id(&call.request_id).is_some()
         || matches!(
             AdminOperation::from_action(&call.action),
-            Some(AdminOperation::Restore | AdminOperation::Import { .. })
+            Some(
+                AdminOperation::Restore | AdminOperation::Import { .. } | AdminOperation::ImportLog
+            )
         );
-    if !holds_states {
+    // A workflow's message wraps a value of the full size.
+    if !holds_states && call.action != callboard_workflow::MESSAGE_ACTION {
         convert::check_size(argument.data.len())?;
     }
     convert::check_metadata(&call.metadata)?;

@@ -1,6 +1,7 @@
 //! Converts host protocol messages into the data plane's types. See [`crate::convert`] for the conversions that other
 //! services share.
 
+mod runs;
 mod workflow;
 
 use std::collections::HashMap;
@@ -27,6 +28,7 @@ use crate::{
     workers::SessionCall,
 };
 
+pub use runs::{called_by, expand_workflow};
 pub use workflow::check_action;
 
 pub use crate::convert::*;
@@ -250,6 +252,7 @@ fn annotations(from: &pb::ActorTypeDefinition) -> Result<Annotations, CallError>
 /// Returns `InvalidArgument` if an action's retry policy is out of range.
 pub fn host_settings(from: &pb::ActorTypeDefinition) -> Result<HostSettings, CallError> {
     let mut to = HostSettings { state_version: from.state_version, ..HostSettings::default() };
+    to.retention_ms = from.workflow.as_ref().map_or(0, |workflow| workflow.retention_ms);
     for action in &from.actions {
         let policy = action.retry.as_ref();
         if policy.is_none() && action.turn_timeout_ms == 0 && !action.streaming {

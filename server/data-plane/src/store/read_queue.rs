@@ -6,7 +6,7 @@ use callboard_statestore::ShardClaim;
 use callboard_types::{ActorId, Epoch, Millis, ShardId, TypeView, limits};
 use tokio::sync::mpsc;
 
-use crate::{priority::Priority, workers::Slot};
+use crate::{activation::run::LogRequest, priority::Priority, workers::Slot};
 
 /// Batches of jobs, each with the number of its worker.
 pub(super) type ReadJobs = mpsc::Receiver<(usize, Vec<ReadJob>)>;
@@ -49,6 +49,8 @@ pub enum ReadJob {
     Inbox(InboxRead),
     /// Read a page of a shard's outbox rows.
     Outbox(OutboxRead),
+    /// Read the log of this actor for a workflow's activation.
+    Log(Slot, ActorId, Box<LogRequest>),
     /// Count the dead letters of a type.
     CountDeadLetters(Arc<TypeView>),
     /// Read a page for a broadcast scan.
@@ -126,9 +128,11 @@ impl ReadJob {
                 Priority::Background => ReaderKind::Background,
             },
             Self::Claim { .. } => ReaderKind::Interactive,
-            Self::Inbox(_) | Self::Outbox(_) | Self::CountDeadLetters(_) | Self::Scan { .. } => {
-                ReaderKind::Background
-            }
+            Self::Inbox(_)
+            | Self::Outbox(_)
+            | Self::Log(..)
+            | Self::CountDeadLetters(_)
+            | Self::Scan { .. } => ReaderKind::Background,
             Self::RaiseLowWater { .. } => ReaderKind::Maintenance,
         }
     }

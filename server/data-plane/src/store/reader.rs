@@ -18,10 +18,11 @@ use tokio::sync::{Semaphore, watch};
 use super::{
     ReadFailure,
     dead_letters::SharedCounter,
+    log_reader::LogReader,
     read_queue::{InboxRead, OutboxRead, ReadJob, ReadJobs, ScanRead},
 };
 use crate::{
-    activation::outcome::StoreLookup,
+    activation::{outcome::StoreLookup, run::LogRequest},
     budget::{Budget, MemoryCategory},
     channels::machine_scan::{KEYS_PAGE, ROWS_PAGE},
     deliveries::machine::{Page, StoredRow},
@@ -63,6 +64,7 @@ struct Reads {
     dead_letters: SharedCounter,
     /// The permit to read a page of a backlog.
     page_permit: Semaphore,
+    logs: LogReader,
 }
 
 #[derive(Default)]
@@ -73,6 +75,7 @@ struct JobsByKind {
     scans: Vec<(usize, u64, ShardId, ScanRead)>,
     low_water: Vec<(Vec<ShardClaim>, Millis)>,
     outboxes: Vec<(usize, OutboxRead)>,
+    logs: Vec<(usize, Slot, ActorId, Box<LogRequest>)>,
     inboxes: Vec<(usize, InboxRead)>,
     dead_letters: Vec<(usize, Arc<TypeView>)>,
 }
@@ -90,8 +93,18 @@ impl Reader {
     ) -> Self {
         let dead_letters = SharedCounter::default();
         let page_permit = Semaphore::new(1);
+        let logs = LogReader::new(budget.clone());
         Self {
-            reads: Reads { store, workers, budget, fatal, failure, dead_letters, page_permit },
+            reads: Reads {
+                store,
+                workers,
+                budget,
+                fatal,
+                failure,
+                dead_letters,
+                page_permit,
+                logs,
+            },
             jobs,
         }
     }
@@ -129,6 +142,9 @@ impl Reader {
                     }
                     for (worker, read) in std::mem::take(&mut sorted.inboxes) {
                         claims.push(Box::pin(reads.inbox(worker, read)));
+                    }
+                    for (worker, slot, id, request) in std::mem::take(&mut sorted.logs) {
+                        claims.push(Box::pin(reads.log(worker, slot, id, request)));
                     }
                     for (worker, scanner, shard, read) in std::mem::take(&mut sorted.scans) {
                         claims.push(Box::pin(reads.scan(worker, scanner, shard, read)));
@@ -241,6 +257,20 @@ impl Reads {
         }
         drop(permit);
         read.await
+    }
+
+    async fn log(
+        &self,
+        worker: usize,
+        slot: Slot,
+        id: ActorId,
+        request: Box<LogRequest>,
+    ) -> Option<()> {
+        let id = &id;
+        let page = |read| self.retry_while_unavailable(move || self.store.read_log(id, read));
+        let log = self.logs.read(&request, page).await?;
+        self.workers.send(worker, Message::LogRead(slot, log)).await;
+        Some(())
     }
 
     async fn inbox(&self, worker: usize, read: InboxRead) -> Option<()> {
@@ -424,6 +454,7 @@ impl JobsByKind {
                 self.claims.push((worker, (type_id, number), claims));
             }
             ReadJob::CountDeadLetters(actor_type) => self.dead_letters.push((worker, actor_type)),
+            ReadJob::Log(slot, id, request) => self.logs.push((worker, slot, id, request)),
             ReadJob::Inbox(read) => self.inboxes.push((worker, read)),
             ReadJob::Outbox(read) => self.outboxes.push((worker, read)),
             ReadJob::Scan { scanner, shard, read } => {

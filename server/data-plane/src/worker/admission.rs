@@ -128,6 +128,11 @@ impl Admission {
             return executor.cx.out.reply(routed.call.reply_to, outcome);
         }
         if executor.purged.outdates(shard.0, &routed.key, &routed.call) {
+            if routed.call.is_awaited() {
+                let text = "the call was discarded, because its actor was purged";
+                let error = CallError::new(ErrorKind::UnknownActor, text);
+                return executor.cx.out.reply(routed.call.reply_to, Err(error));
+            }
             // The sender treats this as delivered, and deletes its row.
             return executor.cx.out.reply(routed.call.reply_to, Ok(Reply::default()));
         }
@@ -336,7 +341,9 @@ fn enqueue(executor: &mut Executor, slot: Slot, mut call: Call) {
     let backlog_len = entry.map_or(0, |it| executor.backlog.of_actor(it.shard_key(), &it.key));
     let use_backlog = backlog_len > 0 || executor.cx.budget.is_at(limits::MEMORY_STORES_PERCENT);
     let depth_before = entry.map_or(0, |it| it.activation.depth());
-    let is_interactive = call.priority() == Priority::Interactive;
+    // The execution of a workflow is background work, and no call waits behind it.
+    let is_workflow = entry.is_some_and(|it| it.activation.is_workflow());
+    let is_interactive = call.priority() == Priority::Interactive && !is_workflow;
     // Count only clients' calls as interactive arrivals, because a backlog also causes internal and nested calls.
     executor.cx.arrivals.interactive |=
         is_interactive && call.lineage.is_none() && !call.action.starts_with('$');

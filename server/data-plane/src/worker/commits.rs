@@ -1,10 +1,11 @@
 //! Moves the state of activations to and from the store: loads, commits, snapshots and their results.
 
-use callboard_statestore::{ActorRecord, CommitResult};
+use callboard_statestore::{ActorRecord, CommitResult, InboxInsert};
 use callboard_types::{CallError, ErrorKind};
 
 use super::{deliveries::dead_letter, executor::Executor, index_changes};
 use crate::{
+    activation::outcome::StoreLookup,
     budget::MemoryCategory,
     priority::Priority,
     store::WriteJob,
@@ -35,6 +36,15 @@ pub(super) fn on_loaded(executor: &mut Executor, rows: Vec<LoadedRow>) {
     }
 }
 
+pub(super) fn on_looked_up(
+    executor: &mut Executor,
+    outcomes: Vec<(Slot, String, Result<StoreLookup, String>)>,
+) {
+    for (slot, id, found) in outcomes {
+        executor.step(slot, |actor, env, fx| actor.on_looked_up(env, &id, found, fx));
+    }
+}
+
 /// Returns an error if the actor is new and its system has reached its quota of actors. Accepted calls run regardless.
 fn check_actor_quota(
     executor: &Executor,
@@ -56,6 +66,8 @@ pub(super) fn commit(executor: &mut Executor, slot: Slot) {
     let id = || actor_type.runtime.view.actor_id(&entry.key);
     let before = actor_type.shards[entry.shard as usize].next_row;
     let mut next_row = before;
+    let sequence = actor_type.shards[entry.shard as usize].next_sequence;
+    let mut has_inbox_row = false;
     if let Some(mut unit) = entry.activation.take_commit(env, id, entry.shard, &mut next_row) {
         for dead in unit.dead_letters {
             cx.metrics.call_given_up();
@@ -71,7 +83,18 @@ pub(super) fn commit(executor: &mut Executor, slot: Slot) {
         let wants_topics = cx.out.wants_topics();
         match index_changes::add(&actor_type.runtime, &mut unit.commit, replaced, wants_topics) {
             Ok(topics) => {
-                cx.out.write(WriteJob::turns(slot, unit.up_to, unit.commit).with_topics(topics));
+                let row = entry.activation.take_execution_row(sequence).map(|call| {
+                    Box::new(InboxInsert {
+                        id: id(),
+                        shard: entry.shard,
+                        epoch: env.epoch,
+                        sequence,
+                        call,
+                    })
+                });
+                has_inbox_row = row.is_some();
+                let job = WriteJob::turns(slot, unit.up_to, unit.commit);
+                cx.out.write(job.with_topics(topics).with_inbox_row(row));
             }
             Err(error) => {
                 let text = format!("the type's indexes cannot be updated: {}", error.message);
@@ -79,10 +102,11 @@ pub(super) fn commit(executor: &mut Executor, slot: Slot) {
             }
         }
     }
-    if next_row != before
+    if (next_row != before || has_inbox_row)
         && let Some(state) = cx.shards.get_mut(entry.shard_key())
     {
         state.next_row = next_row;
+        state.next_sequence += u64::from(has_inbox_row);
     }
     save_snapshot(executor, slot, false);
 }

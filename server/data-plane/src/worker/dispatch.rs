@@ -121,7 +121,9 @@ impl Dispatcher {
             turn_id(self.turn_count, slot, worker)
         };
         let taken = executor.step_untouched(slot, |activation, env, fx| {
-            activation.take_run(env, link.id, turns_max, next_id, fx)
+            let turns = activation.take_run(env, link.id, turns_max, next_id, fx);
+            activation.start_execution(env, &link, fx);
+            turns
         });
         let turns = to_u32(taken.unwrap_or(0));
         link.release(credits - turns);

@@ -24,7 +24,7 @@ fn release_waiting_calls(executor: &mut Executor, slot: Slot) {
     let actor = &entry.activation;
     let only_waits =
         actor.depth() > 0 && actor.call_count() == actor.depth() && actor.run().next().is_none();
-    if !only_waits || actor.is_loading() {
+    if !(only_waits || actor.is_workflow()) || actor.is_loading() {
         return;
     }
     let has_host = executor.cx.shards.has_host(entry.type_id);

@@ -191,6 +191,16 @@ impl Executor {
                 );
             }
             Effect::CancelTurn { session, turn_id } => self.cx.out.cancel_turn(session, turn_id),
+            Effect::Frame { session, frame } => self.cx.out.frame_by_id(session, *frame),
+            Effect::ReadLog(request) => {
+                let Some(own) = self.actor_id(slot) else { return };
+                let id = ActorId { key: request.key.as_str().into(), ..own };
+                self.cx.out.read(ReadJob::Log(slot, id, request));
+            }
+            Effect::CountWorkflow(event) => {
+                let Some(run) = self.actor_id(slot) else { return };
+                crate::metrics::workflow_event(&run, event);
+            }
             Effect::Route(call) => self.cx.route(*call),
             Effect::Deliver(outputs) => {
                 let Some(source) = self.actor_id(slot) else { return };

@@ -84,14 +84,18 @@ impl SendBuffer {
         self.replies.remove_session(session);
     }
 
+    pub(super) fn frame_by_id(&mut self, session: SessionId, frame: Frame) {
+        self.replies.frame_by_id(session, NodeFrame { frame: Some(frame) });
+    }
+
     pub(super) fn cancel_turn(&mut self, session: SessionId, turn_id: u64) {
         let frame = Frame::Cancel(CancelTurn { turn_id });
-        self.replies.frame_by_id(session, NodeFrame { frame: Some(frame) });
+        self.frame_by_id(session, frame);
     }
 
     pub(super) fn widen_window(&mut self, session: SessionId, turn_id: u64, bytes: u32) {
         let frame = Frame::Window(TurnWindow { turn_id, bytes });
-        self.replies.frame_by_id(session, NodeFrame { frame: Some(frame) });
+        self.frame_by_id(session, frame);
     }
 
     /// Queues a call of a local caller for the forwarding queue, because another node owns its shard.

@@ -152,7 +152,8 @@ impl Statistics {
         }
         self.last_slow_check = now;
         let newly_slow = busy.filter_map(|entry| {
-            let (.., turn) = entry.activation.running()?;
+            let (.., turn) =
+                entry.activation.running().filter(|_| !entry.activation.is_workflow())?;
             let slow_at = turn.since.plus_millis(limits::STUCK_AFTER_MS);
             (last_check < slow_at && slow_at <= now).then_some((cx.shards.actor_id(entry)?, turn))
         });

@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use callboard_types::{ActorId, CallError, ErrorKind, Millis, Tick, limits};
+use callboard_proto::host::v1::{WorkflowRequest, workflow_request::Request};
+use callboard_types::{ActorId, CallError, ErrorKind, Millis, SessionId, Tick, limits};
 
 use super::{executor::Executor, round::Round, shards::Shards, table::Entry};
 use crate::{
@@ -52,6 +53,28 @@ pub(super) fn on_call(executor: &mut Executor, session: &Arc<SessionLink>, reque
     if let Some(Err(Some(error))) = result {
         tracing::debug!(session = %session.id, %error, "a turn made too many calls");
         session.close();
+    }
+}
+
+/// Passes the requests of workflow functions to their runs.
+pub(super) fn on_workflow_requests(
+    executor: &mut Executor,
+    session: SessionId,
+    requests: Vec<(WorkflowRequest, Option<Box<CallError>>)>,
+) {
+    for (request, mut rejection) in requests {
+        let Some(slot) = executor.table.slot_of_turn(request.turn_id) else { continue };
+        if let Some(Request::Call(call) | Request::Tell(call)) = &request.request
+            && let Some(target) = call.target.as_ref().filter(|target| target.key.is_empty())
+            && let Some(own) = executor.actor_id(slot)
+        {
+            let system = if target.system.is_empty() { &*own.system } else { &target.system };
+            let found = executor.cx.shards.catalog().type_of(system, &target.r#type);
+            rejection = rejection.or_else(|| found?.only_key().err().map(Box::new));
+        }
+        executor.step(slot, |actor, env, fx| {
+            actor.on_workflow_request(env, session, (request, rejection), fx);
+        });
     }
 }
 

@@ -28,7 +28,7 @@ const QUARANTINED: [(&str, &[&str]); 16] = [
 
 /// The workspace crates that each crate may depend on, apart from dev-dependencies. Top-level and test crates are not
 /// restricted.
-const MAY_USE: [(&str, &[&str]); 18] = [
+const MAY_USE: [(&str, &[&str]); 19] = [
     ("callboard-operator", &["callboard-connect-api", "callboard-http", "callboard-sdk"]),
     ("callboard-proto", &[]),
     ("callboard-types", &[]),
@@ -58,6 +58,7 @@ const MAY_USE: [(&str, &[&str]); 18] = [
     ),
     ("callboard-transport", &["callboard-proto", "callboard-types"]),
     ("callboard-query", &["callboard-proto", "callboard-schema", "callboard-types"]),
+    ("callboard-workflow", &["callboard-proto", "callboard-types"]),
     ("callboard-schema", &["callboard-proto", "callboard-types"]),
     (
         "callboard-api",
@@ -86,6 +87,7 @@ const MAY_USE: [(&str, &[&str]); 18] = [
             "callboard-statestore",
             "callboard-transport",
             "callboard-types",
+            "callboard-workflow",
         ],
     ),
 ];

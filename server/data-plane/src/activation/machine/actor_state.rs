@@ -132,6 +132,10 @@ impl ActorState {
         }
     }
 
+    pub(super) fn log_positions(&self) -> std::ops::Range<u64> {
+        self.extension.as_ref().map_or(1..1, |extension| extension.log.positions())
+    }
+
     pub(super) fn log_mut(&mut self) -> &mut ActorLog {
         &mut self.extension.get_or_insert_default().log
     }

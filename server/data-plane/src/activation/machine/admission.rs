@@ -10,7 +10,7 @@ use callboard_types::{
 use super::{
     Activation, Effect, Env, Extension, Phase, QueuedCall, Work, accepted,
     fingerprints::{fingerprint_of, is_outcome_of},
-    operate, reply_to_all, send_outcome, streams,
+    operate, reply_to_all, runs, send_outcome, streams,
 };
 use crate::{
     activation::{
@@ -44,11 +44,17 @@ impl Activation {
         replayed: bool,
         fx: &mut Vec<Effect>,
     ) -> Admission {
-        if call.action.starts_with('$') && AdminOperation::from_action(&call.action).is_none() {
+        if self.is_workflow() && replayed {
+            self.on_execution_row(env, sequence, fx);
+            return Admission::Taken;
+        }
+        let built_in = self.workflow.as_ref().and_then(|_| runs::work_of(env, &mut call));
+        let is_reserved = call.action.starts_with('$') && built_in.is_none();
+        if is_reserved && AdminOperation::from_action(&call.action).is_none() {
             return self.on_internal(env, call, fx);
         }
         self.last_used = env.now;
-        let Some(work) = work_of(env.definition, &call) else {
+        let Some(work) = built_in.or_else(|| work_of(env.definition, &call)) else {
             let error = unknown_action(env.definition, &call.action);
             if call.delivery {
                 self.cache_outcome(env, &call, &Err(error.clone()), fx);
@@ -325,6 +331,7 @@ impl Activation {
             self.busy_mut().mailbox.push_back(item);
         }
         self.retry_outcome_requests(env, fx);
+        self.load_workflow(env, fx);
         self.deactivate_after_bulk(env);
         self.settle_in_memory(env, fx);
         self.arm(env.now.plus_millis(env.definition.idle_timeout_ms), fx);

@@ -86,6 +86,7 @@ impl Activation {
         let id = id();
         let dead_letter = unsubmitted().filter_map(|settled| settled.dead_letter(&id)).collect();
         inbox_done.extend(std::mem::take(&mut self.stale_rows));
+        self.encode_workflow(env);
         let previous = self.state.submit();
         let outbox = self.outbox_rows(next_row);
         self.submitted_count = up_to;
@@ -222,6 +223,10 @@ impl Activation {
         if let Some(busy) = self.busy.as_mut().filter(|busy| busy.settled.is_empty()) {
             fx.extend(busy.parked.drain(..).map(|call| Effect::Route(Box::new(call))));
         }
+        if self.is_workflow() {
+            self.release_frames(up_to, fx);
+            self.settle_workflow(env, fx);
+        }
         self.release_if_idle(env, fx);
     }
 
@@ -284,6 +289,11 @@ impl Activation {
                 item.call.begun = true;
                 busy.mailbox.push_front(item);
             }
+        }
+        if let Some(actor) = &mut self.workflow {
+            actor.load(env.key, None, 0);
+            // The execution's row may not exist. If the stored run is active, it gets a new one.
+            self.drop_execution();
         }
         self.phase = Phase::Loading;
         self.state = ActorState::default();

@@ -24,7 +24,7 @@ use crate::{
         outcome::{StoredOutcome, StoredResult},
     },
     call::{Link, Outcome, Payload, Reply, ReplyExtras, ReplyTo},
-    deliveries::Output,
+    deliveries::{Output, awaited},
     derived::RebuildStep,
 };
 
@@ -299,6 +299,9 @@ impl Activation {
     ) {
         if undurable {
             self.state.send_changes(env, &item.call.action, &mut outputs);
+            if item.call.is_awaited() && env.definition.durability == Durability::Durable {
+                outputs.extend(awaited::reply_of_target(&item.call, &outcome));
+            }
         } else if item.change_generation().is_some() {
             outcome = outcome.map_err(changes::failed);
         }
@@ -341,7 +344,7 @@ impl Activation {
             // After any other error, the delivery is retried.
             Err(error) => error.retry() == Retry::Never && !error.is_host_mismatch(),
         };
-        if item.call.delivery && ended {
+        if item.call.delivery && ended && item.call.action != callboard_workflow::MESSAGE_ACTION {
             self.cache_outcome(env, &item.call, &outcome, fx);
         }
         if outcome.as_ref().err().is_none_or(|error| error.retry() == Retry::Never) {
@@ -356,6 +359,9 @@ impl Activation {
     /// Executes the calls at the front of the mailbox that need no host. These are default reads, which return the
     /// current state, and admin operations, which do not need an initialised actor either.
     pub(super) fn settle_in_memory(&mut self, env: Env<'_>, fx: &mut Vec<Effect>) {
+        if self.is_workflow() {
+            return self.settle_workflow(env, fx);
+        }
         self.sort_postponed(env.now);
         self.cancel_if_reader_gone(env, fx);
         while self.phase == Phase::Active

@@ -1,10 +1,12 @@
 //! The operations that an activation asks its worker to execute.
 
 use bytes::Bytes;
+use callboard_proto::host::v1::node_frame::Frame;
 use callboard_types::{ActorId, Millis, SessionId, Tick};
+use callboard_workflow::Count;
 
 use crate::{
-    activation::named_timers,
+    activation::{named_timers, run::LogRequest},
     call::{Call, Link, Outcome, ReplyTo},
     deliveries::Output,
 };
@@ -86,6 +88,17 @@ pub enum Effect {
     CountOutbox(ReplyTo),
     /// Delete the outbox row of a named timer that was replaced or cancelled.
     DropTimer(named_timers::Timer),
+    /// Send a frame to the host of a workflow's execution.
+    Frame {
+        /// The session.
+        session: SessionId,
+        /// The frame.
+        frame: Box<Frame>,
+    },
+    /// Read a log, and pass it to [`super::Activation::on_log`].
+    ReadLog(Box<LogRequest>),
+    /// Count an event of a run in the metrics.
+    CountWorkflow(Count),
     /// Drop the activation, which has no pending work. Create a new one if the actor must stay in memory.
     Deactivate,
     /// Call [`super::Activation::on_timer`] no later than this time.

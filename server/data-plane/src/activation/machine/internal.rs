@@ -18,7 +18,8 @@ use crate::{
     },
 };
 
-/// A request for the outcome of a call that has not arrived yet, or whose outcome is being looked up in the store.
+/// A request for the outcome of a call that has not arrived yet, or whose outcome is being looked up in the store. In a
+/// workflow, it can also be a call that waits for the result of the run.
 #[derive(Debug)]
 pub(super) struct OutcomeRequest {
     /// The `$outcome` call.
@@ -59,10 +60,14 @@ impl Activation {
             }
             STOP_ACTION => {
                 let id = String::from_utf8_lossy(&call.argument.data).into_owned();
-                let stopped = self.stop_call(env, &id, fx);
+                let stopped = !self.is_workflow() && self.stop_call(env, &id, fx);
                 let reply = cancel_reply(stopped);
                 fx.push(Effect::Reply { to: call.reply_to, outcome: Ok(reply) });
                 Admission::Taken
+            }
+            callboard_workflow::MESSAGE_ACTION => {
+                let text = format!("type {} is an actor, not a workflow", env.definition.name);
+                refuse(call.reply_to, CallError::new(ErrorKind::InvalidArgument, text), fx)
             }
             _ => {
                 let error = unknown_action(env.definition, &call.action);
@@ -113,6 +118,10 @@ impl Activation {
 
     /// Looks up the requested outcome, or waits if the row is not loaded or the call has not arrived.
     pub(super) fn wait_for_outcome(&mut self, env: Env<'_>, call: Call, fx: &mut Vec<Effect>) {
+        if call.action != OUTCOME_ACTION {
+            // The caller waits for the result of a run.
+            return self.keep_waiting(call, false, fx);
+        }
         let id = &call.request_id;
         let is_same_call =
             |item: &&mut QueuedCall| item.call.delivery && item.call.request_id == *id;

@@ -10,7 +10,7 @@ use crate::{
         named_timers::{ID_SUFFIX, NamedTimers, Timer},
         workflow::{NextCall, SideEffect, TimerChange, Workflow},
     },
-    call::{Call, Hop, Link, Payload, id_timestamp, inherit_principal},
+    call::{AWAITED_ID_SUFFIX, Call, Hop, Link, Payload, id_timestamp, inherit_principal},
     deliveries::{BroadcastItem, CallItem, Item, Output},
 };
 
@@ -143,11 +143,11 @@ fn check_timer(env: Env<'_>, name: &str, call: Option<&SideEffect>) -> Result<()
 }
 
 /// Builds the next call of a chain, with this actor as its caller and the metadata of the current call.
-fn next_item(
+pub(super) fn next_item(
     env: Env<'_>,
     call: &Call,
     reply: &Payload,
-    next: NextCall,
+    mut next: NextCall,
 ) -> Result<CallItem, CallError> {
     let target = in_system(env, next.target);
     let mut hops = call.hops.as_deref().cloned().unwrap_or_default();
@@ -168,6 +168,9 @@ fn next_item(
     if hops.len() > limits::HOPS_MAX {
         let text = "the chain of pipes and forwards has reached the maximum number of hops; the turn was discarded";
         return Err(CallError::new(ErrorKind::ChainTooLong, text).with("limit", limits::HOPS_MAX));
+    }
+    if call.is_awaited() {
+        next.request_id.push_str(AWAITED_ID_SUFFIX);
     }
     Ok(CallItem {
         target,

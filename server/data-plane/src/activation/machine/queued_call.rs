@@ -19,6 +19,8 @@ pub(super) enum Work {
     Init,
     /// An operator's operation on the actor.
     Admin(AdminOperation),
+    /// An action of a workflow, which the node runs itself.
+    BuiltIn { mutates: bool },
 }
 
 impl Work {
@@ -27,6 +29,7 @@ impl Work {
         match self {
             Self::Turn { read_only, .. } => !read_only,
             Self::Admin(operation) => operation.mutates(),
+            Self::BuiltIn { mutates } => mutates,
             Self::Read | Self::Init => false,
         }
     }

@@ -82,7 +82,9 @@ impl Activation {
     /// Returns the number of turns at a host, and the number at the output gate.
     #[must_use]
     pub fn turns_in_progress(&self) -> (usize, usize) {
-        self.busy.as_ref().map_or((0, 0), |busy| (busy.run.len(), busy.settled.len()))
+        // The commits of a run are not turns that a backlog has caused.
+        let at_gate = |settled: usize| if self.is_workflow() { 0 } else { settled };
+        self.busy.as_ref().map_or((0, 0), |busy| (busy.run.len(), at_gate(busy.settled.len())))
     }
 
     /// Returns the priority of the first call in the mailbox. Interval timers cannot form a backlog, and are not delayed.
@@ -183,7 +185,7 @@ impl Activation {
         let Some(busy) = self.busy.as_ref() else { return false };
         let fronts = [
             busy.settled.front().map(|settled| &settled.item),
-            busy.run.front().map(|running| &running.item),
+            busy.run.front().map(|running| &running.item).filter(|_| !self.is_workflow()),
             busy.mailbox.front(),
         ];
         let oldest = fronts.into_iter().flatten().map(|item| item.arrived).min();
@@ -198,7 +200,7 @@ impl Activation {
         let needs_host = |item: &QueuedCall| match item.work {
             Work::Turn { .. } => item.timer.is_none() && item.not_before <= now,
             Work::Read | Work::Admin(_) => self.init.is_pending() && self.phase == Phase::Active,
-            Work::Init => false,
+            Work::Init | Work::BuiltIn { .. } => false,
         };
         let pauses = busy.paused_until(now).is_some() || self.init.delayed_until(now).is_some();
         busy.run.iter().any(|running| needs_host(&running.item))
@@ -223,7 +225,7 @@ impl Activation {
             Some(_) if !env.hosted || unserved => Condition::NoHost,
             Some(next) if pauses || next.not_before > env.now => Condition::Retrying,
             Some(_) => Condition::Queued,
-            None if !busy.waits.is_empty() => Condition::PassedOn,
+            None if !busy.waits.is_empty() && !self.is_workflow() => Condition::PassedOn,
             None => Condition::Idle,
         }
     }

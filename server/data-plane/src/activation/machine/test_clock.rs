@@ -33,10 +33,11 @@ impl Activation {
     pub fn unfinished_call(&self, now: Tick) -> Option<&Call> {
         let busy = self.busy.as_ref()?;
         let may_run = self.init.delayed_until(now).is_none();
-        (busy.run.iter().map(|running| &running.item))
+        let is_parked = self.workflow_run().is_some_and(|run| run.is_parked());
+        (busy.run.iter().map(|running| &running.item).filter(|_| !is_parked))
             .chain(busy.settled.iter().map(|settled| &settled.item))
             .chain(busy.mailbox.iter().filter(|item| may_run && item.not_before <= now))
-            .find(|item| is_background(item))
+            .find(|item| is_background(item) || self.is_workflow())
             .map(|item| &*item.call)
     }
 

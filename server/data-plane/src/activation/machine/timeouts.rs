@@ -31,6 +31,7 @@ impl Activation {
             self.outcome_cache = self.outcome_cache.take().filter(|cache| !cache.is_empty());
         }
         self.renew_outcomes(env, fx);
+        self.poll_execution(env, fx);
         self.expire_turn(env, fx);
         self.expire_calls(env, fx);
         self.fire_timers(env);
@@ -43,7 +44,8 @@ impl Activation {
         if self.is_busy() || self.is_loading() {
             next = next.min(self.next_deadline(env));
         } else {
-            self.release_if_idle(env, fx);
+            self.busy = None;
+            self.outcomes.shrink();
             let idle_at = self.last_used.plus_millis(env.definition.idle_timeout_ms);
             // An actor with cached outcomes stays in memory, because eviction would lose them.
             let is_needed = env.keep_in_memory
@@ -55,7 +57,8 @@ impl Activation {
             if idle && !self.outcomes.save_confirmed() {
                 return WakeResult::Evict;
             }
-            next = next.min(idle_at.max(env.now.plus_millis(IDLE_RECHECK_MS)));
+            let check_at = env.now.plus_millis(IDLE_RECHECK_MS);
+            next = next.min(if idle_at > env.now { idle_at } else { check_at });
         }
         if next != Tick::NEVER {
             self.arm(next, fx);
@@ -84,9 +87,10 @@ impl Activation {
     }
 
     /// Returns when the running turn times out, or [`Tick::NEVER`] if no turn is running or the turn is blocked by its
-    /// reader.
+    /// reader. A run enforces the timeouts of its execution itself.
     pub(super) fn turn_deadline(&self, env: Env<'_>) -> Tick {
-        let busy = self.busy.as_ref().filter(|busy| !busy.is_blocked_by_reader());
+        let busy =
+            self.busy.as_ref().filter(|busy| !busy.is_blocked_by_reader() && !self.is_workflow());
         let head = busy.and_then(|busy| Some((busy.head_since, busy.run.front()?)));
         head.map_or(Tick::NEVER, |(since, head)| {
             since.plus_millis(env.turn_timeout_ms(&head.item.call.action))
@@ -113,6 +117,7 @@ impl Activation {
         let unserved =
             self.blocking_error.as_deref().filter(|error| error.kind == ErrorKind::NoHost);
         let not_run_error = match unserved {
+            _ if self.workflow.is_some() => deadline("before the call was run"),
             _ if !env.hosted => no_host(env),
             Some(unserved) => unserved.clone(),
             None => deadline("before the call was run"),
@@ -132,9 +137,12 @@ impl Activation {
                 fx.push(Effect::CancelTurn { session, turn_id: running.turn_id });
             }
         }
-        let chain_error = deadline(
-            "before the target of a pipe or forward had replied; the call may still be applied",
-        );
+        let chain_error = deadline(match self.workflow {
+            Some(_) => "before the run had finished; the run continues",
+            None => {
+                "before the target of a pipe or forward had replied; the call may still be applied"
+            }
+        });
         let late = busy.waits.extract_if(.., |wait| wait.call.deadline <= env.now);
         fx.extend(late.map(|wait| Effect::Reply {
             to: wait.call.reply_to,

@@ -1,6 +1,7 @@
 //! Sends runs of turns to hosts and processes their results.
 
 use bytes::Bytes;
+use callboard_proto::host::v1::WorkflowExecution;
 use callboard_statestore::StateBlob;
 use callboard_types::{CallError, ErrorKind, SessionId, Tick, limits};
 
@@ -71,6 +72,8 @@ pub struct TurnView<'a> {
     pub deadline: Tick,
     /// The initial flow-control window in bytes, or 0 if the turn has no stream reader.
     pub window_bytes: u32,
+    /// Set if the turn executes a workflow function.
+    pub execution: Option<&'a WorkflowExecution>,
 }
 
 impl Activation {
@@ -84,6 +87,12 @@ impl Activation {
         self.settle_in_memory(env, fx);
         if self.phase != Phase::Active {
             return 0;
+        }
+        if self.is_workflow() {
+            if self.busy.is_some() {
+                self.release_if_idle(env, fx);
+            }
+            return usize::from(self.is_execution_ready(env));
         }
         self.start_timers(env, fx);
         if self.busy.as_ref().is_some_and(|busy| !busy.run.is_empty()) {
@@ -170,6 +179,7 @@ impl Activation {
             read_only: matches!(running.item.work, Work::Turn { read_only: true, .. }),
             deadline: running.item.latest_deadline(),
             window_bytes: if is_read { limits::TURN_WINDOW_BYTES } else { 0 },
+            execution: self.workflow.as_ref().and_then(|actor| actor.execution.as_ref()),
         })
     }
 
@@ -193,6 +203,9 @@ impl Activation {
     #[must_use]
     pub fn run_state(&self) -> (Option<&StateBlob>, &Bytes) {
         static NO_TAGS: Bytes = Bytes::new();
+        if self.is_workflow() {
+            return (None, &NO_TAGS);
+        }
         let Some(generation) = self.busy.as_ref().and_then(|busy| busy.run_generation) else {
             return self.state();
         };
@@ -229,6 +242,10 @@ impl Activation {
             None => return ResultStatus::Stale,
             Some(0) => {}
             Some(_) => return ResultStatus::OutOfOrder,
+        }
+        if self.workflow.is_some() {
+            self.end_execution(env, Some(end), true, fx);
+            return ResultStatus::Accepted;
         }
         busy.close_window(&end);
         let running = busy.run.pop_front().expect("the position is 0");
@@ -275,6 +292,9 @@ impl Activation {
             return;
         };
         let Some(head) = busy.run.front_mut() else { return };
+        if self.workflow.is_some() {
+            return self.end_execution(env, None, true, fx);
+        }
         let is_stopped = head.item.stopped;
         let gives_up = is_stopped || head.item.attempts >= limits::TURN_ATTEMPTS_MAX;
         let delays_retry = !gives_up && is_last_attempt(head.item.attempts);
@@ -321,6 +341,9 @@ impl Activation {
     ) {
         let Some(busy) = self.busy.as_mut().filter(|busy| busy.session == session) else { return };
         let Some(head) = busy.run.front().filter(|head| head.turn_id == turn_id) else { return };
+        if self.workflow.is_some() {
+            return self.end_execution(env, None, false, fx);
+        }
         if head.item.stopped {
             return self.on_run_lost(env, session, fx);
         }
@@ -345,6 +368,9 @@ impl Activation {
             && busy.run.iter().any(|running| running.turn_id == turn_id)
         {
             busy.head_since = env.now;
+            if let Some(run) = self.workflow.as_mut().and_then(|actor| actor.run_mut()) {
+                run.on_heartbeat(env.now);
+            }
         }
     }
 
@@ -426,7 +452,7 @@ fn count_ready(env: Env<'_>, busy: &PendingWork, unswitched: Option<u64>) -> usi
                 return if ready == 0 { usize::from(undurable == 0) } else { ready };
             }
             Work::Turn { .. } => ready += 1,
-            Work::Read | Work::Init | Work::Admin(_) => break,
+            Work::Read | Work::Init | Work::Admin(_) | Work::BuiltIn { .. } => break,
         }
     }
     ready

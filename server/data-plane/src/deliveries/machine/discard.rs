@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
-use callboard_types::{ActorId, Millis};
+use callboard_types::{ActorId, CallError, ErrorKind, Millis};
 
 use super::{Deliveries, Effect, Now, Row, State};
 use crate::{catalog::TypeShard, deliveries::Item};
@@ -60,6 +60,18 @@ impl Deliveries {
         self.recount_absent(place, now);
     }
 
+    /// Discards the attempt or the delay of a head that has become the reply to a run, and sends that reply.
+    pub(super) fn send_answer(&mut self, queue: usize) {
+        let target_queue = self.queues.get_mut(queue);
+        target_queue.forget_head();
+        match std::mem::replace(&mut target_queue.state, State::Ready) {
+            State::InFlight(ticket) => drop(self.flights.entry(ticket).and_modify(|it| *it = None)),
+            State::Paused(at) => drop(self.pauses.remove(&(at, queue))),
+            State::Ready | State::Idle => return,
+        }
+        self.ready.push_back(queue);
+    }
+
     /// Discards the matching rows of a queue. A matching head that is in flight is dropped when its attempt ends.
     fn discard_in(
         &mut self,
@@ -68,6 +80,17 @@ impl Deliveries {
         now: Now,
         fx: &mut Vec<Effect>,
     ) {
+        let text = "the call was discarded, because its actor was purged";
+        let discarded = Err(CallError::new(ErrorKind::OutcomeUnknown, text));
+        let mut has_new_head = false;
+        for (at, row) in self.queues.get_mut(queue).rows.iter_mut().enumerate() {
+            has_new_head |= matches(row) && row.answer(&discarded) && at == 0;
+        }
+        if has_new_head {
+            self.send_answer(queue);
+        }
+        // The row of an awaited call stays until its run has the error.
+        let matches = |row: &Row| row.answered.is_none() && matches(row);
         let target_queue = self.queues.get_mut(queue);
         if !target_queue.rows.iter().any(&matches) {
             return;

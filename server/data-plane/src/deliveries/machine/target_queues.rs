@@ -3,10 +3,16 @@
 use std::collections::{BTreeSet, VecDeque};
 
 use callboard_types::{ActorId, ErrorKind, Millis, Tick, shard::key_hash};
+use callboard_workflow::MESSAGE_ACTION;
 use hashbrown::HashMap;
 use slab::Slab;
 
-use crate::{catalog::TypeShard, deliveries::Item};
+use super::RESTAMPED_AGE_MS;
+use crate::{
+    call::Outcome,
+    catalog::TypeShard,
+    deliveries::{Item, awaited, confirm::Confirmation},
+};
 
 /// How long an attempt may run before its queue counts as stalled, in milliseconds.
 const STALLED_AFTER_MS: u64 = 1_000;
@@ -65,11 +71,29 @@ pub(super) struct Row {
     pub(super) due_at: Millis,
     pub(super) item: Item,
     pub(super) bytes: usize,
+    /// The stored call, if it has ended and `item` is the reply to the workflow that waits for it.
+    pub(super) answered: Option<Item>,
 }
 
 impl Row {
     pub(super) fn new(sequence: Option<u64>, due_at: Millis, item: Item) -> Self {
-        Self { sequence, due_at, bytes: item.size(), item }
+        Self { sequence, due_at, bytes: item.size(), item, answered: None }
+    }
+
+    /// Replaces an awaited call with the reply to its run. Returns false if no reply is needed.
+    pub(super) fn answer(&mut self, outcome: &Outcome) -> bool {
+        let Some(reply) = awaited::reply_of_sender(&self.item, outcome) else { return false };
+        self.answered = Some(std::mem::replace(&mut self.item, reply));
+        true
+    }
+
+    /// Returns the confirmation that the target needs once the row is deleted.
+    pub(super) fn confirmation(&self, now: Millis) -> Option<(ActorId, Confirmation)> {
+        let Item::Call(call) = self.answered.as_ref().unwrap_or(&self.item) else { return None };
+        let restamped = call.created_at.plus(RESTAMPED_AGE_MS) < now;
+        let confirmed = || Confirmation { request_id: call.request_id.clone(), restamped };
+        // The messages of workflows are idempotent, and leave no marker.
+        (call.action != MESSAGE_ACTION).then(|| (call.target.clone(), confirmed()))
     }
 }
 

@@ -9,7 +9,7 @@ use callboard_types::{CallError, ErrorKind, Millis, limits};
 
 use crate::{
     activation::{
-        log::{LogImport, decode_entry, encode_entries},
+        log::{LogImport, decode_entry, encode_entries, encode_entry},
         machine::Extension,
         operate::{AdminOperation, octets},
         outcome::Outcomes,
@@ -73,13 +73,15 @@ pub(super) async fn import(
     }
     let first = request.entries.first().map_or(0, |entry| entry.position);
     let entries = request.entries.into_iter();
-    let (times, values): (Vec<_>, _) =
+    let (times, values): (Vec<_>, Vec<_>) =
         entries.map(|it| (Millis(it.time_ms), convert::payload_from_proto(it.value))).unzip();
-    let import = LogImport {
-        after: request.after,
-        first,
-        entries: times.into_iter().zip(encode_entries(values)?).collect(),
+    // An entry of a journal holds a whole argument or result, so it can exceed the limit for other logs.
+    let values = match route.actor_type.definition.is_workflow() {
+        true => values.into_iter().map(encode_entry).collect(),
+        false => encode_entries(values)?,
     };
+    let import =
+        LogImport { after: request.after, first, entries: times.into_iter().zip(values).collect() };
     let argument = octets(postcard::to_stdvec(&import).expect("plain data always encodes"));
     let replies = actors.run_on_all(AdminOperation::ImportLog, vec![(route, argument)]).await?;
     let position = replies.first().and_then(|reply| reply.payload.data.first_chunk());

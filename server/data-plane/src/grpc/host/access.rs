@@ -3,10 +3,11 @@
 
 use std::collections::HashSet;
 
+use callboard_proto::host::v1::WorkflowRequest;
 use callboard_transport::auth::AuthContext;
 use callboard_types::{ActorId, CallError, Caller, Permission, Target};
 
-use crate::activation::workflow::Workflow;
+use crate::{activation::workflow::Workflow, grpc::convert::called_by};
 
 /// A host's principal and hosted types, which determine what its actors may call.
 pub(super) struct HostAccess<'a> {
@@ -29,6 +30,11 @@ impl HostAccess<'_> {
         }
         let resource = Target::actor(&target.system, &target.actor_type, &target.key);
         self.auth.check_for(Permission::Call, &resource.action(action))
+    }
+
+    /// Validates and authorises the call that a workflow function requests, if it requests one.
+    pub(super) fn check_request(&self, request: &WorkflowRequest) -> Result<(), CallError> {
+        called_by(request)?.map_or(Ok(()), |(target, action)| self.check(&target, action))
     }
 
     /// Authorises all calls in a turn's workflow.

@@ -4,7 +4,8 @@ use std::{collections::HashSet, sync::Arc};
 
 use callboard_proto::host::v1::{
     ConnectRequest, Drained, HostFrame, NodeFrame, Ping, Register, Registered, TurnCall,
-    TurnCallResult, TurnResult, host_frame::Frame as FromHost, node_frame::Frame, turn_call_result,
+    TurnCallResult, TurnResult, WorkflowRequest, host_frame::Frame as FromHost, node_frame::Frame,
+    turn_call_result,
 };
 use callboard_transport::auth::AuthContext;
 use callboard_types::{CallError, limits};
@@ -46,6 +47,8 @@ struct FramesByWorker {
     calls: Vec<Vec<SessionCall>>,
     /// Streamed messages for all workers. They are not grouped because most sessions never send any.
     messages: Vec<StreamedMessage>,
+    /// The requests of workflow functions, likewise.
+    requests: Vec<(WorkflowRequest, Option<Box<CallError>>)>,
 }
 
 impl Reader {
@@ -136,6 +139,10 @@ impl Reader {
                         self.flush_calls(worker, &mut sorted).await;
                     }
                 }
+                Some(FromHost::WorkflowRequest(request)) => {
+                    let rejection = self.host_access().check_request(&request).err().map(Box::new);
+                    sorted.requests.push((*request, rejection));
+                }
                 Some(FromHost::Register(register)) => self.register(register).await,
                 Some(FromHost::Credit(credit)) => {
                     self.link.set_credits(credit.turns.min(limits::CREDITS_MAX));
@@ -204,7 +211,7 @@ impl Reader {
     }
 
     async fn flush_results(&self, worker: usize, sorted: &mut FramesByWorker) {
-        // A turn's messages come before its result.
+        // A turn's messages and requests come before its result.
         let workers = self.hosts.router.workers();
         let for_worker =
             sorted.messages.extract_if(.., |one| workers.of_turn(one.turn_id) == worker);
@@ -212,6 +219,13 @@ impl Reader {
         if !messages.is_empty() {
             let session = Arc::clone(&self.link);
             workers.send(worker, Message::Yielded { session, messages }).await;
+        }
+        let for_worker =
+            sorted.requests.extract_if(.., |it| workers.of_turn(it.0.turn_id) == worker);
+        let requests: Vec<_> = for_worker.collect();
+        if !requests.is_empty() {
+            let session = self.link.id;
+            workers.send(worker, Message::WorkflowRequests { session, requests }).await;
         }
         let results = std::mem::take(&mut sorted.results[worker]);
         if results.is_empty() {

@@ -277,6 +277,7 @@ fn check(
             )));
         }
         options::add_declarations(descriptors.pool(), &mut given)?;
+        convert::expand_workflow(&catalog.view, &mut given)?;
         let declarations = Declarations::read(&given, descriptors.pool(), catalog.is_encrypted)
             .map_err(|error| of_type(&given.name, error))?;
         let settings = convert::host_settings(&given)?;

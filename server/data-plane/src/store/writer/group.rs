@@ -68,6 +68,11 @@ impl Group {
         self.jobs += 1;
         self.bytes += job.bytes();
         let recipients = (worker, job.slot, job.what);
+        if let Some(row) = job.inbox_row {
+            // The result of the actor's commit stands for both.
+            self.of_inbox.push((worker, Slot::NONE, WriteKind::Accepted(row.sequence)));
+            self.batch.inbox.push(*row);
+        }
         match job.payload {
             WritePayload::Restarted | WritePayload::Barrier(_) => {}
             WritePayload::Inbox(row) => {

@@ -35,11 +35,13 @@ pub struct WriteJob {
     /// The position of the job in the order in which the writer received its jobs.
     pub(super) number: u64,
     pub(super) topics: IndexTopics,
+    /// A row that the same transaction inserts.
+    pub(super) inbox_row: Option<Box<InboxInsert>>,
 }
 
 impl WriteJob {
     fn new(slot: Slot, what: WriteKind, payload: WritePayload) -> Self {
-        Self { slot, what, payload, number: 0, topics: IndexTopics::default() }
+        Self { slot, what, payload, number: 0, topics: IndexTopics::default(), inbox_row: None }
     }
 
     /// Creates a job that notifies `to` when all earlier jobs have ended.
@@ -49,6 +51,10 @@ impl WriteJob {
 
     pub(crate) fn with_topics(self, topics: IndexTopics) -> Self {
         Self { topics, ..self }
+    }
+
+    pub(crate) fn with_inbox_row(self, inbox_row: Option<Box<InboxInsert>>) -> Self {
+        Self { inbox_row, ..self }
     }
 
     /// Creates a job that commits an actor's turns.

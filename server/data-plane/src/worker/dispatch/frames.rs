@@ -19,6 +19,9 @@ use crate::{
     workers::Slot,
 };
 
+/// The timeout that a host is given for a workflow's execution. It is close to the longest that JavaScript's timers support.
+const EXECUTION_TIMEOUT_MS: u64 = 2_000_000_000;
+
 /// Queues the activation's current run for a session.
 pub(super) fn send_run(
     cx: &mut Context,
@@ -55,7 +58,10 @@ fn encode_turn(
     stats: &Statistics,
 ) -> Turn {
     let call = turn.call;
-    let timeout_ms = turn.deadline.millis_after(env.now).min(env.turn_timeout_ms(&call.action));
+    let timeout_ms = match turn.execution {
+        Some(_) => EXECUTION_TIMEOUT_MS,
+        None => turn.deadline.millis_after(env.now).min(env.turn_timeout_ms(&call.action)),
+    };
     let lineage = call.lineage.as_ref();
     let mut metadata = call.metadata.clone();
     if let Some(ids) = stats.span_ids(call, turn.attempt, [&env.definition.name, env.key]) {
@@ -82,5 +88,6 @@ fn encode_turn(
         revision: turn.revision,
         read_only: turn.read_only,
         window_bytes: turn.window_bytes,
+        execution: turn.execution.cloned(),
     }
 }

@@ -53,7 +53,7 @@ pub(super) enum ReserveError {
 /// is skipped if no candidate would pass it.
 ///
 /// 1. The host supports the version of the actor's state.
-/// 2. The session is not the one to avoid.
+/// 2. The session is not the one to avoid. For a workflow, it does not have the same version either.
 /// 3. The host has the version that the rollout assigns to the actor.
 ///
 /// The remaining session with the lowest [load](SessionLink::load) is chosen.
@@ -76,6 +76,11 @@ pub(super) fn reserve(
     if offers.len() > 1 {
         prefer(&mut offers, |offer| offer.settings.state_version >= wanted.state_version);
         prefer(&mut offers, |offer| offer.link.id != wanted.avoided);
+        if let Some(avoided) = actor_type.session(wanted.avoided)
+            && actor_type.runtime.definition.is_workflow()
+        {
+            prefer(&mut offers, |offer| offer.link.info.version != avoided.info.version);
+        }
         // Other workers change the loads, and a sort may panic if its keys change.
         offers.sort_by_cached_key(|offer| offer.link.load());
     }

@@ -1,0 +1,235 @@
+//! The built-in actions of a workflow, and the messages between its actors.
+
+use callboard_types::{
+    CallError, ErrorKind, Millis, TypeDefinition,
+    access::PRINCIPAL_ENTRY,
+    limits,
+    workflows::{self, *},
+};
+use callboard_workflow::{
+    Context, LIMITER_PREFIX, Limiter, MESSAGE_ACTION, Message, Run, Start, Value, Waiter, fork,
+};
+use serde::{Deserialize, de::DeserializeOwned};
+use serde_json::json;
+
+use super::{Role, WorkflowActor};
+use crate::{
+    call::{Call, generate_id},
+    deliveries::awaited::{WAITER_ENTRY, value_of},
+    transcode::{JSON, has_content_type},
+};
+
+/// The successful result of an action.
+#[derive(Debug)]
+pub(in crate::activation) enum Answer {
+    Reply(Value),
+    /// The caller waits for the run's outcome.
+    Wait,
+    /// The call is passed on to `start` of the run with this id.
+    Start(String),
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+struct Cancellation {
+    reason: Option<String>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Fork {
+    from: String,
+    before: String,
+}
+
+/// Returns true if the action's outcome is stored for retries, or `None` if the workflow has no such action. The other
+/// actions are idempotent.
+pub(in crate::activation) fn is_deduplicated(
+    definition: &TypeDefinition,
+    action: &str,
+) -> Option<bool> {
+    if matches!(action, RUN | RESULT | STATUS | MESSAGE_ACTION) {
+        return Some(false);
+    }
+    let is_known = definition.actions.contains_key(action)
+        || workflows::is_undeclared_signal(definition.actions.keys().map(String::as_str), action);
+    (is_known && action != EXECUTE).then_some(true)
+}
+
+/// Runs a call. `seed` differs from that of every earlier call that has created a run with this id.
+pub(in crate::activation) fn handle(
+    actor: &mut WorkflowActor,
+    cx: &mut Context<'_>,
+    call: &Call,
+    seed: &str,
+) -> Result<Answer, CallError> {
+    let id = cx.actor[2];
+    let action = call.action.as_str();
+    let none = |()| Answer::Reply(Value::default());
+    check(actor, id, call)?;
+    match action {
+        MESSAGE_ACTION => return on_message(actor, cx, call, seed).map(none),
+        START_NEW => return new_id(id, &generate_id(Millis(cx.now.wall))).map(Answer::Start),
+        START | RUN => {
+            let input = value_of(call.argument.clone());
+            let is_new = start(actor, cx, (call, input), None, seed)?;
+            return Ok(if action == RUN { Answer::Wait } else { started(actor, id, is_new) });
+        }
+        FORK => return start_fork(actor, cx, call, seed).map(|()| started(actor, id, true)),
+        _ => {}
+    }
+    let run = actor.run_mut().ok_or_else(|| unknown_run(cx.actor))?;
+    let by = call.metadata.get(PRINCIPAL_ENTRY).map_or("", String::as_str);
+    let reason = || argument(call).map(|it: Cancellation| it.reason.unwrap_or_default());
+    match action {
+        RESULT => Ok(Answer::Wait),
+        STATUS => Ok(Answer::Reply(run.state().summary(id))),
+        CANCEL => run.cancel(cx, &reason()?, by).map(none),
+        TERMINATE => run.terminate(cx, &reason()?, by).map(none),
+        RETRY => run.retry(cx, by).map(none),
+        _ => {
+            let name = action.strip_prefix(SIGNAL_PREFIX).unwrap_or(action);
+            let stored = run.signal(cx, name, value_of(call.argument.clone()), by);
+            stored.map(none).map_err(|error| match error.kind {
+                ErrorKind::QuotaExceeded => retried_if_delivery(call, error),
+                _ => error,
+            })
+        }
+    }
+}
+
+fn check(actor: &WorkflowActor, id: &str, call: &Call) -> Result<(), CallError> {
+    let action = call.action.as_str();
+    if let Role::Unusable(problem) = &actor.role {
+        let text = format!("the run {id:?} cannot be used, because {problem}");
+        return Err(retried_if_delivery(call, CallError::new(ErrorKind::RunBlocked, text)));
+    }
+    // The gateway checks the permission only for direct calls.
+    if OPERATOR_ACTIONS.contains(&action) && call.delivery && call.lineage.is_none() {
+        let text = format!("the action {action} cannot be scheduled; call it directly");
+        return Err(CallError::new(ErrorKind::PermissionDenied, text));
+    }
+    if matches!(action, RUN | RESULT) && call.delivery {
+        let text = format!(
+            "the action {action} needs a caller that waits for it. Use `start`, or in a workflow use `child`"
+        );
+        return Err(CallError::new(ErrorKind::InvalidArgument, text));
+    }
+    Ok(())
+}
+
+/// Makes the sender of a delivery keep it, and try again later.
+fn retried_if_delivery(call: &Call, error: CallError) -> CallError {
+    CallError { kind: if call.delivery { ErrorKind::MailboxFull } else { error.kind }, ..error }
+}
+
+pub(in crate::activation) fn unknown_run([_, workflow, id]: [&str; 3]) -> CallError {
+    let text = format!(
+        "the workflow {workflow} has no run {id:?}: it was never started, was deleted, or its retention has ended"
+    );
+    CallError::new(ErrorKind::UnknownRun, text)
+}
+
+fn check_id(id: &str) -> Result<(), CallError> {
+    if !id.starts_with(LIMITER_PREFIX) && id.len() <= limits::KEY_BYTES_MAX {
+        return Ok(());
+    }
+    let limit = limits::KEY_BYTES_MAX;
+    let text =
+        format!("a run's id must have at most {limit} bytes, and not begin with {LIMITER_PREFIX}");
+    Err(CallError::new(ErrorKind::InvalidActorKey, text))
+}
+
+fn new_id(prefix: &str, unique: &str) -> Result<String, CallError> {
+    let id = format!("{prefix}-{unique}");
+    check_id(&id).map(|()| id)
+}
+
+fn started(actor: &WorkflowActor, id: &str, is_new: bool) -> Answer {
+    let status = actor.run().map(|run| run.state().status);
+    Answer::Reply(Value::json(&json!({"id": id, "status": status, "created": is_new})))
+}
+
+/// Starts the run or joins it. Returns true if it is new.
+fn start(
+    actor: &mut WorkflowActor,
+    cx: &mut Context<'_>,
+    (call, input): (&Call, Value),
+    parent: Option<Waiter>,
+    seed: &str,
+) -> Result<bool, CallError> {
+    check_id(cx.actor[2])?;
+    if let Some(run) = actor.run_mut() {
+        return run.join(cx, &input, parent).map(|()| false);
+    }
+    let metadata = call.metadata.clone().into_iter().filter(|it| it.0 != WAITER_ENTRY).collect();
+    actor.role =
+        Role::Run(Run::start(cx, Start { input, metadata, parent, seed: seed.to_owned() }).into());
+    Ok(true)
+}
+
+/// Returns the id of the run that a call forks.
+pub(super) fn fork_source(call: &Call) -> Option<String> {
+    let request: Fork = (call.action == FORK).then(|| argument(call).ok())??;
+    check_id(&request.from).ok().map(|()| request.from)
+}
+
+fn start_fork(
+    actor: &mut WorkflowActor,
+    cx: &mut Context<'_>,
+    call: &Call,
+    seed: &str,
+) -> Result<(), CallError> {
+    let request: Fork = argument(call)?;
+    check_id(cx.actor[2]).and(check_id(&request.from))?;
+    let Some((_, journal)) = actor.source.take().filter(|_| actor.run().is_none()) else {
+        let text =
+            format!("the run {:?} already exists; choose another id for the fork", cx.actor[2]);
+        return Err(CallError::new(ErrorKind::RunConflict, text));
+    };
+    let journal = journal.map_err(|error| {
+        let text = format!("the journal of the run {:?} cannot be read: {error}", request.from);
+        CallError::new(ErrorKind::InvalidArgument, text)
+    })?;
+    actor.role = Role::Run(fork(cx, (&request.from, journal), &request.before, seed)?.into());
+    Ok(())
+}
+
+fn on_message(
+    actor: &mut WorkflowActor,
+    cx: &mut Context<'_>,
+    call: &Call,
+    seed: &str,
+) -> Result<(), CallError> {
+    let message =
+        serde_json::from_slice(&call.argument.data).map_err(|error| invalid(call, &error))?;
+    if matches!((&actor.role, &message), (Role::Absent, Message::Acquire(_))) {
+        actor.role = Role::Limiter(Limiter::default());
+    }
+    match (&mut actor.role, message) {
+        (_, Message::StartChild(parent, input)) => {
+            start(actor, cx, (call, input), Some(parent), seed)?;
+        }
+        (Role::Run(run), message) => run.on_message(cx, message),
+        (Role::Limiter(limiter), message) => limiter.on_message(cx, message)?,
+        (_, Message::Grant(permit)) => {
+            cx.changes.calls.push(Message::Decline(permit.ticket).to(permit.actor));
+        }
+        _ => {}
+    }
+    Ok(())
+}
+
+/// Reads the JSON argument of a built-in action. A protobuf service calls these actions without one.
+fn argument<T: DeserializeOwned + Default>(call: &Call) -> Result<T, CallError> {
+    if call.argument.data.is_empty() || !has_content_type(&call.argument.content_type, JSON) {
+        return Ok(T::default());
+    }
+    let parsed: Result<Option<T>, _> = serde_json::from_slice(&call.argument.data);
+    parsed.map(Option::unwrap_or_default).map_err(|error| invalid(call, &error))
+}
+
+fn invalid(call: &Call, error: &serde_json::Error) -> CallError {
+    let text = format!("the argument of {} is invalid: {error}", call.action);
+    CallError::new(ErrorKind::InvalidArgument, text)
+}

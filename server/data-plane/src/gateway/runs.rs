@@ -1,0 +1,30 @@
+//! The additional checks of a client's call to a workflow.
+
+use callboard_transport::auth::AuthContext;
+use callboard_types::{
+    CallError, Permission, Target,
+    workflows::{FORK, OPERATOR_ACTIONS, SIGNAL_PREFIX},
+};
+
+use crate::catalog::TypeRuntime;
+
+pub(super) fn check(
+    auth: &AuthContext,
+    workflow: &TypeRuntime,
+    id: &str,
+    action: &str,
+) -> Result<(), CallError> {
+    let view = &workflow.view;
+    if OPERATOR_ACTIONS.contains(&action) {
+        let run = Target::actor(&view.system, &view.name, id).action(action);
+        auth.check_for(Permission::Operate, &run)?;
+    }
+    if action == FORK {
+        // A fork reveals the journal of any other run.
+        auth.check_for(Permission::View, &Target::of_type(&view.system, &view.name))?;
+    }
+    if action.starts_with(SIGNAL_PREFIX) {
+        workflow.usage().check_log_growth()?;
+    }
+    Ok(())
+}

@@ -1,0 +1,87 @@
+//! Replays a copy of a stored run against a host, without starting any operation.
+
+use callboard_proto::{
+    host::v1::{Turn, TurnResult, WorkflowRequest, node_frame::Frame, turn_result::Outcome},
+    types::v1 as pb,
+};
+use callboard_types::{Tick, workflows::EXECUTE};
+
+use crate::{Blocked, Context, Entry, Now, Run, RunState, Value};
+
+/// The replay of one run for `callboard types check`. It uses the node's own state machine, so it cannot judge differently.
+#[derive(Debug)]
+pub struct ReplayCheck {
+    run: Run,
+}
+
+impl ReplayCheck {
+    /// Starts a replay. Returns the turn to send, unless the journal cannot be used.
+    #[must_use]
+    pub fn start(
+        mut state: RunState,
+        journal: Vec<Entry>,
+        turn_id: u64,
+        now: Tick,
+    ) -> (Self, Option<Turn>) {
+        state.unblock();
+        state.active = true;
+        // An undecodable input must count as a problem of the code.
+        state.restarts += 1;
+        let mut run = Run::load(state);
+        let mut cx = context(now);
+        run.begin_read();
+        run.on_journal(&mut cx, Ok(journal));
+        run.make_dry_run();
+        run.advance(&mut cx);
+        let turn = run.ready().map(|(Value(input), metadata)| Turn {
+            turn_id,
+            action: EXECUTE.into(),
+            payload: (*input != pb::Payload::default()).then(|| input.clone()),
+            metadata: metadata.clone().into_iter().collect(),
+            attempt: 1,
+            ..Turn::default()
+        });
+        let execution = run.on_dispatched(&cx, turn_id);
+        (Self { run }, turn.map(|turn| Turn { execution, ..turn }))
+    }
+
+    /// Handles a request, or with `None` only the passing of time. Returns the frames for the host.
+    pub fn advance(&mut self, request: Option<WorkflowRequest>, now: Tick) -> Vec<Frame> {
+        let mut cx = context(now);
+        if let Some(request) = request {
+            self.run.on_request(&mut cx, request, None);
+        }
+        self.run.advance(&mut cx);
+        cx.changes.frames
+    }
+
+    /// Handles the end of the turn.
+    pub fn on_result(&mut self, result: TurnResult, now: Tick) {
+        let cx = &mut context(now);
+        match result.outcome {
+            Some(Outcome::Reply(value)) => self.run.on_result(cx, Ok(Value(value)), String::new()),
+            Some(Outcome::Error(error)) => self.run.on_result(cx, Err(error), result.stack_trace),
+            Some(Outcome::Cancelled(_)) | None => self.run.on_interrupted(cx, true),
+        }
+    }
+
+    /// Returns the latest time at which [`advance`](Self::advance) must be called.
+    #[must_use]
+    pub fn next_wake(&self, now: Tick) -> Tick {
+        self.run.next_wake(now)
+    }
+
+    /// Returns the result once the replay has ended. The caller must then cancel the turn.
+    #[must_use]
+    pub fn result(&self) -> Option<Result<(), Box<Blocked>>> {
+        let state = self.run.state();
+        let unfinished =
+            || Blocked::new("HOST_FAILED", "the program did not finish the replay".into());
+        let problem = || state.blocked.clone().or_else(|| state.active.then(unfinished));
+        self.run.turn_id().is_none().then(|| problem().map_or(Ok(()), Err))
+    }
+}
+
+fn context(tick: Tick) -> Context<'static> {
+    Context { now: Now { tick, ..Now::default() }, is_crowded: true, ..Context::default() }
+}

@@ -1,0 +1,106 @@
+//! The conditions under which a state machine handles one input, and the changes that result.
+
+use bytes::Bytes;
+use callboard_proto::host::v1::node_frame::Frame;
+use callboard_types::Tick;
+
+use crate::{
+    journal::Entry,
+    message::{Message, Outgoing},
+    state::Status,
+    value::Address,
+};
+
+/// The longest wait, in milliseconds: a thousand years. Every database can store the resulting time.
+const WAIT_MAX_MS: u64 = 1_000 * 365 * 24 * 3_600 * 1_000;
+
+/// The current time.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Now {
+    /// The cluster time with the test clock's offset, in Unix milliseconds.
+    pub wall: i64,
+    /// An upper bound of `wall`. Waits are measured from it, so that they never end early.
+    pub latest: i64,
+    /// The monotonic time, for the timeouts of an execution.
+    pub tick: Tick,
+}
+
+impl Now {
+    pub(crate) fn after(self, millis: u64) -> i64 {
+        self.latest.saturating_add_unsigned(millis.min(WAIT_MAX_MS))
+    }
+}
+
+/// The context of one input.
+#[derive(Debug, Default)]
+pub struct Context<'a> {
+    /// The actor's system, type and key.
+    pub actor: [&'a str; 3],
+    /// The current time.
+    pub now: Now,
+    /// The retention that the connected hosts declare, or 0 if they declare none.
+    pub retention_ms: u64,
+    /// True if the execution must end soon, because its host or its node is handing over its work.
+    pub is_draining: bool,
+    /// True if the execution's host has few free credits.
+    pub is_crowded: bool,
+    /// True if more than one host is connected.
+    pub has_other_hosts: bool,
+    /// The changes so far.
+    pub changes: Changes,
+}
+
+/// The results of an input. The stored ones must be committed together, before the frames are sent.
+#[derive(Debug, Default)]
+pub struct Changes {
+    /// True if the state must be committed, even if there are no entries or calls.
+    pub must_save: bool,
+    /// The number of entries to delete from the front of the log, after `log` has been appended.
+    pub trim: u64,
+    /// The JSON entries to append to the log.
+    pub log: Vec<Bytes>,
+    /// The calls to add to the outbox.
+    pub calls: Vec<Outgoing>,
+    /// True if the actor must be deleted.
+    pub delete: bool,
+    /// The frames for the execution's host.
+    pub frames: Vec<Frame>,
+    /// True if the next execution should use a host of another version.
+    pub avoid_host: bool,
+    /// The events to count in the metrics.
+    pub counts: Vec<Count>,
+    /// Entries that have not been encoded into `log` yet.
+    pub(crate) entries: Vec<Entry>,
+}
+
+impl Changes {
+    /// Returns true if there is anything to commit.
+    #[must_use]
+    pub fn needs_commit(&self) -> bool {
+        self.must_save || self.delete || !self.log.is_empty() || !self.calls.is_empty()
+    }
+}
+
+/// An event that the metrics count.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Count {
+    /// A run was started, was blocked or has finished.
+    Run(Status),
+    /// An attempt of a step has failed.
+    FailedAttempt,
+}
+
+impl Context<'_> {
+    pub(crate) fn address(&self) -> Address {
+        let [system, r#type, key] = self.actor.map(String::from);
+        Address { system, r#type, key }
+    }
+
+    pub(crate) fn record(&mut self, entry: Entry) {
+        self.changes.entries.push(Entry { at: self.now.wall, ..entry });
+    }
+
+    pub(crate) fn send(&mut self, target: Address, message: &Message) {
+        self.changes.calls.push(message.to(target));
+    }
+}

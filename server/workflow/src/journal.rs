@@ -1,0 +1,138 @@
+//! The entries of a run's journal. They are stored as JSON, and fields may only be added.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+use crate::value::{Failure, Metadata, Value, is_default};
+
+/// The prefix of the name of an operation that compensates another.
+pub(crate) const UNDO_PREFIX: &str = "$undo/";
+
+/// The kind of an entry.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum Event {
+    /// The run was started or restarted with the input `value`. This is always the first entry.
+    #[default]
+    Started,
+    /// A call, a tell or a child was sent with the argument `value`.
+    Sent,
+    /// An attempt failed with `error`, and is retried. Only an operation's first attempts are recorded.
+    AttemptFailed,
+    /// An operation ended with `value` or `error`. A wait for a signal that has neither has timed out.
+    Ended,
+    /// The signal `name` arrived with `value`.
+    Signal,
+    /// A caller cancelled or terminated the run.
+    Cancelled,
+    /// The function failed with `error`, and compensation began.
+    Failing,
+    /// The run was blocked with `error`.
+    Blocked,
+    /// An operator retried the run. The errors from the entry `from` on no longer count.
+    Retried,
+    /// The entries before this one were copied from the run `name`.
+    Forked,
+}
+
+/// The kind of an operation.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum Kind {
+    /// Code that a host runs.
+    #[default]
+    Step,
+    /// A wait for a time.
+    Sleep,
+    /// A wait for a signal.
+    Signal,
+    /// A call to an actor.
+    Call,
+    /// A one-way call to an actor.
+    Tell,
+    /// A child run.
+    Child,
+    /// A wait for a permit.
+    Limit,
+    /// The choice between old and new code.
+    Patch,
+    /// The choice of a race's winner.
+    Race,
+}
+
+impl fmt::Display for Kind {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&format!("{self:?}").to_lowercase())
+    }
+}
+
+/// One entry of a journal. Times are Unix milliseconds.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct Entry {
+    /// The kind of entry.
+    pub event: Event,
+    /// The time of the event.
+    pub at: i64,
+    /// The name of the operation or signal.
+    #[serde(skip_serializing_if = "is_default")]
+    pub name: String,
+    /// The kind of operation.
+    #[serde(skip_serializing_if = "is_default")]
+    pub kind: Option<Kind>,
+    /// The operation's signal, actor and action, child workflow or limit, or the winner of a race.
+    #[serde(skip_serializing_if = "is_default")]
+    pub target: String,
+    /// The id of a child run.
+    #[serde(skip_serializing_if = "is_default")]
+    pub child: String,
+    /// When the operation began.
+    #[serde(skip_serializing_if = "is_default")]
+    pub since: i64,
+    /// The number of the operation's attempts so far.
+    #[serde(skip_serializing_if = "is_default")]
+    pub attempts: u32,
+    /// The input, argument or result.
+    #[serde(skip_serializing_if = "is_default")]
+    pub value: Option<Value>,
+    /// The error.
+    #[serde(skip_serializing_if = "is_default")]
+    pub error: Option<Box<Failure>>,
+    /// True if the operation must be compensated when the run fails.
+    #[serde(skip_serializing_if = "is_default")]
+    pub undo: bool,
+    /// True if the function no longer waited for the operation, so it sees an error, whatever the outcome was.
+    #[serde(skip_serializing_if = "is_default")]
+    pub abandoned: bool,
+    /// True if a later retry of the run starts before this entry. It is derived when the journal is loaded.
+    #[serde(skip)]
+    pub(crate) is_retried: bool,
+    /// The metadata of the call that started the run.
+    #[serde(skip_serializing_if = "is_default")]
+    pub metadata: Metadata,
+    /// The principal that sent the signal, or that cancelled or retried the run.
+    #[serde(skip_serializing_if = "is_default")]
+    pub by: String,
+    /// The number of an earlier entry, counted from 0.
+    #[serde(skip_serializing_if = "is_default")]
+    pub from: u64,
+}
+
+impl Entry {
+    pub(crate) fn new(event: Event) -> Self {
+        Self { event, ..Self::default() }
+    }
+
+    pub(crate) fn with_error(self, error: Failure) -> Self {
+        Self { error: Some(Box::new(error)), ..self }
+    }
+}
+
+/// Names an operation in a message, such as `call "credit" (Wallet/7 add)`.
+pub(crate) fn label(kind: Kind, name: &str, target: &str) -> String {
+    if target.is_empty() || target == name {
+        return format!("{kind} {name:?}");
+    }
+    format!("{kind} {name:?} ({target})")
+}

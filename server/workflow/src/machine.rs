@@ -1,0 +1,446 @@
+//! The state machine of a run: its stored state, and its execution if it has one.
+//!
+//! An unfinished run is always [`active`](RunState::active), has a [due time](RunState::next_due), or waits for a signal or
+//! a message. The caller stores an inbox row for the first case and a timer for the second, in the same commit as the state.
+
+mod attempts;
+mod compensation;
+mod deferred;
+mod ending;
+mod execution;
+mod fork;
+mod history;
+mod host;
+mod lifecycle;
+pub(crate) mod limiter;
+pub(crate) mod operations;
+mod request;
+mod sending;
+mod signals;
+mod starter;
+
+use callboard_proto::{
+    host::v1::{WorkflowExecution, WorkflowRequest},
+    types::v1 as pb,
+};
+use callboard_types::{CallError, ErrorKind, Tick};
+
+pub use self::fork::fork;
+use self::{deferred::Asked, ending::End, execution::Execution, history::History};
+use crate::{
+    context::{Context, Count},
+    journal::{Entry, Event},
+    message::{Message, Waiter},
+    state::{Blocked, RunState, Status},
+    value::{Metadata, Value, digest, encode},
+};
+
+/// The number of consecutive lost executions without progress after which a run is blocked.
+const LOSSES_MAX: u32 = 5;
+
+/// The request that creates a run.
+#[derive(Debug)]
+pub struct Start {
+    /// The function's input.
+    pub input: Value,
+    /// The metadata of the call.
+    pub metadata: Metadata,
+    /// The run that starts this one as its child.
+    pub parent: Option<Waiter>,
+    /// A text that differs from that of every earlier run with this id.
+    pub seed: String,
+}
+
+/// One run in memory.
+#[derive(Debug)]
+pub struct Run {
+    state: RunState,
+    execution: Option<Box<Execution>>,
+    /// The entries that were appended since the caller began to read the journal.
+    unread_entries: Option<Vec<Entry>>,
+    losses: u32,
+    /// True if the run has been sent to another host because of its current problem.
+    is_rerouted: bool,
+}
+
+impl Run {
+    /// Creates a run.
+    pub fn start(cx: &mut Context<'_>, start: Start) -> Self {
+        let mut run = Self::load(new_state(cx, &start.input, &start.seed));
+        run.state.parents.extend(start.parent);
+        run.begin_journal(cx, start.input, start.metadata);
+        run.advance(cx);
+        run
+    }
+
+    /// Continues a stored run.
+    #[must_use]
+    pub fn load(state: RunState) -> Self {
+        Self { state, execution: None, unread_entries: None, losses: 0, is_rerouted: false }
+    }
+
+    /// Returns the state to store.
+    #[must_use]
+    pub fn state(&self) -> &RunState {
+        &self.state
+    }
+
+    fn begin_journal(&mut self, cx: &mut Context<'_>, input: Value, metadata: Metadata) {
+        cx.record(Entry { value: Some(input), metadata, ..Entry::new(Event::Started) });
+        self.execution = Some(Box::default());
+    }
+
+    // === requests of callers and other actors ===
+
+    /// Handles a repeated start, which `parent` may have sent.
+    ///
+    /// # Errors
+    /// Returns `RunConflict` if the run was started with another input.
+    pub fn join(
+        &mut self,
+        cx: &mut Context<'_>,
+        input: &Value,
+        parent: Option<Waiter>,
+    ) -> Result<(), CallError> {
+        if input.fingerprint() != self.state.input_hash {
+            let text = format!(
+                "the run {:?} was started with another input; nothing was changed. Use a new id for a new run",
+                cx.actor[2]
+            );
+            return Err(CallError::new(ErrorKind::RunConflict, text));
+        }
+        parent.map_or(Ok(()), |parent| lifecycle::add_parent(cx, &mut self.state, parent))
+    }
+
+    /// Stores a signal from the principal `by`.
+    ///
+    /// # Errors
+    /// Fails if the run has finished or has too many unread signals.
+    pub fn signal(
+        &mut self,
+        cx: &mut Context<'_>,
+        name: &str,
+        value: Value,
+        by: &str,
+    ) -> Result<(), CallError> {
+        let entry = Entry { value: Some(value), ..Entry::new(Event::Signal) };
+        lifecycle::signal(cx, &mut self.state, Entry { name: name.into(), by: by.into(), ..entry })
+    }
+
+    /// Cancels the run.
+    ///
+    /// # Errors
+    /// Fails if the run has completed or failed.
+    pub fn cancel(
+        &mut self,
+        cx: &mut Context<'_>,
+        reason: &str,
+        by: &str,
+    ) -> Result<(), CallError> {
+        if matches!(self.state.status, Status::Cancelled | Status::Terminated) {
+            return Ok(());
+        }
+        self.state.check_unfinished()?;
+        let has_not_begun = self.state.operations == 0 && self.turn_id().is_none();
+        let needs_no_host = has_not_begun || self.state.blocked.is_some() && !self.state.has_undo;
+        lifecycle::cancel(cx, &mut self.state, lifecycle::cancellation("cancelled", reason, by));
+        if needs_no_host {
+            self.end(cx, End::Failed);
+        }
+        Ok(())
+    }
+
+    /// Ends the run without compensation.
+    ///
+    /// # Errors
+    /// Fails if the run has finished in another way.
+    pub fn terminate(
+        &mut self,
+        cx: &mut Context<'_>,
+        reason: &str,
+        by: &str,
+    ) -> Result<(), CallError> {
+        if self.state.status == Status::Terminated {
+            return Ok(());
+        }
+        self.state.check_unfinished()?;
+        let entry = lifecycle::cancellation("terminated", reason, by);
+        self.state.error.clone_from(&entry.error);
+        cx.record(entry);
+        self.execution = None;
+        lifecycle::finish(cx, &mut self.state, Status::Terminated);
+        Ok(())
+    }
+
+    /// Continues a failed run, or ends the delays of an unfinished one.
+    ///
+    /// # Errors
+    /// Fails if the run has finished without a failure, or has compensated.
+    pub fn retry(&mut self, cx: &mut Context<'_>, by: &str) -> Result<(), CallError> {
+        lifecycle::retry(cx, &mut self.state, by)
+    }
+
+    /// Handles a message. [`Message::StartChild`] goes to [`join`](Self::join) instead.
+    pub fn on_message(&mut self, cx: &mut Context<'_>, message: Message) {
+        let state = &mut self.state;
+        match message {
+            Message::Wake => lifecycle::on_timer(cx, state),
+            Message::Reply(ticket, reply) => {
+                if state.waiting.on_reply(cx, &ticket, reply) {
+                    lifecycle::wake(cx, state);
+                }
+            }
+            Message::Grant(permit) => lifecycle::on_grant(cx, state, permit),
+            Message::CancelChild(ticket) if state.parents.iter().any(|it| it.ticket == ticket) => {
+                // A child that has finished has already sent its outcome.
+                let _ = self.cancel(cx, "its parent no longer waits for it", "");
+            }
+            _ => {}
+        }
+    }
+
+    // === the execution ===
+
+    /// Returns true if the caller must now read the whole journal, and pass it to [`on_journal`](Self::on_journal). Call
+    /// this only when all entries are committed.
+    pub fn begin_read(&mut self) -> bool {
+        let is_due = self.state.active && self.execution.is_none() && self.unread_entries.is_none();
+        if is_due {
+            self.unread_entries = Some(Vec::new());
+        }
+        is_due
+    }
+
+    /// Prepares an execution from the journal.
+    pub fn on_journal(&mut self, cx: &mut Context<'_>, journal: Result<Vec<Entry>, String>) {
+        let Some(later) = self.unread_entries.take().filter(|_| self.state.active) else { return };
+        let journal = journal.and_then(|mut entries| {
+            entries.extend(later);
+            let has_start = entries.first().is_some_and(|first| first.event == Event::Started);
+            match has_start && entries.len() as u64 >= self.state.entries {
+                true => Ok(entries),
+                false => Err(format!("it has {} of {} entries", entries.len(), self.state.entries)),
+            }
+        });
+        match journal {
+            Ok(entries) => {
+                let mut history = History::load(entries);
+                // `callboard types check` reads the journal after the state, so an operation may have ended since.
+                self.state.waiting.0.retain(|pending| history.add_pending(pending));
+                self.state.waiting.interrupt(cx);
+                self.execution = Some(Box::new(Execution::new(history)));
+            }
+            Err(problem) => {
+                let text = format!("the journal cannot be read: {problem}");
+                lifecycle::block(cx, &mut self.state, Blocked::new("JOURNAL_UNREADABLE", text));
+            }
+        }
+    }
+
+    /// Returns the input and the metadata of an execution that is ready for a host.
+    #[must_use]
+    pub fn ready(&self) -> Option<(&Value, &Metadata)> {
+        let execution = self.execution.as_ref().filter(|it| it.host.turn_id.is_none())?;
+        Some((&execution.history.input, &execution.history.metadata))
+    }
+
+    /// Returns the turn of the execution that is on a host. The caller must cancel any other turn.
+    #[must_use]
+    pub fn turn_id(&self) -> Option<u64> {
+        self.execution.as_ref()?.host.turn_id
+    }
+
+    /// Returns true if the function is on a host, but only waits.
+    #[must_use]
+    pub fn is_parked(&self) -> bool {
+        self.execution.as_ref().is_some_and(|execution| execution.is_parked())
+    }
+
+    /// Returns the latest time at which [`advance`](Self::advance) must be called.
+    #[must_use]
+    pub fn next_wake(&self, now: Tick) -> Tick {
+        let running = self.execution.as_ref().filter(|it| it.host.turn_id.is_some());
+        running.map_or(Tick::NEVER, |execution| execution.next_wake(now))
+    }
+
+    /// Records that the ready execution is sent to a host.
+    pub fn on_dispatched(&mut self, cx: &Context<'_>, turn_id: u64) -> Option<WorkflowExecution> {
+        let execution = self.execution.as_mut()?;
+        execution.host.turn_id = Some(turn_id);
+        execution.host.on_activity(cx.now.tick);
+        self.state.retention_ms = cx.retention_ms;
+        let eager = execution.is_eager(cx, &self.state);
+        Some(WorkflowExecution { token: self.state.token.clone(), eager })
+    }
+
+    /// Records that the execution is still in its host's queue.
+    pub fn on_heartbeat(&mut self, now: Tick) {
+        self.execution.iter_mut().for_each(|execution| execution.host.on_activity(now));
+    }
+
+    /// Handles a request of the execution. If `rejection` is set, the requested call fails with that error.
+    pub fn on_request(
+        &mut self,
+        cx: &mut Context<'_>,
+        request: WorkflowRequest,
+        rejection: Option<Box<CallError>>,
+    ) {
+        if let Some(execution) = &mut self.execution {
+            execution.on_request(cx, &mut self.state, Asked { request, rejection });
+        }
+    }
+
+    /// Requests an execution, because the last one was suspended while a request was on its way.
+    pub fn wake(&mut self, cx: &mut Context<'_>) {
+        lifecycle::wake(cx, &mut self.state);
+    }
+
+    /// Handles a turn that has ended without a result. `is_lost` is true if its host has failed.
+    pub fn on_interrupted(&mut self, cx: &mut Context<'_>, is_lost: bool) {
+        self.end(cx, if is_lost { End::lost() } else { End::Yielded });
+    }
+
+    /// Handles the result of the execution's turn.
+    pub fn on_result(
+        &mut self,
+        cx: &mut Context<'_>,
+        result: Result<Value, pb::CallError>,
+        stack_trace: String,
+    ) {
+        let Some(execution) = &mut self.execution else { return };
+        let state = &mut self.state;
+        let is_compensated = |execution: &Execution, state: &RunState| {
+            execution.history.next_undo().is_none() && state.waiting.iter().all(|it| !it.undo)
+        };
+        let result = result.map_err(|error| End::of_error(error, stack_trace));
+        let end = match (execution.take_end(), result) {
+            (Some(end), _) => end,
+            _ if state.failed_from.is_some() && is_compensated(execution, state) => End::Failed,
+            (_, Err(Ok(end))) => end,
+            _ if let Some(mismatch) = execution.mismatch() => End::Blocked(mismatch),
+            (_, Ok(value)) if state.error.is_none() => End::returned(value),
+            (_, result) => {
+                // The host has not waited for compensations, for example because it had not heard of the cancellation.
+                let is_repeated = state.failed_from.is_some();
+                let failure = result.err().and_then(Result::err);
+                compensation::begin(cx, state, &execution.history, failure);
+                execution.sync(cx, state);
+                match execution.history.next_undo().filter(|_| is_repeated) {
+                    Some((name, _)) => End::Blocked(compensation::missing(name)),
+                    None if is_compensated(execution, state) => End::Failed,
+                    None => End::lost(),
+                }
+            }
+        };
+        self.end(cx, end);
+    }
+
+    /// Completes the handling of an input. Call it after each of the other methods that take a mutable context.
+    pub fn advance(&mut self, cx: &mut Context<'_>) {
+        while let Some(execution) = &mut self.execution {
+            let end = execution.advance(cx, &mut self.state);
+            if std::mem::take(&mut execution.has_progressed) {
+                self.losses = 0;
+                self.is_rerouted = false;
+                cx.changes.must_save |= self.state.blocked.is_some();
+                self.state.unblock();
+            }
+            let Some(end) = end else { return };
+            self.end(cx, end);
+        }
+        let appended = append(cx, &mut self.state);
+        if let Some(unread) = &mut self.unread_entries {
+            unread.extend(appended);
+        }
+    }
+
+    fn end(&mut self, cx: &mut Context<'_>, end: End) {
+        let state = &mut self.state;
+        let history = self.execution.take().map(|execution| execution.history);
+        cx.changes.frames.clear();
+        state.waiting.interrupt(cx);
+        self.losses += u32::from(matches!(end, End::Lost(_)));
+        let blocked = match end {
+            End::Suspended => {
+                cx.changes.must_save = true;
+                return state.active = false;
+            }
+            End::Returned(value) => {
+                state.result = Some(value);
+                return lifecycle::finish(cx, state, Status::Completed);
+            }
+            End::Failed if state.cancelled => {
+                return lifecycle::finish(cx, state, Status::Cancelled);
+            }
+            End::Failed => return lifecycle::finish(cx, state, Status::Failed),
+            End::Restarted(input) if state.error.is_none() => {
+                return self.restart(cx, input, history.unwrap_or_default());
+            }
+            End::Lost(cause) if self.losses >= LOSSES_MAX || state.blocked.is_some() => {
+                let text = "hosts have repeatedly failed to run the function; check their logs";
+                let lost =
+                    Blocked { exception: Some(cause), ..*Blocked::new("HOST_FAILED", text.into()) };
+                state.blocked.clone().unwrap_or(Box::new(lost))
+            }
+            End::Yielded | End::Lost(_) | End::Restarted(_) => return,
+            _ if cx.has_other_hosts && !std::mem::replace(&mut self.is_rerouted, true) => {
+                return cx.changes.avoid_host = true;
+            }
+            // No code has ever accepted this input, so the caller is more likely at fault than the deploy.
+            End::Undecodable(error) if state.operations == 0 && state.restarts == 0 => {
+                compensation::begin(cx, state, &history.unwrap_or_default(), Some(error));
+                return self.end(cx, End::Failed);
+            }
+            End::Undecodable(error) => Blocked::by_exception(error),
+            End::Blocked(blocked) => blocked,
+        };
+        self.is_rerouted = false;
+        if state.blocked.is_none() {
+            cx.record(Entry::new(Event::Blocked).with_error(blocked.to_failure()));
+        }
+        lifecycle::block(cx, state, blocked);
+    }
+
+    fn restart(&mut self, cx: &mut Context<'_>, input: Value, history: History) {
+        let state = &mut self.state;
+        state.waiting.clear(cx, false);
+        lifecycle::release_permits(cx, state);
+        state.unblock();
+        cx.changes.entries.clear();
+        cx.changes.trim = std::mem::take(&mut state.entries);
+        state.token = digest(&[&state.token]);
+        state.restarts += 1;
+        state.operations = 0;
+        state.bytes = 0;
+        state.has_undo = false;
+        self.begin_journal(cx, input, history.metadata);
+        cx.changes.entries.extend(history.signals.into_unread());
+    }
+
+    pub(crate) fn make_dry_run(&mut self) {
+        self.execution.iter_mut().for_each(|execution| execution.is_dry_run = true);
+    }
+}
+
+fn new_state(cx: &mut Context<'_>, input: &Value, seed: &str) -> RunState {
+    let [system, workflow, id] = cx.actor;
+    cx.changes.counts.push(Count::Run(Status::Running));
+    RunState {
+        started_at: cx.now.wall,
+        active: true,
+        token: digest(&[system, workflow, id, seed]),
+        input_hash: input.fingerprint(),
+        retention_ms: cx.retention_ms,
+        ..RunState::default()
+    }
+}
+
+/// Encodes the recorded entries into the log, and returns them.
+fn append(cx: &mut Context<'_>, state: &mut RunState) -> Vec<Entry> {
+    for encoded in cx.changes.entries.iter().map(encode) {
+        state.entries += 1;
+        state.bytes += encoded.len() as u64;
+        cx.changes.log.push(encoded);
+    }
+    std::mem::take(&mut cx.changes.entries)
+}

@@ -1,0 +1,119 @@
+//! Tells the host which operation to compensate next, after the function has failed or the run was cancelled.
+
+use callboard_proto::host::v1::{UndoOperation, workflow_response::Response};
+use callboard_types::limits;
+
+use super::{history::History, host::HostLink};
+use crate::{
+    context::Context,
+    journal::{Entry, Event, UNDO_PREFIX},
+    state::{Blocked, Pending, RunState, Stop},
+    value::Failure,
+};
+
+/// The number of refused operations after which the node assumes that the code ignores their errors. It allows one for
+/// each parallel branch.
+const REFUSALS_MAX: usize = limits::RUN_PENDING_MAX + 100;
+
+#[derive(Debug, Default)]
+pub(super) struct Compensation {
+    /// The request that receives the next instruction, and whether it reports the end of the function.
+    waiter: Option<(u32, bool)>,
+    /// The operation that the host was last told to compensate.
+    undoing: String,
+    refusals: usize,
+}
+
+impl Compensation {
+    pub(super) fn undoing(&self) -> &str {
+        &self.undoing
+    }
+
+    pub(super) fn has_waiter(&self) -> bool {
+        self.waiter.is_some()
+    }
+
+    pub(super) fn reset_refusals(&mut self) {
+        self.refusals = 0;
+    }
+
+    /// Counts a refused operation. Returns true if the code ignores these errors.
+    pub(super) fn count_refusal(&mut self) -> bool {
+        self.refusals = self.refusals.saturating_add(1);
+        self.refusals > REFUSALS_MAX
+    }
+
+    pub(super) fn wait(&mut self, index: u32, has_function_ended: bool) {
+        self.waiter = Some((index, has_function_ended));
+    }
+
+    /// Sends the next instruction once all other operations have ended. Returns true if nothing is left to compensate, but
+    /// the function has not ended.
+    pub(super) fn advance(
+        &mut self,
+        cx: &mut Context<'_>,
+        state: &mut RunState,
+        history: &History,
+        host: &mut HostLink,
+    ) -> bool {
+        let Some((index, has_function_ended)) = self.waiter else { return false };
+        if !state.waiting.iter().all(Pending::is_compensation) {
+            return false;
+        }
+        let response = match history.next_undo() {
+            None if has_function_ended => None,
+            None => return true,
+            // The host learns of a compensation only when its function requests the operation.
+            Some((of, _)) if *of == self.undoing || !is_requested(history, of) => return false,
+            Some((of, value)) => {
+                self.undoing.clone_from(of);
+                cx.changes.must_save |= !std::mem::replace(&mut state.compensated, true);
+                Some(Response::Undo(UndoOperation {
+                    of: of.clone(),
+                    name: format!("{UNDO_PREFIX}{of}"),
+                    value: value.clone().map(|value| value.0),
+                }))
+            }
+        };
+        self.waiter = None;
+        host.respond(cx, index, response);
+        false
+    }
+
+    /// Returns the problem of an idle host that cannot run the next compensation.
+    pub(super) fn problem(&self, state: &RunState, history: &History) -> Option<Box<Blocked>> {
+        let (of, _) = history.next_undo()?;
+        let is_due = self.has_waiter() && state.waiting.iter().all(Pending::is_compensation);
+        (is_due && !is_requested(history, &format!("{UNDO_PREFIX}{of}"))).then(|| missing(of))
+    }
+}
+
+fn is_requested(history: &History, name: &str) -> bool {
+    history.get(name).is_some_and(|known| known.is_requested)
+}
+
+pub(super) fn missing(operation: &str) -> Box<Blocked> {
+    let text = format!(
+        "the operation {operation:?} must be compensated, but the code did not run its `undo`; deploy code that has it"
+    );
+    Box::new(Blocked { recorded: operation.to_owned(), ..*Blocked::new("CODE_CHANGED", text) })
+}
+
+/// Records that the function has ended without a result, and stops its operations. The first error of a run counts.
+pub(super) fn begin(
+    cx: &mut Context<'_>,
+    state: &mut RunState,
+    history: &History,
+    failure: Option<Failure>,
+) {
+    if state.failed_from.is_some() {
+        return;
+    }
+    // Clients and nodes would retry a call whose error seems to come from the platform.
+    let failure = Failure { from_actor: true, ..failure.unwrap_or_default() };
+    let error = Failure::clone(state.error.get_or_insert(Box::new(failure)));
+    state.failed_from = Some(history.cause_of_failure(error.metadata.get("operation")));
+    state.unblock();
+    cx.record(Entry::new(Event::Failing).with_error(error));
+    state.waiting.stop(cx, Stop::Abandoned, |_| true);
+}

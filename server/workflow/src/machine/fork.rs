@@ -1,0 +1,81 @@
+//! Creates a run from the beginning of another run's journal.
+
+use std::collections::BTreeSet;
+
+use callboard_types::{CallError, ErrorKind, limits};
+
+use super::{Run, new_state};
+use crate::{
+    context::Context,
+    journal::{Entry, Event, UNDO_PREFIX},
+    value::encode,
+};
+
+/// Creates a run that has the outcomes of the run `source` up to the operation `before`. It executes that operation and the
+/// later ones itself.
+///
+/// # Errors
+/// Fails if the journal lacks the operation, or if the copy would be too large or would not describe the outside world.
+pub fn fork(
+    cx: &mut Context<'_>,
+    (source, mut journal): (&str, Vec<Entry>),
+    before: &str,
+    seed: &str,
+) -> Result<Run, CallError> {
+    let refuse = |problem: String| {
+        let text = format!("the run {source:?} cannot be forked before {before:?}: {problem}");
+        Err(CallError::new(ErrorKind::InvalidArgument, text))
+    };
+    let Some(input) = journal.first().and_then(|started| started.value.clone()) else {
+        let text = format!("the workflow {} has no run {source:?}", cx.actor[1]);
+        return Err(CallError::new(ErrorKind::UnknownRun, text));
+    };
+    let scope = format!("{before}/");
+    let is_cut =
+        |it: &Entry| it.kind.is_some() && (it.name == before || it.name.starts_with(&scope));
+    let Some(cut) = journal.iter().position(is_cut) else {
+        return refuse(
+            "its journal has no such operation; `callboard workflows describe` lists them".into(),
+        );
+    };
+    let rest = journal.split_off(cut);
+    let undone: BTreeSet<_> =
+        rest.iter().filter_map(|it| it.name.strip_prefix(UNDO_PREFIX)).collect();
+    let mut unfinished = BTreeSet::new();
+    let mut is_closed = false;
+    for entry in &journal {
+        match entry.event {
+            Event::Ended if undone.contains(&*entry.name) => {
+                return refuse(format!(
+                    "{:?} has been compensated; fork before that operation",
+                    entry.name
+                ));
+            }
+            Event::Sent => drop(unfinished.insert(&entry.name)),
+            Event::Ended => drop(unfinished.remove(&entry.name)),
+            Event::Cancelled | Event::Failing => is_closed = true,
+            Event::Retried => is_closed = false,
+            _ => {}
+        }
+    }
+    if let Some(name) = unfinished.first() {
+        return refuse(format!(
+            "{name:?} was in progress at that point; fork before that operation"
+        ));
+    }
+    if is_closed {
+        return refuse(
+            "it had failed or was cancelled by then; choose an earlier operation".into(),
+        );
+    }
+    if journal.iter().map(|it| encode(it).len() as u64).sum::<u64>() > limits::FORK_BYTES_MAX {
+        return refuse(format!("a fork copies at most {} bytes", limits::FORK_BYTES_MAX));
+    }
+    let mut state = new_state(cx, &input, seed);
+    let ended = journal.iter().filter(|it| it.event == Event::Ended);
+    state.operations = u32::try_from(ended.count()).unwrap_or(u32::MAX);
+    state.has_undo = journal.iter().any(|it| it.undo);
+    cx.changes.entries = journal;
+    cx.record(Entry { name: source.to_owned(), ..Entry::new(Event::Forked) });
+    Ok(Run::load(state))
+}

@@ -1,0 +1,187 @@
+//! The changes of a run's stored state that need no execution.
+
+use callboard_types::{CallError, ErrorKind, limits};
+
+use super::{operations::Outcome, request::check_signal_name};
+use crate::{
+    context::{Context, Count},
+    journal::{Entry, Event, Kind},
+    message::{Message, Waiter},
+    state::{Blocked, Phase, RunState, Status, Stop},
+    value::Failure,
+};
+
+/// The shortest and the longest delay before a blocked run is tried again, in milliseconds.
+const BLOCKED_PAUSE_MS: (u64, u64) = (1_000, 5 * 60 * 1_000);
+
+/// Requests an execution, because an operation has advanced. A blocked run waits for its next try instead.
+pub(super) fn wake(cx: &mut Context<'_>, state: &mut RunState) {
+    state.active |= state.blocked.is_none() && !state.status.is_finished();
+    cx.changes.must_save = true;
+}
+
+pub(super) fn on_timer(cx: &mut Context<'_>, state: &mut RunState) {
+    cx.changes.delete |= state.expires_at.is_some_and(|at| at <= cx.now.wall);
+    if let Some(blocked) = &mut state.blocked {
+        state.active |= blocked.retry_at.take_if(|at| *at <= cx.now.wall).is_some();
+    }
+    end_due_waits(cx, state);
+}
+
+/// Ends the waits that are due. A signal must not overtake a timer that is only late.
+fn end_due_waits(cx: &mut Context<'_>, state: &mut RunState) {
+    if state.waiting.on_due(cx) {
+        wake(cx, state);
+    }
+}
+
+pub(super) fn signal(
+    cx: &mut Context<'_>,
+    state: &mut RunState,
+    entry: Entry,
+) -> Result<(), CallError> {
+    state.check_unfinished()?;
+    check_signal_name(&entry.name).map_err(|it| CallError::new(ErrorKind::InvalidArgument, it))?;
+    let value = entry.value.clone().unwrap_or_default();
+    end_due_waits(cx, state);
+    let wait =
+        state.waiting.iter().position(|it| it.kind == Kind::Signal && it.target == entry.name);
+    let is_full = state.unread_signals >= limits::RUN_SIGNALS_MAX
+        || state.unread_bytes + value.size() > limits::RUN_SIGNAL_BYTES_MAX;
+    if is_full && wait.is_none() {
+        let text = format!(
+            "the run has reached the limit of {} unread signals, or of {} bytes in them; the signal was not stored. \
+             Send it again when the run has received the others",
+            limits::RUN_SIGNALS_MAX,
+            limits::RUN_SIGNAL_BYTES_MAX
+        );
+        let error = CallError::new(ErrorKind::QuotaExceeded, text);
+        return Err(error.with("limit", limits::RUN_SIGNALS_MAX));
+    }
+    cx.record(entry);
+    if let Some(at) = wait {
+        state.waiting.end(cx, at, Outcome::Value(value));
+        wake(cx, state);
+    } else {
+        state.unread_signals += 1;
+        state.unread_bytes += value.size();
+    }
+    Ok(())
+}
+
+pub(super) fn on_grant(cx: &mut Context<'_>, state: &mut RunState, permit: Waiter) {
+    let Some(at) = state.waiting.iter().position(|it| it.ticket == permit.ticket) else {
+        if !state.permits.contains(&permit) {
+            cx.send(permit.actor, &Message::Decline(permit.ticket));
+        }
+        return;
+    };
+    let pending = &mut state.waiting.0[at];
+    if pending.kind == Kind::Limit {
+        state.permits.push(permit);
+        state.waiting.end(cx, at, Outcome::Empty);
+    } else if pending.state == Phase::Queued {
+        pending.state = Phase::Ready;
+    }
+    wake(cx, state);
+}
+
+pub(super) fn add_parent(
+    cx: &mut Context<'_>,
+    state: &mut RunState,
+    parent: Waiter,
+) -> Result<(), CallError> {
+    if state.status.is_finished() {
+        reply_to_parent(cx, state, &parent);
+    } else if state.parents.len() >= limits::RUN_LINKS_MAX {
+        let text = format!("at most {} runs can wait for one child", limits::RUN_LINKS_MAX);
+        return Err(CallError::new(ErrorKind::QuotaExceeded, text));
+    } else if !state.parents.contains(&parent) {
+        state.parents.push(parent);
+        cx.changes.must_save = true;
+    }
+    Ok(())
+}
+
+fn reply_to_parent(cx: &mut Context<'_>, state: &RunState, parent: &Waiter) {
+    if let Some(outcome) = state.outcome() {
+        cx.send(parent.actor.clone(), &Message::Reply(parent.ticket.clone(), outcome));
+    }
+}
+
+/// Returns the entry that records a cancellation or a termination.
+pub(super) fn cancellation(verb: &str, reason: &str, by: &str) -> Entry {
+    let text = match reason {
+        "" => format!("the run was {verb}"),
+        reason => format!("the run was {verb}: {reason}"),
+    };
+    let entry = Entry { by: by.to_owned(), ..Entry::new(Event::Cancelled) };
+    entry.with_error(Failure::new(ErrorKind::RunCancelled, text))
+}
+
+/// Cancels an unfinished run. A run that is already compensating keeps its error.
+pub(super) fn cancel(cx: &mut Context<'_>, state: &mut RunState, entry: Entry) {
+    if state.error.is_none() {
+        state.cancelled = true;
+        state.error.clone_from(&entry.error);
+        cx.record(entry);
+        state.waiting.stop(cx, Stop::Cancelled, |it| !it.shielded);
+    }
+    state.unblock();
+    wake(cx, state);
+}
+
+pub(super) fn retry(cx: &mut Context<'_>, state: &mut RunState, by: &str) -> Result<(), CallError> {
+    if state.status == Status::Failed {
+        if state.compensated {
+            let text = "the run has compensated its operations, so it cannot continue; start a new run instead";
+            return Err(CallError::new(ErrorKind::RunFinished, text).with("status", "failed"));
+        }
+        let from = state.failed_from.take().unwrap_or(state.entries);
+        cx.record(Entry { from, by: by.to_owned(), ..Entry::new(Event::Retried) });
+        state.error = None;
+        state.finished_at = None;
+        state.expires_at = None;
+    } else {
+        state.check_unfinished()?;
+    }
+    for pending in state.waiting.0.iter_mut().filter(|it| it.state == Phase::Retrying) {
+        pending.state = Phase::Ready;
+        pending.due_at = None;
+    }
+    state.unblock();
+    wake(cx, state);
+    Ok(())
+}
+
+pub(super) fn block(cx: &mut Context<'_>, state: &mut RunState, mut blocked: Box<Blocked>) {
+    blocked.since = state.blocked.as_ref().map_or(cx.now.wall, |before| before.since);
+    let pause_ms = cx.now.wall.abs_diff(blocked.since) / 4;
+    blocked.retry_at = Some(cx.now.after(pause_ms.clamp(BLOCKED_PAUSE_MS.0, BLOCKED_PAUSE_MS.1)));
+    if state.blocked.replace(blocked).is_none() {
+        cx.changes.counts.push(Count::Run(Status::Blocked));
+    }
+    state.status = Status::Blocked;
+    state.active = false;
+    cx.changes.must_save = true;
+}
+
+pub(super) fn release_permits(cx: &mut Context<'_>, state: &mut RunState) {
+    for Waiter { actor, ticket } in std::mem::take(&mut state.permits) {
+        cx.send(actor, &Message::Release(ticket));
+    }
+}
+
+pub(super) fn finish(cx: &mut Context<'_>, state: &mut RunState, status: Status) {
+    state.status = status;
+    state.blocked = None;
+    state.active = false;
+    state.finished_at = Some(cx.now.wall);
+    let retention_ms = [cx.retention_ms, state.retention_ms].into_iter().find(|it| *it > 0);
+    state.expires_at = Some(cx.now.after(retention_ms.unwrap_or(limits::RUN_RETENTION_DEFAULT_MS)));
+    state.waiting.clear(cx, true);
+    release_permits(cx, state);
+    state.parents.iter().for_each(|parent| reply_to_parent(cx, state, parent));
+    cx.changes.must_save = true;
+    cx.changes.counts.push(Count::Run(status));
+}

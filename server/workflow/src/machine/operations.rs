@@ -1,0 +1,206 @@
+//! A run's operations in progress, and the transitions that need no host.
+
+use callboard_types::{ErrorKind, host_settings::RetryPolicy, limits};
+use serde::{Deserialize, Serialize};
+
+use crate::{
+    context::Context,
+    journal::{Entry, Event, Kind},
+    message::Message,
+    state::{Pending, Phase, Stop},
+    value::{Failure, Value, shortened},
+};
+
+/// The number of failed attempts of one operation that the journal records. A compensation is retried without a limit.
+const ATTEMPTS_RECORDED_MAX: u32 = 10;
+/// The maximum length of [`Pending::last_error`], in bytes.
+const LAST_ERROR_BYTES_MAX: usize = 200;
+
+/// The outcome of an operation.
+#[derive(Debug)]
+pub(crate) enum Outcome {
+    Value(Value),
+    /// The end of a sleep, a tell or a wait for a permit, or the timeout of a wait for a signal.
+    Empty,
+    /// The operation has had no effect.
+    Rejected(Failure),
+    /// The operation has failed, but may have had an effect.
+    Uncertain(Failure),
+}
+
+/// The operations in progress, oldest first.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Operations(pub(crate) Vec<Pending>);
+
+impl Operations {
+    /// Iterates over the operations.
+    pub fn iter(&self) -> impl Iterator<Item = &Pending> {
+        self.0.iter()
+    }
+
+    pub(crate) fn position(&self, name: &str) -> Option<usize> {
+        self.0.iter().position(|it| it.name == name)
+    }
+
+    pub(crate) fn next_due(&self, includes_calls: bool) -> Option<i64> {
+        let due = |it: &Pending| it.due_at.or(call_deadline(it).filter(|_| includes_calls));
+        self.iter().filter_map(due).min()
+    }
+
+    /// Ends an operation, and records its outcome.
+    pub(crate) fn end(&mut self, cx: &mut Context<'_>, at: usize, outcome: Outcome) {
+        let mut pending = self.0.remove(at);
+        let mut entry = pending.entry(Event::Ended);
+        release_permit(cx, &mut pending);
+        entry.undo &= !matches!(outcome, Outcome::Rejected(_));
+        cx.record(match outcome {
+            Outcome::Value(value) => Entry { value: Some(value), ..entry },
+            Outcome::Empty => entry,
+            Outcome::Rejected(mut error) | Outcome::Uncertain(mut error) => {
+                error.metadata.insert("operation".into(), pending.name);
+                entry.with_error(error)
+            }
+        });
+    }
+
+    /// Schedules the next attempt of an operation.
+    pub(crate) fn retry(&mut self, cx: &mut Context<'_>, at: usize, error: Failure, pause_ms: u64) {
+        let pending = &mut self.0[at];
+        release_permit(cx, pending);
+        pending.state = Phase::Retrying;
+        pending.ticket.clear();
+        pending.due_at = Some(cx.now.after(pause_ms));
+        pending.last_error =
+            shortened(format!("{}: {}", error.reason, error.message), LAST_ERROR_BYTES_MAX);
+        cx.changes.must_save = true;
+        if pending.attempts <= ATTEMPTS_RECORDED_MAX {
+            cx.record(pending.entry(Event::AttemptFailed).with_error(error));
+        }
+    }
+
+    /// Stops the matching operations. Running steps, calls and children end later, because their effect must be known.
+    pub(crate) fn stop(
+        &mut self,
+        cx: &mut Context<'_>,
+        stop: Stop,
+        matches: impl Fn(&Pending) -> bool,
+    ) {
+        for at in (0..self.0.len()).rev() {
+            let pending = &mut self.0[at];
+            if pending.stop.is_some() || pending.is_compensation() || !matches(pending) {
+                continue;
+            }
+            pending.stop = Some(stop);
+            cx.changes.must_save = true;
+            match (pending.kind, pending.state) {
+                (Kind::Child, Phase::Waiting) => cancel_child(cx, pending),
+                (Kind::Call, Phase::Waiting) | (_, Phase::Running) => {}
+                _ if pending.attempts > 0 => self.end(cx, at, Outcome::Uncertain(stop.error())),
+                _ => self.end(cx, at, Outcome::Rejected(stop.error())),
+            }
+        }
+    }
+
+    /// Handles the end of the execution that was running the steps.
+    pub(crate) fn interrupt(&mut self, cx: &mut Context<'_>) {
+        while let Some(at) = self.0.iter().position(|it| it.state == Phase::Running) {
+            cx.changes.must_save = true;
+            self.0[at].state = Phase::Interrupted;
+            release_permit(cx, &mut self.0[at]);
+            if let Some(stop) = self.0[at].stop {
+                self.end(cx, at, Outcome::Uncertain(stop.error()));
+            }
+        }
+    }
+
+    /// Forgets all operations, because the function has ended.
+    pub(crate) fn clear(&mut self, cx: &mut Context<'_>, cancels_children: bool) {
+        for mut pending in self.0.drain(..) {
+            if pending.kind == Kind::Child && cancels_children {
+                cancel_child(cx, &pending);
+            }
+            release_permit(cx, &mut pending);
+        }
+    }
+
+    /// Ends the waits that are due, earliest first. Returns true if there were any.
+    pub(crate) fn on_due(&mut self, cx: &mut Context<'_>) -> bool {
+        let due_at = |it: &Pending| it.due_at.or(call_deadline(it));
+        let mut has_changed = false;
+        while let Some(due) = self.next_due(true).filter(|due| *due <= cx.now.wall)
+            && let Some(at) = self.0.iter().position(|it| due_at(it) == Some(due))
+        {
+            has_changed = true;
+            let pending = &mut self.0[at];
+            if pending.state == Phase::Retrying {
+                pending.state = Phase::Ready;
+                pending.due_at = None;
+            } else if pending.kind == Kind::Call {
+                let text = "the call has had no outcome for 30 days; it may still be applied";
+                self.end(cx, at, Outcome::Uncertain(Failure::new(ErrorKind::OutcomeUnknown, text)));
+            } else {
+                self.end(cx, at, Outcome::Empty);
+            }
+        }
+        has_changed
+    }
+
+    /// Handles the outcome of a call or a child, or the error of a request for a permit. Returns false if nothing waits
+    /// for it.
+    pub(crate) fn on_reply(
+        &mut self,
+        cx: &mut Context<'_>,
+        ticket: &str,
+        reply: Result<Value, Failure>,
+    ) -> bool {
+        let waits = |it: &Pending| {
+            it.ticket == ticket && matches!(it.state, Phase::Waiting | Phase::Queued)
+        };
+        let Some(at) = self.0.iter().position(waits) else { return false };
+        let pending = &self.0[at];
+        let may_have_effect = |error: &Failure| match pending.kind {
+            Kind::Call => {
+                let unknown = [ErrorKind::TurnCrashedHost, ErrorKind::OutcomeUnknown];
+                error.crashed || unknown.iter().any(|kind| kind.reason() == error.reason)
+            }
+            Kind::Step => pending.attempts > 0,
+            _ => false,
+        };
+        match reply {
+            Ok(value) => self.end(cx, at, Outcome::Value(value)),
+            Err(error) if pending.is_compensation() => {
+                let policy = RetryPolicy { attempts_max: u32::MAX, ..RetryPolicy::default() };
+                let pause_ms = policy.pause_after(pending.attempts).unwrap_or(policy.pause_max_ms);
+                self.retry(cx, at, error, pause_ms);
+            }
+            Err(error) if may_have_effect(&error) => self.end(cx, at, Outcome::Uncertain(error)),
+            Err(error) => self.end(cx, at, Outcome::Rejected(error)),
+        }
+        true
+    }
+}
+
+/// Returns when a call stops waiting for its outcome. The outcome never arrives if a purge has discarded the call.
+fn call_deadline(pending: &Pending) -> Option<i64> {
+    let waits = pending.kind == Kind::Call && pending.state == Phase::Waiting;
+    (waits && !pending.is_compensation())
+        .then(|| pending.since.saturating_add_unsigned(limits::RUN_CALL_WAIT_MAX_MS))
+}
+
+fn cancel_child(cx: &mut Context<'_>, pending: &Pending) {
+    if let Some(child) = &pending.peer {
+        cx.send(child.clone(), &Message::CancelChild(pending.ticket.clone()));
+    }
+}
+
+/// Returns a step's permit. A request that is still queued stays at the limiter, and its permit is declined later.
+fn release_permit(cx: &mut Context<'_>, pending: &mut Pending) {
+    if pending.kind == Kind::Step
+        && let Some(limiter) = pending.peer.take()
+    {
+        let ticket = std::mem::take(&mut pending.ticket);
+        if pending.state != Phase::Queued {
+            cx.send(limiter, &Message::Release(ticket));
+        }
+    }
+}

@@ -1,0 +1,148 @@
+//! Validates and describes the operations that a host requests.
+
+use callboard_proto::{
+    host::v1::{CallOperation, FlowLimit, WorkflowRequest, workflow_request::Request},
+    types::v1 as pb,
+};
+use callboard_types::{host_settings::RetryPolicy, limits, workflows::SIGNAL_PREFIX};
+
+use crate::{
+    journal::{Kind, UNDO_PREFIX, label},
+    state::Blocked,
+    value::shortened,
+};
+
+/// Returns the kind and the target of an operation, or `None` for another request.
+pub(super) fn identify(request: &WorkflowRequest) -> Option<(Kind, String)> {
+    let target = |call: &CallOperation| {
+        let pb::ActorId { r#type: name, key, .. } = call.target.clone().unwrap_or_default();
+        let actor = if key.is_empty() { name } else { format!("{name}/{key}") };
+        let text = if call.action.is_empty() { actor } else { format!("{actor} {}", call.action) };
+        shortened(text, 2 * limits::KEY_BYTES_MAX)
+    };
+    Some(match request.request.as_ref()? {
+        Request::Step(_) => (Kind::Step, String::new()),
+        Request::Sleep(_) => (Kind::Sleep, String::new()),
+        Request::Signal(wait) => (Kind::Signal, wait.signal.clone()),
+        Request::Call(call) => (Kind::Call, target(call)),
+        Request::Tell(call) => (Kind::Tell, target(call)),
+        Request::Child(call) => (Kind::Child, target(call)),
+        Request::Permit(limit) => (Kind::Limit, limit.key.clone()),
+        Request::Patch(_) => (Kind::Patch, String::new()),
+        Request::RaceBranch(branch) => (Kind::Race, branch.clone()),
+        _ => return None,
+    })
+}
+
+/// Returns the name and the label of a request, for a message.
+pub(super) fn describe(request: &WorkflowRequest) -> (String, String) {
+    let text = match (identify(request), &request.request) {
+        (Some((kind, target)), _) => label(kind, &request.name, &target),
+        (None, Some(Request::Restart(_))) => "a restart".to_owned(),
+        (None, _) => END_LABEL.to_owned(),
+    };
+    (request.name.clone(), text)
+}
+
+pub(super) const END_LABEL: &str = "the end of the run";
+
+pub(super) fn code_changed(
+    recorded: (String, String),
+    requested: (String, String),
+) -> Box<Blocked> {
+    let text = format!(
+        "the journal has {}, but the code requested {}. Deploy code that matches the journal, or guard the change \
+         with `patched`",
+        recorded.1, requested.1
+    );
+    let mut blocked = Blocked::new("CODE_CHANGED", text);
+    blocked.recorded = recorded.0;
+    blocked.requested = requested.0;
+    blocked
+}
+
+pub(super) fn repeated_name(name: &str) -> Box<Blocked> {
+    let text = format!(
+        "the name {name:?} is used for more than one operation. Give each operation its own name; in a loop, add the \
+         item to the name, or use a scope"
+    );
+    Box::new(Blocked { requested: name.to_owned(), ..*Blocked::new("REPEATED_NAME", text) })
+}
+
+pub(super) fn journal_full() -> Box<Blocked> {
+    let text = format!(
+        "the run has reached the limit of {} operations or {} bytes in its journal. Make the workflow `restart`, or \
+         split its work among children",
+        limits::RUN_OPERATIONS_MAX,
+        limits::JOURNAL_BYTES_MAX
+    );
+    Blocked::new("JOURNAL_FULL", text)
+}
+
+/// Checks the name and the settings of an operation. `undoing` is the operation that the host was told to compensate.
+pub(super) fn validate(request: &WorkflowRequest, undoing: &str) -> Result<(), Box<Blocked>> {
+    problem(request, undoing).map_err(|problem| {
+        let name = shortened(request.name.clone(), limits::OPERATION_NAME_BYTES_MAX);
+        let text = format!("the operation {name:?} is invalid: {problem}");
+        Box::new(Blocked { requested: name, ..*Blocked::new("INVALID_OPERATION", text) })
+    })
+}
+
+fn problem(request: &WorkflowRequest, undoing: &str) -> Result<(), String> {
+    let undone = request.name.strip_prefix(UNDO_PREFIX).filter(|name| *name == undoing);
+    let name = undone.unwrap_or(&request.name);
+    check_text("its name", name, limits::OPERATION_NAME_BYTES_MAX)?;
+    if name.starts_with(UNDO_PREFIX) {
+        return Err(format!("names that begin with {UNDO_PREFIX} are reserved"));
+    }
+    match &request.request {
+        Some(Request::Step(step)) => step.limit.as_ref().map_or(Ok(()), check_limit),
+        Some(Request::Permit(limit)) => check_limit(limit),
+        Some(Request::Signal(wait)) => check_signal_name(&wait.signal),
+        Some(Request::RaceBranch(branch)) if branch.contains('/') => {
+            Err("the name of a branch must not contain a slash".into())
+        }
+        Some(Request::RaceBranch(branch)) => {
+            check_text("the name of a branch", branch, limits::OPERATION_NAME_BYTES_MAX)
+        }
+        _ => Ok(()),
+    }
+}
+
+pub(super) fn check_signal_name(name: &str) -> Result<(), String> {
+    check_text("a signal's name", name, limits::ACTION_BYTES_MAX - SIGNAL_PREFIX.len())
+}
+
+fn check_text(subject: &str, text: &str, bytes_max: usize) -> Result<(), String> {
+    if (1..=bytes_max).contains(&text.len()) && !text.chars().any(char::is_control) {
+        return Ok(());
+    }
+    Err(format!("{subject} must have 1 to {bytes_max} bytes and no control characters"))
+}
+
+fn check_limit(limit: &FlowLimit) -> Result<(), String> {
+    check_text("a limit's key", &limit.key, limits::OPERATION_NAME_BYTES_MAX)?;
+    if !limit.workflow.is_empty() {
+        check_text("a limit's workflow", &limit.workflow, limits::NAME_BYTES_MAX)?;
+    }
+    match (limit.concurrency, limit.rate) {
+        (0, 0) => Err("a limit needs a concurrency or a rate of at least 1".into()),
+        (concurrency, _) if concurrency > limits::LIMIT_CONCURRENCY_MAX => {
+            Err(format!("a limit's concurrency may be at most {}", limits::LIMIT_CONCURRENCY_MAX))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Fills in the defaults of a step's retry policy.
+pub(super) fn retry_policy(from: Option<&pb::RetryPolicy>) -> RetryPolicy {
+    let default = RetryPolicy::default();
+    let Some(from) = from else { return default };
+    let or_default = |given: u64, default: u64| if given == 0 { default } else { given };
+    let pause_ms = or_default(from.pause_ms, default.pause_ms);
+    RetryPolicy {
+        attempts_max: if from.attempts_max == 0 { default.attempts_max } else { from.attempts_max },
+        pause_ms,
+        pause_max_ms: or_default(from.pause_max_ms, default.pause_max_ms).max(pause_ms),
+    }
+}

@@ -1,0 +1,126 @@
+//! Starts the operations that involve another actor: calls, tells, children and requests for permits.
+
+use callboard_proto::host::v1::{CallOperation, FlowLimit};
+use callboard_types::{
+    ActorId, CallError, ErrorKind,
+    access::PRINCIPAL_ENTRY,
+    limits::{self, KEY_BYTES_MAX},
+};
+
+use super::{limiter::LIMITER_PREFIX, operations::Outcome};
+use crate::{
+    context::Context,
+    journal::{Entry, Event, Kind},
+    message::{Message, Outgoing, PermitRequest, Waiter},
+    state::{Phase, RunState},
+    value::{Address, Failure, Metadata, Value, digest},
+};
+
+/// The entries of a run's metadata that its calls and children inherit.
+const INHERITED: [&str; 4] = [PRINCIPAL_ENTRY, "traceparent", "tracestate", "baggage"];
+
+/// Gives an operation a new ticket, and returns it.
+fn new_ticket(state: &mut RunState, at: usize) -> String {
+    let pending = &mut state.waiting.0[at];
+    pending.ticket = format!("{}-{}-{}", state.token, pending.number, pending.attempts);
+    pending.ticket.clone()
+}
+
+pub(super) fn request_permit(
+    cx: &mut Context<'_>,
+    state: &mut RunState,
+    at: usize,
+    limit: &FlowLimit,
+) {
+    let ticket = new_ticket(state, at);
+    let mut limiter = Address { key: format!("{LIMITER_PREFIX}{}", limit.key), ..cx.address() };
+    if !limit.workflow.is_empty() {
+        limiter.r#type.clone_from(&limit.workflow);
+    }
+    let request = Message::Acquire(PermitRequest {
+        waiter: Waiter { actor: cx.address(), ticket: ticket.clone() },
+        concurrency: limit.concurrency,
+        rate: limit.rate,
+        period_ms: if limit.period_ms == 0 { 1_000 } else { limit.period_ms },
+    });
+    cx.changes.calls.push(Outgoing { ticket: Some(ticket), ..request.to(limiter.clone()) });
+    state.waiting.0[at].peer = Some(limiter);
+    state.waiting.0[at].state = Phase::Queued;
+}
+
+/// Sends a call, a tell or the start of a child. `rejection` is an error that the node has found in the request.
+pub(super) fn send(
+    cx: &mut Context<'_>,
+    state: &mut RunState,
+    at: usize,
+    (call, rejection): (&CallOperation, Option<&CallError>),
+    inherited: &Metadata,
+) {
+    let ticket = new_ticket(state, at);
+    let pending = &mut state.waiting.0[at];
+    pending.attempts += 1;
+    pending.state = Phase::Waiting;
+    let given = call.target.clone().unwrap_or_default();
+    let mut target = Address { system: given.system, r#type: given.r#type, key: given.key };
+    if target.system.is_empty() {
+        target.system = cx.actor[0].to_owned();
+    }
+    if target.key.is_empty() {
+        target.key = match pending.kind {
+            Kind::Child => child_id(cx.actor[2], &pending.name, &ticket),
+            _ => target.r#type.clone(),
+        };
+    }
+    let argument = Value(call.payload.clone().unwrap_or_default());
+    let checked =
+        rejection.cloned().map_or_else(|| check(cx, pending.kind, &target, &argument), Err);
+    if let Err(error) = checked {
+        state.waiting.on_reply(cx, &ticket, Err(Failure::from(error)));
+        return;
+    }
+    let mut metadata: Metadata = call.metadata.clone().into_iter().collect();
+    metadata.remove(PRINCIPAL_ENTRY);
+    for (name, value) in INHERITED.iter().filter_map(|name| inherited.get_key_value(*name)) {
+        metadata.entry(name.clone()).or_insert_with(|| value.clone());
+    }
+    pending.peer = (pending.kind == Kind::Child).then(|| target.clone());
+    if pending.attempts == 1 {
+        cx.record(Entry { value: Some(argument.clone()), ..pending.entry(Event::Sent) });
+    }
+    let outgoing = if pending.kind == Kind::Child {
+        let parent = Waiter { actor: cx.address(), ticket: ticket.clone() };
+        let start = Message::StartChild(parent, argument).to(target);
+        Outgoing { metadata, ticket: Some(ticket), ..start }
+    } else {
+        let ticket = (pending.kind == Kind::Call).then_some(ticket);
+        Outgoing { target, action: call.action.clone(), argument, metadata, ticket }
+    };
+    cx.changes.calls.push(outgoing);
+    if pending.kind == Kind::Tell {
+        state.waiting.end(cx, at, Outcome::Empty);
+    }
+}
+
+fn check(
+    cx: &Context<'_>,
+    kind: Kind,
+    target: &Address,
+    argument: &Value,
+) -> Result<(), CallError> {
+    ActorId::parse(&target.system, &target.r#type, &target.key)?;
+    if kind == Kind::Child && *target == cx.address() {
+        let text = "a run cannot be its own child; give the child another id";
+        return Err(CallError::new(ErrorKind::CallCycle, text));
+    }
+    argument.check_size().map_err(|problem| {
+        let text = format!("the argument cannot be sent: {problem}");
+        CallError::new(ErrorKind::PayloadTooLarge, text).with("limit", limits::PAYLOAD_BYTES_MAX)
+    })
+}
+
+/// Derives a child's id. The ticket makes it differ from the children of an earlier run with the parent's id.
+fn child_id(parent: &str, name: &str, ticket: &str) -> String {
+    let readable = format!("{parent}.{}", name.replace('/', "."));
+    let readable = &readable[..readable.floor_char_boundary(KEY_BYTES_MAX / 2)];
+    format!("{readable}.{}", &digest(&[ticket])[..16])
+}

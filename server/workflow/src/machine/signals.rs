@@ -1,0 +1,79 @@
+//! The signals that a run has not received yet, as derived from its journal.
+
+use std::collections::BTreeMap;
+
+use crate::{
+    journal::{Entry, Event, Kind},
+    value::Value,
+};
+
+#[derive(Debug, Default)]
+pub(super) struct Signals {
+    /// The unread signals, by name and by the number of their entry.
+    unread: BTreeMap<(String, u64), Entry>,
+    /// For each scope whose latest operation has received a signal, that signal and the number of its entry.
+    latest: BTreeMap<String, (u64, Entry)>,
+    bytes: u64,
+}
+
+impl Signals {
+    pub(super) fn count_and_bytes(&self) -> (u32, u64) {
+        (u32::try_from(self.unread.len()).unwrap_or(u32::MAX), self.bytes)
+    }
+
+    fn first_key(&self, name: &str) -> Option<&(String, u64)> {
+        let (key, _) = self.unread.range((name.to_owned(), 0)..).next()?;
+        (key.0 == name).then_some(key)
+    }
+
+    /// Returns the value of the oldest unread signal with this name.
+    pub(super) fn peek(&self, name: &str) -> Option<Value> {
+        self.unread.get(self.first_key(name)?)?.value.clone()
+    }
+
+    /// Returns the unread signals in the order of their arrival.
+    pub(super) fn into_unread(self) -> impl Iterator<Item = Entry> {
+        let by_number = self.unread.into_iter().map(|((_, number), entry)| (number, entry));
+        by_number.collect::<BTreeMap<_, _>>().into_values()
+    }
+
+    pub(super) fn add(&mut self, number: u64, signal: Entry) {
+        self.bytes += signal.value.as_ref().map_or(0, Value::size);
+        self.unread.insert((signal.name.clone(), number), signal);
+    }
+
+    /// Applies an entry of an operation.
+    pub(super) fn on_operation(&mut self, entry: &Entry) {
+        let scope = entry.name.rfind('/').map(|at| &entry.name[..=at]);
+        if let Some(scope) = scope {
+            self.latest.remove(scope);
+        }
+        let has_received = entry.event == Event::Ended
+            && entry.kind == Some(Kind::Signal)
+            && entry.value.is_some();
+        if has_received
+            && let Some(key) = self.first_key(&entry.target).cloned()
+            && let Some(signal) = self.unread.remove(&key)
+        {
+            self.bytes -= signal.value.as_ref().map_or(0, Value::size);
+            self.latest.extend(scope.map(|scope| (scope.to_owned(), (key.1, signal))));
+        }
+    }
+
+    /// Makes the signals unread again that the losers of a race have just received. They would be lost otherwise.
+    pub(super) fn on_race(&mut self, race: &str, winner: &str) {
+        let prefix = format!("{race}/");
+        let of_winner = format!("{race}/{winner}/");
+        let scopes = self.latest.range(prefix.clone()..).map(|(scope, _)| scope);
+        // A deeper scope, such as an earlier round of a loop, may have used its signal long ago.
+        let losers: Vec<String> = (scopes.take_while(|scope| scope.starts_with(&prefix)))
+            .filter(|scope| **scope != of_winner && scope[prefix.len()..].matches('/').count() == 1)
+            .cloned()
+            .collect();
+        for scope in losers {
+            if let Some((number, signal)) = self.latest.remove(&scope) {
+                self.add(number, signal);
+            }
+        }
+    }
+}

@@ -1,0 +1,78 @@
+//! The messages between runs and limiters. They travel through the outbox, and receiving one twice is harmless.
+
+use serde::{Deserialize, Serialize};
+
+use crate::value::{Address, Failure, Metadata, Value};
+
+/// The reserved action whose argument is a [`Message`].
+pub const MESSAGE_ACTION: &str = "$workflow";
+
+/// One end of a request between two actors.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Waiter {
+    /// The other actor.
+    pub actor: Address,
+    /// The request's id, which is never reused.
+    pub ticket: String,
+}
+
+/// A request for a permit, with the limit's current numbers. 0 means no limit.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct PermitRequest {
+    pub(crate) waiter: Waiter,
+    pub(crate) concurrency: u32,
+    pub(crate) rate: u32,
+    pub(crate) period_ms: u64,
+}
+
+/// A message to a run or a limiter. It is stored as JSON in outbox rows.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum Message {
+    /// The actor's timer has fired.
+    Wake,
+    /// The outcome of the call or child with this ticket.
+    Reply(String, Result<Value, Failure>),
+    /// Starts a run with this input for a parent, or adds a parent to an existing run.
+    StartChild(Waiter, Value),
+    /// Cancels a run for the parent with this ticket.
+    CancelChild(String),
+    /// Requests a permit.
+    Acquire(PermitRequest),
+    /// Grants a permit of this limiter. A run that does not want it declines it.
+    Grant(Waiter),
+    /// Returns the permit with this ticket.
+    Release(String),
+    /// Returns a permit that was not used, so that it does not count towards the rate.
+    Decline(String),
+}
+
+/// A call that a commit adds to the outbox.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Outgoing {
+    /// The actor to call.
+    pub target: Address,
+    /// The action.
+    pub action: String,
+    /// The argument.
+    pub argument: Value,
+    /// The metadata.
+    pub metadata: Metadata,
+    /// Set if the run needs a [`Message::Reply`] with the outcome. A [`Message`] gets that reply only if it fails.
+    pub ticket: Option<String>,
+}
+
+impl Message {
+    /// Addresses the message.
+    #[must_use]
+    pub fn to(&self, target: Address) -> Outgoing {
+        Outgoing {
+            target,
+            action: MESSAGE_ACTION.into(),
+            argument: Value::json(self),
+            metadata: Metadata::new(),
+            ticket: None,
+        }
+    }
+}

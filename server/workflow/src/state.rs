@@ -1,0 +1,328 @@
+//! The state of a run's actor. It is stored as JSON, and fields may only be added. Times are Unix milliseconds.
+//!
+//! Every commit rewrites the state, so it holds nothing that grows with the number of finished operations.
+
+use callboard_types::{CallError, ErrorKind};
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+
+use crate::{
+    journal::{Entry, Event, Kind, UNDO_PREFIX},
+    machine::operations::Operations,
+    message::Waiter,
+    value::{Address, Failure, Value, is_default},
+};
+
+/// The status of a run.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum Status {
+    /// The function is running or waiting.
+    #[default]
+    Running,
+    /// The deployed code cannot continue the run.
+    Blocked,
+    /// The run has failed or was cancelled, and is undoing its operations.
+    Compensating,
+    /// The function returned.
+    Completed,
+    /// The function failed.
+    Failed,
+    /// A caller cancelled the run.
+    Cancelled,
+    /// An operator ended the run without compensation.
+    Terminated,
+}
+
+impl Status {
+    /// Returns true if the run has ended.
+    #[must_use]
+    pub fn is_finished(self) -> bool {
+        !matches!(self, Self::Running | Self::Blocked | Self::Compensating)
+    }
+
+    /// Returns the status as it is stored.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Running => "running",
+            Self::Blocked => "blocked",
+            Self::Compensating => "compensating",
+            Self::Completed => "completed",
+            Self::Failed => "failed",
+            Self::Cancelled => "cancelled",
+            Self::Terminated => "terminated",
+        }
+    }
+}
+
+/// The stored state of a run.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct RunState {
+    /// The status.
+    pub status: Status,
+    /// When the run was first started.
+    pub started_at: i64,
+    /// When the run ended.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub finished_at: Option<i64>,
+    /// When the finished run is deleted.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub expires_at: Option<i64>,
+    /// True while the function runs on a host or waits for one.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub active: bool,
+    /// The operations in progress.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub waiting: Operations,
+    /// The reason why the run is blocked.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub blocked: Option<Box<Blocked>>,
+    /// The result of a completed run.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub result: Option<Value>,
+    /// The error with which the run has ended, or will end after its compensations.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub error: Option<Box<Failure>>,
+    /// The runs that wait for this one.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub parents: Vec<Waiter>,
+    /// The permits that the run holds until it ends, each with its limiter.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub permits: Vec<Waiter>,
+    /// The number of signals that the function has not received.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub unread_signals: u32,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) unread_bytes: u64,
+    /// The number of restarts.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub restarts: u64,
+    /// The number of operations that have begun since the last restart.
+    pub operations: u32,
+    /// The number of entries in the journal.
+    pub entries: u64,
+    /// The size of the journal in bytes.
+    pub bytes: u64,
+    /// A text that is unique to this run and restart.
+    pub token: String,
+    pub(crate) input_hash: String,
+    /// The retention that the last host declared, or 0 for the default.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) retention_ms: u64,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) cancelled: bool,
+    /// Set once the function has failed: the first entry whose error a retry discards.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) failed_from: Option<u64>,
+    /// True if any operation has declared a compensation.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) has_undo: bool,
+    /// True if a compensation has begun.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub compensated: bool,
+}
+
+/// The reason why a run is blocked.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct Blocked {
+    /// The kind of problem, such as `CODE_CHANGED`.
+    pub reason: String,
+    /// The problem and its remedy. Callers can see this text.
+    pub message: String,
+    /// The name of the stored operation that the code should have requested.
+    #[serde(skip_serializing_if = "is_default")]
+    pub recorded: String,
+    /// The name of the operation that the code requested.
+    #[serde(skip_serializing_if = "is_default")]
+    pub requested: String,
+    /// The exception that blocked the run. Only viewers can see it.
+    #[serde(skip_serializing_if = "is_default")]
+    pub exception: Option<Failure>,
+    /// When the run was blocked.
+    pub since: i64,
+    /// When the node tries the run again. It is absent during that try.
+    #[serde(skip_serializing_if = "is_default")]
+    pub retry_at: Option<i64>,
+}
+
+impl Blocked {
+    pub(crate) fn new(reason: &str, message: String) -> Box<Self> {
+        Box::new(Self { reason: reason.into(), message, ..Self::default() })
+    }
+
+    pub(crate) fn by_exception(exception: Failure) -> Box<Self> {
+        let text =
+            "the workflow function raised an exception outside a step; deploy corrected code";
+        Box::new(Self { exception: Some(exception), ..*Self::new("EXCEPTION", text.into()) })
+    }
+
+    /// Returns the error for callers. An exception makes it a crash, whose text the gateway hides from end users.
+    #[must_use]
+    pub fn to_failure(&self) -> Failure {
+        let text = format!("the run is blocked: {}", self.message);
+        let mut failure = Failure::new(ErrorKind::RunBlocked, text);
+        failure.metadata.insert("cause".into(), self.reason.clone());
+        if let Some(exception) = &self.exception {
+            failure.message = format!("{}. Cause: {}", failure.message, exception.message);
+            failure.from_actor = true;
+            failure.crashed = true;
+        }
+        failure
+    }
+}
+
+/// The progress of an operation.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum Phase {
+    /// The next attempt starts when an execution requests the operation.
+    #[default]
+    Ready,
+    /// The operation waits for a permit.
+    Queued,
+    /// A host runs an attempt.
+    Running,
+    /// The execution ended during an attempt.
+    Interrupted,
+    /// The operation waits for the time of its next attempt.
+    Retrying,
+    /// The operation waits for its time, signal, reply or child.
+    Waiting,
+}
+
+/// The reason why an operation is stopped.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) enum Stop {
+    Cancelled,
+    Abandoned,
+}
+
+impl Stop {
+    pub(crate) fn error(self) -> Failure {
+        match self {
+            Self::Cancelled => Failure::new(ErrorKind::RunCancelled, "the run was cancelled"),
+            Self::Abandoned => Failure::new(
+                ErrorKind::OperationStopped,
+                "the operation was stopped: it is in the scope of a race that another branch has won, its task was \
+                 cancelled, or its run is failing",
+            ),
+        }
+    }
+}
+
+/// An operation in progress.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct Pending {
+    /// The name, with its scopes.
+    pub name: String,
+    /// The kind of operation.
+    pub kind: Kind,
+    /// The progress.
+    pub state: Phase,
+    /// See [`Entry::target`].
+    #[serde(skip_serializing_if = "is_default")]
+    pub target: String,
+    /// When the operation began.
+    pub since: i64,
+    /// When the wait ends, or the next attempt is due.
+    #[serde(skip_serializing_if = "is_default")]
+    pub due_at: Option<i64>,
+    /// The number of attempts that have started.
+    #[serde(skip_serializing_if = "is_default")]
+    pub attempts: u32,
+    /// The beginning of the last attempt's error.
+    #[serde(skip_serializing_if = "is_default")]
+    pub last_error: String,
+    /// The child run, or the limiter from which the operation has requested a permit.
+    #[serde(skip_serializing_if = "is_default")]
+    pub peer: Option<Address>,
+    /// The operation's number within the run.
+    pub(crate) number: u32,
+    /// The id that the awaited reply or permit has.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) ticket: String,
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) undo: bool,
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) shielded: bool,
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) stop: Option<Stop>,
+}
+
+impl Pending {
+    pub(crate) fn is_compensation(&self) -> bool {
+        self.name.starts_with(UNDO_PREFIX)
+    }
+
+    pub(crate) fn entry(&self, event: Event) -> Entry {
+        let child = self.peer.as_ref().filter(|_| self.kind == Kind::Child);
+        Entry {
+            name: self.name.clone(),
+            kind: Some(self.kind),
+            target: self.target.clone(),
+            child: child.map(|child| child.key.clone()).unwrap_or_default(),
+            since: self.since,
+            attempts: self.attempts,
+            undo: self.undo && event == Event::Ended,
+            abandoned: self.stop == Some(Stop::Abandoned),
+            ..Entry::new(event)
+        }
+    }
+}
+
+impl RunState {
+    /// Returns the outcome for callers that wait for the result, or `None` if they must keep waiting.
+    #[must_use]
+    pub fn outcome(&self) -> Option<Result<Value, Failure>> {
+        match (&self.blocked, &self.error) {
+            (Some(blocked), _) => Some(Err(blocked.to_failure())),
+            _ if !self.status.is_finished() => None,
+            (_, Some(error)) => Some(Err(Failure::clone(error))),
+            (_, None) => Some(Ok(self.result.clone().unwrap_or_default())),
+        }
+    }
+
+    /// Returns the reply of the action `status`. End users can read it, so it has no values or texts of exceptions.
+    #[must_use]
+    pub fn summary(&self, id: &str) -> Value {
+        let describe = |it: &Pending| json!({"name": it.name, "kind": it.kind, "state": it.state, "dueAt": it.due_at});
+        let blocked = self.blocked.as_ref().map(|blocked| &blocked.message);
+        Value::json(&json!({
+            "id": id,
+            "status": self.status,
+            "startedAt": self.started_at,
+            "finishedAt": self.finished_at,
+            "waiting": self.waiting.iter().map(describe).collect::<Vec<_>>(),
+            "reason": blocked.or(self.error.as_ref().map(|error| &error.reason)),
+        }))
+    }
+
+    /// Returns the time at which the run needs its stored timer.
+    #[must_use]
+    pub fn next_due(&self) -> Option<i64> {
+        let retry_at = self.blocked.as_ref().and_then(|blocked| blocked.retry_at);
+        // Most calls end long before their deadline, so they get a timer only when the run is suspended.
+        let waits = self.waiting.next_due(!self.active);
+        [waits, retry_at, self.expires_at].into_iter().flatten().min()
+    }
+
+    pub(crate) fn check_unfinished(&self) -> Result<(), CallError> {
+        if !self.status.is_finished() {
+            return Ok(());
+        }
+        let status = self.status.name();
+        let text = format!("the run has finished with the status {status}; nothing was changed");
+        Err(CallError::new(ErrorKind::RunFinished, text).with("status", status))
+    }
+
+    /// Ends a block, and derives the status of the unfinished run.
+    pub(crate) fn unblock(&mut self) {
+        self.blocked = None;
+        self.status = if self.error.is_some() { Status::Compensating } else { Status::Running };
+    }
+}
