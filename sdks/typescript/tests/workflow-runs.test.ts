@@ -1,5 +1,6 @@
 /** Tests what is particular to workflows in TypeScript. tests/workflows covers the operations. */
 import assert from "node:assert/strict";
+import { execFile } from "node:child_process";
 import { EventEmitter, once } from "node:events";
 import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
@@ -7,6 +8,7 @@ import { text } from "node:stream/consumers";
 import type { TestContext } from "node:test";
 import { test } from "node:test";
 import { setImmediate } from "node:timers/promises";
+import { promisify } from "node:util";
 import { setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
 
@@ -158,4 +160,18 @@ test("an old node gets no workflows", async () => {
   const serving = serveQuietly({ server: node.address, workflows: [echo] });
   (await node.session()).send({ case: "welcome", value: { ...welcome(1n), protocolMinor: 2 } });
   await assert.rejects(serving, { reason: "PROTOCOL_VERSION", message: /workflows \(Echo\).*upgrade the node/ });
+});
+
+test("the browser client starts, signals and awaits a run", async (t) => {
+  const { connection } = await start(t, echo);
+  const page = `
+    const client = (await import("@callboard/sdk/browser")).connect({ server: "${connection.server}" });
+    const run = client.workflow("Echo", "a");
+    await run.start(2n ** 70n);
+    const [result] = await Promise.all([run.result(), run.signal("add", 1)]);
+    console.log(String(result), (await run.status()).status);
+    client.close();`;
+  // Node.js 20 has a WebSocket class only with this flag.
+  const { stdout } = await promisify(execFile)(process.execPath, ["--experimental-websocket", "--input-type=module", "--eval", page]);
+  assert.equal(stdout, `${2n ** 70n + 1n} completed\n`);
 });
