@@ -1,11 +1,11 @@
 defmodule Callboard.Definition do
   @moduledoc false
-  # The validated options of an actor module, and its entry in the manifest.
+  # The validated options of an actor or workflow module, and its entry in the manifest.
 
   alias Callboard.{JSON, Milliseconds, State.HiddenFields}
 
   @times ~w(idle_timeout turn_timeout snapshot_interval outcomes history_age pause pause_max
-            max_age)a
+            max_age retention timeout period)a
   @type_settings ~w(name kind durability state_version timers subscriptions idle_timeout
                     turn_timeout snapshot_interval outcomes history_age history_revisions
                     mailbox_limit shards pool_min pool_max speculation_off indexes queries sources
@@ -19,12 +19,31 @@ defmodule Callboard.Definition do
   }
 
   defstruct ~w(module name initial state_type version pooled? fill_missing? hides_unknown? actions
-               manifest)a
+               workflow manifest)a
 
   @type t :: %__MODULE__{}
 
   @spec new(module()) :: t()
   def new(module) do
+    if options(module)[:workflow], do: workflow(module), else: actor(module)
+  rescue
+    error in [ArgumentError, Callboard.ValueError] ->
+      reraise ArgumentError, "invalid actor #{inspect(module)}: #{error.message}", __STACKTRACE__
+  end
+
+  defp workflow(module) do
+    {own, settings} = Keyword.split(options(module), [:workflow, :name, :input, :result])
+
+    %__MODULE__{
+      module: module,
+      name: name(module),
+      actions: %{},
+      workflow: %{argument: own[:input] || :any, reply: own[:result]},
+      manifest: %{name: name(module), workflow: manifest(settings, [:retention, :signals])}
+    }
+  end
+
+  defp actor(module) do
     {own, settings} = Keyword.split(options(module), @own_options)
 
     actions =
@@ -44,9 +63,6 @@ defmodule Callboard.Definition do
       actions: index(actions, "action"),
       manifest: settings |> manifest(@type_settings) |> Map.put(:actions, entries)
     })
-  rescue
-    error in [ArgumentError, Callboard.ValueError] ->
-      reraise ArgumentError, "invalid actor #{inspect(module)}: #{error.message}", __STACKTRACE__
   end
 
   @spec name(module() | String.t()) :: String.t()
@@ -62,7 +78,9 @@ defmodule Callboard.Definition do
   def reply_type(name, _action) when is_binary(name), do: nil
 
   def reply_type(module, action) do
-    Enum.find_value(with_options(options(module)[:calls]), fn {name, opts} ->
+    result = if action in ["run", "result"], do: options(module)[:result]
+
+    Enum.find_value(with_options(options(module)[:calls]), result, fn {name, opts} ->
       if opts[:reply] && to_string(name) == action, do: opts[:reply]
     end)
   end
@@ -112,12 +130,19 @@ defmodule Callboard.Definition do
     end
   end
 
-  defp manifest(opts, allowed), do: opts |> Keyword.validate!(allowed) |> Map.new(&setting/1)
+  @doc "Converts options to the protocol's fields."
+  @spec manifest(keyword(), [atom()]) :: map()
+  def manifest(opts, allowed), do: opts |> Keyword.validate!(allowed) |> Map.new(&setting/1)
 
   defp setting({name, ms}) when name in @times, do: {"#{name}_ms", milliseconds(name, ms)}
 
   defp setting({:retry, opts}),
     do: {:retry, manifest(opts, ~w(attempts_max pause pause_max reasons)a)}
+
+  defp setting({:limit, opts}),
+    do: {:limit, manifest(opts, ~w(key concurrency rate period workflow)a)}
+
+  defp setting({:signals, names}), do: {:signals, Enum.map(names, &%{name: &1})}
 
   defp setting({:timers, timers}),
     do:

@@ -3,7 +3,8 @@ defmodule Callboard.Turn do
   # Runs one turn in its own process, and converts every outcome to the protocol's result.
 
   require Logger
-  alias Callboard.{Context, Definition, Effects, Error, JSON, Scope, State}
+  alias Callboard.{Context, Definition, Effects, Error, JSON, Scope, State, Workflow}
+  alias Callboard.Workflow.{Execution, Outcome}
 
   @text_limit 8_000
 
@@ -30,9 +31,19 @@ defmodule Callboard.Turn do
         Logger.error("#{label(turn)} was abandoned, because #{message}")
         abort(pid, monitor, message)
 
+      {^tag, :suspend} ->
+        abort(pid, monitor, "the workflow's execution has ended")
+
       ^cancel ->
         abort(pid, monitor, "the turn was cancelled")
     end
+  end
+
+  @doc "Returns the result for an uncaught exception."
+  @spec exception(:error | :exit | :throw, term(), Exception.stacktrace()) :: %{error: map()}
+  def exception(kind, reason, stack) do
+    error = %Error{kind: :exception, code: :internal, message: summary(kind, reason, stack)}
+    failure(error, Exception.format(kind, reason, stack))
   end
 
   defp abort(pid, monitor, message) do
@@ -45,6 +56,19 @@ defmodule Callboard.Turn do
     JSON.encode(execute(type, turn, owner))
   catch
     kind, reason -> crashed(turn, kind, reason, __STACKTRACE__)
+  end
+
+  defp execute(%{workflow: %{} = types} = type, %{"execution" => limits} = turn, {owner, tag}) do
+    limit = limits["value_bytes_max"]
+    wf = %Workflow{id: turn["actor"]["key"], execution: self(), value_bytes_max: limit}
+    dump = &Outcome.dump!(Outcome.unwrap!(&1), "result", types.reply, limit)
+
+    with {:ok, input} <- read_argument(types, turn),
+         :suspended <-
+           Execution.run(turn["callback_url"], fn -> dump.(type.module.run(wf, input)) end) do
+      send(owner, {tag, :suspend})
+      Process.sleep(:infinity)
+    end
   end
 
   defp execute(type, %{"action" => "$check"} = turn, _owner) when type != nil do
@@ -138,8 +162,7 @@ defmodule Callboard.Turn do
     trace = printable(Exception.format(kind, reason, stack))
     # The prefix keeps a caller's text from forging a log line.
     Logger.error(String.replace("#{label(turn)} failed\n#{trace}", "\n", "\n  | "))
-    error = %Error{kind: :exception, code: :internal, message: summary(kind, reason, stack)}
-    JSON.encode(failure(error, trace))
+    JSON.encode(exception(kind, reason, stack))
   end
 
   defp failure(error, trace \\ nil),

@@ -1,0 +1,58 @@
+defmodule Callboard.Run do
+  @moduledoc """
+  Starts and controls the runs of a `Callboard.Workflow`. All functions take the options of
+  `Callboard.call/3`. An action uses the effects `{:cast, run, {:start, input}}` and
+  `{:cast, run, {"signal.NAME", value}}` instead.
+  """
+
+  alias Callboard.{Error, HTTP, Milliseconds}
+
+  @poll_timeout 30_000
+
+  @typedoc "A workflow, as its module or name, and the run's id."
+  @type t :: {module() | String.t(), id :: String.t()}
+
+  @doc "Starts a run. A repeated start with the same input changes nothing."
+  @spec start(t(), term(), keyword()) :: Callboard.result()
+  def start(run, input, opts \\ []), do: Callboard.call(run, {:start, input}, opts)
+
+  @doc "Starts a run, and waits for its result."
+  @spec run(t(), term(), keyword()) :: Callboard.result()
+  def run(run, input, opts \\ []) do
+    with {:ok, _started} <- start(run, input, Keyword.delete(opts, :as)), do: result(run, opts)
+  end
+
+  @doc "Waits for the result. The default `:timeout` is `:infinity`, and never affects the run."
+  @spec result(t(), keyword()) :: Callboard.result()
+  def result(run, opts \\ []) do
+    {timeout, opts} = Keyword.pop(opts, :timeout, :infinity)
+    timeout = if timeout == :infinity, do: timeout, else: Milliseconds.of!(timeout, :timeout)
+    poll(run, HTTP.deadline(timeout), Keyword.delete(opts, :idempotency_key))
+  end
+
+  @doc "Returns the reply of the action `status`, as a map with string keys."
+  @spec status(t(), keyword()) :: Callboard.result()
+  def status(run, opts \\ []), do: Callboard.call(run, :status, opts)
+
+  @doc "Sends a signal, which the run keeps until it waits for it."
+  @spec signal(t(), String.t() | atom(), term(), keyword()) :: :ok | {:error, Error.t()}
+  def signal(run, name, value \\ nil, opts \\ []) do
+    with {:ok, _none} <- Callboard.call(run, {"signal.#{name}", value}, opts), do: :ok
+  end
+
+  @doc "Cancels a run, which then compensates. It also takes the option `:reason`."
+  @spec cancel(t(), keyword()) :: :ok | {:error, Error.t()}
+  def cancel(run, opts \\ []) do
+    {argument, opts} = Keyword.split(opts, [:reason])
+    with {:ok, _none} <- Callboard.call(run, {:cancel, Map.new(argument)}, opts), do: :ok
+  end
+
+  defp poll(run, deadline, opts) do
+    timeout = deadline |> HTTP.remaining() |> min(@poll_timeout) |> max(1)
+
+    with {:error, %Error{kind: :platform, reason: "DEADLINE_EXCEEDED", retry: true}} = late <-
+           Callboard.call(run, :result, [timeout: timeout] ++ opts) do
+      if timeout < @poll_timeout, do: late, else: poll(run, deadline, opts)
+    end
+  end
+end

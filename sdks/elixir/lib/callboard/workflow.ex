@@ -1,0 +1,188 @@
+defmodule Callboard.Workflow do
+  @moduledoc """
+  A behaviour for workflows: functions that survive crashes and deploys, and can wait for weeks.
+  List the module in `:actors`, and start it with `Callboard.Run`.
+
+  Each operation needs a name that is unique within the run, and raises `Callboard.Error` if it
+  fails. Times are in milliseconds, or are a `Duration`. `wf.id` is the run's id.
+
+  ## Options
+
+    * `:name` (required) - the name under which the runs are stored.
+    * `:input`, `:result` - each a `t:Callboard.Struct.type/0`.
+    * `:signals` - the names of the accepted signals. By default, a run accepts any signal.
+    * `:retention` - how long a finished run is kept, by default 30 days.
+  """
+
+  alias Callboard.{Definition, JSON, Milliseconds, Request}
+  alias Callboard.Workflow.{Execution, Outcome, Race}
+
+  defstruct [:id, :execution, :value_bytes_max, prefix: "", shielded: false]
+
+  @type t :: %__MODULE__{id: String.t(), prefix: String.t()}
+  @type name :: String.t() | atom()
+  @type attempt :: %{number: pos_integer(), idempotency_key: String.t()}
+
+  @doc """
+  Returns the result, `{:ok, result}` or `{:error, reason}`. A `Callboard.Error` fails the run,
+  and any other error blocks it.
+  """
+  @callback run(t(), input :: term()) :: term()
+
+  defmacro __using__(opts) do
+    quote do
+      @behaviour Callboard.Workflow
+
+      @doc false
+      def __callboard_actor__, do: [workflow: true] ++ unquote(opts)
+    end
+  end
+
+  @doc """
+  Runs `body` in a new process, and stores its result. `body` returns the same forms as `c:run/2`.
+  An aborted attempt receives the exit signal `:shutdown`, and is killed 5 seconds later.
+
+    * `:as` - the `t:Callboard.Struct.type/0` of the result.
+    * `:undo` - the compensation. It receives the result or `nil`, and optionally the attempt.
+    * `:retry` - with `:attempts_max`, `:pause`, `:pause_max` and `:reasons`.
+    * `:timeout`, `:limit` - for each attempt; see `limit!/3`.
+  """
+  @spec step!(t(), name(), (-> term()) | (attempt() -> term()), keyword()) :: term()
+  def step!(wf, name, body, opts \\ []) when is_function(body, 0) or is_function(body, 1) do
+    {own, settings} = Keyword.split(opts, [:as, :undo])
+    step = Definition.manifest(settings, [:retry, :timeout, :limit])
+    undo = own[:undo] && (&undo_step(wf, &1, own))
+    run = &Outcome.report(fn -> invoke(body, [], &1) end, own[:as], wf.value_bytes_max)
+    wf |> request!(name, %{step: step}, body: run, undo: undo) |> value!(own[:as])
+  end
+
+  @doc "Waits for a duration."
+  @spec sleep!(t(), name(), integer() | Duration.t()) :: :ok
+  def sleep!(wf, name, time), do: wait!(wf, name, %{sleep: %{duration_ms: duration!(time)}})
+
+  @doc "Waits until a time."
+  @spec sleep_until!(t(), name(), DateTime.t()) :: :ok
+  def sleep_until!(wf, name, time),
+    do: wait!(wf, name, %{sleep: %{until_ms: Milliseconds.due!(at: time).due_at_ms}})
+
+  @doc "Stores the current time, and returns the same time in every replay."
+  @spec now!(t(), name()) :: DateTime.t()
+  def now!(wf, name),
+    do: DateTime.from_unix!(request!(wf, name, %{sleep: %{}})["ended_at_ms"], :millisecond)
+
+  @doc "Waits for a signal, with the options `:timeout` and `:as`. Use a scope to wait again."
+  @spec signal!(t(), name(), keyword()) :: {:ok, term()} | :timeout
+  def signal!(wf, name, opts \\ []) do
+    opts = Keyword.validate!(opts, [:timeout, :as])
+    timeout = if opts[:timeout] not in [nil, :infinity], do: duration!(opts[:timeout])
+    response = request!(wf, name, %{signal: %{signal: to_string(name), timeout_ms: timeout}})
+    if response["timed_out"], do: :timeout, else: {:ok, value!(response, opts[:as])}
+  end
+
+  @doc """
+  Calls an actor, and returns its reply. A durable actor applies the call exactly once.
+
+    * `:undo` - a function of the reply or `nil`, which returns the compensating `{actor, request}`.
+    * `:as`, `:metadata`, `:system` - see `Callboard.call/3`.
+  """
+  @spec call!(t(), name(), Callboard.actor(), Callboard.request(), keyword()) :: term()
+  def call!(wf, name, actor, request, opts \\ []) do
+    opts = Request.with_reply_type(opts, actor, request)
+    send_call!(wf, name, :call, Request.new(actor, request), opts)
+  end
+
+  @doc "Calls an actor without waiting. The options are `:metadata` and `:system`."
+  @spec cast!(t(), name(), Callboard.actor(), Callboard.request(), keyword()) :: :ok
+  def cast!(wf, name, actor, request, opts \\ []) do
+    opts = Keyword.validate!(opts, [:metadata, :system])
+    send_call!(wf, name, :tell, Request.new(actor, request), opts)
+    :ok
+  end
+
+  @doc "Starts a child run, and returns its result. It takes `:id` and the options of `call!/5`."
+  @spec child!(t(), name(), module() | String.t(), term(), keyword()) :: term()
+  def child!(wf, name, workflow, input, opts \\ []) do
+    {id, opts} = Keyword.pop(opts, :id)
+    child = %{type: Definition.name(workflow), key: id, argument: JSON.dump!(input, "input")}
+    send_call!(wf, name, :child, child, Request.with_reply_type(opts, workflow, :result))
+  end
+
+  @doc """
+  Runs named functions concurrently, each with its own handle. Returns the name and the value of
+  the first that ends, and stops the operations of the others.
+  """
+  @spec race!(t(), name(), Enumerable.t({name(), (t() -> term())})) :: {name(), term()}
+  def race!(wf, name, branches) do
+    branches =
+      for {branch, fun} <- branches, do: {branch, fn -> fun.(scope(wf, "#{name}/#{branch}")) end}
+
+    Race.run!(branches, &request!(wf, name, %{race_branch: &1})["winner"])
+  end
+
+  @doc """
+  Waits for a permit, which the run holds until it ends or restarts. A limit has a `:key`, and as
+  needed `:concurrency`, `:rate`, `:period` and the name of a `:workflow`.
+  """
+  @spec limit!(t(), name(), keyword()) :: :ok
+  def limit!(wf, name, limit),
+    do: wait!(wf, name, %{permit: Definition.manifest([limit: limit], [:limit]).limit})
+
+  @doc "Returns `false` for a run that passed this point before the code had this call."
+  @spec patched?(t(), name()) :: boolean()
+  def patched?(wf, name), do: request!(wf, name, %{patch: %{}})["patched"]
+
+  @doc "Starts the function again with a new input and an empty journal. It does not return."
+  @spec restart!(t(), term()) :: :ok
+  def restart!(wf, input) do
+    input = Outcome.dump!(input, "input", :message, wf.value_bytes_max)
+    wait!(%{wf | prefix: ""}, "", %{restart: %{argument: input}})
+  end
+
+  @doc "Returns a handle that prefixes the names of its operations."
+  @spec scope(t(), name()) :: t()
+  def scope(wf, name), do: %{wf | prefix: "#{wf.prefix}#{name}/"}
+
+  @doc "Returns a handle whose operations also run after the run was cancelled."
+  @spec shielded(t()) :: t()
+  def shielded(wf), do: %{wf | shielded: true}
+
+  defp send_call!(wf, name, kind, call, opts) do
+    opts = Keyword.validate!(opts, [:as, :undo, :metadata, :system])
+    Outcome.check_size!(call[:argument], "argument", wf.value_bytes_max)
+    metadata = Request.metadata(opts[:metadata], "metadata")
+    call = Map.merge(call, %{system: opts[:system], metadata: metadata})
+    undo = opts[:undo] && (&undo_call(wf, &1, opts))
+    wf |> request!(name, %{kind => call}, undo: undo) |> value!(opts[:as])
+  end
+
+  defp undo_call(wf, order, opts) do
+    {actor, request} = opts[:undo].(result!(order, opts[:as]))
+    call!(%{wf | prefix: ""}, order["name"], actor, request, Keyword.take(opts, [:system]))
+  end
+
+  defp undo_step(wf, order, opts) do
+    step!(%{wf | prefix: ""}, order["name"], fn attempt ->
+      Outcome.unwrap!(invoke(opts[:undo], [result!(order, opts[:as])], attempt))
+      nil
+    end)
+  end
+
+  defp invoke(fun, arguments, _attempt) when is_function(fun, length(arguments)),
+    do: apply(fun, arguments)
+
+  defp invoke(fun, arguments, attempt), do: apply(fun, arguments ++ [attempt])
+
+  defp wait!(wf, name, fields) do
+    request!(wf, name, fields)
+    :ok
+  end
+
+  defp request!(wf, name, fields, opts \\ []) do
+    fields = Map.merge(fields, %{name: "#{wf.prefix}#{name}", shielded: wf.shielded})
+    Execution.request!(wf.execution, fields, opts)
+  end
+
+  defp result!(order, type), do: if(order["completed"], do: value!(order, type))
+  defp value!(response, type), do: JSON.load!(response["value"], "result", type || :any)
+  defp duration!(time), do: Milliseconds.due!(delay: time).delay_ms
+end

@@ -1,0 +1,79 @@
+defmodule Callboard.Workflow.Outcome do
+  @moduledoc false
+  # Captures how a workflow function, a step or a branch ended, and converts it for the proxy.
+
+  alias Callboard.{Error, JSON, Scope, Turn}
+
+  @type raised :: {:error | :exit | :throw, term(), Exception.stacktrace()}
+  @type t :: {:ok, term()} | raised()
+
+  @spec capture((-> term())) :: t()
+  def capture(fun) do
+    {:ok, fun.()}
+  catch
+    kind, reason -> {kind, reason, __STACKTRACE__}
+  end
+
+  @doc """
+  Like `capture/1`, but also captures the crash of a linked task. The function's process and its
+  tasks live until the caller ends, because a replay must still reach their operations.
+  """
+  @spec isolate((-> term())) :: t()
+  def isolate(fun) do
+    owner = self()
+
+    {pid, monitor} =
+      Scope.spawn_owned(fn ->
+        send(owner, {self(), capture(fun)})
+        Process.sleep(:infinity)
+      end)
+
+    receive do
+      {^pid, outcome} -> outcome
+      {:DOWN, ^monitor, :process, _pid, reason} -> {:exit, reason, []}
+    end
+  end
+
+  @spec resume!(t()) :: term()
+  def resume!({:ok, value}), do: value
+  def resume!({kind, reason, stack}), do: :erlang.raise(kind, reason, stack)
+
+  @spec unwrap!(term()) :: term()
+  def unwrap!({:ok, value}), do: value
+  def unwrap!({:error, error}) when is_exception(error), do: raise(error)
+  def unwrap!({:error, reason}), do: :erlang.error({:error, reason})
+  def unwrap!(value), do: value
+
+  @doc "Runs the body of a step, and returns its report."
+  @spec report((-> term()), term(), pos_integer()) :: map()
+  def report(body, type, limit) do
+    case capture(fn -> unwrap!(body.()) end) do
+      {:ok, value} -> %{value: dump!(value, "result", type, limit)}
+      raised -> %{error: elem(error(raised), 1)}
+    end
+  rescue
+    error -> %{invalid_result: Exception.message(error)}
+  end
+
+  @spec error(raised()) :: {:failure | :exception, map()}
+  def error({:error, %Error{} = error, _stack}), do: {:failure, Error.to_proxy(error)}
+  # The exit of a linked task, and the exit of Task.await/2.
+  def error({:exit, {error, stack}, _}) when is_exception(error) and is_list(stack),
+    do: error({:error, error, stack})
+
+  def error({:exit, {reason, {Task, _function, _arguments}}, stack}),
+    do: error({:exit, reason, stack})
+
+  def error({kind, reason, stack}), do: {:exception, Turn.exception(kind, reason, stack).error}
+
+  @spec dump!(term(), String.t(), term(), pos_integer()) :: term()
+  def dump!(value, name, type, limit),
+    do: value |> JSON.dump!(name, type || :message) |> check_size!(name, limit)
+
+  @spec check_size!(term(), String.t(), pos_integer()) :: term()
+  def check_size!(json, name, limit) do
+    size = byte_size(JSON.encode(json))
+    size <= limit or raise ArgumentError, "the #{name} has #{size} bytes, the limit is #{limit}"
+    json
+  end
+end
