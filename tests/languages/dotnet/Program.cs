@@ -1,6 +1,7 @@
 using Callboard;
 
-await new ActorHost().Add<RelayDotnet>().Add<ValuesDotnet>().RunAsync();
+var host = Script.Folder is null ? new ActorHost().Add<RelayDotnet>().Add<ValuesDotnet>() : new ActorHost().Add<Script>();
+await host.RunAsync();
 
 internal sealed record Totals(long Total = 0, long Told = 0);
 internal sealed record Transfer(long Amount, string[] Route);

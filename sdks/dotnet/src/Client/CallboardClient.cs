@@ -27,6 +27,9 @@ public sealed class CallboardClient(ClientOptions options) : IDisposable
     /// <summary>Returns a reference for calls by name.</summary>
     public ClientRef<Actor> Actor(string type, string? key = null) => new(this, new(type, key, _system));
 
+    /// <summary>Returns a handle for the run with this id.</summary>
+    public WorkflowRun<TInput, TResult> Workflow<TInput, TResult>(WorkflowRef<TInput, TResult> workflow, string id) => new(Actor(workflow.Name, id));
+
     /// <summary>Returns a declared query. The parameters are an object, such as <c>new { maxPrice = 10 }</c>.</summary>
     public ClientQuery<TRow> Query<TRow>(string type, string name, object? parameters = null) =>
         new(this, $"{PathOf(_system, type)}:{Escape(name)}", QueryOptions.Encode(parameters));

@@ -32,7 +32,7 @@ public sealed class ActorHost
 
     internal Dictionary<string, ActorType> Types { get; } = [];
 
-    /// <summary>Adds an actor class. Without a factory, its constructor's arguments come from <see cref="Services"/>.</summary>
+    /// <summary>Adds an actor or workflow class. Without a factory, its constructor's arguments come from <see cref="Services"/>.</summary>
     public ActorHost Add<T>(Func<T>? factory = null) where T : Actor =>
         Add(new ActorType(typeof(T), factory is null ? ActorType.Injector(typeof(T)) : _ => factory()));
 

@@ -24,7 +24,8 @@ internal sealed class ActorType
                 throw new ArgumentException($"{Name} has two actions named {action.Name}. Rename one with [Action(Name = ...)].");
             }
         }
-        if (Actions.Count == 0)
+        Workflow = type.IsAssignableTo(typeof(IWorkflow)) ? type.GetCustomAttribute<WorkflowAttribute>() ?? new() : null;
+        if (Actions.Count == 0 && Workflow is null)
         {
             throw new ArgumentException($"{Name} has no actions. Mark its methods with [Action].");
         }
@@ -33,9 +34,10 @@ internal sealed class ActorType
     public string Name { get; }
     public Func<IServiceProvider?, Actor> Create { get; }
     public ActorAttribute Settings { get; }
+    public WorkflowAttribute? Workflow { get; }
     public SortedDictionary<string, ActionMethod> Actions { get; } = new(StringComparer.Ordinal);
 
-    public static string NameOf(Type type) => type.GetCustomAttribute<ActorAttribute>()?.Name ?? type.Name;
+    public static string NameOf(Type type) => type.GetCustomAttribute<ActorAttribute>()?.Name ?? type.GetCustomAttribute<WorkflowAttribute>()?.Name ?? type.Name;
 
     /// <summary>Returns a factory that takes the constructor's arguments from a service provider.</summary>
     public static Func<IServiceProvider?, Actor> Injector(Type type)
@@ -55,6 +57,7 @@ internal sealed class ActorType
     public JsonObject Describe() => Merge(Settings, new
     {
         Name,
+        Workflow = Workflow is null ? null : new { Workflow.RetentionMs, Signals = Workflow.Signals?.Select(name => new { name }) },
         Actions = Actions.Values.Select(action => Merge(action.Settings, new
         {
             action.Name,

@@ -1,6 +1,6 @@
 namespace Callboard;
 
-/// <summary>Sends a turn's nested calls and heartbeats to the proxy, and tracks its timeout.</summary>
+/// <summary>Sends a turn's nested calls, workflow requests and heartbeats to the proxy, and tracks its timeout.</summary>
 internal sealed class Callbacks : IDisposable
 {
     /// <summary>Lets the proxy's timeout expire first, so that the proxy reports it.</summary>
@@ -62,16 +62,34 @@ internal sealed class Callbacks : IDisposable
         RestartTimeout();
     }
 
+    /// <summary>Sends a request of a workflow function. The response to an invalid request has an error, but no sequence number.</summary>
+    public async Task<WorkflowResponse> RequestAsync(object request)
+    {
+        using var response = await SendAsync("workflow", request).ConfigureAwait(false);
+        if ((int)response.StatusCode != 400)
+        {
+            response.EnsureSuccessStatusCode();
+        }
+        return JsonSerializer.Deserialize<WorkflowResponse>(response.Content.ReadAsStream(), Protocol.Options) ?? throw new JsonException();
+    }
+
+    public Task CancelAsync() => _timeout.CancelAsync();
+
     public void Dispose() => _timeout.Dispose();
 
     private void RestartTimeout() => _timeout.CancelAfter(int.CreateSaturating(_turn.TimeoutMs + TimeoutGraceMs));
+
+    private async Task<HttpResponseMessage> SendAsync(string path, object request)
+    {
+        using var content = new ByteArrayContent(Protocol.Encode(request)) { Headers = { ContentType = new("application/json") } };
+        return await Http.PostAsync($"{_turn.CallbackUrl}/{path}", content, Token).ConfigureAwait(false);
+    }
 
     private async Task<JsonElement> PostAsync(string path, object request)
     {
         try
         {
-            using var content = new ByteArrayContent(Protocol.Encode(request)) { Headers = { ContentType = new("application/json") } };
-            using var response = await Http.PostAsync($"{_turn.CallbackUrl}/{path}", content, Token).ConfigureAwait(false);
+            using var response = await SendAsync(path, request).ConfigureAwait(false);
             var status = (int)response.StatusCode;
             // Status 400 has an error document for the action.
             if (path == CallPath && status is not (200 or 400))

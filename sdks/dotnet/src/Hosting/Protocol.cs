@@ -24,7 +24,8 @@ internal static class Protocol
 internal sealed record Turn(
     [property: JsonRequired] ActorId Actor, [property: JsonRequired] string Action, [property: JsonRequired] Metadata Tags,
     JsonElement Argument, JsonElement State, int StateVersion, Metadata Metadata, ActorId? Caller, bool ReadOnly, string RequestId,
-    string IdempotencyKey, int Attempt, long CreatedAtMs, uint TimeoutMs, long ClockOffsetMs, ulong Epoch, ulong Revision, string CallbackUrl)
+    string IdempotencyKey, int Attempt, long CreatedAtMs, uint TimeoutMs, long ClockOffsetMs, ulong Epoch, ulong Revision, string CallbackUrl,
+    ExecutionLimits? Execution)
 {
     /// <summary>The HTTP API delivers an empty body as null, so this SDK's client marks a call without an argument.</summary>
     internal bool OmitsArgument => Argument.ValueKind == JsonValueKind.Undefined

@@ -65,6 +65,14 @@ public sealed class TurnContext
     /// <summary>Returns a reference for calls by name, which is valid during this turn.</summary>
     public TurnRef<Actor> Actor(string type, string? key = null, string? system = null) => new(this, new(type, key, system));
 
+    /// <summary>Starts a workflow's run after the turn has committed.</summary>
+    public void StartRun<TInput, TResult>(WorkflowRef<TInput, TResult> workflow, string id, TInput input, TellOptions? options = null) =>
+        Actor(workflow.Name, id).Tell("start", JsonCodec.Write(input, typeof(TInput), "input"), options);
+
+    /// <summary>Sends a signal to a run after the turn has committed.</summary>
+    public void SignalRun<TInput, TResult>(WorkflowRef<TInput, TResult> workflow, string id, string signal, object? value = null) =>
+        Actor(workflow.Name, id).Tell($"signal.{signal}", value);
+
     /// <summary>Runs a declared query, which does not see this turn's changes.</summary>
     public async Task<QueryPage<TRow>> QueryAsync<TRow>(string type, string name, object? parameters = null, QueryOptions? options = null)
     {

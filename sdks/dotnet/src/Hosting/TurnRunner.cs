@@ -28,7 +28,7 @@ internal sealed class TurnRunner(Turn turn, ActorHost host, IServiceProvider? re
         catch (Exception error)
         {
             context.End();
-            var failure = callbacks.Token.IsCancellationRequested
+            var failure = callbacks.Token.IsCancellationRequested && turn.Execution is null
                 ? new(FailureKind.Platform, "DEADLINE_EXCEEDED", "The turn was cancelled or timed out.", (int)ErrorCode.DeadlineExceeded, Retry: true)
                 : Failure.Of(error);
             if (failure.StackTrace is not null)
@@ -41,12 +41,19 @@ internal sealed class TurnRunner(Turn turn, ActorHost host, IServiceProvider? re
 
     private async Task<TurnResult> ActivateAsync(ActorType type, TurnContext context)
     {
-        var action = turn.Action == CheckAction ? null : type.Actions.GetValueOrDefault(turn.Action) ?? throw UnknownAction();
+        var isExecution = turn.Execution is not null && type.Workflow is not null;
+        var action = isExecution || turn.Action == CheckAction ? null : type.Actions.GetValueOrDefault(turn.Action) ?? throw UnknownAction();
         var scope = requestServices is null ? ServiceScope.Create(host.Services) : null;
         Actor? actor = null;
         try
         {
             var created = type.Create(scope?.Services ?? requestServices ?? host.Services);
+            if (isExecution)
+            {
+                actor = created;
+                var function = Decode("INVALID_ARGUMENT_PAYLOAD", ErrorCode.InvalidArgument, () => ((IWorkflow)created).Bind(turn.Argument));
+                return await new Execution(turn, context.Callbacks, Log).RunAsync(function).ConfigureAwait(false);
+            }
             created.Attach(context);
             return await RunActionAsync(actor = created, action, type.Settings.StateVersion, context).ConfigureAwait(false);
         }

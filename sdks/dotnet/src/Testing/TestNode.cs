@@ -85,7 +85,7 @@ public sealed class TestNode : IAsyncDisposable
         (Address, _adminAddress) = started ?? throw new IOException("The process exited.");
         Client = new(new() { Server = Address, Token = null, CaFile = null, CertFile = null, CertKeyFile = null });
         // A host's types are registered together, so one route is enough. Internal actions have no routes.
-        var type = host.Types.Values.FirstOrDefault(it => it.Actions.Values.Any(action =>
+        var type = host.Types.Values.FirstOrDefault(it => it.Workflow is not null || it.Actions.Values.Any(action =>
             !action.Settings.Internal && !Attribute.IsDefined(action.Method, typeof(ProjectionSourceAttribute))));
         while (type is not null && !(await _http.GetStringAsync($"http://{Address}/openapi.json", timeout)).Contains($"/v1/default/{type.Name}/"))
         {

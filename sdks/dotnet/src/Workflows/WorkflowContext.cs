@@ -1,0 +1,136 @@
+namespace Callboard;
+
+/// <summary>The operations of a run. Each needs a name that is unique within the run.</summary>
+public sealed class WorkflowContext
+{
+    // The awaits in this class stay on the execution's scheduler, which keeps parallel branches in the node's order.
+    private readonly Execution _execution;
+    private readonly bool _isShielded;
+
+    internal WorkflowContext(Execution execution, string prefix = "", bool isShielded = false)
+    {
+        _execution = execution;
+        _isShielded = isShielded;
+        Prefix = prefix;
+    }
+
+    /// <summary>The run's id.</summary>
+    public string Id => _execution.Run.Key!;
+
+    /// <summary>The scopes of this handle, each followed by a slash.</summary>
+    public string Prefix { get; }
+
+    private WorkflowContext Root => new(_execution, "", _isShielded);
+
+    /// <summary>Returns a handle that prefixes the names of its operations.</summary>
+    public WorkflowContext Scope(string name) => new(_execution, $"{Prefix}{name}/", _isShielded);
+
+    /// <summary>Returns a handle whose operations also run after the run was cancelled.</summary>
+    public WorkflowContext Shielded() => new(_execution, Prefix, isShielded: true);
+
+    /// <summary>Returns a typed reference, for <see cref="CallAsync"/> and <see cref="TellAsync"/>.</summary>
+    public CallTarget<T> Actor<T>(string? key = null, string? system = null) => new(new(ActorType.NameOf(typeof(T)), key, system ?? _execution.Run.System));
+
+    /// <summary>Returns a reference for calls by name.</summary>
+    public CallTarget<Actor> Actor(string type, string? key = null, string? system = null) => new(new(type, key, system ?? _execution.Run.System));
+
+    /// <summary>Runs the body until it succeeds or its retries end, and stores its result.</summary>
+    public async Task<T> StepAsync<T>(
+        string name, Func<StepAttempt, Task<T>> body, Func<Maybe<T>, StepAttempt, Task>? undo = null, StepOptions? options = null)
+    {
+        Task Compensate(UndoOrder order) => Root.StepAsync(order.Name, attempt => undo(order.Result<T>(), attempt));
+        var response = await RequestAsync(name, "step", (options ?? new()).Describe(), undo is null ? null : Compensate);
+        while (response.Attempt is { } attempt)
+        {
+            response = await RequestAsync(name, "report", await _execution.AttemptAsync(Prefix + name, attempt, body));
+        }
+        return JsonCodec.Read<T>(response.Value, "result");
+    }
+
+    /// <summary>Runs a step that has no result.</summary>
+    public Task StepAsync(string name, Func<StepAttempt, Task> body, Func<StepAttempt, Task>? undo = null, StepOptions? options = null)
+    {
+        async Task<object?> Run(StepAttempt attempt)
+        {
+            await body(attempt);
+            return null;
+        }
+        return StepAsync<object?>(name, Run, undo is null ? null : (_, attempt) => undo(attempt), options);
+    }
+
+    /// <summary>Waits for a duration.</summary>
+    public Task SleepAsync(string name, TimeSpan duration) => RequestAsync(name, "sleep", new { DurationMs = Times.DelayMs(duration) });
+
+    /// <summary>Waits until a time.</summary>
+    public Task SleepUntilAsync(string name, DateTimeOffset time) => RequestAsync(name, "sleep", new { UntilMs = Times.DueAtMs(time) });
+
+    /// <summary>Stores the current time, and returns the same time in every replay.</summary>
+    public async Task<DateTimeOffset> NowAsync(string name) => DateTimeOffset.FromUnixTimeMilliseconds((await RequestAsync(name, "sleep", new { })).EndedAtMs);
+
+    /// <summary>Waits for a signal. Use a scope to wait for the same signal again.</summary>
+    public async Task<T> SignalAsync<T>(string name) => JsonCodec.Read<T>((await RequestAsync(name, "signal", new { Signal = name })).Value, "signal");
+
+    /// <summary>Waits for a signal until the timeout.</summary>
+    public async Task<Maybe<T>> SignalAsync<T>(string name, TimeSpan timeout)
+    {
+        var response = await RequestAsync(name, "signal", new { Signal = name, TimeoutMs = (long?)Times.DelayMs(timeout) });
+        return response.TimedOut ? default : new(true, JsonCodec.Read<T>(response.Value, "signal"));
+    }
+
+    /// <summary>Calls an actor, and returns its reply. A durable actor applies the call exactly once.</summary>
+    public Task<T> CallAsync<T>(string name, ActorCall<T> call, Func<Maybe<T>, ActorCall>? undo = null) => InvokeAsync(name, "call", call, undo);
+
+    /// <summary>Calls an actor without waiting for its reply.</summary>
+    public Task TellAsync(string name, ActorCall call) => RequestAsync(name, "tell", Describe(call));
+
+    /// <summary>Starts a child run, and returns its result. By default, the node chooses its id.</summary>
+    public Task<TResult> ChildAsync<TInput, TResult>(
+        string name, WorkflowRef<TInput, TResult> workflow, TInput input, string? id = null, Func<Maybe<TResult>, ActorCall>? undo = null) =>
+        InvokeAsync(name, "child", workflow.Call(id, "", input), undo);
+
+    /// <summary>Returns the first branch that ends, and stops the others. Each branch must use the handle that it receives.</summary>
+    public async Task<(string Winner, T Value)> RaceAsync<T>(string name, params IEnumerable<(string Name, Func<WorkflowContext, Task<T>> Run)> branches)
+    {
+        var running = branches.ToDictionary(it => it.Name, async it => await it.Run(Scope(name).Scope(it.Name)));
+        var reports = running.Select(async branch =>
+        {
+            await Execution.ObserveAsync(branch.Value);
+            return await RequestAsync(name, "race_branch", branch.Key);
+        }).ToList();
+        _ = Execution.ObserveAsync(Task.WhenAll(reports));
+        var winner = (await await Task.WhenAny(reports)).Winner!;
+        return (winner, await running[winner]);
+    }
+
+    /// <summary>Waits for a permit, which the run holds until it ends or restarts.</summary>
+    public Task LimitAsync(string name, FlowLimit limit) => RequestAsync(name, "permit", limit.Describe());
+
+    /// <summary>Returns false for a run that passed this point before the code had this call.</summary>
+    public async Task<bool> PatchedAsync(string name) => (await RequestAsync(name, "patch", new { })).Patched;
+
+    /// <summary>Starts the function of this run's workflow again, with a new input and an empty journal. The task never succeeds.</summary>
+    public async Task<TResult> RestartAsync<TInput, TResult>(WorkflowRef<TInput, TResult> workflow, TInput input)
+    {
+        await Root.RequestAsync("", "restart", new { Argument = _execution.Checked(workflow.Call(Id, "", input).Invocation.Argument) });
+        throw new InvalidOperationException("The node did not restart the run.");
+    }
+
+    private async Task<T> InvokeAsync<T>(string name, string kind, ActorCall<T> call, Func<Maybe<T>, ActorCall>? undo)
+    {
+        Task Compensate(UndoOrder order) => Root.RequestAsync(order.Name, "call", Describe(undo(order.Result<T>())));
+        return JsonCodec.Read<T>((await RequestAsync(name, kind, Describe(call), undo is null ? null : Compensate)).Value, "reply");
+    }
+
+    private object Describe(ActorCall call) => new
+    {
+        call.Target.System,
+        call.Target.Type,
+        call.Target.Key,
+        call.Invocation.Action,
+        Argument = _execution.Checked(call.Invocation.Argument),
+        Metadata = JsonCodec.ValidEntries(call.Metadata, "metadata"),
+    };
+
+    private Task<WorkflowResponse> RequestAsync(string name, string kind, object content, Func<UndoOrder, Task>? undo = null) =>
+        _execution.RequestAsync(JsonCodec.ValidText(Prefix + name, "The operation's name")!, kind, content, _isShielded, undo);
+}

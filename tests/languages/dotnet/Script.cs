@@ -1,0 +1,151 @@
+using System.Text.Json;
+using System.Text.Json.Nodes;
+using Callboard;
+
+/// <summary>The workflow of tests/workflows/README.md.</summary>
+internal sealed class Script : Workflow<JsonNode, JsonNode>
+{
+    public static readonly string? Folder = Environment.GetEnvironmentVariable("SCRIPT_DIRECTORY");
+
+    private static readonly WorkflowRef<JsonNode, JsonNode> Ref = RefOf<Script>();
+
+    public override async Task<JsonNode> RunAsync(WorkflowContext wf, JsonNode? input)
+    {
+        JsonArray results = [];
+        foreach (var instruction in input!.AsArray())
+        {
+            results.Add(await ApplyAsync(wf, (string)instruction!["name"]!, instruction));
+        }
+        return results;
+    }
+
+    private async Task<JsonNode?> ApplyAsync(WorkflowContext wf, string name, JsonNode it) => (string?)it["op"] switch
+    {
+        "step" => await StepAsync(wf, name, it),
+        "sleep" when Time(it["until_ms"]) is { } until => await NoValue(wf.SleepUntilAsync(name, DateTimeOffset.UnixEpoch + until)),
+        "sleep" => await NoValue(wf.SleepAsync(name, Time(it["ms"]) ?? default)),
+        "now" => (await wf.NowAsync(name)).ToUnixTimeMilliseconds(),
+        "signal" when Time(it["timeout_ms"]) is { } timeout => await wf.SignalAsync<JsonNode?>(name, timeout) is (true, var value) ? value : "timeout",
+        "signal" => await wf.SignalAsync<JsonNode?>(name),
+        "call" => await wf.CallAsync(name, Call(wf, it, "action"), it["undo"] is null ? null : _ => Call(wf, it, "undo")),
+        "tell" => await NoValue(wf.TellAsync(name, Call(wf, it, "action"))),
+        "child" => await wf.ChildAsync(name, Ref, it["do"]!, (string?)it["id"]),
+        "all" => await AllAsync([.. it["branches"]!.AsArray().Select(program => RunAsync(wf, program))]),
+        "race" => await RaceAsync(wf, name, it["branches"]!.AsObject()),
+        "limit" => await NoValue(wf.LimitAsync(name, Limit(it["limit"])!)),
+        "patched" => await RunAsync(wf, it[await wf.PatchedAsync(name) ? "new" : "old"]),
+        "version" => await RunAsync(wf, it["programs"]![Environment.GetEnvironmentVariable("CALLBOARD_HOST_VERSION")!]),
+        "scope" => await RunAsync(wf.Scope(name), it["do"]),
+        "shielded" => await RunAsync(wf.Shielded(), it["do"]),
+        "repeat" => await RepeatAsync(wf, name, it),
+        "catch" => await CatchAsync(wf, it["do"]),
+        "restart" => await wf.RestartAsync(Ref, it["do"]!),
+        "fail" => throw new ActorException((string)it["reason"]!, "The script failed."),
+        _ => throw new InvalidOperationException("boom"),
+    };
+
+    private static async Task<JsonNode> AllAsync(Task<JsonNode>[] branches)
+    {
+        await foreach (var branch in Task.WhenEach(branches))
+        {
+            await branch;
+        }
+        return new JsonArray(await Task.WhenAll(branches));
+    }
+
+    private async Task<JsonNode> RaceAsync(WorkflowContext wf, string name, JsonObject programs)
+    {
+        Func<WorkflowContext, Task<JsonNode>> Branch(JsonNode? program) => scope => RunAsync(scope, program);
+        var (winner, value) = await wf.RaceAsync(name, programs.Select(it => (it.Key, Branch(it.Value))));
+        return new JsonObject { ["winner"] = winner, ["value"] = value };
+    }
+
+    private async Task<JsonNode?> RepeatAsync(WorkflowContext wf, string name, JsonNode it)
+    {
+        JsonNode? result = null;
+        for (var index = 0; index < Number(it["times"]); index++)
+        {
+            result = await RunAsync(wf.Scope($"{name}-{index}"), it["do"]);
+        }
+        return result;
+    }
+
+    private async Task<JsonNode> CatchAsync(WorkflowContext wf, JsonNode? program)
+    {
+        try
+        {
+            return await RunAsync(wf, program);
+        }
+        catch (Exception error)
+        {
+            return new JsonObject { ["caught"] = (error as CallboardException)?.Reason ?? "OTHER" };
+        }
+    }
+
+    private static Task<JsonNode?> StepAsync(WorkflowContext wf, string name, JsonNode it) => wf.StepAsync(
+        name,
+        attempt => BodyAsync(wf, name, it, "step", null, attempt),
+        it["undo"] is { } undo ? (result, attempt) => BodyAsync(wf, name, undo, "undo", result.Value, attempt) : null,
+        new(new() { AttemptsMax = Number(it["attempts"]), PauseMs = Number(it["pause_ms"]) }, Time(it["timeout_ms"]), Limit(it["limit"])));
+
+    private static async Task<JsonNode?> BodyAsync(WorkflowContext wf, string name, JsonNode it, string kind, JsonNode? value, StepAttempt attempt)
+    {
+        void Record(string @event) => Append(new { run = wf.Id, name = wf.Prefix + name, @event, attempt = attempt.Number, key = attempt.IdempotencyKey, value });
+        Record(kind);
+        while (it["until"] is { } until && !File.Exists($"{Folder}/{until}"))
+        {
+            if (attempt.CancellationToken.IsCancellationRequested)
+            {
+                Record("aborted");
+                throw new OperationCanceledException();
+            }
+            await Task.Delay(10);
+        }
+        await Task.Delay(TimeSpan.FromHours(it["hang"] is null ? 0 : 1));
+        if (attempt.Number <= Number(it["throws"]))
+        {
+            throw new InvalidOperationException("boom");
+        }
+        if ((string?)it["fail"] is { } reason)
+        {
+            throw new ActorException(reason, "The step failed.");
+        }
+        if (it["nested"] is not null)
+        {
+            await wf.SleepAsync("nested", TimeSpan.FromMilliseconds(1));
+        }
+        return it["bytes"] is { } bytes ? new string('x', (int)bytes) : it["unencodable"] is null ? it["value"] : double.NaN;
+    }
+
+    /// <summary>.NET does not append atomically, so all hosts take a lock.</summary>
+    private static void Append(object line)
+    {
+        using var mutex = new Mutex(false, @"Global\callboard-script-events");
+        try
+        {
+            mutex.WaitOne();
+        }
+        catch (AbandonedMutexException)
+        {
+            // A test has killed the previous owner, and this thread now has the lock.
+        }
+        File.AppendAllBytes($"{Folder}/events", [.. JsonSerializer.SerializeToUtf8Bytes(line), (byte)'\n']);
+        mutex.ReleaseMutex();
+    }
+
+    private static ActorCall<JsonNode?> Call(WorkflowContext wf, JsonNode it, string actionField) =>
+        wf.Actor((string)it["type"]!, (string?)it["key"]).Call<JsonNode?>((string)it[actionField]!, it["argument"]);
+
+    private static FlowLimit? Limit(JsonNode? it) =>
+        it is null ? null : new((string)it["key"]!, Number(it["concurrency"]), Number(it["rate"]), Time(it["period_ms"]));
+
+    private static int Number(JsonNode? value) => (int?)value ?? 0;
+
+    private static TimeSpan? Time(JsonNode? milliseconds) => milliseconds is null ? null : TimeSpan.FromMilliseconds((long)milliseconds);
+
+    private static async Task<JsonNode?> NoValue(Task operation)
+    {
+        await operation;
+        return null;
+    }
+}
