@@ -23,7 +23,7 @@ from gen.incrementor_pb2 import (
     TotalResponse,
 )
 
-from callboard import Client, Forward, Pipe, serve
+from callboard import Client, Forward, Pipe, provide, serve
 from callboard.testing import TestKit
 
 
@@ -92,6 +92,6 @@ async def main(client: Client) -> None:
     counter.subtract(AddRequest(amount=1))
     IncrementorClient(client).send("u1").add(AddRequest(amount=1)).total
     await counter.add(AddRequest(amount=1), delay=5)
-    await serve(Unfinished)
+    await serve(provide(Unfinished, Unfinished))
     TestKit(Wrong).state.sum
     print(text)
