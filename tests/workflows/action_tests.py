@@ -23,7 +23,6 @@ from programs import (
     step,
     tell,
 )
-from script_app import EphemeralNode
 
 
 def test_a_start_is_idempotent(app):
@@ -165,12 +164,8 @@ def test_a_call_gets_the_outcome_of_its_action(app, key, actor_type, action, arg
     assert run.result() == [result]
 
 
-def test_a_call_that_no_host_accepts_fails_in_the_end(own):
-    own.use(EphemeralNode())
-    unknown = own.start(call("a", "Ledger/a/missing"))
-    unreadable = own.start(call("a", "Ledger/b/add", "text"))
-    assert unknown.failure() == "UNKNOWN_ACTION"
-    assert unreadable.failure() == "INVALID_ARGUMENT_PAYLOAD"
+def test_a_call_to_an_unknown_action_fails(app):
+    assert app.start(call("a", "Ledger/a/missing")).failure() == "UNKNOWN_ACTION"
 
 
 @pytest.mark.parametrize(("action", "entries"), [("reject", []), ("crash", [-1])])
@@ -225,3 +220,9 @@ def test_runs_are_listed_by_status_and_live(app):
         assert runs[0].id.encode() in next(filter(bytes.strip, lines))
         later = app.start(THROW)
         assert any(later.id.encode() in line for line in lines)
+
+
+def test_a_call_with_an_unreadable_argument_fails_after_its_retries(app, key):
+    run = app.start(call("a", f"Ledger/{key}/add", "text")).waits("a")
+    app.node.advance(HOUR)
+    assert run.failure() == "INVALID_ARGUMENT_PAYLOAD"

@@ -77,12 +77,16 @@ def test_encryption_covers_the_state_and_the_journal(own, tmp_path, is_encrypted
 
 
 @pytest.mark.parametrize("quota", ["--actors=1", "--stored-bytes=400KB"])
-def test_a_quota_rejects_only_new_runs(own, tmp_path, quota):
+def test_a_quota_rejects_new_runs_and_keeps_the_others(own, tmp_path, quota):
     own.use(Node(tmp_path / "data"))
     run = own.start(step("a", bytes=500_000), signal("go")).waits("go")
     own.cli("quotas", "set", "default", quota)
     eventually(lambda: own.node.post(f"{own.run().actor}/start", [])[0] != 200)
     assert own.run().rejection("start", []) == "SYSTEM_OVER_QUOTA"
+    if "bytes" in quota:
+        assert run.rejection("signal.other") == "QUOTA_EXCEEDED"
+        own.cli("quotas", "set", "default", "--stored-bytes=1GB")
+        eventually(lambda: own.node.post(f"{run.actor}/signal.other")[0] == 200)
     run.signal("go")
     run.reaches("completed")
 

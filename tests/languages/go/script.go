@@ -28,9 +28,9 @@ type instruction struct {
 	Op        string
 	Name      string
 	Attempts  uint32
-	PauseMs   time.Duration  `json:"pause_ms"`
-	TimeoutMs *time.Duration `json:"timeout_ms"`
-	Ms        time.Duration
+	PauseMs   int64  `json:"pause_ms"`
+	TimeoutMs *int64 `json:"timeout_ms"`
+	Ms        int64
 	UntilMs   int64 `json:"until_ms"`
 	Limit     *limit
 	Undo      json.RawMessage
@@ -50,16 +50,18 @@ type instruction struct {
 
 type limit struct {
 	callboard.Limit
-	PeriodMs time.Duration `json:"period_ms"`
+	PeriodMs int64 `json:"period_ms"`
 }
 
 func (l *limit) converted() *callboard.Limit {
 	if l == nil {
 		return nil
 	}
-	l.Period = l.PeriodMs * time.Millisecond
+	l.Period = millis(l.PeriodMs)
 	return &l.Limit
 }
+
+func millis(n int64) time.Duration { return time.Duration(n) * time.Millisecond }
 
 func parse[T any](text json.RawMessage) (value T) {
 	if err := json.Unmarshal(text, &value); err != nil {
@@ -91,7 +93,7 @@ func (it instruction) run(wf *callboard.Workflow, prefix string) (result any, er
 		if it.UntilMs != 0 {
 			return nil, wf.SleepUntil(it.Name, time.UnixMilli(it.UntilMs))
 		}
-		return nil, wf.Sleep(it.Name, it.Ms*time.Millisecond)
+		return nil, wf.Sleep(it.Name, millis(it.Ms))
 	case "now":
 		now, err := wf.Now(it.Name)
 		return now.UnixMilli(), err
@@ -164,7 +166,7 @@ func (it instruction) signal(wf *callboard.Workflow) (any, error) {
 	if it.TimeoutMs == nil {
 		return signal.Wait(wf)
 	}
-	value, received, err := signal.WaitFor(wf, *it.TimeoutMs*time.Millisecond)
+	value, received, err := signal.WaitFor(wf, millis(*it.TimeoutMs))
 	if !received {
 		return "timeout", err
 	}
@@ -173,11 +175,11 @@ func (it instruction) signal(wf *callboard.Workflow) (any, error) {
 
 func (it instruction) step(wf *callboard.Workflow, path string) (any, error) {
 	options := callboard.StepOptions[any]{
-		Retry: callboard.RetryPolicy{Attempts: it.Attempts, Pause: it.PauseMs * time.Millisecond},
+		Retry: callboard.RetryPolicy{Attempts: it.Attempts, Pause: millis(it.PauseMs)},
 		Limit: it.Limit.converted(),
 	}
 	if it.TimeoutMs != nil {
-		options.Timeout = *it.TimeoutMs * time.Millisecond
+		options.Timeout = millis(*it.TimeoutMs)
 	}
 	if it.Undo != nil {
 		options.Undo = func(ctx *callboard.StepContext, result *any) error {

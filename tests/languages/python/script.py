@@ -4,7 +4,7 @@ import asyncio
 import contextlib
 import json
 import os
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -38,7 +38,7 @@ async def perform(it: Fields, prefix: str, wf: Workflow) -> Any:
                 limit=limit(**it["limit"]) if "limit" in it else None,
             )
         case "sleep" if "until_ms" in it:
-            await wf.sleep_until(name, datetime.fromtimestamp(it["until_ms"] / 1000, timezone.utc))
+            await wf.sleep_until(name, datetime.fromtimestamp(it["until_ms"] / 1000, UTC))
         case "sleep":
             await wf.sleep(name, it["ms"] / 1000)
         case "now":
