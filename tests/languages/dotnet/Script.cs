@@ -90,7 +90,8 @@ internal sealed class Script : Workflow<JsonNode, JsonNode>
 
     private static async Task<JsonNode?> BodyAsync(WorkflowContext wf, string name, JsonNode it, string kind, JsonNode? value, StepAttempt attempt)
     {
-        void Record(string @event) => Append(new { run = wf.Id, name = wf.Prefix + name, @event, attempt = attempt.Number, key = attempt.IdempotencyKey, value });
+        void Record(string @event) =>
+            Append(new { run = wf.Id, name = wf.Prefix + name, @event, attempt = attempt.Number, key = attempt.IdempotencyKey, value });
         Record(kind);
         while (it["until"] is { } until && !File.Exists($"{Folder}/{until}"))
         {

@@ -15,6 +15,7 @@ Body = Callable[[Json, threading.Event], Any]
 
 OPENER = build_opener(ProxyHandler({}))
 UNAVAILABLE = {"kind": "platform", "reason": "ENDPOINT_UNAVAILABLE", "code": 14, "retry": True}
+REFUSALS_MAX = 100
 thread_state = threading.local()
 
 
@@ -129,6 +130,10 @@ class Execution:
             self.next_sequence += 1
             self.changed.notify_all()
         if self.has_ended:
+            thread_state.refusals = getattr(thread_state, "refusals", 0) + 1
+            if thread_state.refusals > REFUSALS_MAX:
+                # A loop that catches everything would spin, and a thread cannot be killed.
+                threading.Event().wait()
             raise Suspended
         return response
 

@@ -43,6 +43,7 @@ async fn onboard(wf: Workflow<'_>, user: String) -> ActionResult<String> {
 }
 
 #[tokio::test]
+#[allow(clippy::print_stderr, reason = "the test reports its duration")]
 async fn an_approved_onboarding_completes_and_another_is_compensated() {
     let (node, deleted) = serve(WorkflowType::new(FLOW, onboard).signal(APPROVED)).await;
     let started = Instant::now();
@@ -134,7 +135,8 @@ async fn a_panic_blocks_the_run() {
     let (node, _) = serve(WorkflowType::new(FLOW, async |_: Workflow<'_>, _| panic!("boom"))).await;
     let run = node.client().workflow(FLOW, "r");
     assert_eq!(run.run(&String::new()).await.unwrap_err().reason(), "RUN_BLOCKED");
-    assert!(run.status().await.unwrap().reason.unwrap().contains("boom"));
+    let state = node.client().state("Flow", "r").await.unwrap().unwrap();
+    assert!(String::from_utf8_lossy(&state.data).contains("panicked: boom"));
 }
 
 #[tokio::test]
