@@ -8,7 +8,7 @@ use crate::{
     journal::Entry,
     message::{Message, Outgoing},
     state::Status,
-    value::Address,
+    value::{Address, Failure},
 };
 
 /// The longest wait, in milliseconds: a thousand years. Every database can store the resulting time.
@@ -21,6 +21,8 @@ pub struct Now {
     pub wall: i64,
     /// An upper bound of `wall`. Waits are measured from it, so that they never end early.
     pub latest: i64,
+    /// The test clock's offset in milliseconds.
+    pub offset_ms: u64,
     /// The monotonic time, for the timeouts of an execution.
     pub tick: Tick,
 }
@@ -67,6 +69,8 @@ pub struct Changes {
     pub frames: Vec<Frame>,
     /// True if the next execution should use a host of another version.
     pub avoid_host: bool,
+    /// The problem with which the execution has ended.
+    pub problem: Option<Box<Failure>>,
     /// The events to count in the metrics.
     pub counts: Vec<Count>,
     /// Entries that have not been encoded into `log` yet.

@@ -16,8 +16,10 @@ pub(crate) mod limiter;
 pub(crate) mod operations;
 mod request;
 mod sending;
+mod setbacks;
 mod signals;
 mod starter;
+mod turn_result;
 
 use callboard_proto::{
     host::v1::{WorkflowExecution, WorkflowRequest},
@@ -26,17 +28,16 @@ use callboard_proto::{
 use callboard_types::{CallError, ErrorKind, Tick};
 
 pub use self::fork::fork;
-use self::{deferred::Asked, ending::End, execution::Execution, history::History};
+use self::{
+    deferred::Asked, ending::End, execution::Execution, history::History, setbacks::Setbacks,
+};
 use crate::{
     context::{Context, Count},
     journal::{Entry, Event},
     message::{Message, Waiter},
     state::{Blocked, RunState, Status},
-    value::{Metadata, Value, digest, encode},
+    value::{Metadata, Value, digest},
 };
-
-/// The number of consecutive lost executions without progress after which a run is blocked.
-const LOSSES_MAX: u32 = 5;
 
 /// The request that creates a run.
 #[derive(Debug)]
@@ -58,9 +59,7 @@ pub struct Run {
     execution: Option<Box<Execution>>,
     /// The entries that were appended since the caller began to read the journal.
     unread_entries: Option<Vec<Entry>>,
-    losses: u32,
-    /// True if the run has been sent to another host because of its current problem.
-    is_rerouted: bool,
+    setbacks: Setbacks,
 }
 
 impl Run {
@@ -76,7 +75,7 @@ impl Run {
     /// Continues a stored run.
     #[must_use]
     pub fn load(state: RunState) -> Self {
-        Self { state, execution: None, unread_entries: None, losses: 0, is_rerouted: false }
+        Self { state, execution: None, unread_entries: None, setbacks: Setbacks::default() }
     }
 
     /// Returns the state to store.
@@ -269,6 +268,7 @@ impl Run {
         execution.host.turn_id = Some(turn_id);
         execution.host.on_activity(cx.now.tick);
         self.state.retention_ms = cx.retention_ms;
+        self.state.executions = self.state.executions.saturating_add(1);
         let eager = execution.is_eager(cx, &self.state);
         Some(WorkflowExecution { token: self.state.token.clone(), eager })
     }
@@ -308,30 +308,7 @@ impl Run {
         stack_trace: String,
     ) {
         let Some(execution) = &mut self.execution else { return };
-        let state = &mut self.state;
-        let is_compensated = |execution: &Execution, state: &RunState| {
-            execution.history.next_undo().is_none() && state.waiting.iter().all(|it| !it.undo)
-        };
-        let result = result.map_err(|error| End::of_error(error, stack_trace));
-        let end = match (execution.take_end(), result) {
-            (Some(end), _) => end,
-            _ if state.failed_from.is_some() && is_compensated(execution, state) => End::Failed,
-            (_, Err(Ok(end))) => end,
-            _ if let Some(mismatch) = execution.mismatch() => End::Blocked(mismatch),
-            (_, Ok(value)) if state.error.is_none() => End::returned(value),
-            (_, result) => {
-                // The host has not waited for compensations, for example because it had not heard of the cancellation.
-                let is_repeated = state.failed_from.is_some();
-                let failure = result.err().and_then(Result::err);
-                compensation::begin(cx, state, &execution.history, failure);
-                execution.sync(cx, state);
-                match execution.history.next_undo().filter(|_| is_repeated) {
-                    Some((name, _)) => End::Blocked(compensation::missing(name)),
-                    None if is_compensated(execution, state) => End::Failed,
-                    None => End::lost(),
-                }
-            }
-        };
+        let end = turn_result::end_of(cx, &mut self.state, execution, result, stack_trace);
         self.end(cx, end);
     }
 
@@ -340,15 +317,14 @@ impl Run {
         while let Some(execution) = &mut self.execution {
             let end = execution.advance(cx, &mut self.state);
             if std::mem::take(&mut execution.has_progressed) {
-                self.losses = 0;
-                self.is_rerouted = false;
+                self.setbacks = Setbacks::default();
                 cx.changes.must_save |= self.state.blocked.is_some();
                 self.state.unblock();
             }
             let Some(end) = end else { return };
             self.end(cx, end);
         }
-        let appended = append(cx, &mut self.state);
+        let appended = lifecycle::append(cx, &mut self.state);
         if let Some(unread) = &mut self.unread_entries {
             unread.extend(appended);
         }
@@ -359,8 +335,7 @@ impl Run {
         let history = self.execution.take().map(|execution| execution.history);
         cx.changes.frames.clear();
         state.waiting.interrupt(cx);
-        self.losses += u32::from(matches!(end, End::Lost(_)));
-        let blocked = match end {
+        let blocked = match self.setbacks.review(cx, state, end) {
             End::Suspended => {
                 cx.changes.must_save = true;
                 return state.active = false;
@@ -376,16 +351,7 @@ impl Run {
             End::Restarted(input) if state.error.is_none() => {
                 return self.restart(cx, input, history.unwrap_or_default());
             }
-            End::Lost(cause) if self.losses >= LOSSES_MAX || state.blocked.is_some() => {
-                let text = "hosts have repeatedly failed to run the function; check their logs";
-                let lost =
-                    Blocked { exception: Some(cause), ..*Blocked::new("HOST_FAILED", text.into()) };
-                state.blocked.clone().unwrap_or(Box::new(lost))
-            }
             End::Yielded | End::Lost(_) | End::Restarted(_) => return,
-            _ if cx.has_other_hosts && !std::mem::replace(&mut self.is_rerouted, true) => {
-                return cx.changes.avoid_host = true;
-            }
             // No code has ever accepted this input, so the caller is more likely at fault than the deploy.
             End::Undecodable(error) if state.operations == 0 && state.restarts == 0 => {
                 compensation::begin(cx, state, &history.unwrap_or_default(), Some(error));
@@ -394,10 +360,6 @@ impl Run {
             End::Undecodable(error) => Blocked::by_exception(error),
             End::Blocked(blocked) => blocked,
         };
-        self.is_rerouted = false;
-        if state.blocked.is_none() {
-            cx.record(Entry::new(Event::Blocked).with_error(blocked.to_failure()));
-        }
         lifecycle::block(cx, state, blocked);
     }
 
@@ -433,14 +395,4 @@ fn new_state(cx: &mut Context<'_>, input: &Value, seed: &str) -> RunState {
         retention_ms: cx.retention_ms,
         ..RunState::default()
     }
-}
-
-/// Encodes the recorded entries into the log, and returns them.
-fn append(cx: &mut Context<'_>, state: &mut RunState) -> Vec<Entry> {
-    for encoded in cx.changes.entries.iter().map(encode) {
-        state.entries += 1;
-        state.bytes += encoded.len() as u64;
-        cx.changes.log.push(encoded);
-    }
-    std::mem::take(&mut cx.changes.entries)
 }

@@ -96,6 +96,9 @@ pub struct RunState {
     pub unread_signals: u32,
     #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) unread_bytes: u64,
+    /// The number of times that a host has called the function.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub executions: u32,
     /// The number of restarts.
     #[serde(default, skip_serializing_if = "is_default")]
     pub restarts: u64,
@@ -169,6 +172,7 @@ impl Blocked {
             failure.message = format!("{}. Cause: {}", failure.message, exception.message);
             failure.from_actor = true;
             failure.crashed = true;
+            failure.stack_trace.clone_from(&exception.stack_trace);
         }
         failure
     }

@@ -50,6 +50,7 @@ use admission::{refuse, unknown_action};
 pub use commit::CommitUnit;
 pub use effect::{Effect, TurnCall, TurnOutputs};
 pub use env::Env;
+pub use executions::EndedExecution;
 pub use extension::Extension;
 use init::Init;
 use pending_work::{PendingWork, RunningTurn, SettledTurn, is_last_attempt};

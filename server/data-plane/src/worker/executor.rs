@@ -197,6 +197,10 @@ impl Executor {
                 let id = ActorId { key: request.key.as_str().into(), ..own };
                 self.cx.out.read(ReadJob::Log(slot, id, request));
             }
+            Effect::ExecutionEnded(ended) => {
+                let Some(entry) = self.table.get(slot) else { return };
+                self.stats.on_execution_ended(&self.cx, (slot, entry), &ended);
+            }
             Effect::CountWorkflow(event) => {
                 let Some(run) = self.actor_id(slot) else { return };
                 crate::metrics::workflow_event(&run, event);

@@ -9,11 +9,12 @@ mod turn_record;
 use std::sync::Arc;
 
 use callboard_proto::types::v1 as pb;
+use callboard_transport::status;
 use callboard_types::{CallError, ErrorKind, SessionId, Tick, limits};
 
 use super::{context::Context, table::Entry};
 use crate::{
-    activation::machine::TurnCompletion,
+    activation::machine::{CallView, EndedExecution, TurnCompletion},
     call::Call,
     deliveries::result::is_rejected,
     insight::{LiveTrace, Sampler, SpanIds, TRACEPARENT},
@@ -74,9 +75,7 @@ impl Statistics {
         turn_id: u64,
         end: &mut TurnCompletion,
     ) {
-        if entry.activation.running_as(host.id, turn_id).is_none() {
-            return;
-        }
+        let Some(turn) = entry.activation.running_as(host.id, turn_id) else { return };
         let error = match (&end.outcome, &end.workflow) {
             (Some(Err(error)), _) | (Some(Ok(_)), Some(Err(error))) => Some(error_summary(error)),
             (Some(Ok(_)), _) => None,
@@ -86,7 +85,7 @@ impl Statistics {
             ))),
         };
         host.count_turn(matches!(&end.outcome, Some(Err(error)) if is_host_fault(error)));
-        let ids = self.record(cx, entry, Some(host), error.as_ref(), end);
+        let ids = self.record(cx, (entry, turn), Some(host), error.as_ref(), end);
         // Side effects continue the turn's trace.
         if let (Some(ids), Some(Ok(flow))) = (ids, &mut end.workflow) {
             let effects = flow.effects.iter_mut().map(|effect| &mut effect.metadata);
@@ -94,6 +93,26 @@ impl Statistics {
                 metadata.entry(TRACEPARENT.to_owned()).or_insert_with(|| ids.for_host());
             }
         }
+    }
+
+    /// Records an execution that was suspended or blocked. A canary's failure rate must show that it cannot continue runs.
+    pub(super) fn on_execution_ended(
+        &mut self,
+        cx: &Context,
+        (slot, entry): (Slot, &Entry),
+        ended: &EndedExecution,
+    ) {
+        let host = cx.shards.actor_type(entry.type_id).and_then(|it| it.session(ended.session));
+        let error =
+            ended.problem.as_ref().map(|it| error_summary(&status::from_proto(it.to_proto())));
+        let stack_trace =
+            ended.problem.as_ref().map(|it| it.stack_trace.clone()).unwrap_or_default();
+        let end = TurnCompletion { stack_trace, ..TurnCompletion::default() };
+        if let Some(host) = host {
+            host.count_turn(error.is_some());
+        }
+        self.record(cx, (entry, ended.view()), host.map(Arc::as_ref), error.as_ref(), &end);
+        self.after_result(cx.round.now, slot, Some(entry));
     }
 
     /// Sends the traces of the turn that has just completed, or holds them until its commit is durable.
@@ -129,8 +148,9 @@ impl Statistics {
 
     /// Records the commit of the turns up to `up_to`. Call it before the activation handles the commit.
     pub(super) fn on_committed(&mut self, now: Tick, slot: Slot, entry: &Entry, up_to: u64) {
-        // Admin operations, whose names start with `$`, are not turns of a host.
-        let turns = entry.activation.committed_by(up_to).filter(|it| !it.0.starts_with('$'));
+        // Admin operations, whose names start with `$`, and the actions of workflows are not turns of a host.
+        let is_turn = |action: &str| !action.starts_with('$') && !entry.activation.is_workflow();
+        let turns = entry.activation.committed_by(up_to).filter(|it| is_turn(it.0));
         for (action, ended) in turns {
             self.counts_of(entry.type_id, action).commit.record(now.micros_since(ended));
         }
@@ -180,23 +200,29 @@ impl Statistics {
         reason: &str,
         cause: &str,
     ) {
+        let Some((.., turn)) = entry.activation.running() else { return };
         let text = format!("{cause}; the turn is retried unless this was the last attempt");
         let error = CallError::new(ErrorKind::TurnCrashedHost, text);
         let error = pb::CallError { reason: reason.to_owned(), ..error_summary(&error) };
-        self.record(cx, entry, running_host(cx, entry), Some(&error), &TurnCompletion::default());
+        self.record(
+            cx,
+            (entry, turn),
+            running_host(cx, entry),
+            Some(&error),
+            &TurnCompletion::default(),
+        );
         self.after_result(cx.round.now, slot, Some(entry));
     }
 
-    /// Records the activation's running turn as completed. Returns its span ids if it is sampled.
+    /// Records a turn as completed. Returns its span ids if it is sampled.
     fn record(
         &mut self,
         cx: &Context,
-        entry: &Entry,
+        (entry, turn): (&Entry, CallView<'_>),
         host: Option<&SessionLink>,
         error: Option<&pb::CallError>,
         end: &TurnCompletion,
     ) -> Option<SpanIds> {
-        let (.., turn) = entry.activation.running()?;
         let actor_type = &cx.shards.actor_type(entry.type_id)?.runtime;
         let counts = self.counts_of(entry.type_id, &turn.call.action);
         counts.wait.record(turn.since.micros_since(turn.arrived));

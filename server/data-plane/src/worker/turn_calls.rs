@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
-use callboard_proto::host::v1::{WorkflowRequest, workflow_request::Request};
+use callboard_proto::host::v1::{
+    StepReport, WorkflowRequest, step_report::Outcome, workflow_request::Request,
+};
 use callboard_types::{ActorId, CallError, ErrorKind, Millis, SessionId, Tick, limits};
 
 use super::{executor::Executor, round::Round, shards::Shards, table::Entry};
@@ -11,11 +13,12 @@ use crate::{
         machine::{TurnCall, TurnCompletion},
         workflow::invalid_side_effects,
     },
+    budget::MemoryCategory,
     call::{Call, Lineage, ReplyTo, inherit_principal, turn_call_id},
     catalog::Catalog,
     insight::{TRACE_CONTEXT, TRACEPARENT},
     session::SessionLink,
-    workers::SessionCall,
+    workers::{SessionCall, Slot},
 };
 
 /// Handles a call from a running turn to another actor. The calling activation holds the call until its earlier commits
@@ -62,7 +65,7 @@ pub(super) fn on_workflow_requests(
     session: SessionId,
     requests: Vec<(WorkflowRequest, Option<Box<CallError>>)>,
 ) {
-    for (request, mut rejection) in requests {
+    for (mut request, mut rejection) in requests {
         let Some(slot) = executor.table.slot_of_turn(request.turn_id) else { continue };
         if let Some(Request::Call(call) | Request::Tell(call)) = &request.request
             && let Some(target) = call.target.as_ref().filter(|target| target.key.is_empty())
@@ -72,9 +75,34 @@ pub(super) fn on_workflow_requests(
             let found = executor.cx.shards.catalog().type_of(system, &target.r#type);
             rejection = rejection.or_else(|| found?.only_key().err().map(Box::new));
         }
+        prepare_request(executor, slot, &mut request);
         executor.step(slot, |actor, env, fx| {
             actor.on_workflow_request(env, session, (request, rejection), fx);
         });
+    }
+}
+
+/// Counts a request's value against the memory budget, and makes a call continue the execution's span.
+fn prepare_request(executor: &Executor, slot: Slot, request: &mut WorkflowRequest) {
+    let value = match &mut request.request {
+        Some(Request::Call(call) | Request::Tell(call) | Request::Child(call)) => {
+            if let Some((entry, own)) = executor.table.get(slot).zip(executor.actor_id(slot))
+                && let Some((.., turn)) = entry.activation.running()
+                && let Some(ids) =
+                    executor.stats.span_ids(turn.call, turn.attempts, [&own.actor_type, &own.key])
+            {
+                call.metadata.entry(TRACEPARENT.to_owned()).or_insert_with(|| ids.for_host());
+            }
+            call.payload.as_mut()
+        }
+        Some(Request::Report(StepReport { outcome: Some(Outcome::Value(value)), .. })) => {
+            Some(value)
+        }
+        _ => None,
+    };
+    if let Some(value) = value {
+        value.data =
+            executor.cx.budget.hold(MemoryCategory::Calls, std::mem::take(&mut value.data));
     }
 }
 

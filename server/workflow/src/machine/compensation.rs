@@ -1,7 +1,6 @@
 //! Tells the host which operation to compensate next, after the function has failed or the run was cancelled.
 
 use callboard_proto::host::v1::{UndoOperation, workflow_response::Response};
-use callboard_types::limits;
 
 use super::{history::History, host::HostLink};
 use crate::{
@@ -11,9 +10,8 @@ use crate::{
     value::Failure,
 };
 
-/// The number of refused operations after which the node assumes that the code ignores their errors. It allows one for
-/// each parallel branch.
-const REFUSALS_MAX: usize = limits::RUN_PENDING_MAX + 100;
+/// The number of refused operations after which the node assumes that the code ignores their errors.
+const REFUSALS_MAX: usize = 100;
 
 #[derive(Debug, Default)]
 pub(super) struct Compensation {
@@ -21,7 +19,7 @@ pub(super) struct Compensation {
     waiter: Option<(u32, bool)>,
     /// The operation that the host was last told to compensate.
     undoing: String,
-    refusals: usize,
+    refusals_left: usize,
 }
 
 impl Compensation {
@@ -33,14 +31,17 @@ impl Compensation {
         self.waiter.is_some()
     }
 
-    pub(super) fn reset_refusals(&mut self) {
-        self.refusals = 0;
+    /// Allows for the refusals of parallel branches, after a race was decided or the run was cancelled.
+    pub(super) fn expect_refusals(&mut self, branches: usize) {
+        if !matches!(self.waiter, Some((_, false))) {
+            self.refusals_left = REFUSALS_MAX + 2 * branches;
+        }
     }
 
     /// Counts a refused operation. Returns true if the code ignores these errors.
     pub(super) fn count_refusal(&mut self) -> bool {
-        self.refusals = self.refusals.saturating_add(1);
-        self.refusals > REFUSALS_MAX
+        self.refusals_left = self.refusals_left.saturating_sub(1);
+        self.refusals_left == 0
     }
 
     pub(super) fn wait(&mut self, index: u32, has_function_ended: bool) {

@@ -29,10 +29,13 @@ impl Deferred {
         self.queue.front().or(self.branches.first()).map(|asked| &asked.request)
     }
 
+    pub(super) fn len(&self) -> usize {
+        self.queue.len() + self.branches.len()
+    }
+
     /// Returns true if the waiting requests alone would overflow the journal.
     pub(super) fn is_full(&self) -> bool {
-        self.queue.len() + self.branches.len() > limits::RUN_OPERATIONS_MAX as usize
-            || self.bytes > limits::JOURNAL_BYTES_MAX
+        self.len() > limits::RUN_OPERATIONS_MAX as usize || self.bytes > limits::JOURNAL_BYTES_MAX
     }
 
     pub(super) fn push(&mut self, asked: Asked) {
@@ -47,8 +50,8 @@ impl Deferred {
         self.take(0)
     }
 
-    pub(super) fn remove(&mut self, name: &str) -> Option<Asked> {
-        self.take(self.queue.iter().position(|asked| asked.request.name == name)?)
+    pub(super) fn remove(&mut self, matches: impl Fn(&WorkflowRequest) -> bool) -> Option<Asked> {
+        self.take(self.queue.iter().position(|asked| matches(&asked.request))?)
     }
 
     fn take(&mut self, at: usize) -> Option<Asked> {

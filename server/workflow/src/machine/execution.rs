@@ -14,6 +14,7 @@ use super::{
     ending::End,
     history::History,
     host::HostLink,
+    lifecycle,
     request::{self, code_changed, describe, identify},
     starter::Starter,
 };
@@ -97,7 +98,7 @@ impl Execution {
                 attempts.report(cx, &mut self.host, &mut state.waiting, name, report);
             }
             Some(Request::Abandon(_)) => {
-                if let Some(deferred) = self.deferred.remove(name) {
+                if let Some(deferred) = self.deferred.remove(|it| it.name == *name) {
                     self.refuse(cx, &deferred, Stop::Abandoned);
                 }
                 state.waiting.stop(cx, Stop::Abandoned, |it| it.name == *name);
@@ -148,10 +149,16 @@ impl Execution {
                 None => self.deferred.push(asked),
                 winner => self.host.respond(cx, request.index, winner),
             }
+        } else if let Some(is_new) =
+            self.history.patch(&request.name).filter(|_| kind == Kind::Patch)
+        {
+            self.host.respond(cx, request.index, Some(Response::Patched(is_new)));
         } else if let Some(stop) = refusal.filter(|_| !has_started && kind != Kind::Patch) {
-            self.on_refused(cx, state, &asked, stop);
+            self.on_refused(cx, state, asked, stop);
         } else if known.is_some() {
             self.block(request::repeated_name(&request.name));
+        } else if kind == Kind::Limit && self.history.will_refuse(&request.name, request.shielded) {
+            self.deferred.push(asked);
         } else if kind == Kind::Limit && self.is_dry_run {
             self.host.respond(cx, request.index, None);
         } else if matches!(kind, Kind::Limit | Kind::Patch)
@@ -167,16 +174,12 @@ impl Execution {
         }
     }
 
-    fn on_refused(
-        &mut self,
-        cx: &mut Context<'_>,
-        state: &mut RunState,
-        asked: &Asked,
-        stop: Stop,
-    ) {
+    fn on_refused(&mut self, cx: &mut Context<'_>, state: &mut RunState, asked: Asked, stop: Stop) {
         // A branch that ignores these errors would keep the host and the node busy, so it gets no response.
-        if !self.may_start(cx) || !self.compensation.count_refusal() {
-            self.refuse(cx, asked, stop);
+        if !self.compensation.count_refusal() {
+            self.refuse(cx, &asked, stop);
+        } else if !self.may_start(cx) {
+            self.deferred.push(asked);
         } else if stop == Stop::Cancelled {
             compensation::begin(cx, state, &self.history, None);
             self.compensation.wait(asked.request.index, false);
@@ -262,7 +265,7 @@ impl Execution {
 
     /// Appends the new entries to the journal and to the history.
     pub(super) fn sync(&mut self, cx: &mut Context<'_>, state: &mut RunState) {
-        for entry in super::append(cx, state) {
+        for entry in lifecycle::append(cx, state) {
             if entry.event == Event::Ended {
                 self.starter.remove(&entry.name);
             }
@@ -297,11 +300,10 @@ impl Execution {
         if let Some((index, entry)) = self.history.release() {
             self.host.respond_with(cx, index, *entry);
         } else if self.history.take_decisions() {
-            for asked in self.deferred.take_all() {
-                self.compensation.reset_refusals();
-                self.on_operation(cx, state, asked);
-            }
-            self.compensation.reset_refusals();
+            let branches =
+                self.history.waiters_peak() + state.waiting.0.len() + self.deferred.len();
+            self.compensation.expect_refusals(branches);
+            self.deferred.take_all().for_each(|asked| self.on_operation(cx, state, asked));
         } else if !self.may_start(cx) {
             return false;
         } else if let Some(asked) = self.deferred.take_winner(&self.history, self.host.is_idle()) {
@@ -343,6 +345,13 @@ impl Execution {
             return End::of_idle(cx, state, silent_ms);
         };
         if silent_ms < STALL_MS {
+            return None;
+        }
+        // New code has added this limit to a part of the run that needs no permit any more.
+        if let Some(limit) =
+            self.deferred.remove(|it| matches!(it.request, Some(Request::Permit(_))))
+        {
+            self.host.respond(cx, limit.request.index, None);
             return None;
         }
         // The code may only have reordered its operations.

@@ -52,10 +52,13 @@ pub(super) struct History {
     /// The outcomes that have a waiter, by [`Known::rank`].
     awaited: BTreeSet<(u64, String)>,
     waiters: usize,
+    waiters_peak: usize,
     /// True if outcomes are released in any order.
     is_unordered: bool,
     /// The winner of each race, and the entry of that decision.
     races: BTreeMap<String, (String, u64)>,
+    /// The answer of each patch. Unlike other operations, a patch may be requested again.
+    patches: BTreeMap<String, bool>,
     cancelled_at: Option<u64>,
     failing_at: Option<u64>,
     /// The entries of the decisions that the replay has not reached: races, a cancellation and a failure.
@@ -129,6 +132,8 @@ impl History {
             self.signals.on_race(&entry.name, &entry.target);
             self.races.insert(entry.name.clone(), (entry.target.clone(), number));
             self.decisions.insert(number);
+        } else if entry.kind == Some(Kind::Patch) {
+            self.patches.insert(entry.name.clone(), entry.value == Some(Value::json(&true)));
         } else if !entry.abandoned {
             self.last_error = entry.error.is_some().then_some(number);
         }
@@ -152,7 +157,8 @@ impl History {
         let kind = entry.kind.unwrap_or_default();
         let is_optional = matches!(kind, Kind::Limit | Kind::Patch)
             || entry.name.starts_with(UNDO_PREFIX)
-            || entry.abandoned || entry.is_retried;
+            || entry.abandoned
+            || entry.is_retried;
         self.unrequested.0 += 1;
         self.unrequested.1 += usize::from(!is_optional);
         let known = Known {
@@ -180,6 +186,7 @@ impl History {
             self.unrequested.1 -= usize::from(known.is_required);
         }
         self.waiters += usize::from(known.waiter.replace(index).is_none());
+        self.waiters_peak = self.waiters_peak.max(self.waiters);
         self.awaited.extend(known.rank().map(|rank| (rank, name.to_owned())));
     }
 
@@ -227,16 +234,34 @@ impl History {
         self.unrequested.0 == 0 && self.races.is_empty() && !is_closed
     }
 
+    pub(super) fn waiters_peak(&self) -> usize {
+        self.waiters_peak
+    }
+
     pub(super) fn has_waiters(&self) -> bool {
         self.waiters > 0
     }
 
     /// Returns the reason why a new operation must not begin.
     pub(super) fn refusal(&self, name: &str, is_shielded: bool) -> Option<Stop> {
-        let applies = |number: Option<u64>| number.is_some_and(|it| self.has_reached(it));
+        self.refusal_by(name, is_shielded, |number| self.has_reached(number))
+    }
+
+    /// Returns true if the operation is refused once the replay is complete.
+    pub(super) fn will_refuse(&self, name: &str, is_shielded: bool) -> bool {
+        self.refusal_by(name, is_shielded, |_| true).is_some()
+    }
+
+    fn refusal_by(
+        &self,
+        name: &str,
+        is_shielded: bool,
+        counts: impl Fn(u64) -> bool,
+    ) -> Option<Stop> {
+        let applies = |number: Option<u64>| number.is_some_and(&counts);
         let has_lost = |(at, _): (usize, &str)| {
             self.races.get(&name[..at]).is_some_and(|(winner, number)| {
-                name[at + 1..].split('/').next() != Some(winner) && self.has_reached(*number)
+                name[at + 1..].split('/').next() != Some(winner) && counts(*number)
             })
         };
         if name.starts_with(UNDO_PREFIX) {
@@ -265,6 +290,10 @@ impl History {
             *last = known.ended.unwrap_or(u64::MAX).max(*last);
         }
         branches
+    }
+
+    pub(super) fn patch(&self, name: &str) -> Option<bool> {
+        self.patches.get(name).copied()
     }
 
     pub(super) fn next_undo(&self) -> Option<&(String, Option<Value>)> {

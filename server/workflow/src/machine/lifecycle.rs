@@ -8,11 +8,33 @@ use crate::{
     journal::{Entry, Event, Kind},
     message::{Message, Waiter},
     state::{Blocked, Phase, RunState, Status, Stop},
-    value::Failure,
+    value::{Failure, encode},
 };
 
 /// The shortest and the longest delay before a blocked run is tried again, in milliseconds.
 const BLOCKED_PAUSE_MS: (u64, u64) = (1_000, 5 * 60 * 1_000);
+/// Operations that are in progress when the journal becomes full may extend it by this many bytes.
+const OVERFLOW_BYTES_MAX: u64 = limits::JOURNAL_BYTES_MAX / 4;
+/// A result up to this size is stored even then, in bytes.
+const SMALL_RESULT_BYTES: u64 = 4_096;
+
+/// Encodes the recorded entries into the log, and returns them.
+pub(super) fn append(cx: &mut Context<'_>, state: &mut RunState) -> Vec<Entry> {
+    for entry in &mut cx.changes.entries {
+        let is_result = entry.event == Event::Ended && entry.kind != Some(Kind::Signal);
+        let overflows = is_result && state.bytes > limits::JOURNAL_BYTES_MAX + OVERFLOW_BYTES_MAX;
+        if entry.value.take_if(|value| overflows && value.size() > SMALL_RESULT_BYTES).is_some() {
+            let text =
+                format!("the result of {:?} cannot be stored: the journal is full", entry.name);
+            entry.error = Some(Box::new(Failure::new(ErrorKind::InvalidStepResult, text)));
+        }
+        let encoded = encode(entry);
+        state.entries += 1;
+        state.bytes += encoded.len() as u64;
+        cx.changes.log.push(encoded);
+    }
+    std::mem::take(&mut cx.changes.entries)
+}
 
 /// Requests an execution, because an operation has advanced. A blocked run waits for its next try instead.
 pub(super) fn wake(cx: &mut Context<'_>, state: &mut RunState) {
@@ -157,10 +179,14 @@ pub(super) fn retry(cx: &mut Context<'_>, state: &mut RunState, by: &str) -> Res
 pub(super) fn block(cx: &mut Context<'_>, state: &mut RunState, mut blocked: Box<Blocked>) {
     blocked.since = state.blocked.as_ref().map_or(cx.now.wall, |before| before.since);
     let pause_ms = cx.now.wall.abs_diff(blocked.since) / 4;
-    blocked.retry_at = Some(cx.now.after(pause_ms.clamp(BLOCKED_PAUSE_MS.0, BLOCKED_PAUSE_MS.1)));
-    if state.blocked.replace(blocked).is_none() {
+    // A test that skips weeks must not stop for a try every few minutes.
+    let longest_ms = BLOCKED_PAUSE_MS.1.max(cx.now.offset_ms);
+    blocked.retry_at = Some(cx.now.after(pause_ms.clamp(BLOCKED_PAUSE_MS.0, longest_ms)));
+    if state.blocked.is_none() {
+        cx.record(Entry::new(Event::Blocked).with_error(blocked.to_failure()));
         cx.changes.counts.push(Count::Run(Status::Blocked));
     }
+    state.blocked = Some(blocked);
     state.status = Status::Blocked;
     state.active = false;
     cx.changes.must_save = true;

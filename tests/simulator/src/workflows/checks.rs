@@ -96,9 +96,10 @@ impl Checks {
             due => due.is_some() || awaits_message,
         };
         self.require(will_wake, "runs_wake", || format!("nothing will wake {key}: {run:?}"));
-        let is_justified = run.blocked.as_ref().is_none_or(|it| {
-            (&*it.recorded, &*it.requested) == ("first", "renamed") || it.reason == "HOST_FAILED"
-        });
+        let is_justified = run
+            .blocked
+            .as_ref()
+            .is_none_or(|it| it.recorded == "first" || it.reason == "HOST_FAILED");
         self.require(is_justified, "blocks_justified", || format!("{key}: {:?}", run.blocked));
         match run.status.is_finished() {
             true => self.unfinished.remove(key),

@@ -42,13 +42,15 @@ impl Execution {
     pub(super) fn new(run: &str, token: &str, input_json: &[u8], is_changed: bool) -> Self {
         let (seed, depth): (u64, u64) = serde_json::from_slice(input_json).expect("a valid input");
         let mut rng = Rng::new(seed);
+        let mut parts = vec![Program::random(&mut rng, depth)];
+        parts.extend(rng.chance(400).then_some(Program::Fail));
         Self {
             run: run.to_owned(),
             frames: VecDeque::new(),
             is_done: false,
             token: token.to_owned(),
             first_step: if is_changed { "renamed" } else { "first" },
-            program: Program::random(&mut rng, depth),
+            program: Program::Sequence(parts),
             restart: rng.chance(150).then(|| Request::Restart(input(rng.next(), depth))),
             evaluation: Evaluation::default(),
             sent: Vec::new(),

@@ -97,6 +97,8 @@ pub enum Effect {
     },
     /// Read a log, and pass it to [`super::Activation::on_log`].
     ReadLog(Box<LogRequest>),
+    /// Record a turn that has ended without a result from its host.
+    ExecutionEnded(Box<super::EndedExecution>),
     /// Count an event of a run in the metrics.
     CountWorkflow(Count),
     /// Drop the activation, which has no pending work. Create a new one if the actor must stay in memory.

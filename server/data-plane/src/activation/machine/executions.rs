@@ -5,9 +5,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use callboard_proto::host::v1::{WorkflowRequest, node_frame::Frame, workflow_request::Request};
 use callboard_types::{CallError, SessionId, Tick, workflows::EXECUTE};
-use callboard_workflow::{Changes, Count, Run, Status};
+use callboard_workflow::{Changes, Failure, Run};
 
-use super::{Activation, Effect, Env, QueuedCall, TurnCompletion, Work, runs::context};
+use super::{Activation, CallView, Effect, Env, QueuedCall, TurnCompletion, Work, runs::context};
 use crate::{
     activation::inbox_record,
     call::Call,
@@ -17,6 +17,24 @@ use crate::{
 };
 
 const EXECUTION: Work = Work::Turn { read_only: false, alone: true };
+
+/// An execution that the node has ended, for the statistics and traces. Its host's result is ignored.
+#[derive(Debug)]
+pub struct EndedExecution {
+    pub(crate) session: SessionId,
+    pub(crate) problem: Option<Box<Failure>>,
+    call: Call,
+    arrived: Tick,
+    since: Tick,
+    attempts: u32,
+}
+
+impl EndedExecution {
+    pub(crate) fn view(&self) -> CallView<'_> {
+        let Self { ref call, arrived, since, attempts, .. } = *self;
+        CallView { call, arrived, since, attempts }
+    }
+}
 
 /// Returns true for the only call of a run that needs a host.
 pub(super) fn is_execution(item: &QueuedCall) -> bool {
@@ -82,14 +100,8 @@ impl Activation {
         fx: &mut Vec<Effect>,
     ) -> bool {
         let Some(actor) = self.workflow.as_mut() else { return false };
-        if let Some(host) = &actor.host {
-            if changes.avoid_host {
-                self.avoided_session = host.id;
-            }
-            if changes.avoid_host || changes.counts.contains(&Count::Run(Status::Blocked)) {
-                // A canary's failure rate must show that it cannot continue runs.
-                host.count_turn(true);
-            }
+        if let Some(host) = actor.host.as_ref().filter(|_| changes.avoid_host) {
+            self.avoided_session = host.id;
         }
         let is_active = actor.run().is_some_and(|run| run.state().active);
         let wake_at = actor.run().map_or(Tick::NEVER, |run| run.next_wake(env.now));
@@ -98,6 +110,20 @@ impl Activation {
                 actor.memory.clear();
             }
             actor.frames.clear();
+            if let Some((session, _, turn)) = self.running() {
+                let Call { request_id, metadata, .. } = turn.call;
+                let call = Call {
+                    request_id: request_id.clone(),
+                    metadata: metadata.clone(),
+                    asynchronous: true,
+                    ..Call::of(EXECUTE)
+                };
+                let CallView { arrived, since, attempts, .. } = turn;
+                let problem = changes.problem.clone();
+                let ended = EndedExecution { session, call, arrived, since, attempts, problem };
+                fx.push(Effect::ExecutionEnded(Box::new(ended)));
+                self.execution_mut().into_iter().for_each(|item| item.due = env.now);
+            }
             self.abandon_run(fx);
         }
         self.arm(wake_at, fx);
@@ -129,7 +155,7 @@ impl Activation {
         let cx = context(env, actor);
         let Some(run) = actor.run_mut() else { return };
         let Some((input, metadata)) = run.ready() else { return };
-        turn.item.attempts = 1;
+        turn.item.attempts = run.state().executions.saturating_add(1).min(u32::MAX / 2);
         turn.item.call.argument = payload_of(input.clone());
         turn.item.call.metadata = metadata.clone().into_iter().collect();
         turn.item.call.request_id = format!("execution-{}-{}", env.epoch, turn.turn_id);

@@ -48,7 +48,12 @@ pub(super) fn context<'a>(env: Env<'a>, actor: &WorkflowActor) -> Context<'a> {
     let host = actor.host.as_deref();
     Context {
         actor: [env.system, &env.definition.name, env.key],
-        now: Now { wall: env.advanced_wall().0, latest: env.latest.0, tick: env.now },
+        now: Now {
+            wall: env.advanced_wall().0,
+            latest: env.latest.0,
+            offset_ms: env.offset_ms,
+            tick: env.now,
+        },
         retention_ms: env.settings.retention_ms,
         is_draining: env.quiet || host.is_some_and(|host| host.is_draining()),
         is_crowded: host.is_some_and(|host| host.in_flight() * 4 >= host.credits() * 3),
@@ -277,6 +282,7 @@ impl Activation {
         }
         if changes.delete {
             self.reset_to_deleted(env);
+            self.outcomes.clear_row(env.wall.plus(-env.definition.outcomes_ms()));
         }
         self.last_used = env.now;
         self.workflow.iter_mut().for_each(|actor| actor.is_state_stale = true);

@@ -360,6 +360,15 @@ fn volatile_and_snapshot_actors_answer_at_once_and_a_snapshot_is_saved_on_its_in
 }
 
 #[test]
+fn an_actor_that_outlives_its_idle_timeout_does_not_keep_its_worker_busy() {
+    let mut named =
+        Fixture::new(TypeDefinition { kind: Kind::Named, ..definition(Durability::Durable) });
+    named.fx.clear();
+    named.advance(60_001);
+    assert!(matches!(named.fx[..], [Effect::Wake(at)] if at > named.now), "{:?}", named.fx);
+}
+
+#[test]
 fn an_idle_actor_is_dropped_but_a_named_or_unsaved_one_is_kept() {
     let mut unnamed = Fixture::durable();
     assert_eq!(unnamed.advance(60_001), WakeResult::Evict);

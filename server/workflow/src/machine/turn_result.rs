@@ -1,0 +1,41 @@
+//! Interprets the result with which a host ends the turn of an execution.
+
+use callboard_proto::types::v1::CallError;
+
+use super::{compensation, ending::End, execution::Execution};
+use crate::{context::Context, state::RunState, value::Value};
+
+pub(super) fn end_of(
+    cx: &mut Context<'_>,
+    state: &mut RunState,
+    execution: &mut Execution,
+    result: Result<Value, CallError>,
+    stack_trace: String,
+) -> End {
+    if let Some(end) = execution.take_end() {
+        return end;
+    }
+    let has_failed = state.failed_from.is_some();
+    if has_failed && is_compensated(execution, state) {
+        return End::Failed;
+    }
+    let failure = match result.map_err(|error| End::of_error(error, stack_trace)) {
+        Err(Ok(end)) => return end,
+        _ if let Some(mismatch) = execution.mismatch() => return End::Blocked(mismatch),
+        Ok(value) if state.error.is_none() => return End::returned(value),
+        Ok(_) => None,
+        Err(Err(failure)) => Some(failure),
+    };
+    // The host has not waited for compensations, for example because it had not heard of the cancellation.
+    compensation::begin(cx, state, &execution.history, failure);
+    execution.sync(cx, state);
+    match execution.history.next_undo().filter(|_| has_failed) {
+        Some((name, _)) => End::Blocked(compensation::missing(name)),
+        None if is_compensated(execution, state) => End::Failed,
+        None => End::lost(),
+    }
+}
+
+fn is_compensated(execution: &Execution, state: &RunState) -> bool {
+    execution.history.next_undo().is_none() && state.waiting.iter().all(|it| !it.undo)
+}

@@ -1,0 +1,128 @@
+//! A run with its stored journal, whose host is the test.
+
+use callboard_proto::host::v1::{
+    SignalOperation, StepOperation, StepReport, WorkflowRequest, node_frame::Frame, step_report,
+    workflow_request::Request, workflow_response::Response,
+};
+use callboard_types::Tick;
+use callboard_workflow::{Context, Metadata, Now, Run, Start, Value};
+
+pub(crate) struct Fixture {
+    pub(crate) run: Run,
+    pub(crate) journal: Vec<bytes::Bytes>,
+    elapsed_ms: u64,
+    names: Vec<String>,
+    check: u32,
+}
+
+/// The responses, each with the name of its request.
+pub(crate) type Responses = Vec<(String, Option<Response>)>;
+
+pub(crate) fn context(elapsed_ms: u64) -> Context<'static> {
+    let wall = 1_000_000_i64.saturating_add_unsigned(elapsed_ms);
+    let now = Now { wall, latest: wall, offset_ms: 0, tick: Tick(0).plus_millis(elapsed_ms) };
+    Context { actor: ["default", "Flow", "r1"], now, ..Context::default() }
+}
+
+pub(crate) fn step() -> Request {
+    Request::Step(StepOperation::default())
+}
+
+pub(crate) fn report(text: &str) -> Request {
+    let outcome = Some(step_report::Outcome::Value(Value::json(&text).0));
+    Request::Report(StepReport { outcome, ..StepReport::default() })
+}
+
+pub(crate) fn signal(name: &str) -> Request {
+    Request::Signal(SignalOperation { signal: name.into(), timeout_ms: None })
+}
+
+pub(crate) fn value(name: &str, text: &str) -> (String, Option<Response>) {
+    (name.into(), Some(Response::Value(Value::json(&text).0)))
+}
+
+impl Fixture {
+    pub(crate) fn start() -> Self {
+        let mut cx = context(0);
+        let start = Start {
+            input: Value::json(&1),
+            metadata: Metadata::new(),
+            parent: None,
+            seed: String::new(),
+        };
+        let run = Run::start(&mut cx, start);
+        Self::load(&serde_json::json!(run.state()).to_string(), cx.changes.log)
+    }
+
+    /// Starts an execution of a stored run.
+    pub(crate) fn load(state: &str, journal: Vec<bytes::Bytes>) -> Self {
+        let entries =
+            journal.iter().map(|it| serde_json::from_slice(it).expect("an entry")).collect();
+        let run = Run::load(serde_json::from_str(state).expect("a state"));
+        let mut this = Self { run, journal, elapsed_ms: 0, names: Vec::new(), check: 0 };
+        this.apply(|run, cx| {
+            run.retry(cx, "").expect("an unfinished run");
+            assert!(run.begin_read());
+            run.on_journal(cx, Ok(entries));
+            run.on_dispatched(cx, 1);
+        });
+        this
+    }
+
+    pub(crate) fn after_crash(self) -> Self {
+        Self::load(&serde_json::json!(self.run.state()).to_string(), self.journal)
+    }
+
+    pub(crate) fn apply(&mut self, input: impl FnOnce(&mut Run, &mut Context<'_>)) -> Responses {
+        let mut cx = context(self.elapsed_ms);
+        input(&mut self.run, &mut cx);
+        self.run.advance(&mut cx);
+        self.journal.extend(cx.changes.log);
+        let mut responses = Vec::new();
+        for frame in cx.changes.frames {
+            match frame {
+                Frame::IdleCheck(check) => self.check = check.number,
+                Frame::WorkflowResponse(it) => {
+                    responses.push((self.names[it.index as usize].clone(), it.response))
+                }
+                other => panic!("unexpected frame {other:?}"),
+            }
+        }
+        responses
+    }
+
+    pub(crate) fn request(&mut self, name: &str, request: Request) -> Responses {
+        let index = u32::try_from(self.names.len()).expect("few requests");
+        self.names.push(name.into());
+        let request = WorkflowRequest {
+            index,
+            name: name.into(),
+            request: Some(request),
+            ..Default::default()
+        };
+        self.apply(|run, cx| run.on_request(cx, request, None))
+    }
+
+    pub(crate) fn run_step(&mut self, name: &str, result: &str) -> Responses {
+        self.request(name, step());
+        self.request(name, report(result))
+    }
+
+    pub(crate) fn send(&mut self, name: &str, text: &str) -> Responses {
+        self.apply(|run, cx| run.signal(cx, name, Value::json(&text), "").expect("stored"))
+    }
+
+    pub(crate) fn wait(&mut self, millis: u64) -> Responses {
+        self.elapsed_ms += millis;
+        self.apply(|_, _| ())
+    }
+
+    pub(crate) fn answer_idle_check(&mut self) -> Responses {
+        self.request("", Request::Idle(self.check))
+    }
+
+    pub(crate) fn blocked(&self) -> Option<[&str; 3]> {
+        let blocked = self.run.state().blocked.as_ref()?;
+        Some([&blocked.reason, &blocked.recorded, &blocked.requested])
+    }
+}

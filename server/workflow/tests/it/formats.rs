@@ -1,0 +1,62 @@
+//! Workflow format 1, which every later release must read.
+
+use callboard_proto::{
+    host::v1::{
+        CallOperation, WorkflowFinish, workflow_request::Request, workflow_response::Response,
+    },
+    types::v1::{ActorId, Payload},
+};
+use callboard_workflow::{Limiter, Value};
+
+use crate::fixture::{Fixture, signal, step, value};
+
+const STATE: &str = r#"{"status":"running","startedAt":5,"waiting":[{"name":"pay","kind":"call","state":"waiting",
+"target":"Wallet/7 add","since":6,"attempts":1,"number":2,"ticket":"t-2-0"}],"unreadSignals":1,"unreadBytes":21,
+"operations":2,"entries":4,"bytes":400,"token":"t","inputHash":"","hasUndo":true}"#;
+const JOURNAL: [&str; 4] = [
+    r#"{"event":"started","at":5,"value":{}}"#,
+    r#"{"event":"ended","at":6,"name":"a","kind":"step","since":5,"attempts":1,"value":{"json":"id"},"undo":true}"#,
+    r#"{"event":"sent","at":6,"name":"pay","kind":"call","target":"Wallet/7 add","value":{"json":10}}"#,
+    r#"{"event":"signal","at":7,"name":"go","value":{"json":"yes"},"by":"key:k"}"#,
+];
+const REPLY: &str = r#"{"reply":["t-2-0",{"Ok":{"json":"paid"}}]}"#;
+const LIMITER: &str = r#"{"concurrency":2,"rate":1,"periodMs":1000,"queued":3,
+"holders":{"t":{"system":"s","type":"Flow","key":"r"}},"recent":[[900,1]],"audit":[5000,60000]}"#;
+
+#[test]
+fn a_stored_run_continues_and_compensates() {
+    let mut flow = Fixture::load(STATE, JOURNAL.map(Into::into).into());
+    assert_eq!(flow.request("a", step()), [value("a", "id")]);
+    let target = Some(ActorId { system: String::new(), r#type: "Wallet".into(), key: "7".into() });
+    flow.request(
+        "pay",
+        Request::Call(CallOperation { target, action: "add".into(), ..Default::default() }),
+    );
+    let replied = flow.apply(|run, cx| run.on_message(cx, serde_json::from_str(REPLY).unwrap()));
+    assert_eq!(replied, [value("pay", "paid")]);
+    assert_eq!(flow.request("go", signal("go")), [value("go", "yes")]);
+    flow.apply(|run, cx| run.cancel(cx, "", "").unwrap());
+    let undo = flow.request("", Request::Finish(WorkflowFinish::default()));
+    assert!(matches!(&undo[..], [(_, Some(Response::Undo(it)))] if it.of == "a"), "{undo:?}");
+}
+
+#[test]
+fn a_stored_limiter_keeps_its_queue_and_its_rate() {
+    let limiter: Limiter = serde_json::from_str(LIMITER).unwrap();
+    assert_eq!((limiter.entries_needed(), limiter.next_due(0)), (3, Some(900)));
+}
+
+#[test]
+fn values_are_stored_exactly() {
+    let deep = "[".repeat(500) + &"]".repeat(500);
+    let json =
+        ["null", "12345678901234567890123.10", r#"{"b": 1, "a": "\ud800"}"#, "{broken", "", &deep];
+    let others = [("", ""), ("application/protobuf", ""), ("application/json; version=2", "1")];
+    for (content_type, data) in json.map(|it| ("application/json", it)).into_iter().chain(others) {
+        let data = data.to_owned().into();
+        let given =
+            Value(Payload { content_type: content_type.into(), type_url: String::new(), data });
+        let stored = serde_json::to_vec(&given).unwrap();
+        assert_eq!(serde_json::from_slice::<Value>(&stored).unwrap(), given);
+    }
+}

@@ -1,0 +1,67 @@
+//! The limits of a run.
+
+use callboard_proto::host::v1::{
+    SleepOperation, workflow_request::Request, workflow_response::Response,
+};
+use callboard_types::{ErrorKind, limits};
+use callboard_workflow::{Status, Value};
+
+use crate::fixture::{Fixture, report, signal, step, value};
+
+/// Returns a run whose state has this value in a counter.
+fn with_counter(name: &str, count: u64) -> Fixture {
+    let flow = Fixture::start();
+    let mut state = serde_json::json!(flow.run.state());
+    state[name] = count.into();
+    Fixture::load(&state.to_string(), flow.journal)
+}
+
+#[test]
+fn a_run_with_too_many_operations_is_blocked_until_its_code_restarts_it() {
+    let mut flow = with_counter("operations", u64::from(limits::RUN_OPERATIONS_MAX) - 1);
+    assert_eq!(flow.run_step("last", "x"), [value("last", "x")]);
+    assert_eq!(flow.request("more", step()), []);
+    assert_eq!(flow.blocked(), Some(["JOURNAL_FULL", "", ""]));
+    let mut flow = flow.after_crash();
+    assert_eq!(flow.request("last", step()), [value("last", "x")]);
+    flow.request("", Request::Restart(Value::json(&2).0));
+    assert_eq!((flow.run.state().status, flow.run.state().operations), (Status::Running, 0));
+}
+
+#[test]
+fn parallel_results_cannot_grow_a_journal_without_bounds() {
+    let mut flow = with_counter("bytes", limits::JOURNAL_BYTES_MAX - 1);
+    let names: Vec<_> = (0..20).map(|it| it.to_string()).collect();
+    names.iter().for_each(|name| drop(flow.request(name, step())));
+    let large = report(&"x".repeat(1_000_000));
+    let responses: Vec<_> =
+        names.iter().flat_map(|name| flow.request(name, large.clone())).collect();
+    assert!(matches!(responses[0].1, Some(Response::Value(_))));
+    assert!(
+        matches!(&responses[19].1, Some(Response::Error(it)) if it.reason == "INVALID_STEP_RESULT")
+    );
+}
+
+#[test]
+fn operations_beyond_the_pending_limit_wait_their_turn() {
+    let mut flow = Fixture::start();
+    for number in 0..limits::RUN_PENDING_MAX {
+        flow.request(&number.to_string(), signal("go"));
+    }
+    assert_eq!(flow.request("next", Request::Sleep(SleepOperation::default())), []);
+    assert_eq!(flow.send("go", "x"), [value("0", "x"), ("next".into(), None)]);
+}
+
+#[test]
+fn unread_signals_do_not_keep_out_the_signal_that_a_run_waits_for() {
+    let mut flow = Fixture::start();
+    flow.request("wait", signal("go"));
+    for _ in 0..limits::RUN_SIGNALS_MAX {
+        flow.send("noise", "");
+    }
+    flow.apply(|run, cx| {
+        let refused = run.signal(cx, "noise", Value::default(), "");
+        assert_eq!(refused.unwrap_err().kind, ErrorKind::QuotaExceeded);
+    });
+    assert_eq!(flow.send("go", "x"), [value("wait", "x")]);
+}

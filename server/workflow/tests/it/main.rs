@@ -1,0 +1,8 @@
+//! Tests of the state machines that are too slow or too precise for a real node. `tests/workflows` and the simulator have
+//! the others.
+
+mod fixture;
+mod formats;
+mod limiter;
+mod limits;
+mod replay;

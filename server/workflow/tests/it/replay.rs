@@ -1,0 +1,87 @@
+//! The order of a replay, races, and suspension.
+
+use callboard_proto::host::v1::{workflow_request::Request, workflow_response::Response};
+
+use crate::fixture::{Fixture, report, signal, step, value};
+
+fn after_steps(names: &[&str]) -> Fixture {
+    let mut flow = Fixture::start();
+    for name in names {
+        flow.run_step(name, name);
+    }
+    flow.after_crash()
+}
+
+#[test]
+fn parallel_outcomes_are_replayed_in_their_original_order() {
+    let mut flow = Fixture::start();
+    flow.request("slow", step());
+    flow.run_step("fast", "1");
+    flow.request("slow", report("2"));
+    let mut flow = flow.after_crash();
+    assert_eq!(flow.request("slow", step()), []);
+    assert_eq!(flow.request("fast", step()), [value("fast", "1"), value("slow", "2")]);
+}
+
+#[test]
+fn swapped_steps_continue_without_running_again() {
+    let mut flow = after_steps(&["a", "b"]);
+    flow.request("b", step());
+    flow.wait(500);
+    flow.answer_idle_check();
+    assert_eq!(flow.wait(10), [value("b", "b")]);
+    assert_eq!(flow.request("a", step()), [value("a", "a")]);
+    assert!(matches!(flow.request("c", step())[..], [(_, Some(Response::Attempt(_)))]));
+}
+
+#[test]
+fn a_removed_step_is_named_with_the_step_that_took_its_place() {
+    let mut flow = after_steps(&["a", "b"]);
+    for name in ["b", "c"] {
+        assert_eq!(flow.request(name, step()), []);
+        flow.wait(500);
+        flow.answer_idle_check();
+        flow.wait(10);
+    }
+    assert_eq!(flow.blocked(), Some(["CODE_CHANGED", "a", "b"]));
+}
+
+#[test]
+fn a_patch_keeps_its_answer_when_it_is_requested_again() {
+    let mut flow = after_steps(&["a"]);
+    let patch = || Request::Patch(Default::default());
+    let old = [("p".to_owned(), Some(Response::Patched(false)))];
+    assert_eq!(flow.request("p", patch()), old);
+    flow.request("a", step());
+    assert_eq!(flow.request("p", patch()), old);
+    assert_eq!(flow.request("q", patch())[0].1, Some(Response::Patched(true)));
+}
+
+#[test]
+fn a_slow_host_is_neither_blocked_nor_suspended() {
+    let mut flow = after_steps(&["a"]);
+    flow.request("wait", signal("go"));
+    flow.wait(10);
+    flow.wait(20_000);
+    assert_eq!(flow.request("a", step()), [value("a", "a")]);
+    flow.answer_idle_check();
+    flow.wait(20_000);
+    assert!(flow.run.state().active, "the answer was older than the last response");
+    flow.answer_idle_check();
+    assert!(!flow.run.state().active);
+    assert_eq!(flow.blocked(), None);
+}
+
+#[test]
+fn the_earlier_outcome_wins_a_race_and_the_loser_keeps_its_signal() {
+    let mut flow = Fixture::start();
+    flow.request("r/a/wait", signal("a"));
+    flow.request("r/b/wait", signal("b"));
+    flow.send("a", "first");
+    flow.send("b", "second");
+    assert_eq!(flow.request("r", Request::RaceBranch("b".into())), []);
+    let winner = ("r".to_owned(), Some(Response::Winner("a".into())));
+    assert_eq!(flow.request("r", Request::RaceBranch("a".into())), [winner.clone(), winner]);
+    assert_eq!(flow.request("again", signal("b")), [value("again", "second")]);
+    assert_eq!(flow.after_crash().run.state().unread_signals, 0);
+}
