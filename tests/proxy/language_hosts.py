@@ -12,18 +12,23 @@ PROXIES = {
     "elixir": ["0"],
     "dotnet": ["0"],
     "http": ["0"],
+    "typescript-http": ["0"],
     "spawn": ["0", "--spawn", "--listen", "0"],
 }
 
 
+def script(language):
+    return FOLDER / language.removesuffix("-http") / "run.sh"
+
+
 def build(languages):
     for language in languages:
-        subprocess.run([FOLDER / language / "run.sh", "build"], check=True)
+        subprocess.run([script(language), "build"], check=True)
 
 
 def host_command(language):
     proxy = [CALLBOARD, "proxy", *PROXIES[language], "--"] if language in PROXIES else []
-    return [*proxy, FOLDER / language / "run.sh"]
+    return [*proxy, script(language)]
 
 
 @contextlib.contextmanager

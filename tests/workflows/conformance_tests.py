@@ -31,7 +31,8 @@ from programs import (
     version,
 )
 
-LANGUAGES = os.environ.get("LANGUAGES", ",".join([*SDK_LANGUAGES, "http"])).split(",")
+HOSTS = [*SDK_LANGUAGES, "typescript-http", "http"]
+LANGUAGES = os.environ.get("LANGUAGES", ",".join(HOSTS)).split(",")
 VALUES = [None, False, 0, "", [], {}, -1.5, 2**53 - 1, 'é😀\n"', {"a": [1, None, {"b": True}]}]
 
 
