@@ -40,6 +40,7 @@ mod turn;
 mod types;
 mod vacuum;
 mod version;
+mod workflows;
 
 use std::{future::Future, process::ExitCode};
 
@@ -85,6 +86,9 @@ pub(crate) enum Command {
     Failures(failures::FailuresArgs),
     /// Trace, record and replay turns (executions of an action)
     Trace(trace::TraceArgs),
+    /// Start, inspect and control the runs of workflows
+    #[command(subcommand, alias = "workflow")]
+    Workflows(workflows::WorkflowsCommand),
     /// Manage schedules
     #[command(subcommand)]
     Schedule(schedule::ScheduleCommand),
@@ -190,6 +194,7 @@ impl Command {
             Self::Publish(args) => client(args.run(global)),
             Self::Subscribe(args) => client(args.run(global)),
             Self::Actors(command) => client(command.run(global)),
+            Self::Workflows(command) => client(command.run(global)),
             Self::Schedule(command) => client(command.run(global)),
             Self::Connectors(command) => client(command.run(global)),
             Self::DeadLetters(command) => client(command.run(global)),

@@ -148,6 +148,11 @@ impl Failure {
         self.retry == Retry::SameId
     }
 
+    /// Returns true if a later attempt may succeed.
+    pub(crate) fn is_retryable(&self) -> bool {
+        self.retry != Retry::Never
+    }
+
     /// Returns the exit code.
     pub(crate) fn exit(&self) -> Exit {
         self.exit

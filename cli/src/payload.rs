@@ -5,7 +5,7 @@ use std::io::{self, Read as _};
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use callboard_proto::{json::Json, types::v1::Payload};
 use callboard_types::{limits, text};
-use prost_reflect::{DescriptorPool, DynamicMessage};
+use prost_reflect::{DescriptorPool, DynamicMessage, MessageDescriptor};
 
 use crate::failure::Failure;
 
@@ -107,10 +107,20 @@ pub(crate) fn needs_descriptors(payload: &Payload) -> bool {
 
 /// Converts a payload to JSON for display. A payload that cannot be decoded is shown as base64 with its content type.
 pub(crate) fn to_display_json(payload: &Payload, descriptor_set: &[u8]) -> Json {
+    to_display_json_with(payload, |name| {
+        DescriptorPool::decode(descriptor_set).ok()?.get_message_by_name(name)
+    })
+}
+
+/// Like [`to_display_json`], with a function that finds a protobuf message by its name.
+pub(crate) fn to_display_json_with(
+    payload: &Payload,
+    find: impl FnOnce(&str) -> Option<MessageDescriptor>,
+) -> Json {
     let decoded = match media_type(payload).as_str() {
         "" => Some(Json::Null),
         JSON => std::str::from_utf8(&payload.data).ok().and_then(|text| Json::parse(text).ok()),
-        "application/protobuf" => from_protobuf(payload, descriptor_set),
+        "application/protobuf" => find(&payload.type_url).and_then(|it| from_protobuf(payload, it)),
         _ => None,
     };
     decoded.unwrap_or_else(|| {
@@ -123,9 +133,7 @@ pub(crate) fn to_display_json(payload: &Payload, descriptor_set: &[u8]) -> Json 
     })
 }
 
-fn from_protobuf(payload: &Payload, descriptor_set: &[u8]) -> Option<Json> {
-    let pool = DescriptorPool::decode(descriptor_set).ok()?;
-    let descriptor = pool.get_message_by_name(&payload.type_url)?;
+fn from_protobuf(payload: &Payload, descriptor: MessageDescriptor) -> Option<Json> {
     let message = DynamicMessage::decode(descriptor, payload.data.clone()).ok()?;
     let text = callboard_schema::json::write_message(&message).ok()?;
     Json::parse(std::str::from_utf8(&text).ok()?).ok()

@@ -135,7 +135,7 @@ impl Subscription<'_> {
     }
 }
 
-fn parse_reply<T: DeserializeOwned>(response: InvokeResponse) -> Result<T, Failure> {
+pub(crate) fn parse_reply<T: DeserializeOwned>(response: InvokeResponse) -> Result<T, Failure> {
     let mut json = match response.reply {
         Some(Reply::JsonText(text)) => text.into_bytes(),
         Some(Reply::Payload(reply)) => reply.data.into(),

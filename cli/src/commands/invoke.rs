@@ -135,8 +135,7 @@ impl InvokeArgs {
         global.reporter().detail(&format!("request id {}", request.request_id));
         let actor = request.actor.clone().unwrap_or_default();
         let request_id = request.request_id.clone();
-        let mut replies =
-            ReplyDecoder { connection: &connection, actor: &actor, descriptors: None };
+        let mut replies = ReplyDecoder::new(&connection, &actor);
         let answer = if self.stream {
             stream::print(global, &mut replies, request).await
         } else {
@@ -220,15 +219,19 @@ pub(super) fn retry_with_same_id(failure: Failure, request_id: &str) -> Failure 
 }
 
 /// Decodes an actor's replies to JSON for display.
-struct ReplyDecoder<'a> {
+pub(super) struct ReplyDecoder<'a> {
     connection: &'a Connection,
     actor: &'a ActorId,
     /// The descriptors of the actor's type, fetched on first use.
     descriptors: Option<Vec<u8>>,
 }
 
-impl ReplyDecoder<'_> {
-    async fn readable(&mut self, reply: Option<Reply>) -> Result<Json, Failure> {
+impl<'a> ReplyDecoder<'a> {
+    pub(super) fn new(connection: &'a Connection, actor: &'a ActorId) -> Self {
+        Self { connection, actor, descriptors: None }
+    }
+
+    pub(super) async fn readable(&mut self, reply: Option<Reply>) -> Result<Json, Failure> {
         match reply {
             None => Ok(Json::Null),
             Some(Reply::Json(json)) => Ok(payload::from_value(json)),

@@ -8,8 +8,11 @@ mod preview;
 mod times;
 mod update;
 
-use callboard_proto::control::v1::{GetActorTypeRequest, ScheduleSpec};
-use callboard_types::definition::DEFAULT_READS;
+use callboard_proto::control::v1::{GetActorTypeRequest, ScheduleSpec, schedule_spec::When};
+use callboard_types::{
+    definition::DEFAULT_READS,
+    workflows::{EXECUTE, RUN, START, START_NEW, is_undeclared_signal},
+};
 use clap::Subcommand;
 
 use crate::{
@@ -63,7 +66,7 @@ impl ScheduleCommand {
 }
 
 /// Warns if no host has registered the action that a schedule calls. This is not an error, because the host may be
-/// deployed later.
+/// deployed later. Also warns if a recurring schedule would start only one run of a workflow.
 async fn check_action(connection: &Connection, global: &Global, spec: &ScheduleSpec) {
     let Some(target) = &spec.target else { return };
     let name = &target.r#type;
@@ -74,7 +77,20 @@ async fn check_action(connection: &Connection, global: &Global, spec: &ScheduleS
     let problem = match connection.call(connection.types().get_actor_type(request)).await {
         Ok(found) => {
             let definition = found.r#type.and_then(|it| it.definition).unwrap_or_default();
-            let actions: Vec<_> = definition.actions.iter().map(|it| it.name.as_str()).collect();
+            let mut actions: Vec<_> =
+                definition.actions.iter().map(|it| it.name.as_str()).collect();
+            let is_recurring = !matches!(spec.when, Some(When::AtMs(_) | When::DelayMs(_)))
+                && spec.max_firings != 1;
+            if is_recurring && actions.contains(&EXECUTE) && matches!(action, START | RUN) {
+                global.reporter().warn(&format!(
+                    "\"{action}\" always uses the same run id, so later firings start nothing while that run is stored; \
+                     use \"{START_NEW}\" to start a run each time"
+                ));
+            }
+            if is_undeclared_signal(actions.iter().copied(), action) {
+                return;
+            }
+            actions.retain(|it| *it != EXECUTE);
             let has_default_reads = !actions.iter().any(|it| DEFAULT_READS.contains(it));
             if actions.contains(&action) || (has_default_reads && DEFAULT_READS.contains(&action)) {
                 return;

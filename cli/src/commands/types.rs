@@ -20,7 +20,7 @@ pub(crate) enum TypesCommand {
     List(list::ListArgs),
     /// Show a type's settings, actions and shard owners
     Describe(describe::DescribeArgs),
-    /// Check that a new host version can read the stored state, before you deploy it
+    /// Check that a new host version can read the stored state, or continue a workflow's runs, before you deploy it
     Check(check::CheckArgs),
     /// List the breaking changes between two versions of protos
     Diff(diff::DiffArgs),

@@ -2,6 +2,7 @@
 
 use callboard_proto::control::v1::{ActorData, ImportActorsRequest, ImportResult};
 use callboard_proxy::spawn::DIRECTORY_TYPE;
+use callboard_types::limits;
 use clap::{Args, ValueEnum};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use serde::Serialize;
@@ -17,6 +18,7 @@ use super::{
 };
 use crate::{
     args::Global,
+    commands::workflows,
     connection::Connection,
     failure::{Exit, Failure, Retry},
     output::Printable,
@@ -173,6 +175,7 @@ impl ImportArgs {
             if batch.actors.is_empty() {
                 continue;
             }
+            self.check_entry_sizes(connection, &batch).await?;
             let last = batch.last_line;
             let results = match validate_only {
                 true => self.validate(connection, &batch).await.map(|()| Vec::new())?,
@@ -231,6 +234,24 @@ impl ImportArgs {
             Some(id) if self.is_from_spawn() => spawn::place(&id.system, &id.key),
             _ => self.input.place(line),
         }
+    }
+
+    async fn check_entry_sizes(
+        &self,
+        connection: &Connection,
+        batch: &Batch,
+    ) -> Result<(), Failure> {
+        for (at, log) in &batch.logs {
+            if let Some(line) = log.oversized_line
+                && let Some(actor) = &batch.actors[*at].actor
+                && workflows::find(connection, &actor.system, &actor.r#type).await?.is_none()
+            {
+                let limit = limits::LOG_ENTRY_BYTES_MAX;
+                let text = format!("the log entry exceeds the limit of {limit} bytes");
+                return Err(Failure::usage(text).at(&self.input.place(line)));
+            }
+        }
+        Ok(())
     }
 
     async fn validate(&self, connection: &Connection, batch: &Batch) -> Result<(), Failure> {

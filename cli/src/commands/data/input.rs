@@ -240,8 +240,10 @@ impl Lines<'_> {
                     format!("`timeMs` is below {earliest_ms}; times in a log cannot decrease");
                 return Err(self.error(text));
             }
-            if entry.value.as_ref().is_some_and(|value| value.data.len() > limit) {
-                return Err(self.error(format!("the log entry exceeds the limit of {limit} bytes")));
+            if entry.value.as_ref().is_some_and(|value| value.data.len() > limit)
+                && let Some(log) = &mut log
+            {
+                log.oversized_line.get_or_insert(self.number);
             }
             if let Some(log) = &mut log {
                 log.push(&entry).map_err(|error| {

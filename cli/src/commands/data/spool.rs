@@ -13,11 +13,18 @@ pub(super) struct Spool {
     file: SpooledTempFile,
     entries: u64,
     pub(super) bytes: usize,
+    /// The line of the first entry that is too large for an actor's log. Only a workflow's journal may have one.
+    pub(super) oversized_line: Option<u64>,
 }
 
 impl Spool {
     pub(super) fn new() -> Self {
-        Self { file: SpooledTempFile::new(limits::PAGE_BYTES), entries: 0, bytes: 0 }
+        Self {
+            file: SpooledTempFile::new(limits::PAGE_BYTES),
+            entries: 0,
+            bytes: 0,
+            oversized_line: None,
+        }
     }
 
     pub(super) fn push(&mut self, entry: &LogEntry) -> io::Result<()> {

@@ -4,9 +4,10 @@ use callboard_proto::{
     control::v1 as control,
     types::v1::{ActionDefinition, Durability, Kind},
 };
+use callboard_types::workflows::EXECUTE;
 use serde::Serialize;
 
-use crate::output::Printable;
+use crate::{commands::workflows::is_workflow, output::Printable};
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -46,7 +47,7 @@ impl From<control::ActorType> for ActorType {
         let definition = item.definition.unwrap_or_default();
         Self {
             system: item.system,
-            actor_kind: kind(definition.kind()),
+            actor_kind: if is_workflow(&definition) { "workflow" } else { kind(definition.kind()) },
             durability: durability(definition.durability()),
             name: definition.name,
             service: definition.service,
@@ -60,7 +61,12 @@ impl From<control::ActorType> for ActorType {
             descriptor_hash: item.descriptor_hash,
             hosts: item.hosts,
             active: item.active,
-            actions: definition.actions.into_iter().map(Action::from).collect(),
+            actions: definition
+                .actions
+                .into_iter()
+                .filter(|it| it.name != EXECUTE)
+                .map(Action::from)
+                .collect(),
         }
     }
 }

@@ -6,6 +6,7 @@
 
 mod host;
 mod preview;
+mod replay;
 mod sample;
 
 use std::{
@@ -24,7 +25,7 @@ use self::{
 use crate::{
     actor_ref::name_of,
     args::Global,
-    commands::node::child::Child,
+    commands::{node::child::Child, workflows},
     connection::Connection,
     failure::{Exit, Failure},
     output::{self, Format, Printable},
@@ -35,18 +36,18 @@ use crate::{
 #[command(
     after_help = "Examples:\n  callboard types check Counter -- python counter.py\n  callboard types check Order --all -o \
      jsonl -- node dist/orders.js\n\nThe program must read the node's address from CALLBOARD_SERVER, as the SDKs \
-     do by default."
+     do by default.\nFor a workflow, the program replays the unfinished runs without running any step."
 )]
 pub(crate) struct CheckArgs {
-    /// Name of the type
+    /// Name of the type or workflow
     #[arg(value_name = "TYPE")]
     actor_type: String,
 
-    /// Number of stored actor states to check. Repeating the command selects the same actors
+    /// Number of stored states or unfinished runs to check. Repeating the command selects the same ones
     #[arg(long, value_name = "N", default_value_t = 1_000, conflicts_with = "all")]
     sample: usize,
 
-    /// Check every stored state
+    /// Check every stored state or unfinished run
     #[arg(long)]
     all: bool,
 
@@ -120,21 +121,14 @@ impl CheckArgs {
     /// Checks the states and lists the unreadable ones. Fails with exit code 1 if there are any.
     pub(super) async fn run(self, global: &Global) -> Result<(), Failure> {
         let connection = global.connect().await?;
-        let limit = if self.all { usize::MAX } else { self.sample };
+        if workflows::find(&connection, &global.system, &self.actor_type).await?.is_some() {
+            return replay::check(&self, global, &connection).await;
+        }
         let (keys, stored) =
-            sample::keys(&connection, &global.system, &self.actor_type, limit).await?;
-        let port = HostPort::open().await?;
-        let mut program = Child::start_quietly(&self.command, port.address())?;
-        let checked = tokio::select! {
-            checked = self.check(global, &connection, port, &keys) => checked,
-            ended = program.ended() => {
-                ended?;
-                let text = "the program ended before it had read the states; see its output above";
-                Err(Failure::new(Exit::Other, "COMMAND", text))
-            }
-        };
-        program.stop().await;
-        let report = checked?;
+            sample::keys(&connection, &global.system, &self.actor_type, self.limit()).await?;
+        let check =
+            async |session: &mut Session| self.check(global, &connection, session, &keys).await;
+        let report = self.with_program(global, &connection, check).await?;
         match global.output {
             Format::Table | Format::Json => global.printer().one(&report)?,
             Format::Jsonl | Format::Name => {
@@ -164,24 +158,49 @@ impl CheckArgs {
             .advice("give the type a higher state version and a migration, and check again"))
     }
 
+    fn limit(&self) -> usize {
+        if self.all { usize::MAX } else { self.sample }
+    }
+
+    /// Starts the program, runs `check` once it has registered the type, and stops it.
+    async fn with_program<T>(
+        &self,
+        global: &Global,
+        connection: &Connection,
+        check: impl AsyncFnOnce(&mut Session) -> Result<T, Failure>,
+    ) -> Result<T, Failure> {
+        let port = HostPort::open().await?;
+        let mut program = Child::start_quietly(&self.command, port.address())?;
+        let session = connection.within_timeout(
+            port.session(&global.system, &self.actor_type),
+            "the program did not connect, or did not register this type; check that the program reads the node's \
+             address from CALLBOARD_SERVER",
+        );
+        let checked = tokio::select! {
+            checked = async { check(&mut session.await?).await } => checked,
+            ended = program.ended() => {
+                ended?;
+                let text = "the program ended before it had read the states; see its output above";
+                Err(Failure::new(Exit::Other, "COMMAND", text))
+            }
+        };
+        // Refuse new sessions, which would delay the program's shutdown.
+        drop(port);
+        program.stop().await;
+        checked
+    }
+
     async fn check(
         &self,
         global: &Global,
         connection: &Connection,
-        port: HostPort,
+        session: &mut Session,
         keys: &[String],
     ) -> Result<Report, Failure> {
-        let mut session = connection
-            .within_timeout(
-                port.session(&global.system, &self.actor_type),
-                "the program did not connect, or did not register this type; check that the program reads the node's \
-                     address from CALLBOARD_SERVER",
-            )
-            .await?;
         let mut unreadable = Vec::new();
         for keys in keys.chunks(session.at_a_time()) {
             let states = sample::states(connection, &global.system, &self.actor_type, keys).await?;
-            let attempt = try_states(&mut session, states);
+            let attempt = try_states(session, states);
             unreadable
                 .extend(connection.within_timeout(attempt, "the program did not answer").await?);
         }

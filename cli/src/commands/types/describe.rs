@@ -77,6 +77,12 @@ impl Printable for Described {
             ("hosts", item.hosts.to_string()),
             ("active", item.active.to_string()),
         ];
+        if item.actor_kind == "workflow" {
+            // The node chooses these settings, and they do not limit the function or its steps.
+            rows.retain(|row| {
+                !matches!(row.0, "state" | "idle timeout" | "turn timeout" | "speculation")
+            });
+        }
         if item.snapshot_interval_ms > 0 {
             rows.insert(3, ("snapshot every", ms(item.snapshot_interval_ms)));
         }

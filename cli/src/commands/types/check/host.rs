@@ -199,7 +199,8 @@ impl Session {
         Err(invalid_host_error("disconnected before it had read the states"))
     }
 
-    async fn next(&mut self) -> Result<Option<FromHost>, Failure> {
+    /// Returns the next frame, or `None` if the program has disconnected. It is cancel-safe.
+    pub(super) async fn next(&mut self) -> Result<Option<FromHost>, Failure> {
         loop {
             if let Some(frame) = self.received.pop_front() {
                 // Skip unknown frames from newer protocol versions.
@@ -215,7 +216,7 @@ impl Session {
         }
     }
 
-    async fn send_frame(&self, frame: ToHost) -> Result<(), Failure> {
+    pub(super) async fn send_frame(&self, frame: ToHost) -> Result<(), Failure> {
         let message = ConnectResponse { frames: vec![NodeFrame { frame: Some(frame) }] };
         self.to.send(Ok(message)).await.map_err(|_| invalid_host_error("closed its connection"))
     }
@@ -227,8 +228,8 @@ fn welcome(address: SocketAddr) -> Welcome {
         session_id: 1,
         node_id: 1,
         protocol_major: 1,
-        // Announce minor version 1, because a host with internal actions refuses earlier protocol versions.
-        protocol_minor: 2,
+        // A host refuses a version that lacks a feature of any of its types. Workflows need 3.
+        protocol_minor: 3,
         strict_limit: false,
         server_version: env!("CARGO_PKG_VERSION").to_owned(),
         nodes: vec![NodeAddress { node_id: 1, address: address.to_string() }],

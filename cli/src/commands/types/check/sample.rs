@@ -51,9 +51,7 @@ pub(super) async fn keys(
         page.actors.retain(|actor| actor.updated_at_ms != 0);
         stored += page.actors.len();
         for key in page.actors.into_iter().filter_map(|actor| Some(actor.actor?.key)) {
-            let mut hasher = DefaultHasher::new();
-            key.hash(&mut hasher);
-            chosen.push((hasher.finish(), key));
+            chosen.push((rank(&key), key));
             if chosen.len() > most {
                 chosen.pop();
             }
@@ -65,6 +63,13 @@ pub(super) async fn keys(
             return Ok((keys, stored));
         }
     }
+}
+
+/// Returns the number by which a key is sampled.
+pub(super) fn rank(key: &str) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    key.hash(&mut hasher);
+    hasher.finish()
 }
 
 /// Reads states. Actors that were deleted after their keys were listed are left out.
