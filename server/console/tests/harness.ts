@@ -97,7 +97,7 @@ export class Node {
     return client;
   }
 
-  async host(actors: AnyActor[], options: { system?: string; version?: string } = {}): Promise<() => Promise<void>> {
+  async host(actors: AnyActor[], options: Partial<Parameters<typeof serve>[0]> = {}): Promise<() => Promise<void>> {
     const quiet = { handleSignals: false, logger: silentLogger, drainTimeout: 100 };
     const host = await serve({ server: this.url, token: this.token, actors, ...quiet, ...options });
     const stop = (): Promise<void> => host.stop();

@@ -1,0 +1,87 @@
+<!-- One run of a workflow: its status, what it waits for, and its timeline. -->
+<script lang="ts">
+  import { api } from "../lib/api";
+  import { moment } from "../lib/format";
+  import { getCatalog, Operation, poll, type Polled } from "../lib/live.svelte";
+  import { link, route } from "../lib/route.svelte";
+  import { readRun, type Run, STATUSES } from "../lib/workflows";
+  import Confirm from "../parts/Confirm.svelte";
+  import Facts from "../parts/Facts.svelte";
+  import Outcome from "../parts/Outcome.svelte";
+  import Panel from "../parts/Panel.svelte";
+  import Refusal from "../parts/Refusal.svelte";
+  import RunValue from "../parts/RunValue.svelte";
+  import Table from "../parts/Table.svelte";
+  import Text from "../parts/Text.svelte";
+  import Timeline from "../parts/Timeline.svelte";
+
+  const CAUSES: Record<string, string> = { ready: "needs a host", queued: "needs a permit", retrying: "next attempt" };
+  const actor = { system: route.system, type: route.get("type"), key: route.get("key") };
+  let hasAdvanced = false;
+  const polled: Polled<Run | undefined> = poll(
+    () => actor,
+    async (_, options) => {
+      const latest = await readRun(actor, options, polled.data);
+      hasAdvanced = latest?.after !== polled.data?.after;
+      return latest;
+    },
+    (latest) => (hasAdvanced && latest && latest.journal.length < latest.entries ? 1 : latest?.finishedAt ? 10_000 : 1_000),
+  );
+  const run = $derived(polled.data);
+  const catalog = getCatalog();
+  const hosts = $derived(catalog.data?.types.find(({ definition }) => definition?.name === actor.type)?.hosts);
+  const operation = new Operation(polled.refresh);
+  let signal = $state("");
+  let signalValue = $state("");
+
+  const call = (action: string, done: string, value = "", key = actor.key): Promise<void> =>
+    operation.run(async (options) => {
+      await api.gateway.invoke({ actor: { ...actor, key }, action, argument: value ? { case: "jsonText", value } : undefined }, options);
+      if (key !== actor.key) location.hash = link("run", { ...actor, key });
+      return done;
+    });
+</script>
+
+{#if polled.problem}
+  <Refusal problem={polled.problem} />
+{:else if run}
+  {#if !run.finishedAt && hosts === 0}<p class="notice">No host is connected. The run needs one to continue.</p>{/if}
+  <Panel title="Run" class="capped">
+    {#snippet tools()}
+      <span class={["badge", STATUSES[run.status]]}><Text text={run.status} /></span>
+      {#if !run.finishedAt || run.status === "failed"}<button onclick={() => call("retry", "The run was retried.")}>Retry</button>{/if}
+      {#if !run.finishedAt}<Confirm label="Cancel" run={() => call("cancel", "The run was cancelled.")} />{/if}
+    {/snippet}
+    <div class="scrolls">
+      <Facts facts={{ Started: moment(run.startedAt), Finished: moment(run.finishedAt ?? 0), "Next try": run.blocked && moment(run.blocked.retryAt ?? 0) }}>
+        {#each run.parents ?? [] as parent}
+          <div><dt>Parent</dt><dd><a href={link("run", parent.actor)}><Text text="{parent.actor.type}/{parent.actor.key}" /></a></dd></div>
+        {/each}
+      </Facts>
+      <RunValue error={run.blocked} />
+      <RunValue error={run.blocked?.exception} />
+      <RunValue value={run.result} error={run.error} />
+    </div>
+  </Panel>
+  {#if !run.finishedAt}
+    <Panel title="Waiting for" class="low">
+      {#snippet tools()}
+        <input aria-label="Signal name" placeholder="Signal name" bind:value={signal} />
+        <input aria-label="Signal value" placeholder="JSON value" bind:value={signalValue} />
+        <button onclick={() => call(`signal.${signal.trim()}`, "The signal was sent.", signalValue.trim())}>Send</button>
+      {/snippet}
+      <Table columns={[["Operation", 20], ["Status", 8], ["Due", 10], ["Last error"]]} rows={run.waiting} key={({ name }) => name} source={polled} empty="No operation is in progress.">
+        {#snippet cells(wait)}
+          <td><Text text="{wait.kind} {wait.name}{wait.target && wait.target !== wait.name ? ` (${wait.target})` : ''}" /></td>
+          <td><Text text={CAUSES[wait.state] ?? wait.state} /></td>
+          <td class="dim">{moment(wait.dueAt ?? 0)}</td>
+          <td><Text text={wait.lastError} /></td>
+        {/snippet}
+      </Table>
+    </Panel>
+  {/if}
+  <Timeline {run} fork={(key, before) => call("fork", "", JSON.stringify({ from: actor.key, before }), key)} />
+{:else if !polled.loading}
+  <p class="empty">There is no such run.</p>
+{/if}
+<Outcome {operation} />
