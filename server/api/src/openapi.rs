@@ -6,6 +6,7 @@ mod path;
 mod queries;
 mod scalars;
 mod schemas;
+mod workflows;
 
 use std::{
     collections::{BTreeSet, HashSet},
@@ -137,10 +138,7 @@ impl Document<'_> {
                 state = self.schemas.message(&message, Side::Reply);
             }
             skipped_actions.extend(
-                rules
-                    .iter()
-                    .filter(|rule| self.add_rule(rule))
-                    .map(|it| it.method.descriptor.name()),
+                rules.iter().filter(|rule| self.add_rule(rule)).map(|it| it.method.action.as_str()),
             );
         }
         self.tags.push(tag);
@@ -151,6 +149,28 @@ impl Document<'_> {
             }
         }
         skipped_actions.extend(definition.init_action());
+        if definition.is_workflow() {
+            self.add_run_actions(view, service, &actor, &skipped_actions);
+        } else {
+            self.add_actions(view, service, &actor, &skipped_actions);
+        }
+        if definition.kind != Kind::Pooled {
+            let operation = Operation::new("get", "The committed state.", &content(JSON, &state));
+            self.add(actor.clone(), (name, "state"), operation);
+        }
+        self.add_log(view, actor);
+    }
+
+    fn add_actions(
+        &mut self,
+        view: &TypeView,
+        service: Option<&Service>,
+        actor: &Path,
+        skipped_actions: &HashSet<&str>,
+    ) {
+        let name = &*view.name;
+        let definition = &view.definition;
+        let annotations = &definition.annotations;
         // List the service's methods as well as the definition's actions. During a rollout, the service can have
         // methods that the newest host lacks.
         let methods = service.iter().flat_map(|service| service.methods.keys());
@@ -172,24 +192,13 @@ impl Document<'_> {
             };
             self.add(actor.clone().literal(action), (name, action), operation);
         }
-        if definition.kind != Kind::Pooled {
-            let operation = Operation::new("get", "The committed state.", &content(JSON, &state));
-            self.add(actor.clone(), (name, "state"), operation);
-        }
-        self.add_log(view, actor);
     }
 
     /// Adds the operation for an HTTP rule. Returns false if the rule is left out of the document.
     fn add_rule(&mut self, rule: &Arc<Rule>) -> bool {
         if !HTTP_METHODS.contains(&rule.http_method.to_ascii_lowercase().as_str())
             || !self.is_reachable(rule)
-            || rule
-                .method
-                .view
-                .definition
-                .annotations
-                .internal
-                .contains(rule.method.descriptor.name())
+            || rule.method.view.definition.annotations.internal.contains(&rule.method.action)
         {
             return false;
         }
@@ -277,6 +286,9 @@ impl Document<'_> {
         let mut operation = create(&rule.http_method, &self.reply(rule));
         operation.json =
             with_description(operation.json, &descriptor.parent_file(), descriptor.path());
+        if rule.method.awaits_run() {
+            operation.remove_async();
+        }
         if let Some(body) = &rule.body {
             let mut schema = match body.last() {
                 _ if rule.takes_bytes() => Value::Null,

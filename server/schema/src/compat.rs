@@ -3,6 +3,8 @@
 //!
 //! Only declarations reachable from the type are compared. The comparison is structural, so a message may be renamed.
 
+mod workflows;
+
 use std::{
     collections::{BTreeSet, HashSet},
     fmt,
@@ -82,6 +84,9 @@ impl fmt::Display for BreakingChange {
 /// that `interface` lacks.
 pub fn add_methods(interface: &mut Interface, pool: &DescriptorPool) {
     let Some(service) = pool.get_service_by_name(&interface.service) else { return };
+    if workflows::is_workflow(interface) || crate::options::is_workflow(&service) {
+        return workflows::add_actions(interface, &service);
+    }
     for method in service.methods() {
         let action = interface.actions.entry(method.name().to_owned());
         let action = action.or_insert_with(|| Signature {
@@ -105,6 +110,12 @@ pub fn diff((old, old_pool): Side<'_>, (new, new_pool): Side<'_>) -> Diff {
         steps: 0,
         diff: Diff::default(),
     };
+    let is_workflow = workflows::is_workflow(new);
+    if is_workflow != workflows::is_workflow(old) {
+        let now = if is_workflow { "a workflow" } else { "an actor" };
+        walk.record(Level::Wire, "the type", format!("becomes {now}"));
+        return walk.diff;
+    }
     if !old.service.is_empty() && old.service != new.service {
         walk.record(Level::Json, &old.service, format!("is replaced by {:?}", new.service));
     }
@@ -116,7 +127,10 @@ pub fn diff((old, old_pool): Side<'_>, (new, new_pool): Side<'_>) -> Diff {
     }
     for (name, was) in &old.actions {
         match new.actions.get(name) {
-            Some(now) => walk.action(name, was, now),
+            Some(_) if is_workflow && workflows::repeats_run(name) => {}
+            // A run stores its input, signals and result, so their types are as fixed as the type of a state.
+            Some(now) if is_workflow => walk.action(Level::Wire, name, was, now),
+            Some(now) => walk.action(Level::Json, name, was, now),
             None => walk.removed(name),
         }
     }
@@ -191,14 +205,15 @@ impl Comparison<'_> {
         Some([old, new])
     }
 
-    fn action(&mut self, name: &str, old: &Signature, new: &Signature) {
+    /// Compares two signatures. `level` is the severity of replacing a message type.
+    fn action(&mut self, level: Level, name: &str, old: &Signature, new: &Signature) {
         if old.streaming != new.streaming {
             let now = if new.streaming { "streaming" } else { "unary" };
             self.record(Level::Wire, name, format!("becomes {now}"));
         }
-        self.root(Level::Json, &format!("the reply of {name}"), &old.output_type, &new.output_type);
+        self.root(level, &format!("the reply of {name}"), &old.output_type, &new.output_type);
         let subject = format!("the request of {name}");
-        let requests = self.root(Level::Json, &subject, &old.input_type, &new.input_type);
+        let requests = self.root(level, &subject, &old.input_type, &new.input_type);
         if let Some([Some(was), now]) = requests.map(|both| both.map(|it| it.fields().find(is_key)))
             && now.as_ref().is_none_or(|now| now.number() != was.number())
         {

@@ -9,7 +9,7 @@ use callboard_proto::{
     options::v1::{ActorOptions, QueryOptions},
     types::v1 as pb,
 };
-use callboard_types::{CallError, ErrorKind};
+use callboard_types::{CallError, ErrorKind, workflows::action_of_method};
 use prost_reflect::{
     DescriptorPool, DynamicMessage, MethodDescriptor, ReflectMessage as _, ServiceDescriptor,
 };
@@ -18,6 +18,8 @@ use prost_reflect::{
 const ACTION: &str = "callboard.options.v1.action";
 /// The option that makes a method a query.
 const QUERY: &str = "callboard.options.v1.query";
+/// The option that makes a service a workflow.
+pub const WORKFLOW: &str = "callboard.options.v1.workflow";
 /// The field number of `(callboard.options.v1.query)`.
 pub const QUERY_NUMBER: u32 = 50805;
 
@@ -161,12 +163,18 @@ fn query(
     })
 }
 
-/// Returns the names of the service's methods that are marked `internal`.
+pub(crate) fn is_workflow(service: &ServiceDescriptor) -> bool {
+    message_option(&service.options(), WORKFLOW).is_some()
+}
+
+/// Returns the actions of the service's methods that are marked `internal`.
 #[must_use]
 pub fn internal_methods(pool: &DescriptorPool, service: &str) -> Vec<String> {
     let service = pool.get_service_by_name(service.trim_start_matches('.'));
     let methods = service.iter().flat_map(|service| service.methods().filter(is_internal));
-    methods.map(|method| method.name().to_owned()).collect()
+    let action =
+        if service.as_ref().is_some_and(is_workflow) { action_of_method } else { str::to_owned };
+    methods.map(|method| action(method.name())).collect()
 }
 
 fn is_internal(method: &MethodDescriptor) -> bool {

@@ -50,7 +50,12 @@ impl Path {
         self
     }
 
-    pub(super) fn variable(mut self, name: &str, mut schema: Value) -> Self {
+    pub(super) fn variable(self, name: &str, schema: Value) -> Self {
+        self.prefixed_variable("", name, schema)
+    }
+
+    /// Appends a segment that consists of a fixed prefix and a variable.
+    pub(super) fn prefixed_variable(mut self, prefix: &str, name: &str, mut schema: Value) -> Self {
         // Require a non-empty value, because a URL with an empty segment would match a different path.
         if schema["type"] == "string" {
             schema["minLength"] = 1.into();
@@ -59,7 +64,7 @@ impl Path {
         while self.variables.iter().any(|(taken, _)| *taken == name) {
             name += &(self.shape.matches('/').count()).to_string();
         }
-        self.shape = format!("{}/{VARIABLE}", self.shape);
+        self.shape = format!("{}/{prefix}{VARIABLE}", self.shape);
         self.variables.push((name, schema));
         self
     }

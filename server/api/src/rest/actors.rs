@@ -58,6 +58,8 @@ pub(super) async fn serve(
     let lookup = |system: &System| system.types.get(&view.name)?.methods.get(action).cloned();
     let proto_method = match view.definition.service.as_str() {
         "" => None,
+        // These paths name a run's actions, which have the same replies with and without a service.
+        _ if view.definition.is_workflow() => None,
         _ => req.api.services.find(&view.system, lookup).await,
     };
     let is_read_only = match (&proto_method, view.definition.actions.get(action)) {

@@ -11,7 +11,7 @@ use callboard_proto::{
     types::v1 as pb,
 };
 use callboard_schema::wire;
-use callboard_types::{CallError, ErrorKind, Kind, TypeView, limits};
+use callboard_types::{CallError, ErrorKind, Kind, TypeView, limits, workflows};
 use http::HeaderMap;
 use prost_reflect::{
     DynamicMessage, FieldDescriptor, MessageDescriptor, MethodDescriptor,
@@ -29,6 +29,9 @@ use callboard_schema::key_field::is_key;
 pub(crate) struct Method {
     pub(crate) view: Arc<TypeView>,
     pub(crate) descriptor: MethodDescriptor,
+    /// The action that the method calls. It has the method's name, except in a workflow.
+    pub(crate) action: String,
+    is_workflow: bool,
     pub(crate) input: MessageDescriptor,
     pub(crate) output: MessageDescriptor,
     /// The request field that contains the actor's key.
@@ -56,11 +59,18 @@ impl Method {
         let is_query = queries.queries.contains_key(descriptor.name());
         let key = key.filter(|_| view.definition.kind == Kind::Unnamed && !is_query);
         let options = descriptor.method_descriptor_proto().options.as_ref();
-        let read_only = is_query
-            || options.is_some_and(|it| it.idempotency_level() == IdempotencyLevel::NoSideEffects);
+        let is_workflow = view.definition.is_workflow() && !is_query;
+        let name = descriptor.name();
+        let action = if is_workflow { workflows::action_of_method(name) } else { name.to_owned() };
+        let is_marked =
+            options.is_some_and(|it| it.idempotency_level() == IdempotencyLevel::NoSideEffects);
+        let read_only =
+            if is_workflow { action == workflows::RESULT } else { is_query || is_marked };
         Self {
             view: Arc::clone(view),
             descriptor: descriptor.clone(),
+            action,
+            is_workflow,
             input,
             output,
             key,
@@ -83,22 +93,41 @@ impl Method {
         };
         let call = headers::call(headers)?;
         // Sort map entries, so that a retry has the same bytes as the first attempt. The node compares those bytes, but
-        // a client that encodes the request again may order the entries differently.
-        if !call.request_id.is_empty() && data.len() <= limits::PAYLOAD_BYTES_MAX {
+        // a client that encodes the request again may order the entries differently. It also compares a repeated start.
+        if (self.is_workflow || !call.request_id.is_empty())
+            && data.len() <= limits::PAYLOAD_BYTES_MAX
+        {
             let mut sorted = Vec::from(data);
             wire::sort_maps(&self.input, &mut sorted);
             data = sorted.into();
         }
         let system = self.view.system.to_string();
         let name = self.view.name.to_string();
-        let content_type = transcode::PROTOBUF.into();
-        let type_url = self.input.full_name().into();
         Ok(InvokeRequest {
             actor: Some(pb::ActorId { system, r#type: name, key }),
-            action: self.descriptor.name().to_owned(),
-            argument: Some(Argument::Payload(pb::Payload { content_type, type_url, data })),
+            action: self.action.clone(),
+            argument: Some(self.argument(data)),
             ..call
         })
+    }
+
+    fn argument(&self, data: Bytes) -> Argument {
+        if self.is_workflow && self.action == workflows::CANCEL {
+            let field = self
+                .input
+                .get_field_by_name("reason")
+                .filter(|it| it.kind() == prost_reflect::Kind::String);
+            let reason = field.and_then(|field| wire::text_field(&data, &[field.number()]));
+            return Argument::JsonText(serde_json::json!({ "reason": reason }).to_string());
+        }
+        let content_type = transcode::PROTOBUF.into();
+        let type_url = self.input.full_name().into();
+        Argument::Payload(pb::Payload { content_type, type_url, data })
+    }
+
+    /// Returns true if the method waits for the result of a workflow's run.
+    pub(crate) fn awaits_run(&self) -> bool {
+        self.is_workflow && matches!(&*self.action, workflows::RUN | workflows::RESULT)
     }
 
     /// Returns the actor key from the request's key field, or from the header if that field is empty or absent.
@@ -132,6 +161,9 @@ impl Method {
     /// Returns the reply as encoded protobuf. Converts it from JSON if needed, since the call may have been passed on
     /// to a JSON actor.
     pub(crate) fn response(&self, reply: InvokeResponse) -> Result<Payload, CallError> {
+        if self.is_workflow && !self.awaits_run() {
+            return Ok(Payload::default());
+        }
         let Some(Reply::Payload(payload)) = reply.reply else { return Ok(Payload::default()) };
         if !transcode::has_content_type(&payload.content_type, transcode::JSON) {
             return Ok(convert::payload_from_proto(Some(payload)));
