@@ -20,6 +20,10 @@ pub(crate) fn check(
     if *declared == Declarations::default() {
         return Vec::new();
     }
+    if settings.run_retention_ms.is_some() {
+        let message = format!("workflow {} cannot declare queries", service.name());
+        return vec![InvalidOption::new(message, "list its runs with the built-in query `runs`")];
+    }
     if settings.durability != Durability::Durable {
         return vec![InvalidOption::new(
             format!(

@@ -12,6 +12,7 @@ mod features;
 mod options;
 mod service;
 mod source;
+mod workflow;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,6 +23,7 @@ pub use service::{
     ActorKind, ActorSettings, Durability, Idempotency, Method, Service, ServiceKind,
 };
 pub(crate) use source::Source;
+pub use workflow::Workflow;
 
 /// All files of one generator run: the targets and all their imports.
 #[derive(Debug, Clone, Default)]
@@ -178,8 +180,13 @@ impl File {
         self.is_well_known() || self.is_callboard() || self.is_google_api
     }
 
-    /// Returns the actor services with their settings, in declaration order.
+    /// Returns the actor services that are not workflows.
     pub fn actors(&self) -> impl Iterator<Item = (&Service, &ActorSettings)> {
+        self.types().filter(|(_, settings)| settings.run_retention_ms.is_none())
+    }
+
+    /// Returns the services of actors and workflows with their settings, in declaration order.
+    pub fn types(&self) -> impl Iterator<Item = (&Service, &ActorSettings)> {
         self.services.iter().filter_map(|service| match &service.kind {
             ServiceKind::Actor(settings) => Some((service, settings)),
             ServiceKind::Plain => None,

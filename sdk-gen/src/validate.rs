@@ -2,12 +2,16 @@
 //!
 //! All errors are reported together, each with its position and a suggested fix.
 
+mod workflows;
+
 use std::collections::BTreeMap;
 
 use crate::{
     error::{Diagnostic, Error, Position},
     lang::Language,
-    model::{ActorSettings, Durability, File, Message, Model, Service, ServiceKind, Shape},
+    model::{
+        ActorSettings, Durability, File, Message, Model, Service, ServiceKind, Shape, Workflow,
+    },
 };
 
 /// The maximum length of an actor type name that the server accepts, in bytes.
@@ -21,8 +25,12 @@ pub fn check(model: &Model, language: &dyn Language) -> Result<(), Error> {
     let mut diagnostics = Vec::new();
     for file in model.targets() {
         check_names(file, language, &mut diagnostics);
-        for (service, settings) in file.actors() {
+        for (service, settings) in file.types() {
             check_actor(model, service, settings, &mut diagnostics);
+            if settings.run_retention_ms.is_some() {
+                workflows::check(model, service, settings, language, &mut diagnostics);
+                continue;
+            }
             check_actions(service, language, &mut diagnostics);
             check_query_names(service, language, &mut diagnostics);
         }
@@ -74,6 +82,11 @@ fn check_names(file: &File, language: &dyn Language, diagnostics: &mut Vec<Diagn
     for item in file.all_enums() {
         let name = language.type_name(&item.outer, &item.name);
         scope.claim(name, format!("enum {}", item.name), &item.position, diagnostics);
+    }
+    for Workflow { service, .. } in file.workflows() {
+        let name = language.type_name(&[], &format!("{}Def", service.name));
+        let label = format!("the definition of workflow {}", service.name);
+        scope.claim(name, label, &service.position, diagnostics);
     }
     for (service, _) in file.actors() {
         let mut names = language.service_names(&service.name);
@@ -153,7 +166,7 @@ fn check_actor(
             format!("actor service {} has queries, but no action", service.name),
             "add an rpc that changes the state, or one that receives the changes of a source",
         ));
-    } else if service.methods.is_empty() {
+    } else if service.methods.is_empty() && settings.run_retention_ms.is_none() {
         diagnostics.push(Diagnostic::new(
             position,
             format!("actor service {} has no methods", service.name),

@@ -1,4 +1,4 @@
-//! Tests protos with indexes, queries and projections, in Callboard's options and in Spawn's.
+//! Tests protos with indexes, queries, projections and workflows, in Callboard's options and in Spawn's.
 
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
@@ -144,6 +144,35 @@ fn spawn_options_that_cannot_be_honoured_are_refused_by_name() {
             (":depot", ":units", ":units IS NULL"),
             ("LIMIT 11", "LIMIT 1001", "above 1000"),
             ("LIMIT 11", "LIMIT 11 OFFSET 1", "OFFSET"),
+        ],
+    );
+}
+
+#[test]
+fn invalid_workflows_are_refused() {
+    assert_refused(
+        include_str!("workflows/expense.proto"),
+        &[
+            ("rpc Run(Claim) returns (Payout);", "", "workflow Expense has no method Run"),
+            ("(Payout);", "(stream Payout);", "method Run of workflow Expense cannot use a stream"),
+            ("(Approval)", "(stream Approval)", "signal Approve of workflow Expense cannot use"),
+            ("rpc Run", "option (callboard.options.v1.actor) = {}; rpc Run", "has both"),
+            ("Start(Claim)", "Start(ClaimId)", "but Run takes expenses.v1.Claim"),
+            ("(Payout) {", "(Claim) {", "but Run returns expenses.v1.Payout"),
+            ("rpc Result", "rpc Get", "signal Get of workflow Expense returns expenses.v1.Payout"),
+            ("3600000", "1", "set retention_ms to at least 600000"),
+            ("rpc Remind", "rpc approve", "would both be called APPROVE"),
+            ("action).internal = true", "query).sql = 'SELECT *'", "cannot declare queries"),
+            (
+                "(Payout) {",
+                "(Payout) { option (callboard.options.v1.action).internal = true;",
+                "only signals",
+            ),
+            (
+                "Empty) {",
+                "Empty) { option idempotency_level = NO_SIDE_EFFECTS;",
+                "cannot be read-only",
+            ),
         ],
     );
 }

@@ -60,10 +60,10 @@ step_guide() {
   extract_guide
   bash -eu install.sh
   cp -r "$root/sdk-gen/tests/matrix" proto
-  cp "$root"/sdk-gen/tests/editions/*.proto proto
+  cp "$root"/sdk-gen/tests/{editions,workflows}/*.proto proto
   sed /go_package/d "$root/sdk-gen/tests/queries/lots.proto" >proto/lots.proto
   bash -eu generate.sh
-  cp "$sdk"/testdata/{matrix,lots,sink}_test.go .
+  cp "$sdk"/testdata/{matrix,lots,expense,sink}_test.go .
   diff /dev/null <(find gen -name '*_actor.pb.go' -exec gofmt -d {} + 2>&1)
   go vet ./...
   go_tests

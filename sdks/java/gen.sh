@@ -20,4 +20,5 @@ callboard=${CALLBOARD:-${CARGO_TARGET_DIR:-target}/debug/callboard}
 "$callboard" gen --lang java --layer actor "$@" -I examples/bank --out examples/bank/gen examples/bank/bank.proto
 # shellcheck disable=SC2046 # Paths of protos have no blanks.
 "$callboard" gen --lang java "$@" -I sdks/java/sdk/src/test/proto -I sdk-gen/tests/queries --out sdks/java/sdk/src/test/gen lots.proto \
+  -I sdk-gen/tests/workflows expense.proto \
   $(cd sdks/java/sdk/src/test/proto && find . -name '*.proto' | cut -c3- | LC_ALL=C sort)

@@ -15,5 +15,6 @@ protocol=proto/callboard
     $protocol/options/v1/options.proto $protocol/options/v1/permission.proto
 "$callboard" gen --lang python --layer messages "$@" -I sdk-gen/tests/matrix --out sdks/python/tests/generated actors.proto
 "$callboard" gen --lang python "$@" -I sdk-gen/tests/queries --out sdks/python/tests/generated_queries lots.proto
+"$callboard" gen --lang python "$@" -I sdk-gen/tests/workflows --out sdks/python/tests/generated_workflows expense.proto
 "$callboard" gen --lang python "$@" -I examples/incrementor --out examples/incrementor/python/gen \
     examples/incrementor/incrementor.proto

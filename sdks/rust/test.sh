@@ -49,8 +49,9 @@ guide() {
 
 matrix() {
   local protos=$root/sdk-gen/tests/matrix queries=$root/sdk-gen/tests/queries
+  local workflows=$root/sdk-gen/tests/workflows
   rm -rf gen && guide_manifest >Cargo.toml && cp -R "$root/sdks/rust/matrix/." . &&
-    callboard gen --lang rust -I "$protos" -I "$queries" --out gen "$protos" "$queries/lots.proto" &&
+    callboard gen --lang rust -I "$protos" -I "$queries" -I "$workflows" --out gen "$protos" "$workflows" "$queries/lots.proto" &&
     { echo '[' && find "$PWD/gen" -name '*.descriptors.rs' -exec printf 'include!("%s"),\n' {} + && echo ']'; } >gen/all.rs &&
     cargo run --quiet
 }

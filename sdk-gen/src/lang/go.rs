@@ -4,13 +4,14 @@ mod actors;
 mod packages;
 mod plugins;
 mod queries;
+mod workflows;
 
 use std::{collections::BTreeMap, path::Path};
 
 use super::{Language, Options, OutputFile, Parameter};
 use crate::{
     error::{Diagnostic, Error},
-    model::{File, Model},
+    model::{File, Model, Workflow},
 };
 use packages::Layout;
 
@@ -69,7 +70,7 @@ impl Language for Go {
         }
         let layout = Layout::new(options);
         check_names(model, layout)?;
-        let with_actors = model.targets().filter(|file| file.actors().next().is_some());
+        let with_actors = model.targets().filter(|file| file.types().next().is_some());
         with_actors.map(|file| actors::file(model, layout, file)).collect()
     }
 
@@ -103,9 +104,13 @@ fn check_names(model: &Model, layout: Layout<'_>) -> Result<(), Error> {
     }
     let mut diagnostics = Vec::new();
     for file in model.targets() {
-        for (service, _) in file.actors() {
+        for (service, settings) in file.types() {
             let package = layout.package(file)?.path;
-            for name in actors::declared_names(service) {
+            let names = match Workflow::of(service, settings) {
+                Some(workflow) => workflows::declared_names(&workflow),
+                None => actors::declared_names(service),
+            };
+            for name in names {
                 if let Some(other) =
                     owners.insert((package.clone(), name.clone()), &service.full_name)
                 {

@@ -10,6 +10,7 @@ mod methods;
 mod names;
 mod queries;
 mod scope;
+mod workflow;
 
 use super::{Language, Options, OutputFile, header};
 use crate::{
@@ -62,8 +63,12 @@ impl Language for Java {
         let mut files = Vec::new();
         let mut diagnostics = Vec::new();
         for file in model.targets() {
+            if options.layer.has_actors() {
+                files.extend(file.workflows().map(|it| workflow::file(model, file, &it)));
+            }
             for service in &file.services {
                 if let ServiceKind::Actor(settings) = &service.kind
+                    && settings.run_retention_ms.is_none()
                     && options.layer.has_actors()
                 {
                     check_async_names(&service.methods, &mut diagnostics);

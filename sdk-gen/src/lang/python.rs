@@ -92,7 +92,7 @@ impl Language for Python {
                 add("pb2.py", messages::print(file, model));
                 add("pb2.pyi", stubs::print(file, model));
             }
-            if options.layer.has_actors() && file.actors().next().is_some() {
+            if options.layer.has_actors() && file.types().next().is_some() {
                 add("actor.py", actors::print(file, model));
             }
             if options.layer.has_messages() && !file.services.is_empty() {

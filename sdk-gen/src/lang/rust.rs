@@ -54,7 +54,7 @@ impl Language for Rust {
     fn generate(&self, model: &Model, options: &Options) -> Result<Vec<OutputFile>, Error> {
         let mut files = Vec::new();
         for file in model.targets() {
-            let has_actors = options.layer.has_actors() && file.actors().next().is_some();
+            let has_actors = options.layer.has_actors() && file.types().next().is_some();
             if has_actors || options.layer.has_messages() {
                 let needed = with_imports(model, file);
                 reject_editions(&needed)?;

@@ -83,7 +83,7 @@ impl Language for TypeScript {
             if options.layer.has_messages() {
                 outputs.push(messages::print(model, &modules, file));
             }
-            if options.layer.has_actors() && file.actors().next().is_some() {
+            if options.layer.has_actors() && file.types().next().is_some() {
                 outputs.push(actors::print(model, &modules, file));
             }
         }

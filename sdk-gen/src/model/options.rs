@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use callboard_schema::options::spawn::is_projection;
+use callboard_schema::options::{WORKFLOW, spawn::is_projection};
 use prost_reflect::{DynamicMessage, FileDescriptor, ServiceDescriptor, Value};
 
 use super::{ActorKind, ActorSettings, Durability, ServiceKind};
@@ -58,6 +58,19 @@ pub(super) fn service_kind(
             format!("service {} has both ({ACTOR}) and ({SPAWN_ACTOR})", service.name()),
             "remove one of the two options; they are equivalent",
         ));
+    }
+    if let Some(Value::Message(workflow)) = extension(&options, WORKFLOW) {
+        if native.is_some() || spawn.is_some() {
+            diagnostics.push(Diagnostic::new(
+                position,
+                format!("service {} has both an actor option and ({WORKFLOW})", service.name()),
+                "remove one of the two options",
+            ));
+        }
+        // The two options share the field `name`. All other settings of an actor get their defaults.
+        let settings = own_settings(&workflow, service, position, diagnostics);
+        let run_retention_ms = Some(Fields(&workflow).number("retention_ms"));
+        return ServiceKind::Actor(ActorSettings { run_retention_ms, ..settings });
     }
     let settings = match (native, spawn) {
         (Some(Value::Message(native)), _) => own_settings(&native, service, position, diagnostics),
@@ -151,6 +164,7 @@ fn own_settings(
         speculation_off: fields.is_true("speculation_off"),
         pool_min: fields.small("pool_min"),
         pool_max: fields.small("pool_max"),
+        run_retention_ms: None,
     };
     check_pool(&settings, position, diagnostics);
     settings
@@ -247,6 +261,7 @@ fn spawn_settings(
         speculation_off: false,
         pool_min: 0,
         pool_max: 0,
+        run_retention_ms: None,
     };
     check_pool(&settings, position, diagnostics);
     settings

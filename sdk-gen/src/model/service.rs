@@ -41,7 +41,7 @@ impl Service {
 pub enum ServiceKind {
     /// An ordinary gRPC service. Back ends print only its method names and types.
     Plain,
-    /// An actor type, because it has `(callboard.options.v1.actor)` or `(spawn.actors.actor)`.
+    /// An actor type, because it has `(callboard.options.v1.actor)` or `(spawn.actors.actor)`, or is a workflow.
     Actor(ActorSettings),
 }
 
@@ -73,6 +73,8 @@ pub struct ActorSettings {
     pub pool_min: u32,
     /// The maximum number of pool instances that run concurrently; 0 for other kinds.
     pub pool_max: u32,
+    /// The retention of finished runs in milliseconds, or `None` if the type is not a workflow.
+    pub run_retention_ms: Option<u64>,
 }
 
 /// `callboard.type.v1.Kind` without the unspecified value.

@@ -108,6 +108,7 @@
                 <sourceDirectory>src/test/proto</sourceDirectory>
                 <sourceDirectory>${project.basedir}/../../../sdk-gen/tests/matrix</sourceDirectory>
                 <sourceDirectory>${project.basedir}/../../../sdk-gen/tests/queries</sourceDirectory>
+                <sourceDirectory>${project.basedir}/../../../sdk-gen/tests/workflows</sourceDirectory>
                 <sourceDirectory>${project.basedir}/../../../sdk-gen/proto</sourceDirectory>
               </sourceDirectories>
               <!-- gRPC provides the classes of these protos, as it does for users. -->

@@ -25,4 +25,4 @@ callboard gen --lang typescript "$@" -I sdks/typescript/typetests/proto \
   --out sdks/typescript/typetests/gen \
   sdks/typescript/typetests/proto/unpackaged.proto sdks/typescript/typetests/proto/acme/{common,v1}/*.proto
 callboard gen --lang typescript "$@" -I sdk-gen/tests/editions -I sdk-gen/tests/matrix -I sdk-gen/tests/queries \
-  --out sdks/typescript/tests/gen sdk-gen/tests/editions routes.proto lots.proto
+  -I sdk-gen/tests/workflows --out sdks/typescript/tests/gen sdk-gen/tests/editions routes.proto lots.proto expense.proto

@@ -20,6 +20,7 @@ import { ActorError, Code, codecs, defineActor, defineWorkflow, jsonValue, toRun
 import { fetchHandler } from "@callboard/sdk/http";
 import { TestNode } from "@callboard/sdk/testing";
 
+import { defineAudit, defineExpense, ExpenseDef } from "./gen/expense_actor.js";
 import { welcome } from "./support/fake-node.js";
 import { serveQuietly, startNode } from "./support/hosted.js";
 import { callboard, devNode, until } from "./support/real-node.js";
@@ -174,4 +175,21 @@ test("the browser client starts, signals and awaits a run", async (t) => {
   // Node.js 20 has a WebSocket class only with this flag.
   const { stdout } = await promisify(execFile)(process.execPath, ["--experimental-websocket", "--input-type=module", "--eval", page]);
   assert.equal(stdout, `${2n ** 70n + 1n} completed\n`);
+});
+
+test("a generated workflow completes after its signal", async (t) => {
+  const expense = defineExpense(async (wf, { cents }) => ({ cents, approver: (await wf.signal("Approve")).approver }));
+  const run = (await start(t, expense)).client.workflow(ExpenseDef, "a");
+  await run.start({ cents: 5 });
+  // @ts-expect-error The proto does not declare this signal.
+  await assert.rejects(run.signal("Reject", {}), { reason: "UNKNOWN_ACTION" });
+  await run.signal("Approve", { approver: "ada" });
+  const { cents, approver } = await run.result();
+  assert.deepEqual([cents, approver], [5, "ada"]);
+});
+
+test("a generated workflow need not return its empty result", async (t) => {
+  const audit = defineAudit(async () => {});
+  const { client } = await start(t, audit);
+  assert.equal((await client.workflow(audit, "a").run({})).$typeName, "google.protobuf.Empty");
 });

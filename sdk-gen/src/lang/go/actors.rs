@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{Go, SDK, exported, packages::Layout, queries};
+use super::{Go, SDK, exported, packages::Layout, queries, workflows};
 use crate::{
     error::Error,
     lang::{Language, OutputFile, header},
@@ -34,15 +34,18 @@ pub(super) fn file(model: &Model, layout: Layout<'_>, file: &File) -> Result<Out
     let package = layout.package(file)?;
     let mut imports = Imports { model, layout, own: package.path, aliases: BTreeMap::new() };
     imports.add(SDK);
-    imports.add("context");
     let mut body = Printer::new("\t");
     for (service, settings) in file.actors() {
+        imports.add("context");
         let actor = Actor::new(service, settings, &mut imports)?;
         actor.print_actions(&mut body);
         actor.print_interface(&mut body);
         actor.print_type(model, &mut imports, &mut body);
         actor.print_ref(&mut imports, &mut body);
         queries::print(service, settings, &mut imports, &mut body)?;
+    }
+    for workflow in file.workflows() {
+        workflows::print(model, &workflow, &mut imports, &mut body)?;
     }
     let mut out = Printer::new("\t");
     out.comment(CommentStyle::Slashes, &header(&file.path));

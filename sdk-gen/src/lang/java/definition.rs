@@ -149,14 +149,14 @@ fn steps(unit: &ServiceGenerator<'_>, scope: &mut Scope<'_>) -> Vec<String> {
             names::method(&method.name)
         ));
     }
-    steps.extend(comments(unit));
+    steps.extend(comments(unit, "comments"));
     steps.push(".build();".to_owned());
     steps
 }
 
 /// Returns one builder call that passes all of the type's proto comments. One call per comment could produce a chain of
 /// thousands of calls, which would overflow the Java compiler's stack.
-fn comments(unit: &ServiceGenerator<'_>) -> Vec<String> {
+pub(super) fn comments(unit: &ServiceGenerator<'_>, method: &str) -> Vec<String> {
     let comments = unit.model.actor_comments(unit.service, unit.settings);
     if comments.is_empty() {
         return Vec::new();
@@ -165,11 +165,11 @@ fn comments(unit: &ServiceGenerator<'_>) -> Vec<String> {
         let end = if index + 1 == comments.len() { ')' } else { ',' };
         format!("    {}, {}{end}", literal(name), literal(text))
     });
-    std::iter::once(".comments(".to_owned()).chain(entries).collect()
+    std::iter::once(format!(".{method}(")).chain(entries).collect()
 }
 
 /// Returns a Java string literal. Proto names are ASCII, but actor type names and comments can be any text.
-fn literal(text: &str) -> String {
+pub(super) fn literal(text: &str) -> String {
     let mut result = String::from("\"");
     for unit in text.encode_utf16() {
         match char::from_u32(u32::from(unit)) {

@@ -31,6 +31,7 @@ impl<'a> Scope<'a> {
                 declared.extend(other.messages.iter().map(|item| item.name.clone()));
                 declared.extend(other.enums.iter().map(|item| item.name.clone()));
             }
+            declared.extend(other.workflows().map(|it| format!("{}Def", it.service.name)));
             for (service, _) in other.actors() {
                 let suffixes = super::SUFFIXES;
                 declared.extend(suffixes.map(|suffix| format!("{}{suffix}", service.name)));

@@ -1,6 +1,7 @@
 //! Generates `_actor.py`, the module that users import for an actor service.
 
 mod queries;
+mod workflows;
 
 use super::{Language, Python, begin, doc, literal, modules, stubs::constant};
 use crate::{
@@ -21,13 +22,16 @@ pub(super) fn print(file: &File, model: &Model) -> String {
     for (service, settings) in file.actors() {
         printer.service(&mut body, service, settings);
     }
+    file.workflows().for_each(|workflow| printer.workflow(&mut body, &workflow));
     let mut p = begin(file, &format!("Actors of {}.", file.path));
     p.line("# ruff: noqa").blank();
     p.line("from __future__ import annotations").blank();
     modules::print_imports(&mut p, &printer.imports, |symbol| !symbol.type_only);
-    p.line("if TYPE_CHECKING:").indent(|p| {
-        modules::print_imports(p, &printer.imports, |symbol| symbol.type_only);
-    });
+    if file.actors().next().is_some() {
+        p.line("if TYPE_CHECKING:").indent(|p| {
+            modules::print_imports(p, &printer.imports, |symbol| symbol.type_only);
+        });
+    }
     p.blanks(2).append(&body);
     p.finish()
 }
@@ -43,6 +47,9 @@ impl Actors<'_> {
     /// an import from the SDK, the SDK's name gets the alias.
     fn reserve(&mut self) {
         let file = self.file;
+        for name in file.workflows().flat_map(|workflow| workflows::names(workflow.service)) {
+            self.imports.reserve(name);
+        }
         for (service, settings) in file.actors() {
             for name in Python.service_names(&service.name) {
                 self.imports.reserve(name);

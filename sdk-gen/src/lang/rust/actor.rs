@@ -2,6 +2,8 @@
 //!
 //! All paths are absolute, because a message may be named `String`, `Send` or `Default`.
 
+mod workflow;
+
 use super::naming::{message_path, pascal, screaming, service_names, snake};
 use crate::{
     model::{ActorKind, ActorSettings, Comments, Durability, File, Method, Model, Service},
@@ -21,6 +23,7 @@ pub(super) fn print(printer: &mut Printer, model: &Model, file: &File) {
         }
         generator.actor(printer.blank());
     }
+    file.workflows().for_each(|it| workflow::print(printer.blank(), model, file, &it));
 }
 
 struct Generator<'a> {

@@ -1,5 +1,7 @@
 //! Generates the actor layer: one `_actor.ts` for each proto file with actor services.
 
+mod workflows;
+
 use super::{
     Modules, PROTOBUF, SDK, SEPARATOR, assemble,
     messages::{local_schema, local_type},
@@ -24,6 +26,9 @@ pub(super) fn print(model: &Model, modules: &Modules, file: &File) -> OutputFile
             imports.reserve(format!("{}Queries", service.name));
         }
     }
+    for workflow in file.workflows() {
+        workflows::names(workflow.service).into_iter().for_each(|name| imports.reserve(name));
+    }
     // Names that the generated code declares or uses without importing them.
     for name in ["State", "Promise", "AsyncIterable", "AsyncGenerator"] {
         imports.reserve(name);
@@ -40,6 +45,7 @@ pub(super) fn print(model: &Model, modules: &Modules, file: &File) -> OutputFile
             writer.queries(&actor);
         }
     }
+    file.workflows().for_each(|workflow| writer.workflow(&workflow));
     assemble(file, "_actor", &writer.imports, &writer.out)
 }
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import math
 from collections.abc import Awaitable, Callable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from datetime import timedelta
 from typing import TYPE_CHECKING, Any, Generic, TypedDict, TypeVar
 
@@ -20,6 +20,8 @@ from .times import millis
 
 if TYPE_CHECKING:
     from typing_extensions import NotRequired, Unpack
+
+    from .workflows import Workflow
 
 T = TypeVar("T")
 #: A timedelta, or a number of seconds.
@@ -51,6 +53,10 @@ class WorkflowDef(Generic[Req, Rep]):
     service: str = ""
     file: Any = None
     comments: Mapping[str, str] = field(default_factory=dict, compare=False, repr=False)
+
+    def define(self, function: Callable[[Workflow, Req], Awaitable[Rep]]) -> WorkflowDef[Req, Rep]:
+        """Returns the workflow with this function. Use it as a decorator."""
+        return replace(self, function=function)
 
     def ref(self, caller: Caller, run_id: str) -> RunRef[Req, Rep]:
         """Returns a reference to a run. `caller` is a client, a turn's context or a `Workflow`."""

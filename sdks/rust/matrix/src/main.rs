@@ -1,6 +1,7 @@
 //! Compiles the generated code for `sdk-gen/tests/matrix`, and runs each kind of actor on a node. `test.sh` builds it.
 
 mod queries;
+mod workflows;
 
 #[allow(dead_code, deprecated, reason = "most messages are only compiled")]
 mod pb {
@@ -84,5 +85,6 @@ async fn main() -> callboard::Result<()> {
         let lines: Vec<_> = client.stream(call).await?.try_collect().await?;
         assert_eq!(lines, [Line { number: 7, ..Line::default() }]);
     }
+    workflows::run().await?;
     queries::run().await
 }

@@ -2,7 +2,9 @@ package io.callboard.sdk;
 
 import com.google.protobuf.Descriptors.ServiceDescriptor;
 import java.time.Duration;
+import java.util.HashMap;
 import java.util.List;
+import java.util.Map;
 
 /**
  * A workflow without its code. Callers need only this.
@@ -10,9 +12,11 @@ import java.util.List;
  * @param signals the signals; if the list is empty, a run accepts signals of any name
  * @param retention how long a finished run is kept: at least 10 minutes, or zero for 30 days
  * @param service the protobuf service that declares the workflow, or null
+ * @param comments the comments of the proto file, keyed by full name
  */
 public record WorkflowType<I, O>(
-    String name, Codec<I> input, Codec<O> result, List<Signal<?>> signals, Duration retention, ServiceDescriptor service) {
+    String name, Codec<I> input, Codec<O> result, List<Signal<?>> signals, Duration retention, ServiceDescriptor service,
+    Map<String, String> comments) {
   static final Codec<Void> NOTHING = Codecs.json(Void.class);
   private static final Codec<WorkflowRun.Started> STARTED = Codecs.json(WorkflowRun.Started.class);
 
@@ -23,22 +27,31 @@ public record WorkflowType<I, O>(
 
   /** Describes a workflow with these codecs. */
   public static <I, O> WorkflowType<I, O> of(String name, Codec<I> input, Codec<O> result) {
-    return new WorkflowType<>(name, input, result, List.of(), Duration.ZERO, null);
+    return new WorkflowType<>(name, input, result, List.of(), Duration.ZERO, null, Map.of());
   }
 
   /** Declares the signals. A run then rejects all others. */
   public WorkflowType<I, O> withSignals(Signal<?>... declared) {
-    return new WorkflowType<>(name, input, result, List.of(declared), retention, service);
+    return new WorkflowType<>(name, input, result, List.of(declared), retention, service, comments);
   }
 
   /** Sets how long a finished run is kept. */
   public WorkflowType<I, O> withRetention(Duration duration) {
-    return new WorkflowType<>(name, input, result, signals, duration, service);
+    return new WorkflowType<>(name, input, result, signals, duration, service, comments);
   }
 
   /** Sets the protobuf service that declares the workflow. */
   public WorkflowType<I, O> withService(ServiceDescriptor descriptor) {
-    return new WorkflowType<>(name, input, result, signals, retention, descriptor);
+    return new WorkflowType<>(name, input, result, signals, retention, descriptor, comments);
+  }
+
+  /** Sets the comments of the proto file, as pairs of a full name and a text. */
+  public WorkflowType<I, O> withComments(String... pairs) {
+    Map<String, String> texts = new HashMap<>();
+    for (int i = 0; i < pairs.length; i += 2) {
+      texts.put(pairs[i], pairs[i + 1]);
+    }
+    return new WorkflowType<>(name, input, result, signals, retention, service, Map.copyOf(texts));
   }
 
   /** Adds the function. Pass the definition to {@link Host.Builder#workflow}. */

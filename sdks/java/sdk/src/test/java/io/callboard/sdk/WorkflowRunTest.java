@@ -6,6 +6,10 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import com.google.protobuf.Int64Value;
 import com.google.protobuf.StringValue;
+import io.callboard.expenses.v1.Approval;
+import io.callboard.expenses.v1.Claim;
+import io.callboard.expenses.v1.ExpenseDef;
+import io.callboard.expenses.v1.Payout;
 import io.callboard.sdk.support.RealNode;
 import io.callboard.sdk.testkit.TestNode;
 import java.time.Duration;
@@ -25,6 +29,18 @@ class WorkflowRunTest {
 
   private static TestNode start(WorkflowDefinition.Body<Integer, Integer> function) {
     return TestNode.start(Host.builder().workflow(TYPE.define(function)));
+  }
+
+  @Test
+  void aGeneratedWorkflowCompletesAfterItsSignal() {
+    var expense = ExpenseDef.TYPE.define((wf, claim) ->
+        Payout.newBuilder().setCents(claim.getCents()).setApprover(wf.signal(ExpenseDef.APPROVE).getApprover()).build());
+    try (TestNode node = TestNode.start(Host.builder().workflow(expense))) {
+      WorkflowRun<Claim, Payout> run = node.client().workflow(ExpenseDef.TYPE, "a");
+      run.start(Claim.newBuilder().setCents(5).build());
+      run.signal(ExpenseDef.APPROVE, Approval.newBuilder().setApprover("ada").build());
+      assertEquals(Payout.newBuilder().setCents(5).setApprover("ada").build(), run.result());
+    }
   }
 
   @Test

@@ -63,7 +63,7 @@ public final class Registration {
   private ActorTypeDefinition.Builder type(WorkflowType<?, ?> type) {
     ActorTypeDefinition.Builder out = ActorTypeDefinition.newBuilder().setName(type.name());
     if (type.service() != null) {
-      out.setService(type.service().getFullName());
+      out.setService(type.service().getFullName()).putAllComments(type.comments());
       files.add(type.service().getFile());
     }
     addFile(type.input());
