@@ -48,9 +48,14 @@ fix: ## Fix format, lints and generated code automatically
 gen: ## Regenerate all generated code
 	tests/scripts/gen.sh
 
-bench: ## Measure throughput, latency and memory in a release build: ARGS="--quick", or "--only ROW,ROW"
+bench: ## Measure throughput, latency and memory in a release build: ARGS="--quick", or "--only ROW,ROW"; SUITE=workflows compares workflow engines
+ifeq ($(SUITE),workflows)
+	$(if $(CALLBOARD),,cargo build --release --locked --bin callboard)
+	tests/benchmarks/workflows/run.sh $(ARGS)
+else
 	cargo build --release --locked --bin callboard --bin callboard-bench --bin callboard-connect --bin callboard-sdk-conformance
 	$(or $(CARGO_TARGET_DIR),target)/release/callboard-bench run $(ARGS)
+endif
 
 sim: ## Simulate SEEDS=20000 clusters under faults, or a single cluster with ARGS="--seed N --trace"
 	cargo run --locked --bin callboard-sim -- --seeds $(or $(SEEDS),20000) $(ARGS)
