@@ -3,7 +3,7 @@
 from dataclasses import dataclass, field
 from typing import Any
 
-from callboard import Channel, Context, Deliver, JsonActor, action, run, serve
+from callboard import Channel, Context, Deliver, JsonActor, Workflow, action, run, serve, workflow
 
 
 @dataclass
@@ -36,5 +36,10 @@ class Inbox(JsonActor[Received], channels=[Channel("news", "record", Deliver.EVE
             raise RuntimeError("this turn does not commit")
 
 
+@workflow
+async def order(wf: Workflow, item: str) -> list[Any]:
+    return [item, (await wf.signal("paid")).value]
+
+
 if __name__ == "__main__":
-    run(serve(Ledger, Inbox))
+    run(serve(Ledger, Inbox, order))

@@ -323,3 +323,20 @@ def test_a_sink_uses_mutual_tls(app, tmp_path):
         app.apply(sinks={"out": broker.sink("out", url=url, tls=MUTUAL_TLS)})
         app.emit("out", 7)
         assert [it.payload for it in eventually(lambda: broker.consume("out"))] == [b"7"]
+
+
+def test_events_start_and_signal_a_run(app, broker):
+    app.add_connector(broker)
+    order = broker.source("in") | {"type": "order"}
+    app.apply(sources={"in": order | {"action": "start"}, "pay": order | {"action": "signal.paid"}})
+
+    def send(source, event_id, body):
+        headers = signed(broker.secrets["password"], event_id, body) | {"event-key": "o1"}
+        assert post(app, body, headers, source) == 202
+
+    send("in", "a", b'"tea"')
+    eventually(lambda: app.http("default/order/o1/status")[0] == 200)
+    send("in", "b", b'"tea"')
+    send("pay", "c", b"5")
+    assert app.http("default/order/o1/result") == (200, ["tea", 5])
+    assert app.dead_letters() == []

@@ -163,10 +163,12 @@ impl Watcher {
 
 /// Returns the name of the action's request message. Fails if every event would be lost or become a dead letter.
 fn input_type(definition: &pb::ActorTypeDefinition, name: &str, format: Format) -> Result<String> {
-    let problem = match definition.actions.iter().find(|action| action.name == name) {
+    let declared = definition.actions.iter().find(|action| action.name == name);
+    let signal = is_undeclared_signal(definition, name).then(pb::ActionDefinition::default);
+    let problem = match declared.or(signal.as_ref()) {
         None => {
-            let names: Vec<_> =
-                definition.actions.iter().map(|action| action.name.as_str()).collect();
+            let names = definition.actions.iter().map(|action| action.name.as_str());
+            let names: Vec<_> = names.filter(|name| !name.starts_with('$')).collect();
             format!("does not exist; the actions are {}", names.join(", "))
         }
         Some(action) if action.read_only => "is read-only, so events would have no effect".into(),
@@ -176,4 +178,11 @@ fn input_type(definition: &pb::ActorTypeDefinition, name: &str, format: Format) 
         Some(action) => return Ok(action.input_type.clone()),
     };
     Err(Error::Definition(format!("the action {name:?} of the type {} {problem}", definition.name)))
+}
+
+/// Returns true for a signal to a workflow that declares no signals, and therefore accepts any.
+fn is_undeclared_signal(definition: &pb::ActorTypeDefinition, action: &str) -> bool {
+    action.starts_with("signal.")
+        && definition.actions.iter().any(|it| it.name == "$execute")
+        && !definition.actions.iter().any(|it| it.name.starts_with("signal."))
 }

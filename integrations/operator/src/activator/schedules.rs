@@ -8,6 +8,7 @@ use callboard::proto::control::v1::{
     schedules_service_client::SchedulesServiceClient as Schedules,
     systems_service_client::SystemsServiceClient,
 };
+use callboard::proto::types::v1::ActorTypeDefinition;
 
 use super::model::{HASH_ENTRY, SCHEDULE_PREFIX};
 use crate::{
@@ -74,10 +75,18 @@ async fn check_target(cluster: &Cluster, spec: &ScheduleSpec) -> Result<()> {
     let mut types = or_missing(response.await)?.types.into_iter().filter_map(|it| it.definition);
     let message = match types.find(|it| it.name == name) {
         Some(found) if found.actions.iter().any(|it| it.name == spec.action) => return Ok(()),
+        Some(found) if is_undeclared_signal(&found, &spec.action) => return Ok(()),
         Some(_) => format!("the type {name} has no action {}", spec.action),
         None => format!("no host has registered the type {name} in the system {system}"),
     };
     Err(Problem::new("UnknownTarget", message))
+}
+
+/// Returns true for a signal to a workflow that declares no signals, and therefore accepts any.
+fn is_undeclared_signal(definition: &ActorTypeDefinition, action: &str) -> bool {
+    action.starts_with("signal.")
+        && definition.actions.iter().any(|it| it.name == "$execute")
+        && !definition.actions.iter().any(|it| it.name.starts_with("signal."))
 }
 
 fn declaration(spec: Option<&ScheduleSpec>) -> Option<&String> {
