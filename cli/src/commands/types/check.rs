@@ -128,7 +128,7 @@ impl CheckArgs {
             sample::keys(&connection, &global.system, &self.actor_type, self.limit()).await?;
         let check =
             async |session: &mut Session| self.check(global, &connection, session, &keys).await;
-        let report = self.with_program(global, &connection, check).await?;
+        let report = Box::pin(self.with_program(global, &connection, check)).await?;
         match global.output {
             Format::Table | Format::Json => global.printer().one(&report)?,
             Format::Jsonl | Format::Name => {
