@@ -131,3 +131,10 @@ async def a_diff_reports_each_breaking_change_once(tmp_path: Path) -> None:
         assert diff("Payout", "Refund") == ["wire: the reply of run"]
         option = 'workflow) = {name: "expense", retention_ms: 3600000}'
         assert diff(option, 'actor) = {name: "expense"}') == ["wire: the type"]
+
+
+async def a_repeated_start_matches_with_or_without_the_id_field() -> None:
+    async with TestNode(expense) as node:
+        await ExpenseDef.ref(node.client, "a").start(Claim(cents=5))
+        assert await http(node, "PUT", "/claims/a", {"cents": 5}) == {}
+        assert "RUN_CONFLICT" in str(await http(node, "PUT", "/claims/a", {"cents": 6}))
