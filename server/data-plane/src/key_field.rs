@@ -77,6 +77,20 @@ pub fn fill(actor_type: &TypeRuntime, action: &str, argument: &Payload, key: &st
     filled.unwrap_or_else(|| argument.clone())
 }
 
+/// Fills in the key, and encodes a protobuf argument deterministically. Returns `None` for any other argument. A run
+/// compares the input of each start with the first, and clients encode the same message in different ways.
+pub(crate) fn normalised(
+    actor_type: &TypeRuntime,
+    action: &str,
+    argument: &Payload,
+    key: &str,
+) -> Option<Payload> {
+    let descriptor = transcode::message(actor_type, actor_type.input_type(action)?).ok()?;
+    let filled = fill(actor_type, action, argument, key);
+    let converted = transcode::to_argument(actor_type, action, &filled).ok()?;
+    Some(transcode::encoded(&transcode::decoded(descriptor, &converted).ok()?))
+}
+
 /// Checks that the new state of a projection in Spawn's style belongs to its actor. Spawn stores such a state as the row
 /// that its key field names, so accepting another key would silently give different rows.
 pub(crate) fn check_row(

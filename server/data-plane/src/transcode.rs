@@ -242,7 +242,10 @@ pub fn check(actor_type: &TypeRuntime, action: &str, payload: &Payload) -> Resul
     Ok(())
 }
 
-fn message(actor_type: &TypeRuntime, name: &str) -> Result<MessageDescriptor, CallError> {
+pub(crate) fn message(
+    actor_type: &TypeRuntime,
+    name: &str,
+) -> Result<MessageDescriptor, CallError> {
     actor_type.descriptors()?.get_message_by_name(name).ok_or_else(|| {
         invalid(format!("the hosts of the type did not register a descriptor for {name}"))
     })

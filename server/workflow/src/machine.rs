@@ -19,6 +19,7 @@ mod sending;
 mod setbacks;
 mod signals;
 mod starter;
+mod tentative;
 mod turn_result;
 
 use callboard_proto::{
@@ -185,7 +186,8 @@ impl Run {
         match message {
             Message::Wake => lifecycle::on_timer(cx, state),
             Message::Reply(ticket, reply) => {
-                if state.waiting.on_reply(cx, &ticket, reply) {
+                let is_awaited = state.waiting.on_reply(cx, &ticket, reply);
+                if is_awaited {
                     lifecycle::wake(cx, state);
                 }
             }

@@ -188,7 +188,7 @@ impl Simulation {
                 for Execution { run, .. } in std::mem::take(&mut self.executions).into_values() {
                     let session = self.session.id;
                     self.node.step(&self.conditions, &run, |it, env, fx| {
-                        it.on_run_lost(env, session, fx)
+                        it.on_run_lost(env, session, fx);
                     });
                 }
                 return;

@@ -166,7 +166,7 @@ impl WorkflowActor {
             Role::Limiter(limiter) => match decode(log.entries) {
                 Ok(head) => limiter.on_entries(head),
                 Err(error) => {
-                    self.role = Role::Unusable(format!("its log cannot be read: {error}"))
+                    self.role = Role::Unusable(format!("its log cannot be read: {error}"));
                 }
             },
             Role::Unusable(_) => {}

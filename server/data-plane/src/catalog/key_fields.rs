@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 
 use callboard_schema::key_field::KeyField;
-use callboard_types::Kind;
+use callboard_types::{Kind, workflows::SIGNAL_PREFIX};
 
 use super::TypeRuntime;
 
@@ -26,7 +26,11 @@ impl KeyFields {
         let of_other_versions = actor_type.evolution.history.interface.actions.keys();
         let fields = definition.actions.keys().chain(of_other_versions).filter_map(|action| {
             let request = pool.get_message_by_name(actor_type.input_type(action)?)?;
-            let method = service.iter().flat_map(|it| it.methods()).find(|it| it.name() == action);
+            let name = match action.strip_prefix(SIGNAL_PREFIX) {
+                _ if !definition.is_workflow() => action,
+                signal => signal.unwrap_or("Run"),
+            };
+            let method = service.iter().flat_map(|it| it.methods()).find(|it| it.name() == name);
             let field = KeyField::of(&request, method.as_ref())?;
             Some((action.clone(), (request.full_name().to_owned(), field)))
         });

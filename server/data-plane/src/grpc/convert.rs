@@ -28,7 +28,7 @@ use crate::{
     workers::SessionCall,
 };
 
-pub use runs::{called_by, expand_workflow};
+pub use runs::{called_by, expand_workflow, protect_starts};
 pub use workflow::check_action;
 
 pub use crate::convert::*;

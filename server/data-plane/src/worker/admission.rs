@@ -87,7 +87,7 @@ impl Admission {
     }
 
     /// Admits a call to its actor's mailbox, unless it must be redirected, rejected, parked or answered immediately.
-    pub(super) fn on_call(&mut self, executor: &mut Executor, routed: RoutedCall) {
+    pub(super) fn on_call(&mut self, executor: &mut Executor, mut routed: RoutedCall) {
         let shard = routed.shard_key();
         let status = executor.cx.shards.status(shard);
         if status == ShardStatus::NotOwned {
@@ -152,6 +152,9 @@ impl Admission {
         }
         if operation == Some(AdminOperation::Deactivate) && executor.find(&routed).is_none() {
             return executor.cx.out.reply(routed.call.reply_to, Ok(Reply::default()));
+        }
+        if routed.actor_type.definition.is_workflow() {
+            checks::normalise_argument(&executor.cx.budget, &mut routed);
         }
         let slot = executor.activate(shard, &routed.key, routed.key_hash, routed.call.priority());
         if let Some(routed) = try_other_instance(executor, slot, routed) {

@@ -6,7 +6,7 @@ use callboard_proto::host::v1::{WorkflowRequest, workflow_request::Request};
 use callboard_types::{CallError, limits};
 use prost::Message as _;
 
-use super::history::History;
+use super::{history::History, tentative::Tentative};
 
 /// A host's request, with the error that the node has found in the call that it describes.
 #[derive(Debug)]
@@ -46,15 +46,8 @@ impl Deferred {
         self.queue.push_back(asked);
     }
 
-    pub(super) fn pop(&mut self) -> Option<Asked> {
-        self.take(0)
-    }
-
     pub(super) fn remove(&mut self, matches: impl Fn(&WorkflowRequest) -> bool) -> Option<Asked> {
-        self.take(self.queue.iter().position(|asked| matches(&asked.request))?)
-    }
-
-    fn take(&mut self, at: usize) -> Option<Asked> {
+        let at = self.queue.iter().position(|asked| matches(&asked.request))?;
         let asked = self.queue.remove(at)?;
         self.bytes -= asked.request.encoded_len() as u64;
         Some(asked)
@@ -69,19 +62,27 @@ impl Deferred {
     /// depend on the host's threads.
     ///
     /// A branch that has had an earlier outcome may be about to end too, so the race waits for it, unless the host `is_idle`.
-    pub(super) fn take_winner(&mut self, history: &History, is_idle: bool) -> Option<Asked> {
+    pub(super) fn take_winner(
+        &mut self,
+        history: &History,
+        tentative: &Tentative,
+        is_idle: bool,
+    ) -> Option<(WorkflowRequest, String)> {
         let wins = |asked: &Asked| {
             let race = &asked.request.name;
             let has_ended = |name: &str| {
                 self.branches.iter().any(|it| it.request.name == *race && branch(it) == name)
             };
             let ends = history.branches(race);
-            let own = ends.get(branch(asked)).copied().unwrap_or(0);
-            let is_ahead = |(name, end): (&&str, &u64)| *end < own && (!is_idle || has_ended(name));
-            history.get(race).is_none() && !ends.iter().any(is_ahead)
+            let own = ends.get(branch(asked)).map_or(0, |(end, _)| *end);
+            let is_ahead = |(name, (end, is_busy)): (&&str, &(u64, bool))| {
+                *end < own && (has_ended(name) || !is_idle && !is_busy)
+            };
+            history.get(race).is_none() && !tentative.covers(race) && !ends.iter().any(is_ahead)
         };
         let at = self.branches.iter().position(wins)?;
-        Some(self.branches.remove(at))
+        let winner = branch(&self.branches[at]).to_owned();
+        Some((self.branches.remove(at).request, winner))
     }
 }
 

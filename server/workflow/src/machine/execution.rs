@@ -15,12 +15,13 @@ use super::{
     history::History,
     host::HostLink,
     lifecycle,
-    request::{self, code_changed, describe, identify},
+    request::{self, code_changed, describe, has_capacity, identify, is_journal_full},
     starter::Starter,
+    tentative::Tentative,
 };
 use crate::{
     context::Context,
-    journal::{Event, Kind, UNDO_PREFIX, label},
+    journal::{Event, Kind, label},
     state::{Blocked, Pending, RunState, Stop},
     value::{Failure, Value},
 };
@@ -40,6 +41,7 @@ pub(super) struct Execution {
     pub(super) has_progressed: bool,
     starter: Starter,
     deferred: Deferred,
+    tentative: Tentative,
     compensation: Compensation,
     /// The request that reports the end of the function or a restart, until the replay is complete.
     last_request: Option<Asked>,
@@ -51,7 +53,9 @@ pub(super) struct Execution {
 
 impl Execution {
     pub(super) fn new(history: History) -> Self {
-        Self { history, ..Self::default() }
+        let mut execution = Self { history, ..Self::default() };
+        execution.compensation.expect_refusals(0);
+        execution
     }
 
     fn may_start(&self, cx: &Context<'_>) -> bool {
@@ -61,6 +65,7 @@ impl Execution {
     pub(super) fn is_eager(&self, cx: &Context<'_>, state: &RunState) -> bool {
         self.may_start(cx)
             && self.history.accepts_any_name()
+            && self.tentative.is_empty()
             && has_capacity(state)
             && !is_journal_full(state)
     }
@@ -101,7 +106,7 @@ impl Execution {
                 if let Some(deferred) = self.deferred.remove(|it| it.name == *name) {
                     self.refuse(cx, &deferred, Stop::Abandoned);
                 }
-                state.waiting.stop(cx, Stop::Abandoned, |it| it.name == *name);
+                self.tentative.abandon(name, state, cx.now.tick);
                 self.host.respond(cx, index, None);
             }
             Some(Request::Finish(WorkflowFinish {
@@ -112,6 +117,10 @@ impl Execution {
             }
             Some(Request::Finish(_) | Request::Restart(_)) => self.last_request = Some(asked),
             _ => self.on_operation(cx, state, asked),
+        }
+        if self.deferred.is_full() {
+            self.deferred = Deferred::default();
+            self.block(request::journal_full());
         }
     }
 
@@ -134,6 +143,12 @@ impl Execution {
         if let Err(blocked) = request::validate(request, self.compensation.undoing()) {
             return self.block(blocked);
         }
+        if self.tentative.covers(&request.name) {
+            return self.deferred.push(asked);
+        }
+        if kind != Kind::Race {
+            self.confirm(cx, state);
+        }
         let known = self.history.get(&request.name);
         let refusal = self.history.refusal(&request.name, request.shielded);
         let has_started = matches!(&request.request, Some(Request::Step(step)) if step.started);
@@ -144,6 +159,8 @@ impl Execution {
             }
             let recorded = (request.name.clone(), label(known.kind, &request.name, &known.target));
             self.block(code_changed(recorded, describe(request)));
+        } else if kind == Kind::Race && known.is_none() && is_journal_full(state) {
+            self.block(request::journal_full());
         } else if kind == Kind::Race && known.is_none_or(|known| known.kind == kind) {
             match self.history.winner(&request.name).map(|it| Response::Winner(it.to_owned())) {
                 None => self.deferred.push(asked),
@@ -167,10 +184,6 @@ impl Execution {
             self.begin(cx, state, asked, refusal);
         } else {
             self.deferred.push(asked);
-        }
-        if self.deferred.is_full() {
-            self.deferred = Deferred::default();
-            self.block(request::journal_full());
         }
     }
 
@@ -203,49 +216,33 @@ impl Execution {
         asked: Asked,
         stop: Option<Stop>,
     ) {
-        let Asked { request, .. } = &asked;
-        let Some((kind, target)) = identify(request) else { return };
-        if is_journal_full(state) && !request.name.starts_with(UNDO_PREFIX) {
-            return self.block(request::journal_full());
-        }
-        let permits = || state.waiting.iter().filter(|it| it.kind == kind).count();
-        if kind == Kind::Limit && state.permits.len() + permits() >= limits::RUN_LINKS_MAX {
-            let limit = limits::RUN_LINKS_MAX;
-            let text = format!("a run can hold at most {limit} permits; put the limit on a step");
-            return self.block(Blocked::new("INVALID_OPERATION", text));
-        }
-        state.operations += 1;
-        state.has_undo |= request.has_undo;
-        self.has_progressed |= self.history.is_replayed();
-        let pending = Pending {
-            name: request.name.clone(),
-            kind,
-            target,
-            since: cx.now.wall,
-            number: state.operations,
-            undo: request.has_undo,
-            shielded: request.shielded,
-            stop: stop.filter(|_| kind == Kind::Step),
-            ..Pending::default()
+        let pending = match request::admit(state, &asked.request, cx.now.wall, stop) {
+            Ok(pending) => pending,
+            Err(blocked) => return self.block(blocked),
         };
-        let race = (kind == Kind::Race).then(|| {
-            (format!("{}/", pending.name), format!("{}/{}/", pending.name, pending.target))
-        });
+        self.has_progressed |= self.history.is_replayed();
         self.history.add_pending(&pending);
         let at = state.waiting.0.len();
         state.waiting.0.push(pending);
         self.attach(state, asked);
         self.starter.start(cx, (state, at), &mut self.history, &mut self.host);
-        if let Some((all, winner)) = race {
-            let has_lost =
-                |it: &Pending| it.name.starts_with(&all) && !it.name.starts_with(&winner);
-            state.waiting.stop(cx, Stop::Abandoned, |it| has_lost(it) && !it.shielded);
-        }
         self.sync(cx, state);
+    }
+
+    /// Stores the tentative decisions. Returns true if there were any.
+    fn confirm(&mut self, cx: &mut Context<'_>, state: &mut RunState) -> bool {
+        if self.tentative.is_empty() || !self.history.is_replayed() || self.end.is_some() {
+            return false;
+        }
+        let races = self.tentative.confirm(cx, state);
+        self.sync(cx, state);
+        races.iter().for_each(|race| self.history.mark_delivered(race));
+        true
     }
 
     fn on_last_request(&mut self, cx: &mut Context<'_>, state: &mut RunState, asked: Asked) {
         let index = asked.request.index;
+        self.confirm(cx, state);
         let has_ended = matches!(asked.request.request, Some(Request::Finish(_)));
         let failure = match asked.request.request {
             Some(Request::Finish(WorkflowFinish {
@@ -297,6 +294,7 @@ impl Execution {
     }
 
     fn advance_once(&mut self, cx: &mut Context<'_>, state: &mut RunState) -> bool {
+        let is_idle = self.host.is_idle();
         if let Some((index, entry)) = self.history.release() {
             self.host.respond_with(cx, index, *entry);
         } else if self.history.take_decisions() {
@@ -306,14 +304,21 @@ impl Execution {
             self.deferred.take_all().for_each(|asked| self.on_operation(cx, state, asked));
         } else if !self.may_start(cx) {
             return false;
-        } else if let Some(asked) = self.deferred.take_winner(&self.history, self.host.is_idle()) {
-            self.begin(cx, state, asked, None);
+        } else if (is_idle || self.tentative.is_overdue(cx.now.tick)) && self.confirm(cx, state) {
+            self.has_progressed = true;
+        } else if let Some((request, winner)) =
+            self.deferred.take_winner(&self.history, &self.tentative, is_idle)
+        {
+            self.host.respond(cx, request.index, Some(Response::Winner(winner.clone())));
+            self.tentative.add_winner(request.name, winner, cx.now.tick);
         } else if let Some(asked) = self.last_request.take() {
             self.on_last_request(cx, state, asked);
         } else if let Some(at) = self.starter.next(state, &self.history) {
             self.has_progressed = true;
             self.starter.start(cx, (state, at), &mut self.history, &mut self.host);
-        } else if let Some(asked) = has_capacity(state).then(|| self.deferred.pop()).flatten() {
+        } else if has_capacity(state)
+            && let Some(asked) = self.deferred.remove(|it| !self.tentative.covers(&it.name))
+        {
             self.on_operation(cx, state, asked);
         } else {
             let is_done = self.compensation.advance(cx, state, &self.history, &mut self.host);
@@ -379,12 +384,4 @@ impl Execution {
     pub(super) fn take_end(&mut self) -> Option<End> {
         self.end.take()
     }
-}
-
-fn has_capacity(state: &RunState) -> bool {
-    state.waiting.0.len() < limits::RUN_PENDING_MAX
-}
-
-fn is_journal_full(state: &RunState) -> bool {
-    state.operations >= limits::RUN_OPERATIONS_MAX || state.bytes >= limits::JOURNAL_BYTES_MAX
 }

@@ -190,6 +190,16 @@ impl History {
         self.awaited.extend(known.rank().map(|rank| (rank, name.to_owned())));
     }
 
+    /// Records that the function has received an outcome before its entry was written.
+    pub(super) fn mark_delivered(&mut self, name: &str) {
+        let Some(known) = self.known.get_mut(name) else { return };
+        known.is_requested = true;
+        known.outcome = None;
+        self.unrequested.0 -= 1;
+        self.unrequested.1 -= usize::from(known.is_required);
+        self.unreleased.retain(|number| Some(*number) != known.ended);
+    }
+
     /// Takes the request that waits for an operation in progress.
     pub(super) fn take_waiter(&mut self, name: &str) -> Option<u32> {
         let waiter = self.known.get_mut(name)?.waiter.take()?;
@@ -280,14 +290,16 @@ impl History {
         self.has_reached(*number).then_some(winner)
     }
 
-    /// Returns the entry of the last outcome of each branch of a race, or `u64::MAX` if it has an operation in progress.
-    pub(super) fn branches(&self, race: &str) -> BTreeMap<&str, u64> {
+    /// Returns the entry of the last outcome of each branch of a race, and whether it has an operation in progress.
+    pub(super) fn branches(&self, race: &str) -> BTreeMap<&str, (u64, bool)> {
         let prefix = format!("{race}/");
         let mut branches = BTreeMap::new();
         for (name, known) in self.known.range(prefix.clone()..) {
             let Some(rest) = name.strip_prefix(&prefix) else { break };
-            let last = branches.entry(rest.split('/').next().unwrap_or(rest)).or_default();
-            *last = known.ended.unwrap_or(u64::MAX).max(*last);
+            let (last, is_busy): &mut (u64, bool) =
+                branches.entry(rest.split('/').next().unwrap_or(rest)).or_default();
+            *last = known.ended.unwrap_or(0).max(*last);
+            *is_busy |= known.ended.is_none();
         }
         branches
     }

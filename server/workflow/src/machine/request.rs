@@ -8,7 +8,7 @@ use callboard_types::{host_settings::RetryPolicy, limits, workflows::SIGNAL_PREF
 
 use crate::{
     journal::{Kind, UNDO_PREFIX, label},
-    state::Blocked,
+    state::{Blocked, Pending, RunState, Stop},
     value::shortened,
 };
 
@@ -77,6 +77,46 @@ pub(super) fn journal_full() -> Box<Blocked> {
         limits::JOURNAL_BYTES_MAX
     );
     Blocked::new("JOURNAL_FULL", text)
+}
+
+pub(super) fn has_capacity(state: &RunState) -> bool {
+    state.waiting.0.len() < limits::RUN_PENDING_MAX
+}
+
+pub(super) fn is_journal_full(state: &RunState) -> bool {
+    state.operations >= limits::RUN_OPERATIONS_MAX || state.bytes >= limits::JOURNAL_BYTES_MAX
+}
+
+/// Counts a new operation, unless it exceeds a limit of the run. `stop` applies to a step that has already started.
+pub(super) fn admit(
+    state: &mut RunState,
+    request: &WorkflowRequest,
+    since: i64,
+    stop: Option<Stop>,
+) -> Result<Pending, Box<Blocked>> {
+    let (kind, target) = identify(request).unwrap_or_default();
+    if is_journal_full(state) && !request.name.starts_with(UNDO_PREFIX) {
+        return Err(journal_full());
+    }
+    let requested = || state.waiting.iter().filter(|it| it.kind == kind).count();
+    if kind == Kind::Limit && state.permits.len() + requested() >= limits::RUN_LINKS_MAX {
+        let limit = limits::RUN_LINKS_MAX;
+        let text = format!("a run can hold at most {limit} permits; put the limit on a step");
+        return Err(Blocked::new("INVALID_OPERATION", text));
+    }
+    state.operations += 1;
+    state.has_undo |= request.has_undo;
+    Ok(Pending {
+        name: request.name.clone(),
+        kind,
+        target,
+        since,
+        number: state.operations,
+        undo: request.has_undo,
+        shielded: request.shielded,
+        stop: stop.filter(|_| kind == Kind::Step),
+        ..Pending::default()
+    })
 }
 
 /// Checks the name and the settings of an operation. `undoing` is the operation that the host was told to compensate.

@@ -83,7 +83,7 @@ impl Fixture {
             match frame {
                 Frame::IdleCheck(check) => self.check = check.number,
                 Frame::WorkflowResponse(it) => {
-                    responses.push((self.names[it.index as usize].clone(), it.response))
+                    responses.push((self.names[it.index as usize].clone(), it.response));
                 }
                 other => panic!("unexpected frame {other:?}"),
             }

@@ -1,6 +1,8 @@
 //! The order of a replay, races, and suspension.
 
-use callboard_proto::host::v1::{workflow_request::Request, workflow_response::Response};
+use callboard_proto::host::v1::{
+    WorkflowFinish, workflow_finish, workflow_request::Request, workflow_response::Response,
+};
 
 use crate::fixture::{Fixture, report, signal, step, value};
 
@@ -81,7 +83,29 @@ fn the_earlier_outcome_wins_a_race_and_the_loser_keeps_its_signal() {
     flow.send("b", "second");
     assert_eq!(flow.request("r", Request::RaceBranch("b".into())), []);
     let winner = ("r".to_owned(), Some(Response::Winner("a".into())));
-    assert_eq!(flow.request("r", Request::RaceBranch("a".into())), [winner.clone(), winner]);
-    assert_eq!(flow.request("again", signal("b")), [value("again", "second")]);
+    assert_eq!(flow.request("r", Request::RaceBranch("a".into())), std::slice::from_ref(&winner));
+    assert_eq!(flow.request("again", signal("b")), [value("again", "second"), winner]);
     assert_eq!(flow.after_crash().run.state().unread_signals, 0);
+}
+
+#[test]
+fn a_bug_in_a_branch_neither_wins_a_race_nor_stops_other_operations() {
+    let mut flow = Fixture::start();
+    flow.request("sibling", signal("other"));
+    flow.request("r/a/wait", signal("a"));
+    flow.request("r", Request::RaceBranch("buggy".into()));
+    flow.request("sibling", Request::Abandon(Default::default()));
+    let outcome = Some(workflow_finish::Outcome::Exception(Default::default()));
+    flow.request("", Request::Finish(WorkflowFinish { outcome, ..Default::default() }));
+    assert_eq!(flow.blocked(), Some(["EXCEPTION", "", ""]));
+
+    let mut flow = flow.after_crash();
+    flow.request("sibling", signal("other"));
+    flow.request("r/a/wait", signal("a"));
+    assert_eq!(flow.send("other", "x"), [value("sibling", "x")]);
+    assert_eq!(flow.send("a", "y"), [value("r/a/wait", "y")]);
+    assert_eq!(
+        flow.request("r", Request::RaceBranch("a".into()))[0].1,
+        Some(Response::Winner("a".into()))
+    );
 }

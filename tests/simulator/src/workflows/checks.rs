@@ -53,6 +53,8 @@ impl Checks {
     pub(super) fn on_outcome(&mut self, token: &str, name: &str, response: Option<&Response>) {
         // An operation can be refused for more than one reason.
         let outcome = match response {
+            // A winner counts only once the function has continued, and it is stored by then.
+            Some(Response::Winner(_)) if !self.is_recorded(token, name) => return,
             Some(Response::Error(_)) => "an error".to_owned(),
             other => format!("{other:?}"),
         };

@@ -73,7 +73,7 @@ impl Execution {
         while let Some(frame) = self.frames.pop_front_if(|_| rng.chance(800)) {
             match frame {
                 Frame::IdleCheck(check) => {
-                    others.push((String::new(), Request::Idle(check.number)))
+                    others.push((String::new(), Request::Idle(check.number)));
                 }
                 Frame::WorkflowResponse(it) => self.on_response(it.index, it.response, checks),
                 _ => {}

@@ -108,7 +108,7 @@ impl Node {
                     self.writes.push_back(Write::Deletion { ticket: 0, sequence: timer.sequence });
                 }
                 Effect::LookUp { .. } | Effect::ReadLog(_) => {
-                    self.reads.push_back((key.to_owned(), Some(effect)))
+                    self.reads.push_back((key.to_owned(), Some(effect)));
                 }
                 Effect::Frame { .. } | Effect::CancelTurn { .. } => self.to_host.push(effect),
                 _ => {}
@@ -212,7 +212,7 @@ impl Node {
                 }
                 delivery::Effect::Confirm { target, confirmed } => {
                     self.step(conditions, &target.key, |actor, env, _| {
-                        actor.confirm(env, &confirmed)
+                        actor.confirm(env, &confirmed);
                     });
                 }
                 _ => {}

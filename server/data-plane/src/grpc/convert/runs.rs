@@ -4,7 +4,9 @@ use callboard_proto::{
     host::v1::{WorkflowRequest, workflow_request::Request},
     types::v1 as pb,
 };
-use callboard_types::{ActorId, CallError, ClusterView, ErrorKind, limits, workflows::*};
+use callboard_types::{
+    ActorId, CallError, ClusterView, ErrorKind, TypeDefinition, limits, workflows::*,
+};
 
 use super::{check_action, check_metadata, target};
 
@@ -67,6 +69,16 @@ pub fn expand_workflow(
     Ok(())
 }
 
+/// Makes all actions that start a run internal if one of them is. A client could use another one otherwise.
+pub fn protect_starts(definition: &mut TypeDefinition) {
+    let starts = [START, START_NEW, RUN].map(String::from);
+    if definition.is_workflow()
+        && starts.iter().any(|it| definition.annotations.internal.contains(it))
+    {
+        definition.annotations.internal.extend(starts);
+    }
+}
+
 fn actions(workflow: &pb::WorkflowDefinition) -> Vec<pb::ActionDefinition> {
     let built_in = [EXECUTE, START, START_NEW, RUN, RESULT, STATUS, CANCEL, TERMINATE, RETRY, FORK];
     let built_in = built_in.map(|name| {
@@ -108,4 +120,45 @@ pub fn called_by(request: &WorkflowRequest) -> Result<Option<(ActorId, &str)>, C
     check_action(action)?;
     check_metadata(&call.metadata)?;
     Ok(Some((target(&call.target.clone().unwrap_or_default())?, action)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn workflow() -> pb::ActorTypeDefinition {
+        let workflow = Some(pb::WorkflowDefinition::default());
+        pb::ActorTypeDefinition { name: "Flow".into(), workflow, ..Default::default() }
+    }
+
+    fn registered() -> TypeDefinition {
+        let mut given = workflow();
+        expand_workflow(&ClusterView::default(), &mut given).unwrap();
+        super::super::definition(given).unwrap()
+    }
+
+    #[test]
+    fn an_internal_run_cannot_be_started_by_another_action() {
+        let mut definition = registered();
+        definition.annotations.internal.insert(RUN.into());
+        protect_starts(&mut definition);
+        let is_public = |action| definition.annotations.check_public("Flow", action).is_ok();
+        assert_eq!([START, START_NEW, STATUS].map(is_public), [false, false, true]);
+    }
+
+    #[test]
+    fn a_cluster_with_an_earlier_release_refuses_workflows() {
+        let view = ClusterView { before_version_14: true, ..ClusterView::default() };
+        assert_eq!(
+            expand_workflow(&view, &mut workflow()).unwrap_err().kind,
+            ErrorKind::ProtocolVersion
+        );
+    }
+
+    #[test]
+    fn a_type_cannot_change_between_actor_and_workflow() {
+        let actor = TypeDefinition::new("Flow");
+        assert!(actor.conflict_with(&registered()).is_some_and(|it| it.contains("a workflow")));
+        assert!(registered().conflict_with(&actor).is_some());
+    }
 }

@@ -287,6 +287,7 @@ fn check(
         let internal = options::internal_methods(descriptors.pool(), &definition.service);
         let internal = internal.into_iter().filter(|name| definition.actions.contains_key(name));
         definition.annotations.internal.extend(internal);
+        convert::protect_starts(&mut definition);
         declarations
             .check(catalog, &system, &definition, descriptors.pool())
             .map_err(|error| of_type(&definition.name, error))?;

@@ -1,9 +1,12 @@
 //! The checks that can reject a call at the actor's owner: shutdown, addressing, limits and quotas.
 
-use callboard_types::{CallError, Durability, ErrorKind, Tick, is_firing_id, limits};
+use callboard_types::{
+    CallError, Durability, ErrorKind, Tick, is_firing_id, limits, workflows::START_NEW,
+};
 
 use crate::{
     activation::changes,
+    budget::{Budget, MemoryCategory},
     call::{Outcome, Reply, ReplyTo},
     worker::{
         errors::{not_served, shutting_down},
@@ -54,6 +57,18 @@ fn check_key_field(routed: &RoutedCall) -> Result<(), CallError> {
         return Ok(());
     }
     crate::key_field::check(&routed.actor_type, &call.action, &call.argument, &routed.key)
+}
+
+/// Prepares the argument of a call to a workflow. The key of `startNew` is not the id of the run.
+pub(super) fn normalise_argument(budget: &Budget, routed: &mut RoutedCall) {
+    let RoutedCall { actor_type, key, call, .. } = routed;
+    if call.action != START_NEW
+        && let Some(mut argument) =
+            crate::key_field::normalised(actor_type, &call.action, &call.argument, key)
+    {
+        argument.data = budget.hold(MemoryCategory::Calls, argument.data);
+        call.argument = argument;
+    }
 }
 
 /// Rejects a client's call to an action that any connected host declares internal. The gateway's check is not enough

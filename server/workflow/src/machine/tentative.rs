@@ -1,0 +1,70 @@
+//! Decisions that are stored only once the function has continued without an exception.
+//!
+//! A bug in one branch ends that branch first, and can make the language cancel its siblings. Storing that as the winner of
+//! a race, or as abandoned operations, would change the run's path even after the bug is fixed.
+
+use callboard_types::Tick;
+
+use crate::{
+    context::Context,
+    journal::{Entry, Event, Kind},
+    state::{Pending, RunState, Stop},
+};
+
+/// How long a decision waits for the function's next request, in milliseconds.
+const WAIT_MS: u64 = 1_000;
+
+#[derive(Debug, Default)]
+pub(super) struct Tentative {
+    /// Each race with its winner.
+    races: Vec<(String, String)>,
+    abandoned: Vec<String>,
+    /// When the first of them was added.
+    since: Option<Tick>,
+}
+
+impl Tentative {
+    pub(super) fn is_empty(&self) -> bool {
+        self.since.is_none()
+    }
+
+    pub(super) fn is_overdue(&self, now: Tick) -> bool {
+        self.since.is_some_and(|since| since.plus_millis(WAIT_MS) <= now)
+    }
+
+    /// Returns true if the name is that of a decided race, or is in its scope.
+    pub(super) fn covers(&self, name: &str) -> bool {
+        self.races.iter().any(|(race, _)| name == race || branch_of(name, race).is_some())
+    }
+
+    pub(super) fn add_winner(&mut self, race: String, winner: String, now: Tick) {
+        self.races.push((race, winner));
+        self.since.get_or_insert(now);
+    }
+
+    pub(super) fn abandon(&mut self, name: &String, state: &RunState, now: Tick) {
+        if state.waiting.position(name).is_some() && !self.abandoned.contains(name) {
+            self.abandoned.push(name.clone());
+            self.since.get_or_insert(now);
+        }
+    }
+
+    /// Stores the decisions, and stops the operations that they end. Returns the names of the races.
+    pub(super) fn confirm(&mut self, cx: &mut Context<'_>, state: &mut RunState) -> Vec<String> {
+        let Self { races, abandoned, .. } = std::mem::take(self);
+        for (race, winner) in &races {
+            state.operations += 1;
+            let entry =
+                Entry { kind: Some(Kind::Race), since: cx.now.wall, ..Entry::new(Event::Ended) };
+            cx.record(Entry { name: race.clone(), target: winner.clone(), ..entry });
+            let has_lost = |it: &Pending| branch_of(&it.name, race).is_some_and(|it| it != winner);
+            state.waiting.stop(cx, Stop::Abandoned, |it| has_lost(it) && !it.shielded);
+        }
+        state.waiting.stop(cx, Stop::Abandoned, |it| abandoned.contains(&it.name));
+        races.into_iter().map(|(race, _)| race).collect()
+    }
+}
+
+fn branch_of<'a>(name: &'a str, race: &str) -> Option<&'a str> {
+    name.strip_prefix(race)?.strip_prefix('/')?.split('/').next()
+}
