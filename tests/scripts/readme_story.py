@@ -2,6 +2,8 @@
 output and errors.
 
     readme_story.py PAGE STORY
+
+A block with the verb `until TEXT` is repeated until its output contains TEXT.
 """
 
 import re
@@ -20,6 +22,17 @@ refused() {
     echo "the page says that this is refused with $1" >&2
     exit 1
   fi
+}
+repeat_until() {
+  local deadline=$((SECONDS + 120))
+  until bash -ec "$2" >"$output" && grep -qF -- "$1" "$output"; do
+    if [ $SECONDS -ge $deadline ]; then
+      echo "the page says that this prints $1: $2" >&2
+      exit 1
+    fi
+    sleep 0.1
+  done
+  cat "$output"
 }
 output=$(mktemp)
 # On failure, print the output of the last block.
@@ -48,6 +61,8 @@ def main() -> None:
         elif verb.startswith("refused "):
             script += f"set +e\n{{\n{block}\n}} >\"$output\" 2>&1\nset -e\n"
             script += f"refused {quoted(verb.removeprefix('refused '))}\n"
+        elif verb.startswith("until "):
+            script += f"repeat_until {quoted(verb.removeprefix('until '))} {quoted(block)}\n"
         elif verb == "output":
             script += f"printed {quoted(block)}\n"
         else:
