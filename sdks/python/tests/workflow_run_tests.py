@@ -129,21 +129,56 @@ async def a_blocking_body_runs_in_a_thread_and_sees_its_abort(server: str) -> No
         assert await blocking.ref(client, "r").run()
 
 
-@pytest.mark.parametrize("kind", ["async", "blocking", "sleep"])
-async def a_timeout_of_wait_for_is_replayed(kind: str) -> None:
+async def a_timer_of_asyncio_blocks_the_run_instead_of_choosing_its_path(server: str) -> None:
     @workflow
-    async def impatient(wf: Workflow, _: None) -> None:
-        def blocking() -> bool:
-            return wf.attempt.aborted.wait(TIMEOUT)
-
-        body: Any = blocking if kind == "blocking" else asyncio.Event().wait
-        slow = wf.sleep("slow", 3600) if kind == "sleep" else wf.step("slow", body)
+    async def impatient(wf: Workflow, _: None) -> str:
         try:
-            await asyncio.wait_for(slow, 0.2)
+            await asyncio.wait_for(wf.signal("go"), 0.3)
         except asyncio.TimeoutError:
-            await wf.signal("go")
+            return "late"
+        return "signalled"
 
-    await replayed(impatient)
+    async with served(server, impatient) as client:
+        run = impatient.ref(client, "r")
+        with pytest.raises(CallError, match=r"instead of asyncio\.wait_for"):
+            await run.run()
+        await run.signal("go")
+        await until(run.status, lambda it: it["status"] == "completed")
+        assert await run.result() == "signalled"
+
+
+async def a_replay_sees_the_same_finished_and_cancelled_tasks() -> None:
+    @workflow
+    async def deadline(wf: Workflow, _: None) -> list[bool]:
+        work = asyncio.gather(asyncio.gather(wf.step("work", lambda: 1)))
+        timer = asyncio.create_task(wf.sleep("deadline", 3600))
+        both: list[asyncio.Future[Any]] = [work, timer]
+        done, _pending = await asyncio.wait(both, return_when=asyncio.FIRST_COMPLETED)
+        timer.cancel()
+        await wf.signal("go")
+        return [timer in done, timer.cancelled()]
+
+    assert await replayed(deadline) == [False, True]
+
+
+async def a_deadline_in_the_past_ends_a_wait_at_once(server: str) -> None:
+    @workflow
+    async def overdue(wf: Workflow, _: None) -> bool:
+        await wf.sleep("late", timedelta(seconds=-5))
+        return await wf.signal("go", timeout=-1) is None
+
+    async with served(server, overdue) as client:
+        assert await overdue.ref(client, "r").run()
+
+
+async def none_is_an_invalid_result_of_a_step_with_another_type(server: str) -> None:
+    @workflow
+    async def forgetful(wf: Workflow, _: None) -> None:
+        await wf.step("price", lambda: None, returns=Price)
+
+    async with served(server, forgetful) as client:
+        with pytest.raises(CallError, match="cannot be stored"):
+            await forgetful.ref(client, "r").run()
 
 
 if sys.version_info >= (3, 11):

@@ -19,6 +19,7 @@ from .stacktraces import stack_trace
 from .threads import Threads
 from .turnprotocols import Link
 from .workflowdef import WorkflowDef
+from .workfloworder import OutcomeQueue
 from .workflowstep import ATTEMPT, Attempt, RunningStep, StepBody, describe_exception
 
 T = TypeVar("T")
@@ -67,6 +68,7 @@ class Execution:
         self._link = link
         self._threads = threads
         self._ended = asyncio.Event()
+        self._outcomes = OutcomeQueue()
         self._index = 0
         self._late_operations = 0
         self._pending: dict[int, _Operation] = {}
@@ -112,8 +114,8 @@ class Execution:
         try:
             response = await self._start(_Operation(request, body))
         except asyncio.CancelledError:
-            if request.name:
-                self._send(pb.WorkflowRequest(name=request.name, abandon=pb.WorkflowEmpty()))
+            if request.name and not self._ended.is_set():
+                self._abandon(request.name)
             raise
         await self.check_usable(request.name)
         return response
@@ -127,14 +129,31 @@ class Execution:
             operation.context.run(self.spawn, self._attempt(operation, response.attempt))
         elif response.HasField("undo"):
             operation.context.run(self.spawn, self._compensate(operation, response.undo))
+        elif not operation.request.HasField("watch"):
+            self._outcomes.put(operation.outcome, response)
         elif not operation.outcome.done():
             operation.outcome.set_result(response)
 
     async def report_idle(self, number: int) -> None:
         """Answers an idle check after the function's runnable code has run."""
+        await self._outcomes.settled.wait()
         await asyncio.sleep(IDLE_SECONDS)
         await asyncio.sleep(IDLE_SECONDS)
         self._send(pb.WorkflowRequest(idle=number))
+
+    def _abandon(self, name: str) -> None:
+        # A replay repeats a cancellation only if an outcome has caused it.
+        if not self._outcomes.settled.is_set():
+            self._send(pb.WorkflowRequest(name=name, abandon=pb.WorkflowEmpty()))
+            return
+        error = RuntimeError(
+            f"operation {name!r} was cancelled by a timer or another event that a replay cannot "
+            "repeat; instead of asyncio.wait_for or asyncio.timeout, use timeout= or wf.race"
+        )
+        finish, result = _describe_failure(error)
+        # The request must leave before the function can start another operation.
+        response = self._start(_Operation(pb.WorkflowRequest(finish=finish)))
+        response.add_done_callback(lambda _: self._end(result))
 
     async def _execute(self, handle: object) -> None:
         try:
@@ -157,14 +176,7 @@ class Execution:
             raise
         except BaseException as error:
             await self.check_usable("")
-            cause = _main_cause(error)
-            if isinstance(cause, CallError):
-                cause.fill(finish.failure)
-                result = TurnResult(error=finish.failure)
-            else:
-                describe_exception(cause).fill(finish.exception)
-                finish.stack_trace = stack_trace(error)
-                result = TurnResult(error=finish.exception, stack_trace=finish.stack_trace)
+            finish, result = _describe_failure(error)
         await self.request(pb.WorkflowRequest(finish=finish))
         return result
 
@@ -238,6 +250,17 @@ class Execution:
         self.compensations.clear()
         for future in self._unfinished:
             future.cancel()
+
+
+def _describe_failure(error: BaseException) -> tuple[pb.WorkflowFinish, TurnResult]:
+    finish = pb.WorkflowFinish()
+    cause = _main_cause(error)
+    if isinstance(cause, CallError):
+        cause.fill(finish.failure)
+        return finish, TurnResult(error=finish.failure)
+    describe_exception(cause).fill(finish.exception)
+    finish.stack_trace = stack_trace(error)
+    return finish, TurnResult(error=finish.exception, stack_trace=finish.stack_trace)
 
 
 def _main_cause(error: BaseException) -> BaseException:

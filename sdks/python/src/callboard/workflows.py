@@ -155,15 +155,20 @@ class Workflow:
             request = pb.WorkflowRequest(name=undo_name, step=pb.StepOperation())
             return execution.request(request, StepBody(lambda: undo(result()), lambda _: Payload()))
 
+        def encode(value: object) -> Payload:
+            if value is None:
+                codec.missing()  # Raises if the step's type does not allow None.
+            return execution.encode(codec, value)
+
         if undo is not None:
             execution.compensations[self._prefix + name] = (codec, compensate)
-        code = StepBody(body, lambda value: execution.encode(codec, value))
+        code = StepBody(body, encode)
         response = await self._request(name, code, step=step, has_undo=undo is not None)
         return decode(codec, response.value)
 
     async def sleep(self, name: str, duration: Duration) -> None:
         """Waits for a timedelta or a number of seconds."""
-        await self._request(name, sleep=pb.SleepOperation(duration_ms=millis(duration)))
+        await self._request(name, sleep=pb.SleepOperation(duration_ms=_wait_ms(duration)))
 
     async def sleep_until(self, name: str, time: datetime) -> None:
         """Waits until a time, which must have a time zone."""
@@ -188,7 +193,7 @@ class Workflow:
         declared = self._execution.definition.find_signal(signal)
         wait = pb.SignalOperation(signal=declared.name)
         if timeout is not None:
-            wait.timeout_ms = millis(timeout)
+            wait.timeout_ms = _wait_ms(timeout)
         response = await self._request(declared.name, signal=wait)
         timed_out = response.HasField("timed_out")
         return None if timed_out else Received(decode(declared.codec, response.value))
@@ -288,8 +293,14 @@ class Workflow:
         return _checked(await self._execution.request(self._message(name, **fields), body))
 
 
+def _wait_ms(duration: Duration) -> int:
+    """The time until a deadline is negative once the deadline has passed."""
+    seconds = duration.total_seconds() if isinstance(duration, timedelta) else duration
+    return millis(max(seconds, 0))
+
+
 class _Stopped(CallError, asyncio.TimeoutError):
-    """An operation that `asyncio.wait_for` stopped must raise a TimeoutError in a replay too."""
+    """A timer that expires together with an outcome goes unnoticed, and stops its operation."""
 
 
 def _checked(response: pb.WorkflowResponse) -> pb.WorkflowResponse:
