@@ -193,3 +193,16 @@ test("a generated workflow need not return its empty result", async (t) => {
   const { client } = await start(t, audit);
   assert.equal((await client.workflow(audit, "a").run({})).$typeName, "google.protobuf.Empty");
 });
+
+test("a deadline in the past ends a wait at once", async (t) => {
+  const workflow = defineWorkflow({ name: "Overdue", run: (wf) => wf.sleep("late", -5).then(() => "done") });
+  const { client } = await start(t, workflow);
+  assert.equal(await client.workflow(workflow, "a").run(), "done");
+});
+
+test("Promise.any of failed steps fails the run with the first error", async (t) => {
+  const reject = (reason: string) => () => Promise.reject(new ActorError(Code.ABORTED, reason, "Sold out."));
+  const workflow = defineWorkflow({ name: "Any", run: (wf) => Promise.any(["A", "B"].map((name) => wf.step(name, reject(name)))) });
+  const { client } = await start(t, workflow);
+  await assert.rejects(client.workflow(workflow, "a").run(), { reason: "A" });
+});

@@ -60,6 +60,9 @@ export class TestNode {
    * types, this only stops the host.
    */
   async deploy(actors: readonly AnyActor[], workflows: readonly HostedWorkflow[] = []): Promise<void> {
+    if (!Array.isArray(actors)) {
+      throw new TypeError("deploy takes two arrays: deploy(actors, workflows).");
+    }
     await this.#host?.stop();
     this.#host = undefined;
     if (actors.length + workflows.length > 0) {

@@ -197,7 +197,7 @@ export class WorkflowExecution {
       const end = { outcome: { case: "reply", value: this.encode(this.def.actions.run.output, result) } } as const;
       return this.#eager ? this.#end(end) : this.#finish({ case: undefined }, end);
     } catch (error) {
-      this.fail(error);
+      this.fail(mainCause(error));
     }
   }
 
@@ -228,6 +228,12 @@ export class WorkflowExecution {
       this.#environment.end(this, end);
     }
   }
+}
+
+/** Unwraps the errors of `Promise.any`. A bug takes precedence, so that it blocks the run. */
+function mainCause(thrown: unknown): unknown {
+  const causes = thrown instanceof AggregateError ? thrown.errors.map(mainCause) : [];
+  return causes.find((cause) => !isCallboardError(cause)) ?? causes[0] ?? thrown;
 }
 
 function converting<T>(verb: string, convert: () => T): T {

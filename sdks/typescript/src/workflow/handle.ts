@@ -86,7 +86,7 @@ export class Workflow<Signals = AnySignals, Input = unknown> {
 
   /** Waits for a duration. */
   sleep(name: string, duration: Duration): Promise<void> {
-    return this.#request(this.#operation(name), { case: "sleep", value: create(SleepOperationSchema, { durationMs: millis(duration) }) }, ignore);
+    return this.#request(this.#operation(name), { case: "sleep", value: create(SleepOperationSchema, { durationMs: waitMs(duration) }) }, ignore);
   }
 
   /** Waits until a time. */
@@ -106,7 +106,7 @@ export class Workflow<Signals = AnySignals, Input = unknown> {
   signal<K extends keyof Signals & string>(name: K): Promise<Decoded<Signals[K]>>;
   signal<K extends keyof Signals & string>(name: K, options: { readonly timeout: Duration }): Promise<{ readonly value: Decoded<Signals[K]> } | undefined>;
   signal(name: string, { timeout }: { readonly timeout?: Duration } = {}): Promise<unknown> {
-    const value = create(SignalOperationSchema, { signal: name, ...(timeout !== undefined && { timeoutMs: millis(timeout) }) });
+    const value = create(SignalOperationSchema, { signal: name, ...(timeout !== undefined && { timeoutMs: waitMs(timeout) }) });
     return this.#request(this.#operation(name), { case: "signal", value }, (frame) => {
       if (frame.response.case === "timedOut") {
         return undefined;
@@ -229,6 +229,11 @@ function handled<T>(start: (resolve: (value: T) => void, reject: (error: unknown
     }),
   );
   return promise;
+}
+
+/** The time until a deadline is negative once the deadline has passed. */
+function waitMs(duration: Duration): bigint {
+  return millis(typeof duration === "number" ? Math.max(duration, 0) : duration);
 }
 
 function settingsOf({ retry, timeout, limit }: StepOptions<never>): StepOperation {
