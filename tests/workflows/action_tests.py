@@ -17,6 +17,7 @@ from programs import (
     child,
     fail,
     parallel,
+    race,
     restart,
     signal,
     sleep,
@@ -126,6 +127,25 @@ def test_a_fork_runs_only_the_later_operations(app):
     assert fork.names() == ["b"]
     assert fork.events()[0]["key"] != source.events()[1]["key"]
     assert source.rejection("fork", {"from": fork.id, "before": "b"}) == "RUN_CONFLICT"
+
+
+def test_a_fork_waits_for_its_own_signal(app):
+    source = app.start(signal("first"), signal("approved"))
+    source.signal("approved", "early")
+    source.signal("first", 1)
+    source.result()
+    fork = app.run()
+    fork.call("fork", {"from": source.id, "before": "approved"})
+    fork.waits("approved").signal("approved", "own")
+    assert fork.result() == [1, "own"]
+
+
+def test_of_two_kept_signals_the_earlier_one_wins_a_race(app):
+    run = app.start(signal("go"), race("r", yes=[signal("yes")], no=[signal("no")]), signal("yes"))
+    for name in ["no", "yes", "go"]:
+        run.signal(name, name)
+    assert run.result()[2] == "yes"
+    assert [it["target"] for it in run.journal() if it.get("kind") == "race"] == ["no"]
 
 
 def test_a_told_run_outlives_its_starter(app, key):

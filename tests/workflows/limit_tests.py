@@ -20,6 +20,12 @@ from programs import (
 )
 
 
+def test_a_step_that_would_wait_for_its_own_run_blocks_it(app, key):
+    slot = limit("slot", key, concurrency=1)
+    run = app.start(slot, step("a", limit=slot["limit"]))
+    assert "use another key" in run.blocked()["message"]
+
+
 def test_hundreds_of_waiters_get_their_permits_in_order(app, key):
     slot = limit("slot", key, concurrency=1)
     holder = app.start(slot, signal("go")).waits("go")

@@ -9,7 +9,7 @@ from google.protobuf.empty_pb2 import Empty
 from google.protobuf.unknown_fields import UnknownFieldSet
 
 from processes import Node, eventually, request
-from programs import THROW, call, child, fail, restart, signal, step
+from programs import THROW, call, child, restart, signal, step
 from script_app import EphemeralNode
 
 #: The field numbers from an OTLP request to its spans, and those of a span.
@@ -62,12 +62,12 @@ def test_the_metrics_count_each_run_and_failed_attempt_once(own):
     replayed = own.start(step("a", throws=2, pause_ms=1), signal("go")).suspends("go")
     replayed.signal("go")
     replayed.result()
-    own.start(fail("NO")).failure()
+    own.start(step("a", unencodable=True)).failure()
     blocked = own.start(THROW)
     blocked.blocked()
     blocked.call("terminate")
     text = request(f"http://{own.node.started['adminAddress']}/metrics")[1].decode()
-    runs = dict(re.findall(r'callboard_workflow_runs_total\{.*status="(\w+)".* ([1-9]\d*)', text))
+    runs = dict(re.findall(r'callboard_workflow_runs_total\{.*status="(\w+)".* (\d+)', text))
     once = dict.fromkeys(["completed", "failed", "blocked", "terminated"], "1")
-    assert runs == {"running": "3", **once}
-    assert re.findall(r"callboard_workflow_step_failures_total\{.* (\d+)", text) == ["2"]
+    assert runs == {"running": "3", "cancelled": "0", **once}
+    assert re.findall(r"callboard_workflow_step_failures_total\{.* (\d+)", text) == ["3"]

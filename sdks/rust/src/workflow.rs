@@ -175,7 +175,7 @@ pub struct WorkflowCall<'a, R> {
 }
 
 impl<R: Send + 'static> WorkflowCall<'_, R> {
-    /// Sets the call that compensates this operation. The result is `None` if the operation failed, but may have taken effect.
+    /// Sets the call that compensates this operation. The result is `None` if it failed, but may have taken effect.
     pub fn undo<U: 'static>(
         mut self,
         undo: impl FnOnce(Option<R>) -> Call<U> + Send + 'static,

@@ -265,20 +265,30 @@ pub fn answers_withheld(count: usize) {
 
 /// Counts an event of a run.
 pub fn workflow_event(run: &ActorId, event: Count) {
-    let system = Arc::clone(&run.system);
-    let name = Arc::clone(&run.actor_type);
     if event == Count::Run(Status::Blocked) {
         tracing::warn!(%run, "a run is blocked; `callboard workflows describe` shows why");
     }
-    let counter = match event {
+    workflow_counter(Arc::clone(&run.system), Arc::clone(&run.actor_type), event).increment(1);
+}
+
+/// Exports a workflow's counters as zero. An alert on their increase would miss the first event otherwise.
+pub fn workflow_hosted(system: &str, name: &str) {
+    use Status::{Blocked, Cancelled, Completed, Failed, Running, Terminated};
+    let runs = [Running, Blocked, Completed, Failed, Cancelled, Terminated].map(Count::Run);
+    for event in runs.into_iter().chain([Count::FailedAttempt]) {
+        workflow_counter(system.into(), name.into(), event).increment(0);
+    }
+}
+
+fn workflow_counter(system: Arc<str>, name: Arc<str>, event: Count) -> Counter {
+    match event {
         Count::Run(status) => {
             counter!(WORKFLOW_RUNS_TOTAL, "system" => system, "workflow" => name, "status" => status.name())
         }
         Count::FailedAttempt => {
             counter!(WORKFLOW_STEP_FAILURES_TOTAL, "system" => system, "workflow" => name)
         }
-    };
-    counter.increment(1);
+    }
 }
 
 /// Adjusts the number of host sessions.

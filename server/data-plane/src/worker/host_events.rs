@@ -28,6 +28,9 @@ pub(super) fn on_offered(executor: &mut Executor, session: &Arc<SessionLink>, of
         differs: false,
     });
     actor_type.compare_offers();
+    if offered.definition.is_workflow() {
+        crate::metrics::workflow_hosted(&actor_type.runtime.view.system, &offered.definition.name);
+    }
     executor.unhosted.forget_type(offered.type_id);
     executor.deliveries.retry_now(&offered.definition.name);
     executor.cx.out.add_session(session);

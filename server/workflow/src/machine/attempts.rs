@@ -160,6 +160,7 @@ impl Attempts {
             _ if pending.is_compensation() => Outcome::Value(Value::default()),
             Ok(value) => Outcome::Value(value),
             Err(problem) => {
+                cx.changes.counts.push(Count::FailedAttempt);
                 let text = format!("the result of step {name:?} cannot be stored: {problem}");
                 Outcome::Uncertain(Failure::new(ErrorKind::InvalidStepResult, text))
             }

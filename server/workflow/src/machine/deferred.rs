@@ -61,7 +61,7 @@ impl Deferred {
     /// Takes the winner of a race: the ended branch whose last operation ended first. The order of the requests would
     /// depend on the host's threads.
     ///
-    /// A branch that has had an earlier outcome may be about to end too, so the race waits for it, unless the host `is_idle`.
+    /// A branch with an earlier outcome may be about to end too, so the race waits for it, unless the host `is_idle`.
     pub(super) fn take_winner(
         &mut self,
         history: &History,

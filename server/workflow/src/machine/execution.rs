@@ -216,7 +216,7 @@ impl Execution {
         asked: Asked,
         stop: Option<Stop>,
     ) {
-        let pending = match request::admit(state, &asked.request, cx.now.wall, stop) {
+        let pending = match request::admit(cx, state, &asked.request, stop) {
             Ok(pending) => pending,
             Err(blocked) => return self.block(blocked),
         };
@@ -346,8 +346,11 @@ impl Execution {
         let mismatch = self.mismatch().filter(|_| !state.waiting.iter().any(is_limited));
         let Some(problem) = mismatch.or_else(|| self.compensation.problem(state, &self.history))
         else {
-            self.has_progressed = true;
-            return End::of_idle(cx, state, silent_ms);
+            let end = End::of_idle(cx, state, silent_ms);
+            // A timer in the host may raise the same exception again while the function waits.
+            let may_recur = state.blocked.as_ref().is_some_and(|it| it.exception.is_some());
+            self.has_progressed |= end.is_some() || !may_recur;
+            return end;
         };
         if silent_ms < STALL_MS {
             return None;

@@ -39,6 +39,7 @@ pub fn fork(
         );
     };
     let rest = journal.split_off(cut);
+    while journal.pop_if(|it| it.event == Event::Signal).is_some() {}
     let undone: BTreeSet<_> =
         rest.iter().filter_map(|it| it.name.strip_prefix(UNDO_PREFIX)).collect();
     let mut unfinished = BTreeSet::new();

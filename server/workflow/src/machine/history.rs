@@ -23,7 +23,9 @@ pub(super) struct Known {
     is_required: bool,
     /// The number of the entry with which the operation ended.
     ended: Option<u64>,
-    /// That entry, until it is released.
+    /// The operation's place in a race: that entry, or the arrival of the signal that it has received.
+    occurred: u64,
+    /// The entry with which it ended, until it is released.
     outcome: Option<Box<Entry>>,
     /// The index of the request that waits for the operation.
     waiter: Option<u32>,
@@ -107,7 +109,7 @@ impl History {
                 self.metadata = entry.metadata;
             }
             Event::Signal => self.signals.add(number, entry),
-            Event::Sent | Event::AttemptFailed => self.signals.on_operation(&entry),
+            Event::Sent | Event::AttemptFailed => _ = self.signals.on_operation(&entry),
             Event::Ended => self.on_ended(number, entry),
             Event::Cancelled => {
                 self.cancelled_at = Some(number);
@@ -117,12 +119,14 @@ impl History {
                 self.failing_at = Some(number);
                 self.decisions.insert(number);
             }
-            Event::Blocked | Event::Retried | Event::Forked => {}
+            // An approval of the original run does not approve its fork.
+            Event::Forked => self.signals = Signals::default(),
+            Event::Blocked | Event::Retried => {}
         }
     }
 
     fn on_ended(&mut self, number: u64, entry: Entry) {
-        self.signals.on_operation(&entry);
+        let arrival = self.signals.on_operation(&entry);
         if let Some(undone) = entry.name.strip_prefix(UNDO_PREFIX) {
             self.undoable.pop_if(|(name, _)| name == undone);
         } else if entry.undo {
@@ -140,6 +144,7 @@ impl History {
         self.add(&entry);
         let known = self.known.get_mut(&entry.name).expect("the operation was just added");
         known.ended = Some(number);
+        known.occurred = arrival.unwrap_or(number);
         self.unreleased.extend(known.is_required.then_some(number));
         self.awaited.extend(known.waiter.and(known.rank()).map(|rank| (rank, entry.name.clone())));
         known.outcome = Some(Box::new(entry));
@@ -167,6 +172,7 @@ impl History {
             is_requested: false,
             is_required: !is_optional,
             ended: None,
+            occurred: 0,
             outcome: None,
             waiter: None,
         };
@@ -298,7 +304,7 @@ impl History {
             let Some(rest) = name.strip_prefix(&prefix) else { break };
             let (last, is_busy): &mut (u64, bool) =
                 branches.entry(rest.split('/').next().unwrap_or(rest)).or_default();
-            *last = known.ended.unwrap_or(0).max(*last);
+            *last = known.occurred.max(*last);
             *is_busy |= known.ended.is_none();
         }
         branches

@@ -161,6 +161,7 @@ pub(super) fn retry(cx: &mut Context<'_>, state: &mut RunState, by: &str) -> Res
         }
         let from = state.failed_from.take().unwrap_or(state.entries);
         cx.record(Entry { from, by: by.to_owned(), ..Entry::new(Event::Retried) });
+        cx.changes.counts.push(Count::Run(Status::Running));
         state.error = None;
         state.finished_at = None;
         state.expires_at = None;

@@ -6,7 +6,9 @@ use callboard_proto::{
 };
 use callboard_types::{host_settings::RetryPolicy, limits, workflows::SIGNAL_PREFIX};
 
+use super::sending::limiter_of;
 use crate::{
+    context::Context,
     journal::{Kind, UNDO_PREFIX, label},
     state::{Blocked, Pending, RunState, Stop},
     value::shortened,
@@ -89,9 +91,9 @@ pub(super) fn is_journal_full(state: &RunState) -> bool {
 
 /// Counts a new operation, unless it exceeds a limit of the run. `stop` applies to a step that has already started.
 pub(super) fn admit(
+    cx: &Context<'_>,
     state: &mut RunState,
     request: &WorkflowRequest,
-    since: i64,
     stop: Option<Stop>,
 ) -> Result<Pending, Box<Blocked>> {
     let (kind, target) = identify(request).unwrap_or_default();
@@ -104,13 +106,23 @@ pub(super) fn admit(
         let text = format!("a run can hold at most {limit} permits; put the limit on a step");
         return Err(Blocked::new("INVALID_OPERATION", text));
     }
+    if let Some(Request::Step(step)) = &request.request
+        && let Some(limit) = step.limit.as_ref().filter(|it| it.concurrency > 0)
+        && state.permits.iter().any(|it| it.actor == limiter_of(cx, limit))
+    {
+        let text = format!(
+            "the step {:?} could wait forever, because the run holds a permit of its limit {:?}; use another key",
+            request.name, limit.key
+        );
+        return Err(Blocked::new("INVALID_OPERATION", text));
+    }
     state.operations += 1;
     state.has_undo |= request.has_undo;
     Ok(Pending {
         name: request.name.clone(),
         kind,
         target,
-        since,
+        since: cx.now.wall,
         number: state.operations,
         undo: request.has_undo,
         shielded: request.shielded,

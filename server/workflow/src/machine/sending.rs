@@ -26,6 +26,14 @@ fn new_ticket(state: &mut RunState, at: usize) -> String {
     pending.ticket.clone()
 }
 
+pub(super) fn limiter_of(cx: &Context<'_>, limit: &FlowLimit) -> Address {
+    let mut limiter = Address { key: format!("{LIMITER_PREFIX}{}", limit.key), ..cx.address() };
+    if !limit.workflow.is_empty() {
+        limiter.r#type.clone_from(&limit.workflow);
+    }
+    limiter
+}
+
 pub(super) fn request_permit(
     cx: &mut Context<'_>,
     state: &mut RunState,
@@ -33,10 +41,7 @@ pub(super) fn request_permit(
     limit: &FlowLimit,
 ) {
     let ticket = new_ticket(state, at);
-    let mut limiter = Address { key: format!("{LIMITER_PREFIX}{}", limit.key), ..cx.address() };
-    if !limit.workflow.is_empty() {
-        limiter.r#type.clone_from(&limit.workflow);
-    }
+    let limiter = limiter_of(cx, limit);
     let request = Message::Acquire(PermitRequest {
         waiter: Waiter { actor: cx.address(), ticket: ticket.clone() },
         concurrency: limit.concurrency,

@@ -42,8 +42,8 @@ impl Signals {
         self.unread.insert((signal.name.clone(), number), signal);
     }
 
-    /// Applies an entry of an operation.
-    pub(super) fn on_operation(&mut self, entry: &Entry) {
+    /// Applies an entry of an operation. If it has received a signal, returns the number of the signal's entry.
+    pub(super) fn on_operation(&mut self, entry: &Entry) -> Option<u64> {
         let scope = entry.name.rfind('/').map(|at| &entry.name[..=at]);
         if let Some(scope) = scope {
             self.latest.remove(scope);
@@ -51,13 +51,11 @@ impl Signals {
         let has_received = entry.event == Event::Ended
             && entry.kind == Some(Kind::Signal)
             && entry.value.is_some();
-        if has_received
-            && let Some(key) = self.first_key(&entry.target).cloned()
-            && let Some(signal) = self.unread.remove(&key)
-        {
-            self.bytes -= signal.value.as_ref().map_or(0, Value::size);
-            self.latest.extend(scope.map(|scope| (scope.to_owned(), (key.1, signal))));
-        }
+        let key = has_received.then(|| self.first_key(&entry.target).cloned())??;
+        let signal = self.unread.remove(&key)?;
+        self.bytes -= signal.value.as_ref().map_or(0, Value::size);
+        self.latest.extend(scope.map(|scope| (scope.to_owned(), (key.1, signal))));
+        Some(key.1)
     }
 
     /// Makes the signals unread again that the losers of a race have just received. They would be lost otherwise.

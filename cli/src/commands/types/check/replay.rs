@@ -107,6 +107,7 @@ pub(super) async fn check(
         global.printer().list(&blocked, false)?;
     }
     let tried = match runs.len() {
+        1 if unfinished == 1 => "the only unfinished run".to_owned(),
         tried if tried == unfinished => format!("the {unfinished} unfinished runs"),
         tried => format!("the {tried} sampled runs ({unfinished} are unfinished; see --all)"),
     };

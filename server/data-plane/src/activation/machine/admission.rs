@@ -122,12 +122,16 @@ impl Activation {
         if let Some(created_at) = lookup_time {
             fx.push(Effect::LookUp { request_id: item.call.request_id.clone(), created_at });
         }
+        self.append_to_mailbox(item, fx);
+        Admission::Taken
+    }
+
+    fn append_to_mailbox(&mut self, mut item: QueuedCall, fx: &mut Vec<Effect>) {
         if item.call.delivery {
             item.link_waiters = self.take_waiters_for(&item.call);
         }
         self.arm(item.next_deadline(), fx);
         self.busy_mut().mailbox.push_back(item);
-        Admission::Taken
     }
 
     /// Checks that the mailbox has capacity for a call, and that the call would not overtake its predecessor.

@@ -82,7 +82,7 @@ impl Activation {
         self.step_workflow(env, fx, |_, _| ());
     }
 
-    /// Returns the inbox row that must be written in the same transaction as the commit that was just taken, if there is one.
+    /// Returns the inbox row that must be written in the same transaction as the commit that was just taken, if any.
     /// The row then has the number `sequence`.
     pub fn take_execution_row(&mut self, sequence: u64) -> Option<Bytes> {
         self.workflow.as_ref()?;

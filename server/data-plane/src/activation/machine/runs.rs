@@ -1,7 +1,7 @@
 //! Connects a workflow's state machines to the mailbox and the output gate.
 //!
 //! The node runs a workflow's actions itself, even while a host executes the function. Each change is a settled turn. While
-//! a run is active, it has one accepted call, whose turn is the execution. That call's inbox row wakes the run after a crash.
+//! a run is active, it has one accepted call, whose turn is the execution. That call's inbox row wakes it after a crash.
 
 use callboard_transport::status;
 use callboard_types::{
@@ -32,8 +32,8 @@ use crate::{
 /// The name of the only timer of a run or limiter.
 const TIMER: &str = "workflow";
 
-/// Returns the work for a built-in action. The node runs even a one-way call at once, so the call needs no inbox row, and its
-/// sender learns of an error.
+/// Returns the work for a built-in action. The node runs even a one-way call at once, so the call needs no inbox row,
+/// and its sender learns of an error.
 pub(super) fn work_of(env: Env<'_>, call: &mut Call) -> Option<Work> {
     let mut mutates = run::is_deduplicated(env.definition, &call.action)?;
     let is_told = call.delivery && !call.is_awaited() && call.hops.is_none();
