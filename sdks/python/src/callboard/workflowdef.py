@@ -21,8 +21,6 @@ from .times import millis
 if TYPE_CHECKING:
     from typing_extensions import NotRequired, Unpack
 
-    from .workflows import Workflow
-
 T = TypeVar("T")
 #: A timedelta, or a number of seconds.
 Duration = timedelta | float
@@ -54,8 +52,8 @@ class WorkflowDef(Generic[Req, Rep]):
     file: Any = None
     comments: Mapping[str, str] = field(default_factory=dict, compare=False, repr=False)
 
-    def define(self, function: Callable[[Workflow, Req], Awaitable[Rep]]) -> WorkflowDef[Req, Rep]:
-        """Returns the workflow with this function. Use it as a decorator."""
+    def define(self, function: Callable[[Any, Req], Awaitable[Rep]]) -> WorkflowDef[Req, Rep]:
+        """Returns the workflow with this function of a `Workflow`. Use it as a decorator."""
         return replace(self, function=function)
 
     def ref(self, caller: Caller, run_id: str) -> RunRef[Req, Rep]:
