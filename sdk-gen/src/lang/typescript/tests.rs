@@ -50,6 +50,7 @@ fn the_protocol_layer_of_the_sdk_is_up_to_date() {
             "callboard/options/v1/permission.proto",
             "callboard/gateway/v1/gateway.proto",
             "callboard/host/v1/host.proto",
+            "callboard/host/v1/workflow.proto",
             "callboard/control/v1/access.proto",
             "callboard/control/v1/control.proto",
             "callboard/control/v1/dead_letters.proto",
