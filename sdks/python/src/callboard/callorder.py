@@ -65,6 +65,12 @@ class QueueSlot:
         `CallError` if the client is closed.
         """
         order = self._order
+        resuming = self._queue.resuming
+        if self._may_send and resuming and self._call.sends == 1:
+            # A new call must not overtake those that the queue has just released.
+            resuming.add(self._call)
+            await asyncio.sleep(0)
+            self._resume()
         while not self._may_send and not order.closed:
             waiter = self._waiter = order.loop.create_future()
             timer = order.loop.call_at(deadline, _wake, waiter)
@@ -74,11 +80,10 @@ class QueueSlot:
             finally:
                 order.waiters.discard(waiter)
                 timer.cancel()
+                self._waiter = None
             if not self._may_send:
                 break
-            if self._queue.pin.blocked():  # the stream was retired before this task resumed
-                self._may_send = False
-                self.refused(0.0)
+            self._resume()
         if order.closed:
             raise client_closed()
         may_send, self._may_send = self._may_send, False
@@ -97,6 +102,7 @@ class QueueSlot:
         queue = self._queue
         queues = self._order.queues
         (queue.answered if answered else queue.abandoned)(self._call)
+        queue.resuming.discard(self._call)
         self.pin = None
         self._request.ClearField("after_request_id")
         if not queue.size and queues.get(self._name) is queue:
@@ -106,7 +112,14 @@ class QueueSlot:
         self._request.after_request_id = after_request_id
         self._may_send = True
         if self._waiter is not None:
+            self._queue.resuming.add(self._call)
             _wake(self._waiter)
+
+    def _resume(self) -> None:
+        self._queue.resuming.discard(self._call)
+        if self._queue.pin.blocked():  # the stream was retired before this task resumed
+            self._may_send = False
+            self.refused(0.0)
 
 
 def _wake(waiter: asyncio.Future[None]) -> None:

@@ -77,6 +77,8 @@ class CallQueue:
     def __init__(self, clock: Clock) -> None:
         self.size = 0
         self.pin = Pin()
+        #: The calls that may be sent, but whose tasks have not resumed yet.
+        self.resuming: set[QueuedCall] = set()
         self._clock = clock
         #: The oldest call of each request id.
         self._by_id: dict[str, QueuedCall] = {}
