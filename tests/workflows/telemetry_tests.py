@@ -66,7 +66,8 @@ def test_the_metrics_count_each_run_and_failed_attempt_once(own):
     blocked = own.start(THROW)
     blocked.blocked()
     blocked.call("terminate")
-    text = request(f"http://{own.node.started['adminAddress']}/metrics")[1].decode()
+    metrics = request(f"http://{own.node.started['adminAddress']}/metrics")[1].decode()
+    text = "\n".join(line for line in metrics.splitlines() if 'workflow="Script"' in line)
     runs = dict(re.findall(r'callboard_workflow_runs_total\{.*status="(\w+)".* (\d+)', text))
     once = dict.fromkeys(["completed", "failed", "blocked", "terminated"], "1")
     assert runs == {"running": "3", "cancelled": "0", **once}
