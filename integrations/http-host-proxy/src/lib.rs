@@ -124,11 +124,7 @@ impl Proxy {
             tracing::info!("health checks are served on {address}");
             health = Some(socket);
         }
-        let (mut listener, mut address) = bind(settings.listen).await?;
-        // The operating system may choose the free port on which the endpoint is about to listen.
-        if settings.listen.port() == 0 && address.to_string() == settings.endpoint.address() {
-            (listener, address) = bind(settings.listen).await?;
-        }
+        let (listener, address) = bind(settings.listen).await?;
         tracing::info!("the proxy for {} listens on {address}", settings.endpoint);
         Ok(match &settings.dialect {
             Dialect::Json { callback_url } => {

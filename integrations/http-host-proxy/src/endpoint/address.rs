@@ -1,10 +1,13 @@
 //! The URL of an endpoint.
 
-use std::{fmt, net::TcpListener, str::FromStr};
+use std::{fmt, net::TcpListener, ops::Range, str::FromStr};
 
 use url::{Host, Position, Url};
 
 use crate::Error;
+
+/// The ports to choose from. The operating system could give an ephemeral port to another socket while the endpoint starts.
+const PORTS: Range<u16> = 12_000..15_000;
 
 /// A validated `http` or `https` URL. It is displayed without its query, where some platforms put an access key.
 #[derive(Clone, Debug)]
@@ -41,7 +44,12 @@ impl HttpUrl {
     pub fn with_free_port(mut self) -> Result<Self, Error> {
         if self.port() == 0 {
             let address = self.address();
-            let bound = TcpListener::bind(&address).and_then(|listener| listener.local_addr());
+            let host = self.0.host_str().unwrap_or_default();
+            let bind = |port: u16| TcpListener::bind(format!("{host}:{port}"))?.local_addr();
+            // Proxies that start together must not try the same port.
+            let first = std::process::id() as usize % PORTS.len();
+            let mut candidates = PORTS.cycle().skip(first).take(16);
+            let bound = candidates.find_map(|port| bind(port).ok()).map_or_else(|| bind(0), Ok);
             let port = bound.map_err(|source| Error::Listen { address, source })?.port();
             self.0.set_port(Some(port)).expect("an HTTP URL can have a port");
         }
@@ -105,6 +113,15 @@ mod tests {
         for text in ["8080", ":8080", " 127.0.0.1:8080\r", "HTTP://0.0.0.0:8080/"] {
             assert_eq!(text.parse::<HttpUrl>().unwrap().to_string(), "http://127.0.0.1:8080");
         }
+    }
+
+    #[test]
+    fn a_chosen_port_is_neither_ephemeral_nor_in_use() {
+        let choose = || "127.0.0.1:0".parse::<HttpUrl>().unwrap().with_free_port().unwrap();
+        let first = choose();
+        let _listener = TcpListener::bind(first.address()).unwrap();
+        assert!(first.port() < 32_768);
+        assert_ne!(choose().port(), first.port());
     }
 
     #[test]
