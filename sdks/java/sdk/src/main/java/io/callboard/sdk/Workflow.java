@@ -137,6 +137,8 @@ public final class Workflow<I> {
   /** Runs a part of the function on a thread of its own. */
   public <T> CompletableFuture<T> async(Callable<T> branch) {
     execution.checkOutsideStep("async");
+    // A future wraps the suspension in an exception, which a retry loop would catch forever.
+    execution.checkRunning();
     return execution.branch(branch);
   }
 

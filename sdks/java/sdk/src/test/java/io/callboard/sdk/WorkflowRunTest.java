@@ -94,6 +94,46 @@ class WorkflowRunTest {
   }
 
   @Test
+  void aSuspensionEndsALoopThatRetriesABranch() throws Exception {
+    CompletableFuture<Integer> retries = new CompletableFuture<>();
+    try (TestNode node = start((wf, retriesMax) -> {
+      int count = 0;
+      try {
+        while (count < retriesMax) {
+          Workflow<Integer> scope = wf.scope("try-" + count);
+          try {
+            return wf.async(() -> scope.signal(GO)).join();
+          } catch (Exception e) {
+            count++;
+          }
+        }
+        return 0;
+      } finally {
+        retries.complete(count);
+      }
+    })) {
+      node.client().workflow(TYPE, "a").start(100);
+      assertEquals(1, retries.get());
+    }
+  }
+
+  /** Jackson can write this class, but has no constructor with which to read it. */
+  static final class Receipt {
+    public final int total;
+
+    Receipt(int net, int tax) {
+      total = net + tax;
+    }
+  }
+
+  @Test
+  void aStepResultThatCannotBeReadIsNotStored() {
+    try (TestNode node = start((wf, net) -> wf.step("pay", Receipt.class, step -> new Receipt(net, 1)).total)) {
+      assertEquals("INVALID_STEP_RESULT", assertThrows(CallException.class, () -> node.client().workflow(TYPE, "a").run(5)).reason());
+    }
+  }
+
+  @Test
   void aCancellationReachesTheTokenOfAStep() throws Exception {
     CountDownLatch running = new CountDownLatch(1);
     CompletableFuture<Integer> stopped = new CompletableFuture<>();

@@ -9,6 +9,7 @@ import io.callboard.sdk.Codec;
 import io.callboard.sdk.StepContext;
 import io.callboard.sdk.Workflow;
 import io.callboard.type.v1.CallError;
+import io.callboard.type.v1.Payload;
 import java.util.Objects;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.Future;
@@ -65,7 +66,10 @@ record StepRunner<T>(WorkflowExecution execution, String name, Codec<T> codec, W
 
   private StepReport success(T value) {
     try {
-      return StepReport.newBuilder().setValue(execution.encode(codec, value)).build();
+      Payload payload = execution.encode(codec, value);
+      // A codec may write a class that it cannot read. Storing such a result would block the run.
+      codec.decode(payload);
+      return StepReport.newBuilder().setValue(payload).build();
     } catch (RuntimeException | StackOverflowError e) {
       return StepReport.newBuilder().setInvalidResult(Objects.requireNonNullElse(e.getMessage(), e.toString())).build();
     }

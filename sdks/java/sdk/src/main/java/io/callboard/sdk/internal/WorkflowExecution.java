@@ -234,7 +234,8 @@ public final class WorkflowExecution {
     return Wire.actionError(new ActorError(ErrorCode.INTERNAL, "ACTION_ERROR", text.substring(0, Math.min(text.length(), MESSAGE_LENGTH_MAX))).asCrash());
   }
 
-  void checkRunning() {
+  /** Releases the current thread if the execution has ended. */
+  public void checkRunning() {
     if (ended) {
       throw new Suspended();
     }
