@@ -76,6 +76,7 @@ func (x *execution) finish(value *Payload, cause error) (*hostv1.TurnResult, err
 	finish := new(hostv1.WorkflowFinish)
 	result := &hostv1.TurnResult{Outcome: &hostv1.TurnResult_Reply{Reply: value}}
 	if cause != nil {
+		x.logUnexpected("the workflow function failed", cause)
 		failure, stack := describeFailure(cause)
 		finish.Outcome = &hostv1.WorkflowFinish_Exception{Exception: failure}
 		if declared, _ := errors.AsType[*Error](cause); declared != nil {
@@ -86,6 +87,18 @@ func (x *execution) finish(value *Payload, cause error) (*hostv1.TurnResult, err
 	}
 	_, err := x.request(&hostv1.WorkflowRequest{Request: &hostv1.WorkflowRequest_Finish{Finish: finish}})
 	return result, err
+}
+
+// logUnexpected logs the error of a function or a step, unless it is an *Error.
+func (x *execution) logUnexpected(message string, err error, details ...any) {
+	if declared, _ := errors.AsType[*Error](err); declared != nil {
+		return
+	}
+	details = append(details, "error", clip(fmt.Sprint(err), errorBytesMax))
+	if panicked, ok := errors.AsType[panicError](err); ok {
+		details = append(details, "stack", panicked.stack)
+	}
+	x.turn.executor.logger.With("type", x.turn.Self().Type, "key", x.turn.Key()).Error(message, details...)
 }
 
 // describeFailure converts the error of a function or a step. The error of an operation stays unchanged.

@@ -110,6 +110,9 @@ func (x *execution) attempt(name string, attempt *hostv1.StepAttempt, body stepB
 			if running.err == nil {
 				return running.value
 			}
+			if ctx.Err() == nil { // an error is the usual response to an abort
+				x.logUnexpected("the step failed", running.err, "step", name, "attempt", attempt.Number)
+			}
 			failure, stack := describeFailure(running.err)
 			span.SetStatus(codes.Error, failure.Message)
 			return &hostv1.StepReport{Outcome: &hostv1.StepReport_Error{Error: failure}, StackTrace: stack}

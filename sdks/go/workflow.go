@@ -52,18 +52,25 @@ func (wf *Workflow) sleep(name string, sleep *hostv1.SleepOperation) (time.Time,
 }
 
 // Wait waits for the signal. The operation has the signal's name, so use a scope to wait again.
-func (s Signal[T]) Wait(wf *Workflow) (T, error) { return operationResult[T](s.wait(wf, nil)) }
+func (s Signal[T]) Wait(wf *Workflow) (T, error) { return s.value(s.wait(wf, nil)) }
 
 // WaitFor is like Wait, but has a timeout. With 0, it takes only a signal that has already arrived.
 func (s Signal[T]) WaitFor(wf *Workflow, timeout time.Duration) (value T, received bool, err error) {
 	response, err := s.wait(wf, new(millis(timeout)))
-	value, err = operationResult[T](response, err)
+	value, err = s.value(response, err)
 	return value, err == nil && response.GetTimedOut() == nil, err
 }
 
 func (s Signal[T]) wait(wf *Workflow, timeoutMs *uint64) (*hostv1.WorkflowResponse, error) {
 	signal := &hostv1.SignalOperation{Signal: s.signal, TimeoutMs: timeoutMs}
 	return wf.request(s.signal, &hostv1.WorkflowRequest{Request: &hostv1.WorkflowRequest_Signal{Signal: signal}}, nil)
+}
+
+func (s Signal[T]) value(response *hostv1.WorkflowResponse, err error) (T, error) {
+	if err != nil {
+		return *new(T), err
+	}
+	return decode[T](s.name, response.GetValue())
 }
 
 // Invocation describes a workflow's call to an actor, or its start of a child.

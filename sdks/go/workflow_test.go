@@ -4,6 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -99,6 +103,43 @@ func TestAPanicRetriesAStepButBlocksARun(t *testing.T) {
 		}
 	}
 	equal(t, attempts, []string{"Error", "Unset"})
+}
+
+func TestTheHostLogsOnlyUnexpectedWorkflowErrors(t *testing.T) {
+	file, err := os.Create(filepath.Join(t.TempDir(), "log"))
+	ok(t, err)
+	defer file.Close()
+	node := callboardtest.Start(t)
+	node.Config.Logger = slog.New(slog.NewTextHandler(file, nil))
+	node.Deploy(onboard.Define(func(wf *callboard.Workflow, _ string) (string, error) {
+		options := callboard.StepOptions[int]{Retry: callboard.RetryPolicy{Pause: time.Millisecond}}
+		_, _ = callboard.StepWith(wf, "pay", options, func(ctx *callboard.StepContext) (int, error) {
+			if ctx.Attempt == 1 {
+				return 0, errors.New("offline")
+			}
+			return 0, callboard.Errorf(codes.Aborted, "DECLINED", "declined")
+		})
+		panic("bug")
+	}))
+	_, err = onboard.Run(t.Context(), node.Client, "k", "")
+	failsWith(t, err, "RUN_BLOCKED")
+	log, err := os.ReadFile(file.Name())
+	ok(t, err)
+	for text, want := range map[string]bool{"step=pay attempt=1 error=offline": true, `"panic: bug" stack=`: true, "declined": false} {
+		if strings.Contains(string(log), text) != want {
+			t.Errorf("logging of %q should be %t:\n%s", text, want, log)
+		}
+	}
+}
+
+func TestTheErrorOfAMistypedSignalNamesTheSignal(t *testing.T) {
+	node := callboardtest.Start(t, onboard.Define(func(wf *callboard.Workflow, _ string) (string, error) {
+		return callboard.NewSignal[string]("Onboard", "plan").Wait(wf)
+	}))
+	call(t, node.Client, onboard.Start, "")
+	call(t, node.Client, callboard.NewSignal[int]("Onboard", "plan").Action, 1)
+	_, err := onboard.Result(t.Context(), node.Client, "k")
+	failsWith(t, err, "signal.plan")
 }
 
 func TestAnActorStartsARunWithMessages(t *testing.T) {
