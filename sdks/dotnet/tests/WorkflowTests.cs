@@ -48,6 +48,36 @@ internal static class WorkflowTests
         Equal("r", exits.Single());
     }
 
+    public static async Task AnAggregateExceptionFailsARunUnlessItContainsABug()
+    {
+        await using var node = await TestNode.StartAsync(new ActorHost { Log = _ => { } }.Add<Payroll>());
+        await Throws<ActorException>("DECLINED", () => node.Client.Workflow(Payroll.Ref, "a").RunAsync(["ada", "bob"]));
+        await Throws<CallboardException>("RUN_BLOCKED", () => node.Client.Workflow(Payroll.Ref, "b").RunAsync(["ada", ""]));
+    }
+
+    public static async Task OnlyAnUnexpectedExceptionOfAStepIsLogged()
+    {
+        List<string> warnings = [];
+        await using var node = await TestNode.StartAsync(new ActorHost { Log = warnings.Add }.Add<Payroll>());
+        await Throws<CallboardException>("", () => node.Client.Workflow(Payroll.Ref, "a").RunAsync(["ada"]));
+        Contains("The bank is offline.", warnings.Single());
+    }
+
+    private sealed class Payroll : Workflow<string[], int>
+    {
+        public static readonly WorkflowRef<string[], int> Ref = RefOf<Payroll>();
+
+        public override async Task<int> RunAsync(WorkflowContext wf, string[] input)
+        {
+            var payments = Task.WhenAll(input.Select(async name => await wf.StepAsync($"pay-{name[0]}", PayAsync)));
+            await Task.WhenAny(payments);
+            throw payments.Exception!;
+        }
+
+        private static Task PayAsync(StepAttempt attempt) =>
+            throw (attempt.Number == 1 ? new IOException("The bank is offline.") : new ActorException("DECLINED", "The bank declined."));
+    }
+
     private sealed class Wallet : Actor<int>
     {
         [Action]

@@ -77,7 +77,7 @@ internal sealed class Execution(Turn turn, Callbacks callbacks, Action<string, E
     {
         using var abort = CancellationTokenSource.CreateLinkedTokenSource(callbacks.Token);
         var attempt = new StepAttempt(order.Number, order.IdempotencyKey, abort.Token);
-        var report = Task.Run(() => ReportAsync(body, attempt));
+        var report = Task.Run(() => ReportAsync(name, body, attempt));
         await ObserveAsync(report.WaitAsync(WatchDelay));
         if (!report.IsCompleted && RequestAsync(name, "watch", new { }) is var watch && await Task.WhenAny(report, watch) == watch)
         {
@@ -106,6 +106,10 @@ internal sealed class Execution(Turn turn, Callbacks callbacks, Action<string, E
         {
             finish["failure"] = result.Error = Failure.Of(error);
         }
+        catch (AggregateException error) when (error.Flatten().InnerExceptions is [var first, ..] all && all.All(it => it is CallboardException))
+        {
+            finish["failure"] = result.Error = Failure.Of(first);
+        }
         catch (Exception error)
         {
             log("The workflow threw an exception.", error);
@@ -115,7 +119,7 @@ internal sealed class Execution(Turn turn, Callbacks callbacks, Action<string, E
         return result;
     }
 
-    private async Task<object> ReportAsync<T>(Func<StepAttempt, Task<T>> body, StepAttempt attempt)
+    private async Task<object> ReportAsync<T>(string name, Func<StepAttempt, Task<T>> body, StepAttempt attempt)
     {
         InStep.Value = true;
         var hasReturned = false;
@@ -127,6 +131,10 @@ internal sealed class Execution(Turn turn, Callbacks callbacks, Action<string, E
         }
         catch (Exception error)
         {
+            if (error is not CallboardException && !attempt.CancellationToken.IsCancellationRequested)
+            {
+                log($"The step {JsonSerializer.Serialize(name)} threw an exception.", error);
+            }
             return hasReturned ? new { InvalidResult = error.Message } : new { Error = Failure.Of(error) };
         }
     }
