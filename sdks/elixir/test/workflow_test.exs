@@ -48,6 +48,16 @@ defmodule Callboard.WorkflowTest do
       sleep!(wf, :pause, Duration.new!(day: 1))
     end
 
+    def run(wf, "offline") do
+      opts = [retry: [attempts_max: 1], undo: fn -> notify(:undone) end]
+      step!(wf, :pay, fn -> {:error, :econnrefused} end, opts)
+    end
+
+    def run(wf, "crash"),
+      do: step!(wf, :pay, fn -> {:error, :nxdomain} end, retry: [attempts_max: 1])
+
+    def run(wf, "typed signal"), do: signal!(wf, :approved, as: :integer)
+
     def run(wf, "trapping") do
       Process.flag(:trap_exit, true)
       notify({:running, self()})
@@ -82,6 +92,24 @@ defmodule Callboard.WorkflowTest do
   test "the error of a linked task fails the run" do
     assert {:error, %Error{reason: "REFUSED"}} = Run.run({Flow, "r"}, "failing task")
     assert_received {:undo, 1}
+  end
+
+  test "a compensation may take no arguments" do
+    {:ok, _started} = Run.start({Flow, "r"}, "offline")
+    assert_receive :undone
+  end
+
+  test "an unexpected error of a step is logged, and says where its details are" do
+    {{:error, error}, log} = ExUnit.CaptureLog.with_log(fn -> Run.run({Flow, "r"}, "crash") end)
+    assert log =~ ~r/the step "pay" of the run "r" \(attempt 1\) failed\n.*:nxdomain/
+    assert error.message =~ "callboard workflows describe"
+  end
+
+  test "the error of a mistyped signal names the signal" do
+    {:ok, _started} = Run.start({Flow, "r"}, "typed signal")
+    :ok = Run.signal({Flow, "r"}, :approved, "yes")
+    assert {:error, %Error{reason: "RUN_BLOCKED", message: message}} = Run.result({Flow, "r"})
+    assert message =~ "signal.approved must be"
   end
 
   test "killing a task stops its step", %{kit: kit} do

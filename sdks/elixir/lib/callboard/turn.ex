@@ -39,11 +39,20 @@ defmodule Callboard.Turn do
     end
   end
 
-  @doc "Returns the result for an uncaught exception."
-  @spec exception(:error | :exit | :throw, term(), Exception.stacktrace()) :: %{error: map()}
-  def exception(kind, reason, stack) do
-    error = %Error{kind: :exception, code: :internal, message: summary(kind, reason, stack)}
+  @doc "Returns the result for an uncaught exception. The CLI's `command` shows its details."
+  @spec exception(:error | :exit | :throw, term(), Exception.stacktrace(), String.t()) ::
+          %{error: map()}
+  def exception(kind, reason, stack, command) do
+    message = summary(kind, reason, stack, command)
+    error = %Error{kind: :exception, code: :internal, message: message}
     failure(error, Exception.format(kind, reason, stack))
+  end
+
+  @doc "Logs the error from `exception/4`."
+  @spec log_exception(String.t(), map()) :: :ok
+  def log_exception(label, %{"stack_trace" => trace}) do
+    # The prefix keeps a caller's text from forging a log line.
+    Logger.error(String.replace("#{label} failed\n#{trace}", "\n", "\n  | "))
   end
 
   defp abort(pid, monitor, message) do
@@ -104,7 +113,7 @@ defmodule Callboard.Turn do
     {:ok, State.read!(type, turn, unknown)}
   catch
     kind, reason ->
-      message = "cannot read the state: #{summary(kind, reason, __STACKTRACE__)}"
+      message = "cannot read the state: #{summary(kind, reason, __STACKTRACE__, "failures")}"
       trace = Exception.format(kind, reason, __STACKTRACE__)
       failure(Error.platform(:internal, "STATE_UNREADABLE", message), trace)
   end
@@ -159,10 +168,9 @@ defmodule Callboard.Turn do
     do: failure(Error.platform(:invalid_argument, "INVALID_ARGUMENT_PAYLOAD", message))
 
   defp crashed(turn, kind, reason, stack) do
-    trace = printable(Exception.format(kind, reason, stack))
-    # The prefix keeps a caller's text from forging a log line.
-    Logger.error(String.replace("#{label(turn)} failed\n#{trace}", "\n", "\n  | "))
-    JSON.encode(exception(kind, reason, stack))
+    result = exception(kind, reason, stack, "failures")
+    log_exception(label(turn), result.error)
+    JSON.encode(result)
   end
 
   defp failure(error, trace \\ nil),
@@ -170,17 +178,17 @@ defmodule Callboard.Turn do
 
   # Callers receive this line. Exceptions such as MatchError would print the state, so only a
   # literal message is passed on.
-  defp summary(:error, reason, stack) do
+  defp summary(:error, reason, stack, command) do
     case Exception.normalize(:error, reason, stack) do
       %{message: text} = error when is_binary(text) and not is_map_key(error, :term) ->
         text |> printable() |> String.split("\n") |> hd()
 
       %module{} ->
-        "uncaught #{inspect(module)}; see `callboard failures`"
+        "uncaught #{inspect(module)}; see `callboard #{command}`"
     end
   end
 
-  defp summary(kind, _reason, _stack), do: "uncaught #{kind}; see `callboard failures`"
+  defp summary(kind, _reason, _stack, command), do: "uncaught #{kind}; see `callboard #{command}`"
 
   defp printable(text) do
     text

@@ -43,7 +43,7 @@ defmodule Callboard.Workflow do
   An aborted attempt receives the exit signal `:shutdown`, and is killed 5 seconds later.
 
     * `:as` - the `t:Callboard.Struct.type/0` of the result.
-    * `:undo` - the compensation. It receives the result or `nil`, and optionally the attempt.
+    * `:undo` - the compensation. Its optional arguments are the result or `nil`, and the attempt.
     * `:retry` - with `:attempts_max`, `:pause`, `:pause_max` and `:reasons`.
     * `:timeout`, `:limit` - for each attempt; see `limit!/3`.
   """
@@ -52,7 +52,13 @@ defmodule Callboard.Workflow do
     {own, settings} = Keyword.split(opts, [:as, :undo])
     step = Definition.manifest(settings, [:retry, :timeout, :limit])
     undo = own[:undo] && (&undo_step(wf, &1, own))
-    run = &Outcome.report(fn -> invoke(body, [], &1) end, own[:as], wf.value_bytes_max)
+    label = "the step #{inspect("#{wf.prefix}#{name}")} of the run #{inspect(wf.id)}"
+
+    run = fn attempt ->
+      label = "#{label} (attempt #{attempt.number})"
+      Outcome.report(fn -> invoke(body, [attempt]) end, label, own[:as], wf.value_bytes_max)
+    end
+
     wf |> request!(name, %{step: step}, body: run, undo: undo) |> value!(own[:as])
   end
 
@@ -76,7 +82,10 @@ defmodule Callboard.Workflow do
     opts = Keyword.validate!(opts, [:timeout, :as])
     timeout = if opts[:timeout] not in [nil, :infinity], do: duration!(opts[:timeout])
     response = request!(wf, name, %{signal: %{signal: to_string(name), timeout_ms: timeout}})
-    if response["timed_out"], do: :timeout, else: {:ok, value!(response, opts[:as])}
+
+    if response["timed_out"],
+      do: :timeout,
+      else: {:ok, value!(response, opts[:as], "signal.#{name}")}
   end
 
   @doc """
@@ -156,21 +165,22 @@ defmodule Callboard.Workflow do
   end
 
   defp undo_call(wf, order, opts) do
-    {actor, request} = opts[:undo].(result!(order, opts[:as]))
+    {actor, request} = invoke(opts[:undo], [result!(order, opts[:as])])
     call!(%{wf | prefix: ""}, order["name"], actor, request, Keyword.take(opts, [:system]))
   end
 
   defp undo_step(wf, order, opts) do
     step!(%{wf | prefix: ""}, order["name"], fn attempt ->
-      Outcome.unwrap!(invoke(opts[:undo], [result!(order, opts[:as])], attempt))
+      Outcome.unwrap!(invoke(opts[:undo], [result!(order, opts[:as]), attempt]))
       nil
     end)
   end
 
-  defp invoke(fun, arguments, _attempt) when is_function(fun, length(arguments)),
-    do: apply(fun, arguments)
-
-  defp invoke(fun, arguments, attempt), do: apply(fun, arguments ++ [attempt])
+  # Passes as many of the arguments as the function takes.
+  defp invoke(fun, arguments) do
+    {:arity, arity} = Function.info(fun, :arity)
+    apply(fun, Enum.take(arguments, arity))
+  end
 
   defp wait!(wf, name, fields) do
     request!(wf, name, fields)
@@ -183,6 +193,9 @@ defmodule Callboard.Workflow do
   end
 
   defp result!(order, type), do: if(order["completed"], do: value!(order, type))
-  defp value!(response, type), do: JSON.load!(response["value"], "result", type || :any)
+
+  defp value!(response, type, root \\ "result"),
+    do: JSON.load!(response["value"], root, type || :any)
+
   defp duration!(time), do: Milliseconds.due!(delay: time).delay_ms
 end

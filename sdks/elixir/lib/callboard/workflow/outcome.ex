@@ -44,12 +44,17 @@ defmodule Callboard.Workflow.Outcome do
   def unwrap!({:error, reason}), do: :erlang.error({:error, reason})
   def unwrap!(value), do: value
 
-  @doc "Runs the body of a step, and returns its report."
-  @spec report((-> term()), term(), pos_integer()) :: map()
-  def report(body, type, limit) do
+  @doc "Runs the body of a step, and returns its report. `label` names the attempt in the log."
+  @spec report((-> term()), String.t(), term(), pos_integer()) :: map()
+  def report(body, label, type, limit) do
     case capture(fn -> unwrap!(body.()) end) do
-      {:ok, value} -> %{value: dump!(value, "result", type, limit)}
-      raised -> %{error: elem(error(raised), 1)}
+      {:ok, value} ->
+        %{value: dump!(value, "result", type, limit)}
+
+      raised ->
+        {kind, error} = error(raised)
+        if kind == :exception, do: Turn.log_exception(label, error)
+        %{error: error}
     end
   rescue
     error -> %{invalid_result: Exception.message(error)}
@@ -64,7 +69,8 @@ defmodule Callboard.Workflow.Outcome do
   def error({:exit, {reason, {Task, _function, _arguments}}, stack}),
     do: error({:exit, reason, stack})
 
-  def error({kind, reason, stack}), do: {:exception, Turn.exception(kind, reason, stack).error}
+  def error({kind, reason, stack}),
+    do: {:exception, Turn.exception(kind, reason, stack, "workflows describe -o json").error}
 
   @spec dump!(term(), String.t(), term(), pos_integer()) :: term()
   def dump!(value, name, type, limit),
