@@ -34,10 +34,17 @@ const Sweep = defineWorkflow({
     await wf.restart(0);
   },
 });
+const Upload = defineWorkflow({
+  name: "Upload",
+  async run(wf, _: null) {
+    await wf.limit("slot", { key: "disk", concurrency: 1 });
+    await wf.child("clean", Sweep, 0);
+  },
+});
 
 const node = await Node.start();
 const site = await siteOf(node);
-const stopHost = await node.host([], { workflows: [Order, Shipment, Sweep] });
+const stopHost = await node.host([], { workflows: [Order, Shipment, Sweep, Upload] });
 
 async function start(page: Page, type: string, key: string, input = "null"): Promise<void> {
   await node.cli("invoke", `${type}/${key}`, "start", "-d", input);
@@ -60,12 +67,18 @@ story("the list follows the runs of a status", async (page) => {
   await page.getByLabel("Status").selectOption("Any");
   await choose(page.getByRole("link", { name: "a&b" }));
   await sees(panel(page, "Run"), "the run was terminated");
+  await open(page, site, "workflows", { status: "running" });
+  await sees(page, "No runs match.");
+  await page.getByLabel("Run id").fill("a&b");
+  await page.getByRole("link", { name: "Open", exact: true }).click();
+  await sees(panel(page, "Run"), "the run was terminated");
 });
 
 story("the timeline shows attempts, exact values and related runs, and follows a signal", async (page) => {
   await start(page, "Order", "o1", "9007199254740993");
   await sees(panel(page, "Waiting for"), "signal approved");
   const timeline = panel(page, "Timeline");
+  await sees(timeline, "Duration");
   await choose(button(timeline, "run"));
   await sees(panel(page, "Operation"), "9007199254740993");
   await choose(button(timeline, "step charge"));
@@ -80,7 +93,18 @@ story("the timeline shows attempts, exact values and related runs, and follows a
   await signal(page, "approved", "{");
   await sees(page, "INVALID_ARGUMENT");
   await signal(page, "approved", '"by ann"');
-  await sees(panel(page, "Run"), "by ann");
+  await sees(panel(page, "Run"), /Result.*by ann.*Input.*9007199254740993/s);
+});
+
+story("a waiting run links to its child, or to the limit with its holders", async (page) => {
+  const peer = panel(page, "Waiting for").getByRole("link");
+  await start(page, "Upload", "holder");
+  await choose(peer.filter({ hasText: "child clean" }));
+  await sees(panel(page, "Waiting for"), "signal again");
+  await counts(peer, 0);
+  await start(page, "Upload", "second");
+  await choose(peer.filter({ hasText: "limit slot" }));
+  await sees(panel(page, "State"), /"holder"/);
 });
 
 story("an operator retries, forks and cancels a run", async (page) => {
@@ -116,6 +140,9 @@ story("the page explains why a run does not continue", async (page) => {
   world.hasBug = true;
   await start(page, "Order", "o3");
   for (const text of ["EXCEPTION", "a typo", "workflows.test"]) await sees(panel(page, "Run"), text);
+  await open(page, site, "overview");
+  await sees(panel(page, "Alerts"), "Runs of Order fail or are blocked");
+  await page.goBack();
   await stopHost();
   await sees(page, "No host is connected.");
   await open(page, site, "run", { type: "Order", key: "unknown" });

@@ -87,7 +87,7 @@ export function alertsOf(sources: Sources): Alert[] {
     // An invalid argument is only a warning, because any caller can send one. It is not ignored, because the cause may
     // be an incompatible deployment.
     const refused = !error?.fromActor && error?.reason === "INVALID_ARGUMENT_PAYLOAD";
-    const title = `${type}.${action} ${refused ? "refused an argument" : "fails"}`;
+    const title = action === "$execute" ? `Runs of ${type} fail or are blocked` : `${type}.${action} ${refused ? "refused an argument" : "fails"}`;
     add(refused ? "warn" : "bad", title, gist(error), link("type", { type, action }));
   }
   const connectors = sources.connectors.data?.all.filter(({ system }) => system === route.system) ?? [];

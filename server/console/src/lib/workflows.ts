@@ -39,7 +39,7 @@ export interface Run {
   status: string;
   startedAt: number;
   finishedAt?: number;
-  waiting?: (Operation & { state: string; dueAt?: number; lastError?: string })[];
+  waiting?: (Operation & { state: string; dueAt?: number; lastError?: string; peer?: Address })[];
   blocked?: Failure & { exception?: Failure; retryAt?: number };
   error?: Failure;
   result?: string;

@@ -60,7 +60,8 @@
       </Facts>
       <RunValue error={run.blocked} />
       <RunValue error={run.blocked?.exception} />
-      <RunValue value={run.result} error={run.error} />
+      <RunValue title="Result" value={run.result} error={run.error} />
+      <RunValue title="Input" value={run.journal[0]?.value} />
     </div>
   </Panel>
   {#if !run.finishedAt}
@@ -72,7 +73,10 @@
       {/snippet}
       <Table columns={[["Operation", 20], ["Status", 8], ["Due", 10], ["Last error"]]} rows={run.waiting} key={({ name }) => name} source={polled} empty="No operation is in progress.">
         {#snippet cells(wait)}
-          <td><Text text="{wait.kind} {wait.name}{wait.target && wait.target !== wait.name ? ` (${wait.target})` : ''}" /></td>
+          {const text = $derived(`${wait.kind} ${wait.name}${wait.target && wait.target !== wait.name ? ` (${wait.target})` : ""}`)}
+          <td>
+            {#if wait.peer}<a href={link(wait.kind === "child" ? "run" : "actor", wait.peer)}><Text {text} /></a>{:else}<Text {text} />{/if}
+          </td>
           <td><Text text={CAUSES[wait.state] ?? wait.state} /></td>
           <td class="dim">{moment(wait.dueAt ?? 0)}</td>
           <td><Text text={wait.lastError} /></td>

@@ -39,6 +39,8 @@
 <div class="filters">
   <Field name="type" label="Workflow" value={type} options={names?.map(option)} />
   <Field name="status" label="Status" options={[["", "Any"], ...Object.keys(STATUSES).map(option)]} />
+  <Field name="key" label="Run id" />
+  {#if type && route.get("key")}<a class="button" href={link("run", { type, key: route.get("key") })}>Open</a>{/if}
 </div>
 <Panel title="Runs" class="tall" note="Newest first">
   {#snippet tools()}<Pager {pages} next={page?.nextCursor ?? ""} />{/snippet}

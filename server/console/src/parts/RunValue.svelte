@@ -5,11 +5,12 @@
   import Refusal from "./Refusal.svelte";
   import Value from "./Value.svelte";
 
-  const { value, error }: { value?: string; error?: Failure } = $props();
+  const { title, value, error }: { title?: string; value?: string; error?: Failure } = $props();
   // Every refresh replaces the run. An unchanged text must not be decoded again.
   const text = $derived(value);
 </script>
 
 {#if error}<Refusal problem={error} />{/if}
 {#if error?.stackTrace}<Code text={error.stackTrace} colours={false} />{/if}
+{#if text && title}<h3>{title}</h3>{/if}
 {#if text}<Value payload={payloadOf(text)} />{/if}

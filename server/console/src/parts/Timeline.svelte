@@ -36,7 +36,7 @@
 <Panel title="Timeline" class="capped" note="{count(run.journal.length)} of {count(run.entries)} entries loaded">
   {#snippet tools()}<Pager {pages} next={page.next} />{/snippet}
   <Table
-    columns={[["Operation", 20], ["Status", 8], ["Attempts", 5, "num"], ["For", 6, "num"], [`${moment(from)} to ${moment(to)}`]]}
+    columns={[["Operation", 20], ["Status", 8], ["Attempts", 5, "num"], ["Duration", 6, "num"], [`${moment(from)} to ${moment(to)}`]]}
     rows={page.rows}
     key={({ id }) => id}
     {selected}
