@@ -268,6 +268,22 @@ tests:
         exp_samples:
           - { labels: '{alertname="CallboardStateNearLimit", job="callboard", system="shop", type="Cart"}', value: 1 }
 
+  - name: runs are blocked for the first time or again, and others were long ago
+    interval: 1m
+    input_series:
+      - { series: 'callboard_workflow_runs_total{job="callboard", system="s", workflow="First", status="blocked"}', values: _x24 1x6 }
+      - { series: 'callboard_workflow_runs_total{job="callboard", system="s", workflow="First", status="running"}', values: 1x30 }
+      - { series: 'callboard_workflow_runs_total{job="callboard", system="s", workflow="Again", status="blocked"}', values: 1x24 2x5 }
+      - { series: 'callboard_workflow_runs_total{job="callboard", system="s", workflow="Old", status="blocked"}', values: 3x30 }
+      - { series: 'callboard_workflow_runs_total{job="callboard", system="s", workflow="Old", status="completed"}', values: 0+1x30 }
+      - { series: 'callboard_workflow_runs_total{job="callboard", system="s", workflow="Old", status="failed"}', values: _x24 1x6 }
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 30m
+        exp_samples:
+          - { labels: '{alertname="CallboardWorkflowRunsBlocked", job="callboard", system="s", workflow="First"}', value: 1 }
+          - { labels: '{alertname="CallboardWorkflowRunsBlocked", job="callboard", system="s", workflow="Again"}', value: 1 }
+
   - name: the last connector process is down or gone, and is not taken for a node
     interval: 1m
     input_series:

@@ -12,7 +12,7 @@ import { startPrometheus } from "./prometheus.js";
 import { commandsOf, dashboard, found, queries, rules, seriesOf } from "./shipped.js";
 import { Counter, type Environment, eventually, host, run, startNode } from "./fixture.js";
 
-/** Metrics that may be absent on a healthy standalone node without TLS, encryption, projections or a collector. */
+/** Metrics that may be absent on a healthy standalone node without TLS, encryption, projections, workflows or a collector. */
 const ELSEWHERE = new Set([
   "callboard_calls_given_up_total",
   "callboard_commit_failures_total",
@@ -23,6 +23,7 @@ const ELSEWHERE = new Set([
   "callboard_projection_needs_rebuild",
   "callboard_store_key_encryptions",
   "callboard_tls_certificate_expires_timestamp_seconds",
+  "callboard_workflow_runs_total",
 ]);
 
 const node = await startNode();
