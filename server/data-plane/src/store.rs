@@ -5,6 +5,7 @@
 
 mod dead_letters;
 mod log_reader;
+mod logs;
 mod read_queue;
 mod reader;
 mod writer;
@@ -15,6 +16,7 @@ use arc_swap::ArcSwapOption;
 use callboard_statestore::Error;
 use callboard_types::{CallError, ErrorKind};
 
+pub(crate) use logs::Logs;
 pub use read_queue::{InboxRead, OutboxRead, ReadJob, ReadQueue, ScanRead};
 pub use reader::Reader;
 pub use writer::{WriteJob, WriteQueue, Writer};

@@ -39,9 +39,10 @@ impl Reads {
         after: &str,
         limit: usize,
     ) -> Select<ActorSummary> {
-        use actors::Column::{Key, State, UpdatedAt};
+        use actors::Column::{Key, Outcomes, State, UpdatedAt};
         let mut query = of_type(actors::Entity, system, actor_type);
         query.columns([Key, actors::Column::Revision, UpdatedAt]).expr(size(self.0, State));
+        query.expr(Func::cust("octet_length").arg(Expr::col(Outcomes)));
         query.and_where(if after >= prefix { Key.gt(after) } else { Key.gte(prefix) });
         query.and_where(is_not_deleted()).first(limit, &[Key]);
         let template =
@@ -52,6 +53,7 @@ impl Reads {
                 revision: Revision(row.counter(1)?),
                 updated_at: Millis(row.number(2)?),
                 state_bytes: row.nullable_number(3)?.map_or(0, unsigned),
+                outcomes_bytes: row.counter(4)?,
             })
         })
     }

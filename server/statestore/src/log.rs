@@ -28,3 +28,11 @@ pub struct LogRead {
     /// The maximum number of entries.
     pub limit: usize,
 }
+
+impl LogRead {
+    /// Returns true if the entry is within the bounds.
+    #[must_use]
+    pub fn matches(&self, entry: &LogEntry) -> bool {
+        entry.position > self.after && entry.position < self.before && entry.at >= self.not_before
+    }
+}

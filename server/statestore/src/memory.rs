@@ -309,11 +309,7 @@ impl StateStore for MemoryStore {
     async fn read_log(&self, id: &ActorId, read: LogRead) -> Result<(Vec<LogEntry>, bool), Error> {
         let tables = self.tables.lock();
         let log = tables.logs.get(id).into_iter().flat_map(|log| log.range(read.after..));
-        let entries = log.map(|(_, entry)| entry.clone()).filter(|entry| {
-            entry.position > read.after
-                && entry.position < read.before
-                && entry.at >= read.not_before
-        });
+        let entries = log.map(|(_, entry)| entry.clone()).filter(|entry| read.matches(entry));
         Ok(page_with_more(entries, read.newest_first, read.limit, |entry| entry.data.len()))
     }
 

@@ -402,6 +402,8 @@ pub struct ActorSummary {
     pub revision: Revision,
     /// The size of the actor's state in bytes.
     pub state_bytes: u64,
+    /// The size of [`ActorRecord::outcomes`] in bytes.
+    pub outcomes_bytes: u64,
     /// The time of the last write.
     pub updated_at: Millis,
 }

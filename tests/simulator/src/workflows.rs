@@ -232,11 +232,10 @@ impl Simulation {
         };
         let key = unit.commit.id.key.clone();
         if !is_unknown || self.rng.chance(500) {
-            for entry in &unit.commit.log {
+            self.store.commit(unit.commit, row.filter(|_| self.bug != Some(Bug::RunWithoutRow)));
+            for entry in self.checks.on_commit(&self.store, &key) {
                 self.note(|| format!("{key}: stored {}", String::from_utf8_lossy(&entry.data)));
             }
-            self.store.commit(unit.commit, row.filter(|_| self.bug != Some(Bug::RunWithoutRow)));
-            self.checks.on_commit(&self.store, &key);
         }
         if is_unknown {
             self.note(|| format!("{key}: a commit has an unknown result"));

@@ -1,6 +1,7 @@
 //! An actor's log: its bounds, the entries that wait for a commit, and the storage format of an entry.
 //!
-//! The actor's row holds only the bounds, so the cost of a turn does not depend on the length of the log.
+//! The actor's row holds only the bounds, so the cost of a turn does not depend on the length of the log. A workflow's
+//! short log is an exception: it is *inline*, which means that the row holds all of its entries.
 
 use std::ops::Range;
 
@@ -10,6 +11,10 @@ use callboard_types::{CallError, ErrorKind, Millis, limits};
 use serde::{Deserialize, Serialize};
 
 use crate::{call::Payload, transcode::JSON};
+
+/// The maximum size of an inline log, in bytes. With the run's state, the row stays near the 2 KiB from which PostgreSQL
+/// compresses rows.
+pub(super) const INLINE_BYTES_MAX: usize = 1_400;
 
 /// The log of one activation. Its encoding is stored in the actor's row.
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -23,8 +28,12 @@ pub struct ActorLog {
     /// The number of positions that were trimmed since the last commit.
     #[serde(skip)]
     newly_trimmed: u64,
+    /// The entries that the store's log table does not have.
     #[serde(skip)]
     pending: Vec<LogEntry>,
+    /// True if `pending` is the whole log, and is stored in the actor's row.
+    #[serde(skip)]
+    is_inline: bool,
 }
 
 /// The storage format of an entry.
@@ -64,7 +73,8 @@ impl ActorLog {
     }
 
     /// Returns the positions of the entries that have not been trimmed.
-    pub(crate) fn positions(&self) -> Range<u64> {
+    #[must_use]
+    pub fn positions(&self) -> Range<u64> {
         self.trimmed + 1..self.last + 1
     }
 
@@ -110,13 +120,35 @@ impl ActorLog {
         self.trimmed = self.trimmed.max(up_to);
     }
 
+    /// Decides whether the next commit stores the log inline. Once it is too long, that commit moves it to the log table.
+    pub(crate) fn keep_inline_if_short(&mut self) {
+        self.pending.retain(|entry| entry.position > self.trimmed);
+        let bytes: usize = self.pending.iter().map(|entry| entry.data.len()).sum();
+        let is_whole = self.pending.first().is_some_and(|it| it.position == self.trimmed + 1);
+        self.is_inline = is_whole && bytes <= INLINE_BYTES_MAX;
+    }
+
+    /// Returns the entries that the actor's row holds: either all or none.
+    #[must_use]
+    pub fn inline(&self) -> &[LogEntry] {
+        if self.is_inline { &self.pending } else { &[] }
+    }
+
+    pub(crate) fn load_inline(&mut self, entries: Vec<(Millis, Bytes)>) {
+        let numbered = entries.into_iter().zip(self.positions());
+        self.pending =
+            numbered.map(|((at, data), position)| LogEntry { position, at, data }).collect();
+        self.is_inline = true;
+    }
+
     /// Returns the entries that the next commit adds, and the positions that it deletes.
     pub fn take_changes(&mut self) -> (Vec<LogEntry>, Range<u64>) {
         let deleted = match std::mem::take(&mut self.newly_trimmed) {
             0 => 0..0,
             count => self.trimmed + 1 - count..self.trimmed + 1,
         };
-        (std::mem::take(&mut self.pending), deleted)
+        let added = if self.is_inline { Vec::new() } else { std::mem::take(&mut self.pending) };
+        (added, deleted)
     }
 }
 
@@ -164,7 +196,8 @@ pub(crate) fn encode_entry(Payload { content_type, type_url, data }: Payload) ->
 }
 
 pub(crate) fn encode_json(data: Bytes) -> Bytes {
-    postcard::to_stdvec(&EntryRecord::Json(data)).expect("plain data always encodes").into()
+    let buffer = Vec::with_capacity(data.len() + 8);
+    postcard::to_extend(&EntryRecord::Json(data), buffer).expect("plain data always encodes").into()
 }
 
 /// Decodes a stored entry.

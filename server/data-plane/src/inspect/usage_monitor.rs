@@ -86,6 +86,10 @@ async fn count(
             let page = store.list(system, &of_system.view.name, "", &after, PAGE).await?;
             actors += page.len() as u64;
             bytes += page.iter().map(|actor| actor.state_bytes).sum::<u64>();
+            if of_system.definition.is_workflow() {
+                // This column holds the short journals.
+                bytes += page.iter().map(|run| run.outcomes_bytes).sum::<u64>();
+            }
             let Some(last) = page.last().filter(|_| page.len() == PAGE) else { break };
             after = last.id.key.to_string();
             tokio::time::sleep(started.elapsed() * (COUNT_SHARE - 1)).await;

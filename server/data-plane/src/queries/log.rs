@@ -4,13 +4,16 @@ use std::fmt::Write as _;
 
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use bytes::Bytes;
-use callboard_statestore::{LogEntry, LogRead, StateStore};
+use callboard_statestore::{LogEntry, LogRead};
 use callboard_types::{ActorId, CallError, ErrorKind, Millis, limits, queries::LogSettings};
 use serde::{Deserialize, Serialize};
 use serde_json::{json, value::RawValue};
 
 use crate::{
-    activation::log::decode_entry, call::Payload, catalog::TypeRuntime, store::read_error,
+    activation::log::decode_entry,
+    call::Payload,
+    catalog::TypeRuntime,
+    store::{Logs, read_error},
     transcode,
 };
 
@@ -78,7 +81,7 @@ pub(crate) fn oldest_kept(settings: LogSettings, now: Millis) -> Millis {
 /// Fails if the log ends before a follower's position. After a restore, the follower would miss the entries that get
 /// the lost positions.
 pub(super) async fn check_position(
-    store: &dyn StateStore,
+    logs: Logs<'_>,
     id: &ActorId,
     position: u64,
 ) -> Result<(), CallError> {
@@ -87,7 +90,7 @@ pub(super) async fn check_position(
     }
     let newest =
         LogRead { after: 0, before: u64::MAX, not_before: Millis(0), newest_first: true, limit: 1 };
-    let (entries, _) = store.read_log(id, newest).await.map_err(|error| read_error(&error))?;
+    let (entries, _) = logs.read(id, newest).await.map_err(|error| read_error(&error))?;
     let Some(last) = entries.first().map(|it| it.position).filter(|last| *last < position) else {
         return Ok(());
     };

@@ -32,7 +32,7 @@ use crate::{
     derived::document,
     metrics::{QUERY_SCANNED_TOTAL, READ_SECONDS, READS_TOTAL},
     router::{Router, not_synced},
-    store::{off_thread, off_thread_if_large, read_error},
+    store::{Logs, off_thread, off_thread_if_large, read_error},
 };
 
 /// How long a query waits for a build. The indexes of a small type are then usable right after its host has started.
@@ -190,11 +190,11 @@ impl Runner {
         let range = LogRange::parse(&read.argument)?
             .to_read(actor_type.queries.log, self.router.clock().advanced_now());
         on_topics(vec![Topic::of_type(&id.system, &id.actor_type).of_key(&id.key)]);
-        let (entries, more) =
-            self.store.read_log(&id, range).await.map_err(|error| read_error(&error))?;
+        let logs = Logs::new(&*self.store, &actor_type.definition);
+        let (entries, more) = logs.read(&id, range).await.map_err(|error| read_error(&error))?;
         // Without a restore, a follower may wait for a position that the log has not reached yet.
         if is_followed && entries.is_empty() && self.metadata.directory.was_store_restored() {
-            log::check_position(&*self.store, &id, range.after).await?;
+            log::check_position(logs, &id, range.after).await?;
         }
         self.router.budget().admit()?;
         let (payload, last_position) =

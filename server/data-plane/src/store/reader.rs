@@ -16,7 +16,7 @@ use futures::{
 use tokio::sync::{Semaphore, watch};
 
 use super::{
-    ReadFailure,
+    Logs, ReadFailure,
     dead_letters::SharedCounter,
     log_reader::LogReader,
     read_queue::{InboxRead, OutboxRead, ReadJob, ReadJobs, ScanRead},
@@ -267,7 +267,8 @@ impl Reads {
         request: Box<LogRequest>,
     ) -> Option<()> {
         let id = &id;
-        let page = |read| self.retry_while_unavailable(move || self.store.read_log(id, read));
+        let logs = Logs::of_workflow(&*self.store);
+        let page = |read| self.retry_while_unavailable(move || logs.read(id, read));
         let log = self.logs.read(&request, page).await?;
         self.workers.send(worker, Message::LogRead(slot, log)).await;
         Some(())

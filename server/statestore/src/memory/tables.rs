@@ -42,6 +42,7 @@ impl Row {
             id: id.clone(),
             revision: self.record.revision,
             state_bytes: self.record.state.as_ref().map_or(0, |state| state.data.len() as u64),
+            outcomes_bytes: self.record.outcomes.len() as u64,
             updated_at: self.record.updated_at,
         }
     }

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use callboard_data_plane::{activation::log::decode_entry, deliveries::Item};
 use callboard_proto::host::v1::workflow_response::Response;
+use callboard_statestore::LogEntry;
 use callboard_workflow::{Entry, Event, Kind, LIMITER_PREFIX, Phase, Status};
 
 use super::store::{Store, WALLET};
@@ -64,12 +65,13 @@ impl Checks {
         });
     }
 
-    /// Checks that a run which was just committed has something stored that will wake it.
-    pub(super) fn on_commit(&mut self, store: &Store, key: &str) {
-        let Some(run) = store.run(key) else { return };
+    /// Checks that a run which was just committed has something stored that will wake it. Returns its new entries.
+    pub(super) fn on_commit(&mut self, store: &Store, key: &str) -> Vec<LogEntry> {
+        let Some(run) = store.run(key) else { return Vec::new() };
         let checked = self.positions.entry(key.to_owned()).or_default();
-        let first = store.logs[key].partition_point(|it| it.position <= *checked);
-        for stored in &store.logs[key][first..] {
+        let log = store.log(key);
+        let first = log.partition_point(|it| it.position <= *checked);
+        for stored in &log[first..] {
             *checked = stored.position;
             let json = decode_entry(stored).expect("a valid entry").data;
             let entry: Entry = serde_json::from_slice(&json).expect("a valid entry");
@@ -107,6 +109,7 @@ impl Checks {
             true => self.unfinished.remove(key),
             false => self.unfinished.insert(key.to_owned()),
         };
+        log[first..].to_vec()
     }
 
     /// Checks the store after the faults have ended and the runs have had time to finish.

@@ -155,8 +155,8 @@ impl Node {
                 actor.on_looked_up(env, &request_id, found, fx);
             }
             Some(Effect::ReadLog(request)) => {
-                let log =
-                    store.logs[&key].iter().filter(|it| request.positions.contains(&it.position));
+                let log = store.log(&key);
+                let log = log.iter().filter(|it| request.positions.contains(&it.position));
                 let entries = Ok(log.cloned().collect());
                 actor.on_log(
                     env,

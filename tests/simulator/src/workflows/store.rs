@@ -1,9 +1,12 @@
 //! The stored rows of the workflow and of the actor that it calls.
 
-use std::collections::BTreeMap;
+use std::{borrow::Cow, collections::BTreeMap};
 
 use bytes::Bytes;
-use callboard_data_plane::deliveries::machine::{Page, StoredRow};
+use callboard_data_plane::{
+    activation::machine::Extension,
+    deliveries::machine::{Page, StoredRow},
+};
 use callboard_statestore::{ActorCommit, ActorRecord, LogEntry, OutboxInsert};
 use callboard_types::Millis;
 use callboard_workflow::RunState;
@@ -15,7 +18,7 @@ pub(super) const WALLET: &str = "w";
 pub(super) struct Store {
     pub(super) rows: BTreeMap<String, ActorRecord>,
     pub(super) spilled: BTreeMap<String, Vec<Bytes>>,
-    pub(super) logs: BTreeMap<String, Vec<LogEntry>>,
+    logs: BTreeMap<String, Vec<LogEntry>>,
     pub(super) inbox: BTreeMap<u64, (String, Bytes)>,
     pub(super) outbox: BTreeMap<u64, (String, OutboxInsert)>,
 }
@@ -35,6 +38,13 @@ impl Store {
         log.retain(|entry| !commit.log_trim.contains(&entry.position));
         let before = self.rows.insert(key, commit.record).unwrap_or_default();
         assert_eq!(before.revision, commit.previous);
+    }
+
+    pub(super) fn log(&self, key: &str) -> Cow<'_, [LogEntry]> {
+        let log = Extension::log_of(&self.rows[key]).expect("a valid row");
+        let table = &self.logs[key];
+        assert_eq!(log.inline().len() + table.len(), log.positions().count(), "the log of {key}");
+        if table.is_empty() { log.inline().to_vec().into() } else { table.into() }
     }
 
     pub(super) fn state(&self, key: &str) -> Option<&[u8]> {

@@ -136,6 +136,10 @@ impl ActorState {
         self.extension.as_ref().map_or(1..1, |extension| extension.log.positions())
     }
 
+    pub(super) fn inline_log_bytes(&self) -> usize {
+        self.extension.iter().flat_map(|it| it.log.inline()).map(|entry| entry.data.len()).sum()
+    }
+
     pub(super) fn log_mut(&mut self) -> &mut ActorLog {
         &mut self.extension.get_or_insert_default().log
     }

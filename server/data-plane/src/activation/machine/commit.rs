@@ -86,7 +86,10 @@ impl Activation {
         let id = id();
         let dead_letter = unsubmitted().filter_map(|settled| settled.dead_letter(&id)).collect();
         inbox_done.extend(std::mem::take(&mut self.stale_rows));
-        self.encode_workflow(env);
+        if self.is_workflow() {
+            self.encode_workflow(env);
+            self.state.log_mut().keep_inline_if_short();
+        }
         let previous = self.state.submit();
         let outbox = self.outbox_rows(next_row);
         self.submitted_count = up_to;

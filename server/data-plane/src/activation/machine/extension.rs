@@ -1,14 +1,21 @@
 //! The part of an actor's data that only actors with a log, an index or a projection have.
 
+use callboard_statestore::ActorRecord;
 use serde::{Deserialize, Serialize};
 
 use super::generation::Generations;
-use crate::{activation::log::ActorLog, derived::Version};
+use crate::{
+    activation::{
+        log::{ActorLog, INLINE_BYTES_MAX},
+        outcome::Outcomes,
+    },
+    derived::Version,
+};
 
 /// Its encoding follows the named timers in the actor's row.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub struct Extension {
-    /// The actor's log.
+    /// The actor's log. Its inline entries are encoded last, and only if it has any.
     pub log: ActorLog,
     /// The feeds that have received the actor's current state.
     pub(super) feeds: Vec<u64>,
@@ -32,13 +39,25 @@ impl Extension {
         if row.is_empty() {
             return Ok(None);
         }
-        let (mut extension, rest): (Box<Self>, _) =
+        let (mut extension, mut rest): (Box<Self>, _) =
             postcard::take_from_bytes(row).map_err(|error| error.to_string())?;
         if !rest.is_empty() {
-            extension.generations =
-                postcard::from_bytes(rest).map_err(|error| error.to_string())?;
+            (extension.generations, rest) =
+                postcard::take_from_bytes(rest).map_err(|error| error.to_string())?;
+        }
+        if !rest.is_empty() {
+            extension.log.load_inline(postcard::from_bytes(rest).map_err(|it| it.to_string())?);
         }
         Ok(Some(extension))
+    }
+
+    /// Returns the log of a stored actor.
+    ///
+    /// # Errors
+    /// Returns the decoder's error message if the row is malformed.
+    pub fn log_of(record: &ActorRecord) -> Result<ActorLog, String> {
+        let (_, rest) = Outcomes::load_front(&record.outcomes, record.spilled_until)?;
+        Ok(Self::load(rest)?.map(|extension| extension.log).unwrap_or_default())
     }
 
     /// Returns true if the actor's row must contain this value.
@@ -47,10 +66,38 @@ impl Extension {
     }
 
     pub(super) fn encode(&self) -> Vec<u8> {
+        let inline = Vec::from_iter(self.log.inline().iter().map(|it| (it.at, &it.data)));
         let encoded = match self.generations.is_unused() {
+            _ if !inline.is_empty() => postcard::to_extend(
+                &(self, &self.generations, inline),
+                Vec::with_capacity(INLINE_BYTES_MAX),
+            ),
             true => postcard::to_stdvec(self),
             false => postcard::to_stdvec(&(self, &self.generations)),
         };
         encoded.expect("plain data always encodes")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use callboard_types::Millis;
+
+    use super::*;
+
+    #[test]
+    fn a_stored_inline_log_moves_to_the_log_table_when_it_grows() {
+        let row = b"\x01\x03\x08\x00\x00\x00\x02\x06\x01a\x08\x01b";
+        let mut extension = Extension::load(row).unwrap().unwrap();
+        extension.log.keep_inline_if_short();
+        assert_eq!(extension.encode(), row);
+        assert_eq!(extension.log.take_changes().0, []);
+
+        extension.log.append(Millis(5), vec![b'c'; INLINE_BYTES_MAX].into(), 0);
+        extension.log.keep_inline_if_short();
+        assert_eq!(extension.encode(), [1, 4, 10, 0]);
+        let moved = extension.log.take_changes().0;
+        let moved = Vec::from_iter(moved.iter().map(|it| (it.position, it.at.0, it.data[0])));
+        assert_eq!(moved, [(2, 3, b'a'), (3, 4, b'b'), (4, 5, b'c')]);
     }
 }

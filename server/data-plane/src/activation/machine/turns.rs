@@ -213,11 +213,11 @@ impl Activation {
         next.map_or((None, &NO_TAGS), |next| (next.blob.as_ref(), &next.tags))
     }
 
-    /// Returns the size of the actor's state, and of the next state that a rebuild fills.
+    /// Returns the size of the actor's state, of its inline log, and of the next state that a rebuild fills.
     #[must_use]
     pub fn state_bytes(&self) -> usize {
         let next = self.state.generations().map_or(0, |it| it.next_bytes());
-        self.state.blob().map_or(0, |state| state.data.len()) + next
+        self.state.blob().map_or(0, |state| state.data.len()) + self.state.inline_log_bytes() + next
     }
 
     /// Returns the actor's state and encoded tags after its most recent turn.

@@ -12,12 +12,11 @@ use crate::{
         log::{LogImport, decode_entry, encode_entries, encode_entry},
         machine::Extension,
         operate::{AdminOperation, octets},
-        outcome::Outcomes,
     },
     convert,
     grpc::control::Actors,
     queries::log::LogRange,
-    store::read_error,
+    store::{Logs, read_error},
 };
 
 /// The highest position that an import may have. It keeps positions exact in JavaScript.
@@ -25,10 +24,8 @@ const POSITION_MAX: u64 = 1 << 52;
 
 /// Returns the position of the last entry in a stored actor's log, or 0 if the log is empty.
 pub(super) fn last_position(record: &ActorRecord) -> u64 {
-    let extension = Outcomes::load_front(&record.outcomes, record.spilled_until)
-        .and_then(|(_, rest)| Extension::load(rest));
     // If the row is damaged, the export takes all entries that the store has.
-    extension.map_or(POSITION_MAX, |found| found.map_or(0, |found| found.log.last_position()))
+    Extension::log_of(record).map_or(POSITION_MAX, |log| log.last_position())
 }
 
 pub(super) async fn export(
@@ -40,11 +37,9 @@ pub(super) async fn export(
     actors.router.budget().admit()?;
     let range = LogRange::after(request.after)
         .to_read(route.actor_type.queries.log, actors.router.clock().advanced_now());
-    let (stored, _) = actors
-        .store
-        .read_log(&route.actor_id(), range)
-        .await
-        .map_err(|error| read_error(&error))?;
+    let logs = Logs::new(&*actors.store, &route.actor_type.definition);
+    let (stored, _) =
+        logs.read(&route.actor_id(), range).await.map_err(|error| read_error(&error))?;
     let entries = stored.iter().map(|entry| {
         let value = convert::payload_to_proto(decode_entry(entry)?);
         Ok(LogEntry { position: entry.position, time_ms: entry.at.0, value })

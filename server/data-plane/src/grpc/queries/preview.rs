@@ -13,7 +13,7 @@ use callboard_types::{
 use tokio::time::Instant;
 
 use crate::{
-    activation::{machine::Extension, outcome::Outcomes},
+    activation::machine::Extension,
     catalog::{TypeRuntime, upstream},
     declarations::preview,
     grpc::host::read_declarations,
@@ -106,10 +106,9 @@ impl LogCounter<'_> {
     }
 
     async fn count_actor(&self, id: &ActorId, record: &ActorRecord) -> Result<u64, Error> {
-        let rest = Outcomes::load_front(&record.outcomes, record.spilled_until).map(|it| it.1);
         // An actor whose row cannot be read is not served, so its log does not change either.
-        let Ok(Some(extension)) = rest.and_then(Extension::load) else { return Ok(0) };
-        let stored = extension.log.positions();
+        let Ok(log) = Extension::log_of(record) else { return Ok(0) };
+        let stored = log.positions();
         if stored.is_empty() {
             return Ok(0);
         }
