@@ -154,6 +154,13 @@ impl ActionError {
         cause.downcast_ref()
     }
 
+    /// Returns the first [`Error`] among the original error and its sources.
+    pub(crate) fn find(&self) -> Option<&Error> {
+        let Exit::Failed(cause, _) = &self.0 else { return None };
+        let outermost: &(dyn StdError + 'static) = &**cause;
+        std::iter::successors(Some(outermost), |it| (*it).source()).find_map(|it| it.downcast_ref())
+    }
+
     pub(crate) fn into_output(self) -> TurnOutput {
         let error = match &self.0 {
             Exit::NotRun(error) => return TurnOutput::error(error.clone()),

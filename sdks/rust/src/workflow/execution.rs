@@ -102,7 +102,7 @@ impl Execution {
         let result = result.and_then(|value| Ok(self.turn.check_result(&value).map(|()| value)?));
         let mut finish = WorkflowFinish::default();
         let outcome = result.map_err(|error| {
-            let failure = error.downcast_ref::<Error>().filter(|it| fails_run(it));
+            let failure = error.find().filter(|it| fails_run(it));
             let kind = if failure.is_some() { Outcome::Failure } else { Outcome::Exception };
             let converted = failure.map_or_else(|| exception(&error), |it| it.clone().into());
             finish.outcome = Some(kind(converted.clone()));
@@ -206,7 +206,7 @@ pub(super) fn exception(cause: &impl ToString) -> CallError {
 
 /// Converts the error of a step's attempt.
 pub(super) fn step_error(error: &ActionError) -> CallError {
-    let known = error.downcast_ref::<Error>().filter(|it| !it.is_platform(&[CODEC_ERROR]));
+    let known = error.find().filter(|it| !it.is_platform(&[CODEC_ERROR]));
     known.map_or_else(|| exception(error), |it| it.clone().into_turn_error())
 }
 
@@ -217,7 +217,7 @@ pub(super) async fn catch_panic<T>(work: impl Future<Output = ActionResult<T>>) 
 
 pub(super) fn decode<T>(decoder: Decoder<T>, response: WorkflowResponse) -> Result<T> {
     match response.response {
-        Some(Response::Value(value)) => decoder.decode("result", &value),
-        _ => decoder.decode("result", &Payload::default()),
+        Some(Response::Value(value)) => decoder.decode("value", &value),
+        _ => decoder.decode("value", &Payload::default()),
     }
 }

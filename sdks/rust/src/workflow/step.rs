@@ -110,6 +110,16 @@ impl<T: Send + 'static> Step<'_, T> {
                 }
             };
             let report = telemetry::in_step_span(&full_name, number, work).await;
+            if matches!(&report.outcome, Some(Outcome::Error(error)) if error.crashed && !report.stack_trace.is_empty())
+            {
+                tracing::warn!(
+                    run = wf.id(),
+                    step = full_name,
+                    attempt = number,
+                    error = report.stack_trace,
+                    "a step failed"
+                );
+            }
             abandon.name = None;
             response = wf.request(&name, Request::Report(report)).await?;
         }

@@ -153,3 +153,18 @@ async fn the_input_a_signal_and_the_result_can_be_protobuf() {
     run.signal(SUFFIX, &"b".into()).await.unwrap();
     assert_eq!(run.result().await.unwrap(), "ab");
 }
+
+#[tokio::test]
+async fn an_error_inside_an_applications_error_fails_the_run() {
+    #[derive(Debug, thiserror::Error)]
+    #[error("the payment failed")]
+    struct Payment(#[source] Error);
+
+    async fn pay(wf: Workflow<'_>, _: String) -> ActionResult<String> {
+        let declined = || Payment(Error::new(Code::Aborted, "DECLINED", "no funds"));
+        Ok(wf.step("pay", |_| async { Err(declined().into()) }).await.map_err(Payment)?)
+    }
+    let (node, _) = serve(WorkflowType::new(FLOW, pay)).await;
+    let run = node.client().workflow(FLOW, "r");
+    assert_eq!(run.run(&String::new()).await.unwrap_err().reason(), "DECLINED");
+}
