@@ -91,6 +91,14 @@ def test_a_quota_rejects_new_runs_and_keeps_the_others(own, tmp_path, quota):
     run.reaches("completed")
 
 
+def test_a_quota_counts_short_journals(own, tmp_path):
+    own.use(Node(tmp_path / "data"))
+    # The state alone has less than 500 bytes.
+    own.start(step("a", bytes=900), signal("go")).waits("go")
+    own.cli("quotas", "set", "default", "--stored-bytes=1KB")
+    eventually(lambda: own.run().rejection("status") == "SYSTEM_OVER_QUOTA")
+
+
 def test_access_rules_name_each_action(own, tmp_path):
     own.token = ADMIN_KEY
     env = {"CALLBOARD__ACCESS__REQUIRED": "true", "CALLBOARD__ACCESS__ADMIN_KEY": ADMIN_KEY}
@@ -112,6 +120,14 @@ def test_access_rules_name_each_action(own, tmp_path):
     assert allowed("caller", "caller") == public
     assert allowed("viewer", "viewer") == ["state", "log"]
     assert allowed("operator", "operator") == [*actions, "state", "log"]
+    assert set(public) - set(allowed("one", "caller", "--on", "Script/r")) == {"startNew"}
+    assert allowed("prefix", "caller", "--on", "Script/r*") == public
+
+    secret = own.cli("keys", "create", "timed", "--role", "caller", "--on", "Script/r")["secret"]
+    for action in ["start", "startNew"]:
+        line = f"--server {own.node.address} schedule create {action} Script/r {action} --every 1d"
+        created = processes.run(*line.split(), env={"CALLBOARD_TOKEN": secret})
+        assert (created.returncode == 0) == (action == "start"), created.stderr
 
 
 def test_a_rollout_assigns_runs_and_old_runs_fall_back_to_their_version(own):

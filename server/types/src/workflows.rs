@@ -46,3 +46,9 @@ pub fn is_undeclared_signal<'a>(
         && actions.clone().any(|name| name == EXECUTE)
         && !actions.any(|name| name.starts_with(SIGNAL_PREFIX))
 }
+
+/// Returns an id like those that [`START_NEW`] derives from a key. The caller needs permission for such ids too.
+#[must_use]
+pub fn example_new_id(key: &str) -> String {
+    format!("{key}-SUFFIX")
+}

@@ -3,7 +3,7 @@
 use callboard_transport::auth::AuthContext;
 use callboard_types::{
     CallError, Permission, Target,
-    workflows::{FORK, OPERATOR_ACTIONS, SIGNAL_PREFIX},
+    workflows::{FORK, OPERATOR_ACTIONS, SIGNAL_PREFIX, START_NEW, example_new_id},
 };
 
 use crate::catalog::TypeRuntime;
@@ -18,6 +18,13 @@ pub(super) fn check(
     if OPERATOR_ACTIONS.contains(&action) {
         let run = Target::actor(&view.system, &view.name, id).action(action);
         auth.check_for(Permission::Operate, &run)?;
+    }
+    if action == START_NEW {
+        let new_id = example_new_id(id);
+        auth.check_for(
+            Permission::Call,
+            &Target::actor(&view.system, &view.name, &new_id).action(action),
+        )?;
     }
     if action == FORK {
         // A fork reveals the journal of any other run.

@@ -2,7 +2,10 @@
 
 use callboard_proto::control::v1 as pb;
 use callboard_transport::auth::AuthContext;
-use callboard_types::{CallError, ClusterView, ErrorKind, Permission, Target};
+use callboard_types::{
+    CallError, ClusterView, ErrorKind, Permission, Target,
+    workflows::{START_NEW, example_new_id},
+};
 
 use super::convert;
 use crate::machine::schedules::{Schedule, Spec};
@@ -28,9 +31,17 @@ pub(super) fn check(
     // The caller also needs access to the schedule's own system, which can differ from the target's. The schedule
     // occupies a name in its own system, counts toward that system's quota, and may even create that system.
     auth.check_within(own_system)?;
+    let system = system_of(own_system, spec);
+    // A type that is not registered yet may become a workflow.
+    if spec.action == START_NEW
+        && view.type_of(system, &spec.actor_type).is_none_or(|it| it.definition.is_workflow())
+    {
+        let new_id = example_new_id(&spec.key);
+        auth.check(&Target::actor(system, &spec.actor_type, &new_id).action(START_NEW))?;
+    }
 
     // Only hosts and operators may schedule an internal action. Otherwise any caller could run it through a schedule.
-    let is_internal = view.is_internal(system_of(own_system, spec), &spec.actor_type, &spec.action);
+    let is_internal = view.is_internal(system, &spec.actor_type, &spec.action);
     let is_allowed = |permission| auth.may(permission, &target);
     let manages = auth.needs == Permission::Schedule;
     if !manages || !is_internal || is_allowed(Permission::Host) || is_allowed(Permission::Operate) {
