@@ -3,18 +3,18 @@
 use std::sync::Arc;
 
 use callboard_proto::host::v1::{
-    StepReport, WorkflowRequest, step_report::Outcome, workflow_request::Request,
+    StepOperation, WorkflowRequest, step_report::Outcome, workflow_request::Request,
 };
 use callboard_types::{ActorId, CallError, ErrorKind, Millis, SessionId, Tick, limits};
 
 use super::{executor::Executor, round::Round, shards::Shards, table::Entry};
 use crate::{
     activation::{
-        machine::{TurnCall, TurnCompletion},
+        machine::{CallView, TurnCall, TurnCompletion},
         workflow::invalid_side_effects,
     },
-    budget::MemoryCategory,
-    call::{Call, Lineage, ReplyTo, inherit_principal, turn_call_id},
+    budget::{Budget, MemoryCategory},
+    call::{Call, Lineage, Metadata, ReplyTo, inherit_principal, turn_call_id},
     catalog::Catalog,
     insight::{TRACE_CONTEXT, TRACEPARENT},
     session::SessionLink,
@@ -30,10 +30,7 @@ pub(super) fn on_call(executor: &mut Executor, session: &Arc<SessionLink>, reque
         let caller = executor.actor_id(slot)?;
         let mut request = request;
         let parent = executor.table.get(slot)?.activation.running_as(session.id, turn_id)?;
-        let actor = [&*caller.actor_type, &*caller.key];
-        if let Some(ids) = executor.stats.span_ids(parent.call, parent.attempts, actor) {
-            request.metadata.entry(TRACEPARENT.to_owned()).or_insert_with(|| ids.for_host());
-        }
+        continue_span(executor, &caller, &parent, &mut request.metadata);
         let catalog = executor.cx.shards.catalog();
         let round = &executor.cx.round;
         let target = &mut request.target;
@@ -84,25 +81,39 @@ pub(super) fn on_workflow_requests(
 
 /// Counts a request's value against the memory budget, and makes a call continue the execution's span.
 fn prepare_request(executor: &Executor, slot: Slot, request: &mut WorkflowRequest) {
-    let value = match &mut request.request {
-        Some(Request::Call(call) | Request::Tell(call) | Request::Child(call)) => {
-            if let Some((entry, own)) = executor.table.get(slot).zip(executor.actor_id(slot))
-                && let Some((.., turn)) = entry.activation.running()
-                && let Some(ids) =
-                    executor.stats.span_ids(turn.call, turn.attempts, [&own.actor_type, &own.key])
-            {
-                call.metadata.entry(TRACEPARENT.to_owned()).or_insert_with(|| ids.for_host());
-            }
-            call.payload.as_mut()
-        }
-        Some(Request::Report(StepReport { outcome: Some(Outcome::Value(value)), .. })) => {
+    if let Some(Request::Call(call) | Request::Tell(call) | Request::Child(call)) =
+        &mut request.request
+        && let Some((entry, own)) = executor.table.get(slot).zip(executor.actor_id(slot))
+        && let Some((.., turn)) = entry.activation.running()
+    {
+        continue_span(executor, &own, &turn, &mut call.metadata);
+    }
+    if let Some(request) = &mut request.request {
+        count_value(&executor.cx.budget, request);
+    }
+}
+
+fn count_value(budget: &Budget, request: &mut Request) {
+    let value = match request {
+        Request::Call(call) | Request::Tell(call) | Request::Child(call) => call.payload.as_mut(),
+        Request::Report(report) | Request::Step(StepOperation { report: Some(report), .. }) => {
+            let Some(Outcome::Value(value)) = &mut report.outcome else { return };
             Some(value)
         }
+        Request::Restart(input) => Some(input),
         _ => None,
     };
     if let Some(value) = value {
-        value.data =
-            executor.cx.budget.hold(MemoryCategory::Calls, std::mem::take(&mut value.data));
+        value.data = budget.hold(MemoryCategory::Calls, std::mem::take(&mut value.data));
+    }
+}
+
+/// Makes a call continue the span of a turn, unless the host has chosen another parent.
+fn continue_span(executor: &Executor, own: &ActorId, turn: &CallView<'_>, metadata: &mut Metadata) {
+    if let Some(ids) =
+        executor.stats.span_ids(turn.call, turn.attempts, [&own.actor_type, &own.key])
+    {
+        metadata.entry(TRACEPARENT.to_owned()).or_insert_with(|| ids.for_host());
     }
 }
 
@@ -225,4 +236,23 @@ fn deadline(round: &Round, parent: &Call, timeout_ms: u32) -> Tick {
 
 fn not_running() -> CallError {
     CallError::new(ErrorKind::Cancelled, "the turn that made the call is no longer running")
+}
+
+#[cfg(test)]
+mod tests {
+    use callboard_proto::{host::v1::StepReport, types::v1::Payload};
+
+    use super::*;
+
+    #[test]
+    fn the_result_of_an_eager_step_counts_against_the_memory_budget() {
+        let value = Payload { data: vec![0; 1 << 20].into(), ..Payload::default() };
+        let report = StepReport { outcome: Some(Outcome::Value(value)), ..StepReport::default() };
+        let mut step = Request::Step(StepOperation { report: Some(report), ..Default::default() });
+        let budget = Budget::new(1 << 20);
+        count_value(&budget, &mut step);
+        assert!(budget.is_at(100));
+        drop(step);
+        assert!(!budget.is_at(1));
+    }
 }
