@@ -92,29 +92,6 @@ def test_runs_start_and_terminate_without_a_host(app, key):
     inner.reaches("cancelled")
 
 
-def test_a_retry_continues_from_the_failed_operation(app, key):
-    run = app.start(step("a"), step("b", until=key, timeout_ms=500, attempts=1, value=2))
-    run.reaches("failed")
-    app.release(key)
-    run.call("retry")
-    assert run.result() == [None, 2]
-    assert run.names() == ["a", "b", "b"]
-
-
-def test_a_retry_ends_the_delay_of_a_failing_step(app):
-    run = app.start(step("a", throws=1, pause_ms=60_000)).waits("a", "retrying")
-    due_at = run.state()["waiting"][0]["dueAt"]
-    run.call("retry")
-    assert run.reaches("completed")["finishedAt"] < due_at
-
-
-def test_a_compensated_run_cannot_continue(app):
-    run = app.start(step("a", undo={}), step("b", fail="NO"))
-    run.reaches("failed")
-    assert run.rejection("retry") == "RUN_FINISHED"
-    assert app.run().rejection("fork", {"from": run.id, "before": "b"}) == "INVALID_ARGUMENT"
-
-
 def test_a_fork_runs_only_the_later_operations(app):
     source = app.start(step("a", value=1), signal("go"), step("b", value=3))
     source.signal("go", 2)
@@ -246,3 +223,27 @@ def test_a_call_with_an_unreadable_argument_fails_after_its_retries(app, key):
     run = app.start(call("a", f"Ledger/{key}/add", "text")).waits("a")
     app.node.advance(HOUR)
     assert run.failure() == "INVALID_ARGUMENT_PAYLOAD"
+
+
+def test_a_journal_reads_the_same_before_and_after_it_outgrows_the_runs_row(app):
+    run = app.start(step("a", value=1), step("b", value=2), signal("go")).suspends("go")
+    queries = ["limit=2", "after=1&before=4", "before=4&limit=1&newestFirst=true"]
+
+    def pages():
+        return [app.node.state(f"{run.actor}/:log?{query}") for query in queries]
+
+    before = pages()
+    assert [[it["position"] for it in page["entries"]] for page in before] == [[1, 2], [2, 3], [3]]
+    run.signal("go", "x" * 5000)
+    assert run.result() == [1, 2, "x" * 5000]
+    assert pages() == before
+
+
+def test_a_cancellation_is_not_listed_as_a_failure(app):
+    cancelled = app.start(signal("never")).waits("never")
+    cancelled.call("cancel")
+    cancelled.reaches("cancelled")
+    failed = app.start(fail("NO"))
+    failed.reaches("failed")
+    listed = json.dumps(app.cli("failures"))
+    assert failed.id in listed and cancelled.id not in listed

@@ -181,3 +181,28 @@ def test_every_run_finishes_and_nothing_is_applied_twice(tmp_path):
         eventually(lambda: not any(key.startswith("$limit/") for key in client.states("Script")))
         steps = [(key, it["name"], it["event"]) for key, own in events.items() for it in own]
         print(f"{len(statuses)} runs, {len(set(steps))} steps, {len(steps)} attempts")
+
+
+def test_a_shard_move_waits_longer_for_a_step_that_cannot_be_repeated(tmp_path):
+    def events(kind):
+        lines = (tmp_path / "events").read_text().split("\n")[:-1]
+        return [it["run"] for it in map(json.loads, lines) if it["event"] == kind]
+
+    def is_balanced():
+        nodes = cluster.client.run("cluster", "status")["nodes"]
+        owned = [node["shardsOwned"] for node in nodes]
+        return max(owned) - min(owned) < 10 and not any(node["shardsLeaving"] for node in nodes)
+
+    build(LANGUAGES)
+    with Cluster(tmp_path) as cluster:
+        cluster.begin("postgres")
+        eventually(is_balanced)
+        runs = {f"r{number}": 1 + number % 2 for number in range(40)}
+        for key, attempts in runs.items():
+            cluster.client.send(f"/Script/{key}/start", [step("a", until="go", attempts=attempts)])
+        eventually(lambda: set(events("step")) == runs.keys())
+        cluster.nodes[0].process.terminate()
+        eventually(lambda: events("aborted"))
+        (tmp_path / "go").touch()
+        assert [cluster.client.send(f"/Script/{key}/result", None) for key in runs] == [[None]] * 40
+        assert {runs[key] for key in events("aborted")} == {2}

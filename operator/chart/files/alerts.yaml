@@ -143,6 +143,24 @@ groups:
             `callboard actors list TYPE --largest state` finds the actors. Remove old data from their states, or split it
             over several actors.
 
+      - alert: CallboardWorkflowRunsBlocked
+        expr: |
+          count by (job, system, workflow) (
+            increase(callboard_workflow_runs_total{status="blocked"}[15m]) > 0
+            or (callboard_workflow_runs_total{status="blocked"} > 0 unless callboard_workflow_runs_total offset 15m)
+          )
+        for: 2m
+        labels: { severity: warning, look_at: hosts }
+        annotations:
+          summary: Runs of {{ $labels.system }}/{{ $labels.workflow }} were blocked
+          description: >-
+            In the last 15 minutes, the workflow threw an uncaught exception, or its code did not match a run's journal. Runs
+            may still be blocked after this alert ends.
+          action: >-
+            `callboard workflows list {{ $labels.workflow }} --status blocked --system {{ $labels.system }}` lists the runs.
+            `callboard workflows describe {{ $labels.workflow }}/ID --system {{ $labels.system }}` shows the cause. The runs
+            continue after you deploy corrected code.
+
       - alert: CallboardSchedulesLate
         expr: callboard_schedule_oldest_seconds > 60
         for: 5m

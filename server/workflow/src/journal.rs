@@ -8,6 +8,8 @@ use crate::value::{Failure, Metadata, Value, is_default};
 
 /// The prefix of the name of an operation that compensates another.
 pub(crate) const UNDO_PREFIX: &str = "$undo/";
+/// The metadata entry of a child's error which says that the child has run compensations.
+pub(crate) const COMPENSATED: &str = "compensated";
 
 /// The kind of an entry.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -32,6 +34,8 @@ pub enum Event {
     Blocked,
     /// An operator retried the run. The errors from the entry `from` on no longer count.
     Retried,
+    /// An operator discarded the signal that the operation `name` had received in the entry `from`.
+    Skipped,
     /// The entries before this one were copied from the run `name`.
     Forked,
 }
@@ -108,6 +112,9 @@ pub struct Entry {
     /// True if a later retry of the run starts before this entry. It is derived when the journal is loaded.
     #[serde(skip)]
     pub(crate) is_retried: bool,
+    /// True in a new entry if a step with a single attempt has failed, but may have taken effect.
+    #[serde(skip)]
+    pub(crate) is_unrepeatable: bool,
     /// The metadata of the call that started the run.
     #[serde(skip_serializing_if = "is_default")]
     pub metadata: Metadata,
@@ -122,6 +129,10 @@ pub struct Entry {
 impl Entry {
     pub(crate) fn new(event: Event) -> Self {
         Self { event, ..Self::default() }
+    }
+
+    pub(crate) fn has_received_signal(&self) -> bool {
+        self.event == Event::Ended && self.kind == Some(Kind::Signal) && self.value.is_some()
     }
 
     pub(crate) fn with_error(self, error: Failure) -> Self {

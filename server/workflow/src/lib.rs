@@ -18,7 +18,8 @@ pub use journal::{Entry, Event, Kind};
 pub use machine::{
     Run, Start, fork,
     limiter::{LIMITER_PREFIX, Limiter},
+    retry_policy,
 };
-pub use message::{MESSAGE_ACTION, Message, Outgoing, PermitRequest, Waiter};
+pub use message::{MESSAGE_ACTION, Message, Outgoing, PermitRequest, RetryOptions, Waiter};
 pub use state::{Blocked, Pending, Phase, RunState, Status};
 pub use value::{Address, Failure, Metadata, Value};

@@ -14,7 +14,9 @@ mod host;
 mod lifecycle;
 pub(crate) mod limiter;
 pub(crate) mod operations;
+mod receiving;
 mod request;
+mod retry;
 mod sending;
 mod setbacks;
 mod signals;
@@ -26,16 +28,16 @@ use callboard_proto::{
     host::v1::{WorkflowExecution, WorkflowRequest},
     types::v1 as pb,
 };
-use callboard_types::{CallError, ErrorKind, Tick};
+use callboard_types::{CallError, Tick};
 
-pub use self::fork::fork;
 use self::{
     deferred::Asked, ending::End, execution::Execution, history::History, setbacks::Setbacks,
 };
+pub use self::{fork::fork, request::retry_policy};
 use crate::{
     context::{Context, Count},
     journal::{Entry, Event},
-    message::{Message, Waiter},
+    message::{Message, RetryOptions, Waiter},
     state::{Blocked, RunState, Status},
     value::{Metadata, Value, digest},
 };
@@ -92,24 +94,12 @@ impl Run {
 
     // === requests of callers and other actors ===
 
-    /// Handles a repeated start, which `parent` may have sent.
+    /// Checks a repeated start.
     ///
     /// # Errors
     /// Returns `RunConflict` if the run was started with another input.
-    pub fn join(
-        &mut self,
-        cx: &mut Context<'_>,
-        input: &Value,
-        parent: Option<Waiter>,
-    ) -> Result<(), CallError> {
-        if input.fingerprint() != self.state.input_hash {
-            let text = format!(
-                "the run {:?} was started with another input; nothing was changed. Use a new id for a new run",
-                cx.actor[2]
-            );
-            return Err(CallError::new(ErrorKind::RunConflict, text));
-        }
-        parent.map_or(Ok(()), |parent| lifecycle::add_parent(cx, &mut self.state, parent))
+    pub fn check_input(&self, cx: &Context<'_>, input: &Value) -> Result<(), CallError> {
+        lifecycle::check_input(cx, &self.state, input)
     }
 
     /// Stores a signal from the principal `by`.
@@ -175,29 +165,43 @@ impl Run {
     /// Continues a failed run, or ends the delays of an unfinished one.
     ///
     /// # Errors
-    /// Fails if the run has finished without a failure, or has compensated.
-    pub fn retry(&mut self, cx: &mut Context<'_>, by: &str) -> Result<(), CallError> {
-        lifecycle::retry(cx, &mut self.state, by)
+    /// Fails if the run has finished without a failure, or has compensated, or if `options` do not fit the run.
+    pub fn retry(
+        &mut self,
+        cx: &mut Context<'_>,
+        options: RetryOptions,
+        by: &str,
+    ) -> Result<(), CallError> {
+        retry::retry(cx, &mut self.state, options, by)?;
+        if options.skip_signal {
+            // A periodic try of the blocked run may have received the signal again.
+            self.end(cx, End::Yielded);
+        }
+        Ok(())
     }
 
-    /// Handles a message. [`Message::StartChild`] goes to [`join`](Self::join) instead.
-    pub fn on_message(&mut self, cx: &mut Context<'_>, message: Message) {
+    /// Handles a message.
+    ///
+    /// # Errors
+    /// Fails if the sender cannot become a parent of the run.
+    pub fn on_message(&mut self, cx: &mut Context<'_>, message: Message) -> Result<(), CallError> {
         let state = &mut self.state;
-        match message {
-            Message::Wake => lifecycle::on_timer(cx, state),
-            Message::Reply(ticket, reply) => {
-                let is_awaited = state.waiting.on_reply(cx, &ticket, reply);
-                if is_awaited {
-                    lifecycle::wake(cx, state);
-                }
-            }
-            Message::Grant(permit) => lifecycle::on_grant(cx, state, permit),
-            Message::CancelChild(ticket) if state.parents.iter().any(|it| it.ticket == ticket) => {
-                // A child that has finished has already sent its outcome.
-                let _ = self.cancel(cx, "its parent no longer waits for it", "");
-            }
-            _ => {}
+        let Message::CancelChild(ticket) = message else {
+            return receiving::on_message(cx, state, message);
+        };
+        // A child that has finished has already sent its outcome.
+        if state.status.is_finished() || state.parents.iter().all(|it| it.ticket != ticket) {
+            return Ok(());
         }
+        if state.error.is_none() {
+            state.cancelled_by_parent = Some(state.entries);
+        }
+        self.cancel(cx, "its parent no longer waits for it", "")
+    }
+
+    /// Records that the run has been imported.
+    pub fn on_imported(&mut self, cx: &mut Context<'_>) {
+        lifecycle::on_imported(cx, &mut self.state);
     }
 
     // === the execution ===
@@ -228,7 +232,7 @@ impl Run {
                 let mut history = History::load(entries);
                 // `callboard types check` reads the journal after the state, so an operation may have ended since.
                 self.state.waiting.0.retain(|pending| history.add_pending(pending));
-                self.state.waiting.interrupt(cx);
+                self.state.waiting.interrupt(cx, false);
                 self.execution = Some(Box::new(Execution::new(history)));
             }
             Err(problem) => {
@@ -336,7 +340,7 @@ impl Run {
         let state = &mut self.state;
         let history = self.execution.take().map(|execution| execution.history);
         cx.changes.frames.clear();
-        state.waiting.interrupt(cx);
+        state.waiting.interrupt(cx, matches!(end, End::Lost(_)) && !cx.is_draining);
         let blocked = match self.setbacks.review(cx, state, end) {
             End::Suspended => {
                 cx.changes.must_save = true;
@@ -366,17 +370,7 @@ impl Run {
     }
 
     fn restart(&mut self, cx: &mut Context<'_>, input: Value, history: History) {
-        let state = &mut self.state;
-        state.waiting.clear(cx, false);
-        lifecycle::release_permits(cx, state);
-        state.unblock();
-        cx.changes.entries.clear();
-        cx.changes.trim = std::mem::take(&mut state.entries);
-        state.token = digest(&[&state.token]);
-        state.restarts += 1;
-        state.operations = 0;
-        state.bytes = 0;
-        state.has_undo = false;
+        lifecycle::forget_journal(cx, &mut self.state);
         self.begin_journal(cx, input, history.metadata);
         cx.changes.entries.extend(history.signals.into_unread());
     }

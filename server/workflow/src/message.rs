@@ -26,6 +26,16 @@ pub struct PermitRequest {
     pub(crate) period_ms: u64,
 }
 
+/// The argument of the action `retry`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields, rename_all = "camelCase")]
+pub struct RetryOptions {
+    /// Repeats a step that has a single attempt, even though that attempt may have taken effect.
+    pub force: bool,
+    /// Discards the signal after which the function raised an exception, so that it waits for the next one.
+    pub skip_signal: bool,
+}
+
 /// A message to a run or a limiter. It is stored as JSON in outbox rows.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -36,6 +46,10 @@ pub enum Message {
     Reply(String, Result<Value, Failure>),
     /// Starts a run with this input for a parent, or adds a parent to an existing run.
     StartChild(Waiter, Value),
+    /// Continues a run whose parent was retried. It is otherwise like `StartChild`.
+    RetryChild(Waiter, Value, RetryOptions),
+    /// Repeats a parent's request for the outcome, which an import or a purge may have lost.
+    AwaitChild(Waiter),
     /// Cancels a run for the parent with this ticket.
     CancelChild(String),
     /// Requests a permit.

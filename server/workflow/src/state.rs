@@ -116,15 +116,31 @@ pub struct RunState {
     pub(crate) retention_ms: u64,
     #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) cancelled: bool,
+    /// The entry of the cancellation, if a parent has requested it.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) cancelled_by_parent: Option<u64>,
+    /// True if the last retry was forced, which also applies to the children that it continues.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) forced: bool,
     /// Set once the function has failed: the first entry whose error a retry discards.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) failed_from: Option<u64>,
+    /// The last step with a single attempt that has failed, but may have taken effect.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) uncertain_step: Option<Recorded>,
     /// True if any operation has declared a compensation.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) has_undo: bool,
     /// True if a compensation has begun.
     #[serde(default, skip_serializing_if = "is_default")]
     pub compensated: bool,
+}
+
+/// An operation, with the number of the entry that holds its outcome.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Recorded {
+    pub(crate) name: String,
+    pub(crate) entry: u64,
 }
 
 /// The reason why a run is blocked.
@@ -144,6 +160,9 @@ pub struct Blocked {
     /// The exception that blocked the run. Only viewers can see it.
     #[serde(skip_serializing_if = "is_default")]
     pub exception: Option<Failure>,
+    /// The wait for a signal that ended just before the exception.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) signal: Option<Recorded>,
     /// When the run was blocked.
     pub since: i64,
     /// When the node tries the run again. It is absent during that try.
@@ -160,6 +179,18 @@ impl Blocked {
         let text =
             "the workflow function raised an exception outside a step; deploy corrected code";
         Box::new(Self { exception: Some(exception), ..*Self::new("EXCEPTION", text.into()) })
+    }
+
+    /// Adds the signal whose value may have caused the exception.
+    pub(crate) fn after_signal(mut self: Box<Self>, signal: Option<Recorded>) -> Box<Self> {
+        if let Some(Recorded { name, .. }) = &signal {
+            self.message = format!(
+                "the workflow function raised an exception after it received the signal {name:?}; deploy corrected \
+                 code, or discard an invalid signal with `callboard workflows retry --skip-signal`"
+            );
+        }
+        self.signal = signal;
+        self
     }
 
     /// Returns the error for callers. An exception makes it a crash, whose text the gateway hides from end users.
@@ -233,7 +264,7 @@ pub struct Pending {
     pub target: String,
     /// When the operation began.
     pub since: i64,
-    /// When the wait ends, or the next attempt is due.
+    /// When the wait ends, the next attempt is due, or an imported run stops expecting a message.
     #[serde(skip_serializing_if = "is_default")]
     pub due_at: Option<i64>,
     /// The number of attempts that have started.
@@ -256,6 +287,20 @@ pub struct Pending {
     pub(crate) shielded: bool,
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) stop: Option<Stop>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) single_attempt: bool,
+    /// The number of interrupted attempts that the retry policy does not count.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) uncounted: u32,
+    /// The concurrency, the rate and the period of the requested permit.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) limit: Option<(u32, u32, u64)>,
+    /// For a sleep or a wait for a signal, the length of the journal when it began. Waits that begin together share it.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) group: u64,
+    /// True for the only wait for a signal, once another wait of its group has ended.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) overtaken: bool,
 }
 
 impl Pending {

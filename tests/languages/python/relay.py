@@ -37,4 +37,7 @@ class RelayPython(JsonActor[State]):
         ctx.state.told += argument["amount"]
 
 
-asyncio.run(serve(script) if os.getenv("SCRIPT_DIRECTORY") else serve(RelayPython, ValuesPython))
+if os.getenv("SCRIPT_DIRECTORY"):
+    asyncio.run(serve(script, system=os.getenv("CALLBOARD_SYSTEM", "default")))
+else:
+    asyncio.run(serve(RelayPython, ValuesPython))

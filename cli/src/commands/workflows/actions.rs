@@ -86,7 +86,7 @@ pub(crate) struct ForkArgs {
     #[arg(value_name = "WORKFLOW/ID", value_parser = parse_run)]
     run: ActorRef,
 
-    /// Id of the new run
+    /// Id of the new run, or WORKFLOW/ID
     #[arg(value_parser = NonEmptyStringValueParser::new())]
     new_id: String,
 
@@ -252,7 +252,10 @@ impl ForkArgs {
     pub(super) async fn run(self, global: &Global) -> Result<(), Failure> {
         let client = RunClient::connect(global, &self.run.actor_type).await?;
         let argument = json!({ "from": self.run.key, "before": self.before }).to_string();
-        let fork = ActorRef { key: self.new_id, ..self.run };
+        let fork = match parse_run(&self.new_id) {
+            Ok(named) if named.actor_type == self.run.actor_type => named,
+            _ => ActorRef { key: self.new_id, ..self.run },
+        };
         client.call(&fork, FORK, Some(argument)).await?;
         confirm(global, "created", &fork)
     }

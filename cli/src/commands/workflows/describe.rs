@@ -167,6 +167,11 @@ impl Printable for Described {
         for wait in &self.waiting {
             facts.add("waiting for", [wait.explain()]);
             facts.add("last error", [&wait.last_error]);
+            if let Some(error) =
+                self.recorded_error(&wait.name).filter(|_| !wait.last_error.is_empty())
+            {
+                facts.add_trace(error);
+            }
         }
         output::pairs(out, facts.0)?;
         writeln!(out)?;

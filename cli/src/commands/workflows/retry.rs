@@ -1,6 +1,7 @@
 //! `callboard workflows retry`.
 
 use callboard_types::workflows::RETRY;
+use callboard_workflow::RetryOptions;
 use clap::Args;
 use futures::{StreamExt as _, stream};
 
@@ -24,6 +25,14 @@ pub(crate) struct RetryArgs {
     /// Retry all runs with this status. Skips runs that cannot continue, such as those that have compensated
     #[arg(long, value_parser = ["failed", "blocked", "running", "compensating"])]
     status: Option<String>,
+
+    /// Also repeat steps that have a single attempt and may have taken effect
+    #[arg(long)]
+    force: bool,
+
+    /// Discard the signal whose value has blocked the run, and wait for the next one
+    #[arg(long, conflicts_with_all = ["force", "status"])]
+    skip_signal: bool,
 }
 
 impl RetryArgs {
@@ -33,14 +42,16 @@ impl RetryArgs {
         }
         let workflow = &self.run.actor_type;
         let client = RunClient::connect(global, workflow).await?;
+        let options = RetryOptions { force: self.force, skip_signal: self.skip_signal };
+        let argument = || Some(serde_json::json!(options).to_string());
         let Some(status) = &self.status else {
-            client.call(&self.run, RETRY, None).await?;
+            client.call(&self.run, RETRY, argument()).await?;
             return confirm(global, "retried", &self.run);
         };
         let query = RunQuery::new(global, &client.connection, &[workflow], &[status]);
         let calls = stream::iter(query.all().await?).map(async |listed| {
             let run = listed.run();
-            (client.call(&run, RETRY, None).await, run)
+            (client.call(&run, RETRY, argument()).await, run)
         });
         let mut calls = calls.buffer_unordered(CONCURRENT_CALLS);
         let mut retried = 0_u64;
@@ -48,7 +59,12 @@ impl RetryArgs {
         while let Some((outcome, run)) = calls.next().await {
             match outcome {
                 Ok(_) => retried += 1,
-                Err(failure) if matches!(failure.reason(), "RUN_FINISHED" | "UNKNOWN_RUN") => {
+                Err(failure)
+                    if matches!(
+                        failure.reason(),
+                        "RUN_FINISHED" | "RUN_CONFLICT" | "UNKNOWN_RUN"
+                    ) =>
+                {
                     global.reporter().warn(&format!("skipped {run}: {failure}"));
                     skipped += 1;
                 }

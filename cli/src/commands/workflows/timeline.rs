@@ -90,6 +90,7 @@ impl TimelineEntry {
     fn event(&self) -> &'static str {
         match self.entry.event {
             Event::Started => "started",
+            Event::Skipped => "signal skipped",
             Event::Sent => "sent",
             Event::AttemptFailed => "attempt failed",
             Event::Ended if self.entry.abandoned => "stopped",

@@ -58,7 +58,7 @@ export class Client {
     });
   }
 
-  /** Returns the handle for a run of a workflow: `client.workflow<typeof onboard>("Onboard", id).signal("approved")`. */
+  /** Returns the handle for a run of a workflow: `client.workflow<typeof onboard>("Onboard", id).status()`. */
   workflow<Def extends T.WorkflowTypes = T.WorkflowTypes>(type: string, id: string): T.RunOf<Def> {
     return new WorkflowRun(id, async (action, argument, options = {}) => {
       const target = ordered("call", { type, key: id }, action, options);

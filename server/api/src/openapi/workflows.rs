@@ -34,6 +34,8 @@ impl Document<'_> {
         let none = json!({ "type": "null" });
         let text = json!({ "type": "string" });
         let reason = object(&[], &json!({ "reason": text }));
+        let flag = json!({ "type": "boolean" });
+        let retry = object(&[], &json!({ "force": flag, "skipSignal": flag }));
         let fork = object(&["from", "before"], &json!({ "from": text, "before": text }));
         for action in actions.keys().map(String::as_str).filter(|it| !skipped.contains(it)) {
             let mut operation = match action {
@@ -43,13 +45,15 @@ impl Document<'_> {
                 RESULT => call(None, &result),
                 STATUS => call(None, &status()),
                 CANCEL | TERMINATE => call(Some(&reason), &none),
-                RETRY => call(None, &none),
+                RETRY => call(Some(&retry), &none),
                 FORK => call(Some(&fork), &started()),
                 _ => call(Some(&self.value_schema(view, &pool, action, Side::Request)), &none),
             };
             match action {
                 RUN | RESULT => operation.remove_async(),
-                CANCEL | TERMINATE => operation.json["requestBody"]["required"] = false.into(),
+                CANCEL | TERMINATE | RETRY => {
+                    operation.json["requestBody"]["required"] = false.into()
+                }
                 _ => {}
             }
             self.add(run.clone().literal(action), (name, action), operation);

@@ -17,7 +17,7 @@ use callboard_types::{
     Action, ActorId, CallError, Durability, ErrorKind, Kind, Millis, TypeDefinition, TypeSettings,
     annotations::{Annotations, JsonSchemas},
     error::MARK_REPLY,
-    host_settings::{ActionSettings, HostSettings, RetryPolicy},
+    host_settings::{ActionSettings, HostSettings},
     limits,
     queries::{LOG_ACTION, QUERY_ACTION},
     settings::{Deliver, History, Pool, RECEIVE_ACTION, Subscription, Timer},
@@ -258,7 +258,7 @@ pub fn host_settings(from: &pb::ActorTypeDefinition) -> Result<HostSettings, Cal
         if policy.is_none() && action.turn_timeout_ms == 0 && !action.streaming {
             continue;
         }
-        let retry = policy.map(retry_policy).unwrap_or_default();
+        let retry = callboard_workflow::retry_policy(policy);
         let reasons = policy.map(|policy| policy.reasons.clone()).unwrap_or_default();
         let fits = retry.attempts_max <= limits::RETRY_ATTEMPTS_MAX
             && retry.pause_ms.max(retry.pause_max_ms) <= limits::RETRY_PAUSE_MAX_MS
@@ -280,17 +280,6 @@ pub fn host_settings(from: &pb::ActorTypeDefinition) -> Result<HostSettings, Cal
         to.actions.insert(action.name.clone(), settings);
     }
     Ok(to)
-}
-
-fn retry_policy(from: &pb::RetryPolicy) -> RetryPolicy {
-    let default = RetryPolicy::default();
-    let or_default = |given: u64, default: u64| if given == 0 { default } else { given };
-    let pause_ms = or_default(from.pause_ms, default.pause_ms);
-    RetryPolicy {
-        attempts_max: if from.attempts_max == 0 { default.attempts_max } else { from.attempts_max },
-        pause_ms,
-        pause_max_ms: or_default(from.pause_max_ms, default.pause_max_ms).max(pause_ms),
-    }
 }
 
 /// Converts the settings of a definition, and fills in the defaults.

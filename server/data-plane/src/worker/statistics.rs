@@ -77,6 +77,13 @@ impl Statistics {
     ) {
         let Some(turn) = entry.activation.running_as(host.id, turn_id) else { return };
         let error = match (&end.outcome, &end.workflow) {
+            // A cancellation is a regular end of a run.
+            (Some(Err(error)), _)
+                if entry.activation.is_workflow()
+                    && error.reason() == ErrorKind::RunCancelled.reason() =>
+            {
+                None
+            }
             (Some(Err(error)), _) | (Some(Ok(_)), Some(Err(error))) => Some(error_summary(error)),
             (Some(Ok(_)), _) => None,
             (None, _) => Some(error_summary(&CallError::new(

@@ -40,7 +40,7 @@ struct Attempt {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Attempts(BTreeMap<String, Attempt>);
+pub(super) struct Attempts(BTreeMap<String, Box<Attempt>>);
 
 impl Attempts {
     pub(super) fn is_empty(&self) -> bool {
@@ -55,7 +55,7 @@ impl Attempts {
         let deadline = now.plus_millis(timeout_ms(&step));
         let save_at = now.plus_millis(SAVE_AFTER_MS);
         let attempt = Attempt { step, save_at, deadline, grace_ms: None, watch: None };
-        self.0.insert(name.to_owned(), attempt);
+        self.0.insert(name.to_owned(), Box::new(attempt));
     }
 
     pub(super) fn watch(
@@ -197,7 +197,7 @@ pub(super) fn fail_interrupted(
     step: &StepOperation,
 ) {
     let text = format!(
-        "step {:?} was interrupted, because its host or node stopped; it may have taken effect",
+        "step {:?} was interrupted, because its host or node stopped or its run moved; it may have taken effect",
         operations.0[at].name
     );
     let policy = retry_policy(step.retry.as_ref());
@@ -221,7 +221,8 @@ fn fail(
     if pending.is_compensation() {
         policy.attempts_max = u32::MAX;
     }
-    match policy.pause_after(pending.attempts) {
+    let uncounted = if policy.attempts_max == 1 { 0 } else { pending.uncounted };
+    match policy.pause_after(pending.attempts.saturating_sub(uncounted)) {
         Some(pause_ms) => operations.retry(cx, at, error, pause_ms.max(wait_ms)),
         None => operations.end(cx, at, Outcome::Uncertain(error)),
     }

@@ -35,7 +35,7 @@ pub fn fork(
         |it: &Entry| it.kind.is_some() && (it.name == before || it.name.starts_with(&scope));
     let Some(cut) = journal.iter().position(is_cut) else {
         return refuse(
-            "its journal has no such operation; `callboard workflows describe` lists them".into(),
+            "no operation with this name has ended; `callboard workflows describe` shows the timeline".into(),
         );
     };
     let rest = journal.split_off(cut);

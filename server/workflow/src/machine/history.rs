@@ -7,8 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::signals::Signals;
 use crate::{
-    journal::{Entry, Event, Kind, UNDO_PREFIX, label},
-    state::{Pending, Stop},
+    journal::{COMPENSATED, Entry, Event, Kind, UNDO_PREFIX, label},
+    state::{Pending, Recorded, Stop},
     value::{Metadata, Value},
 };
 
@@ -44,6 +44,8 @@ pub(super) struct History {
     pub(super) input: Value,
     pub(super) metadata: Metadata,
     pub(super) signals: Signals,
+    /// The ids of the children that a retry continues, by the name of their operation.
+    pub(super) retried_children: BTreeMap<String, String>,
     /// The number of entries.
     len: u64,
     known: BTreeMap<String, Known>,
@@ -69,6 +71,8 @@ pub(super) struct History {
     undoable: Vec<(String, Option<Value>)>,
     /// The entry of the last outcome, if that was an error.
     last_error: Option<u64>,
+    /// The wait that has last passed a signal to the function, until the function requests another operation.
+    last_signal: Option<Recorded>,
 }
 
 impl History {
@@ -86,6 +90,8 @@ impl History {
                 entry.abandoned = false;
                 voided.extend(entry.error.is_some().then_some(number));
             }
+            voided
+                .extend(usize::try_from(entry.from).ok().filter(|_| entry.event == Event::Skipped));
             if entry.event == Event::Retried {
                 retried_from = retried_from.min(entry.from);
             }
@@ -93,11 +99,22 @@ impl History {
         let mut history = Self::default();
         for (number, entry) in entries.into_iter().enumerate() {
             match voided.contains(&number) {
-                true => history.len += 1,
+                true => history.skip(&entry),
                 false => history.apply(entry),
             }
         }
         history
+    }
+
+    fn skip(&mut self, entry: &Entry) {
+        self.len += 1;
+        if entry.has_received_signal() {
+            self.signals.take(&entry.target);
+        } else if entry.error.as_ref().is_some_and(|it| it.metadata.contains_key(COMPENSATED)) {
+            self.retried_children.remove(&entry.name);
+        } else if !entry.child.is_empty() {
+            self.retried_children.insert(entry.name.clone(), entry.child.clone());
+        }
     }
 
     pub(super) fn apply(&mut self, entry: Entry) {
@@ -120,8 +137,11 @@ impl History {
                 self.decisions.insert(number);
             }
             // An approval of the original run does not approve its fork.
-            Event::Forked => self.signals = Signals::default(),
-            Event::Blocked | Event::Retried => {}
+            Event::Forked => {
+                self.signals = Signals::default();
+                self.retried_children.clear();
+            }
+            Event::Blocked | Event::Retried | Event::Skipped => {}
         }
     }
 
@@ -188,6 +208,7 @@ impl History {
     pub(super) fn wait(&mut self, name: &str, index: u32) {
         let Some(known) = self.known.get_mut(name) else { return };
         if !std::mem::replace(&mut known.is_requested, true) {
+            self.last_signal = None;
             self.unrequested.0 -= 1;
             self.unrequested.1 -= usize::from(known.is_required);
         }
@@ -218,7 +239,17 @@ impl History {
         self.awaited.first().filter(|(rank, _)| self.has_reached(*rank))?;
         let (number, name) = self.awaited.pop_first()?;
         self.unreleased.remove(&number);
-        Some((self.take_waiter(&name)?, self.known.get_mut(&name)?.outcome.take()?))
+        let waiter = self.take_waiter(&name)?;
+        let outcome = self.known.get_mut(&name)?.outcome.take()?;
+        if outcome.has_received_signal() {
+            self.last_signal = Some(Recorded { name, entry: number });
+        }
+        Some((waiter, outcome))
+    }
+
+    /// Returns the wait that has just received a signal, unless a stored operation may depend on that signal.
+    pub(super) fn last_signal(&self) -> Option<Recorded> {
+        self.last_signal.clone().filter(|_| self.is_replayed())
     }
 
     fn has_reached(&self, number: u64) -> bool {

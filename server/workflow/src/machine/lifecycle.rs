@@ -5,10 +5,10 @@ use callboard_types::{CallError, ErrorKind, limits};
 use super::{operations::Outcome, request::check_signal_name};
 use crate::{
     context::{Context, Count},
-    journal::{Entry, Event, Kind},
+    journal::{COMPENSATED, Entry, Event, Kind},
     message::{Message, Waiter},
-    state::{Blocked, Phase, RunState, Status, Stop},
-    value::{Failure, encode},
+    state::{Blocked, Recorded, RunState, Status, Stop},
+    value::{Failure, Value, digest, encode},
 };
 
 /// The shortest and the longest delay before a blocked run is tried again, in milliseconds.
@@ -27,6 +27,10 @@ pub(super) fn append(cx: &mut Context<'_>, state: &mut RunState) -> Vec<Entry> {
             let text =
                 format!("the result of {:?} cannot be stored: the journal is full", entry.name);
             entry.error = Some(Box::new(Failure::new(ErrorKind::InvalidStepResult, text)));
+        }
+        if entry.is_unrepeatable {
+            state.uncertain_step =
+                Some(Recorded { name: entry.name.clone(), entry: state.entries });
         }
         let encoded = encode(entry);
         state.entries += 1;
@@ -91,42 +95,27 @@ pub(super) fn signal(
     Ok(())
 }
 
-pub(super) fn on_grant(cx: &mut Context<'_>, state: &mut RunState, permit: Waiter) {
-    let Some(at) = state.waiting.iter().position(|it| it.ticket == permit.ticket) else {
-        if !state.permits.contains(&permit) {
-            cx.send(permit.actor, &Message::Decline(permit.ticket));
-        }
-        return;
-    };
-    let pending = &mut state.waiting.0[at];
-    if pending.kind == Kind::Limit {
-        state.permits.push(permit);
-        state.waiting.end(cx, at, Outcome::Empty);
-    } else if pending.state == Phase::Queued {
-        pending.state = Phase::Ready;
-    }
-    wake(cx, state);
-}
-
-pub(super) fn add_parent(
-    cx: &mut Context<'_>,
-    state: &mut RunState,
-    parent: Waiter,
+pub(super) fn check_input(
+    cx: &Context<'_>,
+    state: &RunState,
+    input: &Value,
 ) -> Result<(), CallError> {
-    if state.status.is_finished() {
-        reply_to_parent(cx, state, &parent);
-    } else if state.parents.len() >= limits::RUN_LINKS_MAX {
-        let text = format!("at most {} runs can wait for one child", limits::RUN_LINKS_MAX);
-        return Err(CallError::new(ErrorKind::QuotaExceeded, text));
-    } else if !state.parents.contains(&parent) {
-        state.parents.push(parent);
-        cx.changes.must_save = true;
+    if input.fingerprint() == state.input_hash {
+        return Ok(());
     }
-    Ok(())
+    let text = format!(
+        "the run {:?} was started with another input; nothing was changed. Use a new id for a new run",
+        cx.actor[2]
+    );
+    Err(CallError::new(ErrorKind::RunConflict, text))
 }
 
-fn reply_to_parent(cx: &mut Context<'_>, state: &RunState, parent: &Waiter) {
-    if let Some(outcome) = state.outcome() {
+pub(super) fn reply_to_parent(cx: &mut Context<'_>, state: &RunState, parent: &Waiter) {
+    if let Some(mut outcome) = state.outcome() {
+        if let Err(error) = &mut outcome {
+            error.metadata.remove(COMPENSATED);
+            error.metadata.extend(state.compensated.then(|| (COMPENSATED.into(), "true".into())));
+        }
         cx.send(parent.actor.clone(), &Message::Reply(parent.ticket.clone(), outcome));
     }
 }
@@ -153,30 +142,6 @@ pub(super) fn cancel(cx: &mut Context<'_>, state: &mut RunState, entry: Entry) {
     wake(cx, state);
 }
 
-pub(super) fn retry(cx: &mut Context<'_>, state: &mut RunState, by: &str) -> Result<(), CallError> {
-    if state.status == Status::Failed {
-        if state.compensated {
-            let text = "the run has compensated its operations, so it cannot continue; start a new run instead";
-            return Err(CallError::new(ErrorKind::RunFinished, text).with("status", "failed"));
-        }
-        let from = state.failed_from.take().unwrap_or(state.entries);
-        cx.record(Entry { from, by: by.to_owned(), ..Entry::new(Event::Retried) });
-        cx.changes.counts.push(Count::Run(Status::Running));
-        state.error = None;
-        state.finished_at = None;
-        state.expires_at = None;
-    } else {
-        state.check_unfinished()?;
-    }
-    for pending in state.waiting.0.iter_mut().filter(|it| it.state == Phase::Retrying) {
-        pending.state = Phase::Ready;
-        pending.due_at = None;
-    }
-    state.unblock();
-    wake(cx, state);
-    Ok(())
-}
-
 pub(super) fn block(cx: &mut Context<'_>, state: &mut RunState, mut blocked: Box<Blocked>) {
     blocked.since = state.blocked.as_ref().map_or(cx.now.wall, |before| before.since);
     let pause_ms = cx.now.wall.abs_diff(blocked.since) / 4;
@@ -193,7 +158,33 @@ pub(super) fn block(cx: &mut Context<'_>, state: &mut RunState, mut blocked: Box
     cx.changes.must_save = true;
 }
 
-pub(super) fn release_permits(cx: &mut Context<'_>, state: &mut RunState) {
+/// An imported run must not act on the runs and limits of the system from which it was copied, or of any other.
+pub(super) fn on_imported(cx: &mut Context<'_>, state: &mut RunState) {
+    let peers = state.waiting.0.iter_mut().filter_map(|it| it.peer.as_mut());
+    let links = state.parents.iter_mut().chain(&mut state.permits).map(|it| &mut it.actor);
+    for address in peers.chain(links).filter(|it| it.system != cx.actor[0]) {
+        cx.actor[0].clone_into(&mut address.system);
+        cx.changes.must_save = true;
+    }
+    state.waiting.on_imported(cx);
+}
+
+/// Prepares the state for a restart.
+pub(super) fn forget_journal(cx: &mut Context<'_>, state: &mut RunState) {
+    state.waiting.clear(cx, false);
+    release_permits(cx, state);
+    state.unblock();
+    cx.changes.entries.clear();
+    cx.changes.trim = std::mem::take(&mut state.entries);
+    state.token = digest(&[&state.token]);
+    state.restarts += 1;
+    state.operations = 0;
+    state.bytes = 0;
+    state.has_undo = false;
+    state.uncertain_step = None;
+}
+
+fn release_permits(cx: &mut Context<'_>, state: &mut RunState) {
     for Waiter { actor, ticket } in std::mem::take(&mut state.permits) {
         cx.send(actor, &Message::Release(ticket));
     }

@@ -140,7 +140,7 @@ impl Limiter {
             self.refundable.push_front((ticket.clone(), *until));
             self.refundable.truncate(HEAD_MAX as usize);
         }
-        cx.send(actor, &Message::Grant(Waiter { actor: cx.address(), ticket }));
+        send_grant(cx, actor, ticket);
     }
 
     fn release(&mut self, ticket: &str, is_unused: bool) {
@@ -161,11 +161,17 @@ impl Limiter {
             Some((at, _)) if at > cx.now.wall => return,
             Some((_, pause_ms)) => {
                 for (ticket, run) in self.holders.clone() {
-                    cx.send(run, &Message::Grant(Waiter { actor: cx.address(), ticket }));
+                    send_grant(cx, run, ticket);
                 }
                 pause_ms.saturating_mul(2).min(AUDIT_MS.1)
             }
         };
         self.audit = Some((cx.now.after(pause_ms), pause_ms));
     }
+}
+
+/// A limit serves only its own system. The stored address names another one if the limiter was imported from there.
+fn send_grant(cx: &mut Context<'_>, run: Address, ticket: String) {
+    let run = Address { system: cx.actor[0].to_owned(), ..run };
+    cx.send(run, &Message::Grant(Waiter { actor: cx.address(), ticket }));
 }

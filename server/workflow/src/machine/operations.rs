@@ -1,20 +1,27 @@
 //! A run's operations in progress, and the transitions that need no host.
 
+use std::collections::BTreeMap;
+
 use callboard_types::{ErrorKind, host_settings::RetryPolicy, limits};
 use serde::{Deserialize, Serialize};
 
 use crate::{
     context::Context,
     journal::{Entry, Event, Kind},
-    message::Message,
+    message::{Message, Outgoing, PermitRequest, Waiter},
     state::{Pending, Phase, Stop},
     value::{Failure, Value, shortened},
 };
 
 /// The number of failed attempts of one operation that the journal records. A compensation is retried without a limit.
 const ATTEMPTS_RECORDED_MAX: u32 = 10;
+/// The maximum of [`Pending::uncounted`].
+const UNCOUNTED_MAX: u32 = 100;
 /// The maximum length of [`Pending::last_error`], in bytes.
 const LAST_ERROR_BYTES_MAX: usize = 200;
+/// How long an imported run waits for messages that the export may have missed, in milliseconds. Its children and limits
+/// may be imported after it.
+const IMPORT_WAIT_MS: u64 = 10 * 60 * 1_000;
 
 /// The outcome of an operation.
 #[derive(Debug)]
@@ -38,6 +45,12 @@ impl Operations {
         self.0.iter()
     }
 
+    /// Returns true while a host runs a step that cannot be repeated.
+    #[must_use]
+    pub fn runs_single_attempt(&self) -> bool {
+        self.iter().any(|it| it.single_attempt && it.state == Phase::Running)
+    }
+
     pub(crate) fn position(&self, name: &str) -> Option<usize> {
         self.0.iter().position(|it| it.name == name)
     }
@@ -52,6 +65,10 @@ impl Operations {
         let mut pending = self.0.remove(at);
         let mut entry = pending.entry(Event::Ended);
         release_permit(cx, &mut pending);
+        if pending.group > 0 && pending.stop.is_none() {
+            self.overtake(&pending);
+        }
+        entry.is_unrepeatable = pending.single_attempt && matches!(outcome, Outcome::Uncertain(_));
         entry.undo &= !matches!(outcome, Outcome::Rejected(_));
         cx.record(match outcome {
             Outcome::Value(value) => Entry { value: Some(value), ..entry },
@@ -61,6 +78,18 @@ impl Operations {
                 entry.with_error(error)
             }
         });
+    }
+
+    /// Marks the waits for signals that may have lost a race of the language against `ended`. Several waits for one signal
+    /// are deliberate, as in a pool of workers.
+    fn overtake(&mut self, ended: &Pending) {
+        let mut only_waits = BTreeMap::new();
+        for (at, wait) in self.0.iter().enumerate().filter(|(_, it)| it.kind == Kind::Signal) {
+            let has_lost = wait.group == ended.group && wait.target != ended.target;
+            let entry = only_waits.entry(wait.target.clone());
+            entry.and_modify(|only| *only = None).or_insert(has_lost.then_some(at));
+        }
+        only_waits.into_values().flatten().for_each(|at| self.0[at].overtaken = true);
     }
 
     /// Schedules the next attempt of an operation.
@@ -101,11 +130,14 @@ impl Operations {
         }
     }
 
-    /// Handles the end of the execution that was running the steps.
-    pub(crate) fn interrupt(&mut self, cx: &mut Context<'_>) {
+    /// Handles the end of the execution that was running the steps. Their attempts count only if the host `has_crashed`,
+    /// which a step may have caused. A rolling restart would otherwise use up the attempts of healthy steps.
+    pub(crate) fn interrupt(&mut self, cx: &mut Context<'_>, has_crashed: bool) {
         while let Some(at) = self.0.iter().position(|it| it.state == Phase::Running) {
             cx.changes.must_save = true;
             self.0[at].state = Phase::Interrupted;
+            self.0[at].uncounted =
+                UNCOUNTED_MAX.min(self.0[at].uncounted + u32::from(!has_crashed));
             release_permit(cx, &mut self.0[at]);
             if let Some(stop) = self.0[at].stop {
                 self.end(cx, at, Outcome::Uncertain(stop.error()));
@@ -136,8 +168,14 @@ impl Operations {
                 pending.state = Phase::Ready;
                 pending.due_at = None;
             } else if pending.kind == Kind::Call {
-                let text = "the call has had no outcome for 30 days; it may still be applied";
-                self.end(cx, at, Outcome::Uncertain(Failure::new(ErrorKind::OutcomeUnknown, text)));
+                let text = match pending.due_at {
+                    Some(_) => "the run was exported during the call, which may have been applied",
+                    None => "the call has had no outcome for 30 days; it may still be applied",
+                };
+                self.on_outcome(cx, at, Err(Failure::new(ErrorKind::OutcomeUnknown, text)));
+            } else if pending.peer.is_some() {
+                pending.due_at = None;
+                ask_peer(cx, pending);
             } else {
                 self.end(cx, at, Outcome::Empty);
             }
@@ -157,6 +195,11 @@ impl Operations {
             it.ticket == ticket && matches!(it.state, Phase::Waiting | Phase::Queued)
         };
         let Some(at) = self.0.iter().position(waits) else { return false };
+        self.on_outcome(cx, at, reply);
+        true
+    }
+
+    fn on_outcome(&mut self, cx: &mut Context<'_>, at: usize, reply: Result<Value, Failure>) {
         let pending = &self.0[at];
         let may_have_effect = |error: &Failure| match pending.kind {
             Kind::Call => {
@@ -173,10 +216,58 @@ impl Operations {
                 let pause_ms = policy.pause_after(pending.attempts).unwrap_or(policy.pause_max_ms);
                 self.retry(cx, at, error, pause_ms);
             }
+            Err(mut error)
+                if let (Kind::Child, Some(child)) = (pending.kind, &pending.peer)
+                    && error.reason == ErrorKind::RunCancelled.reason() =>
+            {
+                error.message = format!("the child {child} has no result: {}", error.message);
+                self.end(cx, at, Outcome::Rejected(error));
+            }
             Err(error) if may_have_effect(&error) => self.end(cx, at, Outcome::Uncertain(error)),
             Err(error) => self.end(cx, at, Outcome::Rejected(error)),
         }
-        true
+    }
+
+    /// Limits the waits for messages, because an export does not copy the messages that are in transit.
+    pub(crate) fn on_imported(&mut self, cx: &mut Context<'_>) {
+        for pending in self.0.iter_mut().filter(|it| awaits_message(it)) {
+            pending.due_at = Some(cx.now.after(IMPORT_WAIT_MS));
+            cx.changes.must_save = true;
+        }
+    }
+
+    /// Asks the children and limits again, and gives up the calls that an import has lost.
+    pub(crate) fn repeat_requests(&mut self, cx: &mut Context<'_>) {
+        for pending in self.0.iter_mut().filter(|it| awaits_message(it)) {
+            if pending.kind != Kind::Call || pending.due_at.is_some() {
+                pending.due_at = Some(cx.now.wall);
+            }
+        }
+        self.on_due(cx);
+    }
+}
+
+fn awaits_message(pending: &Pending) -> bool {
+    matches!(
+        (pending.kind, pending.state),
+        (Kind::Call | Kind::Child, Phase::Waiting) | (_, Phase::Queued)
+    )
+}
+
+/// Requests a permit or a child's outcome. A repeated request is harmless.
+pub(super) fn ask_peer(cx: &mut Context<'_>, pending: &Pending) {
+    let Some(peer) = pending.peer.clone() else { return };
+    let waiter = Waiter { actor: cx.address(), ticket: pending.ticket.clone() };
+    let request = match pending.limit {
+        Some((concurrency, rate, period_ms)) => {
+            Message::Acquire(PermitRequest { waiter, concurrency, rate, period_ms })
+        }
+        None if pending.kind == Kind::Child => Message::AwaitChild(waiter),
+        None => return,
+    };
+    cx.changes.calls.push(Outgoing { ticket: Some(pending.ticket.clone()), ..request.to(peer) });
+    if pending.kind == Kind::Child && pending.stop.is_some() {
+        cancel_child(cx, pending);
     }
 }
 

@@ -71,6 +71,16 @@ pub(super) fn repeated_name(name: &str) -> Box<Blocked> {
     Box::new(Blocked { requested: name.to_owned(), ..*Blocked::new("REPEATED_NAME", text) })
 }
 
+fn overlapping_waits(earlier: &Pending, name: &str) -> Box<Blocked> {
+    let text = format!(
+        "{name:?} would miss the next signal {:?}, because {:?} still waits for it. A race of your language, such as \
+         Promise.race, does not stop its losers. Use the workflow's `race` or the signal's timeout, or await the earlier \
+         operation again. If both waits are intended, use two signals",
+        earlier.target, earlier.name
+    );
+    Box::new(Blocked { requested: name.to_owned(), ..*Blocked::new("OVERLAPPING_WAITS", text) })
+}
+
 pub(super) fn journal_full() -> Box<Blocked> {
     let text = format!(
         "the run has reached the limit of {} operations or {} bytes in its journal. Make the workflow `restart`, or \
@@ -115,6 +125,11 @@ pub(super) fn admit(
             request.name, limit.key
         );
         return Err(Blocked::new("INVALID_OPERATION", text));
+    }
+    if kind == Kind::Signal
+        && let Some(earlier) = state.waiting.iter().find(|it| it.overtaken && it.target == target)
+    {
+        return Err(overlapping_waits(earlier, &request.name));
     }
     state.operations += 1;
     state.has_undo |= request.has_undo;
@@ -186,8 +201,9 @@ fn check_limit(limit: &FlowLimit) -> Result<(), String> {
     }
 }
 
-/// Fills in the defaults of a step's retry policy.
-pub(super) fn retry_policy(from: Option<&pb::RetryPolicy>) -> RetryPolicy {
+/// Fills in the defaults of the retry policy of a step or an action.
+#[must_use]
+pub fn retry_policy(from: Option<&pb::RetryPolicy>) -> RetryPolicy {
     let default = RetryPolicy::default();
     let Some(from) = from else { return default };
     let or_default = |given: u64, default: u64| if given == 0 { default } else { given };

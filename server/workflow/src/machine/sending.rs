@@ -7,11 +7,15 @@ use callboard_types::{
     limits::{self, KEY_BYTES_MAX},
 };
 
-use super::{limiter::LIMITER_PREFIX, operations::Outcome};
+use super::{
+    history::History,
+    limiter::LIMITER_PREFIX,
+    operations::{Outcome, ask_peer},
+};
 use crate::{
     context::Context,
     journal::{Entry, Event, Kind},
-    message::{Message, Outgoing, PermitRequest, Waiter},
+    message::{Message, Outgoing, RetryOptions, Waiter},
     state::{Phase, RunState},
     value::{Address, Failure, Metadata, Value, digest},
 };
@@ -40,17 +44,13 @@ pub(super) fn request_permit(
     at: usize,
     limit: &FlowLimit,
 ) {
-    let ticket = new_ticket(state, at);
-    let limiter = limiter_of(cx, limit);
-    let request = Message::Acquire(PermitRequest {
-        waiter: Waiter { actor: cx.address(), ticket: ticket.clone() },
-        concurrency: limit.concurrency,
-        rate: limit.rate,
-        period_ms: if limit.period_ms == 0 { 1_000 } else { limit.period_ms },
-    });
-    cx.changes.calls.push(Outgoing { ticket: Some(ticket), ..request.to(limiter.clone()) });
-    state.waiting.0[at].peer = Some(limiter);
-    state.waiting.0[at].state = Phase::Queued;
+    new_ticket(state, at);
+    let period_ms = if limit.period_ms == 0 { 1_000 } else { limit.period_ms };
+    let pending = &mut state.waiting.0[at];
+    pending.limit = Some((limit.concurrency, limit.rate, period_ms));
+    pending.peer = Some(limiter_of(cx, limit));
+    pending.state = Phase::Queued;
+    ask_peer(cx, pending);
 }
 
 /// Sends a call, a tell or the start of a child. `rejection` is an error that the node has found in the request.
@@ -59,7 +59,7 @@ pub(super) fn send(
     state: &mut RunState,
     at: usize,
     (call, rejection): (&CallOperation, Option<&CallError>),
-    inherited: &Metadata,
+    history: &History,
 ) {
     let ticket = new_ticket(state, at);
     let pending = &mut state.waiting.0[at];
@@ -70,8 +70,10 @@ pub(super) fn send(
     if target.system.is_empty() {
         target.system = cx.actor[0].to_owned();
     }
+    let retried = history.retried_children.get(&pending.name);
     if target.key.is_empty() {
         target.key = match pending.kind {
+            Kind::Child if let Some(id) = retried => id.clone(),
             Kind::Child => child_id(cx.actor[2], &pending.name, &ticket),
             _ => target.r#type.clone(),
         };
@@ -85,7 +87,7 @@ pub(super) fn send(
     }
     let mut metadata: Metadata = call.metadata.clone().into_iter().collect();
     metadata.remove(PRINCIPAL_ENTRY);
-    for (name, value) in INHERITED.iter().filter_map(|name| inherited.get_key_value(*name)) {
+    for (name, value) in INHERITED.iter().filter_map(|name| history.metadata.get_key_value(*name)) {
         metadata.entry(name.clone()).or_insert_with(|| value.clone());
     }
     pending.peer = (pending.kind == Kind::Child).then(|| target.clone());
@@ -94,8 +96,12 @@ pub(super) fn send(
     }
     let outgoing = if pending.kind == Kind::Child {
         let parent = Waiter { actor: cx.address(), ticket: ticket.clone() };
-        let start = Message::StartChild(parent, argument).to(target);
-        Outgoing { metadata, ticket: Some(ticket), ..start }
+        let options = RetryOptions { force: state.forced, ..RetryOptions::default() };
+        let start = match retried == Some(&target.key) {
+            true => Message::RetryChild(parent, argument, options),
+            false => Message::StartChild(parent, argument),
+        };
+        Outgoing { metadata, ticket: Some(ticket), ..start.to(target) }
     } else {
         let ticket = (pending.kind == Kind::Call).then_some(ticket);
         Outgoing { target, action: call.action.clone(), argument, metadata, ticket }

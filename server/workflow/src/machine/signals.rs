@@ -2,10 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::{
-    journal::{Entry, Event, Kind},
-    value::Value,
-};
+use crate::{journal::Entry, value::Value};
 
 #[derive(Debug, Default)]
 pub(super) struct Signals {
@@ -48,14 +45,17 @@ impl Signals {
         if let Some(scope) = scope {
             self.latest.remove(scope);
         }
-        let has_received = entry.event == Event::Ended
-            && entry.kind == Some(Kind::Signal)
-            && entry.value.is_some();
-        let key = has_received.then(|| self.first_key(&entry.target).cloned())??;
+        let (number, signal) = entry.has_received_signal().then(|| self.take(&entry.target))??;
+        self.latest.extend(scope.map(|scope| (scope.to_owned(), (number, signal))));
+        Some(number)
+    }
+
+    /// Removes the oldest unread signal with this name, and returns it with the number of its entry.
+    pub(super) fn take(&mut self, name: &str) -> Option<(u64, Entry)> {
+        let key = self.first_key(name)?.clone();
         let signal = self.unread.remove(&key)?;
         self.bytes -= signal.value.as_ref().map_or(0, Value::size);
-        self.latest.extend(scope.map(|scope| (scope.to_owned(), (key.1, signal))));
-        Some(key.1)
+        Some((key.1, signal))
     }
 
     /// Makes the signals unread again that the losers of a race have just received. They would be lost otherwise.

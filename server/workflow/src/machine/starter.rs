@@ -24,7 +24,7 @@ use crate::{
 /// The requests of the operations in progress. The state does not store them, because each execution repeats them.
 #[derive(Debug, Default)]
 pub(super) struct Starter {
-    requests: BTreeMap<String, (Request, Option<Box<CallError>>)>,
+    requests: BTreeMap<String, Box<(Request, Option<Box<CallError>>)>>,
     pub(super) attempts: Attempts,
 }
 
@@ -35,7 +35,7 @@ impl Starter {
         request: Request,
         rejection: Option<Box<CallError>>,
     ) {
-        self.requests.insert(name, (request, rejection));
+        self.requests.insert(name, Box::new((request, rejection)));
     }
 
     pub(super) fn remove(&mut self, name: &str) {
@@ -63,7 +63,10 @@ impl Starter {
         host: &mut HostLink,
     ) {
         let pending = &mut state.waiting.0[at];
-        let Some((request, rejection)) = self.requests.get_mut(&pending.name) else { return };
+        let Some((request, rejection)) = self.requests.get_mut(&pending.name).map(Box::as_mut)
+        else {
+            return;
+        };
         let due_at = match request {
             Request::Step(step) if pending.state == Phase::Interrupted => {
                 return fail_interrupted(cx, &mut state.waiting, at, step);
@@ -77,8 +80,9 @@ impl Starter {
                 pending.state = Phase::Running;
                 pending.attempts += 1;
                 // After a crash, the node must know of these attempts: to compensate them, or to keep to a limit.
-                let is_counted = step.retry.as_ref().is_some_and(|it| it.attempts_max == 1);
-                cx.changes.must_save |= pending.undo || is_counted || pending.attempts > 1;
+                pending.single_attempt = step.retry.as_ref().is_some_and(|it| it.attempts_max == 1);
+                cx.changes.must_save |=
+                    pending.undo || pending.single_attempt || pending.attempts > 1;
                 let report = step.report.take();
                 let name = pending.name.clone();
                 self.attempts.start(&name, step.clone(), cx.now.tick);
@@ -93,7 +97,7 @@ impl Starter {
             }
             Request::Call(call) | Request::Tell(call) | Request::Child(call) => {
                 let call = (&*call, rejection.as_deref());
-                return sending::send(cx, state, at, call, &history.metadata);
+                return sending::send(cx, state, at, call, history);
             }
             Request::Patch(_) => {
                 let is_new = Value::json(&history.is_replayed());
@@ -112,6 +116,7 @@ impl Starter {
         }
         pending.state = Phase::Waiting;
         pending.due_at = due_at;
+        pending.group = state.entries;
         cx.changes.must_save = true;
     }
 }

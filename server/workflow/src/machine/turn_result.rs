@@ -20,6 +20,15 @@ pub(super) fn end_of(
         return End::Failed;
     }
     let failure = match result.map_err(|error| End::of_error(error, stack_trace)) {
+        Err(Ok(End::Blocked(blocked)))
+            if has_failed
+                && execution.history.is_replayed()
+                && let Some((name, _)) = execution.history.next_undo() =>
+        {
+            let mut missing = compensation::missing(name);
+            missing.exception = blocked.exception;
+            return End::Blocked(missing);
+        }
         Err(Ok(end)) => return end,
         _ if let Some(mismatch) = execution.mismatch() => return End::Blocked(mismatch),
         Ok(value) if state.error.is_none() => return End::returned(value),

@@ -32,7 +32,8 @@ fn a_stored_run_continues_and_compensates() {
         "pay",
         Request::Call(CallOperation { target, action: "add".into(), ..Default::default() }),
     );
-    let replied = flow.apply(|run, cx| run.on_message(cx, serde_json::from_str(REPLY).unwrap()));
+    let replied =
+        flow.apply(|run, cx| run.on_message(cx, serde_json::from_str(REPLY).unwrap()).unwrap());
     assert_eq!(replied, [value("pay", "paid")]);
     assert_eq!(flow.request("go", signal("go")), [value("go", "yes")]);
     flow.apply(|run, cx| run.cancel(cx, "", "").unwrap());

@@ -1,8 +1,9 @@
 //! The limits of a run.
 
 use callboard_proto::host::v1::{
-    SleepOperation, workflow_request::Request, workflow_response::Response,
+    SleepOperation, StepOperation, workflow_request::Request, workflow_response::Response,
 };
+use callboard_proto::types::v1::RetryPolicy;
 use callboard_types::{ErrorKind, limits};
 use callboard_workflow::{Status, Value};
 
@@ -64,4 +65,21 @@ fn unread_signals_do_not_keep_out_the_signal_that_a_run_waits_for() {
         assert_eq!(refused.unwrap_err().kind, ErrorKind::QuotaExceeded);
     });
     assert_eq!(flow.send("go", "x"), [value("wait", "x")]);
+}
+
+#[test]
+fn a_lost_node_uses_up_only_the_attempt_of_a_single_attempt_step() {
+    for attempts_max in [1, 2] {
+        let retry = Some(RetryPolicy { attempts_max, ..RetryPolicy::default() });
+        let step = || Request::Step(StepOperation { retry: retry.clone(), ..Default::default() });
+        let mut flow = Fixture::start();
+        let mut attempts = 0;
+        // One execution runs an attempt, and the next one finds it interrupted.
+        for _ in 0..10 {
+            let responses = flow.request("a", step());
+            attempts += u32::from(matches!(responses[..], [(_, Some(Response::Attempt(_)))]));
+            flow = flow.after_crash();
+        }
+        assert_eq!(attempts, if attempts_max == 1 { 1 } else { 5 });
+    }
 }

@@ -109,3 +109,27 @@ fn a_bug_in_a_branch_neither_wins_a_race_nor_stops_other_operations() {
         Some(Response::Winner("a".into()))
     );
 }
+
+#[test]
+fn a_new_wait_behind_the_loser_of_a_native_race_blocks_the_run() {
+    let mut flow = Fixture::start();
+    flow.request("1/stop", signal("stop"));
+    flow.request("1/item", signal("item"));
+    flow.send("item", "x");
+    flow.request("2/item", signal("item"));
+    assert_eq!(flow.blocked(), None);
+    flow.request("2/stop", signal("stop"));
+    assert_eq!(flow.blocked(), Some(["OVERLAPPING_WAITS", "", "2/stop"]));
+}
+
+#[test]
+fn workers_may_wait_for_the_same_signal() {
+    let mut flow = Fixture::start();
+    for (name, awaited) in [("a/1", "job"), ("b/1", "job"), ("pause", "pause")] {
+        flow.request(name, signal(awaited));
+    }
+    flow.send("pause", "");
+    assert_eq!(flow.send("job", "x"), [value("a/1", "x")]);
+    flow.request("a/2", signal("job"));
+    assert_eq!(flow.send("job", "y"), [value("b/1", "y")]);
+}

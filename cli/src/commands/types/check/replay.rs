@@ -111,13 +111,17 @@ pub(super) async fn check(
         tried if tried == unfinished => format!("the {unfinished} unfinished runs"),
         tried => format!("the {tried} sampled runs ({unfinished} are unfinished; see --all)"),
     };
+    if unfinished == 0 {
+        global.reporter().note(&format!("{} has no unfinished runs", args.actor_type));
+        return Ok(());
+    }
     if blocked.is_empty() {
         global.reporter().note(&format!("the program can continue {tried}"));
         return Ok(());
     }
     let text = format!("the program would block {} of {tried}", blocked.len());
     Err(Failure::new(Exit::Other, "RUN_BLOCKED", text)
-        .advice("keep the old code for these runs with `patched`, and check again"))
+        .advice("correct the causes, and check again. For changed operations, use `patched`"))
 }
 
 struct Replays<'a> {

@@ -46,6 +46,12 @@ impl Activation {
         self.workflow.as_ref()?.run()
     }
 
+    /// Returns true while a host runs a step that the actor's next owner could not repeat.
+    #[must_use]
+    pub fn runs_single_attempt(&self) -> bool {
+        self.workflow_run().is_some_and(|run| run.state().waiting.runs_single_attempt())
+    }
+
     fn execution_mut(&mut self) -> Option<&mut QueuedCall> {
         let busy = self.busy.as_mut()?;
         let running = busy.run.iter_mut().map(|running| &mut running.item);

@@ -166,6 +166,11 @@ impl Activation {
         let has_run = self.run_admin_operation(env, operation, fx);
         if self.state.revision() != before && operation != AdminOperation::Project {
             self.load_workflow(env, fx);
+            if matches!(operation, AdminOperation::Import { .. } | AdminOperation::ImportLog) {
+                self.step_workflow(env, fx, |actor, cx| {
+                    actor.run_mut().into_iter().for_each(|run| run.on_imported(cx));
+                });
+            }
         }
         has_run
     }

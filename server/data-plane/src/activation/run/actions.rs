@@ -86,7 +86,7 @@ pub(in crate::activation) fn handle(
         STATUS => Ok(Answer::Reply(run.state().summary(id))),
         CANCEL => run.cancel(cx, &reason()?, by).map(none),
         TERMINATE => run.terminate(cx, &reason()?, by).map(none),
-        RETRY => run.retry(cx, by).map(none),
+        RETRY => run.retry(cx, argument(call)?, by).map(none),
         _ => {
             let name = action.strip_prefix(SIGNAL_PREFIX).unwrap_or(action);
             let stored = run.signal(cx, name, value_of(call.argument.clone()), by);
@@ -150,7 +150,7 @@ fn started(actor: &WorkflowActor, id: &str, is_new: bool) -> Answer {
     Answer::Reply(Value::json(&json!({"id": id, "status": status, "created": is_new})))
 }
 
-/// Starts the run or joins it. Returns true if it is new.
+/// Starts the run, unless it exists. Returns true if it is new.
 fn start(
     actor: &mut WorkflowActor,
     cx: &mut Context<'_>,
@@ -160,7 +160,7 @@ fn start(
 ) -> Result<bool, CallError> {
     check_id(cx.actor[2])?;
     if let Some(run) = actor.run_mut() {
-        return run.join(cx, &input, parent).map(|()| false);
+        return run.check_input(cx, &input).map(|()| false);
     }
     let metadata = call.metadata.clone().into_iter().filter(|it| it.0 != WAITER_ENTRY).collect();
     actor.role =
@@ -207,10 +207,11 @@ fn on_message(
         actor.role = Role::Limiter(Limiter::default());
     }
     match (&mut actor.role, message) {
-        (_, Message::StartChild(parent, input)) => {
+        (Role::Run(run), message) => run.on_message(cx, message)?,
+        (_, Message::StartChild(parent, input) | Message::RetryChild(parent, input, _)) => {
             start(actor, cx, (call, input), Some(parent), seed)?;
         }
-        (Role::Run(run), message) => run.on_message(cx, message),
+        (_, Message::AwaitChild(_)) => return Err(unknown_run(cx.actor)),
         (Role::Limiter(limiter), message) => limiter.on_message(cx, message)?,
         (_, Message::Grant(permit)) => {
             cx.changes.calls.push(Message::Decline(permit.ticket).to(permit.actor));

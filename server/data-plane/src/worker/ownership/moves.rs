@@ -17,6 +17,8 @@ use crate::{
 
 /// How long running turns may take to finish, in milliseconds. After that they are cancelled, and the next owner runs them.
 const TURNS_TIMEOUT_MS: u64 = 2_000;
+/// The same for a workflow's step that has a single attempt, and would fail. Calls to the shard wait meanwhile.
+const SINGLE_ATTEMPT_TIMEOUT_MS: u64 = 8_000;
 /// How long to wait for commits and snapshots, in milliseconds. Giving up loses nothing that was acknowledged: the fence
 /// rejects late writes, and the next owner decides the outcome of their calls.
 const WRITES_TIMEOUT_MS: u64 = 10_000;
@@ -27,7 +29,7 @@ const POLLS_PER_ROUND: usize = 4_096;
 /// The interval at which a report is repeated until the control plane acts on it, in milliseconds.
 const REPORT_INTERVAL_MS: u64 = 1_000;
 
-const _: () = assert!(TURNS_TIMEOUT_MS < WRITES_TIMEOUT_MS);
+const _: () = assert!(SINGLE_ATTEMPT_TIMEOUT_MS < WRITES_TIMEOUT_MS);
 
 /// The moves in progress, and the reports that the control plane has not acted on yet.
 #[derive(Debug)]
@@ -167,7 +169,12 @@ impl Moves {
 fn try_evict(executor: &mut Executor, slot: Slot, since: Tick) -> bool {
     let now = executor.cx.round.now;
     executor.step_untouched(slot, |activation, _, fx| {
-        if since.plus_millis(TURNS_TIMEOUT_MS) <= now {
+        let timeout_ms = if activation.runs_single_attempt() {
+            SINGLE_ATTEMPT_TIMEOUT_MS
+        } else {
+            TURNS_TIMEOUT_MS
+        };
+        if since.plus_millis(timeout_ms) <= now {
             activation.abandon_turns(now, fx);
         } else {
             activation.hand_back_waiting(now, fx);
