@@ -1,5 +1,7 @@
 """An operator's repairs: the action `retry`, and imports of runs that wait for other actors."""
 
+from functools import partial
+
 import pytest
 
 from processes import eventually
@@ -153,7 +155,8 @@ def test_runs_imported_into_another_system_leave_the_originals_alone(own, tmp_pa
     monkeypatch.setenv("CALLBOARD_SYSTEM", "staging")
     own.deploy("v1", "v2")
     own.cli("import", tmp_path / "runs", "--into-system", "staging")
-    own.cli("workflows", "cancel", parent.actor)
-    eventually(lambda: own.cli("workflows", "describe", queued.actor)["status"] == "completed")
-    assert own.cli("workflows", "describe", "Script/inner")["status"] == "cancelled"
+    staging = partial(own.cli, "--system=staging", "workflows")
+    staging("cancel", parent.actor)
+    eventually(lambda: staging("describe", queued.actor)["status"] == "completed")
+    assert staging("describe", "Script/inner")["status"] == "cancelled"
     assert {it.state()["status"] for it in (parent, queued, own.run("inner"))} == {"running"}

@@ -21,10 +21,13 @@ use crate::{
     value::{Value, digest},
 };
 
+/// A request, with the error that the node has found in its call.
+type Checked = (Request, Option<Box<CallError>>);
+
 /// The requests of the operations in progress. The state does not store them, because each execution repeats them.
 #[derive(Debug, Default)]
 pub(super) struct Starter {
-    requests: BTreeMap<String, Box<(Request, Option<Box<CallError>>)>>,
+    requests: BTreeMap<String, Box<Checked>>,
     pub(super) attempts: Attempts,
 }
 
