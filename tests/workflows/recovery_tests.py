@@ -5,7 +5,23 @@ from functools import partial
 import pytest
 
 from processes import eventually
-from programs import HOUR, THROW, call, child, fail, limit, parallel, signal, step, version
+from programs import (
+    DAY,
+    HOUR,
+    THROW,
+    call,
+    catch,
+    child,
+    fail,
+    limit,
+    parallel,
+    race,
+    shielded,
+    signal,
+    sleep,
+    step,
+    version,
+)
 from script_app import EphemeralNode
 
 FAILS_IN_V1 = version(v1=[step("ship", fail="NO")], v2=[step("ship")])
@@ -57,7 +73,8 @@ def test_a_retry_replaces_a_child_that_has_compensated(app):
     parent = app.start(child("c", step("charge", undo={}), FAILS_IN_V1))
     parent.reaches("failed")
     app.deploy("v2")
-    parent.call("retry")
+    assert parent.rejection("retry") == "RUN_CONFLICT"
+    parent.call("retry", {"force": True})
     parent.reaches("completed")
     assert [it.state()["status"] for it in children(parent)] == ["failed", "completed"]
 
@@ -72,8 +89,7 @@ def test_an_aborted_single_attempt_in_a_child_is_repeated_only_by_force(app, key
     inner.reaches("cancelled")
     app.deploy("v2")
     app.release(key)
-    parent.call("retry")
-    assert parent.failure() == "RUN_CONFLICT"
+    assert parent.rejection("retry") == "RUN_CONFLICT"
     assert inner.names() == ["reserve", "pay"]
     parent.call("retry", {"force": True})
     parent.reaches("completed")
@@ -84,16 +100,50 @@ def test_a_retry_does_not_revive_a_child_that_a_caller_has_cancelled(app, key):
     parent = app.start(child("c", signal("never"), id=key))
     app.run(key).waits("never").call("cancel")
     assert f"the child Script/{key} " in parent.reaches("failed")["error"]["message"]
+    assert parent.rejection("retry") == "RUN_CONFLICT"
+
+
+def fail_beside_child(app, wait, *program):
+    """Returns a failed run, and the child that it has cancelled during the operation `wait`."""
+    parent = app.start(parallel([child("c", *program)], [signal("go"), FAILS_IN_V1])).waits("c")
+    [inner] = children(parent)
+    inner.waits(wait)
+    parent.signal("go")
+    parent.reaches("failed")
+    app.deploy("v2")
+    return parent, inner
+
+
+def test_a_cancellation_does_not_decide_the_race_of_a_retried_child(app):
+    decision = race("r", approved=[signal("yes")], late=[sleep("day", DAY)])
+    parent, inner = fail_beside_child(app, "r/late/day", decision)
     parent.call("retry")
-    assert parent.failure() == "RUN_CANCELLED"
+    eventually(lambda: inner.state()["status"] == "running")
+    inner.waits("r/late/day").signal("yes")
+    assert inner.result()[0]["winner"] == "approved"
+
+
+def test_a_retried_branch_races_again(app):
+    work = version(v1=[step("a", fail="NO")], v2=[step("a", until="never")])
+    run = app.start(race("r", work=[work], stop=[signal("stop")]))
+    run.reaches("failed")
+    app.deploy("v2")
+    run.call("retry")
+    run.signal("stop")
+    assert run.result()[0]["winner"] == "stop"
+
+
+def test_a_child_that_has_cleaned_up_does_not_continue(app):
+    parent, _ = fail_beside_child(app, "work", catch(signal("work")), shielded(step("unlock")))
+    assert parent.rejection("retry") == "RUN_CONFLICT"
 
 
 def test_an_operator_discards_the_signal_that_has_blocked_a_run(app):
     run = app.start(signal("go"), version(v1=[THROW], v2=[signal("end")])).waits("go")
-    assert run.rejection("retry", {"skipSignal": True}) == "RUN_CONFLICT"
+    assert run.rejection("retry", {"skipSignal": "go"}) == "RUN_CONFLICT"
     run.signal("go", "invalid")
     assert "--skip-signal" in run.blocked()["message"]
-    app.cli("workflows", "retry", run.actor, "--skip-signal")
+    app.cli("workflows", "retry", run.actor, "--skip-signal", "go")
     run.waits("go")
     app.deploy("v2")
     run.signal("go", "valid")
@@ -101,11 +151,23 @@ def test_an_operator_discards_the_signal_that_has_blocked_a_run(app):
     assert run.result() == ["valid", [None]]
 
 
+def test_only_the_named_signal_of_parallel_waits_is_discarded(app):
+    both = parallel([signal("a")], [signal("b")])
+    run = app.start(race("r", x=[both, version(v1=[THROW], v2=[])], late=[sleep("day", DAY)]))
+    for name, value in [("a", "invalid"), ("b", 2), ("a", 1)]:
+        run.signal(name, value)
+    run.blocked()
+    app.deploy()
+    run.call("retry", {"skipSignal": "r/x/a"})
+    app.deploy("v2")
+    assert run.result()[0]["value"] == [[[1], [2]], []]
+
+
 def test_a_signal_that_a_step_may_have_used_cannot_be_discarded(app):
     run = app.start(signal("go"), step("a"), THROW)
     run.signal("go")
     run.blocked()
-    assert run.rejection("retry", {"skipSignal": True}) == "RUN_CONFLICT"
+    assert run.rejection("retry", {"skipSignal": "go"}) == "RUN_CONFLICT"
 
 
 def test_a_removed_compensation_is_named(app):
@@ -135,6 +197,19 @@ def test_imported_runs_do_not_wait_forever_for_lost_messages(app, own, key, tmp_
     assert own.run(queued.id).result() == [None]
     assert own.run(parent.id).failure() == "UNKNOWN_RUN"
     assert own.run(caller.id).failure() == "OUTCOME_UNKNOWN"
+
+
+def test_a_limit_keeps_its_queue_in_a_late_import(own, tmp_path):
+    own.use(EphemeralNode())
+    slot = limit("slot", "k", concurrency=1)
+    holder = own.start(slot, signal("go")).waits("go")
+    queued = own.start(slot).suspends("slot")
+    own.cli("export", tmp_path / "runs")
+    own.use(EphemeralNode())
+    own.node.advance(DAY)
+    own.cli("import", tmp_path / "runs")
+    holder.signal("go")
+    assert queued.result() == [None]
 
 
 def test_a_retry_asks_a_purged_limit_again(app, key):

@@ -8,8 +8,12 @@ use crate::value::{Failure, Metadata, Value, is_default};
 
 /// The prefix of the name of an operation that compensates another.
 pub(crate) const UNDO_PREFIX: &str = "$undo/";
-/// The metadata entry of a child's error which says that the child has run compensations.
-pub(crate) const COMPENSATED: &str = "compensated";
+/// The metadata entry of a child's error if a retry of its parent could repeat an effect. It has one of the next two values.
+pub(crate) const ON_RETRY: &str = "onRetry";
+/// The child cannot continue.
+pub(crate) const REPLACES_CHILD: &str = "replacesChild";
+/// The child can continue, but only by force.
+pub(crate) const REPEATS_STEP: &str = "repeatsStep";
 
 /// The kind of an entry.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -65,6 +69,13 @@ pub enum Kind {
     Race,
 }
 
+impl Kind {
+    /// Returns true if the operation has no effect outside the run.
+    pub(crate) fn is_wait(self) -> bool {
+        matches!(self, Self::Sleep | Self::Signal)
+    }
+}
+
 impl fmt::Display for Kind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&format!("{self:?}").to_lowercase())
@@ -109,9 +120,9 @@ pub struct Entry {
     /// True if the function no longer waited for the operation, so it sees an error, whatever the outcome was.
     #[serde(skip_serializing_if = "is_default")]
     pub abandoned: bool,
-    /// True if a later retry of the run starts before this entry. It is derived when the journal is loaded.
+    /// True if a replay need not request the operation, because of a retry. It is derived when the journal is loaded.
     #[serde(skip)]
-    pub(crate) is_retried: bool,
+    pub(crate) is_optional: bool,
     /// True in a new entry if a step with a single attempt has failed, but may have taken effect.
     #[serde(skip)]
     pub(crate) is_unrepeatable: bool,
@@ -133,6 +144,12 @@ impl Entry {
 
     pub(crate) fn has_received_signal(&self) -> bool {
         self.event == Event::Ended && self.kind == Some(Kind::Signal) && self.value.is_some()
+    }
+
+    /// Returns the value of [`ON_RETRY`] for a failed child.
+    pub(crate) fn effect_of_retry(&self) -> Option<&str> {
+        let error = self.error.as_ref().filter(|_| self.kind == Some(Kind::Child))?;
+        error.metadata.get(ON_RETRY).map(String::as_str)
     }
 
     pub(crate) fn with_error(self, error: Failure) -> Self {

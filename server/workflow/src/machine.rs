@@ -23,6 +23,7 @@ mod signals;
 mod starter;
 mod tentative;
 mod turn_result;
+mod voided;
 
 use callboard_proto::{
     host::v1::{WorkflowExecution, WorkflowRequest},
@@ -169,11 +170,11 @@ impl Run {
     pub fn retry(
         &mut self,
         cx: &mut Context<'_>,
-        options: RetryOptions,
+        options: &RetryOptions,
         by: &str,
     ) -> Result<(), CallError> {
         retry::retry(cx, &mut self.state, options, by)?;
-        if options.skip_signal {
+        if options.skip_signal.is_some() {
             // A periodic try of the blocked run may have received the signal again.
             self.end(cx, End::Yielded);
         }

@@ -27,13 +27,13 @@ pub struct PermitRequest {
 }
 
 /// The argument of the action `retry`.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields, rename_all = "camelCase")]
 pub struct RetryOptions {
-    /// Repeats a step that has a single attempt, even though that attempt may have taken effect.
+    /// Allows the retry to repeat a single attempt with an unknown outcome, and to replace children that cannot continue.
     pub force: bool,
-    /// Discards the signal after which the function raised an exception, so that it waits for the next one.
-    pub skip_signal: bool,
+    /// The name of an operation whose signal is discarded, so that it waits for the next one.
+    pub skip_signal: Option<String>,
 }
 
 /// A message to a run or a limiter. It is stored as JSON in outbox rows.

@@ -125,13 +125,16 @@ pub struct RunState {
     /// Set once the function has failed: the first entry whose error a retry discards.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) failed_from: Option<u64>,
-    /// The last step with a single attempt that has failed, but may have taken effect.
+    /// The last failed operation that a retry repeats only by force.
     #[serde(default, skip_serializing_if = "is_default")]
-    pub(crate) uncertain_step: Option<Recorded>,
+    pub(crate) unrepeatable: Option<Recorded>,
+    /// The latest waits that have received signals, unless an operation may have used those signals.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) skippable: Vec<Recorded>,
     /// True if any operation has declared a compensation.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) has_undo: bool,
-    /// True if a compensation has begun.
+    /// True if a compensation has begun, or a shielded operation after a cancellation.
     #[serde(default, skip_serializing_if = "is_default")]
     pub compensated: bool,
 }
@@ -160,9 +163,6 @@ pub struct Blocked {
     /// The exception that blocked the run. Only viewers can see it.
     #[serde(skip_serializing_if = "is_default")]
     pub exception: Option<Failure>,
-    /// The wait for a signal that ended just before the exception.
-    #[serde(skip_serializing_if = "is_default")]
-    pub(crate) signal: Option<Recorded>,
     /// When the run was blocked.
     pub since: i64,
     /// When the node tries the run again. It is absent during that try.
@@ -179,18 +179,6 @@ impl Blocked {
         let text =
             "the workflow function raised an exception outside a step; deploy corrected code";
         Box::new(Self { exception: Some(exception), ..*Self::new("EXCEPTION", text.into()) })
-    }
-
-    /// Adds the signal whose value may have caused the exception.
-    pub(crate) fn after_signal(mut self: Box<Self>, signal: Option<Recorded>) -> Box<Self> {
-        if let Some(Recorded { name, .. }) = &signal {
-            self.message = format!(
-                "the workflow function raised an exception after it received the signal {name:?}; deploy corrected \
-                 code, or discard an invalid signal with `callboard workflows retry --skip-signal`"
-            );
-        }
-        self.signal = signal;
-        self
     }
 
     /// Returns the error for callers. An exception makes it a crash, whose text the gateway hides from end users.
@@ -367,6 +355,22 @@ impl RunState {
         let status = self.status.name();
         let text = format!("the run has finished with the status {status}; nothing was changed");
         Err(CallError::new(ErrorKind::RunFinished, text).with("status", status))
+    }
+
+    /// Returns the first entry whose error a retry discards, or `None` if the finished run cannot continue.
+    pub(crate) fn retry_from(&self) -> Option<u64> {
+        match self.status {
+            _ if self.compensated => None,
+            Status::Failed => self.failed_from.or(Some(self.entries)),
+            Status::Cancelled => self.cancelled_by_parent,
+            _ => None,
+        }
+    }
+
+    /// Returns the operation because of which a retry needs force.
+    pub(crate) fn needs_force(&self) -> Option<&str> {
+        let operation = self.unrepeatable.as_ref()?;
+        (operation.entry >= self.retry_from()?).then_some(&operation.name)
     }
 
     /// Ends a block, and derives the status of the unfinished run.

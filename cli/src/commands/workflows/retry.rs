@@ -26,13 +26,13 @@ pub(crate) struct RetryArgs {
     #[arg(long, value_parser = ["failed", "blocked", "running", "compensating"])]
     status: Option<String>,
 
-    /// Also repeat steps that have a single attempt and may have taken effect
+    /// Also repeat single attempts with an unknown outcome, and replace children that cannot continue
     #[arg(long)]
     force: bool,
 
-    /// Discard the signal whose value has blocked the run, and wait for the next one
-    #[arg(long, conflicts_with_all = ["force", "status"])]
-    skip_signal: bool,
+    /// Discard the signal that this operation of a blocked run has received, and wait for the next one
+    #[arg(long, value_name = "OPERATION", conflicts_with_all = ["force", "status"])]
+    skip_signal: Option<String>,
 }
 
 impl RetryArgs {

@@ -35,7 +35,7 @@ impl Document<'_> {
         let text = json!({ "type": "string" });
         let reason = object(&[], &json!({ "reason": text }));
         let flag = json!({ "type": "boolean" });
-        let retry = object(&[], &json!({ "force": flag, "skipSignal": flag }));
+        let retry = object(&[], &json!({ "force": flag, "skipSignal": text }));
         let fork = object(&["from", "before"], &json!({ "from": text, "before": text }));
         for action in actions.keys().map(String::as_str).filter(|it| !skipped.contains(it)) {
             let mut operation = match action {

@@ -86,6 +86,9 @@ impl WorkflowActor {
                 "its journal has {log_len} entries instead of {}; import it together with its log",
                 run.state().entries
             )),
+            Ok(Role::Limiter(limiter)) if limiter.queued > log_len => {
+                Role::Unusable("its queue is missing; import it together with its log".into())
+            }
             Ok(role) => role,
             Err(error) => Role::Unusable(format!("its state cannot be read: {error}")),
         };

@@ -113,8 +113,7 @@ impl Execution {
                 outcome: Some(workflow_finish::Outcome::Exception(error)),
                 stack_trace,
             })) if state.error.is_none() => {
-                let blocked = Blocked::by_exception(Failure::from(error).with_trace(stack_trace));
-                self.block(blocked.after_signal(self.history.last_signal()));
+                self.block(Blocked::by_exception(Failure::from(error).with_trace(stack_trace)));
             }
             Some(Request::Finish(_) | Request::Restart(_)) => self.last_request = Some(asked),
             _ => self.on_operation(cx, state, asked),

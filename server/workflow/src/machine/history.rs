@@ -5,10 +5,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::signals::Signals;
+use super::{signals::Signals, voided};
 use crate::{
-    journal::{COMPENSATED, Entry, Event, Kind, UNDO_PREFIX, label},
-    state::{Pending, Recorded, Stop},
+    journal::{Entry, Event, Kind, REPLACES_CHILD, UNDO_PREFIX, label},
+    state::{Pending, Stop},
     value::{Metadata, Value},
 };
 
@@ -71,34 +71,14 @@ pub(super) struct History {
     undoable: Vec<(String, Option<Value>)>,
     /// The entry of the last outcome, if that was an error.
     last_error: Option<u64>,
-    /// The wait that has last passed a signal to the function, until the function requests another operation.
-    last_signal: Option<Recorded>,
 }
 
 impl History {
     pub(super) fn load(mut entries: Vec<Entry>) -> Self {
-        let mut retried_from = u64::MAX;
-        let mut has_lost_permits = false;
-        let mut voided = BTreeSet::new();
-        for (number, entry) in entries.iter_mut().enumerate().rev() {
-            // A retried run has released its permits, and a fork never had them.
-            has_lost_permits |= matches!(entry.event, Event::Retried | Event::Forked);
-            voided.extend((has_lost_permits && entry.kind == Some(Kind::Limit)).then_some(number));
-            if number as u64 >= retried_from {
-                // The function may take another path this time, so it need not request the later operations.
-                entry.is_retried = true;
-                entry.abandoned = false;
-                voided.extend(entry.error.is_some().then_some(number));
-            }
-            voided
-                .extend(usize::try_from(entry.from).ok().filter(|_| entry.event == Event::Skipped));
-            if entry.event == Event::Retried {
-                retried_from = retried_from.min(entry.from);
-            }
-        }
+        let voided = voided::find(&mut entries);
         let mut history = Self::default();
-        for (number, entry) in entries.into_iter().enumerate() {
-            match voided.contains(&number) {
+        for entry in entries {
+            match voided.contains(&history.len) {
                 true => history.skip(&entry),
                 false => history.apply(entry),
             }
@@ -110,7 +90,7 @@ impl History {
         self.len += 1;
         if entry.has_received_signal() {
             self.signals.take(&entry.target);
-        } else if entry.error.as_ref().is_some_and(|it| it.metadata.contains_key(COMPENSATED)) {
+        } else if entry.effect_of_retry() == Some(REPLACES_CHILD) {
             self.retried_children.remove(&entry.name);
         } else if !entry.child.is_empty() {
             self.retried_children.insert(entry.name.clone(), entry.child.clone());
@@ -183,7 +163,7 @@ impl History {
         let is_optional = matches!(kind, Kind::Limit | Kind::Patch)
             || entry.name.starts_with(UNDO_PREFIX)
             || entry.abandoned
-            || entry.is_retried;
+            || entry.is_optional;
         self.unrequested.0 += 1;
         self.unrequested.1 += usize::from(!is_optional);
         let known = Known {
@@ -208,7 +188,6 @@ impl History {
     pub(super) fn wait(&mut self, name: &str, index: u32) {
         let Some(known) = self.known.get_mut(name) else { return };
         if !std::mem::replace(&mut known.is_requested, true) {
-            self.last_signal = None;
             self.unrequested.0 -= 1;
             self.unrequested.1 -= usize::from(known.is_required);
         }
@@ -239,17 +218,7 @@ impl History {
         self.awaited.first().filter(|(rank, _)| self.has_reached(*rank))?;
         let (number, name) = self.awaited.pop_first()?;
         self.unreleased.remove(&number);
-        let waiter = self.take_waiter(&name)?;
-        let outcome = self.known.get_mut(&name)?.outcome.take()?;
-        if outcome.has_received_signal() {
-            self.last_signal = Some(Recorded { name, entry: number });
-        }
-        Some((waiter, outcome))
-    }
-
-    /// Returns the wait that has just received a signal, unless a stored operation may depend on that signal.
-    pub(super) fn last_signal(&self) -> Option<Recorded> {
-        self.last_signal.clone().filter(|_| self.is_replayed())
+        Some((self.take_waiter(&name)?, self.known.get_mut(&name)?.outcome.take()?))
     }
 
     fn has_reached(&self, number: u64) -> bool {

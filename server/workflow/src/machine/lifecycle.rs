@@ -5,7 +5,7 @@ use callboard_types::{CallError, ErrorKind, limits};
 use super::{operations::Outcome, request::check_signal_name};
 use crate::{
     context::{Context, Count},
-    journal::{COMPENSATED, Entry, Event, Kind},
+    journal::{Entry, Event, Kind, ON_RETRY, REPEATS_STEP, REPLACES_CHILD},
     message::{Message, Waiter},
     state::{Blocked, Recorded, RunState, Status, Stop},
     value::{Failure, Value, digest, encode},
@@ -17,9 +17,12 @@ const BLOCKED_PAUSE_MS: (u64, u64) = (1_000, 5 * 60 * 1_000);
 const OVERFLOW_BYTES_MAX: u64 = limits::JOURNAL_BYTES_MAX / 4;
 /// A result up to this size is stored even then, in bytes.
 const SMALL_RESULT_BYTES: u64 = 4_096;
+/// The number of received signals among which an operator can skip one.
+const SKIPPABLE_MAX: usize = 16;
 
 /// Encodes the recorded entries into the log, and returns them.
 pub(super) fn append(cx: &mut Context<'_>, state: &mut RunState) -> Vec<Entry> {
+    note_entries(cx, state);
     for entry in &mut cx.changes.entries {
         let is_result = entry.event == Event::Ended && entry.kind != Some(Kind::Signal);
         let overflows = is_result && state.bytes > limits::JOURNAL_BYTES_MAX + OVERFLOW_BYTES_MAX;
@@ -28,16 +31,27 @@ pub(super) fn append(cx: &mut Context<'_>, state: &mut RunState) -> Vec<Entry> {
                 format!("the result of {:?} cannot be stored: the journal is full", entry.name);
             entry.error = Some(Box::new(Failure::new(ErrorKind::InvalidStepResult, text)));
         }
-        if entry.is_unrepeatable {
-            state.uncertain_step =
-                Some(Recorded { name: entry.name.clone(), entry: state.entries });
-        }
         let encoded = encode(entry);
         state.entries += 1;
         state.bytes += encoded.len() as u64;
         cx.changes.log.push(encoded);
     }
     std::mem::take(&mut cx.changes.entries)
+}
+
+/// Copies the facts that a retry needs from the new entries to the state.
+fn note_entries(cx: &Context<'_>, state: &mut RunState) {
+    for (entry, number) in cx.changes.entries.iter().zip(state.entries..) {
+        let recorded = || Recorded { name: entry.name.clone(), entry: number };
+        if entry.is_unrepeatable || entry.effect_of_retry().is_some() {
+            state.unrepeatable = Some(recorded());
+        } else if entry.has_received_signal() {
+            state.skippable.insert(0, recorded());
+            state.skippable.truncate(SKIPPABLE_MAX);
+        } else if entry.event == Event::Forked {
+            state.skippable.clear();
+        }
+    }
 }
 
 /// Requests an execution, because an operation has advanced. A blocked run waits for its next try instead.
@@ -113,8 +127,12 @@ pub(super) fn check_input(
 pub(super) fn reply_to_parent(cx: &mut Context<'_>, state: &RunState, parent: &Waiter) {
     if let Some(mut outcome) = state.outcome() {
         if let Err(error) = &mut outcome {
-            error.metadata.remove(COMPENSATED);
-            error.metadata.extend(state.compensated.then(|| (COMPENSATED.into(), "true".into())));
+            let effect = match state.retry_from() {
+                None => Some(REPLACES_CHILD),
+                Some(_) => state.needs_force().map(|_| REPEATS_STEP),
+            };
+            error.metadata.remove(ON_RETRY);
+            error.metadata.extend(effect.map(|effect| (ON_RETRY.into(), effect.into())));
         }
         cx.send(parent.actor.clone(), &Message::Reply(parent.ticket.clone(), outcome));
     }
@@ -143,6 +161,10 @@ pub(super) fn cancel(cx: &mut Context<'_>, state: &mut RunState, entry: Entry) {
 }
 
 pub(super) fn block(cx: &mut Context<'_>, state: &mut RunState, mut blocked: Box<Blocked>) {
+    if blocked.reason == "EXCEPTION" && !state.skippable.is_empty() {
+        blocked.message +=
+            ". If a signal was invalid, use `callboard workflows retry --skip-signal NAME`";
+    }
     blocked.since = state.blocked.as_ref().map_or(cx.now.wall, |before| before.since);
     let pause_ms = cx.now.wall.abs_diff(blocked.since) / 4;
     // A test that skips weeks must not stop for a try every few minutes.
@@ -181,7 +203,8 @@ pub(super) fn forget_journal(cx: &mut Context<'_>, state: &mut RunState) {
     state.operations = 0;
     state.bytes = 0;
     state.has_undo = false;
-    state.uncertain_step = None;
+    state.skippable.clear();
+    state.unrepeatable = None;
 }
 
 fn release_permits(cx: &mut Context<'_>, state: &mut RunState) {
@@ -191,7 +214,10 @@ fn release_permits(cx: &mut Context<'_>, state: &mut RunState) {
 }
 
 pub(super) fn finish(cx: &mut Context<'_>, state: &mut RunState, status: Status) {
+    // The reply to a parent depends on the entries that are not appended yet.
+    note_entries(cx, state);
     state.status = status;
+    state.skippable.clear();
     state.blocked = None;
     state.active = false;
     state.finished_at = Some(cx.now.wall);

@@ -30,7 +30,7 @@ pub struct Limiter {
     rate: u32,
     period_ms: u64,
     /// The number of requests in the log.
-    queued: u64,
+    pub queued: u64,
     /// The runs that count towards the concurrency, by ticket.
     holders: BTreeMap<String, Address>,
     /// The grants that count towards the rate: when they stop counting, and their number. Oldest first.
@@ -55,7 +55,7 @@ impl Limiter {
     /// Takes the entries that were read.
     pub fn on_entries(&mut self, head: Vec<Waiter>) {
         if (head.len() as u64) < self.entries_needed() {
-            // The state was imported without its log.
+            // The store has lost entries. The caller would otherwise read again forever.
             self.queued = head.len() as u64;
         }
         self.head = head.into();

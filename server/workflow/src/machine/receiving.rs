@@ -37,7 +37,7 @@ pub(super) fn on_message(
         // Like a replay, this ignores the input, which corrected code may have changed.
         Message::RetryChild(parent, _, options) => {
             let had_finished = state.status.is_finished();
-            retry_child(cx, state, options)?;
+            retry_child(cx, state, &options)?;
             if had_finished && !state.status.is_finished() {
                 state.parents.retain(|it| it.actor != parent.actor);
             }

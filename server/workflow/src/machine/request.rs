@@ -132,6 +132,10 @@ pub(super) fn admit(
         return Err(overlapping_waits(earlier, &request.name));
     }
     state.operations += 1;
+    if !kind.is_wait() {
+        state.skippable.clear();
+        state.compensated |= request.shielded && state.cancelled;
+    }
     state.has_undo |= request.has_undo;
     Ok(Pending {
         name: request.name.clone(),

@@ -13,11 +13,11 @@ use crate::{
 pub(super) fn retry(
     cx: &mut Context<'_>,
     state: &mut RunState,
-    options: RetryOptions,
+    options: &RetryOptions,
     by: &str,
 ) -> Result<(), CallError> {
-    if options.skip_signal {
-        cx.record(Entry { by: by.to_owned(), ..skip_signal(state)? });
+    if let Some(name) = &options.skip_signal {
+        cx.record(Entry { by: by.to_owned(), ..skip_signal(state, name)? });
     } else if state.status == Status::Failed {
         return reopen(cx, state, options.force, by);
     } else {
@@ -37,21 +37,28 @@ pub(super) fn retry(
 pub(super) fn retry_child(
     cx: &mut Context<'_>,
     state: &mut RunState,
-    options: RetryOptions,
+    options: &RetryOptions,
 ) -> Result<(), CallError> {
-    let was_stopped = state.status == Status::Cancelled && state.cancelled_by_parent.is_some();
-    if state.compensated || !(was_stopped || state.status == Status::Failed) {
+    if state.retry_from().is_none() {
         return Ok(());
     }
     reopen(cx, state, options.force, "its parent")
 }
 
-fn skip_signal(state: &RunState) -> Result<Entry, CallError> {
-    let Some(wait) = state.blocked.as_ref().and_then(|it| it.signal.clone()) else {
-        let text =
-            "the run is not blocked by an exception that followed a signal; nothing was changed";
+fn skip_signal(state: &mut RunState, name: &str) -> Result<Entry, CallError> {
+    let names = Vec::from_iter(state.skippable.iter().map(|it| it.name.as_str()));
+    let Some(at) = names.iter().position(|it| *it == name && state.blocked.is_some()) else {
+        let problem = match state.blocked {
+            None => "the run is not blocked".to_owned(),
+            Some(_) if names.is_empty() => {
+                "the run has no received signal that is still unused".to_owned()
+            }
+            Some(_) => format!("only the signals of the operations {names:?} are still unused"),
+        };
+        let text = format!("the signal of {name:?} cannot be skipped: {problem}");
         return Err(CallError::new(ErrorKind::RunConflict, text));
     };
+    let wait = state.skippable.remove(at);
     Ok(Entry { name: wait.name, from: wait.entry, ..Entry::new(Event::Skipped) })
 }
 
@@ -61,20 +68,18 @@ fn reopen(
     is_forced: bool,
     by: &str,
 ) -> Result<(), CallError> {
-    if state.compensated {
+    let Some(from) = state.retry_from() else {
         let text = "the run has compensated its operations, so it cannot continue; start a new run instead";
         return Err(CallError::new(ErrorKind::RunFinished, text).with("status", "failed"));
-    }
-    let from = state.cancelled_by_parent.or(state.failed_from).unwrap_or(state.entries);
-    if let Some(step) = state.uncertain_step.as_ref().filter(|it| it.entry >= from && !is_forced) {
+    };
+    if let Some(name) = state.needs_force().filter(|_| !is_forced) {
         let text = format!(
-            "a retry would repeat the step {:?}, which has a single attempt and may have taken effect. Check its \
-             effect, and then use `callboard workflows retry --force`",
-            step.name
+            "a retry could repeat the effect of {name:?}: a single attempt has an unknown outcome, or a child must start \
+             again. Check that operation, and then use `callboard workflows retry --force`"
         );
-        return Err(CallError::new(ErrorKind::RunConflict, text).with("operation", &step.name));
+        return Err(CallError::new(ErrorKind::RunConflict, text).with("operation", name));
     }
-    state.uncertain_step.take_if(|it| it.entry >= from);
+    state.unrepeatable.take_if(|it| it.entry >= from);
     state.failed_from = None;
     state.error = None;
     state.finished_at = None;

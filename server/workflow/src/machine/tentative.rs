@@ -54,6 +54,7 @@ impl Tentative {
         let Self { races, abandoned, .. } = std::mem::take(self);
         for (race, winner) in &races {
             state.operations += 1;
+            state.skippable.clear();
             let entry =
                 Entry { kind: Some(Kind::Race), since: cx.now.wall, ..Entry::new(Event::Ended) };
             cx.record(Entry { name: race.clone(), target: winner.clone(), ..entry });

@@ -61,7 +61,7 @@ impl Fixture {
         let run = Run::load(serde_json::from_str(state).expect("a state"));
         let mut this = Self { run, journal, elapsed_ms: 0, names: Vec::new(), check: 0 };
         this.apply(|run, cx| {
-            run.retry(cx, Default::default(), "").expect("an unfinished run");
+            run.retry(cx, &Default::default(), "").expect("an unfinished run");
             assert!(run.begin_read());
             run.on_journal(cx, Ok(entries));
             run.on_dispatched(cx, 1);

@@ -86,7 +86,7 @@ pub(in crate::activation) fn handle(
         STATUS => Ok(Answer::Reply(run.state().summary(id))),
         CANCEL => run.cancel(cx, &reason()?, by).map(none),
         TERMINATE => run.terminate(cx, &reason()?, by).map(none),
-        RETRY => run.retry(cx, argument(call)?, by).map(none),
+        RETRY => run.retry(cx, &argument(call)?, by).map(none),
         _ => {
             let name = action.strip_prefix(SIGNAL_PREFIX).unwrap_or(action);
             let stored = run.signal(cx, name, value_of(call.argument.clone()), by);
