@@ -52,7 +52,7 @@ impl Document<'_> {
             match action {
                 RUN | RESULT => operation.remove_async(),
                 CANCEL | TERMINATE | RETRY => {
-                    operation.json["requestBody"]["required"] = false.into()
+                    operation.json["requestBody"]["required"] = false.into();
                 }
                 _ => {}
             }
