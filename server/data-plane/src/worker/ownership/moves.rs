@@ -29,6 +29,7 @@ const POLLS_PER_ROUND: usize = 4_096;
 /// The interval at which a report is repeated until the control plane acts on it, in milliseconds.
 const REPORT_INTERVAL_MS: u64 = 1_000;
 
+const _: () = assert!(TURNS_TIMEOUT_MS < WRITES_TIMEOUT_MS);
 const _: () = assert!(SINGLE_ATTEMPT_TIMEOUT_MS < WRITES_TIMEOUT_MS);
 
 /// The moves in progress, and the reports that the control plane has not acted on yet.
