@@ -70,10 +70,12 @@ fn on_grant(cx: &mut Context<'_>, state: &mut RunState, permit: Waiter) {
 fn add_parent(cx: &mut Context<'_>, state: &mut RunState, parent: Waiter) -> Result<(), CallError> {
     if state.status.is_finished() {
         reply_to_parent(cx, state, &parent);
+    } else if state.parents.contains(&parent) {
+        // The request was repeated.
     } else if state.parents.len() >= limits::RUN_LINKS_MAX {
         let text = format!("at most {} runs can wait for one child", limits::RUN_LINKS_MAX);
         return Err(CallError::new(ErrorKind::QuotaExceeded, text));
-    } else if !state.parents.contains(&parent) {
+    } else {
         state.parents.push(parent);
         cx.changes.must_save = true;
     }

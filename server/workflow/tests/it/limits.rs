@@ -5,7 +5,7 @@ use callboard_proto::host::v1::{
 };
 use callboard_proto::types::v1::RetryPolicy;
 use callboard_types::{ErrorKind, limits};
-use callboard_workflow::{Status, Value};
+use callboard_workflow::{Message, Status, Value, Waiter};
 
 use crate::fixture::{Fixture, report, signal, step, value};
 
@@ -82,4 +82,18 @@ fn a_lost_node_uses_up_only_the_attempt_of_a_single_attempt_step() {
         }
         assert_eq!(attempts, if attempts_max == 1 { 1 } else { 5 });
     }
+}
+
+#[test]
+fn a_child_with_the_most_parents_accepts_a_repeated_request() {
+    let request = |number: usize| {
+        Message::AwaitChild(Waiter { actor: Default::default(), ticket: number.to_string() })
+    };
+    Fixture::start().apply(|run, cx| {
+        for number in (0..limits::RUN_LINKS_MAX).chain([0]) {
+            run.on_message(cx, request(number)).unwrap();
+        }
+        let refusal = run.on_message(cx, request(limits::RUN_LINKS_MAX)).unwrap_err();
+        assert_eq!(refusal.kind, ErrorKind::QuotaExceeded);
+    });
 }
