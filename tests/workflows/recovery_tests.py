@@ -100,6 +100,7 @@ def test_a_retry_does_not_revive_a_child_that_a_caller_has_cancelled(app, key):
     parent = app.start(child("c", signal("never"), id=key))
     app.run(key).waits("never").call("cancel")
     assert f"the child Script/{key} " in parent.reaches("failed")["error"]["message"]
+    assert parent.id in str(app.cli("failures"))
     assert parent.rejection("retry") == "RUN_CONFLICT"
 
 

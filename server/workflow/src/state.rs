@@ -114,8 +114,9 @@ pub struct RunState {
     /// The retention that the last host declared, or 0 for the default.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) retention_ms: u64,
+    /// True if a caller or a parent has cancelled the run.
     #[serde(default, skip_serializing_if = "is_default")]
-    pub(crate) cancelled: bool,
+    pub cancelled: bool,
     /// The entry of the cancellation, if a parent has requested it.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) cancelled_by_parent: Option<u64>,

@@ -79,7 +79,7 @@ impl Statistics {
         let error = match (&end.outcome, &end.workflow) {
             // A cancellation is a regular end of a run.
             (Some(Err(error)), _)
-                if entry.activation.is_workflow()
+                if entry.activation.is_cancelled_run()
                     && error.reason() == ErrorKind::RunCancelled.reason() =>
             {
                 None

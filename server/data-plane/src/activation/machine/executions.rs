@@ -52,6 +52,12 @@ impl Activation {
         self.workflow_run().is_some_and(|run| run.state().waiting.runs_single_attempt())
     }
 
+    /// Returns true if the actor is a run that was cancelled itself, and not only one of its children.
+    #[must_use]
+    pub fn is_cancelled_run(&self) -> bool {
+        self.workflow_run().is_some_and(|run| run.state().cancelled)
+    }
+
     fn execution_mut(&mut self) -> Option<&mut QueuedCall> {
         let busy = self.busy.as_mut()?;
         let running = busy.run.iter_mut().map(|running| &mut running.item);
