@@ -18,8 +18,10 @@ const FILES: &[&str] = &[
     "callboard/control/v1/queries.proto",
     "callboard/control/v1/quotas.proto",
     "callboard/control/v1/schedules.proto",
+    "callboard/control/v1/store.proto",
     "callboard/peer/v1/forward.proto",
     "callboard/peer/v1/peer.proto",
+    "callboard/peer/v1/store_move.proto",
     "callboard/options/v1/options.proto",
     "callboard/options/v1/permission.proto",
 ];

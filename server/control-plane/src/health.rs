@@ -156,6 +156,7 @@ pub fn assess(status: &GetClusterStatusResponse, seen: &Observations) -> HealthR
         database_available: seen.store.failure.is_none() && !seen.store.is_rolled_back,
         losses_tolerated: u32::try_from(tolerance.losses).unwrap_or(u32::MAX),
         problems,
+        backup: None,
     }
 }
 

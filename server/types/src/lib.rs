@@ -6,6 +6,7 @@
 pub mod access;
 pub mod actor_id;
 pub mod annotations;
+pub mod backup;
 pub mod cipher;
 pub mod clock;
 pub mod definition;
