@@ -9,6 +9,7 @@
 #   tests/scripts/tools.sh elixir             the programs of Elixir and Erlang; needs micromamba
 #   tests/scripts/tools.sh dotnet             the folder of the .NET SDK, for DOTNET_ROOT and the PATH; needs micromamba
 #   tests/scripts/tools.sh rabbitmq           the programs of RabbitMQ and Erlang; needs micromamba
+#   tests/scripts/tools.sh seaweedfs          the program of the S3 server SeaweedFS; needs micromamba
 #   tests/scripts/tools.sh kubernetes         the programs of Kubernetes, Helm and CoreDNS; needs micromamba
 #   tests/scripts/tools.sh etcd               the programs of etcd, with nss_wrapper in ../lib; needs micromamba
 #   tests/scripts/tools.sh nats               nats-server, built from source with Go
@@ -23,6 +24,7 @@ KUBERNETES_VERSION=1.34.3
 ETCD_VERSION=3.4.16
 NATS_VERSION=v2.14.10
 RABBITMQ_VERSION=4.2.5
+SEAWEEDFS_VERSION=4.18
 SERVICE_POLICY=/usr/sbin/policy-rc.d
 root=$(cd "$(dirname "$0")/../.." && pwd)
 target=${CARGO_TARGET_DIR:-$root/target}
@@ -140,6 +142,7 @@ case ${1:-} in
   mysql) conda "mysql-$MYSQL_VERSION" bin/mysqld "mysql-server=$MYSQL_VERSION" "mysql-client=$MYSQL_VERSION" ;;
   elixir) conda "elixir-$ELIXIR_VERSION" bin/mix "elixir=$ELIXIR_VERSION" 'erlang>=27,<28' ;;
   dotnet) conda "dotnet-$DOTNET_VERSION" lib/dotnet/dotnet "dotnet-sdk=$DOTNET_VERSION" ;;
+  seaweedfs) conda "seaweedfs-$SEAWEEDFS_VERSION" bin/weed "seaweedfs=$SEAWEEDFS_VERSION" ;;
   rabbitmq) conda "rabbitmq-$RABBITMQ_VERSION" bin/erl "rabbitmq-server=$RABBITMQ_VERSION" 'erlang>=27,<28' ;;
   kubernetes)
     conda "kubernetes-$KUBERNETES_VERSION" bin/coredns kubernetes-{server,node,client}="$KUBERNETES_VERSION" \
@@ -150,5 +153,5 @@ case ${1:-} in
   nats) go_program nats-server github.com/nats-io/nats-server/v2 "$NATS_VERSION" ;;
   venv) [ $# -ge 3 ] || fail "usage: $0 venv NAME PATH..."; venv "${@:2}" ;;
   node) [ $# -eq 2 ] || fail "usage: $0 node FOLDER"; node "$2" >&2 ;;
-  *) fail "usage: $0 grpcurl | venv NAME PATH... | node FOLDER | debian PACKAGE... | mysql | elixir | dotnet | rabbitmq | kubernetes | etcd | nats | heavy-only WHAT" ;;
+  *) fail "usage: $0 grpcurl | venv NAME PATH... | node FOLDER | debian PACKAGE... | mysql | elixir | dotnet | rabbitmq | seaweedfs | kubernetes | etcd | nats | heavy-only WHAT" ;;
 esac
