@@ -32,6 +32,7 @@ mod rollout;
 mod schedule;
 mod serve;
 mod state;
+mod store;
 mod subscribe;
 mod systems;
 mod top;
@@ -135,6 +136,9 @@ pub(crate) enum Command {
     Backup(backup::BackupArgs),
     /// Restore a lost cluster from a backup
     Restore(restore::RestoreArgs),
+    /// Manage the store (the database that holds the state of actors)
+    #[command(subcommand)]
+    Store(store::StoreCommand),
     /// Reclaim free space in the SQLite store of a stopped node
     Vacuum(vacuum::VacuumArgs),
     /// Create certificates for nodes and clients
@@ -169,6 +173,7 @@ impl Command {
             Self::Dev(_)
                 | Self::Serve(_)
                 | Self::Restore(_)
+                | Self::Store(store::StoreCommand::Check(_))
                 | Self::Vacuum(_)
                 | Self::Certs(_)
                 | Self::Context(_)
@@ -210,6 +215,7 @@ impl Command {
             Self::Export(args) => client(args.run(global)),
             Self::Import(args) => client(args.run(global)),
             Self::Purge(args) => client(args.run(global)),
+            Self::Store(command) => command.run(global),
             Self::Vacuum(args) => args.run(global),
             Self::Backup(args) => client(args.run(global)),
             Self::Restore(args) => args.run(global),

@@ -37,7 +37,8 @@ pub mod actors {
         pub shard: i64,
         /// The number of committed turns.
         pub revision: i64,
-        /// Always 0. Only the statements of earlier releases use it, so it stays for rollbacks.
+        /// Normally 0. The statements of earlier releases use it, so it stays for rollbacks. On YugabyteDB, an index
+        /// backfill increments it in order to conflict with concurrent commits.
         #[sea_orm(default_value = 0)]
         pub prev_revision: i64,
         pub updated_at: i64,
@@ -312,8 +313,8 @@ pub mod shard_fence {
         pub node: i64,
         /// The low-water mark. Outcomes of calls created before it may have been deleted.
         pub low_water: i64,
-        /// A counter that exists only in MariaDB and MySQL. Replication carries writes but not locks, so a transaction
-        /// increments this counter when its lock on the row must also take effect on other servers.
+        /// A counter that exists only in MariaDB, MySQL and YugabyteDB. Replication carries writes but not locks, so a
+        /// transaction increments this counter when its lock on the row must also take effect on other servers.
         #[sea_orm(default_value = 0)]
         pub writes: i64,
     }

@@ -17,14 +17,16 @@
 use sea_orm::{ConnectionTrait, DbErr, ExprTrait};
 use sea_orm_migration::prelude::*;
 
+mod engine;
 pub mod entities;
 mod m20261120_000001_create_tables;
 mod m20261120_000002_create_outbox;
 mod m20261229_000003_create_indexes_and_logs;
 mod table;
 
+pub use engine::Engine;
 use entities::store_meta;
-pub use sea_orm_migration::MigratorTrait;
+pub use sea_orm_migration::MigratorTraitSelf;
 pub use table::{Column, Kind, SPILL_TABLES, Table, size_column, spill_table};
 
 /// The number of migrations.
@@ -32,17 +34,17 @@ pub const SCHEMA_VERSION: i64 = 3;
 /// Code with a lower [`SCHEMA_VERSION`] cannot work on this schema.
 pub const MINIMUM_VERSION: i64 = 1;
 
-/// The list of migrations.
+/// The list of migrations for one database product.
 #[derive(Debug)]
-pub struct Migrator;
+pub struct Migrator(pub Engine);
 
 #[async_trait::async_trait]
-impl MigratorTrait for Migrator {
-    fn migrations() -> Vec<Box<dyn MigrationTrait>> {
+impl MigratorTraitSelf for Migrator {
+    fn migrations(&self) -> Vec<Box<dyn MigrationTrait>> {
         vec![
-            Box::new(m20261120_000001_create_tables::Migration),
-            Box::new(m20261120_000002_create_outbox::Migration),
-            Box::new(m20261229_000003_create_indexes_and_logs::Migration),
+            Box::new(m20261120_000001_create_tables::Migration(self.0)),
+            Box::new(m20261120_000002_create_outbox::Migration(self.0)),
+            Box::new(m20261229_000003_create_indexes_and_logs::Migration(self.0)),
         ]
     }
 }
@@ -79,7 +81,8 @@ pub async fn migrate<'a>(
     if is_current(db).await? {
         return Ok(());
     }
-    Migrator::up(db, None).await?;
+    let engine = Engine::detect(&db.into_database_executor()).await?;
+    Migrator(engine).up(db, None).await?;
     let db = db.into_database_executor();
     record(&db, "minimum_version", MINIMUM_VERSION).await?;
     record(&db, "schema_version", SCHEMA_VERSION).await?;

@@ -1,51 +1,51 @@
 //! Creates the tables of the first release.
 
-use sea_orm::{DbBackend, ExprTrait as _};
+use sea_orm::ExprTrait as _;
 use sea_orm_migration::prelude::*;
 
 use crate::{
-    SPILL_TABLES, Table,
+    Engine, SPILL_TABLES, Table,
     entities::{actors, inbox, shard_fence, spill, spill_slot, store_meta, writer_epoch},
     table::index,
 };
 
 #[derive(DeriveMigrationName)]
-pub(crate) struct Migration;
+pub(crate) struct Migration(pub(crate) Engine);
 
 #[async_trait::async_trait]
 impl MigrationTrait for Migration {
-    // A transaction needs one sync instead of one per table, and leaves no partial schema after a crash.
     fn use_transaction(&self) -> Option<bool> {
-        Some(true)
+        Some(self.0.migrates_in_transaction())
     }
 
     async fn up(&self, manager: &SchemaManager) -> Result<(), DbErr> {
-        let backend = manager.get_database_backend();
+        let engine = self.0;
+        engine.use_range_keys(manager.get_connection()).await?;
         let mut fences = Table::of(shard_fence::Entity);
-        if backend != DbBackend::MySql {
+        if !matches!(engine, Engine::MySql | Engine::Yugabyte) {
             fences = fences.without(shard_fence::Column::Writes);
         }
         let tables = [
-            actors(backend),
-            Table::of(inbox::Entity).create_with_size(inbox::Column::Call, backend),
-            fences.create(backend),
-            Table::of(spill_slot::Entity).create(backend),
+            actors(engine),
+            Table::of(inbox::Entity).create_with_size(inbox::Column::Call, engine),
+            fences.create(engine),
+            Table::of(spill_slot::Entity).create(engine),
         ];
         for table in tables {
             manager.create_table(table).await?;
         }
         for slot in 0..SPILL_TABLES {
-            create_spill_table(manager, &Table::spill(slot)).await?;
+            create_spill_table(manager, &Table::spill(slot), engine).await?;
         }
-        manager.create_table(Table::of(store_meta::Entity).create(backend)).await?;
-        if backend != DbBackend::Sqlite {
+        manager.create_table(Table::of(store_meta::Entity).create(engine)).await?;
+        if engine != Engine::Sqlite {
             return Ok(());
         }
         // Earlier releases use this index, which is always empty, to check their commits.
         let mut stray = index("actors_stray", &[actors::Column::PrevRevision]);
         stray.and_where(Expr::col(actors::Column::PrevRevision).ne(0));
         manager.create_index(stray).await?;
-        manager.create_table(Table::of(writer_epoch::Entity).create(backend)).await?;
+        manager.create_table(Table::of(writer_epoch::Entity).create(engine)).await?;
         let first = Query::insert()
             .into_table(writer_epoch::Entity)
             .columns([writer_epoch::Column::Id, writer_epoch::Column::Epoch])
@@ -64,31 +64,34 @@ impl MigrationTrait for Migration {
     }
 }
 
-fn actors(backend: DbBackend) -> TableCreateStatement {
+fn actors(engine: Engine) -> TableCreateStatement {
     let mut table = Table::of(actors::Entity)
         .without(actors::Column::Deleted)
-        .create_with_size(actors::Column::State, backend);
-    if backend == DbBackend::Postgres {
+        .create_with_size(actors::Column::State, engine);
+    if engine == Engine::Postgres {
         // Leaves free space in each page for a row's next version, which then needs no new index entries (a HOT update).
         table.extra("WITH (fillfactor = 70)");
     }
     table
 }
 
-async fn create_spill_table(manager: &SchemaManager<'_>, table: &Table) -> Result<(), DbErr> {
+async fn create_spill_table(
+    manager: &SchemaManager<'_>,
+    table: &Table,
+    engine: Engine,
+) -> Result<(), DbErr> {
     use spill::Column::{Id, KeyHash, UntilMs, Wide};
-    let backend = manager.get_database_backend();
     let mut find = index(&format!("{}_find", table.name), &[KeyHash, Wide, UntilMs]);
     find.table(table.name);
     let mut id = ColumnDef::new(Id).not_null().primary_key().take();
-    if backend == DbBackend::MySql {
+    if engine == Engine::MySql {
         // MySQL has no IF NOT EXISTS for a separate index.
         id.big_integer().auto_increment();
         return manager
-            .create_table(table.create_after(Some(id), backend).index(&mut find).take())
+            .create_table(table.create_after(Some(id), engine).index(&mut find).take())
             .await;
     }
-    let id = (backend == DbBackend::Sqlite).then(|| id.integer().take());
-    manager.create_table(table.create_after(id, backend)).await?;
+    let id = (engine == Engine::Sqlite).then(|| id.integer().take());
+    manager.create_table(table.create_after(id, engine)).await?;
     manager.create_index(find).await
 }

@@ -3,11 +3,11 @@
 //! Building the index over existing actors takes a few seconds per million actors. Meanwhile PostgreSQL blocks the
 //! commits of nodes that run the previous release, and those nodes retry the commits that time out.
 
-use sea_orm::{DbBackend, ExprTrait as _};
+use sea_orm::ExprTrait as _;
 use sea_orm_migration::prelude::*;
 
 use crate::{
-    Column, Table,
+    Column, Engine, Table,
     entities::{actors, broadcast, broadcast_done, dead_letter, history, outbox},
     table::index,
 };
@@ -16,39 +16,39 @@ use crate::{
 const INDEX_EXISTS: &str = "1061 (42000)";
 
 #[derive(DeriveMigrationName)]
-pub(crate) struct Migration;
+pub(crate) struct Migration(pub(crate) Engine);
 
 #[async_trait::async_trait]
 impl MigrationTrait for Migration {
-    // A transaction leaves no partial schema after a crash.
     fn use_transaction(&self) -> Option<bool> {
-        Some(true)
+        Some(self.0.migrates_in_transaction())
     }
 
     async fn up(&self, manager: &SchemaManager) -> Result<(), DbErr> {
-        let backend = manager.get_database_backend();
+        let engine = self.0;
+        engine.use_range_keys(manager.get_connection()).await?;
         // SQLite does not support IF NOT EXISTS for columns.
         if !manager.has_column("actors", "deleted").await? {
-            let deleted = Column::of(actors::Column::Deleted).define(backend);
+            let deleted = Column::of(actors::Column::Deleted).define(engine);
             let add = TableAlterStatement::new().table(actors::Entity).add_column(deleted).take();
             manager.alter_table(add).await?;
         }
         let tables = [
-            Table::of(outbox::Entity).create_with_size(outbox::Column::Item, backend),
-            Table::of(dead_letter::Entity).create_with_size(dead_letter::Column::Letter, backend),
-            Table::of(broadcast::Entity).create_with_size(broadcast::Column::Item, backend),
-            Table::of(broadcast_done::Entity).create(backend),
-            Table::of(history::Entity).create_with_size(history::Column::State, backend),
+            Table::of(outbox::Entity).create_with_size(outbox::Column::Item, engine),
+            Table::of(dead_letter::Entity).create_with_size(dead_letter::Column::Letter, engine),
+            Table::of(broadcast::Entity).create_with_size(broadcast::Column::Item, engine),
+            Table::of(broadcast_done::Entity).create(engine),
+            Table::of(history::Entity).create_with_size(history::Column::State, engine),
         ];
         for table in tables {
             manager.create_table(table).await?;
         }
-        for index in indexes(backend) {
+        for index in indexes(engine) {
             match manager.create_index(index).await {
                 // An interrupted migration may already have created the index, because MySQL has no transactional DDL.
                 // MySQL has no IF NOT EXISTS for indexes either, so ignore the error.
                 Err(error)
-                    if backend == DbBackend::MySql && error.to_string().contains(INDEX_EXISTS) => {}
+                    if engine == Engine::MySql && error.to_string().contains(INDEX_EXISTS) => {}
                 made => made?,
             }
         }
@@ -69,7 +69,7 @@ impl MigrationTrait for Migration {
 /// PostgreSQL plans statements before it has statistics for a table, and may then pick any index whose leading columns
 /// appear in the statement. Indexes therefore start with different columns wherever picking the wrong one would be
 /// slow.
-fn indexes(backend: DbBackend) -> [IndexCreateStatement; 6] {
+fn indexes(engine: Engine) -> [IndexCreateStatement; 6] {
     use actors::Column as Actor;
     use dead_letter::Column as Letter;
     use history::Column as Past;
@@ -77,7 +77,7 @@ fn indexes(backend: DbBackend) -> [IndexCreateStatement; 6] {
     let mut due = index("outbox_due", &[System, Type, Shard, DueAt, Sequence]);
     // Index only the delayed rows, if the database supports partial indexes. Nearly all rows are due immediately and
     // are read by primary key, so they do not need a second index entry.
-    if backend != DbBackend::MySql {
+    if engine != Engine::MySql {
         due.and_where(Expr::col(DueAt).gt(0));
     }
     [

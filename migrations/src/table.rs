@@ -9,6 +9,8 @@ use sea_orm::{
     },
 };
 
+use crate::Engine;
+
 /// The number of spill tables (`spill_000` to `spill_127`), which hold the older outcomes that were moved out of actor
 /// rows. Commits wait while a table is emptied, so many small tables keep those pauses short.
 pub const SPILL_TABLES: usize = 128;
@@ -99,19 +101,21 @@ impl Column {
         }
     }
 
-    pub(crate) fn define(&self, backend: DbBackend) -> ColumnDef {
+    pub(crate) fn define(&self, engine: Engine) -> ColumnDef {
         let mut column = ColumnDef::new(self.name);
-        match (self.kind, backend) {
+        match (self.kind, engine) {
             (Kind::Number, _) => column.big_integer(),
-            (Kind::Name, DbBackend::MySql) => column.var_binary(MYSQL_NAME_BYTES),
-            (Kind::Name, DbBackend::Sqlite) => column.text().extra("COLLATE BINARY"),
+            (Kind::Name, Engine::MySql) => column.var_binary(MYSQL_NAME_BYTES),
+            (Kind::Name, Engine::Sqlite) => column.text().extra("COLLATE BINARY"),
+            // CockroachDB rejects the collation "C" on a column. Its default order is by bytes.
+            (Kind::Name, Engine::Cockroach) => column.text(),
             (Kind::Name, _) => column.text().extra("COLLATE \"C\""),
             // If the database's default collation is binary, the driver would not read the column as text.
-            (Kind::Text, DbBackend::MySql) => column.text().extra("COLLATE utf8mb4_general_ci"),
-            (Kind::Text, _) | (Kind::UntrustedText, DbBackend::Sqlite) => column.text(),
-            (Kind::Bytes(Some(length)), DbBackend::MySql) => column.var_binary(length),
+            (Kind::Text, Engine::MySql) => column.text().extra("COLLATE utf8mb4_general_ci"),
+            (Kind::Text, _) | (Kind::UntrustedText, Engine::Sqlite) => column.text(),
+            (Kind::Bytes(Some(length)), Engine::MySql) => column.var_binary(length),
             // MySQL's `blob` is limited to 64 KiB.
-            (_, DbBackend::MySql) => column.custom("longblob"),
+            (_, Engine::MySql) => column.custom("longblob"),
             _ => column.blob(),
         };
         if !self.is_nullable {
@@ -160,22 +164,22 @@ impl Table {
     }
 
     /// Builds the `CREATE TABLE IF NOT EXISTS` statement.
-    pub(crate) fn create(&self, backend: DbBackend) -> TableCreateStatement {
-        self.create_after(None, backend)
+    pub(crate) fn create(&self, engine: Engine) -> TableCreateStatement {
+        self.create_after(None, engine)
     }
 
     /// Like [`create`](Self::create), with another column in front.
     pub(crate) fn create_after(
         &self,
         first: Option<ColumnDef>,
-        backend: DbBackend,
+        engine: Engine,
     ) -> TableCreateStatement {
         let mut table = sea_query::Table::create().table(self.name).if_not_exists().take();
-        if backend == DbBackend::MySql {
+        if engine == Engine::MySql {
             // Set these explicitly, whatever the server's defaults: transactions need InnoDB, and long keys need DYNAMIC.
             table.engine("InnoDB").extra("ROW_FORMAT=DYNAMIC");
         }
-        for column in first.into_iter().chain(self.columns.iter().map(|it| it.define(backend))) {
+        for column in first.into_iter().chain(self.columns.iter().map(|it| it.define(engine))) {
             table.col(column);
         }
         if !self.key.is_empty() {
@@ -190,10 +194,10 @@ impl Table {
     pub(crate) fn create_with_size(
         &self,
         blob: impl IdenStatic,
-        backend: DbBackend,
+        engine: Engine,
     ) -> TableCreateStatement {
-        let mut table = self.create(backend);
-        if backend == DbBackend::MySql {
+        let mut table = self.create(engine);
+        if engine == Engine::MySql {
             let blob = blob.as_str();
             let mut size = ColumnDef::new(size_column(blob));
             table.col(size.big_integer().extra(format!("AS (length(`{blob}`)) STORED")));

@@ -46,6 +46,7 @@ use callboard_types::{ActorId, Epoch, Millis, ShardId};
 use tokio::sync::{mpsc, oneshot, watch};
 
 mod budget;
+pub mod check;
 mod columns;
 mod counter;
 pub mod dump;
@@ -174,9 +175,14 @@ impl SqlStore {
     /// not Callboard's.
     ///
     /// # Errors
-    /// Fails if the store cannot be read.
+    /// Fails if the store cannot be read. Returns [`Error::Rejected`] if the database does not report a size.
     #[boxed]
     pub async fn size(&self) -> Result<u64, Error> {
+        if let Some(reports_size) = self.reads.reports_size()
+            && self.select(reports_size).await? != [true]
+        {
+            return Err(Error::Rejected("this database does not report its size".into()));
+        }
         Ok(self.select(self.reads.size()).await?.pop().unwrap_or(0))
     }
 

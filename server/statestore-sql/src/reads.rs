@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use callboard_migrations::Engine;
 use callboard_migrations::entities::{
     actors, broadcast, dead_letter, history, inbox, log_entry, outbox, shard_fence, spill_slot,
     store_meta,
@@ -291,6 +292,16 @@ impl Reads {
         let mut query = from(store_meta::Entity);
         query.columns([Name, Value]).and_where(Name.is_in(names.iter().copied()));
         Select::new(self.0, &query, |row| Ok((row.text(0)?.to_owned(), row.text(1)?.to_owned())))
+    }
+
+    /// Asks whether [`size`](Self::size) works, unless it always does. Most releases of CockroachDB have no
+    /// `pg_database_size`, and in YugabyteDB it returns NULL.
+    pub(crate) fn reports_size(self) -> Option<Select<bool>> {
+        (self.0 == DbBackend::Postgres).then(|| {
+            Select::new(self.0, Query::select().expr(Expr::cust("version()")), |row| {
+                Ok(!Engine::from_postgres_version(row.text(0)?).is_distributed())
+            })
+        })
     }
 
     /// Reads the size of the database in bytes.

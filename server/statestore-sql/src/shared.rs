@@ -31,6 +31,7 @@ mod query_reader;
 mod reader;
 mod reconnect;
 mod schema;
+pub(crate) mod scratch;
 mod server;
 mod thread;
 mod writer;

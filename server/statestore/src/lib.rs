@@ -5,7 +5,6 @@
 //! The data plane's commit writer is the only caller of [`StateStore::commit`]. Nothing here is called on a task that a
 //! request can cancel.
 
-#[cfg(feature = "test-util")]
 pub mod conformance;
 #[cfg(feature = "test-util")]
 pub mod delegate;

@@ -21,7 +21,7 @@ const SETTINGS_QUERY: &str = "SHOW VARIABLES WHERE Variable_name IN ('version', 
     'innodb_read_only', 'innodb_flush_log_at_trx_commit', 'log_bin', 'sync_binlog', 'binlog_format', 'max_allowed_packet', \
     'wsrep_on', 'group_replication_single_primary_mode', 'tx_isolation', 'transaction_isolation', 'autocommit', 'sql_mode', \
     'innodb_lock_wait_timeout', 'lock_wait_timeout', 'net_read_timeout', 'net_write_timeout', 'wsrep_sync_wait', \
-    'information_schema_stats_expiry')";
+    'information_schema_stats_expiry', 'tidb_txn_mode')";
 
 async fn read_settings(connection: &mut MySqlConnection) -> Result<ServerSettings, Failure> {
     let rows = script(connection, SETTINGS_QUERY.into()).await?;
@@ -93,7 +93,13 @@ fn check(
 ) -> Result<(), ConnectError> {
     let version = facts.get("version");
     let numbers = version.split(['.', '-']).map_while(|part| part.parse::<u32>().ok());
-    let reason = if numbers.lt(if is_mariadb { MARIADB_MIN } else { MYSQL_MIN }) {
+    // TiDB can be configured to report any version, but it always has variables of its own.
+    let reason = if version.contains("TiDB") || !facts.get("tidb_txn_mode").is_empty() {
+        format!(
+            "TiDB is not supported ({version}): it does not take the row locks that keep two nodes from writing the \
+             same actor. Use PostgreSQL, MariaDB or MySQL"
+        )
+    } else if numbers.lt(if is_mariadb { MARIADB_MIN } else { MYSQL_MIN }) {
         format!("the server is too old ({version}). Use MariaDB 10.6, MySQL 8.0.19, or newer")
     } else if facts.get("read_only") != "OFF" || facts.get("innodb_read_only") == "ON" {
         return Err(ConnectError::Standby(
@@ -114,4 +120,22 @@ fn check(
         return Ok(());
     };
     Err(ConnectError::Refused(reason))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn tidb_is_refused_by_name_whichever_version_it_reports() {
+        for (version, mode) in [("8.0.11-TiDB-v8.5.1", ""), ("8.4.0", "pessimistic")] {
+            let facts = [("version", version), ("tidb_txn_mode", mode), ("read_only", "OFF")];
+            let facts =
+                ServerSettings(facts.map(|(name, value)| (name.into(), value.into())).into());
+            let Err(ConnectError::Refused(why)) = check(&facts, false, PACKET_BYTES_MIN) else {
+                panic!("{version} was not refused");
+            };
+            assert!(why.starts_with("TiDB is not supported"), "{why}");
+        }
+    }
 }

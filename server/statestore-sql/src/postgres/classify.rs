@@ -2,19 +2,40 @@
 
 use std::{error::Error as _, io};
 
+use callboard_migrations::Engine;
 use callboard_statestore::Error;
 use tokio_postgres::error::{Severity, SqlState};
 
 use crate::shared::dialect::{CommitError, ConnectError, Failure};
 
 /// Classifies the error of a statement.
-pub(super) fn statement_error(error: &tokio_postgres::Error) -> Failure {
+pub(super) fn statement_error(error: &tokio_postgres::Error, engine: Engine) -> Failure {
     let Some(answer) = error.as_db_error() else {
         let cause = error.source().unwrap_or(error);
         return Failure::Lost(format!("the connection to the database was lost: {cause}"));
     };
     let ends_session = matches!(answer.parsed_severity(), Some(Severity::Fatal | Severity::Panic));
-    classify_code(answer.code().code(), ends_session, answer.message())
+    let code = answer.code().code();
+    classify_code(code, ends_session || is_cluster_error(code, engine), answer.message())
+}
+
+/// Returns true if another member of a distributed database may have failed. These databases report an unreachable member
+/// as a system error or an internal error, which on PostgreSQL would mean damaged data.
+fn is_cluster_error(code: &str, engine: Engine) -> bool {
+    engine.is_distributed() && (code.starts_with("58") || matches!(code, "XX000" | "XXUUU"))
+}
+
+/// Decides whether the failure of a COMMIT proves a rollback.
+pub(super) fn commit_error(failure: Failure, engine: Engine) -> CommitError {
+    match failure {
+        Failure::Conflict(_) => CommitError::RolledBack(failure),
+        // PostgreSQL never responds with an error to a commit that was applied. In a distributed database, other members may
+        // complete a commit for which this one has stopped waiting.
+        Failure::Server(Error::Unavailable(_)) if !engine.is_distributed() => {
+            CommitError::RolledBack(failure)
+        }
+        Failure::Server(_) | Failure::Lost(_) => CommitError::Unknown(failure),
+    }
 }
 
 /// Classifies an error that arrived instead of the result row of a single-statement commit.
@@ -30,8 +51,8 @@ pub(super) fn error_before_result(error: &tokio_postgres::Error) -> CommitError 
     ];
     let code = error.code().map_or("", SqlState::code);
     match ROLLED_BACK.iter().any(|known| code.starts_with(known)) {
-        true => CommitError::RolledBack(statement_error(error)),
-        false => CommitError::Unknown(statement_error(error)),
+        true => CommitError::RolledBack(statement_error(error, Engine::Postgres)),
+        false => CommitError::Unknown(statement_error(error, Engine::Postgres)),
     }
 }
 
@@ -89,6 +110,8 @@ fn classify_code(code: &str, ends_session: bool, message: &str) -> Failure {
         // The server is stopping, starting or recovering, or the session was terminated.
         "57P01" | "57P02" | "57P03" | "57P05" => Failure::Lost(text),
         "40001" | "40P01" => Failure::Conflict(text),
+        // CockroachDB does not know whether the statement was applied, just as if its response had been lost.
+        "40003" => Failure::Lost(text),
         "55P03" | "57014" => transient("the database is busy"),
         "53100" => transient("the database's disk is full"),
         // The server is read-only, so another host may have become the primary.
@@ -136,9 +159,23 @@ mod tests {
         for code in ["57P01", "57P02", "25P03", "08006", "53300", "40P01", "XX001"] {
             assert_eq!(class(code, true), "lost", "{code}");
         }
-        for code in ["25006", "25P02", "26000", "0A000", "08006"] {
+        for code in ["25006", "25P02", "26000", "0A000", "08006", "40003"] {
             assert_eq!(class(code, false), "lost", "{code}");
         }
+    }
+
+    #[test]
+    fn only_a_conflict_proves_the_rollback_of_a_distributed_commit() {
+        let is_unknown = |code, engine| {
+            matches!(commit_error(classify_code(code, false, ""), engine), CommitError::Unknown(_))
+        };
+        for engine in [Engine::Cockroach, Engine::Yugabyte] {
+            assert!(!is_unknown("40001", engine));
+            for code in ["40003", "57014", "53200", "XX000"] {
+                assert!(is_unknown(code, engine), "{code}");
+            }
+        }
+        assert!(!is_unknown("53200", Engine::Postgres));
     }
 
     #[test]

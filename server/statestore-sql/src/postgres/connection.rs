@@ -11,7 +11,7 @@ use std::{
 };
 
 use bytes::{BufMut as _, BytesMut};
-use callboard_migrations::Kind;
+use callboard_migrations::{Engine, Kind};
 use callboard_statestore::Error;
 use futures::TryStreamExt as _;
 use sea_orm::DbBackend;
@@ -40,6 +40,8 @@ type Conversion<T> = Result<T, Box<dyn StdError + Send + Sync>>;
 pub(super) type Parameter<'a> = (&'a (dyn ToSql + Sync), Type);
 
 pub(super) struct Connection {
+    /// The server's product. It is PostgreSQL until the server has been identified.
+    pub(super) engine: Engine,
     client: Client,
     io: Io,
     /// The prepared statements by their text, or `None` behind a pooler that would lose them.
@@ -55,7 +57,7 @@ impl Connection {
         let (client, socket) =
             config.connect(tls).await.map_err(|error| classify::connect_error(&error))?;
         let io = Io { socket: Some(socket), warning: None, next_warning: None };
-        Ok(Self { client, io, prepared: (!is_pooled).then(HashMap::new) })
+        Ok(Self { engine: Engine::Postgres, client, io, prepared: (!is_pooled).then(HashMap::new) })
     }
 
     /// Runs trusted SQL without parameters. Returns its rows, which are pairs of name and value.
@@ -72,7 +74,7 @@ impl Connection {
     }
 
     pub(super) async fn script(&mut self, text: &str) -> Result<ServerSettings, Failure> {
-        self.try_script(text).await.map_err(|error| classify::statement_error(&error))
+        self.try_script(text).await.map_err(|error| classify::statement_error(&error, self.engine))
     }
 
     pub(super) async fn prepare(
@@ -82,7 +84,7 @@ impl Connection {
     ) -> Result<Statement, Failure> {
         let types = Vec::from_iter(parameters.iter().map(|(_, kind)| kind.clone()));
         let prepared = self.io.run(self.client.prepare_typed(text, &types)).await;
-        prepared.map_err(|error| classify::statement_error(&error))
+        prepared.map_err(|error| classify::statement_error(&error, self.engine))
     }
 
     pub(super) async fn query(
@@ -101,7 +103,7 @@ impl Connection {
                 self.io.run(self.client.query(&statement, &values)).await
             }
         };
-        let rows = rows.map_err(|error| classify::statement_error(&error))?;
+        let rows = rows.map_err(|error| classify::statement_error(&error, self.engine))?;
         Ok(rows.into_iter().map(|row| Box::new(row) as Row).collect())
     }
 
@@ -123,13 +125,7 @@ impl Connection {
     pub(super) async fn commit(&mut self, text: &str) -> Result<(), CommitError> {
         self.io.warning = None;
         self.io.next_warning = None;
-        self.script(text).await.map_err(|failure| match failure {
-            // The server responded with an error, which it never does for a commit that was applied.
-            Failure::Conflict(_) | Failure::Server(Error::Unavailable(_)) => {
-                CommitError::RolledBack(failure)
-            }
-            Failure::Server(_) | Failure::Lost(_) => CommitError::Unknown(failure),
-        })?;
+        self.script(text).await.map_err(|failure| classify::commit_error(failure, self.engine))?;
         self.check_warnings()
     }
 
@@ -150,7 +146,7 @@ impl Connection {
         // response confirms the commit.
         self.io.warning = None;
         let end = self.io.run(rest.try_collect::<Vec<_>>()).await;
-        end.map_err(|error| CommitError::Unknown(classify::statement_error(&error)))?;
+        end.map_err(|error| CommitError::Unknown(classify::statement_error(&error, self.engine)))?;
         self.check_warnings()?;
         let result = result.map_or_else(|| Err(wrong_type(0, "a number")), |row| row.number(0));
         result.map_err(|error| CommitError::Unknown(error.into()))

@@ -7,7 +7,7 @@ use callboard_types::{Revision, ShardId, limits::QUERY_TIME_MAX_MS};
 use sea_orm::Statement;
 
 use super::{
-    NO_TIME_LIMITS_IN_TRANSACTION, classify,
+    NO_TIME_LIMITS_IN_SESSION, NO_TIME_LIMITS_IN_TRANSACTION, classify,
     connection::{Connection, Parameter, array, scalar},
     single_statement::{Commit, Shape},
     sql::{self, Sql},
@@ -37,6 +37,9 @@ const COMMIT: &str = "SET LOCAL statement_timeout = 0; COMMIT";
 /// disconnects. The lock is exclusive so that at most one session can get stuck in this way.
 const REPLICATION_PROBE: &str = "SELECT 1 FROM store_meta WHERE name = 'schema_version' FOR UPDATE";
 
+/// Reads a stored row. YugabyteDB takes its snapshot only when a transaction first reads a table.
+const FIRST_READ: &str = "SELECT 1 FROM store_meta WHERE name = 'schema_version'";
+
 /// Returns SQL that starts the transaction for the schema lock. Its timeouts are relaxed, because it waits for the lock
 /// while another node migrates, and is idle while this node migrates.
 fn begin_for_migration() -> String {
@@ -61,7 +64,9 @@ pub(super) struct PgSession {
     pub(super) range_settings: &'static str,
     pub(super) pooled: bool,
     pub(super) occupies_pooler_slot: bool,
-    pub(super) serializable: bool,
+    /// True if write transactions keep one snapshot. The session then uses only statements that distributed databases have
+    /// too: no `ctid`, `xmin`, advisory locks or TRUNCATE.
+    pub(super) is_portable: bool,
     pub(super) in_transaction: bool,
     /// The prepared single-statement commits.
     pub(super) shapes: Vec<(Shape, tokio_postgres::Statement)>,
@@ -109,6 +114,10 @@ impl Session for PgSession {
     }
 
     async fn confirm(&mut self) -> Result<(), Failure> {
+        if self.connection.engine.is_distributed() {
+            // Only replicated commits are visible, so a read is enough. The lock would make connections abort each other.
+            return self.run(FIRST_READ, &[]).await.map(drop);
+        }
         let text = format!("{}; {REPLICATION_PROBE}; {COMMIT};", self.begin);
         match self.connection.script(&text).await {
             Err(Failure::Server(Error::Unavailable(why))) => Err(Failure::transient(
@@ -121,7 +130,11 @@ impl Session for PgSession {
 
     async fn lock_schema(&mut self) -> Result<(), Failure> {
         let mut lock = ADVISORY_LOCK;
-        if self.serializable {
+        if self.is_portable {
+            if !self.pooled {
+                // A distributed database can take longer than the statement timeout to create a table.
+                self.connection.script(NO_TIME_LIMITS_IN_SESSION).await?;
+            }
             // If several nodes create the table at once, all but one fail. That is harmless, because the table then
             // exists.
             let result = self.connection.try_script(SCHEMA_LOCK_TABLE).await;
@@ -139,13 +152,15 @@ impl Session for PgSession {
     async fn begin(&mut self, kind: Transaction) -> Result<(), Failure> {
         self.in_transaction = true;
         let Self { begin, range_settings, .. } = &*self;
+        let first_read =
+            if self.connection.engine.is_distributed() { FIRST_READ } else { "SELECT 1" };
         let text = match kind {
             Transaction::Write => return self.connection.script(&self.begin).await.map(drop),
             Transaction::Maintenance => format!("{begin}{range_settings}"),
             // The first SELECT takes the snapshot.
             Transaction::Snapshot => format!(
                 "{begin}; SET TRANSACTION ISOLATION LEVEL REPEATABLE READ{range_settings}; SET LOCAL statement_timeout = \
-                 {QUERY_TIME_MAX_MS}; SET LOCAL idle_in_transaction_session_timeout = {QUERY_TIME_MAX_MS}; SELECT 1"
+                 {QUERY_TIME_MAX_MS}; SET LOCAL idle_in_transaction_session_timeout = {QUERY_TIME_MAX_MS}; {first_read}"
             ),
         };
         self.connection.script(&text).await.map(drop)
@@ -157,9 +172,9 @@ impl Session for PgSession {
     }
 
     /// Behind a pooler in transaction mode, settings and prepared statements last only for an explicit transaction. The
-    /// databases that need SERIALIZABLE have no `xmin`.
+    /// distributed databases have no `xmin`.
     fn has_single_statement_commit(&self) -> bool {
-        !self.pooled && !self.serializable
+        !self.pooled && !self.is_portable
     }
 
     async fn commit_single_statement(
@@ -199,11 +214,15 @@ impl Session for PgSession {
     }
 
     async fn write(&mut self, Write { action, rows }: &Write<'_>) -> Result<(), Failure> {
-        self.run_rows(&Sql::new(rows, !self.serializable).write(*action), rows).await.map(drop)
+        self.run_rows(&Sql::new(rows, !self.is_portable).write(*action), rows).await.map(drop)
     }
 
     async fn look_up(&mut self, lookup: Lookup, keys: &Rows<'_>) -> Result<Vec<Row>, Failure> {
-        self.run_rows(&Sql::new(keys, !self.serializable).look_up(lookup), keys).await
+        self.run_rows(
+            &Sql::new(keys, !self.is_portable).look_up(lookup, self.connection.engine),
+            keys,
+        )
+        .await
     }
 
     async fn read_range(
@@ -211,7 +230,11 @@ impl Session for PgSession {
         read: RangeRead,
         cells: &[Cell<'_>],
     ) -> Result<Vec<Row>, Failure> {
-        self.run(&sql::range_read(read), &Vec::from_iter(cells.iter().map(scalar))).await
+        self.run(
+            &sql::range_read(read, self.connection.engine),
+            &Vec::from_iter(cells.iter().map(scalar)),
+        )
+        .await
     }
 
     async fn empty_spill_table(
@@ -220,7 +243,7 @@ impl Session for PgSession {
         before: i64,
         limit: i64,
     ) -> Result<bool, Failure> {
-        if !self.serializable {
+        if !self.is_portable {
             return self.connection.script(&sql::truncate(slot)).await.map(|_| true);
         }
         let deleted = self.connection.script(&sql::delete_packs(slot, before, limit)).await?;

@@ -1,5 +1,6 @@
 //! Checks that a PostgreSQL server meets the store's requirements, and configures sessions.
 
+use callboard_migrations::Engine;
 use callboard_types::shard::key_hash;
 
 use super::{connection::Connection, login::connect, session::PgSession};
@@ -8,6 +9,8 @@ use crate::shared::dialect::{ConnectError, OR_STORAGE_SYNCS, ServerSettings, Tar
 /// The oldest supported release. PostgreSQL 12 is the first to have all of `tcp_user_timeout`, `data_sync_retry` and
 /// `plan_cache_mode`.
 const VERSION_MIN: u32 = 120_000;
+
+const READ_COMMITTED: &str = "read committed";
 
 const SETTINGS_QUERY: &str = "SELECT 'version', version(); SELECT name, setting FROM pg_settings WHERE name IN \
     ('server_version_num', 'server_encoding', 'transaction_read_only', 'fsync', 'full_page_writes', 'synchronous_commit', \
@@ -31,13 +34,11 @@ const LIMITS: [&str; 3] =
 
 /// Planner settings. Every statement looks rows up by key, so a single generic plan is right regardless of table
 /// statistics, and is computed only once.
-const PLANNER: [(&str, &str); 5] = [
-    ("plan_cache_mode", "force_generic_plan"),
-    ("enable_seqscan", "off"),
-    ("enable_hashjoin", "off"),
-    ("enable_mergejoin", "off"),
-    ("jit", "off"),
-];
+const PLAN_ONCE: [(&str, &str); 2] = [("plan_cache_mode", "force_generic_plan"), ("jit", "off")];
+
+/// Makes the planner use index lookups. YugabyteDB has PostgreSQL's planner, but CockroachDB has its own.
+const PLAN_BY_KEY: [(&str, &str); 3] =
+    [("enable_seqscan", "off"), ("enable_hashjoin", "off"), ("enable_mergejoin", "off")];
 
 /// Further planner settings for transactions that read ranges. With outdated statistics, the planner would fetch and sort a
 /// whole range to return its first rows.
@@ -53,31 +54,36 @@ pub(super) async fn open(target: &Target) -> Result<PgSession, ConnectError> {
             "the server is a standby or read-only, and does not accept writes".into(),
         ));
     }
-    // These databases replicate by consensus, so they have no primary and no disk durability settings.
-    let is_distributed =
-        ["CockroachDB", "-YB-"].iter().any(|name| facts.get("version").contains(name));
+    let engine = Engine::from_postgres_version(facts.get("version"));
+    connection.engine = engine;
     let pooled = target.modes.pooled;
-    let serializable = target.modes.serializable || is_distributed;
+    let isolation = isolation(engine, target.modes.serializable);
     let limit = target.statement_timeout.as_millis().to_string();
     let mut settings = Vec::from(LIMITS.map(|name| (name, limit.as_str())));
     let mut primary = 0;
     let mut timeline = None;
     let mut occupies_pooler_slot = false;
-    if !is_distributed {
+    if engine != Engine::Cockroach {
+        settings.extend(PLAN_BY_KEY);
+    }
+    let scratch = target.modes.scratch.map(|name| name.to_string());
+    if pooled && let Some(schema) = &scratch {
+        settings.push(("search_path", schema));
+    }
+    if !engine.is_distributed() {
         check(&facts, target.modes.storage_syncs)?;
         if target.is_first && !pooled {
             let login = connection.script(LOGIN_SOURCE).await?;
             occupies_pooler_slot = login.get("source") != "client";
             check_own_session(&mut connection, target).await?;
         }
-        settings.extend(PLANNER);
+        settings.extend(PLAN_ONCE);
         settings.push(("tcp_user_timeout", &limit));
         // A higher level would hide the warning that a commit was not replicated.
         settings.push(("client_min_messages", "warning"));
         primary = key_hash(connection.script(STARTED).await?.get("started"));
         timeline = read_timeline(&mut connection).await;
     }
-    let isolation = if serializable { "serializable" } else { "read committed" };
     let set = |scope: &str| -> String {
         settings.iter().map(|(name, value)| format!("; SET {scope} {name} = '{value}'")).collect()
     };
@@ -92,18 +98,33 @@ pub(super) async fn open(target: &Target) -> Result<PgSession, ConnectError> {
     let facts = connection.script(&format!("{begin}; {SETTINGS_QUERY}; ROLLBACK")).await?;
     facts.check_applied("transaction_isolation", isolation)?;
     LIMITS.iter().try_for_each(|name| facts.check_applied(name, &limit))?;
+    if let Some(schema) = &scratch {
+        let current = format!("{begin}; SELECT 'search_path', current_schema(); ROLLBACK");
+        connection.script(&current).await?.check_applied("search_path", schema)?;
+    }
     Ok(PgSession {
         connection,
         primary,
         timeline,
         begin,
-        range_settings: if is_distributed { "" } else { RANGE_SETTINGS },
+        range_settings: if engine == Engine::Cockroach { "" } else { RANGE_SETTINGS },
         pooled,
         occupies_pooler_slot,
-        serializable,
+        is_portable: isolation != READ_COMMITTED,
         in_transaction: false,
         shapes: Vec::new(),
     })
+}
+
+/// Returns the isolation level of write transactions.
+fn isolation(engine: Engine, wants_serializable: bool) -> &'static str {
+    match engine {
+        // At SERIALIZABLE, YugabyteDB has no SKIP LOCKED, and a range read locks a whole key prefix or tablet. Snapshot
+        // isolation is enough, because transactions that must exclude each other write the same fence row or actor row.
+        Engine::Yugabyte => "repeatable read",
+        _ if wants_serializable || engine == Engine::Cockroach => "serializable",
+        _ => READ_COMMITTED,
+    }
 }
 
 /// Reads the server's timeline. Returns `None` on any error, because some managed databases do not expose it. A lost

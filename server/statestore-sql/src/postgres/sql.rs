@@ -5,7 +5,7 @@
 //! row with every requested row. A lateral subquery with `OFFSET 0` forces one index lookup per row instead. The statement
 //! then finds the row again by its `ctid`, which is safe because the row is locked or belongs to the node's own shard.
 
-use callboard_migrations::{entities::broadcast_done, spill_table};
+use callboard_migrations::{Engine, entities::broadcast_done, spill_table};
 use sea_orm::{EntityName as _, Iterable as _};
 
 use crate::{
@@ -124,20 +124,25 @@ impl<'a> Sql<'a> {
         )
     }
 
-    pub(super) fn look_up(&self, lookup: Lookup) -> String {
+    pub(super) fn look_up(&self, lookup: Lookup, engine: Engine) -> String {
         let table = self.rows.table;
         let source = self.numbered();
         let condition = self.rows.condition(&value);
         let columns = lookup.columns();
         let join = format!("{source} JOIN {table} AS r ON {condition}");
         let select = format!("SELECT w.n, {columns} FROM {join}");
+        // YugabyteDB optimises updates that change no value, so they cannot be relied on to cause a conflict.
+        let (rewrite_fence, rewrite_actor) = match engine {
+            Engine::Yugabyte => ("writes = r.writes + 1", "prev_revision = r.prev_revision + 1"),
+            _ => ("epoch = r.epoch", "revision = r.revision"),
+        };
         let rewrite_fences = |rows: &str| {
             format!(
-                "UPDATE {table} AS r SET epoch = r.epoch FROM {rows} WHERE {condition} RETURNING w.n, {columns}"
+                "UPDATE {table} AS r SET {rewrite_fence} FROM {rows} WHERE {condition} RETURNING w.n, {columns}"
             )
         };
         let in_key_order = "ORDER BY r.system, r.type, r.shard";
-        let actor = one_actor("w.c1", "w.c2", "w.c3");
+        let actor = one_actor("w.c1", "w.c2", "w.c3", engine);
         match lookup {
             Lookup::Load | Lookup::Revisions => select,
             Lookup::LockActors { wait } => format!(
@@ -148,11 +153,9 @@ impl<'a> Sql<'a> {
                 "UPDATE {table} SET revision = revision WHERE ctid = ANY(ARRAY(SELECT (SELECT a.ctid {actor}) FROM {source}))"
             ),
             Lookup::RewriteActors => {
-                format!(
-                    "UPDATE {table} AS r SET revision = r.revision FROM {source} WHERE {condition}"
-                )
+                format!("UPDATE {table} AS r SET {rewrite_actor} FROM {source} WHERE {condition}")
             }
-            // At the SERIALIZABLE isolation level, a transaction that waited for a plain lock would continue with its old
+            // Above the READ COMMITTED level, a transaction that waited for a plain lock would continue with its old
             // snapshot, and miss the lock holder's writes. An update causes a serialization conflict instead.
             Lookup::FencesShared | Lookup::FencesExclusive if !self.by_ctid => {
                 rewrite_fences(&source)
@@ -167,6 +170,9 @@ impl<'a> Sql<'a> {
                 "WITH locked AS MATERIALIZED (SELECT w.* FROM {join} {in_key_order} FOR UPDATE OF r) {}, r.{VERSION}",
                 rewrite_fences("locked AS w")
             ),
+            // CockroachDB ignores shared locks. Without the lock, a commit can add a pack to a table that is being emptied,
+            // but only an expired one. A later pack first raises the table's bound, which conflicts with the expiry.
+            Lookup::SlotsShared if engine == Engine::Cockroach => select,
             Lookup::SlotsShared => format!("{select} ORDER BY r.slot FOR KEY SHARE OF r"),
             // Narrow packs need only a short index range. An actor has few wide packs.
             Lookup::FindPacks => {
@@ -180,16 +186,22 @@ impl<'a> Sql<'a> {
 
 /// Returns the end of a subquery that looks up one actor. It asks for an ordered range, which only the primary key provides.
 /// With an equality, a plan that was made for an empty table could read all of `actors_shard` for each row.
-fn one_actor(system: &str, actor_type: &str, key: &str) -> String {
+fn one_actor(system: &str, actor_type: &str, key: &str, engine: Engine) -> String {
+    if engine == Engine::Cockroach {
+        // CockroachDB rewrites the subquery as a join, for which a lookup of the whole key is the best plan.
+        return format!(
+            "FROM actors a WHERE a.system = {system} AND a.type = {actor_type} AND a.key = {key}"
+        );
+    }
     format!(
         "FROM actors a WHERE a.system = {system} AND a.type = {actor_type} AND a.key BETWEEN {key} AND {key} ORDER BY \
          a.key LIMIT 1"
     )
 }
 
-pub(super) fn range_read(read: RangeRead) -> String {
+pub(super) fn range_read(read: RangeRead, engine: Engine) -> String {
     match read {
-        RangeRead::Scan { by, descending } => scan(by, descending),
+        RangeRead::Scan { by, descending } => scan(by, descending, engine),
         RangeRead::Log { descending } => format!(
             "SELECT l.data_bytes, l.position, l.appended_at, CASE WHEN l.data_bytes <= $2 THEN l.data END FROM log_entry l \
              WHERE {}",
@@ -198,13 +210,13 @@ pub(super) fn range_read(read: RangeRead) -> String {
     }
 }
 
-fn scan(by: ScanBy, descending: bool) -> String {
+fn scan(by: ScanBy, descending: bool, engine: Engine) -> String {
     const SIZE: &str = "(coalesce(octet_length(a.state), 0) + octet_length(a.tags))::int8";
     let source = match by {
         ScanBy::Actors => "''::bytea FROM actors a WHERE a.system = $3 AND a.type = $4 AND".into(),
         ScanBy::Values | ScanBy::Keys => format!(
             "e.value FROM index_entry e, LATERAL (SELECT * {}) AS a WHERE",
-            one_actor("$3", "$4", "e.key")
+            one_actor("$3", "$4", "e.key", engine)
         ),
     };
     format!(

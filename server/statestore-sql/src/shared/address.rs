@@ -7,6 +7,7 @@ use std::{collections::BTreeMap, fmt};
 
 use percent_encoding::{NON_ALPHANUMERIC, percent_decode_str, percent_encode};
 
+use super::scratch::ScratchName;
 use tls::SslMode;
 
 /// The maximum number of hosts in a URL.
@@ -42,9 +43,12 @@ pub(crate) struct Modes {
     pub(crate) serializable: bool,
     /// `storage_syncs=true`: the storage makes commits durable even if the server does not sync its disk.
     pub(crate) storage_syncs: bool,
+    /// The only schema that PostgreSQL sessions may use. No URL parameter sets it.
+    pub(crate) scratch: Option<ScratchName>,
 }
 
 /// A parsed database URL. Its parts stay percent-encoded.
+#[derive(Clone)]
 pub(crate) struct Address {
     pub(crate) family: Family,
     /// The hosts, each with its port if one was given. Never empty.
@@ -93,6 +97,22 @@ impl Address {
         let ssl_mode = tls::ssl_mode(family, &mut parameters, env)?;
         let for_driver = for_driver(family, parameters, ssl_mode == tls::PREFER)?;
         Ok(Self { family, hosts, modes, login, database, ssl_mode, for_driver })
+    }
+
+    /// Returns the address of a scratch schema on the same server.
+    ///
+    /// The search path is set at login or for one transaction, and never with a plain SET. A pooler could pass that setting
+    /// on to another client, and run our next statement in a session that sees the real tables.
+    pub(super) fn in_scratch(mut self, name: ScratchName) -> Self {
+        if self.family == Family::MySql {
+            self.database = name.to_string();
+            return self;
+        }
+        self.modes.scratch = Some(name);
+        if !self.modes.pooled {
+            self.for_driver.insert("options[search_path]".into(), name.to_string());
+        }
+        self
     }
 
     /// Returns the driver's URL for one host. `plain` disables TLS.
@@ -286,6 +306,7 @@ fn modes(family: Family, parameters: &mut QueryParameters) -> Result<Modes, Stri
         pooled: choose("pool_mode", &["session", "transaction"][..choices])? == 1,
         serializable: choose("isolation", &["read-committed", "serializable"][..choices])? == 1,
         storage_syncs: choose("storage_syncs", &["false", "true"])? == 1,
+        scratch: None,
     })
 }
 

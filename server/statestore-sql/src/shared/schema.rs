@@ -2,7 +2,9 @@
 
 use callboard_migrations::{MigrateError, SCHEMA_VERSION, conflicting_table, is_current, migrate};
 use callboard_statestore::Error;
-use sea_orm::{ConnectionTrait, DatabaseConnection, DbErr, RuntimeErr, TransactionTrait};
+use sea_orm::{
+    ConnectionTrait, DatabaseConnection, DatabaseTransaction, DbErr, RuntimeErr, TransactionTrait,
+};
 
 use super::{
     dialect::{Failure, Session},
@@ -31,12 +33,15 @@ impl Server {
         guard: &mut dyn Session,
     ) -> Result<(), Error> {
         // The schema is usually current, in which case neither the lock nor the CREATE privilege is needed.
-        let current = async { is_current(&pool.begin().await?).await };
+        let current = async { is_current(&self.begin(pool).await?).await };
         if current.await.map_err(|refusal| self.refused(refusal))? {
             return Ok(());
         }
-        guard.lock_schema().await.map_err(Failure::into_error)?;
-        let foreign = async { conflicting_table(&pool.begin().await?).await };
+        // No other node knows a scratch schema, and behind a pooler the lock's table would be created outside it.
+        if !(self.address.modes.pooled && self.address.modes.scratch.is_some()) {
+            guard.lock_schema().await.map_err(Failure::into_error)?;
+        }
+        let foreign = async { conflicting_table(&self.begin(pool).await?).await };
         if let Some(table) = foreign.await.map_err(|error| self.refused(error.into()))? {
             return Err(Error::Refused(format!(
                 "{} has a table {table} of another application. {OWN_DATABASE}",
@@ -48,12 +53,20 @@ impl Server {
                 return migrate(pool).await;
             }
             // Use a transaction. Without one, a pooler could parse a statement in one session and run it in another.
-            let transaction = pool.begin().await?;
+            let transaction = self.begin(pool).await?;
             transaction.execute_unprepared(NO_TIME_LIMITS_IN_TRANSACTION).await?;
             migrate(&transaction).await?;
             Ok(transaction.commit().await?)
         };
         migrated.await.map_err(|refusal| self.refused(refusal))
+    }
+
+    async fn begin(&self, pool: &DatabaseConnection) -> Result<DatabaseTransaction, DbErr> {
+        let transaction = pool.begin().await?;
+        if let Some(schema) = self.address.modes.scratch {
+            transaction.execute_unprepared(&format!("SET LOCAL search_path = {schema}")).await?;
+        }
+        Ok(transaction)
     }
 
     fn refused(&self, refusal: MigrateError) -> Error {

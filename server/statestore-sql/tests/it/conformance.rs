@@ -115,3 +115,4 @@ macro_rules! shared {
 }
 
 shared!(postgres Postgres, serializable Serializable, pgbouncer Pooled, mysql MySql, galera Galera);
+shared!(as_cockroach AsCockroach, as_yugabyte AsYugabyte);

@@ -26,6 +26,7 @@ macro_rules! on_each {
 }
 
 mod certificates;
+mod distributed;
 mod failover;
 mod kill;
 mod kind;

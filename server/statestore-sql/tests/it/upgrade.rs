@@ -3,7 +3,7 @@
 
 use std::path::Path;
 
-use callboard_migrations::{Migrator, MigratorTrait};
+use callboard_migrations::{Engine, Migrator, MigratorTraitSelf as _};
 use callboard_statestore::{CommitBatch, CommitResult, StateStore};
 use callboard_statestore_sql::SqlStore;
 use callboard_types::{Millis, Revision};
@@ -46,7 +46,8 @@ async fn execute(database: &DatabaseConnection, statements: &[String]) {
 /// Creates a database in the previous release's format.
 async fn create_old(url: &str, empty: &str) {
     let database = Database::connect(url).await.expect("connect");
-    Migrator::up(&database, Some(1)).await.expect("the first migration");
+    let engine = Engine::detect(&database).await.expect("an engine");
+    Migrator(engine).up(&database, Some(1)).await.expect("the first migration");
     execute(&database, &old_rows(empty)).await;
     database.close().await.expect("close");
 }

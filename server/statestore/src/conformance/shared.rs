@@ -91,7 +91,7 @@ pub async fn nothing_of_an_old_epoch_is_committed_once_a_new_one_is_claimed(
         let acknowledged = Arc::new(AtomicU64::new(start));
         let writing =
             tokio::spawn(write_until_lost(Arc::clone(&old), epoch, Arc::clone(&acknowledged)));
-        while acknowledged.load(Ordering::Acquire) < start + 3 {
+        while acknowledged.load(Ordering::Acquire) < start + 3 && !writing.is_finished() {
             tokio::task::yield_now().await;
         }
         loop {

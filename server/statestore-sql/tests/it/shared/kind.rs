@@ -28,8 +28,12 @@ static SPARE: Mutex<Vec<(Kind, String)>> = Mutex::new(vec![]);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Kind {
     Postgres,
-    /// PostgreSQL with the statements and the isolation of CockroachDB and YugabyteDB.
+    /// PostgreSQL with `isolation=serializable`.
     Serializable,
+    /// PostgreSQL that reports the version of CockroachDB, and therefore gets its statements.
+    AsCockroach,
+    /// The same for YugabyteDB.
+    AsYugabyte,
     /// PostgreSQL behind PgBouncer in transaction mode.
     Pooled,
     /// MariaDB or MySQL, as selected by [`flavor`].
@@ -75,6 +79,8 @@ impl Kind {
         let url = self.mysql().map_or_else(|| Postgres::shared().database(), Mysql::database);
         self.at(match self {
             Self::Postgres | Self::Galera => url,
+            Self::AsCockroach => imitate(url, include_str!("distributed/cockroach.sql")),
+            Self::AsYugabyte => imitate(url, include_str!("distributed/yugabyte.sql")),
             Self::Serializable => format!("{url}?isolation=serializable"),
             Self::Pooled => {
                 url.replace(Postgres::shared().host(), POOLER.host()) + "?pool_mode=transaction"
@@ -92,9 +98,22 @@ impl Kind {
         match self {
             Self::MySql => Some(&MYSQL),
             Self::Galera => Some(&GALERA[0]),
-            Self::Postgres | Self::Serializable | Self::Pooled => None,
+            Self::Postgres
+            | Self::Serializable
+            | Self::AsCockroach
+            | Self::AsYugabyte
+            | Self::Pooled => None,
         }
     }
+}
+
+/// Runs a script whose functions replace those of `pg_catalog`.
+fn imitate(url: String, script: &str) -> String {
+    server::sql(
+        &url,
+        &format!("ALTER DATABASE {} SET search_path = public, pg_catalog; {script}", name(&url)),
+    );
+    url
 }
 
 /// A test database. It dereferences to its URL.

@@ -111,7 +111,7 @@ async fn a_new_connection_to_the_data_of_another_cluster_is_not_used(kind: Kind)
     assert!(matches!(&read, Err(Error::Unavailable(why)) if why.contains("theirs")), "{read:?}");
 }
 
-on_each!(
+on_each!([postgres Postgres, serializable Serializable, as_cockroach AsCockroach, as_yugabyte AsYugabyte, mysql MySql] (
     a_wrong_password_or_database_is_named_at_once,
     nodes_that_open_an_empty_database_at_once_all_find_it_ready,
     a_table_of_another_application_is_named_and_not_taken_over,
@@ -119,4 +119,4 @@ on_each!(
     the_store_belongs_to_the_cluster_that_named_it_first,
     the_highest_epoch_of_every_shard_can_be_listed,
     a_new_connection_to_the_data_of_another_cluster_is_not_used,
-);
+));

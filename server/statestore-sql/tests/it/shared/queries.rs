@@ -143,7 +143,10 @@ async fn a_backup_has_logs_and_trims_but_no_index_entries(kind: Kind) {
     }
 }
 
-on_each!([postgres Postgres, serializable Serializable, pgbouncer Pooled, mysql MySql, galera Galera] (
+on_each!([
+    postgres Postgres, serializable Serializable, as_cockroach AsCockroach, as_yugabyte AsYugabyte, pgbouncer Pooled,
+    mysql MySql, galera Galera
+] (
     a_backfill_and_a_commit_overlap,
     a_snapshot_outlasts_the_timeouts_of_commits,
     a_backup_has_logs_and_trims_but_no_index_entries,

@@ -217,7 +217,7 @@ async fn connections_that_are_cut_anywhere_lose_and_repeat_nothing(kind: Kind) {
     assert_eq!(revision_with_retries(&store, "b").await, COMMITS);
 }
 
-on_each!(
+on_each!([postgres Postgres, serializable Serializable, as_cockroach AsCockroach, as_yugabyte AsYugabyte, mysql MySql] (
     a_commit_that_reached_the_server_is_known_to_be_committed,
     a_commit_that_never_reached_the_server_is_known_to_have_changed_nothing,
     a_commit_whose_connection_is_cut_at_once_is_never_guessed,
@@ -225,4 +225,4 @@ on_each!(
     outbox_rows_commit_atomically_with_their_state,
     a_stopped_owner_cannot_hold_its_fence_rows,
     connections_that_are_cut_anywhere_lose_and_repeat_nothing,
-);
+));
