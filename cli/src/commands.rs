@@ -132,9 +132,9 @@ pub(crate) enum Command {
     Import(data::ImportArgs),
     /// Delete actors by key or tag, with their history, logs, pending calls, schedules and dead letters
     Purge(data::PurgeArgs),
-    /// Back up cluster metadata, or all data with --full
+    /// Write a backup to a file, or list, verify and use the automatic backup
     Backup(backup::BackupArgs),
-    /// Restore a lost cluster from a backup
+    /// Restore a lost node or cluster from a backup
     Restore(restore::RestoreArgs),
     /// Manage the store (the database that holds the state of actors)
     #[command(subcommand)]

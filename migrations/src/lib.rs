@@ -27,7 +27,7 @@ mod table;
 pub use engine::Engine;
 use entities::store_meta;
 pub use sea_orm_migration::MigratorTraitSelf;
-pub use table::{Column, Kind, SPILL_TABLES, Table, size_column, spill_table};
+pub use table::{Column, Kind, SPILL_TABLES, Table, size_column, spill_index, spill_table};
 
 /// The number of migrations.
 pub const SCHEMA_VERSION: i64 = 3;

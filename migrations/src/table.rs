@@ -30,6 +30,17 @@ pub fn spill_table(slot: usize) -> &'static str {
     &NAMES[slot]
 }
 
+/// Returns the name of the index of spill table number `slot`.
+///
+/// # Panics
+/// Panics if `slot` is not less than [`SPILL_TABLES`].
+#[must_use]
+pub fn spill_index(slot: usize) -> &'static str {
+    static NAMES: LazyLock<[String; SPILL_TABLES]> =
+        LazyLock::new(|| array::from_fn(|slot| format!("{}_find", spill_table(slot))));
+    &NAMES[slot]
+}
+
 /// Returns the name of the generated column in which MySQL stores a blob's size. InnoDB would otherwise read the whole blob
 /// to compute its length.
 #[must_use]
@@ -153,6 +164,12 @@ impl Table {
     pub fn spill(slot: usize) -> Self {
         use crate::entities::spill;
         Self { name: spill_table(slot), ..Self::of(spill::Entity).without(spill::Column::Id) }
+    }
+
+    /// Returns the columns of the primary key, in order. A spill table has none.
+    #[must_use]
+    pub fn key(&self) -> &[&'static str] {
+        &self.key
     }
 
     /// Leaves a column out.

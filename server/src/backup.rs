@@ -1,7 +1,16 @@
-//! Full backups: a consistent snapshot of the cluster metadata and all rows of the store, in one file.
+//! Backups and restores.
+//!
+//! A *full backup* is a consistent snapshot of the cluster metadata and all rows of the store, in one file (`full`, `file`).
+//! `automatic` keeps the backup at `backup.url` up to date, and `restore` reads it.
 
+mod automatic;
+mod copy;
 mod file;
+mod full;
+mod restore;
+mod scheduled;
 mod service;
+mod source;
 
 use std::{io, path::Path};
 
@@ -14,8 +23,14 @@ use crate::{
     node::{self, Error},
     recover::{self, Recovered},
 };
+pub(crate) use automatic::{AutomaticBackup, Signals};
+pub use callboard_backup::{Bucket, Catalog, parse_time, show_time};
+pub use copy::TemporaryCopy;
 use file::Reader;
 pub use file::{has_magic, is_full, verify};
+pub(crate) use full::FullBackups;
+pub(crate) use restore::{FOLDER as RESTORE_FOLDER, restore_if_empty};
+pub use restore::{Request, Restored, restore_url};
 pub(crate) use service::Backups;
 
 /// Restores a full backup into the empty store and data directory that `config` specifies. The restored cluster gets
@@ -26,6 +41,12 @@ pub(crate) use service::Backups;
 /// After any other error, no node can start on the store, and the restore can be run again.
 #[boxed]
 pub async fn restore(config: &Config, path: &Path) -> Result<Recovered, Error> {
+    restore::discard_unfinished(config).await?;
+    restore_file(config, path).await
+}
+
+#[boxed]
+async fn restore_file(config: &Config, path: &Path) -> Result<Recovered, Error> {
     recover::check_data_directory(&config.node.data, config.store.is_shared())?;
     verify(path).map_err(|error| unreadable(&error))?;
     let (rows, control) = Reader::open(path).map_err(|error| unreadable(&error))?;
@@ -34,6 +55,16 @@ pub async fn restore(config: &Config, path: &Path) -> Result<Recovered, Error> {
     let loaded = load(&store, rows).await;
     store.close().await;
     loaded?;
+    finish_loaded(config, control, cluster_id).await
+}
+
+/// Creates the control plane for a store that a [`Loader`] has filled.
+#[boxed]
+async fn finish_loaded(
+    config: &Config,
+    control: Vec<u8>,
+    cluster_id: String,
+) -> Result<Recovered, Error> {
     // Reopening the store also checks that the node has every encryption key that the rows were encrypted with.
     let store = node::open_store(config).await?;
     let finish = async {

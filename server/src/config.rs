@@ -5,6 +5,7 @@
 //! setting name is an error in every source, so that a misspelt setting never silently falls back to its default.
 
 mod access;
+mod backup;
 mod cluster;
 mod cluster_secret;
 mod env_file;
@@ -22,6 +23,7 @@ use callboard_api::Origins;
 use serde::{Deserialize, Serialize};
 
 pub use access::AccessConfig;
+pub use backup::BackupConfig;
 pub use cluster::ClusterConfig;
 pub(crate) use cluster::is_host_and_port;
 pub use env_file::clean as clean_env_value;
@@ -49,6 +51,8 @@ pub struct Config {
     pub cluster: ClusterConfig,
     /// The database that stores actor state.
     pub store: StoreConfig,
+    /// The automatic backup, and the restore of a node without data.
+    pub backup: BackupConfig,
     /// Resource limits.
     pub limits: LimitsConfig,
     /// Logging.
@@ -236,6 +240,7 @@ impl Config {
         self.access.check()?;
         self.origins()?;
         self.otlp.check()?;
+        self.backup.check(self)?;
         self.store.read_encryption_keys()?;
         for (key, given) in [
             ("listen.advertise", &listen.advertise),

@@ -6,7 +6,8 @@
 //! * `plane_adapters`: implements the data plane's ports with the control plane.
 //! * `admin`: health and metrics over HTTP.
 //! * `threads`: one runtime per shard worker.
-//! * [`backup`]: full backups and their restore.
+//! * [`backup`]: full, scheduled and continuous backups, and their restore.
+//! * `store_move`: moves the state store to another database.
 //! * [`recover`]: rebuilds a lost control plane from the state store.
 //! * [`telemetry`]: logs and the metrics recorder.
 //!
@@ -20,6 +21,7 @@ mod http_client;
 pub mod node;
 mod plane_adapters;
 pub mod recover;
+mod store_move;
 pub mod telemetry;
 mod threads;
 

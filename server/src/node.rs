@@ -27,6 +27,7 @@ mod reload;
 mod secrets;
 mod shutdown;
 mod startup;
+mod storage;
 mod store_monitor;
 
 use std::{net::SocketAddr, sync::Arc, thread::JoinHandle, time::Duration};
@@ -35,7 +36,7 @@ use async_recursion::async_recursion as boxed;
 use callboard_api::HttpRouter;
 use callboard_control_plane::{ControlPlane, Fatal, Handle as ControlHandle};
 use callboard_data_plane::plane::{DataPlane, Handle as DataHandle, Options as DataOptions};
-use callboard_statestore_sql::SqlStore;
+use callboard_statestore_sql::LiveStore;
 use callboard_transport::peer::{PeerDialer, PeerIdentity};
 use tokio::sync::watch;
 use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
@@ -43,15 +44,19 @@ use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 use crate::{Config, VERSION, plane_adapters::ControlDirectory, telemetry};
 pub use callboard_control_plane::Error as ControlError;
 pub use error::Error;
-pub(crate) use membership::{base_options, encryption_keys, open_store};
+pub(crate) use membership::{
+    base_options, encryption_keys, is_new, open_store, retry_while_unavailable, sqlite_options,
+};
 pub(crate) use secrets::Secrets;
+pub(crate) use startup::report as report_startup;
 pub(crate) use store_monitor::{STORE_LEASE_MS, StoreMonitor};
 
 use client_drain::ClientDrain;
 use listeners::{Addresses, Listeners};
 use monitoring::Monitoring;
-use peers::LateForwarding;
+use peers::LateServices;
 use readiness::ReadinessMonitor;
+use storage::{OpenedStore, Storage};
 
 /// A running node.
 #[derive(Debug)]
@@ -62,10 +67,11 @@ pub struct Node {
     control: ControlPlane,
     control_handle: ControlHandle,
     data: DataHandle,
-    store: Arc<SqlStore>,
+    store: Arc<LiveStore>,
     threads: Vec<JoinHandle<()>>,
     background: Background,
     readiness_monitor: tokio::task::JoinHandle<()>,
+    storage: Arc<Storage>,
     store_monitor: Arc<StoreMonitor>,
     store_checks: AbortOnDropHandle<()>,
     observers: Monitoring,
@@ -117,6 +123,16 @@ impl Node {
     /// Returns the error that prevented the start. Nothing is left running in that case.
     #[boxed]
     pub async fn start(config: &Config) -> Result<Self, Error> {
+        Self::start_with(config, false).await
+    }
+
+    /// Starts a node whose store accepts no writes. It cannot be stopped gracefully.
+    pub(crate) async fn start_frozen(config: &Config) -> Result<Self, Error> {
+        Self::start_with(config, true).await
+    }
+
+    #[boxed]
+    async fn start_with(config: &Config, is_frozen: bool) -> Result<Self, Error> {
         telemetry::metrics();
         let stop = CancellationToken::new();
         let mut background = Background::default();
@@ -131,19 +147,18 @@ impl Node {
         // stack.
         let readiness = observers.readiness.clone();
         let starting = Box::pin(startup::reporting_to(readiness, async {
-            startup::report("opening the state store, and migrating its schema if needed");
             // Lock the data directory first, so that the following steps have exclusive access to it.
-            let store = Arc::new(membership::open_store(config).await?);
-            let start = rejoin::start(config, &store, &mut observers, &stop, &mut background);
+            let store = Box::pin(OpenedStore::open(config, is_frozen)).await?;
+            let start = rejoin::start(&store, &mut observers, &stop, &mut background);
             let started = Box::pin(start).await;
-            Ok::<_, Error>((store, started))
+            Ok::<_, Error>((store.live, started))
         }));
         match starting.await? {
             (store, Ok(parts)) => Ok(parts.into_node(config, store, observers, stop, background)),
             (store, Err(error)) => {
                 stop.cancel();
                 drop(background);
-                store.close().await;
+                store.current().close().await;
                 Err(error)
             }
         }
@@ -151,13 +166,14 @@ impl Node {
 
     /// Starts all components that depend on the store.
     async fn start_components(
-        config: &Config,
-        store: &Arc<SqlStore>,
+        opened_store: &OpenedStore,
         observers: &mut Monitoring,
         stop: &CancellationToken,
         background: &mut Background,
     ) -> Result<Parts, Error> {
-        membership::retry_while_unavailable(|| store.check_restore_finished()).await?;
+        let OpenedStore { config, live: store, .. } = opened_store;
+        let sql = store.current();
+        retry_while_unavailable(|| sql.check_restore_finished()).await?;
         // Bind the ports first, because the control plane advertises the bound addresses. No connection is accepted
         // yet.
         let mut listeners = Listeners::bind(config)?;
@@ -165,18 +181,19 @@ impl Node {
         let identity = listeners.start_credentials(background).await?;
         let (alarm, failed) = watch::channel(None);
         let options =
-            membership::control_options(config, addresses, identity.as_ref(), store, background);
-        let store_monitor = StoreMonitor::new(config, store);
-        let opened = membership::open_control_plane(options.await?, store, &store_monitor).await?;
-        let forwarding = LateForwarding::default();
+            membership::control_options(config, addresses, identity.as_ref(), &sql, background);
+        let store_monitor = StoreMonitor::new(store);
+        let opened = membership::open_control_plane(options.await?, &sql, &store_monitor).await?;
+        let late = LateServices::default();
         if let (Some((acceptor, incoming)), Some(identity)) = (listeners.peer, &identity) {
-            let serving =
-                peers::serve(incoming, identity, &opened, forwarding.clone(), stop.clone());
+            let serving = peers::serve(incoming, identity, &opened, late.clone(), stop.clone());
             background.spawn(serving);
             background.spawn(gateway::accept_until(acceptor, stop.clone(), alarm.clone()));
         }
         let (control, control_handle, state) =
             membership::join(config, opened, store, &store_monitor).await?;
+        let storage = opened_store.start(&control_handle, identity.clone(), &alarm, stop).await?;
+        store_monitor.watch(&storage);
         let cluster = control.cluster_id();
         let node = control_handle.node();
 
@@ -194,12 +211,13 @@ impl Node {
         // The catalog starts empty, so earlier requests would be told that their types do not exist.
         data.gateway.router().catalog_reader().wait_for(view_version).await;
         observers.open(&data, &control_handle, cluster, store, background).await;
-        forwarding.open(data.forward_service());
+        late.moves.0.get_or_init(|| Arc::clone(&storage.mover));
+        late.forwarding.open(data.forward_service());
 
         let process =
             node_service::NodeControl::new(control_handle.clone(), &config.log.filter, identity);
         let authenticator = auth::build_authenticator(config, &control_handle, background).await?;
-        let (health, routes) = gateway::routes(&data, &control_handle, store, process).await;
+        let (health, routes) = gateway::routes(&data, &control_handle, &storage, process).await;
         let origins = config.origins().map_err(|error| config_error(&error))?;
         let router = HttpRouter::new(data.gateway.clone(), authenticator, routes, origins);
         let closing = stop.child_token();
@@ -230,6 +248,7 @@ impl Node {
             data,
             threads,
             readiness_monitor,
+            storage,
             store_monitor,
             store_checks,
             leaving,
@@ -298,6 +317,7 @@ struct Parts {
     data: DataHandle,
     threads: Vec<JoinHandle<()>>,
     readiness_monitor: tokio::task::JoinHandle<()>,
+    storage: Arc<Storage>,
     store_monitor: Arc<StoreMonitor>,
     store_checks: AbortOnDropHandle<()>,
     leaving: CancellationToken,
@@ -309,7 +329,7 @@ impl Parts {
     fn into_node(
         self,
         config: &Config,
-        store: Arc<SqlStore>,
+        store: Arc<LiveStore>,
         observers: Monitoring,
         stop: CancellationToken,
         background: Background,
@@ -325,6 +345,7 @@ impl Parts {
             threads: self.threads,
             background,
             readiness_monitor: self.readiness_monitor,
+            storage: self.storage,
             store_monitor: self.store_monitor,
             store_checks: self.store_checks,
             observers,
@@ -344,7 +365,7 @@ impl Parts {
 /// If a second node is started with the same settings, its first error is that the admin port is in use. The store's
 /// error explains the mistake better, because it says that another node has locked the store.
 async fn data_directory_error(config: &Config) -> Option<Error> {
-    if config.store.is_shared() || !config.node.data.exists() {
+    if config.store.is_shared() || is_new(config) {
         return None;
     }
     match membership::open_store(config).await {

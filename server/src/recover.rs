@@ -13,7 +13,7 @@ use async_recursion::async_recursion as boxed;
 use callboard_control_plane::{
     ControlPlane, FirstStart,
     machine::command::EPOCH_MAX,
-    recover::{ENCRYPTION_CONTEXT, are_related, inspect, successor_id},
+    recover::{Consistency, ENCRYPTION_CONTEXT, are_related, inspect, successor_id},
 };
 use callboard_statestore::{ClaimResult, ShardClaim, StateStore as _};
 use callboard_statestore_sql::SqlStore;
@@ -88,9 +88,13 @@ pub(crate) fn check_data_directory(data: &Path, must_be_empty: bool) -> Result<(
     };
     for entry in entries {
         let name = entry.map_err(unreadable)?.file_name();
-        // Two entries do not count: a `control` directory whose setup never completed (it has no identity file), and
-        // the `lost+found` of an ext4 volume.
-        if must_be_empty && name != "control" && name != "lost+found" {
+        // These entries do not count: a `control` directory whose setup never completed (it has no identity file), the
+        // temporary files of this restore, and the `lost+found` of an ext4 volume.
+        if must_be_empty
+            && name != "control"
+            && name != crate::backup::RESTORE_FOLDER
+            && name != "lost+found"
+        {
             let name = name.display();
             return Err(Error::Cluster(format!("{directory} is not empty: it contains {name}")));
         }
@@ -171,6 +175,8 @@ pub(crate) async fn wait_for_old_nodes(config: &Config) {
 /// The cluster metadata from which a control plane is created.
 pub(crate) enum Metadata {
     /// It comes from the same moment as the store.
+    Exact(Vec<u8>),
+    /// Like `Exact`, but the store has no index entries.
     OfFullBackup(Vec<u8>),
     /// It may be older than the store, or is lost.
     Separate(Option<Vec<u8>>),
@@ -201,12 +207,13 @@ pub(crate) async fn create_control_plane(
     if let Some(secrets) = secrets {
         (options.peer, options.peer_address) = (secrets.identity(), peer);
     }
-    let (backup, is_full_backup) = match metadata {
-        Metadata::OfFullBackup(backup) => (Some(backup), true),
-        Metadata::Separate(backup) => (backup, false),
+    let (backup, consistency) = match metadata {
+        Metadata::OfFullBackup(backup) => (Some(backup), Consistency::WithoutIndexes),
+        Metadata::Exact(backup) => (Some(backup), Consistency::Exact),
+        Metadata::Separate(backup) => (backup, Consistency::Unknown),
     };
     options.first_start = FirstStart::Recover {
-        is_full_backup,
+        consistency,
         cluster_id: cluster_id.clone(),
         backup: backup.map(Arc::from),
         epochs,

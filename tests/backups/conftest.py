@@ -1,10 +1,13 @@
 """Fixtures. All tests share one S3 server."""
 
 import os
+import uuid
 
 import pytest
 
+from backed_up import App
 from deployment import Deployment
+from relays import BucketRelay
 from s3 import CREDENTIALS, S3Server
 
 
@@ -28,3 +31,24 @@ def s3(tmp_path_factory):
 def deployment(tmp_path):
     with Deployment(tmp_path) as running:
         yield running
+
+
+@pytest.fixture
+def app(tmp_path):
+    with App(tmp_path) as running:
+        yield running
+
+
+@pytest.fixture
+def directory(tmp_path):
+    """A backup's directory, with characters that are special in a URL."""
+    return tmp_path / "säkerhet 100% #1"
+
+
+@pytest.fixture
+def bucket(s3):
+    """A relay to the S3 server, whose `url` is a new backup."""
+    with BucketRelay(s3.address) as relay:
+        relay.prefix = uuid.uuid4().hex
+        relay.url = s3.url(relay.prefix, relay.address)
+        yield relay

@@ -1,22 +1,33 @@
-//! `callboard backup FILE`.
+//! `callboard backup FILE`, and the commands for the automatic backup.
 
-use std::{io::Write as _, path::PathBuf};
+mod list;
+pub(super) mod source;
+
+use std::{
+    io::Write as _,
+    path::{Path, PathBuf},
+};
 
 use callboard_proto::control::v1::{
-    BackupControlPlaneRequest, CreateBackupRequest, CreateBackupResponse,
+    BackupControlPlaneRequest, CreateBackupRequest, CreateBackupResponse, UploadBackupRequest,
 };
-use clap::Args;
+use clap::{Args, Subcommand};
 use futures::{StreamExt as _, TryStreamExt as _, stream::BoxStream};
 use serde::Serialize;
 use tonic::Status;
 
 use crate::{
-    args::Global, commands::cluster::change, connection::Connection, failure::Failure, new_file,
-    output::Printable,
+    args::Global,
+    commands::{cluster::change, data},
+    connection::Connection,
+    failure::Failure,
+    new_file,
+    output::{Confirmation, Printable},
 };
 
 /// The arguments of `callboard backup`.
 #[derive(Args)]
+#[command(subcommand_negates_reqs = true, disable_help_subcommand = true)]
 #[command(
     after_help = "The backup contains the cluster metadata: the cluster's name, systems, actor types, schedules, API \
                   keys and access rules.\nWith --full it also contains a consistent snapshot of the state store. The \
@@ -25,13 +36,29 @@ use crate::{
 )]
 pub(crate) struct BackupArgs {
     /// File to write; it must not exist
-    #[arg(value_name = "FILE")]
-    file: PathBuf,
+    #[arg(value_name = "FILE", required = true)]
+    file: Option<PathBuf>,
 
     /// Also back up the state store: actors, their history, stored call results, accepted asynchronous calls,
     /// undelivered side effects and dead letters
     #[arg(long)]
     full: bool,
+
+    #[command(subcommand)]
+    command: Option<BackupCommand>,
+}
+
+/// The commands for the backup at `backup.url`.
+#[derive(Subcommand)]
+enum BackupCommand {
+    /// Show the times that a backup can restore
+    List(source::Location),
+    /// Restore a backup into a temporary directory and check it, without touching the node
+    Verify(data::VerifyArgs),
+    /// Give actors of a running node the state, tags and log that they have in a backup
+    RestoreActors(data::RestoreActorsArgs),
+    /// Make the node upload a complete copy of its data to backup.url now
+    Upload,
 }
 
 /// A backup in its output form.
@@ -58,9 +85,22 @@ impl Printable for Backup {
 // === impl BackupArgs ===
 
 impl BackupArgs {
+    pub(super) async fn run(mut self, global: &Global) -> Result<(), Failure> {
+        match (self.command.take(), &self.file) {
+            (None, Some(path)) => self.write(path, global).await,
+            (Some(command), None) if !self.full => match command {
+                BackupCommand::List(location) => list::run(&location, global).await,
+                BackupCommand::Verify(args) => Box::pin(args.run(global)).await,
+                BackupCommand::RestoreActors(args) => Box::pin(args.run(global)).await,
+                BackupCommand::Upload => upload(global).await,
+            },
+            _ => Err(Failure::usage("FILE and --full cannot be combined with a subcommand")
+                .advice("if the file has the name of a subcommand, write ./ before it")),
+        }
+    }
+
     /// Writes the backup. The file appears under its name only when it is complete.
-    pub(super) async fn run(self, global: &Global) -> Result<(), Failure> {
-        let path = &self.file;
+    async fn write(&self, path: &Path, global: &Global) -> Result<(), Failure> {
         let to_failure = |error: std::io::Error| new_file::unwritable(path, &error);
         if self.full && *path == *"-" {
             return Err(Failure::usage(
@@ -121,4 +161,12 @@ impl BackupArgs {
             .map_ok(|piece| CreateBackupResponse { chunk: piece.chunk, warning: String::new() })
             .boxed())
     }
+}
+
+/// Has no timeout, because the duration depends on the amount of data.
+async fn upload(global: &Global) -> Result<(), Failure> {
+    let connection = global.connect().await?;
+    let url = connection.backups().upload_backup(UploadBackupRequest {}).await?.into_inner().url;
+    global.reporter().note(&format!("uploaded a complete copy to {url}"));
+    global.confirm(&Confirmation::new("uploaded", "backup", &url))
 }

@@ -1,6 +1,7 @@
 //! `callboard export|import|purge`: bulk operations on actors.
 
 mod export;
+mod from_backup;
 mod import;
 mod input;
 mod line;
@@ -12,6 +13,7 @@ mod spawn;
 mod spool;
 
 pub(crate) use export::ExportArgs;
+pub(crate) use from_backup::{RestoreActorsArgs, VerifyArgs};
 pub(crate) use import::ImportArgs;
 pub(crate) use purge::PurgeArgs;
 pub(crate) use selection::{check_tags, tag};

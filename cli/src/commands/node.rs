@@ -219,6 +219,7 @@ fn not_started(config: &Config, error: &Error) -> Failure {
             "check that the data directory is writable and that no other node uses it, or choose another directory \
              with --data",
         ),
+        Error::Backup(_) => ("BACKUP", "see docs/backups.md"),
         Error::Certificate(_) => {
             ("CERTIFICATE", "create a CA and certificates with `callboard certs`")
         }

@@ -108,7 +108,7 @@ pub(crate) struct Settings {
     set: Vec<(String, String)>,
 }
 
-fn key_and_value(text: &str) -> Result<(String, String), String> {
+pub(super) fn key_and_value(text: &str) -> Result<(String, String), String> {
     match text.split_once('=') {
         Some((key, value)) if key.contains('.') => Ok((key.into(), value.into())),
         _ => Err("expected SECTION.KEY=VALUE".into()),

@@ -1,6 +1,7 @@
 //! `callboard store`: commands for the database that holds the state of actors.
 
 mod check;
+mod moving;
 
 use clap::Subcommand;
 
@@ -11,6 +12,10 @@ use crate::{args::Global, failure::Failure};
 pub(crate) enum StoreCommand {
     /// Test whether a database works as a store, without touching its data
     Check(check::CheckArgs),
+    /// Move all data to another database while the cluster serves calls
+    Move(moving::MoveArgs),
+    /// Show the database in use, and the progress of a move
+    Status,
 }
 
 // === impl StoreCommand ===
@@ -19,6 +24,8 @@ impl StoreCommand {
     pub(crate) fn run(self, global: &Global) -> Result<(), Failure> {
         match self {
             Self::Check(args) => args.run(global),
+            Self::Move(args) => super::client(args.run(global)),
+            Self::Status => super::client(moving::status(global)),
         }
     }
 }

@@ -43,6 +43,12 @@ pub enum Reason {
     AwaitingVoters,
     /// The database was recently restored to an earlier point.
     DatabaseRestored,
+    /// Requests to the backup's location fail.
+    BackupFailing,
+    /// The backup is older than it should be.
+    BackupOverdue,
+    /// The store has moved, and the node's settings still name the old database.
+    StoreUrlOutdated,
 }
 
 /// The condition of a node's state store.
@@ -54,6 +60,10 @@ pub struct StoreHealth {
     pub is_rolled_back: bool,
     /// When a restore was detected, if that was recently.
     pub restored_at: Option<Millis>,
+    /// The automatic backup, if there is one.
+    pub backup: Option<control::BackupStatus>,
+    /// The problems of the backup and of a move.
+    pub warnings: Vec<HealthProblem>,
 }
 
 /// What a node knows in addition to the cluster status.
@@ -71,7 +81,7 @@ pub struct Observations {
 
 impl Reason {
     /// Every reason.
-    pub const ALL: [Self; 12] = [
+    pub const ALL: [Self; 15] = [
         Self::Starting,
         Self::Stopping,
         Self::DatabaseUnavailable,
@@ -84,6 +94,9 @@ impl Reason {
         Self::NoFaultTolerance,
         Self::AwaitingVoters,
         Self::DatabaseRestored,
+        Self::BackupFailing,
+        Self::BackupOverdue,
+        Self::StoreUrlOutdated,
     ];
 
     /// Returns the name in reports and metrics, which must not change.
@@ -102,6 +115,9 @@ impl Reason {
             Self::NoFaultTolerance => "NO_FAULT_TOLERANCE",
             Self::AwaitingVoters => "AWAITING_VOTERS",
             Self::DatabaseRestored => "DATABASE_RESTORED",
+            Self::BackupFailing => "BACKUP_FAILING",
+            Self::BackupOverdue => "BACKUP_OVERDUE",
+            Self::StoreUrlOutdated => "STORE_URL_OUTDATED",
         }
     }
 
@@ -111,7 +127,9 @@ impl Reason {
         report.problems.iter().find(|problem| problem.reason == self.name())
     }
 
-    fn problem(self, node_id: u64, text: impl Into<String>, advice: &str) -> HealthProblem {
+    /// Builds a problem with this reason. A `node_id` of 0 stands for the whole cluster.
+    #[must_use]
+    pub fn problem(self, node_id: u64, text: impl Into<String>, advice: &str) -> HealthProblem {
         let blocking = matches!(
             self,
             Self::Starting
@@ -150,13 +168,14 @@ pub fn assess(status: &GetClusterStatusResponse, seen: &Observations) -> HealthR
     let of_others = others.filter_map(|node| node_problem(node, seen, is_confirmed));
     problems.extend(of_others.take(NODE_PROBLEMS_MAX));
     problems.extend(seen.store.restored_at.map(restored));
+    problems.extend(seen.store.warnings.iter().cloned());
     problems.sort_by_key(|problem| !problem.blocking);
     HealthReport {
         ready: !problems.iter().any(|problem| problem.blocking),
         database_available: seen.store.failure.is_none() && !seen.store.is_rolled_back,
         losses_tolerated: u32::try_from(tolerance.losses).unwrap_or(u32::MAX),
         problems,
-        backup: None,
+        backup: seen.store.backup,
     }
 }
 

@@ -14,6 +14,7 @@
 //! The control plane decides which node owns each shard. It never runs an actor and never imports the data plane; the
 //! two planes share only the cluster view.
 
+pub mod changes;
 mod confirm;
 pub mod error;
 mod first_start;

@@ -84,8 +84,8 @@ pub enum FirstStart {
         cluster_id: String,
         /// The output of [`crate::Handle::backup`], if a backup exists.
         backup: Option<Arc<[u8]>>,
-        /// True if the state store was restored together with `backup`, so that projections match their sources.
-        is_full_backup: bool,
+        /// How `backup` relates to the state store.
+        consistency: crate::recover::Consistency,
         /// The highest epoch that the state store has for each shard. The recovered cluster grants only higher epochs.
         epochs: Vec<(ShardId, Epoch)>,
     },

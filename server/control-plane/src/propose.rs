@@ -1,6 +1,6 @@
 //! Proposes commands to the Raft leader, which may be this node or a peer.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use async_recursion::async_recursion as boxed;
 use callboard_types::{CallError, ClusterClock, ErrorKind, Millis, NodeId, Retry, Tick};
@@ -189,11 +189,21 @@ impl Proposer {
         command: &Command,
         applied: impl Future<Output = Result<T, CallError>>,
     ) -> Result<T, CallError> {
-        let attempt = tokio::time::timeout(PROPOSAL_TIMEOUT, applied);
+        let recorder = Arc::clone(&self.replicated.read().recorder);
+        let attempt = tokio::time::timeout(PROPOSAL_TIMEOUT, async {
+            let result = applied.await;
+            recorder.uploaded().await;
+            result
+        });
         attempt.await.unwrap_or_else(|_| {
+            let cause = match recorder.upload_failure() {
+                Some(why) => format!("backup.wait_for_upload is set, and {why}"),
+                None => {
+                    "the control plane has no leader that can reach a majority of the nodes".into()
+                }
+            };
             let text = format!(
-                "the command {} timed out after {} s, because the control plane has no leader that can reach a \
-                 majority of the nodes; it is safe to try again",
+                "the command {} timed out after {} s, because {cause}; it is safe to try again",
                 command.name(),
                 PROPOSAL_TIMEOUT.as_secs()
             );

@@ -57,6 +57,17 @@ pub struct BackupInfo {
     pub types: usize,
 }
 
+/// How restored cluster metadata relates to the state store.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Consistency {
+    /// They may come from different moments, so indexes are rebuilt and projections are marked.
+    Unknown,
+    /// They come from the same moment, but the store has no index entries.
+    WithoutIndexes,
+    /// Both are exactly as the node had them.
+    Exact,
+}
+
 /// A copy of the cluster metadata at one point in time.
 #[derive(Debug)]
 pub struct MetadataSnapshot(pub(crate) State);
@@ -127,6 +138,11 @@ pub fn inspect(bytes: &[u8]) -> Result<BackupInfo, Error> {
     })
 }
 
+/// Returns the state machine and the view version in a backup.
+pub(crate) fn decode(bytes: &[u8]) -> Result<(Machine, u64), Error> {
+    read(bytes).map(|(_, machine, version)| (machine, version))
+}
+
 fn read(bytes: &[u8]) -> Result<(Backup, Machine, u64), Error> {
     let unusable = |error: codec::CodecError| Error::Backup(error.to_string());
     let (format, body) = codec::split_checksummed(bytes).map_err(unusable)?;
@@ -147,7 +163,7 @@ pub(crate) fn prepare(
     folder_id: &str,
     snapshots: &SnapshotStore,
 ) -> Result<Identity, Error> {
-    let FirstStart::Recover { cluster_id, backup, is_full_backup, epochs } = &options.first_start
+    let FirstStart::Recover { cluster_id, backup, consistency, epochs } = &options.first_start
     else {
         return Err(Error::Options("recovery was not requested".into()));
     };
@@ -167,7 +183,7 @@ pub(crate) fn prepare(
         )));
     }
     machine.rename(cluster_id);
-    let (machine, node) = rebuild(machine, options, folder_id, epochs, *is_full_backup)?;
+    let (machine, node) = rebuild(machine, options, folder_id, epochs, *consistency)?;
     // Pretend that this node committed the whole state alone, in a term before any election of the new group.
     let log_id = LogId::new(LeaderId { term: 0, node_id: node.0 }, version + 1);
     let nodes = BTreeMap::from([(node.0, BasicNode::new(&options.peer_address))]);
@@ -188,7 +204,7 @@ fn rebuild(
     options: &Options,
     folder_id: &str,
     epochs: &[(ShardId, Epoch)],
-    is_full_backup: bool,
+    consistency: Consistency,
 ) -> Result<(Machine, NodeId), Error> {
     let lost: Vec<(NodeId, u64)> =
         machine.members().map(|(node, member)| (node, member.incarnation())).collect();
@@ -211,9 +227,11 @@ fn rebuild(
         Some(EpochRaise { type_id: actor_type.id, shard: shard.number, above: above.next() })
     });
     commands.push(Command::RaiseEpochs(RaiseEpochs { shards: raised.collect() }));
-    let damage =
-        (!is_full_backup).then_some("a recovery has restored older metadata than the store's");
-    commands.extend(SetQueries::after_restore(&machine, damage).map(|(_, command)| command));
+    let damage = (consistency == Consistency::Unknown)
+        .then_some("a recovery has restored older metadata than the store's");
+    if consistency != Consistency::Exact {
+        commands.extend(SetQueries::after_restore(&machine, damage).map(|(_, command)| command));
+    }
     for command in commands {
         machine.apply(command).outcome.map_err(|error| Error::Backup(error.message))?;
     }

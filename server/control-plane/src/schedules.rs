@@ -44,6 +44,7 @@ use crate::{
 pub(crate) use batch::Batcher;
 pub use firings::Firings;
 pub(crate) use late::LateScanner;
+pub use times::next_cron_time;
 pub use zones::version as time_zones;
 
 use late::DispatchedOccurrences;

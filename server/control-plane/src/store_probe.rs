@@ -84,7 +84,7 @@ pub fn unnamed_store(ours: &str) -> String {
     format!(
         "this node's cluster is {ours}, but its store does not have that cluster's id, so the store does not contain the \
          cluster's actors; set store.url to the cluster's store, or with SQLite, put store.db back into the data \
-         directory. To move to another store, use `callboard backup --full` and `callboard restore`. To create a new \
+         directory. To move to another store, use `callboard store move`. To create a new \
          cluster, use another data directory and other peers"
     )
 }

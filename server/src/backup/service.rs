@@ -1,127 +1,22 @@
-//! Implements `callboard.control.v1.BackupService`. Each backup runs on its own thread, so that its SQL does not delay
-//! calls.
+//! Implements `callboard.control.v1.BackupService`.
 
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
 
-use bytes::Bytes;
-use callboard_control_plane::{Handle, recover::MetadataSnapshot};
 use callboard_proto::control::v1::{
-    CreateBackupRequest, CreateBackupResponse, backup_service_server::BackupService,
+    CreateBackupRequest, CreateBackupResponse, UploadBackupRequest, UploadBackupResponse,
+    backup_service_server::BackupService,
 };
-use callboard_statestore_sql::{SqlStore, dump::Snapshot};
 use callboard_transport::{auth::AuthContext, status::to_status};
-use callboard_types::{CallError, ErrorKind, Target, Tick, limits};
-use futures::{
-    StreamExt as _, TryFutureExt as _,
-    stream::{self, BoxStream},
-};
-use tokio::sync::{Semaphore, mpsc, oneshot};
-use tokio_stream::wrappers::ReceiverStream;
+use callboard_types::{CallError, ErrorKind, Target};
+use futures::{StreamExt as _, TryStreamExt as _, stream::BoxStream};
 use tonic::{Request, Response, Status};
 
-use super::file::Writer;
-use crate::threads;
+use super::{AutomaticBackup, FullBackups, full::backup_failed};
 
-/// The maximum number of attempts to take a snapshot. An attempt is repeated if a schedule changed during it.
-const ATTEMPTS_MAX: u32 = 50;
-
-#[derive(Clone)]
+#[derive(Clone, Debug)]
 pub(crate) struct Backups {
-    control: Handle,
-    store: Arc<SqlStore>,
-    permits: Arc<Semaphore>,
-}
-
-impl Backups {
-    pub(crate) fn new(control: Handle, store: &Arc<SqlStore>) -> Self {
-        Self {
-            control,
-            store: Arc::clone(store),
-            permits: Arc::new(Semaphore::new(limits::BACKUPS_MAX)),
-        }
-    }
-
-    async fn send(&self, to: mpsc::Sender<CreateBackupResponse>) -> Result<(), CallError> {
-        let mut snapshot = Snapshot::prepare(&self.store).await.map_err(backup_failed)?;
-        let (metadata, warning) = self.take_consistent_snapshot(&mut snapshot).await?;
-        let mut out = FrameSender { to, file: Writer::default(), warning };
-        let (pieces, mut read) = mpsc::channel(1);
-        let passing = async {
-            // Receive the first chunk before sending anything to the client. The snapshot locks its tables before it
-            // produces that chunk, and a slow client must not delay the locking.
-            let mut next: Option<Vec<u8>> = read.recv().await;
-            out.frame(&self.control.backup_of(&metadata)?).await?;
-            while let Some(piece) = next {
-                out.frame(&piece).await?;
-                next = read.recv().await;
-            }
-            Ok(())
-        };
-        tokio::try_join!(snapshot.send(pieces).map_err(backup_failed), passing)?;
-        out.frame(&[]).await
-    }
-
-    /// Reads the cluster metadata, takes the store snapshot, and reads the metadata again. Returns the second copy of
-    /// the metadata, because that copy includes every type that has rows in the snapshot.
-    ///
-    /// If the schedules differ between the two copies, they may not match the snapshot, so the steps are repeated. If
-    /// they still differ in the last attempt, a warning is returned too.
-    async fn take_consistent_snapshot(
-        &self,
-        snapshot: &mut Snapshot,
-    ) -> Result<(MetadataSnapshot, String), CallError> {
-        let mut attempts = 0;
-        loop {
-            let started = Tick::now();
-            let before = self.control.committed_metadata().await?;
-            snapshot.take().await.map_err(backup_failed)?;
-            let mut after = self.control.committed_metadata().await?;
-            after.mark_changed_projections(&before);
-            if after.has_schedules_of(&before) {
-                return Ok((after, String::new()));
-            }
-            attempts += 1;
-            if attempts == ATTEMPTS_MAX {
-                let ms = Tick::now().micros_since(started).div_ceil(1_000);
-                after.rewind_schedules(&before);
-                let warning = format!(
-                    "schedules changed continuously during the backup; schedules that fired or were deleted \
-                         within {ms} ms of the snapshot may fire again after a restore"
-                );
-                return Ok((after, warning));
-            }
-        }
-    }
-}
-
-/// Sends the frames of a backup to the client.
-struct FrameSender {
-    to: mpsc::Sender<CreateBackupResponse>,
-    file: Writer,
-    warning: String,
-}
-
-impl FrameSender {
-    async fn frame(&mut self, body: &[u8]) -> Result<(), CallError> {
-        let stall = Duration::from_millis(limits::BACKUP_STALL_MS);
-        let frame = Bytes::from(self.file.frame(body));
-        for chunk in frame.chunks(limits::PAGE_BYTES) {
-            let warning = std::mem::take(&mut self.warning);
-            let message = CreateBackupResponse { chunk: frame.slice_ref(chunk), warning };
-            self.to.send_timeout(message, stall).await.map_err(|_| {
-                let text = format!(
-                    "the backup was aborted because the client read nothing for {} s",
-                    stall.as_secs()
-                );
-                CallError::new(ErrorKind::DeadlineExceeded, text)
-            })?;
-        }
-        Ok(())
-    }
-}
-
-fn backup_failed(error: impl std::fmt::Display) -> CallError {
-    CallError::new(ErrorKind::StoreUnavailable, format!("the backup failed: {error}"))
+    pub(crate) full: FullBackups,
+    pub(crate) automatic: Option<Arc<AutomaticBackup>>,
 }
 
 #[tonic::async_trait]
@@ -133,29 +28,20 @@ impl BackupService for Backups {
         request: Request<CreateBackupRequest>,
     ) -> Result<Response<Self::CreateBackupStream>, Status> {
         AuthContext::of(&request).check(&Target::CLUSTER).map_err(|error| to_status(&error))?;
-        let permit = Arc::clone(&self.permits).try_acquire_owned().map_err(|_| {
-            let text =
-                "the node is already sending the maximum number of backups; wait for one to finish";
-            to_status(
-                &CallError::new(ErrorKind::MailboxFull, text).with("limit", limits::BACKUPS_MAX),
-            )
-        })?;
-        let (to, chunks) = mpsc::channel(2);
-        let (done, end) = oneshot::channel();
-        let backups = self.clone();
-        let work = move || async move {
-            let sent = Box::pin(backups.send(to)).await;
-            drop(permit);
-            let _gone = done.send(sent);
+        let pieces = self.full.start().map_err(|error| to_status(&error))?;
+        Ok(Response::new(pieces.map_err(|error| to_status(&error)).boxed()))
+    }
+
+    async fn upload_backup(
+        &self,
+        request: Request<UploadBackupRequest>,
+    ) -> Result<Response<UploadBackupResponse>, Status> {
+        AuthContext::of(&request).check(&Target::CLUSTER).map_err(|error| to_status(&error))?;
+        let Some(backup) = &self.automatic else {
+            let text = "the node has no backup.url; set it, or write a file with `callboard backup --full FILE`";
+            return Err(to_status(&CallError::new(ErrorKind::InvalidArgument, text)));
         };
-        threads::spawn("backup".to_owned(), work)
-            .map_err(|error| to_status(&backup_failed(error)))?;
-        let failure = stream::once(end).filter_map(|end| async {
-            let sent = end.unwrap_or_else(|_| {
-                Err(backup_failed("its thread exited unexpectedly; see the node's log"))
-            });
-            sent.err().map(|error| Err(to_status(&error)))
-        });
-        Ok(Response::new(ReceiverStream::new(chunks).map(Ok).chain(failure).boxed()))
+        backup.upload_now().await.map_err(|why| to_status(&backup_failed(why)))?;
+        Ok(Response::new(UploadBackupResponse { url: backup.bucket.to_string() }))
     }
 }

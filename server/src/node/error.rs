@@ -28,6 +28,9 @@ pub enum Error {
     /// The node's settings or data do not match its cluster.
     #[error("{0}")]
     Cluster(String),
+    /// A backup cannot be restored or continued.
+    #[error("{0}")]
+    Backup(String),
     /// The running node was removed from its cluster. It owns no shards, and can stop gracefully.
     #[error("{0}")]
     Removed(callboard_control_plane::Fatal),
@@ -37,4 +40,10 @@ pub enum Error {
     /// A component failed while the node was running.
     #[error("{0}")]
     Failed(String),
+}
+
+impl From<callboard_backup::Error> for Error {
+    fn from(error: callboard_backup::Error) -> Self {
+        Self::Backup(error.to_string())
+    }
 }

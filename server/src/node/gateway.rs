@@ -27,13 +27,12 @@ use callboard_proto::{
         evolution_service_server::EvolutionServiceServer, hosts_service_server::HostsServiceServer,
         insight_service_server::InsightServiceServer, node_service_server::NodeServiceServer,
         queries_service_server::QueriesServiceServer, quotas_service_server::QuotasServiceServer,
-        schedules_service_server::SchedulesServiceServer,
+        schedules_service_server::SchedulesServiceServer, store_service_server::StoreServiceServer,
         systems_service_server::SystemsServiceServer,
     },
     gateway::v1::gateway_service_server::GatewayServiceServer,
     host::v1::host_service_server::HostServiceServer,
 };
-use callboard_statestore_sql::SqlStore;
 use callboard_transport::{accept, server::configure};
 use callboard_types::limits;
 use futures::future::BoxFuture;
@@ -46,8 +45,9 @@ use tower::Service as _;
 use super::{
     client_drain::{ClientDrain, RequestTracker},
     node_service::NodeControl,
+    storage::Storage,
 };
-use crate::{backup::Backups, threads};
+use crate::threads;
 
 /// How long connections may take to send their last replies when the node stops.
 const LAST_REPLIES: Duration = Duration::from_secs(1);
@@ -179,7 +179,7 @@ pub(super) async fn accept_until(
 pub(super) async fn routes(
     data: &DataHandle,
     control: &ControlHandle,
-    store: &Arc<SqlStore>,
+    storage: &Storage,
     process: NodeControl,
 ) -> (HealthReporter, Routes) {
     let (reporter, health) = tonic_health::server::health_reporter();
@@ -229,7 +229,8 @@ pub(super) async fn routes(
         .add_service(
             DataServiceServer::new(data.actors.clone()).max_decoding_message_size(bytes_max),
         )
-        .add_service(BackupServiceServer::new(Backups::new(control.clone(), store)))
+        .add_service(BackupServiceServer::new(storage.backups.clone()))
+        .add_service(StoreServiceServer::from_arc(Arc::clone(&storage.mover)))
         .add_service(HostsServiceServer::new(data.actors.clone()))
         .add_service(DemandServiceServer::new(data.insight.clone()))
         .add_service(InsightServiceServer::new(data.insight.clone()))

@@ -11,7 +11,7 @@ use callboard_statestore::{
     StateStore,
     encrypted::{Encrypted, Keys},
 };
-use callboard_statestore_sql::{SharedOptions, SqlStore, SqliteOptions};
+use callboard_statestore_sql::{LiveStore, SharedOptions, SqlStore, SqliteOptions};
 use callboard_transport::peer::PeerIdentity;
 use callboard_types::NodeId;
 use tokio::sync::watch;
@@ -48,24 +48,33 @@ pub(crate) async fn open_store(config: &Config) -> Result<SqlStore, Error> {
     }
 }
 
-async fn connect_store(config: &Config) -> Result<SqlStore, Error> {
-    if !config.store.is_shared() {
-        let mut options = match config.store.url.as_str() {
-            "" => SqliteOptions::new(&config.node.data),
-            url => SqliteOptions::from_url(url)?,
-        };
-        options.concurrent_queries = config.limits.concurrent_queries;
-        return Ok(SqlStore::open_sqlite(options).await?);
-    }
+pub(crate) fn sqlite_options(config: &Config) -> Result<SqliteOptions, Error> {
+    let mut options = match config.store.url.as_str() {
+        "" => SqliteOptions::new(&config.node.data),
+        url => SqliteOptions::from_url(url)?,
+    };
+    options.concurrent_queries = config.limits.concurrent_queries;
+    Ok(options)
+}
+
+pub(super) fn shared_options(config: &Config) -> SharedOptions {
     let mut options = SharedOptions::new(&config.store.url);
     options.lease = Duration::from_millis(config.cluster.lease_ms);
     options.concurrent_queries = config.limits.concurrent_queries;
     options.max_connections = config.store.max_connections;
+    options
+}
+
+async fn connect_store(config: &Config) -> Result<SqlStore, Error> {
+    if !config.store.is_shared() {
+        return Ok(SqlStore::open_sqlite(sqlite_options(config)?).await?);
+    }
+    let options = shared_options(config);
     Ok(retry_while_unavailable(|| SqlStore::open_shared(options.clone())).await?)
 }
 
 /// Retries a startup step while the database is unavailable. A failover can happen during any step.
-pub(super) async fn retry_while_unavailable<
+pub(crate) async fn retry_while_unavailable<
     T,
     Step: Future<Output = Result<T, callboard_statestore::Error>>,
 >(
@@ -137,7 +146,7 @@ pub(super) async fn control_options(
 }
 
 /// Returns true if the data directory does not belong to a member of a cluster yet.
-pub(super) fn is_new(config: &Config) -> bool {
+pub(crate) fn is_new(config: &Config) -> bool {
     // The control plane writes this file only after the node has become a member.
     !config.node.data.join("control/identity.json").exists()
 }
@@ -216,7 +225,7 @@ pub(super) async fn open_control_plane(
 pub(super) async fn join(
     config: &Config,
     opened: OpenedControlPlane,
-    store: &Arc<SqlStore>,
+    store: &Arc<LiveStore>,
     monitor: &StoreMonitor,
 ) -> Result<(ControlPlane, Handle, Arc<dyn StateStore>), Error> {
     let (control, handle) = super::rejoin::start_control_plane(config, opened).await?;
@@ -236,13 +245,14 @@ pub(super) async fn join(
 /// Returns the store for the data plane, which encrypts data if the node has encryption keys.
 async fn bind_store(
     config: &Config,
-    store: &Arc<SqlStore>,
+    live: &Arc<LiveStore>,
     monitor: &StoreMonitor,
     cluster: &str,
     control: &Handle,
 ) -> Result<Arc<dyn StateStore>, Error> {
     /// The id of the node that created the cluster.
     const FOUNDER: NodeId = NodeId(1);
+    let store = live.current();
 
     // If the cluster has any actor types, the cluster id must already be in the store. The reason is that hosts can
     // register types only at a node that has passed this check.
@@ -262,7 +272,7 @@ async fn bind_store(
     retry_while_unavailable(|| store.bind_cluster(cluster)).await?;
     let keys = encryption_keys(config)?;
     let encrypted =
-        retry_while_unavailable(|| Encrypted::open(Arc::clone(store) as _, keys.clone())).await?;
+        retry_while_unavailable(|| Encrypted::open(Arc::clone(live) as _, keys.clone())).await?;
     monitor.start(config, cluster, control.node(), is_new).await?;
     Ok(Arc::new(encrypted))
 }

@@ -6,7 +6,7 @@ use callboard_control_plane::{Handle as ControlHandle, health};
 use callboard_data_plane::plane::Handle as DataHandle;
 use callboard_proto::control::v1::HealthReport;
 use callboard_statestore::encrypted::Keys;
-use callboard_statestore_sql::SqlStore;
+use callboard_statestore_sql::LiveStore;
 use tokio::sync::watch;
 use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 
@@ -84,7 +84,7 @@ impl Monitoring {
         data: &DataHandle,
         control: &ControlHandle,
         cluster: &str,
-        store: &Arc<SqlStore>,
+        store: &Arc<LiveStore>,
         background: &mut Background,
     ) {
         self.scraper.open(data.clone(), control.lease(), Arc::clone(store));

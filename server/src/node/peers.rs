@@ -9,7 +9,9 @@ use std::{
 
 use callboard_control_plane::OpenedControlPlane;
 use callboard_data_plane::grpc::forward::Forwarding;
-use callboard_proto::peer::v1::forward_service_server::ForwardServiceServer;
+use callboard_proto::peer::v1::{
+    forward_service_server::ForwardServiceServer, store_move_service_server::StoreMoveServiceServer,
+};
 use callboard_transport::{
     accept,
     peer::{PeerGuard, PeerIdentity},
@@ -23,9 +25,18 @@ use tokio_util::sync::CancellationToken;
 use tonic::{body::Body, server::NamedService, transport::Server};
 use tower::Service;
 
+use crate::store_move::MoveSteps;
+
 /// The maximum number of peer connections, in total and per IP address. Each node needs only a few, and one
 /// unauthenticated client must not use up all of them.
 pub(super) const LIMITS: (usize, usize) = (1_024, 256);
+
+/// The services whose components start after the port has opened.
+#[derive(Clone, Debug, Default)]
+pub(super) struct LateServices {
+    pub(super) forwarding: LateForwarding,
+    pub(super) moves: MoveSteps,
+}
 
 /// A placeholder for the forwarding service, which is set once the data plane has started. Cheap to clone.
 #[derive(Clone, Debug, Default)]
@@ -69,7 +80,7 @@ pub(super) fn serve(
     incoming: accept::Incoming,
     identity: &PeerIdentity,
     opened: &OpenedControlPlane,
-    forwarding: LateForwarding,
+    late: LateServices,
     stop: CancellationToken,
 ) -> impl Future<Output = ()> + Send + use<> {
     let server = configure(Server::builder())
@@ -77,7 +88,8 @@ pub(super) fn serve(
         .add_service(identity.handshake_service())
         .add_service(opened.peer_service().into_server())
         .add_service(opened.membership_service().into_server())
-        .add_service(forwarding);
+        .add_service(StoreMoveServiceServer::new(late.moves))
+        .add_service(late.forwarding);
     async move {
         let serving = server.serve_with_incoming_shutdown(incoming, stop.cancelled_owned());
         if let Err(error) = serving.await {

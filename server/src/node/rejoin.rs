@@ -1,15 +1,14 @@
 //! Implements `cluster.rejoin_after_removal`: repeats the start as a new member if the node turns out to be removed.
 
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
 use callboard_control_plane::{
     ControlPlane, Error as ControlError, Fatal, Handle, OpenedControlPlane, rejoin,
 };
-use callboard_statestore_sql::SqlStore;
 use callboard_types::Tick;
 use tokio_util::sync::CancellationToken;
 
-use super::{Background, Error, Monitoring, Node, Parts, membership};
+use super::{Background, Error, Monitoring, Node, OpenedStore, Parts, membership};
 use crate::Config;
 
 /// How often a starting node checks whether it has its lease.
@@ -23,15 +22,15 @@ fn may_rejoin(config: &Config) -> bool {
 
 /// Starts the node's components, at most twice. The admin port and the store stay open in between.
 pub(super) async fn start(
-    config: &Config,
-    store: &Arc<SqlStore>,
+    store: &OpenedStore,
     observers: &mut Monitoring,
     stop: &CancellationToken,
     background: &mut Background,
 ) -> Result<Parts, Error> {
+    let config = &store.config;
     let attempt = stop.child_token();
     let mut tasks = Background::default();
-    match Node::start_components(config, store, observers, &attempt, &mut tasks).await {
+    match Node::start_components(store, observers, &attempt, &mut tasks).await {
         Err(Error::Control(ControlError::Fatal(
             Fatal::RemovedWhileOffline(node) | Fatal::Removed(node),
         ))) if may_rejoin(config) => {
@@ -39,7 +38,7 @@ pub(super) async fn start(
             tasks.abort().await;
             rejoin::archive(&config.node.data)?;
             tracing::info!(%node, archive = rejoin::ARCHIVE, "this node was removed; joining again as a new node");
-            Node::start_components(config, store, observers, stop, background).await
+            Node::start_components(store, observers, stop, background).await
         }
         started => {
             background.0.append(&mut tasks.0);

@@ -32,6 +32,7 @@ impl Node {
         self.leaving.cancel();
         self.clients.disable_keep_alive();
         let _ = self.readiness_monitor.await;
+        self.storage.mover.shut_down().await;
         self.data.start_draining();
         let control = &self.control_handle;
         // A removed node has no lease, but other nodes still reply to the calls that it has forwarded.
@@ -77,11 +78,14 @@ impl Node {
         }
         self.store_checks.abort();
         let _rolled_back = self.store_monitor.mark_writes().await;
+        if let Some(backup) = &self.storage.backups.automatic {
+            backup.finish().await;
+        }
         drop(self.data);
         self.observers.close().await;
         self.control.shutdown().await;
         self.stop.cancel();
-        self.store.close().await;
+        self.store.current().close().await;
         drop(self.background);
         let threads = self.threads;
         let joined = tokio::task::spawn_blocking(move || {

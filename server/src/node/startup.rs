@@ -19,7 +19,7 @@ pub(super) async fn reporting_to<T>(
 }
 
 /// Sets the reason why the node is not ready yet.
-pub(super) fn report(reason: &str) {
+pub(crate) fn report(reason: &str) {
     let status = health::starting(reason);
     let _no_admin_port = READINESS.try_with(|readiness| readiness.send_replace(status));
 }

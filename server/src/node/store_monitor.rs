@@ -11,7 +11,7 @@ pub(super) mod mark_file;
 mod restored;
 
 use std::{
-    sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError},
+    sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak},
     time::Duration,
 };
 
@@ -23,13 +23,13 @@ use callboard_control_plane::{
 };
 use callboard_data_plane::plane::Handle as DataHandle;
 use callboard_statestore::Error as StoreError;
-use callboard_statestore_sql::{MarkRecord, SqlStore};
+use callboard_statestore_sql::{LiveStore, MarkRecord};
 use callboard_types::{CallError, ErrorKind, Lease, Millis, NodeId, Tick};
 use futures::future::BoxFuture;
 use tokio::sync::watch;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::{Error, membership::retry_while_unavailable};
+use super::{Error, Storage, membership::retry_while_unavailable};
 use crate::Config;
 use mark_file::{MarkFile, Saved};
 
@@ -52,9 +52,9 @@ const RESTORE_SHOWN_MS: i64 = 24 * 3_600_000;
 /// The monitor of a node's store.
 #[derive(Debug)]
 pub(crate) struct StoreMonitor {
-    store: Arc<SqlStore>,
-    /// False for SQLite, which no other cluster can use. An idle node then only reads its mark.
-    is_shared: bool,
+    store: Arc<LiveStore>,
+    /// Weak, because the backups and moves hold the control plane, which holds this monitor.
+    storage: OnceLock<Weak<Storage>>,
     lease: Lease,
     /// Set once the node is a member of a cluster.
     file: OnceLock<MarkFile>,
@@ -74,10 +74,10 @@ struct State {
 }
 
 impl StoreMonitor {
-    pub(super) fn new(config: &Config, store: &Arc<SqlStore>) -> Arc<Self> {
+    pub(super) fn new(store: &Arc<LiveStore>) -> Arc<Self> {
         Arc::new(Self {
             store: Arc::clone(store),
-            is_shared: config.store.is_shared(),
+            storage: OnceLock::new(),
             lease: Lease::lapsed(),
             file: OnceLock::new(),
             state: Mutex::default(),
@@ -98,9 +98,15 @@ impl StoreMonitor {
         self.file.get_or_init(|| file);
         self.state().restored_at = saved.restored_at;
         let started = Tick::now();
-        retry_while_unavailable(|| self.store.track_marks(cluster, node, saved.mark)).await?;
+        let store = self.store.current();
+        retry_while_unavailable(|| store.track_marks(cluster, node, saved.mark)).await?;
         self.update_lease(started);
         Ok(())
+    }
+
+    /// Includes the backups and moves in the health report.
+    pub(super) fn watch(&self, storage: &Arc<Storage>) {
+        self.storage.get_or_init(|| Arc::downgrade(storage));
     }
 
     /// Returns the store lease.
@@ -115,9 +121,11 @@ impl StoreMonitor {
 
     /// Renews the store lease after a check that started at `began`, or ends the lease if the database was restored.
     fn update_lease(&self, began: Tick) {
-        if self.store.is_rolled_back() {
+        if self.store.current().is_rolled_back() {
             self.lease.revoke();
-        } else if self.is_shared {
+        } else if self.store.current().is_shared() {
+            // The store may have moved away from SQLite.
+            self.lease.limit_to(began.plus_millis(STORE_LEASE_MS));
             self.lease.extend_to(began.plus_millis(STORE_LEASE_MS));
         } else {
             self.lease.extend_to(Tick::NEVER);
@@ -141,14 +149,14 @@ impl StoreMonitor {
         data: DataHandle,
         alarm: watch::Sender<Option<String>>,
     ) {
-        let mut has_served = !self.store.is_rolled_back();
+        let mut has_served = !self.store.current().is_rolled_back();
         let mut is_restore_logged = false;
         loop {
             self.state().checking_since.get_or_insert_with(Tick::now);
             let cluster_id = self.file.get().map_or("", MarkFile::cluster);
             let checked = match self.check().await {
                 // On a shared database, the checks have their own connection, whose errors do not fail the store.
-                Err(StoreError::Fatal(why)) if !self.is_shared => {
+                Err(StoreError::Fatal(why)) if !self.store.current().is_shared() => {
                     alarm.send_replace(Some(why));
                     return;
                 }
@@ -164,7 +172,7 @@ impl StoreMonitor {
                     }
                     Err(text)
                 }
-                Ok(record) if self.store.is_rolled_back() => {
+                Ok(record) if self.store.current().is_rolled_back() => {
                     if !std::mem::replace(&mut is_restore_logged, true) {
                         restored::log_detection();
                     }
@@ -186,11 +194,11 @@ impl StoreMonitor {
     /// # Errors
     /// Fails if the database has already lost writes.
     pub(crate) async fn mark_writes(&self) -> Result<(), CallError> {
-        if self.store.has_unmarked_writes() {
+        if self.store.current().has_unmarked_writes() {
             // After a failure, the next periodic check advances the mark.
             let _best_effort = tokio::time::timeout(MARK_TIMEOUT, self.check()).await;
         }
-        if !self.store.is_rolled_back() {
+        if !self.store.current().is_rolled_back() {
             return Ok(());
         }
         let text = "the database was restored to an earlier point, and the node is catching up with that; try again";
@@ -203,18 +211,21 @@ impl StoreMonitor {
     }
 
     async fn check(&self) -> Result<MarkRecord, StoreError> {
+        let store = self.store.enter().await;
         let started = Tick::now();
-        let advances = self.is_shared || self.store.has_unmarked_writes();
+        // No other cluster can use SQLite, so an idle node only reads its mark there.
+        let advances = store.is_shared() || store.has_unmarked_writes();
         let record = match advances {
-            true => self.store.advance_mark().await?,
-            false => self.store.check_mark().await?,
+            true => store.advance_mark().await?,
+            false => store.check_mark().await?,
         };
+        drop(store);
         if self.file.get().map(MarkFile::cluster) != record.cluster.as_deref() {
             self.lease.revoke();
             return Ok(record);
         }
         self.update_lease(started);
-        if advances && !self.store.is_rolled_back() {
+        if advances && !self.store.current().is_rolled_back() {
             self.save(&record).await;
         }
         Ok(record)
@@ -263,14 +274,20 @@ impl StoreProbe for StoreMonitor {
             state.failures >= FAILURES_UNTIL_DOWN || state.checking_since.is_some_and(is_overdue);
         let silent = || "the database does not respond".to_owned();
         let check_failure = is_down.then(|| state.last_failure.clone().unwrap_or_else(silent));
-        let is_rolled_back = self.store.is_rolled_back();
+        let is_rolled_back = self.store.current().is_rolled_back();
         let of_data = state.data_failure.clone().filter(|_| !is_rolled_back);
-        StoreHealth {
+        let mut health = StoreHealth {
             // The data plane also lists the earlier causes of an outage.
             failure: of_data.or(check_failure),
             is_rolled_back,
             restored_at: state.restored_at.filter(|at| Millis::now() < at.plus(RESTORE_SHOWN_MS)),
+            ..StoreHealth::default()
+        };
+        drop(state);
+        if let Some(storage) = self.storage.get().and_then(Weak::upgrade) {
+            storage.report(&mut health);
         }
+        health
     }
 
     fn is_leased(&self) -> bool {
@@ -278,12 +295,13 @@ impl StoreProbe for StoreMonitor {
     }
 
     fn mark(&self) -> u64 {
-        self.store.mark()
+        self.store.current().mark()
     }
 
     fn read(&self, node: NodeId) -> BoxFuture<'_, Result<(Option<String>, u64), String>> {
         Box::pin(async move {
-            let record = retry_while_unavailable(|| self.store.read_mark(node)).await;
+            let store = self.store.current();
+            let record = retry_while_unavailable(|| store.read_mark(node)).await;
             record.map(|record| (record.cluster, record.mark)).map_err(|error| error.to_string())
         })
     }

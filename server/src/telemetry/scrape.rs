@@ -12,7 +12,7 @@ use callboard_data_plane::{
     plane::Handle as DataHandle,
 };
 use callboard_proto::control::v1::{ActionActivity, HealthReport, Timing, TypeActivity};
-use callboard_statestore_sql::SqlStore;
+use callboard_statestore_sql::LiveStore;
 use callboard_types::{Lease, Tick};
 use metrics::{describe_counter, describe_gauge, gauge};
 use prometheus::proto::{Bucket, Histogram};
@@ -64,6 +64,11 @@ const STORE_UP: &str = "callboard_store_up";
 /// The size of the database, as the database reports it. It is refreshed once a minute. The nodes of a cluster share
 /// one database, so do not add up their values.
 const STORE_SIZE_BYTES: &str = "callboard_store_size_bytes";
+/// How much a restore from `backup.url` would lose. For a continuous backup, it is the age of the oldest change that is not
+/// uploaded. Otherwise it is the age of the newest full backup.
+const BACKUP_AGE_SECONDS: &str = "callboard_backup_age_seconds";
+/// The latest time that can be restored from `backup.url`, in Unix seconds. It is 0 if the node knows of none.
+const BACKUP_LATEST_SECONDS: &str = "callboard_backup_latest_timestamp_seconds";
 
 /// The minimum interval between queries of the database size, in milliseconds.
 const SIZE_INTERVAL_MS: u64 = 60_000;
@@ -85,7 +90,7 @@ pub(crate) struct Scraper {
 struct Parts {
     data: DataHandle,
     lease: Lease,
-    store: Arc<SqlStore>,
+    store: Arc<LiveStore>,
     size_due: Mutex<Tick>,
 }
 
@@ -96,10 +101,13 @@ impl Scraper {
         Self { parts: Arc::default(), health }
     }
 
-    pub(crate) fn open(&self, data: DataHandle, lease: Lease, store: Arc<SqlStore>) {
+    pub(crate) fn open(&self, data: DataHandle, lease: Lease, store: Arc<LiveStore>) {
         describe_gauge!(LEASE_HELD, "1 while the node holds its lease, otherwise 0");
         describe_gauge!(STORE_UP, "1 while the node can read and write the database, otherwise 0");
         describe_gauge!(STORE_SIZE_BYTES, "The size of the database");
+        describe_gauge!(BACKUP_AGE_SECONDS, "How much a restore would lose");
+        describe_gauge!(BACKUP_LATEST_SECONDS, "The latest time that can be restored");
+        callboard_backup::describe_metrics();
         describe_counter!(
             OTLP_DROPPED_TOTAL,
             "Telemetry that could not be sent to the OTLP collector"
@@ -123,6 +131,10 @@ impl Scraper {
         for reason in Reason::ALL.map(Reason::name) {
             let count = health.problems.iter().filter(|problem| problem.reason == reason).count();
             gauge!(HEALTH_PROBLEMS, "reason" => reason).set(count as f64);
+        }
+        if let Some(backup) = health.backup {
+            gauge!(BACKUP_AGE_SECONDS).set(backup.age_ms as f64 / 1e3);
+            gauge!(BACKUP_LATEST_SECONDS).set(backup.latest_ms as f64 / 1e3);
         }
         if let Some(parts) = self.parts.get() {
             let is_up = health.database_available;
@@ -150,7 +162,7 @@ impl Parts {
             return;
         };
         *due = now.plus_millis(SIZE_INTERVAL_MS);
-        match tokio::time::timeout(SIZE_TIMEOUT, self.store.size()).await {
+        match tokio::time::timeout(SIZE_TIMEOUT, self.store.current().size()).await {
             Ok(Ok(bytes)) => gauge!(STORE_SIZE_BYTES).set(bytes as f64),
             Ok(Err(callboard_statestore::Error::Unavailable(_))) | Err(_) => {}
             Ok(Err(error)) => {

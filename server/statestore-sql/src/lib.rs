@@ -10,6 +10,8 @@
 //! The requests are defined in `requests.rs`, and handled in `sqlite/` and `shared/`. `shared/` uses the dialects in
 //! `postgres/` and `mysql/`. Snapshots and log reads use a separate pool of connections (`queries.rs`).
 //!
+//! A running node wraps its store in a [`LiveStore`], which lets `transfer.rs` move the data to another database.
+//!
 //! # Statements
 //! All statements take their tables and columns from the entities in `callboard_migrations`.
 //!
@@ -52,6 +54,7 @@ mod counter;
 pub mod dump;
 mod fences;
 mod health;
+mod live;
 mod maintenance;
 mod marks;
 mod metric_names;
@@ -68,11 +71,13 @@ mod select;
 mod shared;
 pub mod spawn_snapshots;
 mod sqlite;
+pub mod transfer;
 mod writes;
 
+pub use live::{Entered, LiveStore};
 pub use marks::MarkRecord;
 pub use shared::{SharedOptions, address::without_password};
-pub use sqlite::{SqliteOptions, vacuum};
+pub use sqlite::{SqliteOptions, capture_pages, check_integrity, vacuum};
 
 use health::Health;
 use maintenance::Task;
@@ -81,10 +86,6 @@ use queries::{Pool, QueryRequest, ReadTransaction};
 use reads::Reads;
 use requests::{ReadRequest, Reply, WriteRequest};
 use select::Select;
-use shared::{
-    Dialect,
-    address::{Address, Family},
-};
 
 /// The capacity of the request queues of the writer and of each reader. Callers wait when a queue is full.
 const QUEUE_CAPACITY: usize = 64;
@@ -103,6 +104,7 @@ pub struct SqlStore {
     readers: Vec<mpsc::Sender<ReadRequest>>,
     next_reader: AtomicUsize,
     reads: Reads,
+    ring: Arc<ring::Ring>,
     queries: Pool,
     health: Arc<Health>,
     ended: watch::Receiver<bool>,
@@ -133,13 +135,14 @@ impl SqlStore {
     /// starting up.
     #[boxed]
     pub async fn open_shared(options: SharedOptions) -> Result<Self, Error> {
-        let address = Address::parse(&options.url)
-            .map_err(|why| Error::Refused(format!("store.url is invalid: {why}")))?;
-        let dialect: &'static dyn Dialect = match address.family {
-            Family::Postgres => &postgres::Postgres,
-            Family::MySql => &mysql::MySql,
-        };
+        let (address, dialect) = shared::parse(&options)?;
         shared::start(options, address, dialect).await
+    }
+
+    /// Returns true if several nodes can share the database.
+    #[must_use]
+    pub fn is_shared(&self) -> bool {
+        self.reads.0 != sea_orm::DbBackend::Sqlite
     }
 
     /// Records this node's cluster id in the store. If the store already has a cluster id, checks that the two match.

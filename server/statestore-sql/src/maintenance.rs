@@ -24,6 +24,7 @@ use crate::{
     reads::{Reads, log_by_age},
     rows::{Action, Rows, Write},
     select::{Select, SelectExt as _, follows, from, of_actor},
+    transfer::record,
     writes,
 };
 
@@ -60,6 +61,8 @@ pub(crate) enum Task {
     ExpireLog(String, String, Millis),
     /// Deletes some log entries that deferred trims hide. The result is true if more may remain.
     ContinueTrims,
+    /// Runs a step of the move with this id.
+    Move(String, record::Step),
 }
 
 impl Task {
@@ -88,6 +91,7 @@ impl Task {
                 expire_log(db, system, actor_type, *before).await
             }
             Self::ContinueTrims => continue_trims(db).await,
+            Self::Move(id, step) => step.run(db, id).await,
         }
     }
 }
@@ -242,9 +246,7 @@ pub(crate) async fn mark<E: Executor>(
 ) -> Result<MarkRecord, E::Error> {
     let mut record = read_mark(db, &marks.row_for(step)).await?;
     for (name, value) in marks.apply(step, known, &mut record) {
-        let mut replace = OnConflict::column(store_meta::Column::Name);
-        replace.update_column(store_meta::Column::Value);
-        insert_meta(db, &name, &value, replace).await?;
+        set_meta(db, &name, &value).await?;
     }
     Ok(record)
 }
@@ -257,6 +259,16 @@ pub(crate) async fn record_cluster<E: Executor>(db: &mut E, id: &str) -> Result<
     let stored = db.select(Reads(db.backend()).meta(&[CLUSTER_ROW])).await?.pop();
     let lost = "the cluster id was not stored; check the database's triggers and row-level policies on store_meta";
     Ok(stored.ok_or_else(|| Error::Fatal(lost.into()))?.1)
+}
+
+pub(crate) async fn set_meta<E: Executor>(
+    db: &mut E,
+    name: &str,
+    value: &str,
+) -> Result<(), E::Error> {
+    let mut replace = OnConflict::column(store_meta::Column::Name);
+    replace.update_column(store_meta::Column::Value);
+    insert_meta(db, name, value, replace).await
 }
 
 async fn insert_meta<E: Executor>(

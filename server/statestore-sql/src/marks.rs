@@ -28,7 +28,7 @@ use crate::{
 /// The row that holds the cluster id.
 pub(crate) const CLUSTER_ROW: &str = "cluster_id";
 /// The row that holds the time at which a node last resumed after a restore.
-const RESTORED_ROW: &str = "restored_at";
+pub(crate) const RESTORED_ROW: &str = "restored_at";
 
 /// What the database records about its cluster and about one node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -308,7 +308,10 @@ impl SqlStore {
     }
 
     /// Sends a request that neither waits for the commits to a shared database, nor is refused after a restore.
-    async fn monitor<T>(&self, job: impl FnOnce(Reply<T>) -> WriteRequest) -> Result<T, Error> {
+    pub(crate) async fn monitor<T>(
+        &self,
+        job: impl FnOnce(Reply<T>) -> WriteRequest,
+    ) -> Result<T, Error> {
         self.health.check()?;
         let (reply, answer) = oneshot::channel();
         let sent = self.monitor.send(job(reply)).await;

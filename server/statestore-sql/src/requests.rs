@@ -12,6 +12,7 @@ use crate::{
     columns::Row,
     maintenance::Task,
     marks::{MarkRecord, MarkStep},
+    sqlite::CaptureRequest,
 };
 
 /// The channel for a request's result.
@@ -30,6 +31,7 @@ pub(crate) enum WriteRequest {
     Maintain(Task, Reply<bool>),
     BackfillIndex(Vec<IndexBackfill>, Reply<()>),
     DropIndex(u64, Reply<bool>),
+    CapturePages(CaptureRequest),
     Close,
 }
 

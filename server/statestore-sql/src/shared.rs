@@ -39,4 +39,5 @@ mod writer;
 pub(crate) use dialect::Dialect;
 pub(crate) use dispatch::write_partition_of;
 pub use options::SharedOptions;
-pub(crate) use thread::start;
+pub(crate) use reconnect::ReconnectingSession;
+pub(crate) use thread::{parse, session, start};

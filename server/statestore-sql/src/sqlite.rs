@@ -14,12 +14,15 @@ mod connection;
 mod data_dir;
 mod executor;
 mod options;
+mod pages;
 mod query_reader;
 mod reader;
 mod sql;
 mod thread;
 mod writer;
 
-pub use connect::vacuum;
+pub use connect::{check_integrity, vacuum};
 pub use options::SqliteOptions;
+pub(crate) use pages::CaptureRequest;
+pub use pages::capture_pages;
 pub(crate) use thread::start;

@@ -77,6 +77,12 @@ impl Lease {
         self.extend_to(end);
     }
 
+    /// Gives a lease that never expires an end.
+    pub fn limit_to(&self, end: Tick) {
+        let _was_limited =
+            self.0.end.compare_exchange(u64::MAX, end.0, Ordering::AcqRel, Ordering::Acquire);
+    }
+
     /// Ends the lease immediately, for example because a newer incarnation of the node has started.
     pub fn revoke(&self) {
         self.0.end.store(0, Ordering::Release);

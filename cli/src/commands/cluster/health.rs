@@ -1,7 +1,13 @@
 //! The health report in the output of `callboard cluster status`.
 
+use std::time::Duration;
+
 use callboard_proto::control::v1::{GetClusterStatusResponse, HealthProblem, HealthReport};
-use callboard_server::health::{self, Observations, Reason};
+use callboard_server::{
+    backup::show_time,
+    health::{self, Observations, Reason},
+};
+use callboard_types::Millis;
 use serde::Serialize;
 
 /// The problems whose advice concerns the cluster's voters.
@@ -21,6 +27,8 @@ pub(super) struct Health {
     /// `None` if the node is too old to report on its database.
     database_available: Option<bool>,
     problems: Vec<Problem>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    backup: Option<Backup>,
     #[serde(skip)]
     report: HealthReport,
 }
@@ -33,6 +41,26 @@ struct Problem {
     node_id: u64,
     text: String,
     advice: String,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Backup {
+    continuous: bool,
+    latest: Option<String>,
+    age_ms: u64,
+}
+
+impl Backup {
+    fn summary(&self) -> String {
+        let kind = if self.continuous { "continuous" } else { "scheduled" };
+        let age = humantime::format_duration(Duration::from_secs(self.age_ms.div_ceil(1_000)));
+        match &self.latest {
+            None => format!("{kind}, none confirmed yet"),
+            Some(_) if self.age_ms == 0 => format!("{kind}, up to date"),
+            Some(latest) => format!("{kind}, {age} behind (restores up to {latest})"),
+        }
+    }
 }
 
 impl Health {
@@ -48,7 +76,12 @@ impl Health {
             advice,
         };
         let problems = report.problems.iter().cloned().map(convert).collect();
-        Self { ready: report.ready, database_available, problems, report }
+        let backup = report.backup.map(|it| Backup {
+            continuous: it.continuous,
+            latest: (it.latest_ms != 0).then(|| show_time(Millis(it.latest_ms))),
+            age_ms: it.age_ms,
+        });
+        Self { ready: report.ready, database_available, problems, backup, report }
     }
 
     pub(super) fn losses_tolerated(&self) -> u32 {
@@ -70,6 +103,7 @@ impl Health {
         };
         let summary = if self.ready { "ready" } else { "not ready" };
         let mut rows = vec![("health", summary.to_owned()), ("database", database.to_owned())];
+        rows.extend(self.backup.as_ref().map(|backup| ("backup", backup.summary())));
         rows.extend((nodes > 1).then(|| ("tolerates", self.tolerance())));
         for Problem { blocking, text, advice, .. } in &self.problems {
             rows.push((if *blocking { "problem" } else { "warning" }, text.clone()));

@@ -45,6 +45,9 @@ struct Recovery<'a> {
     node_id: u64,
     data: String,
     shards: usize,
+    /// The time of the restored state, for a backup at a URL.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    time: Option<String>,
 }
 
 impl Printable for Recovery<'_> {
@@ -87,7 +90,7 @@ pub(in crate::commands) fn rebuild(
             "stop all nodes, and use an empty data directory, a complete backup, and this cluster's store.url",
         )
     })?;
-    report(&recovered, &loaded.config, global)?;
+    report(&recovered, None, &loaded.config, global)?;
     global.reporter().paragraph(
         "A projection may count its sources twice after a recovery. When the hosts have connected, run \
          `callboard projections rebuild` for each projection",
@@ -98,6 +101,7 @@ pub(in crate::commands) fn rebuild(
 /// Prints the result of a recovery and the next steps.
 pub(in crate::commands) fn report(
     recovered: &Recovered,
+    time: Option<String>,
     config: &Config,
     global: &Global,
 ) -> Result<(), Failure> {
@@ -110,6 +114,6 @@ pub(in crate::commands) fn report(
          the other nodes with --join and empty data directories"
     ));
     let recovery =
-        Recovery { cluster_id, former_cluster_id, node_id: *node, data, shards: *shards };
+        Recovery { cluster_id, former_cluster_id, node_id: *node, data, shards: *shards, time };
     change::print(global, &recovery)
 }

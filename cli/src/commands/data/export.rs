@@ -1,6 +1,6 @@
 //! `callboard export [FILE]`.
 
-mod writer;
+pub(super) mod writer;
 
 use std::{
     fs::{self, File},
@@ -65,11 +65,7 @@ impl ExportArgs {
             Writer::new(&connection, global.reporter(), out, !self.no_logs)
         };
         let count = match self.file.as_deref().filter(|path| *path != "-") {
-            // Escape control characters only on a terminal. Elsewhere, states keep their exact bytes.
-            None if io::stdout().is_terminal() => {
-                writer(Box::new(Escaping(io::stdout()))).copy(scan).await?
-            }
-            None => writer(Box::new(io::stdout())).copy(scan).await?,
+            None => writer(stdout()).copy(scan).await?,
             Some(path) => {
                 new_file::check_free(path)?;
                 let part = path.with_added_extension("part");
@@ -137,6 +133,15 @@ impl ExportArgs {
                 )));
         }
         Ok(file)
+    }
+}
+
+/// Escapes control characters only on a terminal. Elsewhere, states keep their exact bytes.
+pub(super) fn stdout() -> Box<dyn io::Write + Send> {
+    if io::stdout().is_terminal() {
+        Box::new(Escaping(io::stdout()))
+    } else {
+        Box::new(io::stdout())
     }
 }
 

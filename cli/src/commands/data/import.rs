@@ -111,6 +111,23 @@ impl Source<'_> {
 // === impl ImportArgs ===
 
 impl ImportArgs {
+    /// Validates a file, and then replaces the actors in it. Returns the number of actors that were not skipped.
+    pub(super) async fn replace_all(
+        input: Input,
+        connection: &Connection,
+        global: &Global,
+    ) -> Result<usize, Failure> {
+        let args = Self {
+            input,
+            on_conflict: OnConflict::Replace,
+            dry_run: false,
+            spawn: SpawnArgs::default(),
+        };
+        args.pass(connection, global, true, &mut 0).await?;
+        let counts = args.pass(connection, global, false, &mut 0).await?;
+        Ok(counts.actors - counts.skipped)
+    }
+
     /// Imports the actors and prints the counts.
     pub(crate) async fn run(self, global: &Global) -> Result<(), Failure> {
         let connection = global.connect().await?;

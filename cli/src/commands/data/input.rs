@@ -85,6 +85,10 @@ impl Batch {
 }
 
 impl Input {
+    pub(super) fn of_file(file: PathBuf, selection: Selection) -> Self {
+        Self { file, selection, into_system: None, from_line: 1 }
+    }
+
     /// Returns true if the input is a regular file, which can be read twice.
     pub(super) fn is_file(&self) -> bool {
         self.file != *"-" && self.file.is_file()

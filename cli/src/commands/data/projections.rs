@@ -37,7 +37,7 @@ impl Projections {
     }
 
     /// Returns true if the actor's type receives the states of imported actors. Warns once for each such type.
-    async fn has(
+    pub(super) async fn has(
         &mut self,
         connection: &Connection,
         actor: &ActorId,

@@ -16,7 +16,7 @@ use crate::{
 
 /// The filters that select actors. An actor must match all of them. Empty values are rejected, so that an unset shell
 /// variable cannot select every actor.
-#[derive(Args, Clone, Serialize)]
+#[derive(Args, Clone, Default, Serialize)]
 pub(super) struct Selection {
     /// Select only actors of this type, repeatable
     #[arg(long = "type", value_name = "TYPE", value_parser = NonEmptyStringValueParser::new())]

@@ -30,7 +30,7 @@ use crate::{
 use cipher::Cipher;
 use parents::Parent;
 
-#[derive(Args)]
+#[derive(Args, Default)]
 #[command(next_help_heading = "Spawn options")]
 pub(super) struct SpawnArgs {
     /// Read Spawn's PostgreSQL, MariaDB or MySQL database instead of a file. Without a URL, Spawn's PROXY_DATABASE_*

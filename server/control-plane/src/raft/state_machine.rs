@@ -20,6 +20,7 @@ use super::{
     types::{Entry, LogId, Membership, Reply, Snapshot, SnapshotMeta, TypeConfig},
 };
 use crate::{
+    changes::Recorder,
     machine::{Applied, Command, Machine},
     metrics,
     view::Publisher,
@@ -38,6 +39,8 @@ pub(crate) struct State {
     pub(crate) schedules_version: u64,
     pub(crate) membership: Membership,
     applied: Option<LogId>,
+    /// Not replicated. It is here so that it changes under the same lock as the state.
+    pub(crate) recorder: Arc<Recorder>,
 }
 
 /// openraft's state machine. One per node.
@@ -76,6 +79,7 @@ impl State {
             schedules_version: applied.index,
             membership,
             applied: Some(applied),
+            recorder: Arc::default(),
         }
     }
 
@@ -113,6 +117,7 @@ impl State {
                     io::Error::new(io::ErrorKind::InvalidData, text)
                 })?;
                 metrics::command_applied(command.name());
+                self.recorder.record(&proposal);
                 let applied = self.machine.apply(command);
                 // Only schedule commands have results. Views contain no schedules, so schedules have their own version.
                 if applied.changed && applied.results.is_empty() {
@@ -216,7 +221,9 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
                 schedules_version: stored.schedules_version,
                 membership: meta.last_membership.clone(),
                 applied: meta.last_log_id,
+                recorder: Arc::clone(&state.recorder),
             };
+            state.recorder.record_snapshot();
         }
         self.publisher.publish(&self.state.read());
         Ok(())

@@ -52,6 +52,14 @@ pub(crate) struct Step {
     pub(crate) missed: u64,
 }
 
+/// Returns the first time after `after` that matches a cron line in UTC, if there is one.
+///
+/// # Errors
+/// `InvalidArgument` if the line is invalid.
+pub fn next_cron_time(line: &str, after: Millis) -> Result<Option<Millis>, CallError> {
+    Ok(cron::next_match(&cron::parse(line)?, &zones::find("UTC")?, after))
+}
+
 impl Times {
     /// Creates the calculator for a spec that was set at `since`. `system` and `name` seed the jitter.
     ///

@@ -43,7 +43,7 @@ impl StoreMonitor {
             let claims: Vec<ShardClaim> = fences.into_iter().map(unowned).collect();
             for batch in claims.chunks(FENCES_MAX) {
                 // A claim is lost only if the row already has a later epoch, which serves the same purpose.
-                self.store.fence(batch).await.map_err(cause)?;
+                self.store.current().fence(batch).await.map_err(cause)?;
             }
         }
         match handled_at {
@@ -56,7 +56,7 @@ impl StoreMonitor {
         let earliest = seen.map_or(Millis(0), |seen| seen.plus(1));
         let at = handled_at.unwrap_or_else(|| Millis::now().max(earliest));
         let started = Tick::now();
-        let resumed = self.store.resume(at).await.map_err(cause)?;
+        let resumed = self.store.current().resume(at).await.map_err(cause)?;
         self.update_lease(started);
         self.save(&resumed).await;
         tracing::info!("the node uses the restored database");
@@ -87,7 +87,7 @@ impl StoreMonitor {
     ) -> Result<BTreeMap<NodeId, u64>, String> {
         let mut missing = BTreeMap::new();
         for (node, mark) in control.marks_of_peers().await {
-            if self.store.read_mark(node).await.map_err(cause)?.mark < mark {
+            if self.store.current().read_mark(node).await.map_err(cause)?.mark < mark {
                 missing.insert(node, mark);
             }
         }

@@ -18,6 +18,7 @@ use sea_orm::{
 use super::{Cell, Chunk, failed, tables};
 use crate::{
     SqlStore, marks::CLUSTER_ROW, postgres::NO_TIME_LIMITS_IN_TRANSACTION, requests::ReadRequest,
+    transfer::record,
 };
 
 /// The placeholder cluster id of a store whose restore has not finished.
@@ -150,7 +151,7 @@ impl SqlStore {
         self.bind_cluster(cluster).await
     }
 
-    /// Checks that the store does not hold an unfinished restore.
+    /// Checks that the store does not hold an unfinished restore or move, and that its data has not moved away.
     ///
     /// # Errors
     /// Returns [`Error::Refused`] with instructions if it does, or the error of the failed read.
@@ -161,7 +162,19 @@ impl SqlStore {
                 "a restore into this database was not finished. Run `callboard restore` again, with an empty data \
                  directory",
             )),
-            _ => Ok(()),
+            cluster => cluster.and_then(record::explain).map_or(Ok(()), |why| Err(failed(why))),
+        }
+    }
+
+    /// Returns true if no cluster has used the store, so that a restore may fill it.
+    ///
+    /// # Errors
+    /// Returns the error of the failed read.
+    #[boxed]
+    pub async fn is_unused(&self) -> Result<bool, Error> {
+        match self.cluster_id().await? {
+            Some(cluster) => Ok(cluster == UNFINISHED),
+            None => Ok(self.highest_epochs().await?.is_empty()),
         }
     }
 }
@@ -180,7 +193,7 @@ async fn run(
     transaction.commit().await.map(|()| rows).map_err(failed)
 }
 
-fn value(cell: Cell, kind: Kind, backend: DbBackend) -> Result<Expr, Error> {
+pub(crate) fn value(cell: Cell, kind: Kind, backend: DbBackend) -> Result<Expr, Error> {
     let bytes = match cell {
         Cell::Number(number) => return Ok(number.into()),
         Cell::Null => None,
@@ -193,6 +206,6 @@ fn value(cell: Cell, kind: Kind, backend: DbBackend) -> Result<Expr, Error> {
 }
 
 /// Returns true for the metadata of the spill tables. It may have rows even in an empty store.
-fn is_slots(table: &Table) -> bool {
+pub(crate) fn is_slots(table: &Table) -> bool {
     table.name == spill_slot::Entity.table_name()
 }

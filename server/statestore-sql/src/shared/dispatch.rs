@@ -116,6 +116,7 @@ fn reservation(job: &WriteRequest) -> Reservation {
         | WriteRequest::Maintain(..)
         | WriteRequest::BackfillIndex(..)
         | WriteRequest::DropIndex(..)
+        | WriteRequest::CapturePages(_)
         | WriteRequest::Close => Reservation::from([None]),
     }
 }

@@ -9,18 +9,41 @@ use tokio::{
 };
 
 use super::{
-    Dialect, SharedOptions, address::Address, dispatch::Dispatcher, query_reader::QueryReader,
-    reader::Reader, reconnect::ReconnectingSession, server::Server, writer::Writer,
+    Dialect, SharedOptions,
+    address::{Address, Family},
+    dispatch::Dispatcher,
+    query_reader::QueryReader,
+    reader::Reader,
+    reconnect::ReconnectingSession,
+    server::Server,
+    writer::Writer,
 };
 use crate::{
     QUEUE_CAPACITY, SqlStore,
     health::Health,
-    own_thread,
+    mysql, own_thread, postgres,
     queries::Pool,
     reads::Reads,
     requests::{ReadRequest, WriteRequest},
     ring::Ring,
 };
+
+/// Returns the address and the dialect of a database.
+pub(crate) fn parse(options: &SharedOptions) -> Result<(Address, &'static dyn Dialect), Error> {
+    let address = Address::parse(&options.url)
+        .map_err(|why| Error::Refused(format!("store.url is invalid: {why}")))?;
+    let dialect: &'static dyn Dialect = match address.family {
+        Family::Postgres => &postgres::Postgres,
+        Family::MySql => &mysql::MySql,
+    };
+    Ok((address, dialect))
+}
+
+/// Returns a connection that belongs to no store.
+pub(crate) fn session(options: &SharedOptions) -> Result<ReconnectingSession, Error> {
+    let (address, dialect) = parse(options)?;
+    Ok(ReconnectingSession::lazy(&Arc::new(Server::new(options, address, dialect)?)))
+}
 
 /// Starts the thread and waits until the database is open.
 pub(crate) async fn start(
@@ -99,6 +122,7 @@ async fn open(options: &SharedOptions, server: Arc<Server>) -> Result<Parts, Err
         readers,
         next_reader: AtomicUsize::new(0),
         reads,
+        ring,
         queries,
         health,
         ended: has_ended,

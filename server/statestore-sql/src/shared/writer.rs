@@ -109,6 +109,9 @@ impl Writer {
                 let result = retry_on_conflict!(index_maintenance::drop_part(self, index));
                 self.respond(reply, result);
             }
+            WriteRequest::CapturePages(request) => {
+                (request.done)(Err(Error::Rejected("only SQLite has pages to capture".into())));
+            }
             WriteRequest::Close => {}
         }
     }

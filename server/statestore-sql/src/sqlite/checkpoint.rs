@@ -40,7 +40,7 @@ const CATCH_UP_PASSES_MAX: usize = 4;
 /// The number of frames that is small enough to leave to the writer.
 const REMAINDER_FRAMES: u64 = 256;
 /// The bytes that the log adds to each page.
-const FRAME_HEADER_BYTES: u64 = 24;
+pub(super) const FRAME_HEADER_BYTES: u64 = 24;
 /// The offset of SQLite's lock-byte page in the database file.
 const LOCK_PAGE_OFFSET: u64 = 1 << 30;
 /// How long [`save_log`] waits for reads, in milliseconds, and the pause between its attempts.
@@ -61,6 +61,15 @@ fn checkpoint(connection: &StoreConnection, mode: &'static str) -> Result<Progre
         Ok(Progress { copied, remaining: frames.saturating_sub(copied) })
     });
     progress.map(Option::unwrap_or_default)
+}
+
+/// Returns how many frames of the log are in the database file, and how many it has in all.
+pub(super) fn copied_and_total(connection: &StoreConnection) -> Result<(usize, usize), Error> {
+    let status = connection
+        .prepare(STATUS)?
+        .row((), |row| Ok((row.number(0)? == 0).then_some((row.position(2)?, row.position(1)?))))?;
+    let known = status.flatten().filter(|(copied, total)| copied <= total && *total < usize::MAX);
+    known.ok_or_else(|| Error::Rejected("the write-ahead log is busy".into()))
 }
 
 /// Copies the whole log into the database file. Waits for reads that still need the old pages.

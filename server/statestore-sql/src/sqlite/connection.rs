@@ -1,6 +1,6 @@
 //! A synchronous SQLite connection that is owned by one thread, and its cache of prepared statements.
 
-use std::{cell::Cell, path::Path, ptr, time::Duration};
+use std::{cell::Cell, io, path::Path, ptr, time::Duration};
 
 use callboard_statestore::Error;
 use rusqlite::{CachedStatement, Connection, OpenFlags, Params, Row, config::DbConfig, ffi};
@@ -85,23 +85,46 @@ impl StoreConnection {
         }));
     }
 
-    /// Syncs the database file through SQLite's own file descriptor. A second descriptor would be dangerous, because
-    /// closing it releases all POSIX locks that the process holds on the file.
+    /// Returns SQLite's own handle of the database file, and its methods. A second file descriptor would be dangerous,
+    /// because closing it releases all POSIX locks that the process holds on the file.
     #[expect(unsafe_code, reason = "rusqlite has no API for the file of a connection")]
-    pub(crate) fn sync_database(&self) -> Result<(), Error> {
+    fn file(&self) -> Option<(*mut ffi::sqlite3_file, &ffi::sqlite3_io_methods)> {
         let mut file: *mut ffi::sqlite3_file = ptr::null_mut();
         // SAFETY: The connection is open and is not `Sync`, so no other thread uses it or its file. FILE_POINTER stores a
         // pointer that stays valid until the connection closes. Both pointers are checked for null before they are used.
-        let code = unsafe {
+        unsafe {
             ffi::sqlite3_file_control(
                 self.connection.handle(),
                 c"main".as_ptr(),
                 ffi::SQLITE_FCNTL_FILE_POINTER,
                 (&raw mut file).cast(),
             );
-            let sync = file.as_ref().and_then(|file| file.pMethods.as_ref()?.xSync);
-            sync.map_or(ffi::SQLITE_MISUSE, |sync| sync(file, ffi::SQLITE_SYNC_NORMAL))
-        };
+            Some((file, file.as_ref()?.pMethods.as_ref()?))
+        }
+    }
+
+    /// Reads from the database file. Bytes beyond its end are zero.
+    #[expect(unsafe_code, reason = "rusqlite has no API for the file of a connection")]
+    pub(crate) fn read_database(&self, buffer: &mut [u8], offset: i64) -> io::Result<()> {
+        let length = i32::try_from(buffer.len()).map_err(io::Error::other)?;
+        // SAFETY: The file is valid while `self` is borrowed, and the buffer has `length` bytes.
+        let code = self.file().and_then(|(file, methods)| {
+            Some(unsafe { methods.xRead?(file, buffer.as_mut_ptr().cast(), length, offset) })
+        });
+        match code.unwrap_or(ffi::SQLITE_MISUSE) {
+            ffi::SQLITE_OK | ffi::SQLITE_IOERR_SHORT_READ => Ok(()),
+            code => Err(io::Error::other(ffi::Error::new(code))),
+        }
+    }
+
+    /// Syncs the database file.
+    #[expect(unsafe_code, reason = "rusqlite has no API for the file of a connection")]
+    pub(crate) fn sync_database(&self) -> Result<(), Error> {
+        // SAFETY: The file is valid while `self` is borrowed.
+        let code = self.file().and_then(|(file, methods)| {
+            Some(unsafe { methods.xSync?(file, ffi::SQLITE_SYNC_NORMAL) })
+        });
+        let code = code.unwrap_or(ffi::SQLITE_MISUSE);
         match code {
             ffi::SQLITE_OK => Ok(()),
             _ => Err(classify::native(rusqlite::Error::SqliteFailure(ffi::Error::new(code), None))),

@@ -101,6 +101,14 @@ impl OpenFiles {
         paths.into_iter().map(with_inode).collect::<Result<_, _>>().map(Self)
     }
 
+    pub(crate) fn database(&self) -> &Path {
+        &self.0[0].0
+    }
+
+    pub(crate) fn log(&self) -> &Path {
+        &self.0[1].0
+    }
+
     /// Fails with a message for the operator if a path no longer leads to its file.
     pub(crate) fn check_in_place(&self) -> Result<(), String> {
         let is_gone = |(path, inode): &&(PathBuf, u64)| match fs::metadata(path) {

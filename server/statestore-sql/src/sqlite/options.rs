@@ -93,6 +93,12 @@ impl SqliteOptions {
         Ok(options)
     }
 
+    /// Returns the path of the database file.
+    #[must_use]
+    pub fn database(&self) -> PathBuf {
+        self.data_dir.join(super::data_dir::DATABASE)
+    }
+
     /// Rejects an invalid page size, and settings that would lose acknowledged commits in a power failure.
     pub(crate) fn check(&self) -> Result<(), Error> {
         if !self.journal_mode.eq_ignore_ascii_case("wal") {

@@ -139,6 +139,7 @@ async fn open(options: &SqliteOptions) -> Result<(Threads, SqlStore), Error> {
         readers: read_queues,
         next_reader: AtomicUsize::new(0),
         reads: Reads(DbBackend::Sqlite),
+        ring,
         queries,
         health,
         ended: has_ended,

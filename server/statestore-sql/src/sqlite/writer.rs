@@ -2,13 +2,13 @@
 //! stopped waiting. Between requests, it shrinks the database and drives checkpoints. An idle writer has no timer.
 
 use std::{
-    sync::Arc,
+    sync::{Arc, atomic::AtomicU64},
     task::{Context, Poll, Wake, Waker},
     thread::{self, Thread},
 };
 
 use callboard_statestore::{CommitBatch, CommitResult, Error};
-use callboard_types::Tick;
+use callboard_types::{Tick, backup::PageCapture};
 use tokio::sync::mpsc;
 
 use crate::{
@@ -22,6 +22,7 @@ use crate::{
         connection::{StoreConnection, take_log_frames},
         data_dir::OpenFiles,
         executor::now,
+        pages::PageTracker,
     },
 };
 
@@ -50,6 +51,8 @@ pub(crate) struct Writer {
     health: Arc<Health>,
     marks: Arc<Marks>,
     files: OpenFiles,
+    /// Set from the first capture of a continuous backup.
+    pages: Option<PageTracker>,
 }
 
 impl Writer {
@@ -60,7 +63,15 @@ impl Writer {
         marks: Arc<Marks>,
         files: OpenFiles,
     ) -> Self {
-        Self { database, checkpoints, shrinker: Shrinker::new(Tick::now()), health, marks, files }
+        Self {
+            database,
+            checkpoints,
+            shrinker: Shrinker::new(Tick::now()),
+            health,
+            marks,
+            files,
+            pages: None,
+        }
     }
 
     /// Runs requests until the store is closed or all senders are dropped, and returns the connection.
@@ -91,10 +102,7 @@ impl Writer {
         if self.health.check().is_err() {
             return Tick::NEVER;
         }
-        if let Some(frames) = take_log_frames() {
-            self.checkpoints.on_commit(frames, now);
-            self.shrinker.on_commit(now);
-        }
+        self.record_commit(true);
         if let Err(error) = self.checkpoints.advance(&self.database.connection, waker, now) {
             tracing::warn!(%error, "failed to finish a checkpoint");
             self.health.record_error(&error);
@@ -102,7 +110,35 @@ impl Writer {
         self.shrinker.due().min(self.checkpoints.due())
     }
 
+    /// Call this after each transaction, because the next one may restart the log. An idle node does housekeeping too, so
+    /// that alone causes no upload.
+    fn record_commit(&mut self, is_housekeeping: bool) {
+        let Some(frames) = take_log_frames() else { return };
+        let now = Tick::now();
+        self.checkpoints.on_commit(frames, now);
+        self.shrinker.on_commit(now);
+        if let Some(pages) = &mut self.pages {
+            pages.on_commit(frames, is_housekeeping);
+        }
+    }
+
+    fn capture_pages(&mut self, commits: Arc<AtomicU64>) -> Result<PageCapture, Error> {
+        self.health.check()?;
+        self.files.check_in_place().map_err(Error::Rejected)?;
+        let connection = &self.database.connection;
+        let pages = match &mut self.pages {
+            Some(pages) => pages,
+            empty => empty.insert(PageTracker::new(connection, &self.files, commits)?),
+        };
+        pages.capture(connection, &self.files)
+    }
+
+    /// Serves a request, with at most one transaction.
     fn serve(&mut self, request: WriteRequest) {
+        let is_housekeeping = matches!(
+            request,
+            WriteRequest::RaiseLowWater(..) | WriteRequest::Expire(_) | WriteRequest::Mark(..)
+        );
         match request {
             WriteRequest::Claim(claims, reply) => self.respond(reply, |db| db.claim(&claims)),
             // The batch is only borrowed, so that the caller does not wait while it is freed.
@@ -130,8 +166,12 @@ impl Writer {
                     .write(|mut sql| now(maintenance::drop_index_part(&mut sql, id, None)))?
                     .is_some())
             }),
+            WriteRequest::CapturePages(request) => {
+                (request.done)(self.capture_pages(request.commits));
+            }
             WriteRequest::Close => {}
         }
+        self.record_commit(is_housekeeping);
     }
 
     /// Fails permanently if a file is gone. The node then exits without a checkpoint, so the log is saved first.

@@ -23,7 +23,7 @@ use crate::{
 const UNKNOWN_POSITION: u64 = 1 << 52;
 
 /// A running export.
-pub(super) struct Writer<'a> {
+pub(in crate::commands::data) struct Writer<'a> {
     connection: &'a Connection,
     reporter: Reporter,
     progress: Progress,
@@ -34,7 +34,7 @@ pub(super) struct Writer<'a> {
 }
 
 impl<'a> Writer<'a> {
-    pub(super) fn new(
+    pub(in crate::commands::data) fn new(
         connection: &'a Connection,
         reporter: Reporter,
         mut out: Box<dyn Write + Send>,
@@ -66,7 +66,7 @@ impl<'a> Writer<'a> {
     }
 
     /// Writes the actors of a scan, and returns their number.
-    pub(super) async fn copy(mut self, scan: Scan) -> Result<usize, Failure> {
+    pub(in crate::commands::data) async fn copy(mut self, scan: Scan) -> Result<usize, Failure> {
         let copied = self.copy_pages(scan).await;
         drop(self.pages);
         self.thread.await.map_err(io::Error::other)??;

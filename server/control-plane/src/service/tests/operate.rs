@@ -116,7 +116,7 @@ fn a_lost_control_plane_comes_back_from_a_backup_above_every_stored_epoch() {
     let successor = crate::recover::successor_id(&lost);
     assert_ne!(successor, lost);
     let recover = FirstStart::Recover {
-        is_full_backup: false,
+        consistency: crate::recover::Consistency::Unknown,
         cluster_id: successor.clone(),
         backup: Some(backup),
         epochs: vec![(shard(0), Epoch(70)), (shard(1), Epoch(1))],
@@ -146,7 +146,7 @@ fn a_lost_control_plane_comes_back_from_a_backup_above_every_stored_epoch() {
 #[test]
 fn a_control_plane_without_a_backup_comes_back_empty_under_its_name() {
     let recover = |cluster_id: &str| FirstStart::Recover {
-        is_full_backup: false,
+        consistency: crate::recover::Consistency::Unknown,
         cluster_id: cluster_id.into(),
         backup: None,
         epochs: vec![],
