@@ -68,6 +68,10 @@ pub(crate) struct RunArgs {
     /// temporary directory.
     #[arg(long, value_name = "DIR")]
     pub(crate) data: Option<PathBuf>,
+    /// Bucket URL or directory for the `backup-*` rows, in the form of `backup.url`. Each node gets a new prefix there.
+    /// Default: /dev/shm if it exists, or else next to the data directories.
+    #[arg(long, value_name = "URL")]
+    pub(crate) backup_url: Option<String>,
     /// File that describes the hosts for the `sdk-hosts` rows.
     #[arg(long, value_name = "FILE", default_value = "tests/benchmarks/hosts.toml")]
     pub(crate) hosts: PathBuf,
@@ -77,8 +81,8 @@ pub(crate) struct RunArgs {
     /// Override the duration of each throughput row, and of each measurement in a round.
     #[arg(long, value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(1..))]
     pub(crate) seconds: Option<u64>,
-    /// Override the number of actors in the cold, idle, index and query rows, of pending schedules, of events in a
-    /// backlog, and of entries in a long log.
+    /// Override the number of actors in the cold, idle, index, query, backup and move rows, of pending schedules, of
+    /// events in a backlog, and of entries in a long log.
     #[arg(long, value_name = "COUNT")]
     pub(crate) actors: Option<u64>,
     /// Number of calls in the backlog of the fairness rows. Default: 100,000, or 20,000 with `--quick`.
@@ -192,6 +196,9 @@ pub(crate) struct LoadArgs {
     /// In stream mode, stop after this many calls or when the measurement time ends, whichever comes first.
     #[arg(long)]
     pub(crate) calls: Option<u64>,
+    /// In stream mode, stop sending when standard input closes. The calls in flight are still measured.
+    #[arg(long)]
+    pub(crate) until_stdin_closes: bool,
     /// Wait only until calls are accepted, not until they have run.
     #[arg(long)]
     pub(crate) accept: bool,

@@ -2,6 +2,7 @@
 //! table. A measurement is therefore called a row.
 
 mod cluster;
+mod contents;
 mod counted;
 mod deployment;
 mod paced_caller;
@@ -51,7 +52,7 @@ struct Scale {
     durable: u64,
     /// The duration of the fixed-rate row, in seconds.
     paced: u64,
-    /// The number of actors in the rows that measure cold activation and the memory use of idle actors.
+    /// The number of actors in the rows that measure cold activation, the memory use of idle actors, backups and moves.
     actors: u64,
     /// The number of pending schedules, and of events in the backlog of a connector.
     pending: u64,
@@ -120,6 +121,7 @@ struct Bench {
     variants: Vec<Variant>,
     rounds: u32,
     hosts: PathBuf,
+    backup_url: Option<String>,
     folder: TempDir,
     scale: Scale,
 }
@@ -212,6 +214,7 @@ impl Bench {
             variants,
             rounds: args.rounds,
             hosts: args.hosts.clone(),
+            backup_url: args.backup_url.clone(),
             folder,
             scale: Scale::of(args),
         })
@@ -323,13 +326,7 @@ impl Bench {
             .wait_for(time_limit, |event| matches!(event, Event::Measured).then_some(()))
             .await
             .and_then(|()| cpu())?;
-        let report = generator
-            .wait_for(time_limit, |event| match event {
-                Event::Done(report) => Some(*report),
-                _ => None,
-            })
-            .await?;
-        generator.stop().await?;
+        let report = generator.finish_load(time_limit).await?;
         if report.errors > 0 {
             return Err(Error::failed(format!(
                 "{} calls of `load {line}` failed: {:?}",

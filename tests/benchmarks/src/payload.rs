@@ -18,6 +18,13 @@ pub(crate) fn counter(value: u64) -> Payload {
     opaque(data.freeze())
 }
 
+/// Returns a counter of 0 followed by random bytes, which a backup cannot compress.
+pub(crate) fn random_state(seed: u64) -> Payload {
+    let mut data = BytesMut::zeroed(PAYLOAD_BYTES);
+    StdRng::seed_from_u64(seed).fill_bytes(&mut data[8..]);
+    opaque(data.freeze())
+}
+
 /// Returns the counter at the start of a payload, or 0 if there is none.
 pub(crate) fn read_counter(payload: &Payload) -> u64 {
     payload.data.first_chunk::<8>().map_or(0, |bytes| u64::from_le_bytes(*bytes))

@@ -77,8 +77,8 @@ impl Cluster {
     ) -> Result<Self, Error> {
         std::fs::create_dir_all(folder)?;
         let mut slots = Vec::new();
-        for number in 1..=count {
-            let data = folder.join(number.to_string());
+        for at in 0..count {
+            let data = Self::data_directory(folder, at);
             let port = free_port()?;
             let admin_port = free_port()?;
             let peer_port = free_port()?;
@@ -92,6 +92,11 @@ impl Cluster {
             cluster.until_ready(at).await?;
         }
         Ok(cluster)
+    }
+
+    /// Returns the data directory of a slot.
+    pub(crate) fn data_directory(folder: &Path, at: usize) -> PathBuf {
+        folder.join((at + 1).to_string())
     }
 
     /// Starts or restarts the node in a slot.

@@ -14,6 +14,7 @@ use crate::{
     },
     error::Error,
     measure::Report,
+    payload, store,
 };
 
 /// The load arguments for durable adds on a stream.
@@ -54,6 +55,31 @@ impl Deployment {
         settings: Vec<String>,
     ) -> Result<Self, Error> {
         let data = tempfile::tempdir_in(bench.folder.path())?;
+        Self::start_in(bench, data, binary, nodes, settings).await
+    }
+
+    /// Starts one node of the current binary, on a SQLite store that already has `count` durable actors.
+    pub(super) async fn with_actors(
+        bench: &Bench,
+        count: u64,
+        settings: Vec<String>,
+    ) -> Result<Self, Error> {
+        let data = tempfile::tempdir_in(bench.folder.path())?;
+        if count > 0 {
+            let directory = Cluster::data_directory(data.path(), 0);
+            std::fs::create_dir(&directory)?;
+            store::fill(&directory, count, payload::random_state).await?;
+        }
+        Self::start_in(bench, data, &bench.node_bin, 1, settings).await
+    }
+
+    async fn start_in(
+        bench: &Bench,
+        data: TempDir,
+        binary: &Path,
+        nodes: usize,
+        settings: Vec<String>,
+    ) -> Result<Self, Error> {
         let cluster = Cluster::start_with(binary, data.path(), nodes, settings).await?;
         let host = bench.host(&cluster.addresses().join(",")).await?;
         cluster.until_balanced().await?;
@@ -68,7 +94,17 @@ impl Deployment {
 
     /// Measures one round of a load.
     pub(super) async fn sample(&self, bench: &Bench, load: &str) -> Result<Sample, Error> {
-        let line = format!("{load} --warmup {ROUND_WARMUP} --seconds {}", bench.scale.round);
+        self.sample_after(bench, load, ROUND_WARMUP).await
+    }
+
+    /// Like `sample`, but with the given warm-up time in seconds.
+    pub(super) async fn sample_after(
+        &self,
+        bench: &Bench,
+        load: &str,
+        warmup: f64,
+    ) -> Result<Sample, Error> {
+        let line = format!("{load} --warmup {warmup} --seconds {}", bench.scale.round);
         let names = [
             "callboard_commit_actors_sum",
             "callboard_commit_actors_count",
@@ -94,8 +130,11 @@ impl Deployment {
 }
 
 /// Returns a row with the median of each figure.
-pub(super) fn medians(name: String, samples: &[Sample]) -> Row {
-    let median = |figure: fn(&Sample) -> f64| Series::of(samples, figure).median();
+pub(super) fn medians<'a>(
+    name: String,
+    samples: impl IntoIterator<Item = &'a Sample> + Clone,
+) -> Row {
+    let median = |figure: fn(&Sample) -> f64| Series::of(samples.clone(), figure).median();
     let rate = thousands(median(|it| it.report.per_second));
     let actors = median(|it| it.actors_per_commit);
     let mut text = format!("{rate}/s, {actors:.1} actors per commit");

@@ -26,7 +26,7 @@ use tonic_health::pb::{
 
 use crate::{
     error::Error,
-    measure::{self, Event},
+    measure::{self, Event, Report},
 };
 
 /// The time that a process gets to exit before it is killed.
@@ -81,6 +81,19 @@ impl ChildProcess {
         timeout(time_limit, picked)
             .await
             .unwrap_or_else(|_| Err(Error::failed("timed out waiting for a child process")))
+    }
+
+    /// Closes a load generator's standard input, and waits for its report and its exit.
+    pub(crate) async fn finish_load(mut self, time_limit: Duration) -> Result<Report, Error> {
+        drop(self.stdin.take());
+        let report = self
+            .wait_for(time_limit, |event| match event {
+                Event::Done(report) => Some(*report),
+                _ => None,
+            })
+            .await?;
+        self.stop().await?;
+        Ok(report)
     }
 
     /// Asks the process to exit, and kills it if it does not.

@@ -1,5 +1,6 @@
 //! The rows of the table, in groups that share processes. Each row's target is defined next to its measurement.
 
+mod backup;
 mod cluster;
 mod compared;
 mod connectors;
@@ -18,6 +19,7 @@ mod sdk;
 mod secure;
 mod services;
 mod start;
+mod store_move;
 mod stored;
 mod threads;
 mod volatile;
@@ -71,6 +73,9 @@ enum Kind {
     Broadcast,
     Quota,
     Data,
+    Backup(backup::Load),
+    Restore,
+    Move { load: &'static str },
     Insight,
     Schedules,
     ClusterSchedules,
@@ -118,6 +123,12 @@ pub(crate) const GROUPS: &[Group] = &[
     Group { rows: &["broadcast"], kind: Kind::Broadcast },
     Group { rows: &["quota"], kind: Kind::Quota },
     Group { rows: &["export-import"], kind: Kind::Data },
+    Group { rows: &["backup-latency-1"], kind: Kind::Backup(backup::Load::Single) },
+    Group { rows: &["backup-stream-256"], kind: Kind::Backup(backup::Load::Stream) },
+    Group { rows: &["backup-spread-256"], kind: Kind::Backup(backup::Load::Spread) },
+    Group { rows: &["backup-restore"], kind: Kind::Restore },
+    Group { rows: &["store-move-paced-1000"], kind: Kind::Move { load: store_move::PACED } },
+    Group { rows: &["store-move-256"], kind: Kind::Move { load: store_move::SATURATED } },
     Group { rows: &["insight"], kind: Kind::Insight },
     Group { rows: &["schedules"], kind: Kind::Schedules },
     Group { rows: &["cluster-schedules"], kind: Kind::ClusterSchedules },
@@ -169,6 +180,9 @@ impl Group {
             Kind::Pipe => messaging::measure_pipe(bench).await,
             Kind::Broadcast => messaging::measure_broadcast(bench).await,
             Kind::Data => data::measure(bench).await,
+            Kind::Backup(load) => backup::cost(bench, name, load).await,
+            Kind::Restore => backup::restore(bench).await,
+            Kind::Move { load } => store_move::measure(bench, name, load).await,
             Kind::Insight => insight::measure(bench).await,
             Kind::Quota => quota::measure(bench).await,
             Kind::Schedules => schedules::measure(bench).await,

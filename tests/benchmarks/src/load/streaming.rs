@@ -48,7 +48,14 @@ pub(crate) async fn run(args: &LoadArgs, shared: &Shared) -> Result<(), Error> {
             }
         });
     }
-    mark_time(args, shared, join(&mut streams)).await?;
+    let ended = async {
+        if args.until_stdin_closes {
+            measure::stdin_closed().await;
+            stop.cancel();
+        }
+        join(&mut streams).await;
+    };
+    mark_time(args, shared, ended).await?;
     stop.cancel();
     if tokio::time::timeout(DRAIN, join(&mut streams)).await.is_err() {
         shared.recorder().failure("calls were still unanswered at the end");
