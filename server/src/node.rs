@@ -192,9 +192,10 @@ impl Node {
         }
         let (control, control_handle, state) =
             membership::join(config, opened, store, &store_monitor).await?;
-        let storage = opened_store.start(&control_handle, identity.clone(), &alarm, stop).await?;
-        store_monitor.watch(&storage);
         let cluster = control.cluster_id();
+        let storage =
+            opened_store.start(cluster, &control_handle, identity.clone(), &alarm, stop).await?;
+        store_monitor.watch(&storage);
         let node = control_handle.node();
 
         startup::report("setting up the gateway and authentication");

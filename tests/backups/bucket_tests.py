@@ -72,7 +72,7 @@ def test_a_slow_bucket_still_gets_restore_points_and_a_new_base(app, bucket):
     bucket.fault = "slow"
     with Load(client.addresses) as load:
         eventually(lambda: app.health()["backup"]["latest"] > before)
-        app.command("backup", "upload")
+        app.command("backup", "--upload")
         app.lose_disk()
     bucket.fault = None
     app.launch(app.node)

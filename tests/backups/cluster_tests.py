@@ -37,11 +37,11 @@ def test_a_lost_database_is_restored_from_the_last_complete_upload(app, bucket):
     # This needs an upload of several parts.
     states = {f"k{n}": {"text": os.urandom(100_000).hex()} for n in range(60)}
     app.load("Note", states)
-    app.command("backup", "upload")
+    app.command("backup", "--upload")
     complete = files(app)
     client.call("Note/late/set")
     with bucket.holding(b"partNumber=2") as held:
-        app.spawn(*app.command_line("backup", "upload"))
+        app.spawn(*app.command_line("backup", "--upload"))
         held()
         app.lose_disk()
     assert files(app) == complete

@@ -95,7 +95,7 @@ def test_a_cluster_moves_between_servers_of_every_kind(database, app):
     states["large"] = {"text": os.urandom(900_000).hex()}
     app.load("Note", states)
     retried = (f"http://{app.node.address}/v1/default/Ledger/once/add", b"1")
-    assert request(*retried, {"Idempotency-Key": "once"}) == (200, b"1")
+    assert request(*retried, {"Idempotency-Key": "once"}) == (200, b"1\n")
     for _ in range(40):
         request(*retried, {"Idempotency-Key": uuid.uuid4().hex})
     urls = [database(kind) for kind in ("mariadb", "mysql", "postgres")]
@@ -112,7 +112,7 @@ def test_a_cluster_moves_between_servers_of_every_kind(database, app):
         load.advance()
         load.check_complete(client)
     assert client.states("Note") == states
-    assert request(*retried, {"Idempotency-Key": "once"}) == (200, b"1")
+    assert request(*retried, {"Idempotency-Key": "once"}) == (200, b"1\n")
     assert "was moved to mysql://" in app.refusal(app.new_node())
 
 

@@ -13,7 +13,7 @@ import pytest
 from backed_up import HOST, segments
 from deployment import ENCRYPTED, Client
 from ledger import Load
-from processes import TIMEOUT, eventually, kill_tree
+from processes import TIMEOUT, Server, eventually, kill_tree
 
 
 def test_a_node_that_lost_its_disk_restores_itself(app, directory):
@@ -120,7 +120,7 @@ def test_a_running_node_repairs_its_backup(app, directory):
     app.note(text="one")
     flip(segments(directory)[-1])
     assert "damaged" in app.error("backup", "verify")
-    app.command("backup", "upload")
+    app.command("backup", "--upload")
     assert app.command("backup", "verify")["actors"] == 2
 
     directory.rename(app.folder / "deleted")
@@ -151,10 +151,11 @@ def test_a_copy_or_a_stranger_never_writes_into_the_same_backup(app, directory):
     copy, stranger = app.new_node(), app.new_node()
     shutil.copytree(app.node.data, copy.data)
     app.launch(app.node)
-    app.note(text="one")
+    with Server("dev", "--ephemeral", "--port", 0, "--admin-port", 0, env=app.environment()):
+        app.note(text="one")
     assert "belongs to another node" in app.refusal(copy)
 
-    app.settings |= {"BACKUP__URL": "", "BACKUP__RESTORE_FROM": ""}
+    app.settings["BACKUP__URL"] = ""
     app.launch(stranger)
     kill_tree(stranger.process)
     app.settings["BACKUP__URL"] = str(directory)

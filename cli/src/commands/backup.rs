@@ -36,13 +36,17 @@ use crate::{
 )]
 pub(crate) struct BackupArgs {
     /// File to write; it must not exist
-    #[arg(value_name = "FILE", required = true)]
+    #[arg(value_name = "FILE", required_unless_present = "upload")]
     file: Option<PathBuf>,
 
     /// Also back up the state store: actors, their history, stored call results, accepted asynchronous calls,
     /// undelivered side effects and dead letters
     #[arg(long)]
     full: bool,
+
+    /// Write no file, and make the node upload a complete copy of its data to backup.url now
+    #[arg(long, conflicts_with = "file")]
+    upload: bool,
 
     #[command(subcommand)]
     command: Option<BackupCommand>,
@@ -57,8 +61,6 @@ enum BackupCommand {
     Verify(data::VerifyArgs),
     /// Give actors of a running node the state, tags and log that they have in a backup
     RestoreActors(data::RestoreActorsArgs),
-    /// Make the node upload a complete copy of its data to backup.url now
-    Upload,
 }
 
 /// A backup in its output form.
@@ -88,14 +90,16 @@ impl BackupArgs {
     pub(super) async fn run(mut self, global: &Global) -> Result<(), Failure> {
         match (self.command.take(), &self.file) {
             (None, Some(path)) => self.write(path, global).await,
-            (Some(command), None) if !self.full => match command {
+            (None, None) => upload(global).await,
+            (Some(command), None) if !self.full && !self.upload => match command {
                 BackupCommand::List(location) => list::run(&location, global).await,
                 BackupCommand::Verify(args) => Box::pin(args.run(global)).await,
                 BackupCommand::RestoreActors(args) => Box::pin(args.run(global)).await,
-                BackupCommand::Upload => upload(global).await,
             },
-            _ => Err(Failure::usage("FILE and --full cannot be combined with a subcommand")
-                .advice("if the file has the name of a subcommand, write ./ before it")),
+            _ => Err(Failure::usage(
+                "FILE, --full and --upload cannot be combined with a subcommand",
+            )
+            .advice("if the file has the name of a subcommand, write ./ before it")),
         }
     }
 

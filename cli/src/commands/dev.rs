@@ -99,6 +99,10 @@ impl DevArgs {
         let talk = global.reporter();
         let ephemeral = self.ephemeral;
         let has_tls = !loaded.config.listen.tls_cert.as_os_str().is_empty();
+        // A test that inherits a production node's environment must not take over that node's backup.
+        if ephemeral {
+            loaded.config.backup.url.clear();
+        }
         // The environment can select a database or a cluster that outlives this node.
         let has_test_clock = ephemeral
             && loaded.config.store.url.is_empty()

@@ -68,7 +68,7 @@ impl AutomaticBackup {
         let options = Options {
             archive: Archive::new(&bucket),
             local: LocalState::new(&config.node.data),
-            cluster: full.control.view().borrow().cluster_id.to_string(),
+            cluster: full.cluster.to_string(),
             cipher: Arc::new(encryption_keys(config)?),
             retention: settings.retention().map_err(|error| config_error(&error))?,
             spool_bytes: settings.spool_bytes().map_err(|error| config_error(&error))?,

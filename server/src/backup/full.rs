@@ -22,14 +22,16 @@ const ATTEMPTS_MAX: u32 = 50;
 
 #[derive(Clone, Debug)]
 pub(crate) struct FullBackups {
+    pub(super) cluster: Arc<str>,
     pub(super) control: Handle,
     pub(super) store: Arc<LiveStore>,
     permits: Arc<Semaphore>,
 }
 
 impl FullBackups {
-    pub(crate) fn new(control: Handle, store: &Arc<LiveStore>) -> Self {
+    pub(crate) fn new(cluster: &str, control: Handle, store: &Arc<LiveStore>) -> Self {
         Self {
+            cluster: cluster.into(),
             control,
             store: Arc::clone(store),
             permits: Arc::new(Semaphore::new(limits::BACKUPS_MAX)),

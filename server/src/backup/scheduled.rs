@@ -121,12 +121,12 @@ impl Scheduled {
     }
 
     async fn step(&self, is_requested: bool) -> Result<(), Error> {
-        let cluster = self.full.control.view().borrow().cluster_id.to_string();
-        let due_at = self.refresh(&cluster).await?;
+        let cluster = &*self.full.cluster;
+        let due_at = self.refresh(cluster).await?;
         if is_requested || self.full.control.is_leader() && due_at <= Millis::now() {
-            self.upload(&cluster).await?;
+            self.upload(cluster).await?;
             self.state.send_modify(|state| state.needs_expiry = true);
-            self.refresh(&cluster).await?;
+            self.refresh(cluster).await?;
         }
         if self.state.borrow().needs_expiry {
             let retention = i64::try_from(self.retention.as_millis()).unwrap_or(i64::MAX);

@@ -49,16 +49,16 @@ impl OpenedStore {
     /// Call it when the node is a member of its cluster, and before the data plane uses the store.
     pub(super) async fn start(
         &self,
+        cluster: &str,
         control: &ControlHandle,
         identity: Option<PeerIdentity>,
         alarm: &watch::Sender<Option<String>>,
         stop: &CancellationToken,
     ) -> Result<Arc<Storage>, Error> {
         let Self { config, live, pointer, .. } = self;
-        let cluster = control.view().borrow().cluster_id.to_string();
         // This process records no changes for a move that began without it, so that move must not switch.
         let store = live.current();
-        if let Some(running) = retry_while_unavailable(|| Move::running(&store, &cluster)).await?
+        if let Some(running) = retry_while_unavailable(|| Move::running(&store, cluster)).await?
             && retry_while_unavailable(|| running.settle(&store)).await?
         {
             store.check_restore_finished().await?;
@@ -68,11 +68,10 @@ impl OpenedStore {
             live.freeze();
         }
         let options = membership::shared_options(config);
-        let participant =
-            Participant::new(live, options, &cluster, control.node(), pointer.clone());
+        let participant = Participant::new(live, options, cluster, control.node(), pointer.clone());
         let signals =
             Signals { moved: participant.moved.clone(), stop: stop.clone(), alarm: alarm.clone() };
-        let full = FullBackups::new(control.clone(), live);
+        let full = FullBackups::new(cluster, control.clone(), live);
         let automatic = AutomaticBackup::start(config, &full, signals).await?;
         let mover = Arc::new(Mover::new(participant, control, identity.map(PeerDialer::new), stop));
         Ok(Arc::new(Storage { backups: Backups { full, automatic }, mover }))

@@ -102,7 +102,14 @@ impl Coordinator {
         let active = self.own.prepare(self.of.clone(), transfer, &self.url).await?;
         // The members are read afterwards. A node that joins later finds the move in the database, and settles it.
         self.of.begin(&active.source).await?;
-        self.control.committed_metadata().await.map_err(|error| Stop::Failed(error.message))?;
+        let started = Instant::now();
+        while let Err(error) = self.control.committed_metadata().await {
+            // An election should not end the move.
+            if started.elapsed() > STEP_TIMEOUT {
+                return failed(&error.message);
+            }
+            sleep(HEARTBEAT_INTERVAL).await;
+        }
         let view = self.control.view().borrow().clone();
         let members = view.nodes.iter().map(|node| {
             let dialer = self.dialer.as_ref().filter(|_| node.id != self.control.node());

@@ -7,7 +7,8 @@ use serde_json::Value;
 use super::{report, root, rust};
 
 /// Restricted libraries, each with the only crates that may depend on it.
-const QUARANTINED: [(&str, &[&str]); 16] = [
+const QUARANTINED: [(&str, &[&str]); 17] = [
+    ("object_store", &["callboard-backup"]),
     ("k8s-openapi", &["callboard-operator"]),
     ("kube", &["callboard-operator"]),
     ("async-nats", &["callboard-connect"]),
@@ -28,7 +29,8 @@ const QUARANTINED: [(&str, &[&str]); 16] = [
 
 /// The workspace crates that each crate may depend on, apart from dev-dependencies. Top-level and test crates are not
 /// restricted.
-const MAY_USE: [(&str, &[&str]); 19] = [
+const MAY_USE: [(&str, &[&str]); 20] = [
+    ("callboard-backup", &["callboard-types"]),
     ("callboard-operator", &["callboard-connect-api", "callboard-http", "callboard-sdk"]),
     ("callboard-proto", &[]),
     ("callboard-types", &[]),
