@@ -1,6 +1,7 @@
 // Keeps the bundle under its size limit by removing unused library code that a bundler cannot detect.
 
 const CONNECT = "@connectrpc/connect/dist/esm";
+const PROTOBUF = "@bufbuild/protobuf/dist/esm";
 const SVELTE = "svelte/src/internal";
 
 /** @type {[module: string, what: RegExp, instead: string][]} */
@@ -8,6 +9,8 @@ const CUTS = [
   // The transport uses only the binary format, and gRPC-Web has no client streaming.
   [`${CONNECT}/protocol/serialization.js`, /createJsonSerialization\(method\.\w+, jsonOptions\)/g, "undefined"],
   [`${CONNECT}/promise-client.js`, /return create(Client|BiDi)StreamingFn\(transport, method\)/g, "return null"],
+  // Every supported browser has BigInt.
+  [`${PROTOBUF}/proto-int64.js`, /const ok = typeof BigInt[^;]+;/g, "const ok = true;"],
   // The console uses no server-side rendering, custom elements or custom renderers.
   [`${SVELTE}/client/dom/hydration.js`, /export let (hydrating\w*) = false/g, "export const $1 = false"],
   [`${SVELTE}/client/dom/hydration.js`, /\thydrating\w* = value;/g, ""],

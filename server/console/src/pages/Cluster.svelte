@@ -2,10 +2,11 @@
   import { NodeState } from "../gen/callboard/control/v1/control_pb";
   import { isUnconfirmed, titleOf } from "../lib/alerts";
   import { api } from "../lib/api";
-  import { clock, count, counted, millis, NOTHING, word } from "../lib/format";
+  import { clock, count, counted, millis, moment, NOTHING, word } from "../lib/format";
   import { Operation, follow, getCatalog, Newest, Pages, poll } from "../lib/live.svelte";
   import { scoped } from "../lib/session.svelte";
   import Confirm from "../parts/Confirm.svelte";
+  import Facts from "../parts/Facts.svelte";
   import Outcome from "../parts/Outcome.svelte";
   import Pager from "../parts/Pager.svelte";
   import Panel from "../parts/Panel.svelte";
@@ -18,6 +19,7 @@
   // Poll as well as watch, because remaining lease times change without an event.
   const polled = poll(() => ({}), api.node.getHealth, 2_000);
   const status = $derived(polled.data?.status);
+  const backup = $derived(polled.data?.health?.backup);
   const unconfirmed = $derived(polled.data && isUnconfirmed(polled.data));
   const events = new Newest<{ at: number; text: string }>();
   const watched = follow(() => ({}), api.cluster.watchClusterStatus, (change) => {
@@ -73,6 +75,13 @@
   </Table>
 </Panel>
 {#if status}
+  <Panel title="Backup" note={backup?.continuous ? "Continuous" : "Scheduled"} empty={!backup && "No automatic backup. Set backup.url to turn it on."}>
+    {#if backup?.latestMs}
+      <Facts facts={{ Age: backup.ageMs ? millis(backup.ageMs) : "up to date", Latest: moment(backup.latestMs) }} />
+    {:else}
+      <p class="empty">This node knows of no finished backup.</p>
+    {/if}
+  </Panel>
   <Panel title="Shards" note="Shard ownership by type">
     {#snippet tools()}<Pager {pages} next={page.next} />{/snippet}
     <div class="maps">
