@@ -314,6 +314,39 @@ groups:
             Rotate the key as docs/security/encryption.md describes. `callboard config view` on a node shows
             store.encryption_keys_file.
 
+      # The backup rules are per cluster, so that a change of the leader does not restart their timers.
+      - alert: CallboardBackupFailing
+        expr: max by (job) (callboard_health_problems{reason="BACKUP_FAILING"}) > 0
+        for: 5m
+        labels: { severity: warning, look_at: store }
+        annotations:
+          summary: The backup of {{ $labels.job }} is failing
+          description: New changes do not reach backup.url. The backup resumes by itself when the cause is gone.
+          action: >-
+            `callboard cluster status` on the leader shows the error. Check the bucket, its free space and the credentials.
+
+      # The node decides when a backup is overdue, because that depends on the kind of backup and on its schedule.
+      - alert: CallboardBackupOverdue
+        expr: max by (job) (callboard_health_problems{reason="BACKUP_OVERDUE"}) > 0
+        for: 15m
+        labels: { severity: critical, look_at: store }
+        annotations:
+          summary: The backup of {{ $labels.job }} is overdue
+          description: A restore would lose more than the backup's settings intend.
+          action: >-
+            `callboard cluster status` on the leader shows the backup's age. If no upload fails, check the bandwidth to the
+            bucket.
+
+      - alert: CallboardStoreUrlOutdated
+        expr: max by (job, instance) (callboard_health_problems{reason="STORE_URL_OUTDATED"}) > 0
+        for: 1h
+        labels: { severity: warning, look_at: nodes }
+        annotations:
+          summary: The settings of node {{ $labels.instance }} name the old database
+          description: The store has moved. If the node loses its data directory, it no longer finds the new database.
+          action: >-
+            `callboard config view` on the node shows store.url. Set it to the new database, and restart the node.
+
   - name: callboard-connectors
     rules:
       # The range also finds a job whose last target has left service discovery.

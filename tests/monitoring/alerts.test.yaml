@@ -235,6 +235,41 @@ tests:
         exp_samples:
           - { labels: '{alertname="CallboardEncryptionKeyNeedsRotation", job="callboard", key="first"}', value: 1 }
 
+  - name: a backup keeps failing under a new leader, and another has only just failed
+    interval: 1m
+    input_series:
+      - { series: 'callboard_health_problems{job="callboard", instance="a", reason="BACKUP_FAILING"}', values: 1x7 0x2 }
+      - { series: 'callboard_health_problems{job="callboard", instance="b", reason="BACKUP_FAILING"}', values: 0x7 1x2 }
+      - { series: 'callboard_health_problems{job="callboard-2", instance="c", reason="BACKUP_FAILING"}', values: 0x7 1x2 }
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 10m
+        exp_samples:
+          - { labels: '{alertname="CallboardBackupFailing", job="callboard"}', value: 1 }
+
+  - name: a backup stays overdue, and another has caught up
+    interval: 1m
+    input_series:
+      - { series: 'callboard_health_problems{job="callboard", instance="a", reason="BACKUP_OVERDUE"}', values: 1x20 }
+      - { series: 'callboard_health_problems{job="callboard-2", instance="b", reason="BACKUP_OVERDUE"}', values: 1x17 0x2 }
+      - { series: 'callboard_health_problems{job="callboard-2", instance="b", reason="NO_FAULT_TOLERANCE"}', values: 1x20 }
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 20m
+        exp_samples:
+          - { labels: '{alertname="CallboardBackupOverdue", job="callboard"}', value: 1 }
+
+  - name: after a move, one node has not got the new store.url
+    interval: 1m
+    input_series:
+      - { series: 'callboard_health_problems{job="callboard", instance="a", reason="STORE_URL_OUTDATED"}', values: 1x70 }
+      - { series: 'callboard_health_problems{job="callboard", instance="b", reason="STORE_URL_OUTDATED"}', values: 1x30 0x39 }
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 70m
+        exp_samples:
+          - { labels: '{alertname="CallboardStoreUrlOutdated", job="callboard", instance="a"}', value: 1 }
+
   - name: one projection is stuck, and another one keeps up
     interval: 1m
     input_series:

@@ -53,9 +53,11 @@ export interface Node {
   stop(): Promise<void>;
 }
 
-export async function startNode(settings: Environment = {}): Promise<Node> {
+/** Without a `data` directory, the node is ephemeral, and takes no backups. */
+export async function startNode(settings: Environment = {}, data?: string): Promise<Node> {
+  const storage = data ? ["--data", data] : ["--ephemeral"];
   // The node exits when `cat` does, and `cat` exits when this process closes its stdin.
-  const words = "-q -o jsonl dev --ephemeral --port 0 --admin-port 0 -- cat".split(" ");
+  const words = [..."-q -o jsonl dev --port 0 --admin-port 0".split(" "), ...storage, "--", "cat"];
   const node = spawn("callboard", words, { env: { ...inherited, ...settings }, stdio: ["pipe", "pipe", "inherit"] });
   const exit = once(node, "exit");
   const first = await createInterface(node.stdout)[Symbol.asyncIterator]().next();

@@ -1,7 +1,8 @@
 // Prometheus scrapes a node under light load. Checks that the dashboard shows the calls and that faults raise alerts.
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
-import { readdirSync, readFileSync } from "node:fs";
+import { mkdtempSync, readdirSync, readFileSync, renameSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, test } from "node:test";
 
@@ -26,7 +27,9 @@ const ELSEWHERE = new Set([
   "callboard_workflow_runs_total",
 ]);
 
-const node = await startNode();
+const folder = mkdtempSync(join(tmpdir(), "callboard-monitoring-"));
+const mount = join(folder, "mount");
+const node = await startNode({ CALLBOARD__BACKUP__URL: join(mount, "backup") }, join(folder, "data"));
 const counters = await host(node, [Counter]);
 const connector = await startConnector(node);
 const prometheus = await startPrometheus(node.adminAddress, connector.adminAddress);
@@ -35,6 +38,7 @@ after(async () => {
   await connector.stop();
   await counters.stop({ permanent: true });
   await node.stop();
+  rmSync(folder, { recursive: true });
 });
 
 const callboard = (words: readonly string[]): Promise<string> =>
@@ -87,8 +91,8 @@ test("every metric in the dashboard or a rule is scraped, or is defined in the s
   assert.deepEqual([...ELSEWHERE].filter((name) => !source.includes(`"${name.replace(/_bucket$/, "")}"`)), []);
 });
 
-test("promtool finds nothing wrong with the metrics of turns, types, lease and store", async () => {
-  const ours = /callboard_(turn_|type_|lease_held|store_up|store_size|control_replication|otlp_)/;
+test("promtool finds nothing wrong with the metrics of turns, types, lease, store and backup", async () => {
+  const ours = /callboard_(backup_|turn_|type_|lease_held|store_up|store_size|control_replication|otlp_)/;
   const input = await eventually(async () => {
     const text = await node.metrics();
     assert.match(text, /^callboard_turn_failures_total{/m);
@@ -166,6 +170,19 @@ test("an action that hangs raises an alert whose advice names the actor, and so 
     assert.doesNotMatch(await followAdvice("CallboardTypeWithoutHost", { type: "Gate" }), /Gate/);
     assert.deepEqual(await raised("CallboardTypeWithoutHost", { type: "Counter" }), []);
   });
+});
+
+test("a backup that cannot be written raises an alert, which ends when the backup resumes", async () => {
+  assert.deepEqual(await raised("CallboardBackupFailing", {}), []);
+  // A file in place of the directory stops the uploads even for root.
+  renameSync(mount, `${mount}.away`);
+  writeFileSync(mount, "");
+  await someCalls();
+  assert.match(await followAdvice("CallboardBackupFailing", { job: "callboard" }), /Not a directory/);
+  await eventually(async () => assert.notDeepEqual(await prometheus.query("callboard_backup_age_seconds > 3"), []));
+  symlinkSync(`${mount}.away`, `${mount}.link`);
+  renameSync(`${mount}.link`, mount);
+  await eventually(async () => assert.deepEqual(await raised("CallboardBackupFailing", {}), []));
 });
 
 test("a lost broker raises an alert whose advice shows the error, and so does the end of the last connector process", async () => {
