@@ -45,6 +45,9 @@ spec:
     - jsonPath: .status.leader
       name: Leader
       type: string
+    - jsonPath: .status.conditions[?(@.type=="BackedUp")].reason
+      name: Backup
+      type: string
     - jsonPath: .status.image
       name: Image
       type: string
@@ -63,6 +66,46 @@ spec:
           spec:
             default: {}
             properties:
+              backup:
+                description: "The automatic backup: continuous on SQLite, and scheduled with a database."
+                nullable: true
+                properties:
+                  credentialsSecretRef:
+                    description: >-
+                      A Secret whose keys that start with `AWS_`, `GOOGLE_` or `AZURE_` become
+                      environment variables of the nodes.
+                    nullable: true
+                    type: string
+                  retention:
+                    description: "How long old data is kept. Default: 30d."
+                    maxLength: 32
+                    nullable: true
+                    type: string
+                    x-kubernetes-validations:
+                    - message: must be a duration such as 30d, 12h, 90min or 6months
+                      rule: self.matches('^([1-9][0-9]{0,3}(min|h|d|months))+$')
+                  schedule:
+                    description: "With a database, a cron expression in UTC for the full backups. Default: `0 0 * * *`."
+                    nullable: true
+                    type: string
+                  url:
+                    description: "`s3://BUCKET/PREFIX`, `gs://BUCKET/PREFIX`, `az://CONTAINER/PREFIX`, or a directory that `podTemplate` mounts. Each ActorSystem needs its own."
+                    maxLength: 2048
+                    type: string
+                    x-kubernetes-validations:
+                    - message: must start with s3://, gs://, az:// or /, and contain no credentials or spaces
+                      rule: self.matches('^((s3|gs|az)://|/)[^@[:space:]]+$')
+                    - message: >-
+                        this directory would be lost with the node; use a bucket, or mount another
+                        volume
+                      rule: "!self.matches('^/(data|tmp)(/|$)')"
+                  waitForUpload:
+                    description: "On SQLite, whether a reply waits until its commit is uploaded. Default: false."
+                    nullable: true
+                    type: boolean
+                required:
+                - url
+                type: object
               cluster:
                 description: Spawn's settings for its Erlang cluster. Ignored.
                 nullable: true
@@ -142,6 +185,35 @@ spec:
                 nullable: true
                 type: object
                 x-kubernetes-preserve-unknown-fields: true
+              restoreFrom:
+                description: >-
+                  A backup from which a new cluster starts. It has no effect once the cluster
+                  exists, or if `backup.url` has a backup.
+                nullable: true
+                properties:
+                  at:
+                    description: "The time to restore, such as `2027-01-31T09:30:00Z`. Default: the latest."
+                    format: date-time
+                    nullable: true
+                    type: string
+                  credentialsSecretRef:
+                    description: "A Secret like that of `backup`. Default: the credentials of `backup`."
+                    nullable: true
+                    type: string
+                  url:
+                    description: The location of the backup, in the form of `backup.url`. It is only read.
+                    maxLength: 2048
+                    type: string
+                    x-kubernetes-validations:
+                    - message: must start with s3://, gs://, az:// or /, and contain no credentials or spaces
+                      rule: self.matches('^((s3|gs|az)://|/)[^@[:space:]]+$')
+                    - message: >-
+                        this directory would be lost with the node; use a bucket, or mount another
+                        volume
+                      rule: "!self.matches('^/(data|tmp)(/|$)')"
+                required:
+                - url
+                type: object
               service:
                 description: >-
                   A Service that is merged into the Service for clients, for example to set
@@ -149,6 +221,12 @@ spec:
                 nullable: true
                 type: object
                 x-kubernetes-preserve-unknown-fields: true
+              serviceAccountName:
+                description: >-
+                  The ServiceAccount of the nodes, for example one whose workload identity may
+                  use the backup's bucket.
+                nullable: true
+                type: string
               settings:
                 description: "Settings of the nodes, such as `log.format: json`."
                 nullable: true
@@ -157,7 +235,7 @@ spec:
               statestore:
                 description: >-
                   The shared database. Without one, a single node stores its actors in SQLite on
-                  its volume.
+                  its volume. If you add a database later, the operator moves the data there.
                 nullable: true
                 properties:
                   credentialsSecretRef:
@@ -166,6 +244,10 @@ spec:
                       `password`.
                     nullable: true
                     type: string
+                  holdMove:
+                    description: "During a move from SQLite, keeps the copy up to date without switching to it. Default: false."
+                    nullable: true
+                    type: boolean
                   pool:
                     description: Spawn's connection pool. Ignored.
                     nullable: true
@@ -223,9 +305,9 @@ spec:
             - message: several nodes need a shared database; set statestore
               rule: self.?replicas.orValue(1) <= 1 || has(self.statestore)
             - message: >-
-                statestore cannot be added or removed; create another ActorSystem and move the
-                data to it
-              rule: has(self.statestore) == has(oldSelf.statestore)
+                the node would restore the newest state of backup.url instead of
+                restoreFrom.at; choose a new backup.url
+              rule: "!self.?restoreFrom.?at.hasValue() || !has(self.backup) || self.backup.url != self.restoreFrom.url"
           status:
             default:
               observedGeneration: -1
@@ -244,7 +326,7 @@ spec:
               conditions:
                 description: >-
                   The conditions Ready, Progressing, FieldsSupported and, for resources with
-                  Pods, Available.
+                  Pods, Available. An ActorSystem with a backup also has BackedUp.
                 items:
                   properties:
                     lastTransitionTime:
@@ -290,6 +372,61 @@ spec:
                 minimum: 0.0
                 nullable: true
                 type: integer
+              move:
+                description: The move from SQLite to the database, until it has finished.
+                nullable: true
+                properties:
+                  failure:
+                    description: Why the last attempt failed.
+                    nullable: true
+                    type: string
+                  failures:
+                    description: The number of failed attempts.
+                    minimum: 0.0
+                    nullable: true
+                    type: integer
+                  id:
+                    description: The node's id of the current attempt.
+                    nullable: true
+                    type: string
+                  phase:
+                    description: The current step. Before Switching, removing `statestore` abandons the move.
+                    enum:
+                    - Preparing
+                    - Copying
+                    - Verifying
+                    - Holding
+                    - Switching
+                    - Restarting
+                    - Failed
+                    type: string
+                  retryAt:
+                    description: When the next attempt starts, in Unix seconds.
+                    minimum: 0.0
+                    nullable: true
+                    type: integer
+                  rowsCopied:
+                    description: The number of rows that are copied.
+                    minimum: 0.0
+                    nullable: true
+                    type: integer
+                  rowsTotal:
+                    description: The number of rows when the attempt began.
+                    minimum: 0.0
+                    nullable: true
+                    type: integer
+                  rowsVerified:
+                    description: The number of rows that were compared in both stores.
+                    minimum: 0.0
+                    nullable: true
+                    type: integer
+                  targetHash:
+                    description: A hash of the database's URL. If the URL changes, the move starts again.
+                    type: string
+                required:
+                - phase
+                - targetHash
+                type: object
               observedGeneration:
                 description: The generation of the spec that this status describes.
                 nullable: true
@@ -330,6 +467,14 @@ spec:
                   all nodes run with.
                 nullable: true
                 type: object
+              store:
+                description: The store that holds the data.
+                enum:
+                - SQLite
+                - Database
+                - null
+                nullable: true
+                type: string
             type: object
         required:
         - spec
@@ -338,6 +483,12 @@ spec:
         x-kubernetes-validations:
         - message: the name must start with a letter, and have no dots and at most 48 characters
           rule: self.metadata.name.matches('^[a-z][-a-z0-9]{0,47}$')
+        - message: >-
+            statestore cannot be removed, because the data is in the database; restore a
+            backup into a new ActorSystem
+          rule: >-
+            has(self.spec.statestore) || !has(oldSelf.spec.statestore) ||
+            !oldSelf.?status.?clusterId.hasValue() || oldSelf.status.?store.orValue('') == 'SQLite'
     served: true
     storage: true
     subresources:
@@ -800,7 +951,7 @@ spec:
               conditions:
                 description: >-
                   The conditions Ready, Progressing, FieldsSupported and, for resources with
-                  Pods, Available.
+                  Pods, Available. An ActorSystem with a backup also has BackedUp.
                 items:
                   properties:
                     lastTransitionTime:
@@ -1078,7 +1229,7 @@ spec:
               conditions:
                 description: >-
                   The conditions Ready, Progressing, FieldsSupported and, for resources with
-                  Pods, Available.
+                  Pods, Available. An ActorSystem with a backup also has BackedUp.
                 items:
                   properties:
                     lastTransitionTime:

@@ -23,8 +23,10 @@ import() {
 
 # The tags stand for three releases.
 image_callboard() {
-  for program in callboard{,-connect,-operator}; do
-    strip -o "$tree/usr/local/bin/$program" "${CARGO_TARGET_DIR:-$root/target}/debug/$program"
+  local built=${CARGO_TARGET_DIR:-$root/target}/debug
+  strip -o "$tree/usr/local/bin/callboard" "${CALLBOARD:-$built/callboard}"
+  for program in callboard-{connect,operator}; do
+    strip -o "$tree/usr/local/bin/$program" "$built/$program"
   done
   cp /bin/{mv,rm,sh,sleep,tar,test} "$tree/usr/local/bin/"
   install -D {,"$tree"}/etc/ssl/certs/ca-certificates.crt

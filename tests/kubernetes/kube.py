@@ -179,11 +179,11 @@ class Namespace:
     def cli(self, *arguments, pod="shop-0"):
         return self.kubectl("exec", pod, "--", "callboard", *arguments)
 
-    def follow_manual(self, *headings: str, name: str = "shop") -> None:
-        """Runs the commands under these headings of the page about nodes."""
-        page = (ROOT / "docs/kubernetes/nodes.md").read_text()
+    def follow_manual(self, *headings: str, name: str = "shop", page: str = "nodes") -> None:
+        """Runs the commands under these headings of a page in docs/kubernetes."""
+        text = (ROOT / f"docs/kubernetes/{page}.md").read_text()
         for heading in headings:
-            commands = page.split(f"# {heading}\n")[1].split("```sh")[1].split("```")[0]
+            commands = text.split(f"# {heading}\n")[1].split("```sh")[1].split("```")[0]
             commands = commands.replace("shop", name).replace(
                 "kubectl ", f"kubectl -n {self.name} "
             )

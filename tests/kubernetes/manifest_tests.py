@@ -123,7 +123,7 @@ def test_mistakes_are_rejected_by_kubectl(ns):
         (system("x", replicas=2, statestore={}), "two nodes cannot tolerate"),
         (system("x.y"), "no dots"),
         (system("x", storage={"size": "10GB"}), "such as 500Mi"),
-        (system("shop"), "cannot be added or removed"),
+        (system("shop"), "cannot be removed"),
         (host(autoscaler={"min": 3, "max": 2}), "min must not be above max"),
         (host(autoscaler={"min": 0, "averageCpuUtilizationPercentage": 50}), "cannot be combined"),
         (host(autoscaler={"scaleDownAfter": "soon"}), "such as 30s"),

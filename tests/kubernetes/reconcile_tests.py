@@ -16,7 +16,19 @@ from cryptography.hazmat.primitives.hashes import SHA256
 from cryptography.hazmat.primitives.serialization import Encoding, load_pem_private_key
 
 from control_plane import ADDRESS, ControlPlane
-from kube import FOLDER, Namespace, audit_log, eventually, host, idle, resource, run, secret, system
+from kube import (
+    FOLDER,
+    CommandError,
+    Namespace,
+    audit_log,
+    eventually,
+    host,
+    idle,
+    resource,
+    run,
+    secret,
+    system,
+)
 from processes import CALLBOARD, request
 
 SHOP, CART = "actorsystem/shop", "actorhost/cart"
@@ -133,6 +145,20 @@ def test_a_spec_that_cannot_be_read_affects_no_other_resource(ns):
     ns.ready(CART)
     ns.kubectl("delete", "actorhost/web")
     eventually(lambda: not objects(ns, "actor-host=web"))
+
+
+def test_mistakes_in_a_backup_are_rejected_by_kubectl(ns):
+    bucket = {"url": "s3://backups/shop"}
+    for spec, message in [
+        ({"backup": {"url": "backups/shop"}}, "must start with s3://"),
+        ({"backup": {"url": "s3://key:secret@backups/shop"}}, "no credentials"),
+        ({"backup": {"url": "/data/backup"}}, "would be lost with the node"),
+        ({"backup": bucket | {"retention": "6m"}}, "must be a duration"),
+        ({"restoreFrom": bucket | {"at": "yesterday"}}, "date-time"),
+        ({"backup": bucket, "restoreFrom": bucket | {"at": "2027-01-31T09:30:00Z"}}, "new backup"),
+    ]:
+        with pytest.raises(CommandError, match=message):
+            ns.apply(system("mistake", **spec))
 
 
 def test_a_schedule_follows_its_activator(ns):

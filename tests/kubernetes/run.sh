@@ -6,6 +6,8 @@ cd "$(dirname "$0")"
 source ../scripts/report.sh
 
 venv=$(../scripts/tools.sh venv kubernetes ../../sdks/python requirements.txt)
+# Nothing can be installed from inside the cluster's network.
+[[ $# -gt 0 && $* != *backup_tests* ]] || ../scripts/tools.sh seaweedfs >/dev/null
 # The kubelet creates sockets in this directory, so its path must be short.
 folder=$(mktemp -d -t callboard-k8s-XXXXXX)
 trap './cluster.sh "$folder" down && rm -rf "$folder"' EXIT

@@ -118,6 +118,8 @@ pub(crate) struct Summary {
     nodes: BTreeSet<(u64, bool, bool)>,
     /// The reasons in the health report, and whether each stops calls.
     problems: BTreeSet<(String, bool)>,
+    /// Whether a backup can be restored, and the time of the newest one unless it is continuous.
+    backup: Option<(bool, Option<i64>)>,
     /// The operator's API keys that are old enough to be revoked.
     pub(crate) keys: BTreeSet<String>,
 }
@@ -130,6 +132,32 @@ struct Link {
     /// The key to try first.
     preferred: Arc<AtomicUsize>,
     client: Option<Client>,
+    /// The URL of the leader and a client for it, if `client` leads to another node.
+    leader: Option<(String, Client)>,
+}
+
+impl Link {
+    fn connect(&self, url: &str) -> callboard::Result<Client> {
+        // Switching the key must keep the connection, because a new one may lead to a node with the other key.
+        let tokens = self.tokens.clone();
+        let preferred = Arc::clone(&self.preferred);
+        let token = move || tokens[preferred.load(Ordering::Relaxed) % tokens.len()].clone();
+        let connection = Connection::new(url).ca_pem(&self.ca).token_provider(token);
+        Client::new(ClientOptions {
+            connection,
+            transport: Transport::Unary,
+            timeout: REQUEST_TIMEOUT,
+        })
+    }
+
+    fn leader_client(&mut self, url: String) -> callboard::Result<Client> {
+        let client = match self.leader.take() {
+            Some((known, client)) if known == url => client,
+            _ => self.connect(&url)?,
+        };
+        self.leader = Some((url, client.clone()));
+        Ok(client)
+    }
 }
 
 impl Cluster {
@@ -172,15 +200,43 @@ impl Cluster {
         }
     }
 
+    /// Returns the health report of the leader, which is the node that takes the backups.
+    pub(crate) async fn leader_health(&self) -> Result<HealthReport> {
+        let send = |channel, request| async move {
+            NodeServiceClient::new(channel).get_health(request).await
+        };
+        let answer = self.rpc(GetHealthRequest {}, send).await?;
+        let status = answer.status.unwrap_or_default();
+        if status.node_id == status.leader_id {
+            return Ok(answer.health.unwrap_or_default());
+        }
+        let leader = status.nodes.iter().find(|it| it.node_id == status.leader_id);
+        let leader =
+            leader.ok_or_else(|| Problem::new("NodesUnreachable", "the cluster has no leader"))?;
+        let client = self.link.lock().leader_client(format!("https://{}", leader.address))?;
+        let answer = Box::pin(client.rpc(GetHealthRequest {}, &send)).await;
+        if answer.is_err() {
+            self.link.lock().leader = None;
+        }
+        Ok(answer?.health.unwrap_or_default())
+    }
+
     pub(crate) async fn summarize(&self) -> Result<Summary> {
         self.demand().await?;
         let status = self.status().await?;
-        let problems = self.health().await?.unwrap_or_default().problems;
+        let HealthReport { mut problems, mut backup, .. } =
+            self.health().await?.unwrap_or_default();
+        if backup.is_some() && status.node_id != status.leader_id {
+            let report = self.leader_health().await.unwrap_or_default();
+            problems.extend(report.problems);
+            backup = report.backup;
+        }
         Ok(Summary {
             cluster_id: status.cluster_id,
             leader: (status.leader_answered && status.lease_held).then_some(status.leader_id),
             nodes: status.nodes.iter().map(|it| (it.node_id, it.voter, is_up(it))).collect(),
             problems: problems.into_iter().map(|it| (it.reason, it.blocking)).collect(),
+            backup: backup.map(|it| (it.latest_ms > 0, (!it.continuous).then_some(it.latest_ms))),
             keys: keys::settled(self).await?,
         })
     }
@@ -231,14 +287,8 @@ impl Cluster {
         if let Some(client) = &link.client {
             return Ok((client.clone(), index));
         }
-        // Switching the key must keep the connection, because a new one may lead to a node with the other key.
-        let tokens = link.tokens.clone();
-        let preferred = Arc::clone(&link.preferred);
-        let token = move || tokens[preferred.load(Ordering::Relaxed) % tokens.len()].clone();
-        let connection = Connection::new(&self.url).ca_pem(&link.ca).token_provider(token);
-        let options =
-            ClientOptions { connection, transport: Transport::Unary, timeout: REQUEST_TIMEOUT };
-        Ok((link.client.insert(Client::new(options)?).clone(), index))
+        let client = link.connect(&self.url)?;
+        Ok((link.client.insert(client).clone(), index))
     }
 }
 

@@ -196,6 +196,13 @@ pub(crate) struct Pass<'a, S: Spec> {
     pub(crate) due_in: Option<Duration>,
 }
 
+impl<S: Spec> Pass<'_, S> {
+    /// Adds a deadline, unless there is an earlier one.
+    pub(crate) fn wake_within(&mut self, delay: Duration) {
+        self.due_in = Some(self.due_in.map_or(delay, |it| it.min(delay)));
+    }
+}
+
 pub(crate) trait Reconciler: Send + Sync + 'static {
     /// The longest time between two reconciliations. This covers what no watch reports, such as a certificate's age.
     const RESYNC: Duration = Duration::from_mins(10);

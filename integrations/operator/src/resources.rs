@@ -172,6 +172,7 @@ fn add_common_parts(version: &mut CustomResourceDefinitionVersion) {
         } else if name == "spec" && schema.title.as_deref() == Some("ActorSystem") {
             // With this default, a resource that needs no settings needs no `spec`.
             part.default = Some(JSON(json!({})));
+            schema.x_kubernetes_validations.get_or_insert_default().push(system::statestore_rule());
         }
     }
 }

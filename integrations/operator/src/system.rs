@@ -1,5 +1,6 @@
 //! Reconciles an ActorSystem.
 
+mod backup;
 mod certificates;
 mod connectors;
 mod database;
@@ -7,15 +8,17 @@ mod diagnosis;
 mod identity;
 mod machine;
 mod machine_identity;
+mod machine_move;
 mod nodes;
 mod objects;
 mod secrets;
+mod store;
+mod store_move;
 mod volumes;
 
 use std::{collections::BTreeSet, time::Duration};
 
 use callboard::proto::control::v1::Role;
-use k8s_openapi::api::core::v1::ConfigMap;
 use kube::ResourceExt;
 
 use self::{database::Database, machine::MAINTENANCE, nodes::Nodes, objects::Layout};
@@ -27,7 +30,7 @@ use crate::{
     kubernetes::{pod::Pod, secret::Retention},
     names::{KEY_ANNOTATION, Owner},
     problem::{Problem, Result},
-    resources::system::SystemSpec,
+    resources::system::{Store, SystemSpec},
     template::Image,
 };
 
@@ -50,15 +53,18 @@ impl Reconciler for Systems {
         report_pods(&pods, pass);
         pass.status.address = Some(addresses.url());
         pass.findings.ignored = ignored_fields(spec);
+        pass.findings.backup = spec.backup.as_ref().map(|_| backup::unknown());
 
         let database = Database::new(spec.statestore.as_ref())?;
-        let is_formed = pass.status.cluster_id.is_some();
+        let wanted_store = if database.is_some() { Store::Database } else { Store::Sqlite };
+        pass.status.store = Box::pin(store::locate(pass, wanted_store)).await?;
         let sources = secrets::Sources {
             spec,
             database: database.as_ref(),
             addresses: &addresses,
             pods: &pods,
-            is_formed,
+            is_formed: pass.status.cluster_id.is_some(),
+            store: pass.status.store,
         };
         // If a source is missing, the nodes are still managed with the last good copy.
         let secrets = cx.secrets(owner);
@@ -70,14 +76,17 @@ impl Reconciler for Systems {
         }
 
         let has_database = secret.get("storeUrl").is_some();
-        let replicas = spec.replicas.unwrap_or(if has_database { 3 } else { 1 });
-        if replicas > 1 && !has_database {
+        let can_grow = has_database || database.is_some();
+        let wanted = spec.replicas.unwrap_or(if can_grow { 3 } else { 1 });
+        if wanted > 1 && !can_grow {
             secrets_result?;
             return Err(Problem::invalid(
                 "several nodes need a shared database; change statestore.type or replicas",
             ));
         }
         let image = image(spec, pass).await?;
+        let is_single = Box::pin(store::needs_single_node(spec, pass, has_database)).await?;
+        let replicas = if is_single { wanted.min(1) } else { wanted };
         let identity = identity::observe(cx, pass.object, &pass.status, has_database);
         // Maintenance may change the volumes, so their cluster is examined again afterwards.
         let is_in_maintenance = spec.maintenance == Some(true);
@@ -102,6 +111,9 @@ impl Reconciler for Systems {
         if is_updated && secrets_result.is_ok() {
             let mut versions = secrets.versions();
             versions.remove(&secret.name);
+            if let Some(unused) = database.filter(|_| !has_database) {
+                versions.remove(unused.secret.trim());
+            }
             pass.status.secret_versions = Some(versions);
         }
         let refused = pass.status.refused_cluster.as_ref();
@@ -109,30 +121,55 @@ impl Reconciler for Systems {
             pass.findings.is_available = Some(false);
             return Err(problem);
         }
-        let runs_image = nodes_result.is_ok() && replicas > 0;
-        if pass.status.cluster_id.is_some() && (runs_image || pass.status.image.is_none()) {
-            pass.status.image = Some(image.clone());
+        let result = finish(&nodes, secrets_result, nodes_result, pass);
+        Box::pin(result).await?;
+        if replicas < wanted {
+            return Err(Problem::progress(
+                "Scaling",
+                "the first node is ready for the others to join",
+            ));
         }
-        // Pods stay ready for a few seconds after the cluster has lost its majority.
-        let half_of_members = pass.status.members.map(|it| usize::from(it / 2));
-        if pass.status.leader.is_none() && pass.status.ready_replicas <= half_of_members {
-            pass.findings.is_available = Some(false);
-        }
-        let mut results = vec![
-            identity.conflict().map_or(Ok(()), Err),
-            secrets_result,
-            volumes::check_pending(cx, &layout, &pods).await,
-            nodes_result,
-            volumes::expand(cx, &layout, &pods).await,
-            volumes::allow_eviction(cx, owner, &pods).await,
-        ];
-        if let (Some(_), Some(image)) = (&pass.status.leader, &pass.status.image) {
-            let image = Image::new(pass.object, image);
-            let work = reconcile_dependents(cx, owner, &cluster, spec, &image, &mut pass.due_in);
-            results.push(Box::pin(work).await);
-        }
-        results.into_iter().collect()
+        Ok(())
     }
+}
+
+/// Manages everything that depends on the state of the nodes, and returns the most important problem.
+async fn finish(
+    nodes: &Nodes<'_>,
+    secrets_result: Result<()>,
+    nodes_result: Result<()>,
+    pass: &mut Pass<'_, SystemSpec>,
+) -> Result<()> {
+    let Nodes { cx, cluster, layout, identity, pods } = *nodes;
+    let Layout { owner, spec, image, secret, replicas, .. } = *layout;
+    let runs_image = nodes_result.is_ok() && replicas > 0;
+    if pass.status.cluster_id.is_some() && (runs_image || pass.status.image.is_none()) {
+        pass.status.image = Some(image.to_owned());
+    }
+    // Pods stay ready for a few seconds after the cluster has lost its majority.
+    let half_of_members = pass.status.members.map(|it| usize::from(it / 2));
+    if pass.status.leader.is_none() && pass.status.ready_replicas <= half_of_members {
+        pass.findings.is_available = Some(false);
+    }
+    let may_move = runs_image && secrets_result.is_ok();
+    let mut results = vec![
+        identity.conflict().map_or(Ok(()), Err),
+        secrets_result,
+        volumes::check_pending(cx, layout, pods).await,
+        nodes_result,
+        volumes::expand(cx, layout, pods).await,
+        volumes::allow_eviction(cx, owner, pods).await,
+    ];
+    if let (Some(_), Some(image)) = (&pass.status.leader, &pass.status.image) {
+        let image = Image::new(pass.object, image);
+        let work = reconcile_dependents(cx, owner, cluster, spec, &image, &mut pass.due_in);
+        results.push(Box::pin(work).await);
+    }
+    Box::pin(backup::report(spec, cluster, secret, pods, pass)).await;
+    if may_move {
+        results.push(Box::pin(store_move::reconcile(spec, cluster, secret, pass)).await);
+    }
+    results.into_iter().collect()
 }
 
 /// Manages the objects that need a working cluster.
@@ -165,17 +202,11 @@ async fn reconcile_dependents(
 /// Returns the image that the nodes should run.
 async fn image(spec: &SystemSpec, pass: &mut Pass<'_, SystemSpec>) -> Result<String> {
     if pass.status.image.is_none() {
-        pass.status.image = recorded_image(pass.cx, pass.owner).await?;
+        // Applying a deleted ActorSystem again must not upgrade the data on its volumes.
+        pass.status.image = store::recorded(pass, "image").await?;
     }
     let image = spec.image.as_ref().or(pass.status.image.as_ref());
     Ok(image.unwrap_or(&pass.cx.options.image).trim().to_owned())
-}
-
-/// Returns the image of an earlier ActorSystem of this name. Applying it again must not upgrade the data on its volumes.
-async fn recorded_image(cx: &Context, owner: &Owner) -> Result<Option<String>> {
-    let record =
-        cx.kubernetes.api::<ConfigMap>(&owner.namespace).get_opt(&owner.child("nodes")).await?;
-    Ok(record.and_then(|it| it.data?.remove("image")))
 }
 
 fn report_pods(pods: &[Pod], pass: &mut Pass<'_, SystemSpec>) {

@@ -10,13 +10,15 @@ use crate::{
 
 /// Kubernetes rejects an event with more than 1 kB of text.
 const MESSAGE_BYTES_MAX: usize = 1_000;
+const BACKED_UP: &str = "BackedUp";
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Conditions {
     /// The generation of the spec that this status describes.
     pub(crate) observed_generation: Option<i64>,
-    /// The conditions Ready, Progressing, FieldsSupported and, for resources with Pods, Available.
+    /// The conditions Ready, Progressing, FieldsSupported and, for resources with Pods, Available. An ActorSystem with a
+    /// backup also has BackedUp.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["type"]))]
     pub(crate) conditions: Vec<Condition>,
@@ -40,9 +42,24 @@ pub(crate) struct Findings {
     pub(crate) is_available: Option<bool>,
     /// Fields of Spawn that are set and have no effect.
     pub(crate) ignored: Vec<String>,
+    /// `None` for a resource without a backup.
+    pub(crate) backup: Option<BackupState>,
+}
+
+/// The content of the condition BackedUp.
+#[derive(Debug)]
+pub(crate) struct BackupState {
+    /// `None` if that is not known.
+    pub(crate) works: Option<bool>,
+    pub(crate) reason: &'static str,
+    pub(crate) message: String,
 }
 
 impl Conditions {
+    pub(crate) fn backup(&self) -> Option<&Condition> {
+        self.conditions.iter().find(|condition| condition.r#type == BACKED_UP)
+    }
+
     pub(crate) fn ready(&self) -> Option<&Condition> {
         self.conditions.iter().find(|condition| condition.r#type == "Ready")
     }
@@ -63,6 +80,10 @@ impl Conditions {
             Some(false) => self.set("Available", false, ("NotServing", ""), now),
             None => self.conditions.retain(|it| it.r#type != "Available"),
         }
+        match &findings.backup {
+            Some(state) => self.set(BACKED_UP, state.works, (state.reason, &state.message), now),
+            None => self.conditions.retain(|it| it.r#type != BACKED_UP),
+        }
         let ignored = format!("these fields have no effect: {}", findings.ignored.join(", "));
         match cause.0 {
             UNSUPPORTED_FIELD => self.set("FieldsSupported", false, cause, now),
@@ -79,13 +100,24 @@ impl Conditions {
         for name in ["Ready", "Progressing"] {
             self.set(name, false, (problem.reason, &problem.message), now);
         }
-        self.conditions.retain(|it| it.r#type != "Available");
+        self.conditions.retain(|it| it.r#type != "Available" && it.r#type != BACKED_UP);
     }
 
-    fn set(&mut self, name: &str, is_true: bool, (reason, message): (&str, &str), now: Time) {
+    fn set(
+        &mut self,
+        name: &str,
+        is_true: impl Into<Option<bool>>,
+        (reason, message): (&str, &str),
+        now: Time,
+    ) {
+        let status = match is_true.into() {
+            Some(true) => "True",
+            Some(false) => "False",
+            None => "Unknown",
+        };
         let mut new = Condition {
             r#type: name.to_owned(),
-            status: if is_true { "True" } else { "False" }.to_owned(),
+            status: status.to_owned(),
             reason: reason.to_owned(),
             message: shorten(message).to_owned(),
             observed_generation: self.observed_generation.unwrap_or_default(),
@@ -114,7 +146,9 @@ mod tests {
     #[test]
     fn an_abandoned_reconciliation_leaves_nothing_ready_or_available() {
         let mut conditions = Conditions::default();
-        let serving = Findings { is_available: Some(true), ignored: Vec::new() };
+        let backup =
+            Some(BackupState { works: Some(true), reason: "Continuous", message: String::new() });
+        let serving = Findings { is_available: Some(true), ignored: Vec::new(), backup };
         conditions.update(1, None, &serving, Time::ZERO);
         conditions.abandon(1, &Problem::new("Timeout", "timed out"), Time::ZERO);
         let holding = conditions.conditions.iter().filter(|it| it.status == "True");

@@ -3,8 +3,9 @@
 
 use std::collections::BTreeMap;
 
+use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::ValidationRule;
 use kube::CustomResource;
-use schemars::JsonSchema;
+use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Serialize};
 
 use super::{Custom, Object, Spec, conditions::Conditions};
@@ -17,6 +18,11 @@ pub(crate) type System = Custom<SystemSpec>;
 #[kube(scale(spec_replicas_path = ".spec.replicas", status_replicas_path = ".status.replicas"))]
 #[kube(printcolumn(name = "Nodes", type_ = "integer", json_path = ".status.readyReplicas"))]
 #[kube(printcolumn(name = "Leader", type_ = "string", json_path = ".status.leader"))]
+#[kube(printcolumn(
+    name = "Backup",
+    type_ = "string",
+    json_path = ".status.conditions[?(@.type==\"BackedUp\")].reason"
+))]
 #[kube(printcolumn(name = "Image", type_ = "string", json_path = ".status.image"))]
 #[serde(rename_all = "camelCase")]
 #[schemars(extend("x-kubernetes-validations" = [
@@ -29,8 +35,8 @@ pub(crate) type System = Custom<SystemSpec>;
         "message": "several nodes need a shared database; set statestore",
     },
     {
-        "rule": "has(self.statestore) == has(oldSelf.statestore)",
-        "message": "statestore cannot be added or removed; create another ActorSystem and move the data to it",
+        "rule": "!self.?restoreFrom.?at.hasValue() || !has(self.backup) || self.backup.url != self.restoreFrom.url",
+        "message": "the node would restore the newest state of backup.url instead of restoreFrom.at; choose a new backup.url",
     },
 ]))]
 pub(crate) struct SystemSpec {
@@ -39,8 +45,15 @@ pub(crate) struct SystemSpec {
     pub(crate) replicas: Option<u16>,
     /// The Callboard image of the nodes, proxies and connectors. Default: the operator's image when the cluster was created.
     pub(crate) image: Option<String>,
-    /// The shared database. Without one, a single node stores its actors in SQLite on its volume.
+    /// The shared database. Without one, a single node stores its actors in SQLite on its volume. If you add a database
+    /// later, the operator moves the data there.
     pub(crate) statestore: Option<Statestore>,
+    /// The automatic backup: continuous on SQLite, and scheduled with a database.
+    pub(crate) backup: Option<Backup>,
+    /// A backup from which a new cluster starts. It has no effect once the cluster exists, or if `backup.url` has a backup.
+    pub(crate) restore_from: Option<RestoreFrom>,
+    /// The ServiceAccount of the nodes, for example one whose workload identity may use the backup's bucket.
+    pub(crate) service_account_name: Option<String>,
     /// The volume of each node.
     pub(crate) storage: Option<Storage>,
     /// Settings of the nodes, such as `log.format: json`.
@@ -78,12 +91,22 @@ impl Spec for SystemSpec {
     }
 }
 
+/// Returns the rule that keeps a database in use from being removed. It reads the status, so it cannot be part of the spec.
+pub(super) fn statestore_rule() -> ValidationRule {
+    let rule = "has(self.spec.statestore) || !has(oldSelf.spec.statestore) || !oldSelf.?status.?clusterId.hasValue() || \
+                oldSelf.status.?store.orValue('') == 'SQLite'";
+    let message = "statestore cannot be removed, because the data is in the database; restore a backup into a new ActorSystem";
+    ValidationRule { rule: rule.into(), message: Some(message.into()), ..Default::default() }
+}
+
 impl SystemSpec {
     /// Returns true if a field refers to this Secret.
     pub(crate) fn names_secret(&self, name: &str) -> bool {
         let references = [
             self.keys_secret_ref.as_ref(),
             self.statestore.as_ref().and_then(|it| it.credentials_secret_ref.as_ref()),
+            self.backup.as_ref().and_then(|it| it.credentials_secret_ref.as_ref()),
+            self.restore_from.as_ref().and_then(|it| it.credentials_secret_ref.as_ref()),
             self.tls.as_ref().and_then(|it| it.secret_ref.as_ref()),
             self.tls.as_ref().and_then(|it| it.ca_secret_ref.as_ref()),
             self.connectors.as_ref().and_then(|it| it.secret_ref.as_ref()),
@@ -99,8 +122,57 @@ pub(crate) struct Statestore {
     pub(crate) r#type: Option<String>,
     /// A Secret with the key `url`, or with `host`, `port`, `database`, `username` and `password`.
     pub(crate) credentials_secret_ref: Option<String>,
+    /// During a move from SQLite, keeps the copy up to date without switching to it. Default: false.
+    pub(crate) hold_move: Option<bool>,
     /// Spawn's connection pool. Ignored.
     pub(crate) pool: Option<Object>,
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct Backup {
+    /// `s3://BUCKET/PREFIX`, `gs://BUCKET/PREFIX`, `az://CONTAINER/PREFIX`, or a directory that `podTemplate` mounts. Each
+    /// ActorSystem needs its own.
+    #[schemars(schema_with = "backup_url")]
+    pub(crate) url: String,
+    /// A Secret whose keys that start with `AWS_`, `GOOGLE_` or `AZURE_` become environment variables of the nodes.
+    pub(crate) credentials_secret_ref: Option<String>,
+    /// How long old data is kept. Default: 30d.
+    #[schemars(extend("maxLength" = 32, "x-kubernetes-validations" = [{
+        "rule": "self.matches('^([1-9][0-9]{0,3}(min|h|d|months))+$')",
+        "message": "must be a duration such as 30d, 12h, 90min or 6months",
+    }]))]
+    pub(crate) retention: Option<String>,
+    /// With a database, a cron expression in UTC for the full backups. Default: `0 0 * * *`.
+    pub(crate) schedule: Option<String>,
+    /// On SQLite, whether a reply waits until its commit is uploaded. Default: false.
+    pub(crate) wait_for_upload: Option<bool>,
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct RestoreFrom {
+    /// The location of the backup, in the form of `backup.url`. It is only read.
+    #[schemars(schema_with = "backup_url")]
+    pub(crate) url: String,
+    /// The time to restore, such as `2027-01-31T09:30:00Z`. Default: the latest.
+    #[schemars(extend("format" = "date-time"))]
+    pub(crate) at: Option<String>,
+    /// A Secret like that of `backup`. Default: the credentials of `backup`.
+    pub(crate) credentials_secret_ref: Option<String>,
+}
+
+fn backup_url(_: &mut SchemaGenerator) -> Schema {
+    json_schema!({"type": "string", "maxLength": 2048, "x-kubernetes-validations": [
+        {
+            "rule": "self.matches('^((s3|gs|az)://|/)[^@[:space:]]+$')",
+            "message": "must start with s3://, gs://, az:// or /, and contain no credentials or spaces",
+        },
+        {
+            "rule": "!self.matches('^/(data|tmp)(/|$)')",
+            "message": "this directory would be lost with the node; use a bucket, or mount another volume",
+        },
+    ]})
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
@@ -149,6 +221,10 @@ pub(crate) struct SystemStatus {
     pub(crate) cluster_id: Option<String>,
     /// A cluster that the nodes reported, and that the operator did not accept. The nodes are stopped while this is set.
     pub(crate) refused_cluster: Option<FoundCluster>,
+    /// The store that holds the data.
+    pub(crate) store: Option<Store>,
+    /// The move from SQLite to the database, until it has finished.
+    pub(crate) r#move: Option<Move>,
     /// For each Secret that the nodes' settings come from, the `resourceVersion` that all nodes run with.
     pub(crate) secret_versions: Option<BTreeMap<String, String>>,
     /// The address for clients.
@@ -180,4 +256,55 @@ pub(crate) struct FoundCluster {
     pub(crate) id: String,
     /// True if the cluster has no API keys, which shows that it does not come from a backup.
     pub(crate) is_empty: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub(crate) enum Store {
+    #[serde(rename = "SQLite")]
+    Sqlite,
+    Database,
+}
+
+impl Store {
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Self::Sqlite => "SQLite",
+            Self::Database => "Database",
+        }
+    }
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct Move {
+    /// The current step. Before Switching, removing `statestore` abandons the move.
+    pub(crate) phase: MovePhase,
+    /// A hash of the database's URL. If the URL changes, the move starts again.
+    pub(crate) target_hash: String,
+    /// The node's id of the current attempt.
+    pub(crate) id: Option<String>,
+    /// The number of rows when the attempt began.
+    pub(crate) rows_total: Option<u64>,
+    /// The number of rows that are copied.
+    pub(crate) rows_copied: Option<u64>,
+    /// The number of rows that were compared in both stores.
+    pub(crate) rows_verified: Option<u64>,
+    /// Why the last attempt failed.
+    pub(crate) failure: Option<String>,
+    /// The number of failed attempts.
+    pub(crate) failures: Option<u32>,
+    /// When the next attempt starts, in Unix seconds.
+    pub(crate) retry_at: Option<u64>,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub(crate) enum MovePhase {
+    #[default]
+    Preparing,
+    Copying,
+    Verifying,
+    Holding,
+    Switching,
+    Restarting,
+    Failed,
 }

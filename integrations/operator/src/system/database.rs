@@ -2,7 +2,7 @@
 
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 
-use super::objects::SECRETS_PATH;
+use super::{objects::SECRETS_PATH, secrets::MOVE_URL};
 use crate::{
     kubernetes::secret::Secret,
     problem::{Problem, Result},
@@ -50,6 +50,15 @@ impl Database {
             source.get("encryptionKeys").into_iter().chain(spawn_key.as_deref()).collect();
         if !keys.is_empty() {
             node.set("encryptionKeys", &keys.join("\n"));
+        }
+        Ok(())
+    }
+
+    /// Adds only what a running node on SQLite needs to copy its data into the database.
+    pub(super) fn copy_for_move(&self, source: &Secret, node: &mut Secret) -> Result<()> {
+        node.set(MOVE_URL, &self.url(source)?);
+        if let Some(ca) = source.get("ca.crt") {
+            node.set("store-ca.crt", ca);
         }
         Ok(())
     }
@@ -115,7 +124,7 @@ mod tests {
         let store = Statestore {
             r#type: Some(kind.into()),
             credentials_secret_ref: Some("db".into()),
-            pool: None,
+            ..Statestore::default()
         };
         Database::new(Some(&store))?.unwrap().url(&Secret::new("db", values))
     }

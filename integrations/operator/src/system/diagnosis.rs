@@ -20,6 +20,8 @@ use crate::{
 
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 const PROBE_BYTES_MAX: usize = 16 << 10;
+/// The words with which a starting node reports a restore.
+const RESTORING: &str = "restoring the backup";
 const EVENTS_MAX: u32 = 200;
 /// How long after its grace period a deleted Pod may still exist.
 const DELETION_MARGIN: Duration = Duration::from_secs(60);
@@ -45,6 +47,12 @@ fn outage(report: &HealthReport) -> Option<Problem> {
 /// Returns the name of each unready Pod, and the cause in its node's health report.
 pub(super) async fn health_reports(pods: &[Pod]) -> Vec<(String, String)> {
     join_all(pods.iter().filter(|pod| !pod.is_ready).map(health_report)).await
+}
+
+/// Finds a node that is restoring a backup, which may take any time.
+pub(super) fn restore(reports: &[(String, String)]) -> Option<Problem> {
+    let (pod, report) = reports.iter().find(|(_, report)| report.contains(RESTORING))?;
+    Some(Problem::progress("Restoring", format!("Pod {pod}: {report}")))
 }
 
 async fn health_report(pod: &Pod) -> (String, String) {

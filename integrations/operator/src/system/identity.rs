@@ -8,7 +8,7 @@ use crate::{
     context::{Context, key},
     names::{Owner, REPLACE_ANNOTATION},
     problem::Result,
-    resources::system::{FoundCluster, System, SystemStatus},
+    resources::system::{FoundCluster, MovePhase, System, SystemStatus},
 };
 
 pub(super) fn observe(
@@ -33,6 +33,10 @@ pub(super) fn observe(
         known: status.cluster_id.clone(),
         replaceable: system.annotations().get(REPLACE_ANNOTATION).map(|it| it.trim().to_owned()),
         has_database,
+        may_have_switched: status
+            .r#move
+            .as_ref()
+            .is_some_and(|it| matches!(it.phase, MovePhase::Switching | MovePhase::Restarting)),
         claims: claims.collect(),
     }
 }

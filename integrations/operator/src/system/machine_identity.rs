@@ -29,6 +29,8 @@ pub(super) struct Identity {
     /// The id of a cluster that the user has given up.
     pub(super) replaceable: Option<String>,
     pub(super) has_database: bool,
+    /// True if a move may have reached the database, which then has newer data than the backup of the SQLite store.
+    pub(super) may_have_switched: bool,
     pub(super) claims: Vec<Claim>,
 }
 
@@ -42,14 +44,22 @@ impl Identity {
             return Some(id_in_use(claim, "The nodes were stopped"));
         }
         // With a database, a node cannot create a second cluster. Only a restore or a recovery changes the id there.
-        let known = self.known.as_ref().filter(|_| !self.has_database && found.is_empty)?;
+        let known =
+            self.known.as_ref().filter(|_| !self.has_database && self.replaceable != self.known)?;
         let name = &self.name;
+        if self.may_have_switched {
+            let message = format!(
+                "the volume data-{name}-0 was lost during the switch to the database, so the node was stopped. The \
+                 database may have newer data than any backup; see \"Failures\" in docs/kubernetes/moving.md"
+            );
+            return Some(Problem::new("VolumeLost", message));
+        }
         let message = format!(
             "the volume data-{name}-0 no longer holds cluster {known}, so the node was stopped. Restore a backup as in \
              \"Recover from lost volumes\" in {MANUAL}, or start empty with `kubectl annotate --overwrite \
              actorsystem/{name} {REPLACE_ANNOTATION}={known}`"
         );
-        (self.replaceable != self.known).then(|| Problem::new("VolumeLost", message))
+        found.is_empty.then(|| Problem::new("VolumeLost", message))
     }
 
     /// Reports an id that two ActorSystems already have. Either may be serving, so neither is stopped.
@@ -147,6 +157,7 @@ mod tests {
             known: known.map(Into::into),
             replaceable: None,
             has_database,
+            may_have_switched: false,
             claims: vec![shop],
         }
     }
@@ -177,6 +188,14 @@ mod tests {
     fn a_restored_or_recovered_cluster_is_accepted() {
         assert_eq!(refusal(&system(Some("a"), false), "b", false), None);
         assert_eq!(refusal(&system(Some("a"), true), "b", true), None);
+    }
+
+    #[test]
+    fn a_backup_from_before_a_switch_is_accepted_only_on_request() {
+        let mut moving = Identity { may_have_switched: true, ..system(Some("a"), false) };
+        assert_eq!(refusal(&moving, "b", false), Some("VolumeLost"));
+        moving.replaceable = Some("a".into());
+        assert_eq!(refusal(&moving, "b", false), None);
     }
 
     #[test]

@@ -101,12 +101,15 @@ impl Nodes<'_> {
                 let problem = self.identity.explain_crash(problem);
                 return Err(self.explain(&observed, members.err()).await.unwrap_or(problem));
             }
-            Step::WaitForNode { is_overdue: true, .. } => {
+            Step::WaitForNode { ordinal, is_overdue } => {
                 let reports = diagnosis::health_reports(self.pods).await;
-                let members = status.members.filter(|_| observed.members.is_none());
-                return Err(self.identity.explain(&reports, members));
-            }
-            Step::WaitForNode { ordinal, .. } => {
+                if let Some(restore) = diagnosis::restore(&reports) {
+                    return Err(restore);
+                }
+                if is_overdue {
+                    let members = status.members.filter(|_| observed.members.is_none());
+                    return Err(self.identity.explain(&reports, members));
+                }
                 let name = owner.child(&ordinal.to_string());
                 return Err(progress(&format!("waiting for Pod {name} to become ready")));
             }

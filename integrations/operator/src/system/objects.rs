@@ -10,7 +10,7 @@ use k8s_openapi::api::{
 };
 use serde_json::{Map, Value, json};
 
-use super::{secrets, volumes};
+use super::{backup, secrets, volumes};
 use crate::{
     kubernetes::{Objects, secret::Secret},
     names::{
@@ -42,9 +42,14 @@ const TIMING: [(&str, &str); 4] = [
     ("cluster.lease_margin_ms", "500"),
 ];
 /// The settings that the operator manages, as prefixes.
-const RESERVED: [&str; 17] = [
+const RESERVED: [&str; 22] = [
     "access.admin_key",
     "access.required",
+    "backup.restore_",
+    "backup.retention",
+    "backup.schedule",
+    "backup.url",
+    "backup.wait_for_upload",
     "cluster.bootstrap_expect",
     "cluster.join_token",
     "cluster.leave_on_stop",
@@ -68,7 +73,7 @@ pub(super) struct Layout<'a> {
     pub(super) addresses: &'a Addresses,
     pub(super) image: &'a str,
     pub(super) secret: &'a Secret,
-    /// The number of nodes that the spec asks for.
+    /// The number of nodes that should run now.
     pub(super) replicas: u16,
     pub(super) user: PodUser,
     /// True if the Pods must run no nodes.
@@ -102,6 +107,7 @@ impl Layout<'_> {
         let expect = if status.cluster_id.is_some() { 0 } else { self.replicas }.to_string();
         let mut data = string_map([("bootstrapExpect", &expect)]);
         data.extend(status.image.clone().map(|image| ("image".into(), image)));
+        data.extend(status.store.map(|store| ("store".into(), store.name().into())));
         let bootstrap = v1::ConfigMap {
             metadata: owner.kept_metadata(&nodes, COMPONENT),
             data: Some(data),
@@ -201,6 +207,7 @@ impl Layout<'_> {
         let secrets = template::secret_volume("secrets", &self.secret.name, None);
         let pod = v1::PodSpec {
             containers: vec![container],
+            service_account_name: self.spec.service_account_name.clone(),
             affinity: Some(template::spread(&self.owner.selector(COMPONENT))),
             termination_grace_period_seconds: Some(GRACE_SECONDS),
             volumes: Some(vec![secrets, template::empty_volume(TMP_VOLUME)]),
@@ -266,6 +273,7 @@ impl Layout<'_> {
                 .get("encryptionKeys")
                 .map(|_| file("store.encryption_keys_file", "encryptionKeys")),
         );
+        variables.extend(backup::variables(secret));
         let mut settings =
             BTreeMap::from(TIMING.map(|(name, value)| (name.to_owned(), value.to_owned())));
         settings.extend(self.spec.settings.iter().flat_map(|settings| flatten("", &settings.0)));

@@ -1,4 +1,4 @@
-//! Combines the keys, the certificate and the database's credentials into the one Secret that nodes mount.
+//! Combines the keys, the certificate and all credentials into the one Secret that nodes mount.
 //!
 //! Nodes read only this checked copy, so they can restart while a source is missing or invalid.
 
@@ -7,7 +7,7 @@ use std::future::ready;
 use serde_json::json;
 
 use super::{
-    certificates,
+    backup, certificates,
     database::{Database, SECRET_FIELD},
 };
 use crate::{
@@ -18,13 +18,15 @@ use crate::{
     },
     names::{self, Addresses, SECRETS_ANNOTATION, random_secret},
     problem::{Problem, Result},
-    resources::system::SystemSpec,
+    resources::system::{Store, SystemSpec},
 };
 
 /// The keys whose old value is needed until every node has restarted, and the names under which it is kept.
 const ROTATED: [(&str, &str); 2] =
     [("adminKey", "previousAdminKey"), ("clusterSecret", "previousClusterSecret")];
 const KEY_BYTES_MIN: usize = 16;
+/// The URL of a database that does not have the data yet. It becomes `storeUrl` after the switch.
+pub(super) const MOVE_URL: &str = "moveUrl";
 
 pub(super) struct Sources<'a> {
     pub(super) spec: &'a SystemSpec,
@@ -32,6 +34,8 @@ pub(super) struct Sources<'a> {
     pub(super) addresses: &'a Addresses,
     pub(super) pods: &'a [Pod],
     pub(super) is_formed: bool,
+    /// The store that holds the data, if there is any.
+    pub(super) store: Option<Store>,
 }
 
 impl Sources<'_> {
@@ -54,8 +58,18 @@ impl Sources<'_> {
     async fn read(&self, secrets: &Secrets<'_>) -> Result<Secret> {
         let mut node = Secret::new(&secrets.owner.child("node"), []);
         if let Some(database) = self.database {
-            database.copy(&secrets.require(&database.secret, SECRET_FIELD).await?, &mut node)?;
+            let source = secrets.require(&database.secret, SECRET_FIELD).await?;
+            match self.store {
+                Some(Store::Sqlite) => database.copy_for_move(&source, &mut node)?,
+                _ => database.copy(&source, &mut node)?,
+            }
+        } else if self.store == Some(Store::Database) {
+            return Err(Problem::invalid(
+                "the cluster on these volumes has its data in a database; set spec.statestore to that database again",
+            ));
         }
+        backup::copy_settings(self.spec, self.is_formed, &mut node);
+        backup::copy_credentials(self.spec, secrets, &mut node).await?;
         let keys = match &self.spec.keys_secret_ref {
             Some(name) => secrets.require(name, "spec.keysSecretRef").await?,
             None => {
@@ -116,23 +130,22 @@ fn generate_missing(mut keys: Secret) -> Secret {
 
 /// Returns the hash that a node's Pod must have. The random keys among its inputs keep it from revealing a password.
 pub(super) fn hash(secret: &Secret) -> String {
-    let read_at_start =
-        secret.values.iter().filter(|(key, _)| !key.starts_with("previous") && *key != "ca.crt");
+    let needs_restart = |key: &str| match key {
+        "ca.crt" | MOVE_URL => false,
+        "store-ca.crt" => secret.get("storeUrl").is_some(),
+        _ => !key.starts_with("previous") && !backup::RESTORE_KEYS.contains(&key),
+    };
+    let read_at_start = secret.values.iter().filter(|(key, _)| needs_restart(key));
     names::hash(&json!(read_at_start.collect::<Vec<_>>()))
 }
 
 /// Returns the next content of the nodes' Secret. It also holds a rotated key's old value until all Pods have restarted.
 fn next(old: &Secret, mut new: Secret, pods: &[Pod], is_formed: bool) -> Result<Secret> {
-    let is_in_use = is_formed && !old.values.is_empty();
-    if is_in_use && old.get("storeUrl").is_some() != new.get("storeUrl").is_some() {
-        return Err(Problem::invalid(
-            "a cluster cannot switch between SQLite and a database; restore statestore.type",
-        ));
-    }
     let old_hash = hash(old);
     let is_rolling =
         pods.iter().any(|pod| pod.annotations.get(SECRETS_ANNOTATION) != Some(&old_hash));
-    if is_in_use && !pods.is_empty() {
+    // A node that comes from SQLite restarts alone, so it may get its first encryption key.
+    if is_formed && old.get("storeUrl").is_some() && !pods.is_empty() {
         check_encryption_keys(old, &new, is_rolling)?;
     }
     for (key, previous_key) in ROTATED {
@@ -213,8 +226,9 @@ mod tests {
 
     #[test]
     fn encryption_is_turned_on_only_while_all_nodes_are_stopped() {
-        let plain = keys("1");
-        let mut encrypted = keys("1");
+        let mut plain = keys("1");
+        plain.set("storeUrl", "postgres://db");
+        let mut encrypted = plain.clone();
         encrypted.set("encryptionKeys", "a:b");
         let running = next(&plain, encrypted.clone(), &pods([&plain, &plain]), true);
         assert_eq!(running.err().unwrap().reason, "UnsafeKeyChange");
