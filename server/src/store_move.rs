@@ -164,10 +164,10 @@ impl StoreService for Mover {
         let mut status = participant.status.borrow().clone();
         let shown = without_password(&url);
         if is_running(&status) {
-            if status.url != shown {
+            if status.url != shown || participant.pointer().is_moving_elsewhere(&url) {
                 let other = status.url;
                 return Err(invalid(format!(
-                    "the store is already moving to {other}; abandon that move first"
+                    "the store is already moving to {other}, which differs from this URL or its options; abandon that move first"
                 )));
             }
             participant.is_switch_requested.fetch_or(!hold, Ordering::SeqCst);

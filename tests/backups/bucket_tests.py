@@ -101,14 +101,24 @@ def test_the_spool_is_bounded_and_its_gap_is_not_hidden(app, bucket):
 
 def test_a_node_with_data_starts_during_an_outage_and_an_empty_one_waits(app, bucket):
     client = app.begin(bucket.url)
-    app.uploaded()
-    kill_tree(app.node.process)
+    app.stop_node()
     bucket.fault = "down"
     app.launch(app.node)
     client.call("Note/a/set", text="during the outage")
     assert "cannot look for a backup" in app.refusal(app.new_node())
+    in_gap = datetime.now(UTC).isoformat()
+    kill_tree(app.node.process)
     bucket.fault = None
+    app.launch(app.node)
     assert app.past(app.uploaded()) == {"text": "during the outage"}
+    assert "no restore point" in app.error("backup", "verify", "--at", in_gap)
+
+
+def test_a_wrong_url_does_not_make_a_node_start_empty(app, bucket):
+    node = app.new_node()
+    app.settings["BACKUP__URL"] = bucket.url.replace("?", "_?virtual_hosted_style_request=true&")
+    assert "s3://backups/" in app.refusal(node)
+    assert not (node.data / "store.db").exists()
 
 
 def test_an_idle_node_uploads_nothing(app, bucket):
@@ -116,7 +126,7 @@ def test_an_idle_node_uploads_nothing(app, bucket):
     app.note(text="one")
 
     def after_checks(count):
-        goal = bucket.count("HEAD") + 2 * count
+        goal = bucket.count("HEAD") + 3 * count
         eventually(lambda: bucket.count("HEAD") >= goal)
         return bucket.count("PUT")
 

@@ -3,7 +3,7 @@
 import os
 
 from deployment import ENCRYPTED, Client
-from processes import eventually, kill_tree
+from processes import TIMEOUT, eventually, kill_tree
 
 
 def files(app):
@@ -59,10 +59,10 @@ def test_a_continuous_backup_is_restored_into_a_shared_database(app, directory):
     client.send("/Ledger/a/add", 7)
     app.uploaded()
     app.use_database("postgres")
-    app.settings["BACKUP__URL"] = ""
     copy = app.new_node()
     app.command("restore", directory, "--data", copy.data)
     app.launch(copy)
+    assert app.node.process.wait(TIMEOUT) != 0
     restored = Client([copy.address])
     assert restored.log("Ledger/a") == [(1, 7)]
     assert restored.states("Ledger")["a"]["count"] == 1

@@ -4,6 +4,7 @@ import contextlib
 import os
 import subprocess
 import uuid
+from concurrent.futures import ThreadPoolExecutor
 from urllib.parse import urlsplit
 
 import pytest
@@ -11,7 +12,7 @@ import pytest
 from backed_up import HOST
 from deployment import ENCRYPTED, Client, Deployment
 from ledger import Load
-from processes import TIMEOUT, eventually, kill_tree, request
+from processes import ROOT, TIMEOUT, eventually, kill_tree, request
 from relays import DatabaseRelay
 
 # What a node first sends to the new database in each phase. The last one follows the commit point.
@@ -69,6 +70,8 @@ def test_from_sqlite_to_postgres_and_then_to_three_nodes(database, app, director
         assert "store.url" in app.problem("STORE_URL_OUTDATED")
         load.advance()
         eventually(lambda: app.command("backup", "list")["items"][-1]["backup"] == "full")
+        last = app.command("backup", "list")["items"][0]["to"]
+        assert app.command("backup", "verify", "--at", last)["actors"] > 9_000
 
         app.settings |= cluster | {"STORE__URL": url}
         if restarts:
@@ -99,6 +102,10 @@ def test_a_cluster_moves_between_servers_of_every_kind(database, app):
     for _ in range(40):
         request(*retried, {"Idempotency-Key": uuid.uuid4().hex})
     urls = [database(kind) for kind in ("mariadb", "mysql", "postgres")]
+    # The next move must delete this copy.
+    client.run("store", "move", "--hold", urls[0])
+    Client([app.nodes[2].address]).run("store", "move", "--abandon")
+    eventually(lambda: all(store(it)["move"]["phase"] == "ABANDONED" for it in app.nodes))
     with Load(client.addresses) as load:
         for url in urls:
             load.advance()
@@ -114,6 +121,27 @@ def test_a_cluster_moves_between_servers_of_every_kind(database, app):
     assert client.states("Note") == states
     assert request(*retried, {"Idempotency-Key": "once"}) == (200, b"1\n")
     assert "was moved to mysql://" in app.refusal(app.new_node())
+
+
+def test_a_cluster_moves_through_poolers(database, app):
+    def pooled(mode):
+        host = urlsplit(database()).netloc.rpartition("@")[2]
+        command = [ROOT / "tests/scripts/pgbouncer.sh", "run", mode, host]
+        pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "text": True}
+        pooler = app.enter_context(subprocess.Popen(command, **pipes))
+        return f"{pooler.stdout.readline().strip()}?pool_mode={mode}"
+
+    urls = [pooled("transaction"), pooled("session")]
+    client = app.begin(count=3, STORE__URL=pooled("session"))
+    with Load(client.addresses) as load:
+        for url in urls:
+            load.advance()
+            # These queries open the nodes' remaining connections.
+            with ThreadPoolExecutor(12) as pool:
+                list(pool.map(client.query_once, ["Ledger:upTo?last=1"] * 60))
+            client.run("store", "move", url)
+        load.advance()
+        load.check_complete(client)
 
 
 def test_a_single_node_is_killed_in_each_phase(relay, app):
@@ -182,6 +210,25 @@ def test_a_copy_that_differs_is_not_used(relay, app):
     assert command.wait(TIMEOUT) != 0
     assert "the table actors differs" in store(app.node)["move"]["failure"]
     assert client.states("Note") == {"a": {"text": "right"}}
+
+
+def test_a_new_database_that_loses_commits_is_not_used(database, app):
+    url = database()
+    client = app.begin()
+    client.call("Note/a/set", text="old")
+    client.run("store", "move", "--hold", url)
+    assert "already moving" in app.error("store", "move", f"{url}?sslmode=require")
+
+    def psql(script):
+        return subprocess.check_output(["psql", url, "-Atc", script], text=True)
+
+    tables = ["store_meta", "actors"]
+    psql(";".join(f"CREATE TABLE old_{it} AS TABLE {it}" for it in tables))
+    client.call("Note/a/set", text="new")
+    eventually(lambda: "new" in psql("SELECT encode(state, 'escape') FROM actors"))
+    psql(";".join(f"TRUNCATE {it}; INSERT INTO {it} TABLE old_{it}" for it in tables))
+    assert "lost a part of the copy" in eventually(lambda: store(app.node)["move"]["failure"])
+    assert client.states("Note") == {"a": {"text": "new"}}
 
 
 def test_a_database_in_use_or_out_of_reach_is_refused(database, app):

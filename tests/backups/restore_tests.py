@@ -4,6 +4,7 @@ import contextlib
 import os
 import re
 import shutil
+import signal
 import sqlite3
 import subprocess
 from pathlib import Path
@@ -76,6 +77,19 @@ def test_chosen_actors_go_back_while_the_node_runs(app, directory):
     assert app.command("export", "--tag", "team=x", "--no-logs")["key"] == "a"
 
 
+@pytest.mark.parametrize("interruption", [signal.SIGINT, signal.SIGTERM])
+def test_an_interrupted_check_leaves_no_copy_of_the_data(app, directory, interruption):
+    app.begin(directory)
+    app.uploaded()
+    scratch = app.folder / "scratch"
+    scratch.mkdir()
+    command = app.spawn(*app.command_line("backup", "verify", directory), env={"TMPDIR": scratch})
+    eventually(lambda: list(scratch.glob("*/data/store.db")) or command.poll() is not None)
+    command.send_signal(interruption)
+    command.wait(TIMEOUT)
+    assert not list(scratch.iterdir())
+
+
 def flip(path):
     data = bytearray(path.read_bytes())
     data[len(data) // 2] ^= 1
@@ -123,9 +137,27 @@ def test_a_running_node_repairs_its_backup(app, directory):
     app.command("backup", "--upload")
     assert app.command("backup", "verify")["actors"] == 2
 
-    directory.rename(app.folder / "deleted")
-    eventually(lambda: list(directory.glob("bases/*")))
+    with Load(app.client.addresses):
+        (directory / "bases").rename(app.folder / "deleted")
+        eventually(lambda: list(directory.glob("bases/*")))
     assert app.past(app.uploaded()) == {"text": "one"}
+
+
+def test_a_disk_that_is_unmounted_and_mounted_again(app, directory):
+    client = app.begin(directory)
+    for number in range(5):
+        app.note(number=number)
+    disk = directory.rename(app.folder / "unmounted")
+    client.call("Note/a/set", number=5)
+    eventually(lambda: "mount its disk" in app.problem("BACKUP_FAILING"))
+
+    # The mount point is an empty directory that everyone can read.
+    directory.mkdir(0o755)
+    app.uploaded()
+    assert (directory / "log").stat().st_mode & 0o077 == 0
+    directory.rename(app.folder / "hidden")
+    disk.rename(directory)
+    assert app.past(app.note(number=6)) == {"number": 6}
 
 
 def test_an_encrypted_backup_hides_keys_and_needs_the_right_key(app, directory):
@@ -137,9 +169,21 @@ def test_an_encrypted_backup_hides_keys_and_needs_the_right_key(app, directory):
     for keys in ("", "first:" + "ab" * 32, "other:" + "ab" * 32):
         app.settings["STORE__ENCRYPTION_KEYS"] = keys
         assert "cannot be decrypted" in app.refusal(app.new_node())
+    # After a rotation, the newest base needs only the new key, but the stored values do not.
+    both = f"{keys}\n{ENCRYPTED['STORE__ENCRYPTION_KEYS']}"
+    app.settings["STORE__ENCRYPTION_KEYS"] = both
+    app.stop_node()
+    app.launch(app.node)
+    app.command("backup", "--upload")
+    app.settings["STORE__ENCRYPTION_KEYS"] = keys
+    assert 'the key "first"' in app.refusal(app.new_node())
+
+    app.settings["STORE__ENCRYPTION_KEYS"] = both
+    twice = app.new_node()
+    twice.address = app.node.address
+    assert "failed to listen" in app.refusal(twice)
     # The failed restores have not fenced the node.
     app.note("Zq7xKw9v", text="two")
-    app.settings |= ENCRYPTED
     app.lose_disk()
     app.launch(app.node)
     assert client.states("Note") == {"Zq7xKw9v": {"text": "two"}}
@@ -228,6 +272,7 @@ def test_the_writes_of_another_process_are_backed_up_too(app, directory):
         ("URL", "s3://bucket/x?secret_access_key=hunter2", "not an option"),
         ("URL", "s3:/bucket", "s3://BUCKET/PREFIX"),
         ("URL", "s3://bucket?endpoint=127.0.0.1:9", "http://HOST:PORT"),
+        ("URL", "s3://bucket?endpoint=http://127.0.0.1:9?region=x", "separate options with &"),
         ("URL", "{data}/backup", "inside the data directory"),
         ("RETENTION", "6m", "6months"),
         ("WAIT_FOR_UPLOAD", "true", "needs backup.url"),

@@ -18,7 +18,7 @@ use tonic::Status;
 
 use crate::{
     args::Global,
-    commands::{cluster::change, data},
+    commands::{cluster::change, data, node},
     connection::Connection,
     failure::Failure,
     new_file,
@@ -93,8 +93,10 @@ impl BackupArgs {
             (None, None) => upload(global).await,
             (Some(command), None) if !self.full && !self.upload => match command {
                 BackupCommand::List(location) => list::run(&location, global).await,
-                BackupCommand::Verify(args) => Box::pin(args.run(global)).await,
-                BackupCommand::RestoreActors(args) => Box::pin(args.run(global)).await,
+                BackupCommand::Verify(args) => until_terminated(Box::pin(args.run(global))).await,
+                BackupCommand::RestoreActors(args) => {
+                    until_terminated(Box::pin(args.run(global))).await
+                }
             },
             _ => Err(Failure::usage(
                 "FILE, --full and --upload cannot be combined with a subcommand",
@@ -173,4 +175,15 @@ async fn upload(global: &Global) -> Result<(), Failure> {
     let url = connection.backups().upload_backup(UploadBackupRequest {}).await?.into_inner().url;
     global.reporter().note(&format!("uploaded a complete copy to {url}"));
     global.confirm(&Confirmation::new("uploaded", "backup", &url))
+}
+
+/// Ends a command on SIGTERM in such a way that it deletes its temporary copy of the data.
+async fn until_terminated(
+    command: impl Future<Output = Result<(), Failure>>,
+) -> Result<(), Failure> {
+    let mut signals = node::Signals::listen()?;
+    tokio::select! {
+        result = command => result,
+        () = signals.next() => Err(node::interrupted()),
+    }
 }

@@ -202,6 +202,9 @@ fn not_started(config: &Config, error: &Error) -> Failure {
         Error::Listen { .. } => {
             ("LISTEN", "choose another port, or stop the process that uses this port")
         }
+        Error::Store(_) if message.contains("; set store.url to th") => {
+            ("STORE", "see docs/moving-the-store.md")
+        }
         Error::Store(_) if config.store.is_shared() => (
             "STORE",
             "check that the database at store.url is reachable and belongs to this cluster",

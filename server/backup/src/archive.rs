@@ -47,7 +47,7 @@ pub(crate) struct Base {
 }
 
 impl Base {
-    fn path(&self) -> String {
+    pub(crate) fn path(&self) -> String {
         let Moment { period, time } = self.moment;
         format!("bases/{:012}_{:012}_{period}_{}", self.first, self.last, time.0)
     }

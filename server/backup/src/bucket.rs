@@ -27,7 +27,7 @@ const UNFINISHED_AGE_MAX: Duration = Duration::from_secs(3_600);
 #[derive(Clone)]
 pub struct Bucket {
     store: Arc<dyn ObjectStore>,
-    pub(crate) location: Location,
+    location: Location,
 }
 
 /// An entry of a listing.
@@ -58,6 +58,33 @@ impl Bucket {
     pub fn open(url: &str) -> Result<Self, Error> {
         let location = Location::parse(url)?;
         Ok(Self { store: location.connect()?, location })
+    }
+
+    /// Creates the directory of a backup, if it is one. Only a starting node does so.
+    ///
+    /// # Errors
+    /// Fails if the directory cannot be created.
+    pub fn create_directory(&self) -> Result<(), Error> {
+        self.location.create()
+    }
+
+    /// Checks that a listing shows a new object. With a wrong endpoint, a bucket that has a backup can look empty.
+    ///
+    /// # Errors
+    /// Fails if it does not, or if the bucket fails.
+    #[async_recursion::async_recursion]
+    pub async fn check_listing(&self) -> Result<(), Error> {
+        self.create_directory()?;
+        let name = format!("{:016x}", rand::random::<u64>());
+        let path = format!("check/{name}");
+        self.put(&path, Bytes::from_static(b"check\n")).await?;
+        let is_listed = self.list("check").await?.iter().any(|object| object.name == name);
+        // A missing permission to delete is reported when data expires.
+        let _best_effort = self.delete(vec![path]).await;
+        let text = format!(
+            "{self} does not list its objects; check the endpoint and the options of the URL"
+        );
+        if is_listed { Ok(()) } else { Err(Error::Settings(text)) }
     }
 
     /// Runs a request that uploads `bytes` bytes.
@@ -108,6 +135,7 @@ impl Bucket {
 
     /// Writes an object unless it exists. Returns false if it does.
     pub(crate) async fn create(&self, path: &str, data: Bytes) -> Result<bool, Error> {
+        self.location.prepare(path)?;
         self.request(data.len(), async {
             match self.store.put_opts(&path.into(), data.into(), PutMode::Create.into()).await {
                 Err(StoreError::AlreadyExists { .. }) => Ok(false),
@@ -118,10 +146,12 @@ impl Bucket {
     }
 
     pub(crate) async fn put(&self, path: &str, data: Bytes) -> Result<(), Error> {
+        self.location.prepare(path)?;
         self.request(data.len(), self.store.put(&path.into(), data.into())).await.map(drop)
     }
 
     pub(crate) async fn put_in_parts(&self, path: &str) -> Result<Box<dyn MultipartUpload>, Error> {
+        self.location.prepare(path)?;
         self.request(0, self.store.put_multipart(&path.into())).await
     }
 

@@ -63,6 +63,20 @@ impl Catalog {
         self.head.as_ref().map(|head| head.cluster.as_str())
     }
 
+    /// Stops the node that writes the continuous backup, unless it belongs to `cluster`.
+    ///
+    /// # Errors
+    /// Fails if the bucket fails.
+    #[boxed]
+    pub async fn fence_for(&self, cluster: &str) -> Result<(), Error> {
+        let Some(head) = self.head.clone().filter(|head| head.cluster != cluster) else {
+            return Ok(());
+        };
+        let mut claim = Header { writer: rand::random(), cluster: cluster.to_owned(), ..head };
+        self.archive.claim(&mut claim, true).await?;
+        self.archive.copy_head(&claim).await
+    }
+
     /// Returns the ranges of times that the continuous backup holds.
     #[must_use]
     pub fn periods(&self) -> Vec<Period> {

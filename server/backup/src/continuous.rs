@@ -28,7 +28,7 @@ use async_trait::async_trait;
 use callboard_types::{Cipher, Millis, backup::PageCapture};
 use tokio::sync::Notify;
 
-use crate::{Archive, Error, LocalState, local::SegmentId};
+use crate::{Archive, Error, LocalState, archive::Base, local::SegmentId};
 use attach::Attachment;
 use capture::Capturer;
 use handle::Activity;
@@ -84,6 +84,8 @@ pub struct Options {
     pub local: LocalState,
     /// The id of the node's cluster.
     pub cluster: String,
+    /// How often the database has been opened.
+    pub open_count: u64,
     /// Encrypts the records.
     pub cipher: Arc<dyn Cipher>,
     /// How long a restore point is kept.
@@ -100,8 +102,8 @@ struct Context<'a> {
     has_records: Notify,
     /// The last segment that was uploaded.
     uploaded: Cell<SegmentId>,
-    /// True once the bucket has a base from which the latest state can be restored.
-    has_base: Cell<bool>,
+    /// The base from which the latest state can be restored, once there is one.
+    base: Cell<Option<Base>>,
     /// True once the capture has ended.
     is_complete: Cell<bool>,
 }
@@ -138,7 +140,7 @@ async fn run_attached(options: &Options, handle: &Handle, found: Attachment) -> 
         spool: RefCell::new(Spool::new(&options.local.directory, options.spool_bytes)),
         has_records: Notify::new(),
         uploaded: Cell::new(found.claim),
-        has_base: Cell::new(found.continued.is_some()),
+        base: Cell::new(found.continued.as_ref().and_then(|it| it.base)),
         is_complete: Cell::new(false),
     };
     handle.on_attached(found.continued.as_ref().map(|_| found.header.timeline.latest().time));

@@ -86,7 +86,6 @@ pub async fn upload(
     expected_bytes: u64,
     chunks: BoxStream<'static, Result<Bytes, Error>>,
 ) -> Result<(), Error> {
-    bucket.location.create()?;
     let number = list(bucket).await?.last().map_or(0, |last| last.number) + 1;
     let time = Millis::now();
     let backup = FullBackup { number, time, cluster: cluster.into(), bytes: 0, stored_at: time };

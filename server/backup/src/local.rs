@@ -29,6 +29,8 @@ pub(crate) struct Ownership {
     writers: Vec<u64>,
     /// The cluster from whose backup the directory was restored, until the node has taken that backup over.
     pub(crate) replaces: Option<String>,
+    /// The `open_count` of the last process that has uploaded all of its changes.
+    pub(crate) finished: Option<u64>,
 }
 
 impl Ownership {
@@ -70,7 +72,10 @@ impl LocalState {
     /// # Errors
     /// Fails if the directory cannot be written.
     pub fn allow_takeover(&self, cluster: &str) -> io::Result<()> {
-        self.save_ownership(&Ownership { writers: Vec::new(), replaces: Some(cluster.to_owned()) })
+        self.save_ownership(&Ownership {
+            replaces: Some(cluster.to_owned()),
+            ..Ownership::default()
+        })
     }
 
     pub(crate) fn ownership(&self) -> io::Result<Ownership> {

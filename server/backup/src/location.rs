@@ -48,6 +48,11 @@ impl Location {
         if text.starts_with("~/") {
             return Err(invalid("~ is not expanded in a backup's path; give the full path"));
         }
+        if std::path::Path::new(text).is_file() {
+            return Err(invalid(format!(
+                "{text} is a file; give the backup's directory, or use `callboard restore FILE`"
+            )));
+        }
         let is_url = text.contains("://") || Url::parse(text).is_ok();
         if !is_url {
             return Ok(Self::Directory(std::path::absolute(text).map_err(invalid)?));
@@ -66,7 +71,12 @@ impl Location {
             ));
         }
         let is_known = ["s3", "gs", "az"].contains(&url.scheme());
-        if !is_known || !url.has_host() || url.port().is_some() || url.fragment().is_some() {
+        if !is_known
+            || !url.has_host()
+            || url.port().is_some()
+            || url.fragment().is_some()
+            || url.path().contains("//")
+        {
             return Err(malformed());
         }
         if let Some((name, _)) = url.query_pairs().find(|(name, _)| !OPTIONS.contains(&&**name)) {
@@ -85,6 +95,20 @@ impl Location {
         let Self::Directory(path) = self else { return Ok(()) };
         let created = std::fs::DirBuilder::new().recursive(true).mode(0o700).create(path);
         created.map_err(|error| Error::Bucket(format!("failed to create {self}: {error}")))
+    }
+
+    /// Prepares a directory for an object. Otherwise the library would make it readable for all users, and would replace
+    /// the directory of a disk that is no longer mounted.
+    pub(crate) fn prepare(&self, object: &str) -> Result<(), Error> {
+        let Self::Directory(root) = self else { return Ok(()) };
+        if !root.is_dir() {
+            return Err(Error::Bucket(format!(
+                "the directory {self} is missing; mount its disk, or create it"
+            )));
+        }
+        object
+            .split_once('/')
+            .map_or(Ok(()), |(folder, _)| Self::Directory(root.join(folder)).create())
     }
 
     pub(crate) fn connect(&self) -> Result<Arc<dyn ObjectStore>, Error> {
@@ -137,9 +161,15 @@ fn resolve(path: &std::path::Path) -> PathBuf {
 
 fn check_endpoint(endpoint: &str) -> Result<(), Error> {
     match Url::parse(endpoint) {
-        Ok(url) if ["http", "https"].contains(&url.scheme()) && url.password().is_none() => Ok(()),
+        Ok(url)
+            if ["http", "https"].contains(&url.scheme())
+                && url.password().is_none()
+                && url.query().is_none() =>
+        {
+            Ok(())
+        }
         _ => Err(invalid(
-            "the backup's endpoint must have the form https://HOST or http://HOST:PORT",
+            "the backup's endpoint must have the form https://HOST or http://HOST:PORT; separate options with &",
         )),
     }
 }
@@ -150,8 +180,8 @@ fn option(url: &Url, name: &str) -> Option<String> {
 
 /// Returns a client's settings: the environment variables with a prefix, and then the URL's options.
 ///
-/// `credentials` are parts of the names of settings that provide credentials. Without any, the client would ask the
-/// machine's metadata service, and report a timeout in place of the missing setting.
+/// Each entry of `credentials` lists parts of the names of settings that together provide credentials. Without a complete
+/// entry, the client would ask the machine's metadata service, and report a timeout in place of the missing setting.
 fn settings<K: std::str::FromStr>(
     url: &Url,
     prefix: &str,
@@ -168,12 +198,12 @@ fn settings<K: std::str::FromStr>(
         }
     }
     named.retain(|(name, _)| name.parse::<K>().is_ok());
-    let is_credential = |name: &str| credentials.iter().any(|part| name.contains(part));
-    if !named.iter().any(|(name, _)| is_credential(name))
+    let is_set = |part| named.iter().any(|(name, _)| name.contains(part));
+    if !credentials.iter().any(|parts| parts.split(' ').all(is_set))
         && option(url, INSTANCE_CREDENTIALS).as_deref() != Some("true")
     {
         return Err(invalid(format!(
-            "there are no credentials for the backup. Set {advice}, or add the option {INSTANCE_CREDENTIALS}=true to the \
+            "the credentials for the backup are missing or incomplete. Set {advice}, or add the option {INSTANCE_CREDENTIALS}=true to the \
              URL to use the identity of this machine"
         )));
     }
@@ -215,7 +245,12 @@ fn bucket_name(url: &Url) -> &str {
 }
 
 fn s3(url: &Url) -> Result<Arc<dyn ObjectStore>, Error> {
-    let credentials = ["access_key", "token_file", "relative_uri", "skip_signature"];
+    let credentials = [
+        "access_key",
+        "web_identity_token_file role_arn",
+        "relative_uri",
+        "full_uri authorization_token_file",
+    ];
     let given = settings(url, "AWS_", &credentials, "AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY")?;
     let client = CLIENT.map(|(key, value)| (S3Key::Client(key), value.to_owned()));
     let mut builder = AmazonS3Builder::new().with_retry(retries());
@@ -238,7 +273,15 @@ fn google(url: &Url) -> Result<Arc<dyn ObjectStore>, Error> {
 
 fn azure(url: &Url) -> Result<Arc<dyn ObjectStore>, Error> {
     let advice = "AZURE_STORAGE_ACCOUNT_NAME and AZURE_STORAGE_ACCOUNT_KEY";
-    let given = settings(url, "AZURE_", &["_key", "secret", "token", "azure_cli"], advice)?;
+    let credentials = [
+        "account_key",
+        "access_key",
+        "sas_",
+        "storage_token",
+        "client_secret client_id tenant_id",
+        "federated_token_file client_id tenant_id",
+    ];
+    let given = settings(url, "AZURE_", &credentials, advice)?;
     let client = CLIENT.map(|(key, value)| (AzureKey::Client(key), value.to_owned()));
     let mut builder = MicrosoftAzureBuilder::new().with_retry(retries());
     for (key, value) in client.into_iter().chain(given) {

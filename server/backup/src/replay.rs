@@ -106,8 +106,23 @@ impl Replay {
             is_past_target: false,
             has_claimed: false,
         };
-        replay.read_to_head().await?;
-        Ok(replay)
+        let earlier = catalog.bases.iter().rfind(|other| other.first < base.first);
+        match (replay.read_to_head().await, earlier) {
+            (Err(Error::Damaged(why)), Some(earlier)) if replay.point.is_none() => {
+                Err(Error::Damaged(format!(
+                    "{why}. An older base has the times from {} on. To find the last intact one, try --at {}",
+                    show_time(earlier.moment.time),
+                    show_time(base.moment.time.plus(-1))
+                )))
+            }
+            (result, _) => result.map(|()| replay),
+        }
+    }
+
+    /// Returns the snapshot of the cluster metadata so far, and its later changes.
+    #[must_use]
+    pub fn metadata(&self) -> (&[u8], &[Bytes]) {
+        (&self.image.metadata, &self.image.commands)
     }
 
     /// Fences the node that writes the backup, and then adds what it has uploaded since [`run`](Self::run). The fence comes
@@ -221,8 +236,8 @@ fn check_no_gap(point: &Point, next: &Point, target: Moment) -> Result<(), Error
         return Ok(());
     }
     Err(Error::Time(format!(
-        "the backup has no restore point at {}, because the node had crashed or could not upload. The nearest times \
-         are {} and {}",
+        "the backup has no restore point at {}. After a crash or an outage, it cannot tell which changes were made by \
+         then. The nearest times are {} and {}",
         show_time(target.time),
         show_time(point.moment.time),
         show_time(next.moment.time)

@@ -90,6 +90,9 @@ pub fn show_time(time: Millis) -> String {
 /// Fails if the time has no zone, because a guess could restore the wrong hour.
 pub fn parse_time(text: &str) -> Result<Millis, String> {
     let text = text.trim();
+    if text.eq_ignore_ascii_case("now") {
+        return Ok(Millis::now());
+    }
     if let Some(span) = text.strip_suffix("ago").filter(|span| !span.contains('M')) {
         let span = humantime::parse_duration(span.trim()).map_err(|error| error.to_string())?;
         return Ok(Millis::now().plus(-i64::try_from(span.as_millis()).unwrap_or(i64::MAX)));

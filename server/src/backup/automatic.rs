@@ -58,6 +58,7 @@ impl AutomaticBackup {
     pub(crate) async fn start(
         config: &Config,
         full: &FullBackups,
+        open_count: u64,
         signals: Signals,
     ) -> Result<Option<Arc<Self>>, Error> {
         let settings = &config.backup;
@@ -65,7 +66,11 @@ impl AutomaticBackup {
             return Ok(None);
         }
         let bucket = Bucket::open(&settings.url)?;
+        if let Err(error) = bucket.create_directory() {
+            tracing::error!(%error, "the backup cannot begin");
+        }
         let options = Options {
+            open_count,
             archive: Archive::new(&bucket),
             local: LocalState::new(&config.node.data),
             cluster: full.cluster.to_string(),
@@ -145,9 +150,9 @@ impl AutomaticBackup {
     pub(crate) async fn finish(&self) {
         let Some(handle) = self.running_continuous() else { return };
         handle.finish();
-        let _late = timeout(FINISH_TIMEOUT, self.continuous_ended.cancelled()).await;
+        let ended = timeout(FINISH_TIMEOUT, self.continuous_ended.cancelled()).await;
         let age = handle.status().age;
-        if !age.is_zero() {
+        if ended.is_err() && !age.is_zero() {
             tracing::error!(
                 seconds = age.as_secs(),
                 "the backup lacks the latest changes; keep the data directory, and start the node again to upload them"

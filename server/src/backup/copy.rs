@@ -1,6 +1,6 @@
 //! A temporary node that shows a backup through the usual API. Its store accepts no writes, so no timer or schedule runs.
 
-use std::net::SocketAddr;
+use std::{net::SocketAddr, path::Path, time::Duration};
 
 use async_recursion::async_recursion as boxed;
 use callboard_transport::auth::api_key;
@@ -14,6 +14,9 @@ use crate::{
     node::{self, Error},
 };
 
+const REMOVALS_MAX: usize = 40;
+const REMOVAL_PAUSE: Duration = Duration::from_millis(50);
+
 /// A restored backup in a temporary directory, which is deleted when this value is dropped.
 #[derive(Debug)]
 pub struct TemporaryCopy {
@@ -21,8 +24,20 @@ pub struct TemporaryCopy {
     config: Config,
     /// The time of the restored state.
     pub time: Millis,
-    /// The temporary directory, which only this user can read.
-    pub directory: TempDir,
+    directory: Directory,
+}
+
+#[derive(Debug)]
+struct Directory(TempDir);
+
+impl Drop for Directory {
+    /// The store's threads may still create files for a moment, which would make a single attempt fail.
+    fn drop(&mut self) {
+        for _ in (0..REMOVALS_MAX).take_while(|_| self.0.path().exists()) {
+            let _repeated = std::fs::remove_dir_all(self.0.path());
+            std::thread::park_timeout(REMOVAL_PAUSE);
+        }
+    }
 }
 
 impl TemporaryCopy {
@@ -36,8 +51,9 @@ impl TemporaryCopy {
             .prefix("callboard-restore-")
             .permissions(std::os::unix::fs::PermissionsExt::from_mode(0o700))
             .tempdir()
+            .map(Directory)
             .map_err(callboard_backup::Error::Local)?;
-        let mut config = Config::dev(directory.path().join("data"), 0, 0);
+        let mut config = Config::dev(directory.0.path().join("data"), 0, 0);
         config.store = settings.store.clone();
         config.store.url.clear();
         config.node.workers = 1;
@@ -46,6 +62,12 @@ impl TemporaryCopy {
         config.access.admin_key = Secret(api_key::generate());
         let time = restore_url(&config, request).await?.time;
         Ok(Self { node: Node::start_frozen(&config).await?, config, time, directory })
+    }
+
+    /// Returns the temporary directory, which only this user can read.
+    #[must_use]
+    pub fn directory(&self) -> &Path {
+        self.directory.0.path()
     }
 
     /// Returns the node's address.

@@ -6,8 +6,15 @@ use std::{fs, path::Path, sync::Arc, time::Duration};
 
 use async_recursion::async_recursion as boxed;
 use callboard_backup::{Bucket, Catalog, Choice, LocalState, Moment, Replay, show_time};
-use callboard_control_plane::{changes, recover::successor_id};
-use callboard_statestore_sql::dump::{Loader, Snapshot};
+use callboard_control_plane::{
+    changes,
+    recover::{inspect, successor_id},
+};
+use callboard_statestore_sql::{
+    check_usable,
+    dump::{Loader, Snapshot},
+    transfer::Move,
+};
 use callboard_types::{Epoch, Millis};
 use futures::TryFutureExt as _;
 use tokio::{sync::mpsc, time::Instant};
@@ -115,6 +122,9 @@ pub(crate) async fn restore_if_empty(config: &Config) -> Result<(), Error> {
              that database, or run `callboard restore` to restore the backup into SQLite"
         )));
     }
+    // A node that was started twice by mistake must not replace the first one.
+    let address = config.listen.gateway;
+    std::net::TcpListener::bind(address).map_err(|error| Error::Listen { address, error })?;
     node::report_startup(&format!("restoring the backup at {bucket}"));
     tracing::warn!(url = %bucket, "the node has no data, so it restores the backup");
     let restored = restore.run(choice, Origin::Start).await?;
@@ -133,7 +143,13 @@ async fn find<'a>(
     let bucket = Bucket::open(url)?;
     let until = Instant::now() + BUCKET_TIMEOUT;
     loop {
-        let why = match Catalog::read(&bucket).await {
+        let catalog = match Catalog::read(&bucket).await {
+            Ok(catalog) if takes_over && catalog.is_empty() => {
+                bucket.check_listing().await.map(|()| catalog)
+            }
+            catalog => catalog,
+        };
+        let why = match catalog {
             Err(callboard_backup::Error::Bucket(why)) => why,
             catalog => return Ok(Some(Restore { config, bucket, catalog: catalog?, takes_over })),
         };
@@ -184,6 +200,12 @@ impl Restore<'_> {
     ) -> Result<Restored, Error> {
         let path = scratch.join("download");
         backup.download(&self.bucket, &mut fs::File::create(&path).map_err(disk_error)?).await?;
+        super::verify(&path).map_err(|error| {
+            Error::Backup(format!(
+                "{}: {error}. Choose an earlier backup with `callboard restore --at`",
+                backup.path()
+            ))
+        })?;
         let recovered = super::restore_file(self.config, &path).await?;
         let newest = self.catalog.full.last().unwrap_or(backup);
         let owner = self.catalog.cluster().unwrap_or(&newest.cluster);
@@ -200,8 +222,15 @@ impl Restore<'_> {
         }
         let database = node::sqlite_options(&in_sqlite)?.database();
         let keys = Arc::new(node::encryption_keys(config)?);
-        let mut replay = Replay::run(&self.catalog, keys, moment, &database).await?;
+        let mut replay =
+            Replay::run(&self.catalog, Arc::clone(&keys) as _, moment, &database).await?;
         if self.takes_over {
+            // The old node may be healthy, so it is stopped only for a node that can replace it.
+            let (snapshot, commands) = replay.metadata();
+            changes::replay(snapshot, commands, Epoch(0))?;
+            check_usable(&database, &keys).map_err(|error| {
+                Error::Backup(format!("the backup was not restored, because {error}"))
+            })?;
             replay.take_over().await?;
         }
         let replayed = replay.finish(&LocalState::new(&in_sqlite.node.data))?;
@@ -209,8 +238,11 @@ impl Restore<'_> {
         let metadata = changes::replay(&replayed.metadata, &replayed.commands, used)?;
         let store = node::open_store(&in_sqlite).await?;
         let recover = async {
+            let former = inspect(&metadata)?.cluster_id;
+            if !self.takes_over {
+                Move::any(&former).undo(&store).await?;
+            }
             store.check_restore_finished().await?;
-            let former = store.cluster_id().await?.unwrap_or_default();
             if !config.store.is_shared() {
                 let successor = successor_id(&former);
                 store.replace_cluster(&former, &successor).await?;

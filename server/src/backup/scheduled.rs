@@ -165,7 +165,9 @@ impl Scheduled {
     }
 
     async fn upload(&self, cluster: &str) -> Result<(), Error> {
-        self.check_owner(cluster, Catalog::read(&self.bucket).await?.cluster())?;
+        let catalog = Catalog::read(&self.bucket).await?;
+        self.check_owner(cluster, catalog.cluster())?;
+        catalog.fence_for(cluster).await?;
         let size = self.full.store.current().size().await.unwrap_or(0);
         let chunks = self.full.start().map_err(|error| Error::Bucket(error.message))?;
         let chunks = chunks.map_err(|error| Error::Bucket(error.message)).map_ok(|piece| {

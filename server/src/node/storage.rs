@@ -6,7 +6,7 @@ use callboard_control_plane::{
     Handle as ControlHandle,
     health::{Reason, StoreHealth},
 };
-use callboard_statestore_sql::{LiveStore, transfer::Move};
+use callboard_statestore_sql::{LiveStore, open_count, transfer::Move};
 use callboard_transport::peer::{PeerDialer, PeerIdentity};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -24,6 +24,8 @@ pub(super) struct OpenedStore {
     pub(super) config: Config,
     pub(super) live: Arc<LiveStore>,
     pointer: Pointer,
+    /// How often a SQLite store has been opened.
+    open_count: u64,
     is_frozen: bool,
 }
 
@@ -42,8 +44,9 @@ impl OpenedStore {
         let config = pointer.apply(settings);
         backup::restore_if_empty(&config).await?;
         startup::report(opening);
-        let live = Arc::new(LiveStore::new(membership::open_store(&config).await?));
-        Ok(Self { config, live, pointer, is_frozen })
+        let store = membership::open_store(&config).await?;
+        let open_count = if store.is_shared() { 0 } else { open_count(&store).await? };
+        Ok(Self { config, live: Arc::new(LiveStore::new(store)), pointer, open_count, is_frozen })
     }
 
     /// Call it when the node is a member of its cluster, and before the data plane uses the store.
@@ -58,9 +61,8 @@ impl OpenedStore {
         let Self { config, live, pointer, .. } = self;
         // This process records no changes for a move that began without it, so that move must not switch.
         let store = live.current();
-        if let Some(running) = retry_while_unavailable(|| Move::running(&store, cluster)).await?
-            && retry_while_unavailable(|| running.settle(&store)).await?
-        {
+        let any = Move::any(cluster);
+        if retry_while_unavailable(|| any.settle(&store)).await? {
             store.check_restore_finished().await?;
         }
         pointer.save()?;
@@ -72,7 +74,7 @@ impl OpenedStore {
         let signals =
             Signals { moved: participant.moved.clone(), stop: stop.clone(), alarm: alarm.clone() };
         let full = FullBackups::new(cluster, control.clone(), live);
-        let automatic = AutomaticBackup::start(config, &full, signals).await?;
+        let automatic = AutomaticBackup::start(config, &full, self.open_count, signals).await?;
         let mover = Arc::new(Mover::new(participant, control, identity.map(PeerDialer::new), stop));
         Ok(Arc::new(Storage { backups: Backups { full, automatic }, mover }))
     }

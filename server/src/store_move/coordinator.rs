@@ -24,7 +24,7 @@ use callboard_types::NodeId;
 use futures::future::{join_all, try_join_all};
 use tokio::{
     sync::oneshot,
-    time::{Instant, sleep, timeout},
+    time::{Instant, sleep, timeout, timeout_at},
 };
 use tonic::Code;
 
@@ -34,7 +34,7 @@ const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(250);
 /// The time limit of every step except the copying, which the heartbeats supervise.
 const STEP_TIMEOUT: Duration = Duration::from_secs(12);
 /// The duration of a round of copying from which a pause is short enough.
-const SHORT_ROUND: Duration = Duration::from_millis(400);
+const SHORT_ROUND: Duration = Duration::from_millis(700);
 /// How long calls are held before the pause is given up and tried again later.
 const PAUSE_MAX: Duration = Duration::from_secs(2);
 const PAUSES_MAX: usize = 10;
@@ -138,6 +138,8 @@ impl Coordinator {
         transfer.lock().await.copy_all(self.counting(|it| &mut it.rows_copied)).await?;
 
         let paused_at = self.pause(MovePhase::Verifying, active).await?;
+        let snapshot = timeout(STEP_TIMEOUT, transfer.lock().await.take_snapshot()).await;
+        snapshot.or_else(|_| failed("the current database does not respond"))??;
         self.resume(paused_at).await?;
         transfer.lock().await.verify(self.counting(|it| &mut it.rows_verified)).await?;
         while !self.own.is_switch_requested.load(SeqCst) {
@@ -166,38 +168,35 @@ impl Coordinator {
             self.catch_up().await?;
             self.enter(phase);
             let paused_at = Instant::now();
-            let mut work = pin!(async {
-                if !self.send_to_all(MoveStep::Pause).await?.iter().all(|it| it.is_paused) {
-                    return Ok::<_, Stop>(false);
-                }
+            let responses = self.within_pause(paused_at, self.send_to_all(MoveStep::Pause)).await?;
+            let copy = async {
                 self.copy_changes().await?;
-                active
-                    .transfer
-                    .lock()
-                    .await
-                    .copy_metadata()
-                    .await
-                    .map(|()| true)
-                    .map_err(Stop::from)
-            });
-            if let Ok(is_equal) = timeout(PAUSE_MAX, &mut work).await {
-                if is_equal? {
-                    if phase == MovePhase::Verifying {
-                        active.transfer.lock().await.take_snapshot().await?;
-                    }
-                    return Ok(paused_at);
-                }
-                self.resume(paused_at).await?;
-            } else {
-                // The copying must end before the next begins, but the callers need not wait for that.
-                tokio::try_join!(self.resume(paused_at), work)?;
-                // A slow node may have received its pause last.
-                self.send_to_all(MoveStep::Resume).await?;
+                Ok(active.transfer.lock().await.copy_metadata().await?)
+            };
+            if responses.is_some_and(|responses| responses.iter().all(|it| it.is_paused))
+                && self.within_pause(paused_at, copy).await?.is_some()
+            {
+                return Ok(paused_at);
             }
+            // This also reaches a slow node that has received its pause after the first resumption.
+            self.send_to_all(MoveStep::Resume).await?;
         }
         failed(
             "the last changes could not be copied within a pause of 2 s; check the load of both databases",
         )
+    }
+
+    /// Runs work to its end. If the pause gets too long, it resumes the nodes meanwhile, and returns `None`.
+    async fn within_pause<T>(
+        &self,
+        paused_at: Instant,
+        work: impl Future<Output = Result<T, Stop>>,
+    ) -> Result<Option<T>, Stop> {
+        let mut work = pin!(work);
+        match timeout_at(paused_at + PAUSE_MAX, &mut work).await {
+            Ok(result) => result.map(Some),
+            Err(_) => tokio::try_join!(self.resume(paused_at), work).map(|_| None),
+        }
     }
 
     async fn resume(&self, paused_at: Instant) -> Result<(), Stop> {

@@ -28,6 +28,8 @@ use super::{Stop, is_running, pointer::Pointer};
 
 /// How long a pause waits for running writes.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
+/// How often the preparation tries that.
+const DRAINS_MAX: usize = 4;
 /// How long a paused node waits for a silent coordinator. A node that is serving waits [`SILENCES_MAX`] times as long.
 const SILENCE: Duration = Duration::from_secs(3);
 const SILENCES_MAX: u32 = 5;
@@ -139,7 +141,11 @@ impl Participant {
 
     pub(super) async fn connect(&self, of: &Move, url: &str) -> Result<Transfer, Stop> {
         let options = SharedOptions { url: url.to_owned(), ..self.options.clone() };
-        Ok(Transfer::open(self.store.current(), options, of.clone()).await?)
+        let opened = Transfer::open(self.store.current(), options, of.clone(), self.node).await;
+        opened.map_err(|error| match error.into() {
+            Stop::Failed(why) => Stop::Failed(why.replace("store.url", "the new database's URL")),
+            Stop::Abandoned => Stop::Abandoned,
+        })
     }
 
     /// Starts to record changes. When it returns, every write that was not recorded has finished.
@@ -163,11 +169,15 @@ impl Participant {
         *self.active() = Some(Arc::clone(&active));
         self.pointer().begin(&active.of, url).map_err(|error| Stop::Failed(error.to_string()))?;
         self.store.record_changes(Some(Arc::clone(&active.changes)));
-        let has_drained = self.set_paused(&active, true).await?;
-        self.set_paused(&active, false).await?;
-        has_drained
-            .then_some(active)
-            .ok_or_else(|| Stop::Failed("the current database does not respond".to_owned()))
+        for _ in 0..DRAINS_MAX {
+            let has_drained = self.set_paused(&active, true).await?;
+            self.set_paused(&active, false).await?;
+            if has_drained {
+                return Ok(active);
+            }
+            sleep(RETRY_PAUSE).await;
+        }
+        Err(Stop::Failed("the current database does not respond".to_owned()))
     }
 
     fn check_running(&self, id: &str) -> Result<(), Stop> {
@@ -287,7 +297,8 @@ impl Participant {
             MovePhase::Done => {
                 tracing::warn!(url = ended.url, "the store has moved; update store.url");
             }
-            _ => tracing::warn!(failure = ended.failure, "the move has ended without a switch"),
+            MovePhase::Abandoned => tracing::info!("the move was abandoned"),
+            _ => tracing::warn!(why = ended.failure, "the move has failed"),
         }
         *self.active() = None;
         self.update(&id, |status| *status = ended);

@@ -105,6 +105,10 @@ impl Pointer {
         is_same(&self.url, url)
     }
 
+    pub(super) fn is_moving_elsewhere(&self, url: &str) -> bool {
+        self.pending.as_ref().is_some_and(|(_, pending)| !is_same(pending, url))
+    }
+
     pub(crate) fn is_setting_outdated(&self) -> bool {
         !is_same(&self.setting, &self.url)
     }

@@ -77,7 +77,7 @@ mod writes;
 pub use live::{Entered, LiveStore};
 pub use marks::MarkRecord;
 pub use shared::{SharedOptions, address::without_password};
-pub use sqlite::{SqliteOptions, capture_pages, check_integrity, vacuum};
+pub use sqlite::{SqliteOptions, capture_pages, check_integrity, check_usable, open_count, vacuum};
 
 use health::Health;
 use maintenance::Task;
@@ -101,6 +101,8 @@ pub struct SqlStore {
     monitor: mpsc::Sender<WriteRequest>,
     marks: Arc<Marks>,
     write_partitions: usize,
+    /// True if a setting or a pooler leaves room for only one further connection in the whole cluster.
+    has_connection_limit: bool,
     readers: Vec<mpsc::Sender<ReadRequest>>,
     next_reader: AtomicUsize,
     reads: Reads,

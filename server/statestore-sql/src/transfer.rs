@@ -14,6 +14,7 @@ use std::sync::Arc;
 use async_recursion::async_recursion as boxed;
 use callboard_migrations::{Engine, Table, entities::index_entry};
 use callboard_statestore::Error;
+use callboard_types::NodeId;
 use sea_orm::{
     DbBackend,
     sea_query::{Expr, ExprTrait as _, Order, SelectStatement},
@@ -58,11 +59,12 @@ impl Transfer {
         source: Arc<SqlStore>,
         options: SharedOptions,
         of: Move,
+        node: NodeId,
     ) -> Result<Self, Error> {
         let mut tables = dump::tables();
         tables.retain(|table| !dump::is_slots(table));
         tables.push(Table::of(index_entry::Entity));
-        Ok(Self { source, reader: None, target: Target::open(options, of).await?, tables })
+        Ok(Self { source, reader: None, target: Target::open(options, of, node).await?, tables })
     }
 
     /// Returns the store in the new database, which must not be used before the switch.
@@ -93,8 +95,21 @@ impl Transfer {
     async fn take_reader(&mut self) -> Result<Connection, Error> {
         match self.reader.take() {
             Some(reader) => Ok(reader),
-            None => Connection::open(&self.source).await,
+            None => Connection::open(&self.source).await.map_err(|error| match error {
+                Error::Refused(why) | Error::Unavailable(why) => {
+                    failed(format!("the current database allows no further connection: {why}"))
+                }
+                other => other,
+            }),
         }
+    }
+
+    async fn put_back(&mut self, reader: Connection) -> Result<(), Error> {
+        if self.source.has_connection_limit {
+            return reader.close().await;
+        }
+        self.reader = Some(reader);
+        Ok(())
     }
 
     /// Counts the rows of the old database.
@@ -128,7 +143,7 @@ impl Transfer {
             };
             tokio::try_join!(read_table(&mut reader, table, sender), writing)?;
         }
-        self.reader = Some(reader);
+        self.put_back(reader).await?;
         Ok(())
     }
 
@@ -139,6 +154,8 @@ impl Transfer {
     #[boxed]
     pub async fn copy_changes(&mut self, changes: &Changes) -> Result<(), Error> {
         let changed = changes.take()?;
+        // Even a round without changes checks that the new database still has the earlier rounds.
+        self.target.begin().await?;
         let mut reader = self.take_reader().await?;
         // The statements need no common snapshot, but a pooler needs a transaction. On SQLite it would keep the log from
         // restarting, and on a distributed database it would wait for the clocks.
@@ -164,7 +181,7 @@ impl Transfer {
         if has_transaction {
             reader.end().await?;
         }
-        self.reader = Some(reader);
+        self.put_back(reader).await?;
         self.target.commit().await
     }
 

@@ -54,6 +54,18 @@ impl Encrypted {
         key_markers::check(store, keys).await
     }
 
+    /// Like [`check`](Self::check), for a store that is not open. `dead_letters` reads the dead letters of a system.
+    ///
+    /// # Errors
+    /// The same as for [`check`](Self::check).
+    pub fn check_with(
+        keys: &Keys,
+        dead_letters: impl FnOnce(&str) -> Result<Vec<DeadLetterRow>, Error>,
+    ) -> Result<(), Error> {
+        let mut markers = dead_letters(key_markers::SYSTEM)?.into_iter();
+        markers.try_for_each(|marker| key_markers::verify_marker(keys, marker))
+    }
+
     /// Opens a store with a node's keys. The first key encrypts new values. With no keys, values are written in
     /// plaintext, and a store that holds encrypted values is rejected.
     ///

@@ -42,9 +42,10 @@ pub(crate) struct VerifyArgs {
 
 /// The arguments of `callboard backup restore-actors`.
 #[derive(Args)]
+#[command(mut_arg("at", |at| at.required(true).help("Time to restore, such as 2027-01-31T09:00:00Z or \"10m ago\"")))]
 #[command(
-    after_help = "Each actor is replaced between two turns. Its timers and pending calls stay as they are, and so do actors \
-                  that did not exist at the time.\nThe backup is first restored to TMPDIR, which needs space for the whole \
+    after_help = "Each actor is replaced between two turns. Its timers and pending calls stay as they are. Actors that did not \
+                  exist at the time are not changed.\nThe backup is first restored to TMPDIR, which needs space for the whole \
                   database.\n\nExample:\n  callboard backup restore-actors s3://acme/shop --at \"2h ago\" --type Cart --key u1"
 )]
 pub(crate) struct RestoreActorsArgs {
@@ -91,6 +92,7 @@ async fn open(
     let (url, config) = location.load()?;
     global.reporter().note("restoring the backup into a temporary directory");
     let copy = TemporaryCopy::open(&config, &time.request(url)).await.map_err(failure)?;
+    global.reporter().note(&format!("reading the state of {}", show_time(copy.time)));
     let bearer = Some(format!("Bearer {}", copy.key()).parse().map_err(failure)?);
     let route = Route { address: copy.address().to_string(), tls: None, identity: None, bearer };
     Ok((copy, Connection::open(route, global.timeout).await?))
@@ -114,17 +116,13 @@ impl VerifyArgs {
 impl RestoreActorsArgs {
     pub(crate) async fn run(self, global: &Global) -> Result<(), Failure> {
         let Selection { types, keys, prefix, tags } = &self.selection;
-        if !self.time.is_given()
-            || types.is_empty() && keys.is_empty() && prefix.is_none() && tags.is_empty()
-        {
-            return Err(Failure::usage(
-                "give the time with --at, and the actors with --type, --key, --prefix or --tag",
-            ));
+        if types.is_empty() && keys.is_empty() && prefix.is_none() && tags.is_empty() {
+            return Err(Failure::usage("select the actors with --type, --key, --prefix or --tag"));
         }
         let live = if self.dry_run { None } else { Some(global.connect().await?) };
         let (copy, past) = Box::pin(open(&self.location, &self.time, global)).await?;
         let time = show_time(copy.time);
-        let file = copy.directory.path().join("actors.jsonl");
+        let file = copy.directory().join("actors.jsonl");
         let out: Box<dyn io::Write + Send> = match live {
             Some(_) => Box::new(File::create(&file)?),
             None => super::export::stdout(),

@@ -92,7 +92,7 @@ impl Printable for Store {
         } else {
             "up to date"
         };
-        let summary = self.r#move.as_ref().map(|it| format!("to {}: {}", it.url, it.summary));
+        let summary = self.r#move.as_ref().map(|it| format!("{} (to {})", it.summary, it.url));
         vec![
             self.url.clone(),
             setting.to_owned(),
@@ -169,7 +169,10 @@ impl MoveArgs {
                     )));
                 }
                 MovePhase::Abandoned => {
-                    format!("abandoned the move; drop {} to delete the partial copy", status.url)
+                    format!(
+                        "abandoned the move; Callboard's tables in {} keep the partial copy",
+                        status.url
+                    )
                 }
                 _ => "no move is running".to_owned(),
             }

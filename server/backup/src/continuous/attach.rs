@@ -31,6 +31,7 @@ pub(super) struct Attachment {
 /// The newest base, and what has followed it.
 #[derive(Default)]
 pub(super) struct Continued {
+    pub(super) base: Option<Base>,
     pub(super) hashes: PageHashes,
     pub(super) base_bytes: u64,
     pub(super) base_age: Duration,
@@ -51,7 +52,6 @@ pub(super) async fn attach(
     writer: u64,
 ) -> Result<Attachment, Error> {
     let Options { archive, local, .. } = options;
-    archive.bucket.location.create()?;
     let catalog = Catalog::read(&archive.bucket).await?;
     let mut ownership = local.ownership()?;
     let is_takeover = check_owner(&catalog, &ownership)?;
@@ -66,6 +66,8 @@ pub(super) async fn attach(
 
     header.number = header.number.max(base.map_or(0, |base| base.last));
     header.writer = writer;
+    // Another process may have changed the database without uploading anything.
+    header.is_final &= ownership.finished.map(|count| count + 1) == Some(options.open_count);
     header.cluster.clone_from(&options.cluster);
     header.is_blank = catalog.is_empty() && handle.source.highest_epoch().is_none();
     let claim = archive.claim(&mut header, is_takeover).await?;
@@ -143,6 +145,7 @@ async fn continuation(
         }
     }
     Ok(Some(Continued {
+        base: Some(*base),
         hashes,
         base_bytes,
         base_age: Duration::from_millis((now.0 - base.stored_at.0).try_into().unwrap_or(0)),

@@ -22,7 +22,7 @@ pub(super) async fn run(context: &Context<'_>, started_at: Millis) -> Error {
     let mut pause = SHORT_INTERVAL;
     loop {
         tokio::time::sleep(pause.min(retention / 4)).await;
-        if !context.has_base.get() {
+        if context.base.get().is_none() {
             continue;
         }
         let cutoff = started_at.plus(millis(started.elapsed()) - millis(retention));

@@ -46,6 +46,10 @@ impl<'a> Uploader<'a> {
             } else if is_complete.get() {
                 self.header.is_final = true;
                 self.upload(&[], &[]).await?;
+                let options = self.context.options;
+                let mut ownership = options.local.ownership()?;
+                ownership.finished = Some(options.open_count);
+                options.local.save_ownership(&ownership)?;
                 return self.retry(async || self.check().await).await;
             } else {
                 let wait = CHECK_INTERVAL.saturating_sub(checked_at.elapsed());
@@ -76,13 +80,34 @@ impl<'a> Uploader<'a> {
         found.map(drop).ok_or_else(|| missing(last))
     }
 
+    /// On a busy node, the last segment exists even if everything before it was deleted.
+    async fn check_base_exists(&self) -> Result<(), Error> {
+        let Some(path) = self.context.base.get().map(|base| base.path()) else { return Ok(()) };
+        let found = self.context.options.archive.bucket.find(&path).await?;
+        found.map(drop).ok_or_else(|| Error::Damaged(format!("{path} is missing")))
+    }
+
+    /// Explains a segment that should not exist yet. It is the node's own if a disk with an earlier backup was mounted.
+    async fn conflict(&self, number: u64) -> Result<Error, Error> {
+        let options = self.context.options;
+        let found = options.archive.segment(number).await?.header;
+        Ok(match options.local.ownership()?.has_written(&found) {
+            true => Error::Damaged("it was replaced by an earlier backup of this node".into()),
+            false => fenced(&options.archive.bucket),
+        })
+    }
+
     /// An idle node uploads nothing, so only this check shows it a takeover, an outage or a deleted backup.
     async fn check(&self) -> Result<(), Error> {
         let archive = &self.context.options.archive;
         let next = segment_path(self.header.number + 1);
-        let (claim, ()) = tokio::try_join!(archive.bucket.find(&next), self.check_last_exists())?;
+        let (claim, (), ()) = tokio::try_join!(
+            archive.bucket.find(&next),
+            self.check_last_exists(),
+            self.check_base_exists()
+        )?;
         if claim.is_some() {
-            return Err(fenced(&archive.bucket));
+            return Err(self.conflict(self.header.number + 1).await?);
         }
         if self.copied < self.header.number {
             archive.copy_head(&self.header).await?;
@@ -91,7 +116,7 @@ impl<'a> Uploader<'a> {
     }
 
     async fn upload(&mut self, records: &[Bytes], labels: &[Label]) -> Result<(), Error> {
-        let Context { handle, options, uploaded, has_base, spool, .. } = self.context;
+        let Context { handle, options, uploaded, spool, .. } = self.context;
         let archive = &options.archive;
         let number = self.header.number + 1;
         let mut base = None;
@@ -115,17 +140,17 @@ impl<'a> Uploader<'a> {
         self.header.number = number;
         self.header.previous = Some(uploaded.get().checksum);
         self.header.highest_epoch = self.header.highest_epoch.max(epoch.unwrap_or(0));
-        self.header.is_blank &= epoch.is_none() && !has_base.get();
+        self.header.is_blank &= epoch.is_none() && self.context.base.get().is_none();
         let (bytes, checksum) = Segment::encode(&self.header, records);
         self.retry(async || match archive.append(number, &bytes).await? {
             true => Ok(()),
-            false => Err(fenced(&archive.bucket)),
+            false => Err(self.conflict(number).await?),
         })
         .await?;
         uploaded.set(SegmentId { number, checksum });
         if let Some(base) = base {
             self.retry(async || archive.mark_base(&base).await).await?;
-            has_base.set(true);
+            self.context.base.set(Some(base));
         }
         if let Some((coverage, time)) = covered {
             handle.on_current(coverage, time);

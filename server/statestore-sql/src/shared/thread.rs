@@ -119,6 +119,7 @@ async fn open(options: &SharedOptions, server: Arc<Server>) -> Result<Parts, Err
         monitor,
         marks,
         write_partitions: connections.writers,
+        has_connection_limit: is_behind_pooler || options.max_connections > 0,
         readers,
         next_reader: AtomicUsize::new(0),
         reads,

@@ -119,19 +119,6 @@ pub async fn vacuum(path: &Path) -> Result<(u64, u64), Error> {
     Ok((before, size()?))
 }
 
-/// Checks the structure of every table and index in a database file.
-///
-/// # Errors
-/// Returns the first damage that SQLite finds.
-pub fn check_integrity(database: &Path) -> Result<(), Error> {
-    let connection = StoreConnection::open(database)?;
-    let mut check = connection.prepare("PRAGMA integrity_check(1)")?;
-    match check.row((), |row| row.text(0).map(str::to_owned))?.unwrap_or_default() {
-        result if result == "ok" => Ok(()),
-        damage => Err(Error::Refused(format!("the database is damaged: {damage}"))),
-    }
-}
-
 fn pool_settings(data_dir: &DataDir, options: &SqliteOptions) -> SqliteConnectOptions {
     let base = SqliteConnectOptions::new()
         .filename(data_dir.database())

@@ -20,6 +20,7 @@ use std::{
     },
 };
 
+use callboard_migrations::entities::writer_epoch;
 use callboard_statestore::Error;
 use callboard_types::backup::{PageCapture, PageReader};
 
@@ -31,6 +32,7 @@ use super::{
 use crate::{
     SqlStore,
     requests::{Reply, WriteRequest},
+    select::{Select, from},
 };
 
 const LOG_HEADER_BYTES: u64 = 32;
@@ -55,6 +57,16 @@ pub async fn capture_pages<T: Send + 'static>(
         })
     };
     store.monitor(request).await
+}
+
+/// Returns how often a SQLite store has been opened.
+///
+/// # Errors
+/// Fails if the store cannot be read.
+pub async fn open_count(store: &SqlStore) -> Result<u64, Error> {
+    let query = from(writer_epoch::Entity).column(writer_epoch::Column::Epoch).take();
+    let select = Select::new(store.reads.0, &query, |row| row.counter(0));
+    Ok(store.select(select).await?.pop().unwrap_or(0))
 }
 
 /// The request of [`capture_pages`].

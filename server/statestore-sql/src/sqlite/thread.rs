@@ -136,6 +136,7 @@ async fn open(options: &SqliteOptions) -> Result<(Threads, SqlStore), Error> {
         marks,
         writer: jobs,
         write_partitions: 1,
+        has_connection_limit: false,
         readers: read_queues,
         next_reader: AtomicUsize::new(0),
         reads: Reads(DbBackend::Sqlite),

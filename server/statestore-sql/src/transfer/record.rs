@@ -48,6 +48,8 @@ pub(crate) enum Step {
     /// Has the URL of the new database, without its password.
     Switch(String),
     Settle,
+    /// Has the cluster id.
+    Undo(String),
 }
 
 impl Move {
@@ -59,15 +61,10 @@ impl Move {
         owner.starts_with(RESERVED) && owner.ends_with(&format!(" of cluster {})", self.cluster))
     }
 
-    /// Returns the move that a store's nodes may be running.
-    ///
-    /// # Errors
-    /// Returns the database's error, as do all methods of this type.
-    #[boxed]
-    pub async fn running(source: &SqlStore, cluster: &str) -> Result<Option<Self>, Error> {
-        let row = source.select(source.reads.meta(&[MOVE_ROW])).await?.pop();
-        let id = row.map(|(_, value)| value.trim_start_matches(SWITCHED).to_owned());
-        Ok(id.map(|id| Self { id, cluster: cluster.to_owned() }))
+    /// Stands for whichever move a store records.
+    #[must_use]
+    pub fn any(cluster: &str) -> Self {
+        Self { id: String::new(), cluster: cluster.to_owned() }
     }
 
     /// Records the move, in place of any other that has not switched.
@@ -88,6 +85,12 @@ impl Move {
         self.run(source, Step::Settle).await
     }
 
+    /// Makes a restored copy of the old database usable again, even if the move has switched.
+    #[boxed]
+    pub async fn undo(&self, copy: &SqlStore) -> Result<(), Error> {
+        self.run(copy, Step::Undo(self.cluster.clone())).await.map(drop)
+    }
+
     /// Gives the new database to the cluster, after the switch.
     #[boxed]
     pub async fn activate(&self, target: &SqlStore) -> Result<(), Error> {
@@ -103,21 +106,23 @@ impl Move {
 impl Step {
     pub(crate) async fn run<E: Executor>(&self, db: &mut E, id: &str) -> Result<bool, E::Error> {
         let stored = lock_meta(db, MOVE_ROW).await?.unwrap_or_default();
+        let mut delete = Query::delete().from_table(Entity).take();
+        delete.and_where(Column::Name.eq(MOVE_ROW));
+        if let Self::Undo(cluster) = self {
+            set_meta(db, CLUSTER_ROW, cluster).await?;
+            return db.execute(delete).await.map(|()| false);
+        }
         if let Some(switched) = stored.strip_prefix(SWITCHED) {
-            return Ok(switched == id);
+            return Ok(switched == id || id.is_empty());
         }
         match self {
             Self::Begin => set_meta(db, MOVE_ROW, id).await.map(|()| false),
-            _ if stored != id => Ok(false),
+            _ if stored.is_empty() || stored != id && !id.is_empty() => Ok(false),
             Self::Switch(url) => {
                 set_meta(db, MOVE_ROW, &format!("{SWITCHED}{id}")).await?;
                 set_meta(db, CLUSTER_ROW, &format!("{MOVED}{url})")).await.map(|()| true)
             }
-            Self::Settle => {
-                let mut delete = Query::delete().from_table(Entity).take();
-                delete.and_where(Column::Name.eq(MOVE_ROW));
-                db.execute(delete).await.map(|()| false)
-            }
+            Self::Settle | Self::Undo(_) => db.execute(delete).await.map(|()| false),
         }
     }
 }

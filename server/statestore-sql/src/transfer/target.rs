@@ -7,13 +7,14 @@ use std::{sync::Arc, time::Duration};
 
 use callboard_migrations::{Kind, Table};
 use callboard_statestore::Error;
+use callboard_types::NodeId;
 use sea_orm::{DbBackend, Statement};
 
 use super::{
     Move,
     changes::{Shape, kind_of},
     digest,
-    record::lock_meta,
+    record::{explain, lock_meta},
 };
 use crate::{
     SharedOptions, SqlStore,
@@ -31,6 +32,8 @@ use crate::{
 const TIME_LIMIT: Duration = Duration::from_secs(120);
 /// The number of statements after which a transaction ends.
 const STATEMENTS_MAX: usize = 32;
+/// The number of rows of an earlier move that one statement deletes.
+const DELETED_ROWS_MAX: u64 = 1_000;
 /// The number of rows from which a table gets statistics. Without them, PostgreSQL may choose the wrong index.
 const ANALYZED_ROWS_MIN: usize = 1_000;
 
@@ -39,6 +42,9 @@ pub(super) struct Target {
     pub(super) store: Arc<SqlStore>,
     link: ReconnectingSession,
     of: Move,
+    /// The row in which this node counts its transactions, and their number. A failover that loses some sets it back.
+    counter_row: String,
+    transactions: u64,
     /// The number of statements in the open transaction, or 0 if there is none.
     statements: usize,
 }
@@ -52,9 +58,20 @@ fn in_target(failure: Failure) -> Error {
 }
 
 impl Target {
-    pub(super) async fn open(options: SharedOptions, of: Move) -> Result<Self, Error> {
+    pub(super) async fn open(
+        options: SharedOptions,
+        of: Move,
+        node: NodeId,
+    ) -> Result<Self, Error> {
         let link = shared::session(&SharedOptions { lease: TIME_LIMIT, ..options.clone() })?;
-        Ok(Self { store: Arc::new(SqlStore::open_shared(options).await?), link, of, statements: 0 })
+        Ok(Self {
+            store: Arc::new(SqlStore::open_shared(options).await?),
+            link,
+            of,
+            counter_row: format!("move_{node}"),
+            transactions: 0,
+            statements: 0,
+        })
     }
 
     pub(super) async fn reserve(&mut self, tables: &[Table]) -> Result<(), Error> {
@@ -70,7 +87,13 @@ impl Target {
         let owner = lock_meta(&mut self.link, CLUSTER_ROW).await.map_err(in_target)?;
         let owner = owner.unwrap_or_default();
         if !self.of.is_of_same_cluster(&owner) {
-            return Err(in_use(&format!("the data of cluster {owner}")));
+            return Err(in_use(&match explain(&owner) {
+                Some(_) => "the data that an earlier move has left".to_owned(),
+                None if owner == self.of.cluster => {
+                    "this cluster's own data, or a copy of it".to_owned()
+                }
+                None => format!("the data of cluster {owner}"),
+            }));
         }
         let counts = digest::count(&self.store, tables).await?;
         if owner == reservation && counts.iter().any(|count| *count > 0) {
@@ -78,8 +101,18 @@ impl Target {
         }
         set_meta(&mut self.link, CLUSTER_ROW, &reservation).await.map_err(in_target)?;
         self.commit().await?;
-        for (table, _) in tables.iter().zip(counts).filter(|(_, count)| *count > 0) {
-            self.run(format!("TRUNCATE TABLE {}", table.name)).await.map_err(in_target)?;
+        for (Table { name, .. }, count) in tables.iter().zip(counts) {
+            // On MySQL, TRUNCATE needs the DROP privilege.
+            let (statement, times) = match self.link.backend() {
+                DbBackend::MySql => (
+                    format!("DELETE FROM {name} LIMIT {DELETED_ROWS_MAX}"),
+                    count.div_ceil(DELETED_ROWS_MAX),
+                ),
+                _ => (format!("TRUNCATE TABLE {name}"), count.min(1)),
+            };
+            for _ in 0..times {
+                self.run(statement.clone()).await.map_err(in_target)?;
+            }
         }
         Ok(())
     }
@@ -102,6 +135,16 @@ impl Target {
                     "the new database is not reserved for this move. The URL must lead to the same database from every node",
                 ));
             }
+            let stored = lock_meta(&mut self.link, &self.counter_row).await.map_err(in_target)?;
+            if self.transactions > 0 && stored != Some(self.transactions.to_string()) {
+                return Err(failed(
+                    "the new database has lost a part of the copy, probably in a failover or a restore",
+                ));
+            }
+            self.transactions += 1;
+            set_meta(&mut self.link, &self.counter_row, &self.transactions.to_string())
+                .await
+                .map_err(in_target)?;
         }
         self.statements += 1;
         Ok(())

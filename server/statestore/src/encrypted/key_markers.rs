@@ -16,7 +16,7 @@ use super::{
 use crate::{DeadLetterRow, Error, StateStore};
 
 /// The system name of key markers. Real system names cannot contain parentheses.
-const SYSTEM: &str = "(encryption)";
+pub(super) const SYSTEM: &str = "(encryption)";
 /// The id prefix of key markers.
 const ID: &str = "(encryption key) ";
 /// The plaintext of a marker, which is stored encrypted with the marker's key.
@@ -71,7 +71,7 @@ fn aad(source: &ActorId, id: &str) -> Location {
     Location::of(Kind::DeadLetter, source).text(id)
 }
 
-fn verify_marker(keys: &Keys, mut row: DeadLetterRow) -> Result<(), Error> {
+pub(super) fn verify_marker(keys: &Keys, mut row: DeadLetterRow) -> Result<(), Error> {
     let opened = keys.open(&aad(&row.source, &row.id), &mut row.payload);
     let name = display_name(row.source.key.as_bytes());
     let reason = match opened {
