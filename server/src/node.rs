@@ -54,7 +54,6 @@ pub(crate) use store_monitor::{STORE_LEASE_MS, StoreMonitor};
 use client_drain::ClientDrain;
 use listeners::{Addresses, Listeners};
 use monitoring::Monitoring;
-use peers::LateServices;
 use readiness::ReadinessMonitor;
 use storage::{OpenedStore, Storage};
 
@@ -184,12 +183,8 @@ impl Node {
             membership::control_options(config, addresses, identity.as_ref(), &sql, background);
         let store_monitor = StoreMonitor::new(store);
         let opened = membership::open_control_plane(options.await?, &sql, &store_monitor).await?;
-        let late = LateServices::default();
-        if let (Some((acceptor, incoming)), Some(identity)) = (listeners.peer, &identity) {
-            let serving = peers::serve(incoming, identity, &opened, late.clone(), stop.clone());
-            background.spawn(serving);
-            background.spawn(gateway::accept_until(acceptor, stop.clone(), alarm.clone()));
-        }
+        let port = listeners.peer.zip(identity.as_ref());
+        let late = peers::start(port, &opened, stop, &alarm, background);
         let (control, control_handle, state) =
             membership::join(config, opened, store, &store_monitor).await?;
         let cluster = control.cluster_id();

@@ -1,8 +1,8 @@
 //! Moves the state store to another database while the cluster serves calls. `server/decisions/store-moves.md` explains why
 //! the steps are safe.
 //!
-//! The node that receives the request becomes the `coordinator`. It sends steps to the `participant` of every node, including
-//! its own. `pointer` lets a node find the new database after a restart. This file has the two gRPC services.
+//! The node that receives the request becomes the `coordinator`. It sends steps to the `participant` of every node,
+//! including its own. `pointer` lets a node find the new database after a restart. This file has the two gRPC services.
 
 mod coordinator;
 mod participant;

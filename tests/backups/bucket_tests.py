@@ -60,7 +60,7 @@ def test_an_outage_is_reported_and_the_backup_resumes(app, bucket, fault, cause)
         load.check_complete(client)
     bucket.fault = None
     app.uploaded()
-    assert not app.problem("BACKUP_FAILING")
+    eventually(lambda: not app.problem("BACKUP_FAILING"))
     app.lose_disk()
     app.launch(app.node)
     assert load.check_prefix(client) == []
@@ -220,6 +220,8 @@ def test_a_time_that_the_clock_showed_twice_is_never_guessed(app, bucket, monkey
     assert "--period" in app.error("backup", "verify", "--at", first)
     assert app.past(first, "--period", "1") == {"text": "first"}
     assert app.past(second) == {"text": "second"}
+    # After SIGKILL, libfaketime would leave its shared memory behind.
+    app.stop_node()
     app.lose_disk()
     app.launch(app.node)
     assert client.states("Note") == {"a": {"text": "second"}}

@@ -241,8 +241,8 @@ spec:
                     x-kubernetes-preserve-unknown-fields: true
                   type:
                     description: >-
-                      Postgres (the default), MySQL, MariaDB or CockroachDB. SQLite and Native select
-                      a single node without a database.
+                      Postgres (the default), MySQL, MariaDB or CockroachDB (not tested). SQLite and
+                      Native select a single node without a database.
                     nullable: true
                     type: string
                 type: object

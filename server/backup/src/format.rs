@@ -1,8 +1,8 @@
 //! The encoding of a continuous backup's segments. The format is frozen.
 //!
-//! A segment consists of [`MAGIC`], [`FORMAT`], a [`Header`] and a list of records in postcard, and the little-endian XXH3 of
-//! all that. Each [`Record`] is encoded with postcard, compressed with LZ4, and then encrypted if the store is. The header is
-//! never encrypted, so listing a backup needs no key.
+//! A segment consists of [`MAGIC`], [`FORMAT`], a [`Header`] and a list of records in postcard, and the little-endian
+//! XXH3 of all that. Each [`Record`] is encoded with postcard, compressed with LZ4, and then encrypted if the store is.
+//! The header is never encrypted, so listing a backup needs no key.
 
 use bytes::Bytes;
 use callboard_types::{Cipher, Millis};

@@ -21,10 +21,12 @@ use callboard_transport::{
 use callboard_types::{CallError, ErrorKind};
 use futures::future::BoxFuture;
 use http::{Request, Response};
+use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tonic::{body::Body, server::NamedService, transport::Server};
 use tower::Service;
 
+use super::{Background, gateway::accept_until};
 use crate::store_move::MoveSteps;
 
 /// The maximum number of peer connections, in total and per IP address. Each node needs only a few, and one
@@ -74,9 +76,25 @@ impl Service<Request<Body>> for LateForwarding {
     }
 }
 
+/// Starts to serve the peer port, if the node has one.
+pub(super) fn start(
+    port: Option<((accept::Acceptor, accept::Incoming), &PeerIdentity)>,
+    opened: &OpenedControlPlane,
+    stop: &CancellationToken,
+    alarm: &watch::Sender<Option<String>>,
+    background: &mut Background,
+) -> LateServices {
+    let late = LateServices::default();
+    if let Some(((acceptor, incoming), identity)) = port {
+        background.spawn(serve(incoming, identity, opened, late.clone(), stop.clone()));
+        background.spawn(accept_until(acceptor, stop.clone(), alarm.clone()));
+    }
+    late
+}
+
 /// Serves other nodes until `stop` is cancelled. Run it on the control plane's runtime, so that a worker that is busy
 /// with actors cannot delay a heartbeat.
-pub(super) fn serve(
+fn serve(
     incoming: accept::Incoming,
     identity: &PeerIdentity,
     opened: &OpenedControlPlane,

@@ -118,7 +118,8 @@ impl SystemSpec {
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Statestore {
-    /// Postgres (the default), MySQL, MariaDB or CockroachDB. SQLite and Native select a single node without a database.
+    /// Postgres (the default), MySQL, MariaDB or CockroachDB (not tested). SQLite and Native select a single node without a
+    /// database.
     pub(crate) r#type: Option<String>,
     /// A Secret with the key `url`, or with `host`, `port`, `database`, `username` and `password`.
     pub(crate) credentials_secret_ref: Option<String>,

@@ -1224,6 +1224,89 @@ func (x *CreateBackupResponse) GetWarning() string {
 	return ""
 }
 
+// The request for UploadBackup.
+type UploadBackupRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *UploadBackupRequest) Reset() {
+	*x = UploadBackupRequest{}
+	mi := &file_callboard_control_v1_data_proto_msgTypes[19]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UploadBackupRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UploadBackupRequest) ProtoMessage() {}
+
+func (x *UploadBackupRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_callboard_control_v1_data_proto_msgTypes[19]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UploadBackupRequest.ProtoReflect.Descriptor instead.
+func (*UploadBackupRequest) Descriptor() ([]byte, []int) {
+	return file_callboard_control_v1_data_proto_rawDescGZIP(), []int{19}
+}
+
+// Confirms that the copy is stored.
+type UploadBackupResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The backup's location.
+	Url           string `protobuf:"bytes,1,opt,name=url,proto3" json:"url,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *UploadBackupResponse) Reset() {
+	*x = UploadBackupResponse{}
+	mi := &file_callboard_control_v1_data_proto_msgTypes[20]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UploadBackupResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UploadBackupResponse) ProtoMessage() {}
+
+func (x *UploadBackupResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_callboard_control_v1_data_proto_msgTypes[20]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UploadBackupResponse.ProtoReflect.Descriptor instead.
+func (*UploadBackupResponse) Descriptor() ([]byte, []int) {
+	return file_callboard_control_v1_data_proto_rawDescGZIP(), []int{20}
+}
+
+func (x *UploadBackupResponse) GetUrl() string {
+	if x != nil {
+		return x.Url
+	}
+	return ""
+}
+
 var File_callboard_control_v1_data_proto protoreflect.FileDescriptor
 
 const file_callboard_control_v1_data_proto_rawDesc = "" +
@@ -1306,7 +1389,10 @@ const file_callboard_control_v1_data_proto_rawDesc = "" +
 	"\x13CreateBackupRequest\"6\n" +
 	"\x14CreateBackupResponse\x12\r\n" +
 	"\x05chunk\x18\x01 \x01(\f\x12\x0f\n" +
-	"\awarning\x18\x02 \x01(\t*\x9d\x01\n" +
+	"\awarning\x18\x02 \x01(\t\"\x15\n" +
+	"\x13UploadBackupRequest\"#\n" +
+	"\x14UploadBackupResponse\x12\v\n" +
+	"\x03url\x18\x01 \x01(\t*\x9d\x01\n" +
 	"\fImportResult\x12\x1d\n" +
 	"\x19IMPORT_RESULT_UNSPECIFIED\x10\x00\x12\x19\n" +
 	"\x15IMPORT_RESULT_CREATED\x10\x01\x12\x1a\n" +
@@ -1320,9 +1406,10 @@ const file_callboard_control_v1_data_proto_rawDesc = "" +
 	"\tImportLog\x12&.callboard.control.v1.ImportLogRequest\x1a'.callboard.control.v1.ImportLogResponse\"\x04\xa0\xe7\x18\x05\x12h\n" +
 	"\vPurgeActors\x12(.callboard.control.v1.PurgeActorsRequest\x1a).callboard.control.v1.PurgeActorsResponse\"\x04\xa0\xe7\x18\x05\x12w\n" +
 	"\x10ListPendingCalls\x12-.callboard.control.v1.ListPendingCallsRequest\x1a..callboard.control.v1.ListPendingCallsResponse\"\x04\xa0\xe7\x18\x04\x12w\n" +
-	"\x10DropPendingCalls\x12-.callboard.control.v1.DropPendingCallsRequest\x1a..callboard.control.v1.DropPendingCallsResponse\"\x04\xa0\xe7\x18\x052~\n" +
+	"\x10DropPendingCalls\x12-.callboard.control.v1.DropPendingCallsRequest\x1a..callboard.control.v1.DropPendingCallsResponse\"\x04\xa0\xe7\x18\x052\xeb\x01\n" +
 	"\rBackupService\x12m\n" +
-	"\fCreateBackup\x12).callboard.control.v1.CreateBackupRequest\x1a*.callboard.control.v1.CreateBackupResponse\"\x04\xa0\xe7\x18\x060\x01B\x1b\n" +
+	"\fCreateBackup\x12).callboard.control.v1.CreateBackupRequest\x1a*.callboard.control.v1.CreateBackupResponse\"\x04\xa0\xe7\x18\x060\x01\x12k\n" +
+	"\fUploadBackup\x12).callboard.control.v1.UploadBackupRequest\x1a*.callboard.control.v1.UploadBackupResponse\"\x04\xa0\xe7\x18\x06B\x1b\n" +
 	"\x17io.callboard.control.v1P\x01b\x06proto3"
 
 var (
@@ -1338,7 +1425,7 @@ func file_callboard_control_v1_data_proto_rawDescGZIP() []byte {
 }
 
 var file_callboard_control_v1_data_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_callboard_control_v1_data_proto_msgTypes = make([]protoimpl.MessageInfo, 21)
+var file_callboard_control_v1_data_proto_msgTypes = make([]protoimpl.MessageInfo, 23)
 var file_callboard_control_v1_data_proto_goTypes = []any{
 	(ImportResult)(0),                // 0: callboard.control.v1.ImportResult
 	(*ActorData)(nil),                // 1: callboard.control.v1.ActorData
@@ -1360,28 +1447,30 @@ var file_callboard_control_v1_data_proto_goTypes = []any{
 	(*DropPendingCallsResponse)(nil), // 17: callboard.control.v1.DropPendingCallsResponse
 	(*CreateBackupRequest)(nil),      // 18: callboard.control.v1.CreateBackupRequest
 	(*CreateBackupResponse)(nil),     // 19: callboard.control.v1.CreateBackupResponse
-	nil,                              // 20: callboard.control.v1.ActorData.TagsEntry
-	nil,                              // 21: callboard.control.v1.ExportActorsRequest.TagsEntry
-	(*typev1.ActorId)(nil),           // 22: callboard.type.v1.ActorId
-	(*typev1.Payload)(nil),           // 23: callboard.type.v1.Payload
+	(*UploadBackupRequest)(nil),      // 20: callboard.control.v1.UploadBackupRequest
+	(*UploadBackupResponse)(nil),     // 21: callboard.control.v1.UploadBackupResponse
+	nil,                              // 22: callboard.control.v1.ActorData.TagsEntry
+	nil,                              // 23: callboard.control.v1.ExportActorsRequest.TagsEntry
+	(*typev1.ActorId)(nil),           // 24: callboard.type.v1.ActorId
+	(*typev1.Payload)(nil),           // 25: callboard.type.v1.Payload
 }
 var file_callboard_control_v1_data_proto_depIdxs = []int32{
-	22, // 0: callboard.control.v1.ActorData.actor:type_name -> callboard.type.v1.ActorId
-	23, // 1: callboard.control.v1.ActorData.state:type_name -> callboard.type.v1.Payload
-	20, // 2: callboard.control.v1.ActorData.tags:type_name -> callboard.control.v1.ActorData.TagsEntry
-	23, // 3: callboard.control.v1.LogEntry.value:type_name -> callboard.type.v1.Payload
-	22, // 4: callboard.control.v1.ExportLogRequest.actor:type_name -> callboard.type.v1.ActorId
+	24, // 0: callboard.control.v1.ActorData.actor:type_name -> callboard.type.v1.ActorId
+	25, // 1: callboard.control.v1.ActorData.state:type_name -> callboard.type.v1.Payload
+	22, // 2: callboard.control.v1.ActorData.tags:type_name -> callboard.control.v1.ActorData.TagsEntry
+	25, // 3: callboard.control.v1.LogEntry.value:type_name -> callboard.type.v1.Payload
+	24, // 4: callboard.control.v1.ExportLogRequest.actor:type_name -> callboard.type.v1.ActorId
 	2,  // 5: callboard.control.v1.ExportLogResponse.entries:type_name -> callboard.control.v1.LogEntry
-	22, // 6: callboard.control.v1.ImportLogRequest.actor:type_name -> callboard.type.v1.ActorId
+	24, // 6: callboard.control.v1.ImportLogRequest.actor:type_name -> callboard.type.v1.ActorId
 	2,  // 7: callboard.control.v1.ImportLogRequest.entries:type_name -> callboard.control.v1.LogEntry
-	21, // 8: callboard.control.v1.ExportActorsRequest.tags:type_name -> callboard.control.v1.ExportActorsRequest.TagsEntry
+	23, // 8: callboard.control.v1.ExportActorsRequest.tags:type_name -> callboard.control.v1.ExportActorsRequest.TagsEntry
 	1,  // 9: callboard.control.v1.ExportActorsResponse.actors:type_name -> callboard.control.v1.ActorData
 	1,  // 10: callboard.control.v1.ImportActorsRequest.actors:type_name -> callboard.control.v1.ActorData
 	0,  // 11: callboard.control.v1.ImportActorsResponse.results:type_name -> callboard.control.v1.ImportResult
-	22, // 12: callboard.control.v1.PurgeActorsRequest.actors:type_name -> callboard.type.v1.ActorId
+	24, // 12: callboard.control.v1.PurgeActorsRequest.actors:type_name -> callboard.type.v1.ActorId
 	15, // 13: callboard.control.v1.ListPendingCallsResponse.calls:type_name -> callboard.control.v1.UndeliveredCall
-	22, // 14: callboard.control.v1.UndeliveredCall.source:type_name -> callboard.type.v1.ActorId
-	22, // 15: callboard.control.v1.UndeliveredCall.target:type_name -> callboard.type.v1.ActorId
+	24, // 14: callboard.control.v1.UndeliveredCall.source:type_name -> callboard.type.v1.ActorId
+	24, // 15: callboard.control.v1.UndeliveredCall.target:type_name -> callboard.type.v1.ActorId
 	15, // 16: callboard.control.v1.DropPendingCallsRequest.calls:type_name -> callboard.control.v1.UndeliveredCall
 	7,  // 17: callboard.control.v1.DataService.ExportActors:input_type -> callboard.control.v1.ExportActorsRequest
 	9,  // 18: callboard.control.v1.DataService.ImportActors:input_type -> callboard.control.v1.ImportActorsRequest
@@ -1391,16 +1480,18 @@ var file_callboard_control_v1_data_proto_depIdxs = []int32{
 	13, // 22: callboard.control.v1.DataService.ListPendingCalls:input_type -> callboard.control.v1.ListPendingCallsRequest
 	16, // 23: callboard.control.v1.DataService.DropPendingCalls:input_type -> callboard.control.v1.DropPendingCallsRequest
 	18, // 24: callboard.control.v1.BackupService.CreateBackup:input_type -> callboard.control.v1.CreateBackupRequest
-	8,  // 25: callboard.control.v1.DataService.ExportActors:output_type -> callboard.control.v1.ExportActorsResponse
-	10, // 26: callboard.control.v1.DataService.ImportActors:output_type -> callboard.control.v1.ImportActorsResponse
-	4,  // 27: callboard.control.v1.DataService.ExportLog:output_type -> callboard.control.v1.ExportLogResponse
-	6,  // 28: callboard.control.v1.DataService.ImportLog:output_type -> callboard.control.v1.ImportLogResponse
-	12, // 29: callboard.control.v1.DataService.PurgeActors:output_type -> callboard.control.v1.PurgeActorsResponse
-	14, // 30: callboard.control.v1.DataService.ListPendingCalls:output_type -> callboard.control.v1.ListPendingCallsResponse
-	17, // 31: callboard.control.v1.DataService.DropPendingCalls:output_type -> callboard.control.v1.DropPendingCallsResponse
-	19, // 32: callboard.control.v1.BackupService.CreateBackup:output_type -> callboard.control.v1.CreateBackupResponse
-	25, // [25:33] is the sub-list for method output_type
-	17, // [17:25] is the sub-list for method input_type
+	20, // 25: callboard.control.v1.BackupService.UploadBackup:input_type -> callboard.control.v1.UploadBackupRequest
+	8,  // 26: callboard.control.v1.DataService.ExportActors:output_type -> callboard.control.v1.ExportActorsResponse
+	10, // 27: callboard.control.v1.DataService.ImportActors:output_type -> callboard.control.v1.ImportActorsResponse
+	4,  // 28: callboard.control.v1.DataService.ExportLog:output_type -> callboard.control.v1.ExportLogResponse
+	6,  // 29: callboard.control.v1.DataService.ImportLog:output_type -> callboard.control.v1.ImportLogResponse
+	12, // 30: callboard.control.v1.DataService.PurgeActors:output_type -> callboard.control.v1.PurgeActorsResponse
+	14, // 31: callboard.control.v1.DataService.ListPendingCalls:output_type -> callboard.control.v1.ListPendingCallsResponse
+	17, // 32: callboard.control.v1.DataService.DropPendingCalls:output_type -> callboard.control.v1.DropPendingCallsResponse
+	19, // 33: callboard.control.v1.BackupService.CreateBackup:output_type -> callboard.control.v1.CreateBackupResponse
+	21, // 34: callboard.control.v1.BackupService.UploadBackup:output_type -> callboard.control.v1.UploadBackupResponse
+	26, // [26:35] is the sub-list for method output_type
+	17, // [17:26] is the sub-list for method input_type
 	17, // [17:17] is the sub-list for extension type_name
 	17, // [17:17] is the sub-list for extension extendee
 	0,  // [0:17] is the sub-list for field type_name
@@ -1417,7 +1508,7 @@ func file_callboard_control_v1_data_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_callboard_control_v1_data_proto_rawDesc), len(file_callboard_control_v1_data_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   21,
+			NumMessages:   23,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

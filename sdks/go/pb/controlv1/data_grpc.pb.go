@@ -385,6 +385,7 @@ var DataService_ServiceDesc = grpc.ServiceDesc{
 
 const (
 	BackupService_CreateBackup_FullMethodName = "/callboard.control.v1.BackupService/CreateBackup"
+	BackupService_UploadBackup_FullMethodName = "/callboard.control.v1.BackupService/UploadBackup"
 )
 
 // BackupServiceClient is the client API for BackupService service.
@@ -395,6 +396,8 @@ const (
 type BackupServiceClient interface {
 	// Streams a consistent snapshot of the cluster metadata and the state store, in the format of `callboard restore`.
 	CreateBackup(ctx context.Context, in *CreateBackupRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[CreateBackupResponse], error)
+	// Uploads a complete copy of the data to `backup.url` now, and returns when it is stored.
+	UploadBackup(ctx context.Context, in *UploadBackupRequest, opts ...grpc.CallOption) (*UploadBackupResponse, error)
 }
 
 type backupServiceClient struct {
@@ -424,6 +427,16 @@ func (c *backupServiceClient) CreateBackup(ctx context.Context, in *CreateBackup
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type BackupService_CreateBackupClient = grpc.ServerStreamingClient[CreateBackupResponse]
 
+func (c *backupServiceClient) UploadBackup(ctx context.Context, in *UploadBackupRequest, opts ...grpc.CallOption) (*UploadBackupResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(UploadBackupResponse)
+	err := c.cc.Invoke(ctx, BackupService_UploadBackup_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // BackupServiceServer is the server API for BackupService service.
 // All implementations must embed UnimplementedBackupServiceServer
 // for forward compatibility.
@@ -432,6 +445,8 @@ type BackupService_CreateBackupClient = grpc.ServerStreamingClient[CreateBackupR
 type BackupServiceServer interface {
 	// Streams a consistent snapshot of the cluster metadata and the state store, in the format of `callboard restore`.
 	CreateBackup(*CreateBackupRequest, grpc.ServerStreamingServer[CreateBackupResponse]) error
+	// Uploads a complete copy of the data to `backup.url` now, and returns when it is stored.
+	UploadBackup(context.Context, *UploadBackupRequest) (*UploadBackupResponse, error)
 	mustEmbedUnimplementedBackupServiceServer()
 }
 
@@ -444,6 +459,9 @@ type UnimplementedBackupServiceServer struct{}
 
 func (UnimplementedBackupServiceServer) CreateBackup(*CreateBackupRequest, grpc.ServerStreamingServer[CreateBackupResponse]) error {
 	return status.Error(codes.Unimplemented, "method CreateBackup not implemented")
+}
+func (UnimplementedBackupServiceServer) UploadBackup(context.Context, *UploadBackupRequest) (*UploadBackupResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method UploadBackup not implemented")
 }
 func (UnimplementedBackupServiceServer) mustEmbedUnimplementedBackupServiceServer() {}
 func (UnimplementedBackupServiceServer) testEmbeddedByValue()                       {}
@@ -477,13 +495,36 @@ func _BackupService_CreateBackup_Handler(srv interface{}, stream grpc.ServerStre
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type BackupService_CreateBackupServer = grpc.ServerStreamingServer[CreateBackupResponse]
 
+func _BackupService_UploadBackup_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(UploadBackupRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(BackupServiceServer).UploadBackup(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: BackupService_UploadBackup_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(BackupServiceServer).UploadBackup(ctx, req.(*UploadBackupRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // BackupService_ServiceDesc is the grpc.ServiceDesc for BackupService service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
 var BackupService_ServiceDesc = grpc.ServiceDesc{
 	ServiceName: "callboard.control.v1.BackupService",
 	HandlerType: (*BackupServiceServer)(nil),
-	Methods:     []grpc.MethodDesc{},
+	Methods: []grpc.MethodDesc{
+		{
+			MethodName: "UploadBackup",
+			Handler:    _BackupService_UploadBackup_Handler,
+		},
+	},
 	Streams: []grpc.StreamDesc{
 		{
 			StreamName:    "CreateBackup",

@@ -413,7 +413,9 @@ type HealthReport struct {
 	// The number of voters that the cluster can lose and keep working. 0 if no leader has confirmed a majority.
 	LossesTolerated uint32 `protobuf:"varint,3,opt,name=losses_tolerated,json=lossesTolerated,proto3" json:"losses_tolerated,omitempty"`
 	// The problems, blocking ones first.
-	Problems      []*HealthProblem `protobuf:"bytes,4,rep,name=problems,proto3" json:"problems,omitempty"`
+	Problems []*HealthProblem `protobuf:"bytes,4,rep,name=problems,proto3" json:"problems,omitempty"`
+	// The backup at `backup.url`. Unset if the node has no such setting.
+	Backup        *BackupStatus `protobuf:"bytes,5,opt,name=backup,proto3" json:"backup,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -476,6 +478,78 @@ func (x *HealthReport) GetProblems() []*HealthProblem {
 	return nil
 }
 
+func (x *HealthReport) GetBackup() *BackupStatus {
+	if x != nil {
+		return x.Backup
+	}
+	return nil
+}
+
+// The condition of the automatic backup.
+type BackupStatus struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// True for the continuous backup of a SQLite node, and false for scheduled full backups.
+	Continuous bool `protobuf:"varint,1,opt,name=continuous,proto3" json:"continuous,omitempty"`
+	// The latest time that can be restored, in Unix milliseconds. 0 if the node knows of none.
+	LatestMs int64 `protobuf:"varint,2,opt,name=latest_ms,json=latestMs,proto3" json:"latest_ms,omitempty"`
+	// How much a restore would lose, in milliseconds. For a continuous backup, this is the age of the oldest change that is
+	// not uploaded, so it is 0 on an idle node. Otherwise it is the age of the newest full backup.
+	AgeMs         uint64 `protobuf:"varint,3,opt,name=age_ms,json=ageMs,proto3" json:"age_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *BackupStatus) Reset() {
+	*x = BackupStatus{}
+	mi := &file_callboard_control_v1_node_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BackupStatus) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BackupStatus) ProtoMessage() {}
+
+func (x *BackupStatus) ProtoReflect() protoreflect.Message {
+	mi := &file_callboard_control_v1_node_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BackupStatus.ProtoReflect.Descriptor instead.
+func (*BackupStatus) Descriptor() ([]byte, []int) {
+	return file_callboard_control_v1_node_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *BackupStatus) GetContinuous() bool {
+	if x != nil {
+		return x.Continuous
+	}
+	return false
+}
+
+func (x *BackupStatus) GetLatestMs() int64 {
+	if x != nil {
+		return x.LatestMs
+	}
+	return 0
+}
+
+func (x *BackupStatus) GetAgeMs() uint64 {
+	if x != nil {
+		return x.AgeMs
+	}
+	return 0
+}
+
 // One problem in a health report.
 type HealthProblem struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -495,7 +569,7 @@ type HealthProblem struct {
 
 func (x *HealthProblem) Reset() {
 	*x = HealthProblem{}
-	mi := &file_callboard_control_v1_node_proto_msgTypes[9]
+	mi := &file_callboard_control_v1_node_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -507,7 +581,7 @@ func (x *HealthProblem) String() string {
 func (*HealthProblem) ProtoMessage() {}
 
 func (x *HealthProblem) ProtoReflect() protoreflect.Message {
-	mi := &file_callboard_control_v1_node_proto_msgTypes[9]
+	mi := &file_callboard_control_v1_node_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -520,7 +594,7 @@ func (x *HealthProblem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HealthProblem.ProtoReflect.Descriptor instead.
 func (*HealthProblem) Descriptor() ([]byte, []int) {
-	return file_callboard_control_v1_node_proto_rawDescGZIP(), []int{9}
+	return file_callboard_control_v1_node_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *HealthProblem) GetReason() string {
@@ -579,12 +653,18 @@ const file_callboard_control_v1_node_proto_rawDesc = "" +
 	"\x10GetHealthRequest\"\x87\x01\n" +
 	"\x11GetHealthResponse\x122\n" +
 	"\x06health\x18\x01 \x01(\v2\".callboard.control.v1.HealthReport\x12>\n" +
-	"\x06status\x18\x02 \x01(\v2..callboard.control.v1.GetClusterStatusResponse\"\x8a\x01\n" +
+	"\x06status\x18\x02 \x01(\v2..callboard.control.v1.GetClusterStatusResponse\"\xbe\x01\n" +
 	"\fHealthReport\x12\r\n" +
 	"\x05ready\x18\x01 \x01(\b\x12\x1a\n" +
 	"\x12database_available\x18\x02 \x01(\b\x12\x18\n" +
 	"\x10losses_tolerated\x18\x03 \x01(\r\x125\n" +
-	"\bproblems\x18\x04 \x03(\v2#.callboard.control.v1.HealthProblem\"`\n" +
+	"\bproblems\x18\x04 \x03(\v2#.callboard.control.v1.HealthProblem\x122\n" +
+	"\x06backup\x18\x05 \x01(\v2\".callboard.control.v1.BackupStatus\"E\n" +
+	"\fBackupStatus\x12\x12\n" +
+	"\n" +
+	"continuous\x18\x01 \x01(\b\x12\x11\n" +
+	"\tlatest_ms\x18\x02 \x01(\x03\x12\x0e\n" +
+	"\x06age_ms\x18\x03 \x01(\x04\"`\n" +
 	"\rHealthProblem\x12\x0e\n" +
 	"\x06reason\x18\x01 \x01(\t\x12\x10\n" +
 	"\bblocking\x18\x02 \x01(\b\x12\x0f\n" +
@@ -610,7 +690,7 @@ func file_callboard_control_v1_node_proto_rawDescGZIP() []byte {
 	return file_callboard_control_v1_node_proto_rawDescData
 }
 
-var file_callboard_control_v1_node_proto_msgTypes = make([]protoimpl.MessageInfo, 10)
+var file_callboard_control_v1_node_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
 var file_callboard_control_v1_node_proto_goTypes = []any{
 	(*GetLogFilterRequest)(nil),      // 0: callboard.control.v1.GetLogFilterRequest
 	(*GetLogFilterResponse)(nil),     // 1: callboard.control.v1.GetLogFilterResponse
@@ -621,26 +701,28 @@ var file_callboard_control_v1_node_proto_goTypes = []any{
 	(*GetHealthRequest)(nil),         // 6: callboard.control.v1.GetHealthRequest
 	(*GetHealthResponse)(nil),        // 7: callboard.control.v1.GetHealthResponse
 	(*HealthReport)(nil),             // 8: callboard.control.v1.HealthReport
-	(*HealthProblem)(nil),            // 9: callboard.control.v1.HealthProblem
-	(*GetClusterStatusResponse)(nil), // 10: callboard.control.v1.GetClusterStatusResponse
+	(*BackupStatus)(nil),             // 9: callboard.control.v1.BackupStatus
+	(*HealthProblem)(nil),            // 10: callboard.control.v1.HealthProblem
+	(*GetClusterStatusResponse)(nil), // 11: callboard.control.v1.GetClusterStatusResponse
 }
 var file_callboard_control_v1_node_proto_depIdxs = []int32{
 	8,  // 0: callboard.control.v1.GetHealthResponse.health:type_name -> callboard.control.v1.HealthReport
-	10, // 1: callboard.control.v1.GetHealthResponse.status:type_name -> callboard.control.v1.GetClusterStatusResponse
-	9,  // 2: callboard.control.v1.HealthReport.problems:type_name -> callboard.control.v1.HealthProblem
-	6,  // 3: callboard.control.v1.NodeService.GetHealth:input_type -> callboard.control.v1.GetHealthRequest
-	0,  // 4: callboard.control.v1.NodeService.GetLogFilter:input_type -> callboard.control.v1.GetLogFilterRequest
-	2,  // 5: callboard.control.v1.NodeService.SetLogFilter:input_type -> callboard.control.v1.SetLogFilterRequest
-	4,  // 6: callboard.control.v1.NodeService.CreateJoinToken:input_type -> callboard.control.v1.CreateJoinTokenRequest
-	7,  // 7: callboard.control.v1.NodeService.GetHealth:output_type -> callboard.control.v1.GetHealthResponse
-	1,  // 8: callboard.control.v1.NodeService.GetLogFilter:output_type -> callboard.control.v1.GetLogFilterResponse
-	3,  // 9: callboard.control.v1.NodeService.SetLogFilter:output_type -> callboard.control.v1.SetLogFilterResponse
-	5,  // 10: callboard.control.v1.NodeService.CreateJoinToken:output_type -> callboard.control.v1.CreateJoinTokenResponse
-	7,  // [7:11] is the sub-list for method output_type
-	3,  // [3:7] is the sub-list for method input_type
-	3,  // [3:3] is the sub-list for extension type_name
-	3,  // [3:3] is the sub-list for extension extendee
-	0,  // [0:3] is the sub-list for field type_name
+	11, // 1: callboard.control.v1.GetHealthResponse.status:type_name -> callboard.control.v1.GetClusterStatusResponse
+	10, // 2: callboard.control.v1.HealthReport.problems:type_name -> callboard.control.v1.HealthProblem
+	9,  // 3: callboard.control.v1.HealthReport.backup:type_name -> callboard.control.v1.BackupStatus
+	6,  // 4: callboard.control.v1.NodeService.GetHealth:input_type -> callboard.control.v1.GetHealthRequest
+	0,  // 5: callboard.control.v1.NodeService.GetLogFilter:input_type -> callboard.control.v1.GetLogFilterRequest
+	2,  // 6: callboard.control.v1.NodeService.SetLogFilter:input_type -> callboard.control.v1.SetLogFilterRequest
+	4,  // 7: callboard.control.v1.NodeService.CreateJoinToken:input_type -> callboard.control.v1.CreateJoinTokenRequest
+	7,  // 8: callboard.control.v1.NodeService.GetHealth:output_type -> callboard.control.v1.GetHealthResponse
+	1,  // 9: callboard.control.v1.NodeService.GetLogFilter:output_type -> callboard.control.v1.GetLogFilterResponse
+	3,  // 10: callboard.control.v1.NodeService.SetLogFilter:output_type -> callboard.control.v1.SetLogFilterResponse
+	5,  // 11: callboard.control.v1.NodeService.CreateJoinToken:output_type -> callboard.control.v1.CreateJoinTokenResponse
+	8,  // [8:12] is the sub-list for method output_type
+	4,  // [4:8] is the sub-list for method input_type
+	4,  // [4:4] is the sub-list for extension type_name
+	4,  // [4:4] is the sub-list for extension extendee
+	0,  // [0:4] is the sub-list for field type_name
 }
 
 func init() { file_callboard_control_v1_node_proto_init() }
@@ -655,7 +737,7 @@ func file_callboard_control_v1_node_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_callboard_control_v1_node_proto_rawDesc), len(file_callboard_control_v1_node_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   10,
+			NumMessages:   11,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

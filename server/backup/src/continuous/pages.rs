@@ -1,7 +1,7 @@
 //! Tracks which pages the backup lacks, and turns them into records.
 //!
-//! Besides the pages that commits have written, each capture can advance a *sweep* through the whole file. A page that changes
-//! after the sweep has passed it is uploaded like any other, so a sweep needs no long read transaction.
+//! Besides the pages that commits have written, each capture can advance a *sweep* through the whole file. A page that
+//! changes after the sweep has passed it is uploaded like any other, so a sweep needs no long read transaction.
 
 use std::{collections::BTreeSet, mem};
 

@@ -1,5 +1,5 @@
-//! Marks a data directory while a restore fills it. After a crash, the mark shows that the directory's data is incomplete and
-//! may be deleted.
+//! Marks a data directory while a restore fills it. After a crash, the mark shows that the directory's data is incomplete
+//! and may be deleted.
 
 use std::{
     fs::{self, DirBuilder, File, TryLockError},

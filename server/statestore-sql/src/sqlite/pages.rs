@@ -1,8 +1,9 @@
 //! Gives a continuous backup the changed pages of the database file.
 //!
 //! After each commit, the writer reads the page numbers of the new frames in the write-ahead log. It keeps only those
-//! numbers, so the log can restart as usual. A *capture* later opens a read transaction between two commits. While that is
-//! open, checkpoints can neither restart the log nor copy later commits, so another thread can read the pages from the files.
+//! numbers, so the log can restart as usual. A *capture* later opens a read transaction between two commits. While that
+//! is open, checkpoints can neither restart the log nor copy later commits, so another thread can read the pages from the
+//! files.
 //!
 //! The layout of the log is part of SQLite's stable file format.
 

@@ -10,7 +10,7 @@ import { fileDesc, messageDesc, serviceDesc } from "@bufbuild/protobuf/codegenv2
 
 /** Describes the file callboard/control/v1/node.proto. */
 export const file_callboard_control_v1_node: GenFile = /*@__PURE__*/ fileDesc(
-  "Ch9jYWxsYm9hcmQvY29udHJvbC92MS9ub2RlLnByb3RvEhRjYWxsYm9hcmQuY29udHJvbC52MRoiY2FsbGJvYXJkL2NvbnRyb2wvdjEvY29udHJvbC5wcm90bxolY2FsbGJvYXJkL29wdGlvbnMvdjEvcGVybWlzc2lvbi5wcm90byIVChNHZXRMb2dGaWx0ZXJSZXF1ZXN0IiYKFEdldExvZ0ZpbHRlclJlc3BvbnNlEg4KBmZpbHRlchgBIAEoCSI3ChNTZXRMb2dGaWx0ZXJSZXF1ZXN0Eg4KBmZpbHRlchgBIAEoCRIQCghsYXN0c19tcxgCIAEoBCImChRTZXRMb2dGaWx0ZXJSZXNwb25zZRIOCgZmaWx0ZXIYASABKAkiKgoWQ3JlYXRlSm9pblRva2VuUmVxdWVzdBIQCghsYXN0c19tcxgBIAEoBCI/ChdDcmVhdGVKb2luVG9rZW5SZXNwb25zZRINCgV0b2tlbhgBIAEoCRIVCg1leHBpcmVzX2F0X21zGAIgASgDIhIKEEdldEhlYWx0aFJlcXVlc3QihwEKEUdldEhlYWx0aFJlc3BvbnNlEjIKBmhlYWx0aBgBIAEoCzIiLmNhbGxib2FyZC5jb250cm9sLnYxLkhlYWx0aFJlcG9ydBI+CgZzdGF0dXMYAiABKAsyLi5jYWxsYm9hcmQuY29udHJvbC52MS5HZXRDbHVzdGVyU3RhdHVzUmVzcG9uc2UiigEKDEhlYWx0aFJlcG9ydBINCgVyZWFkeRgBIAEoCBIaChJkYXRhYmFzZV9hdmFpbGFibGUYAiABKAgSGAoQbG9zc2VzX3RvbGVyYXRlZBgDIAEoDRI1Cghwcm9ibGVtcxgEIAMoCzIjLmNhbGxib2FyZC5jb250cm9sLnYxLkhlYWx0aFByb2JsZW0iYAoNSGVhbHRoUHJvYmxlbRIOCgZyZWFzb24YASABKAkSEAoIYmxvY2tpbmcYAiABKAgSDwoHbm9kZV9pZBgDIAEoBBIMCgR0ZXh0GAQgASgJEg4KBmFkdmljZRgFIAEoCTLBAwoLTm9kZVNlcnZpY2USYgoJR2V0SGVhbHRoEiYuY2FsbGJvYXJkLmNvbnRyb2wudjEuR2V0SGVhbHRoUmVxdWVzdBonLmNhbGxib2FyZC5jb250cm9sLnYxLkdldEhlYWx0aFJlc3BvbnNlIgSg5xgEEmsKDEdldExvZ0ZpbHRlchIpLmNhbGxib2FyZC5jb250cm9sLnYxLkdldExvZ0ZpbHRlclJlcXVlc3QaKi5jYWxsYm9hcmQuY29udHJvbC52MS5HZXRMb2dGaWx0ZXJSZXNwb25zZSIEoOcYBBJrCgxTZXRMb2dGaWx0ZXISKS5jYWxsYm9hcmQuY29udHJvbC52MS5TZXRMb2dGaWx0ZXJSZXF1ZXN0GiouY2FsbGJvYXJkLmNvbnRyb2wudjEuU2V0TG9nRmlsdGVyUmVzcG9uc2UiBKDnGAUSdAoPQ3JlYXRlSm9pblRva2VuEiwuY2FsbGJvYXJkLmNvbnRyb2wudjEuQ3JlYXRlSm9pblRva2VuUmVxdWVzdBotLmNhbGxib2FyZC5jb250cm9sLnYxLkNyZWF0ZUpvaW5Ub2tlblJlc3BvbnNlIgSg5xgGQiYKF2lvLmNhbGxib2FyZC5jb250cm9sLnYxQglOb2RlUHJvdG9QAWIGcHJvdG8z",
+  "Ch9jYWxsYm9hcmQvY29udHJvbC92MS9ub2RlLnByb3RvEhRjYWxsYm9hcmQuY29udHJvbC52MRoiY2FsbGJvYXJkL2NvbnRyb2wvdjEvY29udHJvbC5wcm90bxolY2FsbGJvYXJkL29wdGlvbnMvdjEvcGVybWlzc2lvbi5wcm90byIVChNHZXRMb2dGaWx0ZXJSZXF1ZXN0IiYKFEdldExvZ0ZpbHRlclJlc3BvbnNlEg4KBmZpbHRlchgBIAEoCSI3ChNTZXRMb2dGaWx0ZXJSZXF1ZXN0Eg4KBmZpbHRlchgBIAEoCRIQCghsYXN0c19tcxgCIAEoBCImChRTZXRMb2dGaWx0ZXJSZXNwb25zZRIOCgZmaWx0ZXIYASABKAkiKgoWQ3JlYXRlSm9pblRva2VuUmVxdWVzdBIQCghsYXN0c19tcxgBIAEoBCI/ChdDcmVhdGVKb2luVG9rZW5SZXNwb25zZRINCgV0b2tlbhgBIAEoCRIVCg1leHBpcmVzX2F0X21zGAIgASgDIhIKEEdldEhlYWx0aFJlcXVlc3QihwEKEUdldEhlYWx0aFJlc3BvbnNlEjIKBmhlYWx0aBgBIAEoCzIiLmNhbGxib2FyZC5jb250cm9sLnYxLkhlYWx0aFJlcG9ydBI+CgZzdGF0dXMYAiABKAsyLi5jYWxsYm9hcmQuY29udHJvbC52MS5HZXRDbHVzdGVyU3RhdHVzUmVzcG9uc2UivgEKDEhlYWx0aFJlcG9ydBINCgVyZWFkeRgBIAEoCBIaChJkYXRhYmFzZV9hdmFpbGFibGUYAiABKAgSGAoQbG9zc2VzX3RvbGVyYXRlZBgDIAEoDRI1Cghwcm9ibGVtcxgEIAMoCzIjLmNhbGxib2FyZC5jb250cm9sLnYxLkhlYWx0aFByb2JsZW0SMgoGYmFja3VwGAUgASgLMiIuY2FsbGJvYXJkLmNvbnRyb2wudjEuQmFja3VwU3RhdHVzIkUKDEJhY2t1cFN0YXR1cxISCgpjb250aW51b3VzGAEgASgIEhEKCWxhdGVzdF9tcxgCIAEoAxIOCgZhZ2VfbXMYAyABKAQiYAoNSGVhbHRoUHJvYmxlbRIOCgZyZWFzb24YASABKAkSEAoIYmxvY2tpbmcYAiABKAgSDwoHbm9kZV9pZBgDIAEoBBIMCgR0ZXh0GAQgASgJEg4KBmFkdmljZRgFIAEoCTLBAwoLTm9kZVNlcnZpY2USYgoJR2V0SGVhbHRoEiYuY2FsbGJvYXJkLmNvbnRyb2wudjEuR2V0SGVhbHRoUmVxdWVzdBonLmNhbGxib2FyZC5jb250cm9sLnYxLkdldEhlYWx0aFJlc3BvbnNlIgSg5xgEEmsKDEdldExvZ0ZpbHRlchIpLmNhbGxib2FyZC5jb250cm9sLnYxLkdldExvZ0ZpbHRlclJlcXVlc3QaKi5jYWxsYm9hcmQuY29udHJvbC52MS5HZXRMb2dGaWx0ZXJSZXNwb25zZSIEoOcYBBJrCgxTZXRMb2dGaWx0ZXISKS5jYWxsYm9hcmQuY29udHJvbC52MS5TZXRMb2dGaWx0ZXJSZXF1ZXN0GiouY2FsbGJvYXJkLmNvbnRyb2wudjEuU2V0TG9nRmlsdGVyUmVzcG9uc2UiBKDnGAUSdAoPQ3JlYXRlSm9pblRva2VuEiwuY2FsbGJvYXJkLmNvbnRyb2wudjEuQ3JlYXRlSm9pblRva2VuUmVxdWVzdBotLmNhbGxib2FyZC5jb250cm9sLnYxLkNyZWF0ZUpvaW5Ub2tlblJlc3BvbnNlIgSg5xgGQiYKF2lvLmNhbGxib2FyZC5jb250cm9sLnYxQglOb2RlUHJvdG9QAWIGcHJvdG8z",
   [file_callboard_control_v1_control, file_callboard_options_v1_permission],
 );
 
@@ -115,11 +115,33 @@ export type HealthReport = Message<"callboard.control.v1.HealthReport"> & {
 
   /** The problems, blocking ones first. */
   problems: HealthProblem[];
+
+  /** The backup at `backup.url`. Unset if the node has no such setting. */
+  backup?: BackupStatus | undefined;
 };
 
 /** Describes the message callboard.control.v1.HealthReport. Use `create(HealthReportSchema)` to create one. */
 export const HealthReportSchema: GenMessage<HealthReport> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_node, 8);
+
+/** The condition of the automatic backup. */
+export type BackupStatus = Message<"callboard.control.v1.BackupStatus"> & {
+  /** True for the continuous backup of a SQLite node, and false for scheduled full backups. */
+  continuous: boolean;
+
+  /** The latest time that can be restored, in Unix milliseconds. 0 if the node knows of none. */
+  latestMs: bigint;
+
+  /**
+   * How much a restore would lose, in milliseconds. For a continuous backup, this is the age of the oldest change that is
+   * not uploaded, so it is 0 on an idle node. Otherwise it is the age of the newest full backup.
+   */
+  ageMs: bigint;
+};
+
+/** Describes the message callboard.control.v1.BackupStatus. Use `create(BackupStatusSchema)` to create one. */
+export const BackupStatusSchema: GenMessage<BackupStatus> = /*@__PURE__*/
+  messageDesc(file_callboard_control_v1_node, 9);
 
 /** One problem in a health report. */
 export type HealthProblem = Message<"callboard.control.v1.HealthProblem"> & {
@@ -141,7 +163,7 @@ export type HealthProblem = Message<"callboard.control.v1.HealthProblem"> & {
 
 /** Describes the message callboard.control.v1.HealthProblem. Use `create(HealthProblemSchema)` to create one. */
 export const HealthProblemSchema: GenMessage<HealthProblem> = /*@__PURE__*/
-  messageDesc(file_callboard_control_v1_node, 9);
+  messageDesc(file_callboard_control_v1_node, 10);
 
 /** Manages the process of the connected node. */
 export const NodeService: GenService<{
