@@ -130,11 +130,9 @@ impl Deployment {
 }
 
 /// Returns a row with the median of each figure.
-pub(super) fn medians<'a>(
-    name: String,
-    samples: impl IntoIterator<Item = &'a Sample> + Clone,
-) -> Row {
-    let median = |figure: fn(&Sample) -> f64| Series::of(samples.clone(), figure).median();
+pub(super) fn medians<'a>(name: String, samples: impl IntoIterator<Item = &'a Sample>) -> Row {
+    let samples = Vec::from_iter(samples);
+    let median = |figure: fn(&Sample) -> f64| Series::of(samples.iter().copied(), figure).median();
     let rate = thousands(median(|it| it.report.per_second));
     let actors = median(|it| it.actors_per_commit);
     let mut text = format!("{rate}/s, {actors:.1} actors per commit");
