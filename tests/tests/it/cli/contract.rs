@@ -21,6 +21,8 @@ use crate::{data::until, node::callboard};
 /// Command lines that succeed in this order. `LETTER` stands for the id of a dead letter.
 const SUCCEEDING: &[&str] = &[
     "version",
+    "store status",
+    "store move --abandon",
     "health",
     "new python project",
     "certs certs",
@@ -198,6 +200,7 @@ const NEEDS_MORE: &[(&str, &str)] = &[
     ("cluster", "several nodes"),
     ("backup", "a cluster to restore"),
     ("restore", "a cluster to restore"),
+    ("store check", "a database"),
     ("connectors apply", "callboard-connect"),
     ("connectors describe", "callboard-connect"),
     ("connectors pause", "callboard-connect"),

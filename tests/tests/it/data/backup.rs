@@ -106,6 +106,6 @@ async fn an_existing_node_does_not_start_on_an_empty_store() {
     let mut config = node.config().clone();
     config.store.url = format!("sqlite:{}", operator.path("empty").display());
     let refused = Node::start(&config).await.expect_err("its actors are elsewhere");
-    assert!(refused.to_string().contains("callboard restore"), "{refused}");
+    assert!(refused.to_string().contains("callboard store move"), "{refused}");
     node.start_again(|_| ()).await;
 }
