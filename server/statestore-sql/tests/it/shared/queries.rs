@@ -127,8 +127,13 @@ async fn a_backup_has_logs_and_trims_but_no_index_entries(kind: Kind) {
     commit(&source, vec![ActorCommit { log, index, ..turn("a", 0, b"") }]).await;
     commit(&source, vec![ActorCommit { log_trim: 1..2_000, ..turn("a", 1, b"") }]).await;
     let database = kind.database();
-    let shared = SqlStore::open_shared(options(&database)).await.expect("open");
+    let mut shared = SqlStore::open_shared(options(&database)).await.expect("open");
     restore(&source, &shared).await;
+    if kind == Kind::AsCockroach {
+        // PostgreSQL has no AS OF SYSTEM TIME. With this search path, it reports its real version and gets its own BEGIN.
+        let url = format!("{}?options=-csearch_path%3Dpublic", &*database);
+        shared = SqlStore::open_shared(options(&url)).await.expect("open");
+    }
     let local = SqlStore::open_sqlite(SqliteOptions::new(last.path())).await.expect("open");
     restore(&shared, &local).await;
     for store in [shared, local] {
