@@ -37,7 +37,6 @@ mod thread;
 mod writer;
 
 pub(crate) use dialect::Dialect;
-pub(crate) use dispatch::write_partition_of;
 pub use options::SharedOptions;
 pub(crate) use reconnect::ReconnectingSession;
 pub(crate) use thread::{parse, session, start};

@@ -15,17 +15,12 @@ use crate::{
     plan,
     queries::QueryRequest,
     requests::{ReadRequest, WriteRequest},
-    shared,
 };
 
 #[async_trait]
 impl StateStore for SqlStore {
     fn write_partitions(&self) -> usize {
         self.write_partitions
-    }
-
-    fn write_partition(&self, shard: &ShardId) -> usize {
-        shared::write_partition_of(shard, self.write_partitions)
     }
 
     fn stall_cause(&self) -> Option<String> {

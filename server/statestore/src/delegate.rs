@@ -3,7 +3,7 @@
 /// Implements [`StateStore`](crate::StateStore) for a wrapper type: `delegate_state_store!(Type, field, { methods })`.
 ///
 /// Read and maintenance methods are delegated to `field`. `methods` must define `claim` and `commit`, and may define
-/// `write_partitions`, `write_partition` and `stall_cause`.
+/// `write_partitions` and `stall_cause`.
 #[macro_export]
 macro_rules! delegate_state_store {
     ($wrapper:ty, $inner:ident, { $($own:tt)* }) => {

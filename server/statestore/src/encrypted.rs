@@ -92,10 +92,6 @@ impl StateStore for Encrypted {
         self.store.stall_cause()
     }
 
-    fn write_partition(&self, shard: &ShardId) -> usize {
-        self.store.write_partition(shard)
-    }
-
     async fn claim(&self, claims: &[ShardClaim]) -> Result<Vec<ClaimResult>, Error> {
         self.store.claim(claims).await
     }

@@ -97,17 +97,12 @@ pub fn is_full_page(limit: usize, sizes: impl Iterator<Item = usize>) -> bool {
 /// * Dropping a method's future cancels only the wait, never the work: a submitted commit is still applied as a whole.
 #[async_trait]
 pub trait StateStore: Send + Sync + 'static {
-    /// Returns the number of write partitions, which is how many commits the store can run concurrently. Requests for
-    /// one shard always take effect in the order in which they were made.
+    /// Returns the number of write partitions, which is how many commits the store can run concurrently if they
+    /// share no shard. The number can change when the store moves.
+    ///
+    /// A move can reorder concurrent requests, as a retry does. A request that depends on another must wait for its result.
     fn write_partitions(&self) -> usize {
         1
-    }
-
-    /// Returns a shard's write partition, which is less than [`write_partitions`](Self::write_partitions). A caller can
-    /// use it to split its work evenly into batches that share no shard, which the store commits concurrently. A batch
-    /// may span any partitions, and is always one transaction.
-    fn write_partition(&self, _shard: &ShardId) -> usize {
-        0
     }
 
     /// Returns why a pending commit cannot finish, in the same form as the text of [`Error::Unavailable`]. A commit whose

@@ -27,7 +27,7 @@ use std::{
 
 use arc_swap::ArcSwap;
 use callboard_statestore::{CommitResult, StateStore};
-use callboard_types::{ActorId, NodeId, Tick, limits};
+use callboard_types::{ActorId, NodeId, Tick, limits, shard::key_hash};
 use futures::{
     StreamExt as _,
     future::{BoxFuture, OptionFuture},
@@ -172,14 +172,13 @@ impl Writer {
         let (sender, jobs) = mpsc::channel(queue_batches);
         let shared = Arc::new(Shared::default());
         let queue = WriteQueue { jobs: sender, shared: Arc::clone(&shared) };
-        let partitions = store.write_partitions().clamp(1, PARTITIONS_MAX);
         let committer = Arc::new(Committer { store, node, shared, fatal });
         let build = move |workers| Self {
             committer,
             workers,
             jobs,
-            waiting: (0..partitions).map(|_| VecDeque::new()).collect(),
-            batching: Batching::new(partitions),
+            waiting: vec![VecDeque::new()],
+            batching: Batching::new(1),
             barriers: Barriers::default(),
             transactions: FuturesUnordered::new(),
             in_progress: HashSet::new(),
@@ -219,6 +218,14 @@ impl Writer {
 
     /// Starts the transactions that are due. Returns the linger deadline, if jobs are waiting for it.
     fn start_transactions(&mut self) -> Option<Tick> {
+        let partition_count = self.committer.store.write_partitions().clamp(1, PARTITIONS_MAX);
+        if partition_count != self.waiting.len() {
+            // The transactions in progress refer to the old partitions.
+            if !self.transactions.is_empty() {
+                return None;
+            }
+            self.repartition(partition_count);
+        }
         let now = Tick::now();
         // The partitions whose jobs all wait for earlier commits of their actors.
         let mut blocked = PartitionSet::default();
@@ -260,14 +267,27 @@ impl Writer {
         if dropped {
             self.committer.shared.waiting.fetch_sub(1, Ordering::AcqRel);
         } else {
-            let partition = self.partition_of(&job);
-            self.waiting[partition].push_back((worker, job));
+            self.enqueue(worker, job);
         }
     }
 
-    fn partition_of(&self, job: &WriteJob) -> usize {
-        let shard = if self.waiting.len() > 1 { job.shard() } else { None };
-        shard.map_or(0, |shard| self.committer.store.write_partition(&shard) % self.waiting.len())
+    /// Adds a job to the write partition of its shard. Consecutive shards of a type go to different partitions.
+    fn enqueue(&mut self, worker: usize, job: WriteJob) {
+        let count = self.waiting.len() as u64;
+        let shard = if count > 1 { job.shard() } else { None };
+        let hash = shard.map_or(0, |it| key_hash(&it.actor_type).wrapping_add(it.number.into()));
+        self.waiting[usize::try_from(hash % count).unwrap_or(0)].push_back((worker, job));
+    }
+
+    /// Changes the number of write partitions, and keeps the waiting jobs in order.
+    fn repartition(&mut self, count: usize) {
+        let mut jobs = Vec::from_iter(self.waiting.drain(..).flatten());
+        jobs.sort_unstable_by_key(|(_, job)| job.number);
+        self.waiting.resize_with(count, VecDeque::new);
+        self.batching = Batching::new(count);
+        for (worker, job) in jobs {
+            self.enqueue(worker, job);
+        }
     }
 
     /// Moves jobs from the front of a write partition into a transaction. Consecutive commits of an actor are merged into

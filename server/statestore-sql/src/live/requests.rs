@@ -20,10 +20,6 @@ impl StateStore for LiveStore {
         self.current.load().write_partitions()
     }
 
-    fn write_partition(&self, shard: &ShardId) -> usize {
-        self.current.load().write_partition(shard)
-    }
-
     fn stall_cause(&self) -> Option<String> {
         let of_backup = self.barrier.get().and_then(|barrier| barrier.failure());
         let of_backup = of_backup.map(|why| format!("backup.wait_for_upload is set, and {why}"));

@@ -11,7 +11,7 @@ use std::{
 };
 
 use callboard_statestore::Error;
-use callboard_types::{ShardId, shard::key_hash};
+use callboard_types::ShardId;
 use tokio::{
     sync::mpsc,
     task::{JoinError, JoinSet},
@@ -19,12 +19,6 @@ use tokio::{
 
 use super::writer::Writer;
 use crate::{QUEUE_CAPACITY, health::Health, requests::WriteRequest};
-
-/// Returns a shard's write partition. Consecutive shards of a type go to different partitions.
-pub(crate) fn write_partition_of(shard: &ShardId, partitions: usize) -> usize {
-    let at = key_hash(&shard.actor_type).wrapping_add(u64::from(shard.number));
-    usize::try_from(at % partitions as u64).unwrap_or(0)
-}
 
 /// The shards that a request reserves. Requests without shards all reserve `None`, so that they occupy at most one writer.
 type Reservation = HashSet<Option<ShardId>>;

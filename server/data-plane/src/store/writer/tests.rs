@@ -18,6 +18,8 @@ use crate::workers::WriteResult;
 /// A memory store with two write partitions. The first can be blocked and made to fail.
 struct TwoPartitions {
     store: MemoryStore,
+    /// A test changes this number to imitate a move.
+    partitions: AtomicUsize,
     first: Semaphore,
     /// The error that commits in the first partition fail with, if any.
     commits_fail: Mutex<Option<fn() -> Error>>,
@@ -28,11 +30,7 @@ struct TwoPartitions {
 
 callboard_statestore::delegate_state_store!(TwoPartitions, store, {
     fn write_partitions(&self) -> usize {
-        2
-    }
-
-    fn write_partition(&self, shard: &ShardId) -> usize {
-        shard.number as usize
+        self.partitions.load(Ordering::Acquire)
     }
 
     async fn claim(&self, claims: &[ShardClaim]) -> Result<Vec<ClaimResult>, Error> {
@@ -77,6 +75,7 @@ impl Bench {
         memory.claim(&[claim(0), claim(1)]).await.expect("claimed");
         let store = Arc::new(TwoPartitions {
             store: memory,
+            partitions: AtomicUsize::new(2),
             first: Semaphore::new(first_partition),
             commits_fail: Mutex::default(),
             claims_fail: AtomicBool::new(false),
@@ -164,7 +163,39 @@ async fn a_blocked_transaction_does_not_block_partitions_outside_it() {
 async fn jobs_of_different_partitions_share_a_transaction() {
     let mut bench = Bench::new(1).await;
     bench.send([turns(1, ("a", 0), (0, 1)), turns(2, ("b", 1), (0, 1))]);
-    assert_eq!(bench.results().await, [(1, DONE), (2, DONE)]);
+    let mut results = bench.results().await;
+    results.sort_by_key(|(slot, _)| *slot);
+    assert_eq!(results, [(1, DONE), (2, DONE)]);
+}
+
+#[tokio::test]
+async fn after_a_move_waiting_commits_keep_their_order_and_the_new_partitions_are_used() {
+    for (before, after) in [(1, 4), (4, 3), (3, 2)] {
+        let mut bench = Bench::new(0).await;
+        bench.store.partitions.store(before, Ordering::Release);
+        let both =
+            |from| [turns(1, ("a", 0), (from, from + 1)), turns(2, ("b", 1), (from, from + 1))];
+        bench.send(both(0));
+        bench.attempts(1).await;
+        bench.send(both(1));
+        // The queue has its whole capacity again when the writer has taken these jobs.
+        drop(soon(bench.queue.jobs.reserve_many(bench.queue.jobs.max_capacity())).await);
+        bench.store.partitions.store(after, Ordering::Release);
+        bench.send(both(2));
+        bench.store.first.add_permits(9);
+        let mut results = Vec::new();
+        while results.len() < 6 {
+            results.extend(bench.results().await);
+            assert!(results.iter().all(|(_, result)| *result == DONE), "{results:?}");
+        }
+
+        bench.store.first.forget_permits(usize::MAX);
+        bench.store.attempts.forget_permits(usize::MAX);
+        bench.send([turns(1, ("a", 0), (3, 4))]);
+        bench.attempts(1).await;
+        bench.send([turns(2, ("b", 1), (3, 4))]);
+        assert_eq!(bench.results().await, [(2, DONE)]);
+    }
 }
 
 #[tokio::test]
