@@ -6,7 +6,7 @@ use sea_orm_migration::prelude::*;
 use crate::{
     Engine, SPILL_TABLES, Table,
     entities::{actors, inbox, shard_fence, spill, spill_slot, store_meta, writer_epoch},
-    table::index,
+    table::{index, spill_index},
 };
 
 #[derive(DeriveMigrationName)]
@@ -35,7 +35,7 @@ impl MigrationTrait for Migration {
             manager.create_table(table).await?;
         }
         for slot in 0..SPILL_TABLES {
-            create_spill_table(manager, &Table::spill(slot), engine).await?;
+            create_spill_table(manager, slot, engine).await?;
         }
         manager.create_table(Table::of(store_meta::Entity).create(engine)).await?;
         if engine != Engine::Sqlite {
@@ -77,11 +77,12 @@ fn actors(engine: Engine) -> TableCreateStatement {
 
 async fn create_spill_table(
     manager: &SchemaManager<'_>,
-    table: &Table,
+    slot: usize,
     engine: Engine,
 ) -> Result<(), DbErr> {
     use spill::Column::{Id, KeyHash, UntilMs, Wide};
-    let mut find = index(&format!("{}_find", table.name), &[KeyHash, Wide, UntilMs]);
+    let table = Table::spill(slot);
+    let mut find = index(spill_index(slot), &[KeyHash, Wide, UntilMs]);
     find.table(table.name);
     let mut id = ColumnDef::new(Id).not_null().primary_key().take();
     if engine == Engine::MySql {

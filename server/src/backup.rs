@@ -42,13 +42,18 @@ pub(crate) use service::Backups;
 #[boxed]
 pub async fn restore(config: &Config, path: &Path) -> Result<Recovered, Error> {
     restore::discard_unfinished(config).await?;
-    restore_file(config, path).await
+    restore_file(config, path, &unreadable).await
 }
 
+/// `damaged` gives the error for a file that fails its verification.
 #[boxed]
-async fn restore_file(config: &Config, path: &Path) -> Result<Recovered, Error> {
+async fn restore_file(
+    config: &Config,
+    path: &Path,
+    damaged: &(dyn Fn(&io::Error) -> Error + Sync),
+) -> Result<Recovered, Error> {
     recover::check_data_directory(&config.node.data, config.store.is_shared())?;
-    verify(path).map_err(|error| unreadable(&error))?;
+    verify(path).map_err(|error| damaged(&error))?;
     let (rows, control) = Reader::open(path).map_err(|error| unreadable(&error))?;
     let (control, cluster_id) = recover::open_backup(config, control)?;
     let store = node::open_store(config).await?;

@@ -200,13 +200,13 @@ impl Restore<'_> {
     ) -> Result<Restored, Error> {
         let path = scratch.join("download");
         backup.download(&self.bucket, &mut fs::File::create(&path).map_err(disk_error)?).await?;
-        super::verify(&path).map_err(|error| {
+        let damaged = |error: &std::io::Error| {
             Error::Backup(format!(
                 "{}: {error}. Choose an earlier backup with `callboard restore --at`",
                 backup.path()
             ))
-        })?;
-        let recovered = super::restore_file(self.config, &path).await?;
+        };
+        let recovered = super::restore_file(self.config, &path, &damaged).await?;
         let newest = self.catalog.full.last().unwrap_or(backup);
         let owner = self.catalog.cluster().unwrap_or(&newest.cluster);
         LocalState::new(&self.config.node.data).allow_takeover(owner).map_err(disk_error)?;

@@ -5,7 +5,7 @@ use callboard_migrations::{
         actors, broadcast, dead_letter, history, inbox, index_entry, log_entry, log_trim, outbox,
         shard_fence, spill,
     },
-    spill_table,
+    spill_index, spill_table,
 };
 use callboard_statestore::{ActorCommit, DeadLetterRow, LogEntry, SpillPack, StateBlob};
 use callboard_types::{ActorId, Millis, ShardId, shard::key_hash};
@@ -259,7 +259,10 @@ pub(crate) fn packs<'a>(slot: usize, packs: &[(&'a ActorId, &'a SpillPack)]) -> 
         .value(FromMs, |(_, pack)| pack.from)
         .actor(|(id, _)| id)
         .value(Data, |(_, pack)| &pack.data);
-    Write { action: Action::Insert, rows: Rows { table: spill_table(slot), ..rows.rows } }
+    Write {
+        action: Action::Insert,
+        rows: Rows { table: spill_table(slot), index: spill_index(slot), ..rows.rows },
+    }
 }
 
 /// Describes the search for the packs that may hold the outcomes of calls with these creation times. The first column is the
@@ -274,7 +277,7 @@ pub(crate) fn pack_search<'a>(slot: usize, calls: &[&'a (ActorId, Millis)]) -> R
         .with(UntilMs, Role::Find(">="), |(_, created)| *created)
         .with(FromMs, Role::Find("<="), |(_, created)| if_known(created, created.0))
         .actor(|(id, _)| id);
-    Rows { table: spill_table(slot), ..rows.rows }
+    Rows { table: spill_table(slot), index: spill_index(slot), ..rows.rows }
 }
 
 /// Describes the lookup of actor rows.

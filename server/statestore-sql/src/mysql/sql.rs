@@ -172,10 +172,7 @@ impl Sql<'_> {
     }
 
     pub(super) fn look_up(&self, lookup: Lookup, is_galera: bool) -> String {
-        let join = match lookup {
-            Lookup::FindPacks => self.join(&format!("{}_find", self.rows.table)),
-            _ => self.join(self.rows.index),
-        };
+        let join = self.join(self.rows.index);
         let select = format!("SELECT w.n, {} FROM {join}", lookup.columns());
         match lookup {
             Lookup::Load => select,

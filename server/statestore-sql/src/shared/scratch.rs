@@ -9,11 +9,12 @@ use callboard_statestore::Error;
 use sea_orm::{ConnectionTrait as _, DatabaseConnection, Statement, TransactionTrait as _};
 
 use super::{
-    Dialect, SharedOptions,
+    SharedOptions,
     address::{Address, Family},
     server::{Server, Stage},
+    thread::dialect_of,
 };
-use crate::{SqlStore, marks::CLUSTER_ROW, mysql::MySql, postgres::Postgres};
+use crate::{SqlStore, marks::CLUSTER_ROW};
 
 /// The name of a scratch schema or directory. It never needs quoting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,11 +48,7 @@ impl ScratchSchema {
     /// Verifies the server's settings as a node does. It changes nothing.
     pub(crate) async fn connect(options: SharedOptions) -> Result<Self, Error> {
         let mut address = Address::parse(&options.url).map_err(Error::Refused)?;
-        let dialect: &'static dyn Dialect = match address.family {
-            Family::Postgres => &Postgres,
-            Family::MySql => &MySql,
-        };
-        let server = Server::new(&options, address.clone(), dialect)?;
+        let server = Server::new(&options, address.clone(), dialect_of(address.family))?;
         let (session, mut target) = server.connect(Stage::First).await?;
         // A pooler does not pass on a search path from the login, even in session mode.
         address.modes.pooled |= session.occupies_pooler_slot();

@@ -32,11 +32,15 @@ use crate::{
 pub(crate) fn parse(options: &SharedOptions) -> Result<(Address, &'static dyn Dialect), Error> {
     let address = Address::parse(&options.url)
         .map_err(|why| Error::Refused(format!("store.url is invalid: {why}")))?;
-    let dialect: &'static dyn Dialect = match address.family {
+    let dialect = dialect_of(address.family);
+    Ok((address, dialect))
+}
+
+pub(super) fn dialect_of(family: Family) -> &'static dyn Dialect {
+    match family {
         Family::Postgres => &postgres::Postgres,
         Family::MySql => &mysql::MySql,
-    };
-    Ok((address, dialect))
+    }
 }
 
 /// Returns a connection that belongs to no store.

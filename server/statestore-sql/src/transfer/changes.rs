@@ -124,7 +124,7 @@ impl RowSet {
             let mut packs = writes::packs(*slot, &spill.packs).rows;
             packs.columns.retain(|column| indexed.iter().any(|it| it.as_str() == column.name));
             packs.columns.iter_mut().for_each(|column| column.role = Role::Find("="));
-            set.add(&Rows { index: callboard_migrations::spill_index(*slot), ..packs });
+            set.add(&packs);
         }
         set
     }
