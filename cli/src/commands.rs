@@ -48,10 +48,7 @@ use std::{future::Future, process::ExitCode};
 use callboard_sdk_gen::cli::GenArgs;
 use clap::Subcommand;
 
-use crate::{
-    args::Global,
-    failure::{Exit, Failure},
-};
+use crate::{args::Global, failure::Failure};
 
 /// The top-level commands.
 #[derive(Subcommand)]
@@ -245,7 +242,7 @@ fn client(command: impl Future<Output = Result<(), Failure>>) -> Result<(), Fail
             biased;
             interrupted = tokio::signal::ctrl_c() => {
                 interrupted?;
-                Err(Failure::new(Exit::Interrupted, "INTERRUPTED", "interrupted"))
+                Err(crate::signals::interrupted())
             }
             result = command => result,
         }

@@ -19,6 +19,7 @@ mod progress;
 mod read_call;
 mod security;
 mod shell;
+mod signals;
 
 use std::{ffi::OsString, process::ExitCode};
 

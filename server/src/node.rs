@@ -300,7 +300,8 @@ impl Node {
                 Err(_) => "the shard workers have stopped".to_owned(),
             },
         };
-        Error::Failed(reason)
+        let backup = self.storage.backups.automatic.as_ref();
+        backup.and_then(|it| it.fenced.get().cloned()).map_or(Error::Failed(reason), Error::Backup)
     }
 }
 

@@ -77,13 +77,15 @@ def test_chosen_actors_go_back_while_the_node_runs(app, directory):
     assert app.command("export", "--tag", "team=x", "--no-logs")["key"] == "a"
 
 
-@pytest.mark.parametrize("interruption", [signal.SIGINT, signal.SIGTERM])
+@pytest.mark.parametrize("interruption", [signal.SIGINT, signal.SIGTERM, signal.SIGHUP])
 def test_an_interrupted_check_leaves_no_copy_of_the_data(app, directory, interruption):
     app.begin(directory)
     app.uploaded()
     scratch = app.folder / "scratch"
     scratch.mkdir()
-    command = app.spawn(*app.command_line("backup", "verify", directory), env={"TMPDIR": scratch})
+    _, terminal = [app.enter_context(os.fdopen(it, "wb")) for it in os.openpty()]
+    verify = app.command_line("backup", "verify", directory)
+    command = app.spawn(*verify, env={"TMPDIR": scratch}, stderr=terminal)
     eventually(lambda: list(scratch.glob("*/data/store.db")) or command.poll() is not None)
     command.send_signal(interruption)
     command.wait(TIMEOUT)
@@ -206,8 +208,14 @@ def test_a_copy_or_a_stranger_never_writes_into_the_same_backup(app, directory):
     assert "belongs to another node" in app.refusal(stranger)
 
     # The old node notices its replacement although it is idle.
+    app.stop_node()
+    old = app.spawn_node(app.node, stderr=subprocess.PIPE)
+    eventually(lambda: app.attempt("health").returncode == 0)
     app.launch(app.new_node())
-    assert app.node.process.wait(TIMEOUT) != 0
+    error = old.communicate(timeout=TIMEOUT)[1]
+    assert old.returncode != 0
+    assert "another node has taken over" in error
+    assert "restart the node" not in error
     assert "belongs to another node" in app.refusal(app.node)
 
 

@@ -18,11 +18,12 @@ use tonic::Status;
 
 use crate::{
     args::Global,
-    commands::{cluster::change, data, node},
+    commands::{cluster::change, data},
     connection::Connection,
     failure::Failure,
     new_file,
     output::{Confirmation, Printable},
+    signals::Signals,
 };
 
 /// The arguments of `callboard backup`.
@@ -177,13 +178,9 @@ async fn upload(global: &Global) -> Result<(), Failure> {
     global.confirm(&Confirmation::new("uploaded", "backup", &url))
 }
 
-/// Ends a command on SIGTERM in such a way that it deletes its temporary copy of the data.
+/// Ends a command on a signal in such a way that it deletes its temporary copy of the data.
 async fn until_terminated(
     command: impl Future<Output = Result<(), Failure>>,
 ) -> Result<(), Failure> {
-    let mut signals = node::Signals::listen()?;
-    tokio::select! {
-        result = command => result,
-        () = signals.next() => Err(node::interrupted()),
-    }
+    Signals::listen()?.with_hangup()?.interrupt(command).await?
 }

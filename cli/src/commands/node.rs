@@ -15,13 +15,14 @@ use callboard_server::{
 };
 use callboard_types::clock::Tick;
 use serde::Serialize;
-use tokio::signal::unix::{Signal, SignalKind, signal};
+use tokio::signal::unix::{SignalKind, signal};
 
 use crate::{
     args::Global,
     commands::config::environment,
     failure::{Exit, Failure, Retry},
     output::{Format, Printable},
+    signals::{Signals, interrupted},
 };
 use dev_host::DevHost;
 pub(super) use dev_host::DevNode;
@@ -167,35 +168,6 @@ async fn shut_down(node: Node, global: &Global, signals: &mut Signals) -> Result
     }
 }
 
-/// The signals that end a node or a proxy.
-pub(super) struct Signals {
-    interrupt: Signal,
-    terminate: Signal,
-}
-
-// === impl Signals ===
-
-impl Signals {
-    pub(super) fn listen() -> Result<Self, Failure> {
-        Ok(Self {
-            interrupt: signal(SignalKind::interrupt())?,
-            terminate: signal(SignalKind::terminate())?,
-        })
-    }
-
-    /// Waits for SIGINT or SIGTERM.
-    pub(super) async fn next(&mut self) {
-        tokio::select! {
-            _ = self.interrupt.recv() => {}
-            _ = self.terminate.recv() => {}
-        }
-    }
-}
-
-pub(super) fn interrupted() -> Failure {
-    Failure::new(Exit::Interrupted, "INTERRUPTED", "interrupted")
-}
-
 fn not_started(config: &Config, error: &Error) -> Failure {
     let message = format!("the node cannot start: {error}");
     let (reason, advice) = match error {
@@ -240,11 +212,13 @@ fn not_started(config: &Config, error: &Error) -> Failure {
 }
 
 fn died(error: &Error) -> Failure {
-    Failure::new(
-        Exit::Other,
-        "NODE_FAILED",
-        format!("the node stopped after a fatal error: {error}"),
-    )
-    .retry(Retry::Safe)
-    .advice("restart the node, unless the error names another step")
+    let message = format!("the node stopped after a fatal error: {error}");
+    match error {
+        Error::Backup(_) => {
+            Failure::new(Exit::Other, "BACKUP", message).advice("see docs/backups.md")
+        }
+        _ => Failure::new(Exit::Other, "NODE_FAILED", message)
+            .retry(Retry::Safe)
+            .advice("restart the node, unless the error names another step"),
+    }
 }

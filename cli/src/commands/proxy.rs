@@ -9,11 +9,12 @@ use callboard_server::{config::LogConfig, telemetry};
 use clap::Args;
 use serde::Serialize;
 
-use super::node::{Signals, child::Child, interrupted};
+use super::node::child::Child;
 use crate::{
     args::Global,
     failure::Failure,
     output::{Format, Printable},
+    signals::{Signals, interrupted},
 };
 pub(super) use options::ProxyOptions;
 pub(super) use running::LocalHost;

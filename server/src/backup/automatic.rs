@@ -1,6 +1,9 @@
 //! Runs the backup at `backup.url` on its own thread: continuously on SQLite, and by schedule on a shared database.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
 
 use callboard_backup::{
     Archive, Bucket, LocalState,
@@ -51,6 +54,8 @@ pub(crate) struct AutomaticBackup {
     continuous: Option<Arc<Handle>>,
     continuous_ended: CancellationToken,
     scheduled: Scheduled,
+    /// The error with which another node has taken the backup over.
+    pub(crate) fenced: OnceLock<String>,
 }
 
 impl AutomaticBackup {
@@ -86,6 +91,7 @@ impl AutomaticBackup {
             continuous_ended: CancellationToken::new(),
             scheduled: Scheduled::new(settings, &bucket, options.retention, full.clone()),
             bucket,
+            fenced: OnceLock::new(),
         });
         let mut alarm = signals.alarm.subscribe();
         let running = Arc::clone(&backup);
@@ -93,8 +99,9 @@ impl AutomaticBackup {
         let work = move || async move {
             let backups = async {
                 if let Err(fenced) = running.run_continuous(&options, &signals.moved).await {
+                    let why = running.fenced.get_or_init(|| fenced.to_string());
                     lease.revoke();
-                    signals.alarm.send_replace(Some(fenced.to_string()));
+                    signals.alarm.send_replace(Some(why.clone()));
                 }
                 running.continuous_ended.cancel();
                 let is_shared = store.is_shared() || signals.moved.is_cancelled();

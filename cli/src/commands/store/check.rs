@@ -10,12 +10,12 @@ use callboard_statestore_sql::{
 use callboard_types::Tick;
 use clap::Args;
 use serde::Serialize;
-use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use crate::{
     args::Global,
     failure::{Exit, Failure},
     output::{self, Format, Printable},
+    signals::Signals,
 };
 
 /// The arguments of `callboard store check`.
@@ -53,7 +53,7 @@ impl CheckArgs {
     }
 
     async fn check(&self, global: &Global) -> Result<(), Failure> {
-        let mut signals = Signals::new()?;
+        let mut signals = Signals::listen()?.with_hangup()?;
         let checker =
             signals.interrupt(Checker::connect(&self.url)).await?.map_err(store_failure)?;
         let location = checker.location();
@@ -92,34 +92,6 @@ fn store_failure(error: Error) -> Failure {
     match error {
         Error::Unavailable(why) => Failure::new(Exit::Unavailable, "STORE_UNAVAILABLE", why),
         other => Failure::new(Exit::Conflict, "STORE_REFUSED", other.to_string()),
-    }
-}
-
-/// The signals that stop the command.
-struct Signals {
-    interrupt: Signal,
-    terminate: Signal,
-    hangup: Signal,
-}
-
-impl Signals {
-    fn new() -> io::Result<Self> {
-        Ok(Self {
-            interrupt: signal(SignalKind::interrupt())?,
-            terminate: signal(SignalKind::terminate())?,
-            hangup: signal(SignalKind::hangup())?,
-        })
-    }
-
-    /// Runs `work` until it completes or a signal arrives.
-    async fn interrupt<T>(&mut self, work: impl Future<Output = T>) -> Result<T, Failure> {
-        tokio::select! {
-            result = work => return Ok(result),
-            _ = self.interrupt.recv() => {}
-            _ = self.terminate.recv() => {}
-            _ = self.hangup.recv() => {}
-        }
-        Err(Failure::new(Exit::Interrupted, "INTERRUPTED", "interrupted"))
     }
 }
 
