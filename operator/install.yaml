@@ -317,6 +317,10 @@ spec:
                 description: The address for clients.
                 nullable: true
                 type: string
+              backupUrl:
+                description: The `backup.url` in the nodes' settings. No other ActorSystem may use it.
+                nullable: true
+                type: string
               clusterId:
                 description: >-
                   The id of the cluster. It changes only with a restore, a recovery, or the

@@ -17,6 +17,7 @@ use std::{io, path::Path};
 use async_recursion::async_recursion as boxed;
 use callboard_control_plane::recover::successor_id;
 use callboard_statestore_sql::{SqlStore, dump::Loader};
+use callboard_types::Millis;
 
 use crate::{
     Config,
@@ -32,6 +33,10 @@ pub(crate) use full::FullBackups;
 pub(crate) use restore::{FOLDER as RESTORE_FOLDER, restore_if_empty};
 pub use restore::{Request, Restored, restore_url};
 pub(crate) use service::Backups;
+
+/// The smallest and the largest part of a full backup that is downloaded to get its cluster metadata.
+const FIRST_DOWNLOAD_BYTES: u64 = 1 << 10;
+const LAST_DOWNLOAD_BYTES: u64 = 1 << 30;
 
 /// Restores a full backup into the empty store and data directory that `config` specifies. The restored cluster gets
 /// a new id.
@@ -97,6 +102,28 @@ async fn load(store: &SqlStore, mut rows: Reader) -> Result<(), Error> {
         loader.load(&piece).await?;
     }
     Ok(loader.end().await?)
+}
+
+/// Reads the cluster metadata and the time of the newest full backup at a URL, if there is one.
+///
+/// # Errors
+/// Fails if the bucket fails, or if that backup is damaged.
+#[boxed]
+pub async fn newest_control_plane(url: &str) -> Result<Option<(Vec<u8>, Millis)>, Error> {
+    let bucket = Bucket::open(url)?;
+    let Some(backup) = callboard_backup::full::list(&bucket).await?.pop() else { return Ok(None) };
+    let file = tempfile::NamedTempFile::new().map_err(restore::disk_error)?;
+    // The metadata comes first, and is usually a tiny part of the file.
+    let mut bytes = FIRST_DOWNLOAD_BYTES;
+    loop {
+        std::fs::write(&file, backup.download_start(&bucket, bytes).await?)
+            .map_err(restore::disk_error)?;
+        match Reader::open(file.path()) {
+            Ok((_, metadata)) => return Ok(Some((metadata, backup.time))),
+            Err(_) if bytes < backup.bytes.min(LAST_DOWNLOAD_BYTES) => bytes *= 4,
+            Err(error) => return Err(Error::Backup(format!("{}: {error}", backup.path()))),
+        }
+    }
 }
 
 /// Reads the cluster metadata from a full or metadata-only backup, for [`recover::run`].

@@ -67,7 +67,7 @@ pub async fn run(config: &Config, backup: Option<Vec<u8>>) -> Result<Recovered, 
 pub(crate) fn open_backup(config: &Config, sealed: Vec<u8>) -> Result<(Vec<u8>, String), Error> {
     let backup = node::encryption_keys(config)?.open(ENCRYPTION_CONTEXT, sealed);
     let backup =
-        backup.map_err(|error| Error::Cluster(format!("failed to read the backup: {error}")))?;
+        backup.map_err(|error| Error::Backup(format!("failed to read the backup: {error}")))?;
     let made_of = inspect(&backup)?.cluster_id;
     Ok((backup, made_of))
 }

@@ -16,11 +16,13 @@ use std::{
 use callboard_control_plane::Handle as ControlHandle;
 use callboard_proto::{
     control::v1::{
-        AbandonMoveRequest, AbandonMoveResponse, GetStoreRequest, GetStoreResponse, MovePhase,
-        MoveStatus, StartMoveRequest, StartMoveResponse, store_service_server::StoreService,
+        AbandonMoveRequest, AbandonMoveResponse, CheckSettingsRequest, CheckSettingsResponse,
+        GetStoreRequest, GetStoreResponse, MovePhase, MoveStatus, RestoredBackup, StartMoveRequest,
+        StartMoveResponse, store_service_server::StoreService,
     },
     peer::v1::{RunStepRequest, RunStepResponse, store_move_service_server::StoreMoveService},
 };
+use callboard_statestore::encrypted::{Encrypted, Keys};
 use callboard_statestore_sql::{SharedOptions, without_password};
 use callboard_transport::{auth::AuthContext, peer::PeerDialer, status::to_status};
 use callboard_types::{CallError, ErrorKind, Target};
@@ -31,7 +33,7 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status};
 
-use crate::threads;
+use crate::{config::BackupConfig, threads};
 use coordinator::Coordinator;
 pub(crate) use participant::Participant;
 
@@ -79,6 +81,7 @@ pub(crate) struct Mover {
     pub(crate) participant: Arc<Participant>,
     control: ControlHandle,
     dialer: Option<PeerDialer>,
+    restored: Option<RestoredBackup>,
     /// Stops the move that this node coordinates.
     coordinated: Mutex<Option<oneshot::Sender<Stop>>>,
     /// The thread for the copying, which starts with the first move.
@@ -99,12 +102,14 @@ impl Mover {
         participant: Participant,
         control: &ControlHandle,
         dialer: Option<PeerDialer>,
+        restored: Option<RestoredBackup>,
         stop: &CancellationToken,
     ) -> Self {
         Self {
             participant: Arc::new(participant),
             control: control.clone(),
             dialer,
+            restored,
             coordinated: Mutex::default(),
             runtime: OnceCell::new(),
             stop: stop.clone(),
@@ -209,6 +214,7 @@ impl StoreService for Mover {
             url: pointer.shown_url(),
             is_setting_outdated: pointer.is_setting_outdated(),
             status,
+            restored: self.restored.clone(),
         }))
     }
 
@@ -219,6 +225,30 @@ impl StoreService for Mover {
         check_admin(&request)?;
         let status = Some(self.end(Stop::Abandoned).await).filter(|it| !it.id.is_empty());
         Ok(Response::new(AbandonMoveResponse { status }))
+    }
+
+    async fn check_settings(
+        &self,
+        request: Request<CheckSettingsRequest>,
+    ) -> Result<Response<CheckSettingsResponse>, Status> {
+        check_admin(&request)?;
+        let CheckSettingsRequest { backup_url, backup_schedule, encryption_keys } =
+            request.into_inner();
+        BackupConfig::check_syntax(&backup_url, backup_schedule)
+            .map_err(|error| invalid(error.to_string()))?;
+        if !encryption_keys.is_empty() {
+            let keys =
+                Keys::parse(encryption_keys.trim_start_matches('\u{feff}')).map_err(invalid)?;
+            Encrypted::check(&*self.participant.store, &keys).await.map_err(
+                |error| match error {
+                    callboard_statestore::Error::Refused(why) => invalid(why),
+                    other => {
+                        to_status(&CallError::new(ErrorKind::StoreUnavailable, other.to_string()))
+                    }
+                },
+            )?;
+        }
+        Ok(Response::new(CheckSettingsResponse {}))
     }
 }
 

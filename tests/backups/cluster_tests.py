@@ -3,6 +3,7 @@
 import os
 
 from deployment import ENCRYPTED, Client
+from ledger import Load
 from processes import TIMEOUT, eventually, kill_tree
 
 
@@ -52,6 +53,27 @@ def test_a_lost_database_is_restored_from_the_last_complete_upload(app, bucket):
     app.launch(app.node)
     assert client.states("Note") == states
     eventually(lambda: len(files(app)) > len(complete))
+
+
+def test_a_recovery_takes_the_metadata_from_the_bucket_and_keeps_the_newer_actors(app, bucket):
+    app.use_database("postgres")
+    client = app.begin(bucket.url, **ENCRYPTED)
+    with Load(client.addresses) as load:
+        load.advance()
+    app.command("backup", "--upload")
+    client.call("Note/a/set", text="after the backup")
+    app.lose_disk()
+    recover = ["cluster", "recover", "--data", app.node.data]
+    assert "holds no full backup" in app.error(*recover, "--backup", app.folder)
+    app.command(*recover)
+    app.launch(app.node)
+    assert client.states("Note") == {"a": {"text": "after the backup"}}
+    assert load.scheduled <= {it["name"] for it in client.run("schedule", "list")["items"]}
+
+    app.lose_disk()
+    bucket.fault = "down"
+    assert "--set backup.url=" in app.error(*recover)
+    app.command(*recover, "--set", "backup.url=")
 
 
 def test_a_continuous_backup_is_restored_into_a_shared_database(app, directory):

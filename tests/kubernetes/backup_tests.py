@@ -3,15 +3,17 @@
 from datetime import UTC, datetime
 
 import pytest
+import yaml
 
 from callers import Http, Load
 from kube import FOLDER, MACHINE, CommandError, eventually, host, idle, secret, system
-from processes import request
+from processes import ROOT, request
 from relays import BucketRelay
 from s3 import BUCKET, CREDENTIALS, S3Server
 
 SHOP, CART, COPY = "actorsystem/shop", "actorhost/cart", "actorsystem/copy"
 HELD = {"credentialsSecretRef": "database", "holdMove": True}
+OLD_KEY, NEW_KEY = "old:" + "01" * 32, "new:" + "02" * 32
 
 
 class PodRelay(BucketRelay):
@@ -33,6 +35,12 @@ def s3(ns):
 
 def location(s3, prefix, **more):
     return {"url": s3.url(prefix), "credentialsSecretRef": "bucket", **more}
+
+
+def with_keys():
+    """Returns the manual's fields for encryption on SQLite."""
+    section = (ROOT / "docs/kubernetes/backups.md").read_text().split("# Encryption")[1]
+    return yaml.safe_load(section.split("```")[1].removeprefix("yaml"))["spec"]
 
 
 def add(ns, amount):
@@ -82,6 +90,22 @@ def test_a_backup_starts_only_when_its_credentials_exist(ns, s3):
     ns.ready(SHOP, CART)
 
 
+def test_a_mistyped_or_copied_manifest_stops_no_node(ns, s3):
+    old = ns.nodes()
+    backup = ns.get(SHOP)["spec"]["backup"]
+    ns.patch(SHOP, backup={"url": backup["url"] + "&regoin=x"})
+    ns.wait(SHOP, "InvalidSpec", "regoin")
+    ns.patch(SHOP, backup=backup | {"schedule": "0 25 * * *"})
+    ns.wait(SHOP, "InvalidSpec", "backup.schedule")
+    ns.patch(SHOP, backup={"schedule": None})
+    ns.apply(system("copy", backup=location(s3, "shop/")))
+    ns.wait(COPY, "BackupUrlInUse", f"{ns.name}/shop")
+    assert not ns.get("statefulset/copy")
+    delete_copy(ns)
+    ns.ready(SHOP)
+    assert ns.nodes() == old
+
+
 def test_a_lost_volume_is_restored_and_the_same_hosts_and_keys_work(ns, s3):
     cluster = ns.status(SHOP)["clusterId"]
     before = ns.hosts(), ns.secret("shop-client")
@@ -97,6 +121,7 @@ def test_a_lost_volume_is_restored_and_the_same_hosts_and_keys_work(ns, s3):
     ns.ready(SHOP, CART)
     ns.wait(SHOP, "Continuous", kind="BackedUp")
     assert ns.status(SHOP)["clusterId"] != cluster
+    assert "restored the state of 20" in ns.kubectl("events", "--for", SHOP)
     assert add(ns, 1) == 44
     assert (ns.hosts(), ns.secret("shop-client")) == before
 
@@ -142,10 +167,23 @@ def test_an_actor_system_that_is_applied_again_with_a_database_stays_on_its_data
     spec = ns.get(SHOP)["spec"]
     ns.kubectl("delete", SHOP)
     eventually(lambda: not ns.nodes() and not ns.get("secret/shop-node"))
-    ns.apply(system(**spec, statestore=HELD))
+    ns.apply(secret("store-keys", keys=OLD_KEY), system(**spec, **with_keys(), statestore=HELD))
     wait_for_phase(ns, "Holding")
     assert list(ns.nodes()) == ["shop-0"]
     assert add(ns, 1) == 46
+
+
+def test_a_move_waits_for_keys_with_which_the_node_can_restart(ns, postgres):
+    ns.apply(postgres.secret("shop", encryptionKeys="02" * 32))
+    ns.wait(SHOP, "InvalidSecret", "NAME:KEY")
+    ns.patch(SHOP, statestore={"holdMove": None})
+    ns.apply(postgres.secret("shop", encryptionKeys=NEW_KEY))
+    ns.wait(SHOP, "InvalidSecret", '"old"')
+    assert "sqlite:" in ns.cli("store", "status")
+    ns.patch(SHOP, statestore=HELD)
+    ns.wait(SHOP, "InvalidSecret")
+    ns.apply(postgres.secret("shop", encryptionKeys=f"{NEW_KEY}\n{OLD_KEY}"))
+    ns.wait(SHOP, "MovingStore", "holdMove")
 
 
 def test_a_move_survives_restarts_and_ends_with_three_nodes(ns):
@@ -161,6 +199,8 @@ def test_a_move_survives_restarts_and_ends_with_three_nodes(ns):
     assert (status["store"], status["lossesTolerated"]) == ("Database", 1)
     assert status["clusterId"] == before["clusterId"]
     assert "move" not in status
+    ns.follow_manual("Delete the old store", page="moving")
+    ns.kubectl("exec", "shop-0", "--", "test", "!", "-e", "/data/node/store.db")
     assert add(ns, 0) == 46
     with pytest.raises(CommandError, match="cannot be removed"):
         ns.patch(SHOP, statestore=None)
@@ -183,8 +223,22 @@ def test_the_condition_follows_the_scheduled_backups_of_the_leader(ns, s3):
 
 
 def test_a_copy_that_loses_its_volume_does_not_return_to_its_source(ns, s3):
-    ns.apply(system("copy", restoreFrom=location(s3, "shop")))
+    ns.apply(secret("store-keys", keys=f"{NEW_KEY}\n{OLD_KEY}"))
+    ns.apply(system("copy", restoreFrom=location(s3, "shop"), **with_keys()))
     ns.ready(COPY)
     assert_copy_has(ns, 46)
     ns.delete("pvc/data-copy-0", "pod/copy-0")
     ns.wait(COPY, "VolumeLost")
+    delete_copy(ns)
+
+
+def test_the_backup_of_a_database_is_explained_and_wins_over_restore_from(ns, s3, postgres):
+    spec = {"backup": location(s3, "shop"), "restoreFrom": location(s3, "other"), **with_keys()}
+    ns.apply(system("copy", **spec))
+    ns.wait(COPY, "VolumeLost", "apply it again with statestore")
+    delete_copy(ns)
+    store = {"credentialsSecretRef": "database"}
+    ns.apply(postgres.create("third"), system("copy", **spec, statestore=store, replicas=1))
+    ns.ready(COPY)
+    assert_copy_has(ns, 46)
+    assert "RestoreFromIgnored" in ns.kubectl("events", "--for", COPY)

@@ -42,7 +42,7 @@ impl RestoreArgs {
     /// Rebuilds the control plane in this node's data directory. A full backup also restores the state store.
     pub(super) fn run(self, global: &Global) -> Result<(), Failure> {
         let url = self.file.to_string_lossy();
-        if self.file.is_dir() || url.contains("://") {
+        if source::is_location(&self.file) {
             let config = self.settings.load(global)?.config;
             let request = self.time.request(url.into_owned());
             let restored =

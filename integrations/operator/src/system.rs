@@ -11,6 +11,7 @@ mod machine_identity;
 mod machine_move;
 mod nodes;
 mod objects;
+mod preflight;
 mod secrets;
 mod store;
 mod store_move;
@@ -68,7 +69,8 @@ impl Reconciler for Systems {
         };
         // If a source is missing, the nodes are still managed with the last good copy.
         let secrets = cx.secrets(owner);
-        let (secret, secrets_result) = sources.copy(&secrets).await?;
+        let (secret, secrets_result) = Box::pin(sources.copy(&secrets, pass)).await?;
+        pass.status.backup_url = secret.get(backup::URL).map(str::to_owned);
         pass.due_in = certificates::expires_in(&secret, clock::now());
         let (cluster, has_new_ca) = cx.clusters.connect(key(pass.object), &addresses, &secret)?;
         if has_new_ca {
@@ -161,6 +163,11 @@ async fn finish(
         volumes::allow_eviction(cx, owner, pods).await,
     ];
     if let (Some(_), Some(image)) = (&pass.status.leader, &pass.status.image) {
+        // API keys are checked only once the polling works again. After a recovery, the clients' key may be invalid.
+        let was_ready = pass.status.conditions.is_ready();
+        if !was_ready && let Err(problem) = cluster.demand().await {
+            results.push(Err(Problem::progress("WaitingForNodes", problem.message)));
+        }
         let image = Image::new(pass.object, image);
         let work = reconcile_dependents(cx, owner, cluster, spec, &image, &mut pass.due_in);
         results.push(Box::pin(work).await);

@@ -14,7 +14,7 @@ use crate::{Error, Location};
 
 /// The time limit of a small request, and of each chunk of a download.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(20);
-/// The time limit for joining the parts of an upload, and for a listing of folders, which may have many pages.
+/// The time limit for joining the parts of an upload, for reading a range, and for a listing of folders with many pages.
 const LONG_TIMEOUT: Duration = Duration::from_secs(600);
 /// The slowest upload that does not time out, in bytes per second.
 const BYTES_PER_SECOND_MIN: usize = 32 * 1024;
@@ -162,6 +162,11 @@ impl Bucket {
     pub(crate) async fn get(&self, path: &str) -> Result<Option<Bytes>, Error> {
         let mut data = Vec::new();
         Ok(self.download(path, &mut data).await?.then(|| data.into()))
+    }
+
+    /// Returns the first bytes of an object.
+    pub(crate) async fn get_start(&self, path: &str, bytes: u64) -> Result<Bytes, Error> {
+        self.within(LONG_TIMEOUT, self.store.get_range(&path.into(), 0..bytes)).await
     }
 
     /// Returns false if the object does not exist.

@@ -53,6 +53,15 @@ impl FullBackup {
         })
     }
 
+    /// Downloads at most the first `bytes` bytes.
+    ///
+    /// # Errors
+    /// Fails if the bucket fails.
+    #[boxed]
+    pub async fn download_start(&self, bucket: &Bucket, bytes: u64) -> Result<Bytes, Error> {
+        bucket.get_start(&self.path(), bytes.min(self.bytes)).await
+    }
+
     /// Copies the backup into a file.
     ///
     /// # Errors

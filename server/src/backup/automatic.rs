@@ -188,7 +188,7 @@ impl AutomaticBackup {
         };
         let mut problems = Vec::new();
         if let Some(why) = failure {
-            let advice = "check the bucket and its credentials; the backup resumes by itself";
+            let advice = "fix that cause, and the backup resumes by itself";
             problems.push(Reason::BackupFailing.problem(
                 0,
                 format!("the backup is failing: {why}"),

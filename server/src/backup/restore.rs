@@ -10,6 +10,7 @@ use callboard_control_plane::{
     changes,
     recover::{inspect, successor_id},
 };
+use callboard_proto::control::v1::RestoredBackup;
 use callboard_statestore_sql::{
     check_usable,
     dump::{Loader, Snapshot},
@@ -88,13 +89,13 @@ pub(super) async fn discard_unfinished(config: &Config) -> Result<(), Error> {
 
 /// Restores `backup.url` or `backup.restore_from`, if the node has no data.
 #[boxed]
-pub(crate) async fn restore_if_empty(config: &Config) -> Result<(), Error> {
+pub(crate) async fn restore_if_empty(config: &Config) -> Result<Option<RestoredBackup>, Error> {
     let settings = &config.backup;
     Workspace::discard_unfinished(config, Origin::Start).await?;
     let only_joins = config.is_clustered() && config.cluster.bootstrap_expect == 0;
     let has_backup = !settings.url.is_empty() || !settings.restore_from.is_empty();
     if only_joins || !has_backup || !has_no_data(config).await? {
-        return Ok(());
+        return Ok(None);
     }
     let own = find(config, &settings.url, true).await?.filter(|it| !it.catalog.is_empty());
     let (restore, at) = match own {
@@ -103,7 +104,7 @@ pub(crate) async fn restore_if_empty(config: &Config) -> Result<(), Error> {
             Some(other) => {
                 (other, settings.restore_time().map_err(|error| node::config_error(&error))?)
             }
-            None => return Ok(()),
+            None => return Ok(None),
         },
     };
     let bucket = restore.bucket.clone();
@@ -114,7 +115,7 @@ pub(crate) async fn restore_if_empty(config: &Config) -> Result<(), Error> {
             "the database is empty, but {bucket} holds a backup. To restore it, first start one node with \
              --bootstrap-expect 1. To create a new cluster, use another backup.url"
         );
-        return if has_no_data(config).await? { Err(Error::Backup(text)) } else { Ok(()) };
+        return if has_no_data(config).await? { Err(Error::Backup(text)) } else { Ok(None) };
     }
     if restore.takes_over && matches!(choice, Choice::Full(_)) && !config.store.is_shared() {
         return Err(Error::Backup(format!(
@@ -127,9 +128,19 @@ pub(crate) async fn restore_if_empty(config: &Config) -> Result<(), Error> {
     std::net::TcpListener::bind(address).map_err(|error| Error::Listen { address, error })?;
     node::report_startup(&format!("restoring the backup at {bucket}"));
     tracing::warn!(url = %bucket, "the node has no data, so it restores the backup");
+    let is_restore_from_ignored = restore.takes_over
+        && !settings.restore_from.is_empty()
+        && settings.restore_from != settings.url;
+    if is_restore_from_ignored {
+        tracing::warn!("backup.restore_from is ignored, because backup.url already holds a backup");
+    }
     let restored = restore.run(choice, Origin::Start).await?;
     tracing::warn!(time = show_time(restored.time), "restored the backup");
-    Ok(())
+    Ok(Some(RestoredBackup {
+        url: bucket.to_string(),
+        time_ms: restored.time.0,
+        is_restore_from_ignored,
+    }))
 }
 
 async fn find<'a>(
@@ -281,6 +292,6 @@ async fn copy(snapshot: Snapshot, mut loader: Loader) -> Result<(), callboard_st
     loader.end().await
 }
 
-fn disk_error(error: std::io::Error) -> Error {
+pub(super) fn disk_error(error: std::io::Error) -> Error {
     callboard_backup::Error::Local(error).into()
 }

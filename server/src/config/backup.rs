@@ -83,6 +83,17 @@ impl BackupConfig {
         given.map(parse_time).transpose().map_err(|why| invalid("restore_at", why))
     }
 
+    /// Checks new values for `url` and `schedule`, unless they are empty.
+    pub(crate) fn check_syntax(url: &str, schedule: String) -> Result<(), Error> {
+        if !url.is_empty() {
+            Location::parse(url).map_err(|why| invalid("url", why))?;
+        }
+        if !schedule.is_empty() {
+            Self { schedule, ..Self::default() }.next_full_backup(Millis::now())?;
+        }
+        Ok(())
+    }
+
     pub(super) fn check(&self, config: &Config) -> Result<(), Error> {
         for (key, url) in [("url", &self.url), ("restore_from", &self.restore_from)] {
             if !url.is_empty()

@@ -6,6 +6,7 @@ use callboard_control_plane::{
     Handle as ControlHandle,
     health::{Reason, StoreHealth},
 };
+use callboard_proto::control::v1::RestoredBackup;
 use callboard_statestore_sql::{LiveStore, open_count, transfer::Move};
 use callboard_transport::peer::{PeerDialer, PeerIdentity};
 use tokio::sync::watch;
@@ -24,6 +25,7 @@ pub(super) struct OpenedStore {
     pub(super) config: Config,
     pub(super) live: Arc<LiveStore>,
     pointer: Pointer,
+    restored: Option<RestoredBackup>,
     /// How often a SQLite store has been opened.
     open_count: u64,
     is_frozen: bool,
@@ -42,11 +44,18 @@ impl OpenedStore {
         startup::report(opening);
         let pointer = Pointer::load(settings).await?;
         let config = pointer.apply(settings);
-        backup::restore_if_empty(&config).await?;
+        let restored = backup::restore_if_empty(&config).await?;
         startup::report(opening);
         let store = membership::open_store(&config).await?;
         let open_count = if store.is_shared() { 0 } else { open_count(&store).await? };
-        Ok(Self { config, live: Arc::new(LiveStore::new(store)), pointer, open_count, is_frozen })
+        Ok(Self {
+            config,
+            live: Arc::new(LiveStore::new(store)),
+            pointer,
+            restored,
+            open_count,
+            is_frozen,
+        })
     }
 
     /// Call it when the node is a member of its cluster, and before the data plane uses the store.
@@ -75,7 +84,8 @@ impl OpenedStore {
             Signals { moved: participant.moved.clone(), stop: stop.clone(), alarm: alarm.clone() };
         let full = FullBackups::new(cluster, control.clone(), live);
         let automatic = AutomaticBackup::start(config, &full, self.open_count, signals).await?;
-        let mover = Arc::new(Mover::new(participant, control, identity.map(PeerDialer::new), stop));
+        let dialer = identity.map(PeerDialer::new);
+        let mover = Arc::new(Mover::new(participant, control, dialer, self.restored.clone(), stop));
         Ok(Arc::new(Storage { backups: Backups { full, automatic }, mover }))
     }
 }

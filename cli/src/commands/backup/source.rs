@@ -1,6 +1,9 @@
 //! The arguments that name an automatic backup, and a time in it.
 
-use std::{fmt, path::PathBuf};
+use std::{
+    fmt,
+    path::{Path, PathBuf},
+};
 
 use callboard_server::{
     Config,
@@ -71,4 +74,9 @@ impl Time {
 
 pub(in crate::commands) fn failure(error: impl fmt::Display) -> Failure {
     Failure::new(Exit::Conflict, "BACKUP", error.to_string())
+}
+
+/// Returns true if an argument names the location of an automatic backup, and not a file.
+pub(in crate::commands) fn is_location(argument: &Path) -> bool {
+    argument.is_dir() || argument.to_string_lossy().contains("://")
 }

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use callboard_server::{
     Config,
-    backup::control_plane,
+    backup::{control_plane, newest_control_plane, show_time},
     recover::{self, Recovered},
 };
 use clap::Args;
@@ -12,7 +12,7 @@ use serde::Serialize;
 
 use crate::{
     args::Global,
-    commands::{cluster::change, serve},
+    commands::{backup::source, cluster::change, serve},
     failure::{Exit, Failure},
     output::Printable,
 };
@@ -28,8 +28,9 @@ use crate::{
                   when hosts register them."
 )]
 pub(crate) struct RecoverArgs {
-    /// File written by `callboard backup`. Without a backup, types and systems are recreated when hosts register them
-    #[arg(long, value_name = "FILE")]
+    /// File written by `callboard backup`, or the URL or directory of scheduled backups. Default with a shared database:
+    /// the newest backup at backup.url
+    #[arg(long, value_name = "FILE|URL")]
     backup: Option<PathBuf>,
 
     #[command(flatten)]
@@ -79,12 +80,8 @@ pub(in crate::commands) fn rebuild(
     global: &Global,
 ) -> Result<(), Failure> {
     let loaded = settings.load(global)?;
-    let read_backup = |path: &Path| {
-        control_plane(path)
-            .map_err(|error| Failure::usage(format!("cannot read {}: {error}", path.display())))
-    };
-    let backup = backup.map(read_backup).transpose()?;
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
+    let backup = runtime.block_on(read_backup(backup, &loaded.config, global))?;
     let recovered = runtime.block_on(recover::run(&loaded.config, backup)).map_err(|error| {
         Failure::new(Exit::Conflict, "RECOVER", format!("nothing was recovered: {error}")).advice(
             "stop all nodes, and use an empty data directory, a complete backup, and this cluster's store.url",
@@ -96,6 +93,36 @@ pub(in crate::commands) fn rebuild(
          `callboard projections rebuild` for each projection",
     );
     Ok(())
+}
+
+/// Reads the cluster metadata from the given backup, or else from the cluster's scheduled backups.
+async fn read_backup(
+    given: Option<&Path>,
+    config: &Config,
+    global: &Global,
+) -> Result<Option<Vec<u8>>, Failure> {
+    let url = match given {
+        Some(path) if source::is_location(path) => path.to_string_lossy().into_owned(),
+        Some(path) => {
+            let unreadable =
+                |error| Failure::usage(format!("cannot read {}: {error}", path.display()));
+            return control_plane(path).map(Some).map_err(unreadable);
+        }
+        None if config.store.is_shared() && !config.backup.url.is_empty() => {
+            config.backup.url.clone()
+        }
+        None => return Ok(None),
+    };
+    let advice = "to recover without a backup, leave out --backup, and add --set backup.url=";
+    let failure =
+        |why: &str| source::failure(format!("nothing was recovered: {why}")).advice(advice);
+    let newest = newest_control_plane(&url).await.map_err(|error| failure(&error.to_string()))?;
+    let (metadata, time) =
+        newest.ok_or_else(|| failure("the backup's location holds no full backup"))?;
+    global
+        .reporter()
+        .note(&format!("using the schedules, API keys and other metadata of {}", show_time(time)));
+    Ok(Some(metadata))
 }
 
 /// Prints the result of a recovery and the next steps.

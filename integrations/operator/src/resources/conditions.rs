@@ -60,6 +60,10 @@ impl Conditions {
         self.conditions.iter().find(|condition| condition.r#type == BACKED_UP)
     }
 
+    pub(crate) fn is_ready(&self) -> bool {
+        self.ready().is_some_and(|condition| condition.status == "True")
+    }
+
     pub(crate) fn ready(&self) -> Option<&Condition> {
         self.conditions.iter().find(|condition| condition.r#type == "Ready")
     }

@@ -222,6 +222,8 @@ pub(crate) struct SystemStatus {
     pub(crate) cluster_id: Option<String>,
     /// A cluster that the nodes reported, and that the operator did not accept. The nodes are stopped while this is set.
     pub(crate) refused_cluster: Option<FoundCluster>,
+    /// The `backup.url` in the nodes' settings. No other ActorSystem may use it.
+    pub(crate) backup_url: Option<String>,
     /// The store that holds the data.
     pub(crate) store: Option<Store>,
     /// The move from SQLite to the database, until it has finished.

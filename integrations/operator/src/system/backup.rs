@@ -25,7 +25,8 @@ use crate::{
 };
 
 const SETTING_PREFIX: &str = "CALLBOARD__BACKUP__";
-const URL: &str = "CALLBOARD__BACKUP__URL";
+pub(super) const URL: &str = "CALLBOARD__BACKUP__URL";
+pub(super) const SCHEDULE: &str = "CALLBOARD__BACKUP__SCHEDULE";
 /// These keys are removed without a restart once the cluster exists. Otherwise a node that lost its volume could silently
 /// return to the state from which the cluster began.
 pub(super) const RESTORE_KEYS: [&str; 2] =
@@ -87,12 +88,13 @@ pub(super) fn copy_settings(spec: &SystemSpec, is_formed: bool, node: &mut Secre
         let waits = backup.wait_for_upload == Some(true) && !has_database;
         node.set(URL, &backup.url);
         for (name, value) in [
-            ("RETENTION", backup.retention.as_deref()),
-            ("SCHEDULE", backup.schedule.as_deref().filter(|_| has_database)),
-            ("WAIT_FOR_UPLOAD", waits.then_some("true")),
+            ("CALLBOARD__BACKUP__RETENTION", backup.retention.as_deref()),
+            // SQLite has no schedule, but a mistake in it must show before a move.
+            (SCHEDULE, backup.schedule.as_deref()),
+            ("CALLBOARD__BACKUP__WAIT_FOR_UPLOAD", waits.then_some("true")),
         ] {
             if let Some(value) = value {
-                node.set(&format!("{SETTING_PREFIX}{name}"), value);
+                node.set(name, value);
             }
         }
     }

@@ -2,7 +2,10 @@
 
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 
-use super::{objects::SECRETS_PATH, secrets::MOVE_URL};
+use super::{
+    objects::SECRETS_PATH,
+    secrets::{MOVE_KEYS, MOVE_URL},
+};
 use crate::{
     kubernetes::secret::Secret,
     problem::{Problem, Result},
@@ -38,9 +41,14 @@ impl Database {
         Ok(Some(Self { scheme, is_serializable, secret }))
     }
 
-    /// Adds the database's settings to the nodes' Secret.
-    pub(super) fn copy(&self, source: &Secret, node: &mut Secret) -> Result<()> {
-        node.set("storeUrl", &self.url(source)?);
+    /// Adds the database's settings to the nodes' Secret. Before a move, they get names that no node reads.
+    pub(super) fn copy(
+        &self,
+        source: &Secret,
+        is_before_move: bool,
+        node: &mut Secret,
+    ) -> Result<()> {
+        node.set(if is_before_move { MOVE_URL } else { "storeUrl" }, &self.url(source)?);
         if let Some(ca) = source.get("ca.crt") {
             node.set("store-ca.crt", ca);
         }
@@ -49,16 +57,7 @@ impl Database {
         let keys: Vec<&str> =
             source.get("encryptionKeys").into_iter().chain(spawn_key.as_deref()).collect();
         if !keys.is_empty() {
-            node.set("encryptionKeys", &keys.join("\n"));
-        }
-        Ok(())
-    }
-
-    /// Adds only what a running node on SQLite needs to copy its data into the database.
-    pub(super) fn copy_for_move(&self, source: &Secret, node: &mut Secret) -> Result<()> {
-        node.set(MOVE_URL, &self.url(source)?);
-        if let Some(ca) = source.get("ca.crt") {
-            node.set("store-ca.crt", ca);
+            node.set(if is_before_move { MOVE_KEYS } else { "encryptionKeys" }, &keys.join("\n"));
         }
         Ok(())
     }

@@ -2,8 +2,12 @@
 
 use kube::{ResourceExt, runtime::events::EventType};
 
-use super::machine_identity::{Claim, Identity};
+use super::{
+    machine_identity::{Claim, Identity},
+    store_move::get_store,
+};
 use crate::{
+    clock::{self, Time},
     cluster::{Cluster, keys},
     context::{Context, key},
     names::{Owner, REPLACE_ANNOTATION},
@@ -62,6 +66,19 @@ pub(super) async fn record(
         let message = format!("cluster {id} has replaced cluster {known}");
         cx.kubernetes.event(owner, EventType::Warning, "ClusterReplaced", &message).await;
     }
+    report_restore(cx, owner, cluster).await;
     status.cluster_id = Some(found.id);
     Ok(())
+}
+
+/// Tells the user which state a node has restored, because that shows how much was lost.
+async fn report_restore(cx: &Context, owner: &Owner, cluster: &Cluster) {
+    let Some(restored) = get_store(cluster).await.ok().and_then(|it| it.restored) else { return };
+    let time = clock::format(Time::from_millis(restored.time_ms.unsigned_abs()));
+    let message = format!("restored the state of {time} from {}", restored.url);
+    cx.kubernetes.event(owner, EventType::Normal, "Restored", &message).await;
+    if restored.is_restore_from_ignored {
+        let message = "restoreFrom was not used, because backup.url already held a backup";
+        cx.kubernetes.event(owner, EventType::Warning, "RestoreFromIgnored", message).await;
+    }
 }

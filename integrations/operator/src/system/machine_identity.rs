@@ -6,6 +6,13 @@ use crate::{names::REPLACE_ANNOTATION, problem::Problem, resources::system::Foun
 
 /// The words of a node's health report that precede the id which its database has.
 const DATABASE_OWNER: &str = "the database belongs to cluster ";
+/// The words with which a node on SQLite refuses a backup, because a database has newer data.
+const DATA_IN_DATABASE: [&str; 2] = [
+    "comes from a shared database",
+    "not restored, because the store cannot be used: its data was moved to",
+];
+/// The words with which a node refuses the target of an unfinished move.
+const PARTIAL_COPY: &str = "`callboard store move` that did not finish";
 /// The default of `cluster.voters_max`.
 const VOTERS_MAX: usize = 5;
 const MANUAL: &str = "docs/kubernetes/nodes.md";
@@ -107,8 +114,22 @@ impl Identity {
         Problem::new("NodeNotReady", format!("Pod {pod} is not ready: {cause}{advice}"))
     }
 
-    /// Names the cause if a node has exited because another cluster has its database.
+    /// Names the cause if a node has exited because its store is the wrong one.
     pub(super) fn explain_crash(&self, problem: Problem) -> Problem {
+        if problem.message.contains(PARTIAL_COPY) {
+            let message = "the database holds the copy of an unfinished move. To restore backup.url, give this ActorSystem an \
+                           empty database, or remove statestore";
+            return Problem::new("WrongDatabase", message);
+        }
+        if !self.has_database && DATA_IN_DATABASE.iter().any(|it| problem.message.contains(it)) {
+            let message = format!(
+                "the volume is empty, and backup.url belongs to a system whose data is in a database. Delete the \
+                 ActorSystem and the claim data-{}-0, and apply it again with statestore; see \"Lost volumes\" in \
+                 docs/kubernetes/backups.md",
+                self.name
+            );
+            return Problem::new("VolumeLost", message);
+        }
         database_owner(&problem.message).and_then(|id| self.wrong_database(id)).unwrap_or(problem)
     }
 

@@ -277,6 +277,10 @@ impl Layout<'_> {
         let mut settings =
             BTreeMap::from(TIMING.map(|(name, value)| (name.to_owned(), value.to_owned())));
         settings.extend(self.spec.settings.iter().flat_map(|settings| flatten("", &settings.0)));
+        if secret.get("encryptionKeys").is_some() {
+            // After a move, the database's Secret replaces the keys that the node had on SQLite.
+            settings.retain(|name, _| !name.starts_with("store.encryption_keys"));
+        }
         for (name, value) in settings {
             if RESERVED.iter().any(|prefix| name.starts_with(prefix)) {
                 return Err(Problem::invalid(format!(

@@ -9,9 +9,11 @@ use serde_json::json;
 use super::{
     backup, certificates,
     database::{Database, SECRET_FIELD},
+    preflight,
 };
 use crate::{
     clock,
+    context::{Pass, key},
     kubernetes::{
         pod::Pod,
         secret::{Retention, Secret, Secrets},
@@ -27,6 +29,8 @@ const ROTATED: [(&str, &str); 2] =
 const KEY_BYTES_MIN: usize = 16;
 /// The URL of a database that does not have the data yet. It becomes `storeUrl` after the switch.
 pub(super) const MOVE_URL: &str = "moveUrl";
+/// The same for `encryptionKeys`.
+pub(super) const MOVE_KEYS: &str = "moveKeys";
 
 pub(super) struct Sources<'a> {
     pub(super) spec: &'a SystemSpec,
@@ -40,29 +44,50 @@ pub(super) struct Sources<'a> {
 
 impl Sources<'_> {
     /// Updates the nodes' Secret. If that is not possible, returns the existing one together with the problem.
-    pub(super) async fn copy(&self, secrets: &Secrets<'_>) -> Result<(Secret, Result<()>)> {
+    pub(super) async fn copy(
+        &self,
+        secrets: &Secrets<'_>,
+        pass: &Pass<'_, SystemSpec>,
+    ) -> Result<(Secret, Result<()>)> {
         let wanted = self.read(secrets).await;
         let mut result = Ok(());
-        let update = |old: Secret| {
-            ready(match wanted.and_then(|wanted| next(&old, wanted, self.pods, self.is_formed)) {
+        let reported = &mut result;
+        let update = |old: Secret| async move {
+            match self.check(&old, wanted, pass).await {
                 Err(problem) if !old.values.is_empty() => {
-                    result = Err(problem);
+                    *reported = Err(problem);
                     Ok(old)
                 }
                 new => new,
-            })
+            }
         };
         Ok((secrets.update("node", Retention::Delete, update).await?, result))
+    }
+
+    /// Returns the next content of the nodes' Secret, unless it would stop a working node.
+    async fn check(
+        &self,
+        old: &Secret,
+        wanted: Result<Secret>,
+        pass: &Pass<'_, SystemSpec>,
+    ) -> Result<Secret> {
+        preflight::check_location(pass.cx, pass.object, &pass.status)?;
+        let new = next(old, wanted?, self.pods, self.is_formed)?;
+        if new != *old
+            && self.pods.iter().any(|pod| pod.is_ready)
+            && let Ok((cluster, _)) =
+                pass.cx.clusters.connect(key(pass.object), self.addresses, old)
+        {
+            preflight::check_backup(&cluster, old, &new).await?;
+        }
+        Ok(new)
     }
 
     async fn read(&self, secrets: &Secrets<'_>) -> Result<Secret> {
         let mut node = Secret::new(&secrets.owner.child("node"), []);
         if let Some(database) = self.database {
             let source = secrets.require(&database.secret, SECRET_FIELD).await?;
-            match self.store {
-                Some(Store::Sqlite) => database.copy_for_move(&source, &mut node)?,
-                _ => database.copy(&source, &mut node)?,
-            }
+            database.copy(&source, self.store == Some(Store::Sqlite), &mut node)?;
         } else if self.store == Some(Store::Database) {
             return Err(Problem::invalid(
                 "the cluster on these volumes has its data in a database; set spec.statestore to that database again",
@@ -131,7 +156,7 @@ fn generate_missing(mut keys: Secret) -> Secret {
 /// Returns the hash that a node's Pod must have. The random keys among its inputs keep it from revealing a password.
 pub(super) fn hash(secret: &Secret) -> String {
     let needs_restart = |key: &str| match key {
-        "ca.crt" | MOVE_URL => false,
+        "ca.crt" | MOVE_URL | MOVE_KEYS => false,
         "store-ca.crt" => secret.get("storeUrl").is_some(),
         _ => !key.starts_with("previous") && !backup::RESTORE_KEYS.contains(&key),
     };
@@ -144,8 +169,10 @@ fn next(old: &Secret, mut new: Secret, pods: &[Pod], is_formed: bool) -> Result<
     let old_hash = hash(old);
     let is_rolling =
         pods.iter().any(|pod| pod.annotations.get(SECRETS_ANNOTATION) != Some(&old_hash));
+    // A single node that does not start may need other keys, and no other node can disagree with it.
+    let is_stopped = pods.len() <= 1 && pods.iter().all(|pod| pod.problem.is_some());
     // A node that comes from SQLite restarts alone, so it may get its first encryption key.
-    if is_formed && old.get("storeUrl").is_some() && !pods.is_empty() {
+    if is_formed && old.get("storeUrl").is_some() && !is_stopped {
         check_encryption_keys(old, &new, is_rolling)?;
     }
     for (key, previous_key) in ROTATED {
@@ -232,6 +259,8 @@ mod tests {
         encrypted.set("encryptionKeys", "a:b");
         let running = next(&plain, encrypted.clone(), &pods([&plain, &plain]), true);
         assert_eq!(running.err().unwrap().reason, "UnsafeKeyChange");
+        let crashed = Pod { problem: Some(Problem::new("Crashing", "")), ..Pod::default() };
+        assert!(next(&encrypted, plain.clone(), &[crashed], true).is_ok());
         assert!(next(&plain, encrypted, &[], true).is_ok());
     }
 }

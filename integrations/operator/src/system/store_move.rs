@@ -12,6 +12,7 @@ use serde_json::json;
 
 use super::{
     machine_move::{Attempt, Observed, Step, retry_delay},
+    preflight,
     secrets::MOVE_URL,
 };
 use crate::{
@@ -62,6 +63,11 @@ pub(super) async fn reconcile(
                 now: clock::now(),
             };
             let step = observed.next_step();
+            if !observed.has_switched
+                && matches!(step, Step::Copy | Step::RecordSwitch | Step::Switch)
+            {
+                preflight::check_move_keys(cluster, node).await?;
+            }
             take_step(step, cluster, url.unwrap_or_default(), &latest, &mut recorded).await?;
             if step == Step::Abandon {
                 let message = format!("abandoned the move to {}", latest.url);
@@ -88,7 +94,7 @@ pub(super) async fn reconcile(
     Err(describe(&recorded))
 }
 
-async fn get_store(cluster: &Cluster) -> Result<GetStoreResponse> {
+pub(super) async fn get_store(cluster: &Cluster) -> Result<GetStoreResponse> {
     let answer = cluster.rpc(GetStoreRequest {}, |channel, request| async move {
         StoreServiceClient::new(channel).get_store(request).await
     });

@@ -106,6 +106,107 @@ func (MovePhase) EnumDescriptor() ([]byte, []int) {
 	return file_callboard_control_v1_store_proto_rawDescGZIP(), []int{0}
 }
 
+// The settings to check. Empty ones are left out of the check.
+type CheckSettingsRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// A value for `backup.url`.
+	BackupUrl string `protobuf:"bytes,1,opt,name=backup_url,json=backupUrl,proto3" json:"backup_url,omitempty"`
+	// A value for `backup.schedule`.
+	BackupSchedule string `protobuf:"bytes,2,opt,name=backup_schedule,json=backupSchedule,proto3" json:"backup_schedule,omitempty"`
+	// A value for `store.encryption_keys`. It must include every key that the stored data needs.
+	EncryptionKeys string `protobuf:"bytes,3,opt,name=encryption_keys,json=encryptionKeys,proto3" json:"encryption_keys,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *CheckSettingsRequest) Reset() {
+	*x = CheckSettingsRequest{}
+	mi := &file_callboard_control_v1_store_proto_msgTypes[0]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CheckSettingsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CheckSettingsRequest) ProtoMessage() {}
+
+func (x *CheckSettingsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_callboard_control_v1_store_proto_msgTypes[0]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CheckSettingsRequest.ProtoReflect.Descriptor instead.
+func (*CheckSettingsRequest) Descriptor() ([]byte, []int) {
+	return file_callboard_control_v1_store_proto_rawDescGZIP(), []int{0}
+}
+
+func (x *CheckSettingsRequest) GetBackupUrl() string {
+	if x != nil {
+		return x.BackupUrl
+	}
+	return ""
+}
+
+func (x *CheckSettingsRequest) GetBackupSchedule() string {
+	if x != nil {
+		return x.BackupSchedule
+	}
+	return ""
+}
+
+func (x *CheckSettingsRequest) GetEncryptionKeys() string {
+	if x != nil {
+		return x.EncryptionKeys
+	}
+	return ""
+}
+
+// Confirms that the settings are valid.
+type CheckSettingsResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CheckSettingsResponse) Reset() {
+	*x = CheckSettingsResponse{}
+	mi := &file_callboard_control_v1_store_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CheckSettingsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CheckSettingsResponse) ProtoMessage() {}
+
+func (x *CheckSettingsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_callboard_control_v1_store_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CheckSettingsResponse.ProtoReflect.Descriptor instead.
+func (*CheckSettingsResponse) Descriptor() ([]byte, []int) {
+	return file_callboard_control_v1_store_proto_rawDescGZIP(), []int{1}
+}
+
 // The request for StartMove.
 type StartMoveRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -119,7 +220,7 @@ type StartMoveRequest struct {
 
 func (x *StartMoveRequest) Reset() {
 	*x = StartMoveRequest{}
-	mi := &file_callboard_control_v1_store_proto_msgTypes[0]
+	mi := &file_callboard_control_v1_store_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -131,7 +232,7 @@ func (x *StartMoveRequest) String() string {
 func (*StartMoveRequest) ProtoMessage() {}
 
 func (x *StartMoveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_callboard_control_v1_store_proto_msgTypes[0]
+	mi := &file_callboard_control_v1_store_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -144,7 +245,7 @@ func (x *StartMoveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartMoveRequest.ProtoReflect.Descriptor instead.
 func (*StartMoveRequest) Descriptor() ([]byte, []int) {
-	return file_callboard_control_v1_store_proto_rawDescGZIP(), []int{0}
+	return file_callboard_control_v1_store_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *StartMoveRequest) GetUrl() string {
@@ -172,7 +273,7 @@ type StartMoveResponse struct {
 
 func (x *StartMoveResponse) Reset() {
 	*x = StartMoveResponse{}
-	mi := &file_callboard_control_v1_store_proto_msgTypes[1]
+	mi := &file_callboard_control_v1_store_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -184,7 +285,7 @@ func (x *StartMoveResponse) String() string {
 func (*StartMoveResponse) ProtoMessage() {}
 
 func (x *StartMoveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_callboard_control_v1_store_proto_msgTypes[1]
+	mi := &file_callboard_control_v1_store_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -197,7 +298,7 @@ func (x *StartMoveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartMoveResponse.ProtoReflect.Descriptor instead.
 func (*StartMoveResponse) Descriptor() ([]byte, []int) {
-	return file_callboard_control_v1_store_proto_rawDescGZIP(), []int{1}
+	return file_callboard_control_v1_store_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *StartMoveResponse) GetStatus() *MoveStatus {
@@ -216,7 +317,7 @@ type GetStoreRequest struct {
 
 func (x *GetStoreRequest) Reset() {
 	*x = GetStoreRequest{}
-	mi := &file_callboard_control_v1_store_proto_msgTypes[2]
+	mi := &file_callboard_control_v1_store_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -228,7 +329,7 @@ func (x *GetStoreRequest) String() string {
 func (*GetStoreRequest) ProtoMessage() {}
 
 func (x *GetStoreRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_callboard_control_v1_store_proto_msgTypes[2]
+	mi := &file_callboard_control_v1_store_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -241,7 +342,7 @@ func (x *GetStoreRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetStoreRequest.ProtoReflect.Descriptor instead.
 func (*GetStoreRequest) Descriptor() ([]byte, []int) {
-	return file_callboard_control_v1_store_proto_rawDescGZIP(), []int{2}
+	return file_callboard_control_v1_store_proto_rawDescGZIP(), []int{4}
 }
 
 // The state store of the node that responds.
@@ -252,14 +353,16 @@ type GetStoreResponse struct {
 	// True if the store has moved, and the node's `store.url` still names the old database.
 	IsSettingOutdated bool `protobuf:"varint,2,opt,name=is_setting_outdated,json=isSettingOutdated,proto3" json:"is_setting_outdated,omitempty"`
 	// The latest move since the node started. Unset if there was none.
-	Status        *MoveStatus `protobuf:"bytes,3,opt,name=status,proto3" json:"status,omitempty"`
+	Status *MoveStatus `protobuf:"bytes,3,opt,name=status,proto3" json:"status,omitempty"`
+	// Set if the node restored a backup when it started.
+	Restored      *RestoredBackup `protobuf:"bytes,4,opt,name=restored,proto3" json:"restored,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *GetStoreResponse) Reset() {
 	*x = GetStoreResponse{}
-	mi := &file_callboard_control_v1_store_proto_msgTypes[3]
+	mi := &file_callboard_control_v1_store_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -271,7 +374,7 @@ func (x *GetStoreResponse) String() string {
 func (*GetStoreResponse) ProtoMessage() {}
 
 func (x *GetStoreResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_callboard_control_v1_store_proto_msgTypes[3]
+	mi := &file_callboard_control_v1_store_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -284,7 +387,7 @@ func (x *GetStoreResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetStoreResponse.ProtoReflect.Descriptor instead.
 func (*GetStoreResponse) Descriptor() ([]byte, []int) {
-	return file_callboard_control_v1_store_proto_rawDescGZIP(), []int{3}
+	return file_callboard_control_v1_store_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *GetStoreResponse) GetUrl() string {
@@ -308,6 +411,77 @@ func (x *GetStoreResponse) GetStatus() *MoveStatus {
 	return nil
 }
 
+func (x *GetStoreResponse) GetRestored() *RestoredBackup {
+	if x != nil {
+		return x.Restored
+	}
+	return nil
+}
+
+// A backup from which a node has started.
+type RestoredBackup struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The location, without the options of its URL.
+	Url string `protobuf:"bytes,1,opt,name=url,proto3" json:"url,omitempty"`
+	// The time of the restored state, in Unix milliseconds.
+	TimeMs int64 `protobuf:"varint,2,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"`
+	// True if `backup.restore_from` names another location, but was not used because `backup.url` held a backup.
+	IsRestoreFromIgnored bool `protobuf:"varint,3,opt,name=is_restore_from_ignored,json=isRestoreFromIgnored,proto3" json:"is_restore_from_ignored,omitempty"`
+	unknownFields        protoimpl.UnknownFields
+	sizeCache            protoimpl.SizeCache
+}
+
+func (x *RestoredBackup) Reset() {
+	*x = RestoredBackup{}
+	mi := &file_callboard_control_v1_store_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RestoredBackup) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RestoredBackup) ProtoMessage() {}
+
+func (x *RestoredBackup) ProtoReflect() protoreflect.Message {
+	mi := &file_callboard_control_v1_store_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RestoredBackup.ProtoReflect.Descriptor instead.
+func (*RestoredBackup) Descriptor() ([]byte, []int) {
+	return file_callboard_control_v1_store_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *RestoredBackup) GetUrl() string {
+	if x != nil {
+		return x.Url
+	}
+	return ""
+}
+
+func (x *RestoredBackup) GetTimeMs() int64 {
+	if x != nil {
+		return x.TimeMs
+	}
+	return 0
+}
+
+func (x *RestoredBackup) GetIsRestoreFromIgnored() bool {
+	if x != nil {
+		return x.IsRestoreFromIgnored
+	}
+	return false
+}
+
 // The request for AbandonMove.
 type AbandonMoveRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -317,7 +491,7 @@ type AbandonMoveRequest struct {
 
 func (x *AbandonMoveRequest) Reset() {
 	*x = AbandonMoveRequest{}
-	mi := &file_callboard_control_v1_store_proto_msgTypes[4]
+	mi := &file_callboard_control_v1_store_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -329,7 +503,7 @@ func (x *AbandonMoveRequest) String() string {
 func (*AbandonMoveRequest) ProtoMessage() {}
 
 func (x *AbandonMoveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_callboard_control_v1_store_proto_msgTypes[4]
+	mi := &file_callboard_control_v1_store_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -342,7 +516,7 @@ func (x *AbandonMoveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AbandonMoveRequest.ProtoReflect.Descriptor instead.
 func (*AbandonMoveRequest) Descriptor() ([]byte, []int) {
-	return file_callboard_control_v1_store_proto_rawDescGZIP(), []int{4}
+	return file_callboard_control_v1_store_proto_rawDescGZIP(), []int{7}
 }
 
 // The result of AbandonMove.
@@ -356,7 +530,7 @@ type AbandonMoveResponse struct {
 
 func (x *AbandonMoveResponse) Reset() {
 	*x = AbandonMoveResponse{}
-	mi := &file_callboard_control_v1_store_proto_msgTypes[5]
+	mi := &file_callboard_control_v1_store_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -368,7 +542,7 @@ func (x *AbandonMoveResponse) String() string {
 func (*AbandonMoveResponse) ProtoMessage() {}
 
 func (x *AbandonMoveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_callboard_control_v1_store_proto_msgTypes[5]
+	mi := &file_callboard_control_v1_store_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -381,7 +555,7 @@ func (x *AbandonMoveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AbandonMoveResponse.ProtoReflect.Descriptor instead.
 func (*AbandonMoveResponse) Descriptor() ([]byte, []int) {
-	return file_callboard_control_v1_store_proto_rawDescGZIP(), []int{5}
+	return file_callboard_control_v1_store_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *AbandonMoveResponse) GetStatus() *MoveStatus {
@@ -418,7 +592,7 @@ type MoveStatus struct {
 
 func (x *MoveStatus) Reset() {
 	*x = MoveStatus{}
-	mi := &file_callboard_control_v1_store_proto_msgTypes[6]
+	mi := &file_callboard_control_v1_store_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -430,7 +604,7 @@ func (x *MoveStatus) String() string {
 func (*MoveStatus) ProtoMessage() {}
 
 func (x *MoveStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_callboard_control_v1_store_proto_msgTypes[6]
+	mi := &file_callboard_control_v1_store_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -443,7 +617,7 @@ func (x *MoveStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveStatus.ProtoReflect.Descriptor instead.
 func (*MoveStatus) Descriptor() ([]byte, []int) {
-	return file_callboard_control_v1_store_proto_rawDescGZIP(), []int{6}
+	return file_callboard_control_v1_store_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *MoveStatus) GetId() string {
@@ -513,17 +687,28 @@ var File_callboard_control_v1_store_proto protoreflect.FileDescriptor
 
 const file_callboard_control_v1_store_proto_rawDesc = "" +
 	"\n" +
-	" callboard/control/v1/store.proto\x12\x14callboard.control.v1\x1a%callboard/options/v1/permission.proto\"-\n" +
+	" callboard/control/v1/store.proto\x12\x14callboard.control.v1\x1a%callboard/options/v1/permission.proto\"\\\n" +
+	"\x14CheckSettingsRequest\x12\x12\n" +
+	"\n" +
+	"backup_url\x18\x01 \x01(\t\x12\x17\n" +
+	"\x0fbackup_schedule\x18\x02 \x01(\t\x12\x17\n" +
+	"\x0fencryption_keys\x18\x03 \x01(\t\"\x17\n" +
+	"\x15CheckSettingsResponse\"-\n" +
 	"\x10StartMoveRequest\x12\v\n" +
 	"\x03url\x18\x01 \x01(\t\x12\f\n" +
 	"\x04hold\x18\x02 \x01(\b\"E\n" +
 	"\x11StartMoveResponse\x120\n" +
 	"\x06status\x18\x01 \x01(\v2 .callboard.control.v1.MoveStatus\"\x11\n" +
-	"\x0fGetStoreRequest\"n\n" +
+	"\x0fGetStoreRequest\"\xa6\x01\n" +
 	"\x10GetStoreResponse\x12\v\n" +
 	"\x03url\x18\x01 \x01(\t\x12\x1b\n" +
 	"\x13is_setting_outdated\x18\x02 \x01(\b\x120\n" +
-	"\x06status\x18\x03 \x01(\v2 .callboard.control.v1.MoveStatus\"\x14\n" +
+	"\x06status\x18\x03 \x01(\v2 .callboard.control.v1.MoveStatus\x126\n" +
+	"\brestored\x18\x04 \x01(\v2$.callboard.control.v1.RestoredBackup\"O\n" +
+	"\x0eRestoredBackup\x12\v\n" +
+	"\x03url\x18\x01 \x01(\t\x12\x0f\n" +
+	"\atime_ms\x18\x02 \x01(\x03\x12\x1f\n" +
+	"\x17is_restore_from_ignored\x18\x03 \x01(\b\"\x14\n" +
 	"\x12AbandonMoveRequest\"G\n" +
 	"\x13AbandonMoveResponse\x120\n" +
 	"\x06status\x18\x01 \x01(\v2 .callboard.control.v1.MoveStatus\"\xd9\x01\n" +
@@ -550,11 +735,12 @@ const file_callboard_control_v1_store_proto_rawDesc = "" +
 	"\x14MOVE_PHASE_SWITCHING\x10\x06\x12\x13\n" +
 	"\x0fMOVE_PHASE_DONE\x10\a\x12\x18\n" +
 	"\x14MOVE_PHASE_ABANDONED\x10\b\x12\x15\n" +
-	"\x11MOVE_PHASE_FAILED\x10\t2\xbd\x02\n" +
+	"\x11MOVE_PHASE_FAILED\x10\t2\xad\x03\n" +
 	"\fStoreService\x12b\n" +
 	"\tStartMove\x12&.callboard.control.v1.StartMoveRequest\x1a'.callboard.control.v1.StartMoveResponse\"\x04\xa0\xe7\x18\x06\x12_\n" +
 	"\bGetStore\x12%.callboard.control.v1.GetStoreRequest\x1a&.callboard.control.v1.GetStoreResponse\"\x04\xa0\xe7\x18\x06\x12h\n" +
-	"\vAbandonMove\x12(.callboard.control.v1.AbandonMoveRequest\x1a).callboard.control.v1.AbandonMoveResponse\"\x04\xa0\xe7\x18\x06B\x1b\n" +
+	"\vAbandonMove\x12(.callboard.control.v1.AbandonMoveRequest\x1a).callboard.control.v1.AbandonMoveResponse\"\x04\xa0\xe7\x18\x06\x12n\n" +
+	"\rCheckSettings\x12*.callboard.control.v1.CheckSettingsRequest\x1a+.callboard.control.v1.CheckSettingsResponse\"\x04\xa0\xe7\x18\x06B\x1b\n" +
 	"\x17io.callboard.control.v1P\x01b\x06proto3"
 
 var (
@@ -570,33 +756,39 @@ func file_callboard_control_v1_store_proto_rawDescGZIP() []byte {
 }
 
 var file_callboard_control_v1_store_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_callboard_control_v1_store_proto_msgTypes = make([]protoimpl.MessageInfo, 7)
+var file_callboard_control_v1_store_proto_msgTypes = make([]protoimpl.MessageInfo, 10)
 var file_callboard_control_v1_store_proto_goTypes = []any{
-	(MovePhase)(0),              // 0: callboard.control.v1.MovePhase
-	(*StartMoveRequest)(nil),    // 1: callboard.control.v1.StartMoveRequest
-	(*StartMoveResponse)(nil),   // 2: callboard.control.v1.StartMoveResponse
-	(*GetStoreRequest)(nil),     // 3: callboard.control.v1.GetStoreRequest
-	(*GetStoreResponse)(nil),    // 4: callboard.control.v1.GetStoreResponse
-	(*AbandonMoveRequest)(nil),  // 5: callboard.control.v1.AbandonMoveRequest
-	(*AbandonMoveResponse)(nil), // 6: callboard.control.v1.AbandonMoveResponse
-	(*MoveStatus)(nil),          // 7: callboard.control.v1.MoveStatus
+	(MovePhase)(0),                // 0: callboard.control.v1.MovePhase
+	(*CheckSettingsRequest)(nil),  // 1: callboard.control.v1.CheckSettingsRequest
+	(*CheckSettingsResponse)(nil), // 2: callboard.control.v1.CheckSettingsResponse
+	(*StartMoveRequest)(nil),      // 3: callboard.control.v1.StartMoveRequest
+	(*StartMoveResponse)(nil),     // 4: callboard.control.v1.StartMoveResponse
+	(*GetStoreRequest)(nil),       // 5: callboard.control.v1.GetStoreRequest
+	(*GetStoreResponse)(nil),      // 6: callboard.control.v1.GetStoreResponse
+	(*RestoredBackup)(nil),        // 7: callboard.control.v1.RestoredBackup
+	(*AbandonMoveRequest)(nil),    // 8: callboard.control.v1.AbandonMoveRequest
+	(*AbandonMoveResponse)(nil),   // 9: callboard.control.v1.AbandonMoveResponse
+	(*MoveStatus)(nil),            // 10: callboard.control.v1.MoveStatus
 }
 var file_callboard_control_v1_store_proto_depIdxs = []int32{
-	7, // 0: callboard.control.v1.StartMoveResponse.status:type_name -> callboard.control.v1.MoveStatus
-	7, // 1: callboard.control.v1.GetStoreResponse.status:type_name -> callboard.control.v1.MoveStatus
-	7, // 2: callboard.control.v1.AbandonMoveResponse.status:type_name -> callboard.control.v1.MoveStatus
-	0, // 3: callboard.control.v1.MoveStatus.phase:type_name -> callboard.control.v1.MovePhase
-	1, // 4: callboard.control.v1.StoreService.StartMove:input_type -> callboard.control.v1.StartMoveRequest
-	3, // 5: callboard.control.v1.StoreService.GetStore:input_type -> callboard.control.v1.GetStoreRequest
-	5, // 6: callboard.control.v1.StoreService.AbandonMove:input_type -> callboard.control.v1.AbandonMoveRequest
-	2, // 7: callboard.control.v1.StoreService.StartMove:output_type -> callboard.control.v1.StartMoveResponse
-	4, // 8: callboard.control.v1.StoreService.GetStore:output_type -> callboard.control.v1.GetStoreResponse
-	6, // 9: callboard.control.v1.StoreService.AbandonMove:output_type -> callboard.control.v1.AbandonMoveResponse
-	7, // [7:10] is the sub-list for method output_type
-	4, // [4:7] is the sub-list for method input_type
-	4, // [4:4] is the sub-list for extension type_name
-	4, // [4:4] is the sub-list for extension extendee
-	0, // [0:4] is the sub-list for field type_name
+	10, // 0: callboard.control.v1.StartMoveResponse.status:type_name -> callboard.control.v1.MoveStatus
+	10, // 1: callboard.control.v1.GetStoreResponse.status:type_name -> callboard.control.v1.MoveStatus
+	7,  // 2: callboard.control.v1.GetStoreResponse.restored:type_name -> callboard.control.v1.RestoredBackup
+	10, // 3: callboard.control.v1.AbandonMoveResponse.status:type_name -> callboard.control.v1.MoveStatus
+	0,  // 4: callboard.control.v1.MoveStatus.phase:type_name -> callboard.control.v1.MovePhase
+	3,  // 5: callboard.control.v1.StoreService.StartMove:input_type -> callboard.control.v1.StartMoveRequest
+	5,  // 6: callboard.control.v1.StoreService.GetStore:input_type -> callboard.control.v1.GetStoreRequest
+	8,  // 7: callboard.control.v1.StoreService.AbandonMove:input_type -> callboard.control.v1.AbandonMoveRequest
+	1,  // 8: callboard.control.v1.StoreService.CheckSettings:input_type -> callboard.control.v1.CheckSettingsRequest
+	4,  // 9: callboard.control.v1.StoreService.StartMove:output_type -> callboard.control.v1.StartMoveResponse
+	6,  // 10: callboard.control.v1.StoreService.GetStore:output_type -> callboard.control.v1.GetStoreResponse
+	9,  // 11: callboard.control.v1.StoreService.AbandonMove:output_type -> callboard.control.v1.AbandonMoveResponse
+	2,  // 12: callboard.control.v1.StoreService.CheckSettings:output_type -> callboard.control.v1.CheckSettingsResponse
+	9,  // [9:13] is the sub-list for method output_type
+	5,  // [5:9] is the sub-list for method input_type
+	5,  // [5:5] is the sub-list for extension type_name
+	5,  // [5:5] is the sub-list for extension extendee
+	0,  // [0:5] is the sub-list for field type_name
 }
 
 func init() { file_callboard_control_v1_store_proto_init() }
@@ -610,7 +802,7 @@ func file_callboard_control_v1_store_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_callboard_control_v1_store_proto_rawDesc), len(file_callboard_control_v1_store_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   7,
+			NumMessages:   10,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -22,9 +22,10 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	StoreService_StartMove_FullMethodName   = "/callboard.control.v1.StoreService/StartMove"
-	StoreService_GetStore_FullMethodName    = "/callboard.control.v1.StoreService/GetStore"
-	StoreService_AbandonMove_FullMethodName = "/callboard.control.v1.StoreService/AbandonMove"
+	StoreService_StartMove_FullMethodName     = "/callboard.control.v1.StoreService/StartMove"
+	StoreService_GetStore_FullMethodName      = "/callboard.control.v1.StoreService/GetStore"
+	StoreService_AbandonMove_FullMethodName   = "/callboard.control.v1.StoreService/AbandonMove"
+	StoreService_CheckSettings_FullMethodName = "/callboard.control.v1.StoreService/CheckSettings"
 )
 
 // StoreServiceClient is the client API for StoreService service.
@@ -40,6 +41,8 @@ type StoreServiceClient interface {
 	GetStore(ctx context.Context, in *GetStoreRequest, opts ...grpc.CallOption) (*GetStoreResponse, error)
 	// Stops a move that has not switched yet. The cluster keeps its database.
 	AbandonMove(ctx context.Context, in *AbandonMoveRequest, opts ...grpc.CallOption) (*AbandonMoveResponse, error)
+	// Fails with INVALID_ARGUMENT if the node could not restart with these settings. It changes nothing, and contacts no bucket.
+	CheckSettings(ctx context.Context, in *CheckSettingsRequest, opts ...grpc.CallOption) (*CheckSettingsResponse, error)
 }
 
 type storeServiceClient struct {
@@ -80,6 +83,16 @@ func (c *storeServiceClient) AbandonMove(ctx context.Context, in *AbandonMoveReq
 	return out, nil
 }
 
+func (c *storeServiceClient) CheckSettings(ctx context.Context, in *CheckSettingsRequest, opts ...grpc.CallOption) (*CheckSettingsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(CheckSettingsResponse)
+	err := c.cc.Invoke(ctx, StoreService_CheckSettings_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // StoreServiceServer is the server API for StoreService service.
 // All implementations must embed UnimplementedStoreServiceServer
 // for forward compatibility.
@@ -93,6 +106,8 @@ type StoreServiceServer interface {
 	GetStore(context.Context, *GetStoreRequest) (*GetStoreResponse, error)
 	// Stops a move that has not switched yet. The cluster keeps its database.
 	AbandonMove(context.Context, *AbandonMoveRequest) (*AbandonMoveResponse, error)
+	// Fails with INVALID_ARGUMENT if the node could not restart with these settings. It changes nothing, and contacts no bucket.
+	CheckSettings(context.Context, *CheckSettingsRequest) (*CheckSettingsResponse, error)
 	mustEmbedUnimplementedStoreServiceServer()
 }
 
@@ -111,6 +126,9 @@ func (UnimplementedStoreServiceServer) GetStore(context.Context, *GetStoreReques
 }
 func (UnimplementedStoreServiceServer) AbandonMove(context.Context, *AbandonMoveRequest) (*AbandonMoveResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method AbandonMove not implemented")
+}
+func (UnimplementedStoreServiceServer) CheckSettings(context.Context, *CheckSettingsRequest) (*CheckSettingsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method CheckSettings not implemented")
 }
 func (UnimplementedStoreServiceServer) mustEmbedUnimplementedStoreServiceServer() {}
 func (UnimplementedStoreServiceServer) testEmbeddedByValue()                      {}
@@ -187,6 +205,24 @@ func _StoreService_AbandonMove_Handler(srv interface{}, ctx context.Context, dec
 	return interceptor(ctx, in, info, handler)
 }
 
+func _StoreService_CheckSettings_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(CheckSettingsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(StoreServiceServer).CheckSettings(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: StoreService_CheckSettings_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(StoreServiceServer).CheckSettings(ctx, req.(*CheckSettingsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // StoreService_ServiceDesc is the grpc.ServiceDesc for StoreService service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -205,6 +241,10 @@ var StoreService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "AbandonMove",
 			Handler:    _StoreService_AbandonMove_Handler,
+		},
+		{
+			MethodName: "CheckSettings",
+			Handler:    _StoreService_CheckSettings_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},

@@ -8,9 +8,33 @@ import { enumDesc, fileDesc, messageDesc, serviceDesc } from "@bufbuild/protobuf
 
 /** Describes the file callboard/control/v1/store.proto. */
 export const file_callboard_control_v1_store: GenFile = /*@__PURE__*/ fileDesc(
-  "CiBjYWxsYm9hcmQvY29udHJvbC92MS9zdG9yZS5wcm90bxIUY2FsbGJvYXJkLmNvbnRyb2wudjEaJWNhbGxib2FyZC9vcHRpb25zL3YxL3Blcm1pc3Npb24ucHJvdG8iLQoQU3RhcnRNb3ZlUmVxdWVzdBILCgN1cmwYASABKAkSDAoEaG9sZBgCIAEoCCJFChFTdGFydE1vdmVSZXNwb25zZRIwCgZzdGF0dXMYASABKAsyIC5jYWxsYm9hcmQuY29udHJvbC52MS5Nb3ZlU3RhdHVzIhEKD0dldFN0b3JlUmVxdWVzdCJuChBHZXRTdG9yZVJlc3BvbnNlEgsKA3VybBgBIAEoCRIbChNpc19zZXR0aW5nX291dGRhdGVkGAIgASgIEjAKBnN0YXR1cxgDIAEoCzIgLmNhbGxib2FyZC5jb250cm9sLnYxLk1vdmVTdGF0dXMiFAoSQWJhbmRvbk1vdmVSZXF1ZXN0IkcKE0FiYW5kb25Nb3ZlUmVzcG9uc2USMAoGc3RhdHVzGAEgASgLMiAuY2FsbGJvYXJkLmNvbnRyb2wudjEuTW92ZVN0YXR1cyLZAQoKTW92ZVN0YXR1cxIKCgJpZBgBIAEoCRILCgN1cmwYAiABKAkSLgoFcGhhc2UYAyABKA4yHy5jYWxsYm9hcmQuY29udHJvbC52MS5Nb3ZlUGhhc2USEgoKcm93c190b3RhbBgEIAEoBBITCgtyb3dzX2NvcGllZBgFIAEoBBIVCg1yb3dzX3ZlcmlmaWVkGAYgASgEEhcKD2NoYW5nZXNfcGVuZGluZxgHIAEoBBIYChBsb25nZXN0X3BhdXNlX21zGAggASgEEg8KB2ZhaWx1cmUYCSABKAkqhwIKCU1vdmVQaGFzZRIaChZNT1ZFX1BIQVNFX1VOU1BFQ0lGSUVEEAASGAoUTU9WRV9QSEFTRV9QUkVQQVJJTkcQARIWChJNT1ZFX1BIQVNFX0NPUFlJTkcQAhIaChZNT1ZFX1BIQVNFX0NBVENISU5HX1VQEAMSGAoUTU9WRV9QSEFTRV9WRVJJRllJTkcQBBIWChJNT1ZFX1BIQVNFX0hPTERJTkcQBRIYChRNT1ZFX1BIQVNFX1NXSVRDSElORxAGEhMKD01PVkVfUEhBU0VfRE9ORRAHEhgKFE1PVkVfUEhBU0VfQUJBTkRPTkVEEAgSFQoRTU9WRV9QSEFTRV9GQUlMRUQQCTK9AgoMU3RvcmVTZXJ2aWNlEmIKCVN0YXJ0TW92ZRImLmNhbGxib2FyZC5jb250cm9sLnYxLlN0YXJ0TW92ZVJlcXVlc3QaJy5jYWxsYm9hcmQuY29udHJvbC52MS5TdGFydE1vdmVSZXNwb25zZSIEoOcYBhJfCghHZXRTdG9yZRIlLmNhbGxib2FyZC5jb250cm9sLnYxLkdldFN0b3JlUmVxdWVzdBomLmNhbGxib2FyZC5jb250cm9sLnYxLkdldFN0b3JlUmVzcG9uc2UiBKDnGAYSaAoLQWJhbmRvbk1vdmUSKC5jYWxsYm9hcmQuY29udHJvbC52MS5BYmFuZG9uTW92ZVJlcXVlc3QaKS5jYWxsYm9hcmQuY29udHJvbC52MS5BYmFuZG9uTW92ZVJlc3BvbnNlIgSg5xgGQhsKF2lvLmNhbGxib2FyZC5jb250cm9sLnYxUAFiBnByb3RvMw",
+  "CiBjYWxsYm9hcmQvY29udHJvbC92MS9zdG9yZS5wcm90bxIUY2FsbGJvYXJkLmNvbnRyb2wudjEaJWNhbGxib2FyZC9vcHRpb25zL3YxL3Blcm1pc3Npb24ucHJvdG8iXAoUQ2hlY2tTZXR0aW5nc1JlcXVlc3QSEgoKYmFja3VwX3VybBgBIAEoCRIXCg9iYWNrdXBfc2NoZWR1bGUYAiABKAkSFwoPZW5jcnlwdGlvbl9rZXlzGAMgASgJIhcKFUNoZWNrU2V0dGluZ3NSZXNwb25zZSItChBTdGFydE1vdmVSZXF1ZXN0EgsKA3VybBgBIAEoCRIMCgRob2xkGAIgASgIIkUKEVN0YXJ0TW92ZVJlc3BvbnNlEjAKBnN0YXR1cxgBIAEoCzIgLmNhbGxib2FyZC5jb250cm9sLnYxLk1vdmVTdGF0dXMiEQoPR2V0U3RvcmVSZXF1ZXN0IqYBChBHZXRTdG9yZVJlc3BvbnNlEgsKA3VybBgBIAEoCRIbChNpc19zZXR0aW5nX291dGRhdGVkGAIgASgIEjAKBnN0YXR1cxgDIAEoCzIgLmNhbGxib2FyZC5jb250cm9sLnYxLk1vdmVTdGF0dXMSNgoIcmVzdG9yZWQYBCABKAsyJC5jYWxsYm9hcmQuY29udHJvbC52MS5SZXN0b3JlZEJhY2t1cCJPCg5SZXN0b3JlZEJhY2t1cBILCgN1cmwYASABKAkSDwoHdGltZV9tcxgCIAEoAxIfChdpc19yZXN0b3JlX2Zyb21faWdub3JlZBgDIAEoCCIUChJBYmFuZG9uTW92ZVJlcXVlc3QiRwoTQWJhbmRvbk1vdmVSZXNwb25zZRIwCgZzdGF0dXMYASABKAsyIC5jYWxsYm9hcmQuY29udHJvbC52MS5Nb3ZlU3RhdHVzItkBCgpNb3ZlU3RhdHVzEgoKAmlkGAEgASgJEgsKA3VybBgCIAEoCRIuCgVwaGFzZRgDIAEoDjIfLmNhbGxib2FyZC5jb250cm9sLnYxLk1vdmVQaGFzZRISCgpyb3dzX3RvdGFsGAQgASgEEhMKC3Jvd3NfY29waWVkGAUgASgEEhUKDXJvd3NfdmVyaWZpZWQYBiABKAQSFwoPY2hhbmdlc19wZW5kaW5nGAcgASgEEhgKEGxvbmdlc3RfcGF1c2VfbXMYCCABKAQSDwoHZmFpbHVyZRgJIAEoCSqHAgoJTW92ZVBoYXNlEhoKFk1PVkVfUEhBU0VfVU5TUEVDSUZJRUQQABIYChRNT1ZFX1BIQVNFX1BSRVBBUklORxABEhYKEk1PVkVfUEhBU0VfQ09QWUlORxACEhoKFk1PVkVfUEhBU0VfQ0FUQ0hJTkdfVVAQAxIYChRNT1ZFX1BIQVNFX1ZFUklGWUlORxAEEhYKEk1PVkVfUEhBU0VfSE9MRElORxAFEhgKFE1PVkVfUEhBU0VfU1dJVENISU5HEAYSEwoPTU9WRV9QSEFTRV9ET05FEAcSGAoUTU9WRV9QSEFTRV9BQkFORE9ORUQQCBIVChFNT1ZFX1BIQVNFX0ZBSUxFRBAJMq0DCgxTdG9yZVNlcnZpY2USYgoJU3RhcnRNb3ZlEiYuY2FsbGJvYXJkLmNvbnRyb2wudjEuU3RhcnRNb3ZlUmVxdWVzdBonLmNhbGxib2FyZC5jb250cm9sLnYxLlN0YXJ0TW92ZVJlc3BvbnNlIgSg5xgGEl8KCEdldFN0b3JlEiUuY2FsbGJvYXJkLmNvbnRyb2wudjEuR2V0U3RvcmVSZXF1ZXN0GiYuY2FsbGJvYXJkLmNvbnRyb2wudjEuR2V0U3RvcmVSZXNwb25zZSIEoOcYBhJoCgtBYmFuZG9uTW92ZRIoLmNhbGxib2FyZC5jb250cm9sLnYxLkFiYW5kb25Nb3ZlUmVxdWVzdBopLmNhbGxib2FyZC5jb250cm9sLnYxLkFiYW5kb25Nb3ZlUmVzcG9uc2UiBKDnGAYSbgoNQ2hlY2tTZXR0aW5ncxIqLmNhbGxib2FyZC5jb250cm9sLnYxLkNoZWNrU2V0dGluZ3NSZXF1ZXN0GisuY2FsbGJvYXJkLmNvbnRyb2wudjEuQ2hlY2tTZXR0aW5nc1Jlc3BvbnNlIgSg5xgGQhsKF2lvLmNhbGxib2FyZC5jb250cm9sLnYxUAFiBnByb3RvMw",
   [file_callboard_options_v1_permission],
 );
+
+/** The settings to check. Empty ones are left out of the check. */
+export type CheckSettingsRequest = Message<"callboard.control.v1.CheckSettingsRequest"> & {
+  /** A value for `backup.url`. */
+  backupUrl: string;
+
+  /** A value for `backup.schedule`. */
+  backupSchedule: string;
+
+  /** A value for `store.encryption_keys`. It must include every key that the stored data needs. */
+  encryptionKeys: string;
+};
+
+/** Describes the message callboard.control.v1.CheckSettingsRequest. Use `create(CheckSettingsRequestSchema)` to create one. */
+export const CheckSettingsRequestSchema: GenMessage<CheckSettingsRequest> = /*@__PURE__*/
+  messageDesc(file_callboard_control_v1_store, 0);
+
+/** Confirms that the settings are valid. */
+export type CheckSettingsResponse = Message<"callboard.control.v1.CheckSettingsResponse"> & {
+};
+
+/** Describes the message callboard.control.v1.CheckSettingsResponse. Use `create(CheckSettingsResponseSchema)` to create one. */
+export const CheckSettingsResponseSchema: GenMessage<CheckSettingsResponse> = /*@__PURE__*/
+  messageDesc(file_callboard_control_v1_store, 1);
 
 /** The request for StartMove. */
 export type StartMoveRequest = Message<"callboard.control.v1.StartMoveRequest"> & {
@@ -23,7 +47,7 @@ export type StartMoveRequest = Message<"callboard.control.v1.StartMoveRequest"> 
 
 /** Describes the message callboard.control.v1.StartMoveRequest. Use `create(StartMoveRequestSchema)` to create one. */
 export const StartMoveRequestSchema: GenMessage<StartMoveRequest> = /*@__PURE__*/
-  messageDesc(file_callboard_control_v1_store, 0);
+  messageDesc(file_callboard_control_v1_store, 2);
 
 /** The result of StartMove. */
 export type StartMoveResponse = Message<"callboard.control.v1.StartMoveResponse"> & {
@@ -33,7 +57,7 @@ export type StartMoveResponse = Message<"callboard.control.v1.StartMoveResponse"
 
 /** Describes the message callboard.control.v1.StartMoveResponse. Use `create(StartMoveResponseSchema)` to create one. */
 export const StartMoveResponseSchema: GenMessage<StartMoveResponse> = /*@__PURE__*/
-  messageDesc(file_callboard_control_v1_store, 1);
+  messageDesc(file_callboard_control_v1_store, 3);
 
 /** The request for GetStore. */
 export type GetStoreRequest = Message<"callboard.control.v1.GetStoreRequest"> & {
@@ -41,7 +65,7 @@ export type GetStoreRequest = Message<"callboard.control.v1.GetStoreRequest"> & 
 
 /** Describes the message callboard.control.v1.GetStoreRequest. Use `create(GetStoreRequestSchema)` to create one. */
 export const GetStoreRequestSchema: GenMessage<GetStoreRequest> = /*@__PURE__*/
-  messageDesc(file_callboard_control_v1_store, 2);
+  messageDesc(file_callboard_control_v1_store, 4);
 
 /** The state store of the node that responds. */
 export type GetStoreResponse = Message<"callboard.control.v1.GetStoreResponse"> & {
@@ -53,11 +77,30 @@ export type GetStoreResponse = Message<"callboard.control.v1.GetStoreResponse"> 
 
   /** The latest move since the node started. Unset if there was none. */
   status?: MoveStatus | undefined;
+
+  /** Set if the node restored a backup when it started. */
+  restored?: RestoredBackup | undefined;
 };
 
 /** Describes the message callboard.control.v1.GetStoreResponse. Use `create(GetStoreResponseSchema)` to create one. */
 export const GetStoreResponseSchema: GenMessage<GetStoreResponse> = /*@__PURE__*/
-  messageDesc(file_callboard_control_v1_store, 3);
+  messageDesc(file_callboard_control_v1_store, 5);
+
+/** A backup from which a node has started. */
+export type RestoredBackup = Message<"callboard.control.v1.RestoredBackup"> & {
+  /** The location, without the options of its URL. */
+  url: string;
+
+  /** The time of the restored state, in Unix milliseconds. */
+  timeMs: bigint;
+
+  /** True if `backup.restore_from` names another location, but was not used because `backup.url` held a backup. */
+  isRestoreFromIgnored: boolean;
+};
+
+/** Describes the message callboard.control.v1.RestoredBackup. Use `create(RestoredBackupSchema)` to create one. */
+export const RestoredBackupSchema: GenMessage<RestoredBackup> = /*@__PURE__*/
+  messageDesc(file_callboard_control_v1_store, 6);
 
 /** The request for AbandonMove. */
 export type AbandonMoveRequest = Message<"callboard.control.v1.AbandonMoveRequest"> & {
@@ -65,7 +108,7 @@ export type AbandonMoveRequest = Message<"callboard.control.v1.AbandonMoveReques
 
 /** Describes the message callboard.control.v1.AbandonMoveRequest. Use `create(AbandonMoveRequestSchema)` to create one. */
 export const AbandonMoveRequestSchema: GenMessage<AbandonMoveRequest> = /*@__PURE__*/
-  messageDesc(file_callboard_control_v1_store, 4);
+  messageDesc(file_callboard_control_v1_store, 7);
 
 /** The result of AbandonMove. */
 export type AbandonMoveResponse = Message<"callboard.control.v1.AbandonMoveResponse"> & {
@@ -75,7 +118,7 @@ export type AbandonMoveResponse = Message<"callboard.control.v1.AbandonMoveRespo
 
 /** Describes the message callboard.control.v1.AbandonMoveResponse. Use `create(AbandonMoveResponseSchema)` to create one. */
 export const AbandonMoveResponseSchema: GenMessage<AbandonMoveResponse> = /*@__PURE__*/
-  messageDesc(file_callboard_control_v1_store, 5);
+  messageDesc(file_callboard_control_v1_store, 8);
 
 /** The progress of a move. */
 export type MoveStatus = Message<"callboard.control.v1.MoveStatus"> & {
@@ -109,7 +152,7 @@ export type MoveStatus = Message<"callboard.control.v1.MoveStatus"> & {
 
 /** Describes the message callboard.control.v1.MoveStatus. Use `create(MoveStatusSchema)` to create one. */
 export const MoveStatusSchema: GenMessage<MoveStatus> = /*@__PURE__*/
-  messageDesc(file_callboard_control_v1_store, 6);
+  messageDesc(file_callboard_control_v1_store, 9);
 
 /** The phases of a move. */
 export const MovePhase = {
@@ -164,6 +207,12 @@ export const StoreService: GenService<{
     methodKind: "unary";
     input: typeof AbandonMoveRequestSchema;
     output: typeof AbandonMoveResponseSchema;
+  };
+  /** Fails with INVALID_ARGUMENT if the node could not restart with these settings. It changes nothing, and contacts no bucket. */
+  checkSettings: {
+    methodKind: "unary";
+    input: typeof CheckSettingsRequestSchema;
+    output: typeof CheckSettingsResponseSchema;
   };
 }> = /*@__PURE__*/
   serviceDesc(file_callboard_control_v1_store, 0);
