@@ -181,6 +181,10 @@ pub(crate) struct LoadArgs {
     /// Action.
     #[arg(long, default_value = "Echo")]
     pub(crate) action: String,
+    /// In HTTP mode, the path for a server other than Callboard, such as `/Counter/{key}/add`. Use it with
+    /// `--ready-seconds 0`, because the readiness call needs a node.
+    #[arg(long, value_name = "TEMPLATE", conflicts_with_all = ["system", "actor_type", "action"])]
+    pub(crate) path: Option<String>,
     /// Number of keys.
     #[arg(long, default_value_t = 1_000)]
     pub(crate) keys: u64,

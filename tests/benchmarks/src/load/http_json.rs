@@ -58,12 +58,11 @@ async fn call_until(
     shared: &Shared,
     stop: &CancellationToken,
 ) -> Result<(), Error> {
-    let system = if args.system.is_empty() { "default" } else { &args.system };
+    let (prefix, suffix) = path_around_key(args)?;
     let body = args.json.clone().unwrap_or_else(|| format!("{:?}", "x".repeat(PAYLOAD_BYTES - 2)));
-    let before_key = format!("POST /v1/{system}/{}/", args.actor_type);
+    let before_key = format!("POST {prefix}");
     let after_key = format!(
-        "/{} HTTP/1.1\r\nhost: {}\r\ncontent-type: application/json\r\ncontent-length: {}\r\n\r\n{body}",
-        args.action,
+        "{suffix} HTTP/1.1\r\nhost: {}\r\ncontent-type: application/json\r\ncontent-length: {}\r\n\r\n{body}",
         args.server,
         body.len()
     );
@@ -86,6 +85,18 @@ async fn call_until(
         shared.recorder().success(started, measure::now());
     }
     Ok(())
+}
+
+/// Returns the parts of a request's path before and after the key.
+fn path_around_key(args: &LoadArgs) -> Result<(String, String), Error> {
+    let Some(path) = &args.path else {
+        let system = if args.system.is_empty() { "default" } else { &args.system };
+        return Ok((format!("/v1/{system}/{}/", args.actor_type), format!("/{}", args.action)));
+    };
+    match path.split_once("{key}") {
+        Some((prefix, suffix)) => Ok((prefix.to_owned(), suffix.to_owned())),
+        None => Err(Error::failed(format!("--path {path} must contain the placeholder {{key}}"))),
+    }
 }
 
 /// Returns true once the whole response has arrived. Fails if its status is not 200.
