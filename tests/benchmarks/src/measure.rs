@@ -37,6 +37,8 @@ pub(crate) enum Event {
 pub(crate) struct Report {
     /// The number of calls that succeeded during the measurement.
     pub(crate) calls: u64,
+    /// Calls that succeeded at any time, including the warm-up and the calls in flight at the end.
+    pub(crate) acknowledged: u64,
     /// Calls that failed at any time, warm-up included.
     pub(crate) errors: u64,
     /// The count of each error message, for up to [`ERROR_KINDS_MAX`] distinct messages.
@@ -77,19 +79,21 @@ pub(crate) struct Recorder {
     latencies: Histogram<u64>,
     measured_from: Option<Instant>,
     measured_until: Option<Instant>,
+    acknowledged: u64,
     errors: u64,
     error_kinds: BTreeMap<String, u64>,
     intervals: Vec<u64>,
 }
 
 impl Recorder {
-    /// Creates an empty recorder. It ignores successes until [`Recorder::start`] is called.
+    /// Creates an empty recorder. It only counts successes until [`Recorder::start`] is called.
     pub(crate) fn new() -> Self {
         Self {
             latencies: Histogram::new_with_bounds(1, 120_000_000_000, 3)
                 .expect("the bounds are valid constants"),
             measured_from: None,
             measured_until: None,
+            acknowledged: 0,
             errors: 0,
             error_kinds: BTreeMap::new(),
             intervals: Vec::new(),
@@ -110,6 +114,7 @@ impl Recorder {
 
     /// Records a successful call.
     pub(crate) fn success(&mut self, started: Instant, ended: Instant) {
+        self.acknowledged += 1;
         let Some(from) = self.measured_from else {
             return;
         };
@@ -144,6 +149,7 @@ impl Recorder {
         let micros = |nanos: u64| nanos as f64 / 1_000.0;
         Report {
             calls: self.latencies.len(),
+            acknowledged: self.acknowledged,
             errors: self.errors,
             error_kinds: self.error_kinds.clone(),
             seconds,
@@ -212,6 +218,7 @@ mod tests {
 
         let report = recorder.report();
         assert_eq!(report.calls, 100);
+        assert_eq!(report.acknowledged, 102);
         assert_eq!(report.errors, 1);
         assert!((report.per_second - 50.0).abs() < 1e-6);
         assert!((report.p50_us - 50_000.0).abs() < 100.0);
