@@ -191,6 +191,9 @@ export function messageBytes(schema: DescMessage, from: Payload): Uint8Array {
 
 /** Returns a content type without its parameters. @internal */
 export function mediaType(contentType: string): string {
+  if (contentType === JSON_TYPE || contentType === PROTOBUF_TYPE) {
+    return contentType;
+  }
   const end = contentType.indexOf(";");
   return (end < 0 ? contentType : contentType.slice(0, end)).trim().toLowerCase();
 }

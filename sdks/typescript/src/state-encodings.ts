@@ -5,6 +5,7 @@ import { create, fromBinary, toBinary, toJson } from "@bufbuild/protobuf";
 import type { ValueCodec } from "./codec.js";
 import { encodeBy, JSON_TYPE, jsonText, messageBytes, PROTOBUF_TYPE } from "./codec.js";
 import type { Payload } from "./gen/callboard/type/v1/type_pb.js";
+import { differsInContent } from "./json/difference.js";
 import type { IdentityTree } from "./json/identity-tree.js";
 import { partsOf } from "./json/identity-tree.js";
 import { InitialFields } from "./json/initial-fields.js";
@@ -13,6 +14,9 @@ import { carryUnknown } from "./json/unknown-fields.js";
 import { writeJson } from "./json/write.js";
 import type { ReadState } from "./state.js";
 import { carryUnknownFields } from "./unknown-fields.js";
+
+/** protobuf-es reads at most 100 nested messages. Each level takes two bytes, so a shorter message cannot have more. */
+const SHALLOW_BYTES = 200;
 
 /** An encoding of states: text for JSON, or bytes for protobuf. */
 export interface Encoding<Written> {
@@ -33,6 +37,11 @@ export interface Encoding<Written> {
   writeMigrated(made: unknown): Written | undefined;
   /** Returns the object identities that `carry` needs, if any. */
   partsOf?(value: unknown): IdentityTree | undefined;
+  /**
+   * A shortcut for the usual turn. Returns true if formatting cannot explain a difference between the two states, and
+   * `before` has no unknown fields to carry over. Returns false if that is uncertain.
+   */
+  canReplace(now: Written, before: Written): boolean;
   /** Adds the stored state's unknown fields to the new state. Also returns the paths at which such fields were lost. */
   carry(now: Written, before: ReadState<Written>, value: unknown): { readonly written: Written; readonly lost?: readonly string[] };
   bytes(written: Written): Uint8Array;
@@ -81,6 +90,10 @@ export class JsonEncoding implements Encoding<string> {
     return this.#own === undefined ? undefined : partsOf(value);
   }
 
+  canReplace(now: string, before: string): boolean {
+    return this.#own === undefined ? differsInContent(now, before) : this.write(this.read(before)) === before;
+  }
+
   carry(now: string, { form, parts }: ReadState<string>, value: unknown): { written: string; lost?: readonly string[] } {
     if (this.#own === undefined) {
       return { written: now };
@@ -115,7 +128,9 @@ export class ProtobufEncoding implements Encoding<Uint8Array> {
   }
 
   read(bytes: Uint8Array): Message {
-    return fromBinary(this.schema, bytes);
+    // Decoded `bytes` fields are views of the input. Without a copy, an action that changes one in place would also
+    // change the old state, which is needed for the comparison and after a failure.
+    return fromBinary(this.schema, Buffer.isBuffer(bytes) ? Buffer.from(bytes) : bytes.slice());
   }
 
   write(value: unknown): Uint8Array {
@@ -125,6 +140,15 @@ export class ProtobufEncoding implements Encoding<Uint8Array> {
   writeMigrated(made: unknown): Uint8Array {
     // Pass bytes through: `create` would turn them into an empty message and lose the state.
     return made instanceof Uint8Array ? made : this.write(made);
+  }
+
+  canReplace(now: Uint8Array, before: Uint8Array): boolean {
+    if (now.length >= SHALLOW_BYTES) {
+      // Throws for a state that no later turn could read.
+      fromBinary(this.schema, now);
+    }
+    const known = toBinary(this.schema, fromBinary(this.schema, before, { readUnknownFields: false }));
+    return Buffer.compare(known, before) === 0;
   }
 
   carry(now: Uint8Array, before: ReadState<Uint8Array>): { written: Uint8Array } {

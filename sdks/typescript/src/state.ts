@@ -165,11 +165,18 @@ class VersionedFormat<Written extends string | Uint8Array> implements StateForma
       return before === undefined ? undefined : { payload: undefined };
     }
     // Filled fields are stored even without a change, because `initial` may return other values the next time.
-    if (before !== undefined && before.filled === undefined && this.#isUnchanged(now, before.form)) {
+    const mayBeUnchanged = before !== undefined && before.filled === undefined;
+    if (mayBeUnchanged && isSame(now, before.form)) {
+      return undefined;
+    }
+    const replaces = before === undefined || this.#form.canReplace(now, before.form);
+    // Compare with the re-encoded old state too: another SDK may format the same state differently, for example with
+    // spaces.
+    if (mayBeUnchanged && !replaces && isSame(now, this.#form.write(this.#form.read(before.form)))) {
       return undefined;
     }
     this.#form.requireFilled?.(now);
-    if (before === undefined) {
+    if (replaces) {
       return { payload: this.#payload(now) };
     }
     const { written, lost = [] } = this.#form.carry(now, before, value);
@@ -183,12 +190,6 @@ class VersionedFormat<Written extends string | Uint8Array> implements StateForma
     } catch {
       return undefined;
     }
-  }
-
-  #isUnchanged(now: Written, before: Written): boolean {
-    // Compare with the re-encoded old state too: another SDK may format the same state differently, for example with
-    // spaces.
-    return isSame(now, before) || isSame(now, this.#form.write(this.#form.read(before)));
   }
 
   #migrated(stored: Payload, version: number): Written {
@@ -246,7 +247,7 @@ function isSame(a: string | Uint8Array, b: string | Uint8Array | undefined): boo
 
 /** Returns the version parameter of a payload's content type, or 0 if it has none. */
 function versionOf({ contentType }: Payload): number {
-  return Number(/;\s*version="?(\d+)/i.exec(contentType)?.[1] ?? 0);
+  return contentType.includes(";") ? Number(/;\s*version="?(\d+)/i.exec(contentType)?.[1] ?? 0) : 0;
 }
 
 /** Returns the input of `migrate`: the stored JSON, a message of the current type, or otherwise the raw bytes. */
