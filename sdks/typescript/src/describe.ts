@@ -68,9 +68,12 @@ export function to<Actions extends ActionMap>(
   const def = "def" in other ? other.def : other;
   const target: ActorAddress = { system, type: def.type, key: keyOf(def, key, arguments.length > 1) };
   const calls: Record<string, unknown> = {};
-  for (const [name, action] of Object.entries(def.actions)) {
+  for (const name of Object.keys(def.actions)) {
+    const action = def.actions[name] as AnyAction;
     const describe = (argument?: unknown): Call => ({ target, action, argument });
-    calls[name] = Object.assign(describe, { target, action });
+    describe.target = target;
+    describe.action = action;
+    calls[name] = describe;
   }
   return calls as CallsTo<Actions>;
 }

@@ -4,18 +4,20 @@
 import { create, toBinary } from "@bufbuild/protobuf";
 
 import type { ActorTypeDefinition, CallError, Payload } from "../gen/callboard/type/v1/type_pb.js";
-import type { HostFrame, Limits, Turn, TurnResult, TurnRun, Workflow } from "../gen/callboard/host/v1/host_pb.js";
-import { ConnectRequestSchema, HostFrameSchema, TurnCallSchema, WorkflowSchema } from "../gen/callboard/host/v1/host_pb.js";
+import type { HostFrame, Limits, Turn, TurnRun } from "../gen/callboard/host/v1/host_pb.js";
+import { ConnectRequestSchema, HostFrameSchema, TurnCallSchema } from "../gen/callboard/host/v1/host_pb.js";
 import { addressToId, idToAddress } from "../address.js";
 import { payload } from "../codec.js";
 import { CallboardError, Code, errorToWire } from "../errors.js";
 import type { ActorAddress } from "../invoker.js";
 import type { CallRequest } from "../turn/calls.js";
 import type { TurnCompletion, TurnSpec } from "../turn/execution.js";
-import type { EffectOut, NextOut, TurnWorkflow } from "../turn/outputs.js";
 import { principalOf } from "../turn/principal.js";
 import type { MessageOut } from "../turn/stream.js";
 import { PROTOCOL, SDK_NAME, SDK_VERSION } from "../version.js";
+import { result } from "./result-frame.js";
+
+export { result };
 
 type Frame = HostFrame["frame"];
 
@@ -92,59 +94,6 @@ export function decline(run: TurnRun): Uint8Array {
   return encodeFrame({ case: "decline", value: { $typeName: "callboard.host.v1.Decline", turnIds } });
 }
 
-/** Encodes the result of a turn. */
-export function result(turnId: bigint, end: TurnCompletion, replyMetadata: Record<string, string> = {}): Uint8Array {
-  const value: TurnResult = {
-    $typeName: "callboard.host.v1.TurnResult",
-    turnId,
-    outcome: outcomeOf(end),
-    replyMetadata,
-    stackTrace: end.stackTrace ?? "",
-  };
-  if (end.state !== undefined) {
-    value.state = end.state;
-  }
-  if (end.tags !== undefined) {
-    value.tags = { $typeName: "callboard.host.v1.Tags", values: { ...end.tags } };
-  }
-  if (end.workflow !== undefined) {
-    value.workflow = workflowOf(end.workflow);
-  }
-  return encodeFrame({ case: "result", value });
-}
-
-function workflowOf({ effects, broadcasts, timers, log, next, ...asked }: TurnWorkflow): Workflow {
-  const withPayload = (encoded: Payload | undefined) => (encoded === undefined ? {} : { payload: encoded });
-  const callOf = (effect: EffectOut) => ({
-    action: effect.action.name,
-    ...withPayload(effect.payload),
-    delayMs: BigInt(effect.delayMs),
-    dueAtMs: BigInt(effect.dueAtMs),
-    metadata: effect.metadata,
-  });
-  return create(WorkflowSchema, {
-    effects: effects.map((effect) => ({ target: addressToId(effect.target), ...callOf(effect) })),
-    timers: timers.map(({ name, call }) => ({ name, ...(call && { call: callOf(call) }) })),
-    broadcasts: broadcasts.map(({ channel, payload: encodedPayload, metadata }) => ({
-      channel,
-      ...withPayload(encodedPayload),
-      metadata,
-    })),
-    log: log.map((entry) => entry.payload),
-    ...(next === undefined ? {} : { next: nextOf(next) }),
-    ...asked,
-  });
-}
-
-function nextOf({ kind, target, action }: NextOut): Workflow["next"] {
-  const value = {
-    $typeName: "callboard.host.v1.NextCall",
-    target: addressToId(target),
-    action: action.name,
-  } as const;
-  return { case: kind, value };
-}
-
 /** Encodes a call that a turn makes to another actor. */
 export function turnCall(turnId: bigint, call: CallRequest): Uint8Array {
   const value = create(TurnCallSchema, {
@@ -186,6 +135,7 @@ export function alive(turnIds: bigint[]): Uint8Array {
 
 /** Converts a protocol turn to a `TurnSpec`. */
 export function specOf(run: TurnRun, actor: ActorAddress, turn: Turn): TurnSpec {
+  const { principal, metadata } = principalOf(turn.metadata);
   return {
     turnId: turn.turnId,
     actor,
@@ -196,7 +146,8 @@ export function specOf(run: TurnRun, actor: ActorAddress, turn: Turn): TurnSpec 
     attempt: turn.attempt,
     timeoutMs: turn.timeoutMs,
     caller: turn.caller === undefined ? undefined : idToAddress(turn.caller),
-    ...principalOf(turn.metadata),
+    principal,
+    metadata,
     epoch: run.epoch,
     revision: turn.revision,
     readOnly: turn.readOnly,
@@ -214,11 +165,13 @@ export function withinLimits(end: TurnCompletion, limits: Limits | undefined): T
   if (limits.payloadBytesMax > 0 && reply > limits.payloadBytesMax) {
     return tooLarge("PAYLOAD_TOO_LARGE", "reply", reply, limits.payloadBytesMax);
   }
-  const { effects = [], broadcasts = [], timers = [] } = end.workflow ?? {};
-  for (const output of [...effects, ...broadcasts, ...timers.map(({ call }) => call)]) {
-    const bytes = output?.payload?.data.length ?? 0;
-    if (limits.payloadBytesMax > 0 && bytes > limits.payloadBytesMax) {
-      return tooLarge("PAYLOAD_TOO_LARGE", "effect, timer or broadcast", bytes, limits.payloadBytesMax);
+  if (end.workflow !== undefined && limits.payloadBytesMax > 0) {
+    const { effects, broadcasts, timers } = end.workflow;
+    for (const output of [...effects, ...broadcasts, ...timers.map(({ call }) => call)]) {
+      const bytes = output?.payload?.data.length ?? 0;
+      if (bytes > limits.payloadBytesMax) {
+        return tooLarge("PAYLOAD_TOO_LARGE", "effect, timer or broadcast", bytes, limits.payloadBytesMax);
+      }
     }
   }
   const state = end.state?.data.length ?? 0;
@@ -273,18 +226,6 @@ export function overLimit(reason: string, what: string, bytes: number, limit: nu
     `The ${what} has ${bytes} bytes, the limit is ${limit}. State and tags are unchanged. A retry cannot help: ${remedy}.`,
     { metadata: { limit: String(limit), bytes: String(bytes) } },
   );
-}
-
-function outcomeOf(end: TurnCompletion): TurnResult["outcome"] {
-  const { outcome } = end;
-  switch (outcome.case) {
-    case "reply":
-      return { case: "reply", value: outcome.value ?? nothing() };
-    case "error":
-      return { case: "error", value: outcome.value };
-    case "cancelled":
-      return { case: "cancelled", value: { $typeName: "callboard.host.v1.Cancelled" } };
-  }
 }
 
 function nothing(): Payload {

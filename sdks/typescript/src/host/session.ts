@@ -2,20 +2,19 @@
  * A host session: one stream to one node, from Hello until the stream closes. Its `NodeConnection` opens the next
  * session. The session handles all frames synchronously and never awaits.
  */
-import { fromBinary } from "@bufbuild/protobuf";
 import type { ClientDuplexStream, ServiceError } from "@grpc/grpc-js";
 
 import { addressText, idToAddress } from "../address.js";
 import { definitionOf, descriptorSetOf } from "../binding.js";
 import { CallboardError, Code, errorFromWire, errorToWire } from "../errors.js";
 import type { Limits, NodeFrame, Topology, Turn, TurnRun, Welcome } from "../gen/callboard/host/v1/host_pb.js";
-import { ConnectResponseSchema } from "../gen/callboard/host/v1/host_pb.js";
 import type { ActorAddress } from "../invoker.js";
 import type { Logger } from "../logger.js";
 import type { CallRequest } from "../turn/calls.js";
 import type { TurnCompletion, TurnEnvironment } from "../turn/execution.js";
 import { Execution } from "../turn/execution.js";
 import { BatchWriter } from "../wire/batch.js";
+import { MessageStream } from "../wire/message-stream.js";
 import { workflowDefinitionOf } from "../workflow/definition.js";
 import type { WorkflowEnvironment } from "../workflow/execution.js";
 import { WorkflowExecution } from "../workflow/execution.js";
@@ -24,6 +23,7 @@ import { watchDeadline } from "./deadline.js";
 import { supportedEnd, unsupportedDeclarations, unsupportedTypes, unsupportedWorkflows } from "./features.js";
 import type { HostIdentity } from "./frames.js";
 import * as frames from "./frames.js";
+import { decodeFrames } from "./node-frames.js";
 import type { StrictLimit } from "./strict-limit.js";
 import type { TurnQueueEvents } from "./turn-queue.js";
 import { TurnQueue } from "./turn-queue.js";
@@ -94,7 +94,7 @@ export class Session implements TurnQueueEvents {
     this.#config = config;
     this.#credits = credits;
     this.#events = events;
-    this.#writer = new BatchWriter(stream, () => this.#watchTurns());
+    this.#writer = new BatchWriter(new MessageStream(stream, (message) => this.#receive(message)), () => this.#watchTurns());
     this.#environment = {
       logger: config.logger,
       now: Date.now,
@@ -113,7 +113,6 @@ export class Session implements TurnQueueEvents {
       },
     };
     this.#scheduler = new TurnScheduler((waiting) => this.#sendHeartbeat(waiting));
-    stream.on("data", (message: Buffer) => this.#receive(message));
     stream.on("error", (error: ServiceError) => this.#close(error));
     stream.on("end", () => this.#close(undefined));
     this.#writer.push(frames.hello(config.identity, credits));
@@ -171,26 +170,26 @@ export class Session implements TurnQueueEvents {
     if (this.#closed) {
       return;
     }
-    let received: readonly NodeFrame[];
+    let received: readonly NodeFrame["frame"][];
     try {
-      received = fromBinary(ConnectResponseSchema, message).frames;
+      received = decodeFrames(message);
     } catch (error) {
       this.abort(new Error("The server sent a message that cannot be decoded.", { cause: error }));
       return;
     }
-    const touched = new Set<TurnQueue>();
-    for (const { frame } of received) {
+    const touched: TurnQueue[] = [];
+    for (const frame of received) {
       if (frame.case === "run") {
         const queue = this.#accept(frame.value);
         if (queue !== undefined) {
-          touched.add(queue);
+          touched.push(queue);
         }
       } else {
         this.#control(frame);
       }
     }
     // Start turns last, so that control frames are handled before an action can block the thread.
-    this.#scheduler.add(touched);
+    this.#writer.flushAfter(() => this.#scheduler.add(touched));
   }
 
   #control(frame: NodeFrame["frame"]): void {

@@ -42,13 +42,22 @@ export class TurnQueue {
     return this.#runs[0]?.turns[this.#position];
   }
 
+  /** True while an asynchronous turn is running. */
+  get busy(): boolean {
+    return this.#busy;
+  }
+
   /** Appends a run to the queue. `pump` starts it. */
   add(run: Run): void {
     this.#runs.push(run);
   }
 
-  /** Runs turns until one is asynchronous or the queue is empty. Returns false if the time slice ran out first. */
-  pump(hasTime: () => boolean): boolean {
+  /**
+   * Runs turns until one is asynchronous or the queue is empty. Returns false if the time slice ran out first. The
+   * caller checks the time for the first turn.
+   */
+  pump(sliceEndMs: number): boolean {
+    let isFirst = true;
     while (!this.#busy) {
       const run = this.#runs[0];
       if (run === undefined) {
@@ -62,9 +71,10 @@ export class TurnQueue {
         this.#image = undefined;
         continue;
       }
-      if (!hasTime()) {
+      if (!isFirst && Date.now() >= sliceEndMs) {
         return false;
       }
+      isFirst = false;
       this.#busy = true;
       const end = turn.start(this.#image ?? run.image, (late) => {
         this.#finish(turn, run, late);

@@ -35,14 +35,15 @@ export class TurnScheduler {
 
   /** Schedules queues after the ones that are already waiting. */
   add(queues: Iterable<TurnQueue>): void {
+    const nowMs = Date.now();
     if (this.#queues.size === 0) {
-      this.#lastHeartbeatMs = Date.now();
+      this.#lastHeartbeatMs = nowMs;
     }
     for (const queue of queues) {
       this.#queues.add(queue);
     }
     if (!this.#scheduled) {
-      this.#run();
+      this.#run(nowMs);
     }
   }
 
@@ -51,37 +52,39 @@ export class TurnScheduler {
     this.#queues.clear();
   }
 
-  #run(): void {
+  /** All work in one event loop iteration shares a time slice, so that many small messages cannot starve the loop. */
+  #run(startMs: number): void {
     this.#scheduled = false;
-    const sinceMs = (this.#sinceMs ??= this.#beginSlice());
-    const hasTime = (): boolean => Date.now() - sinceMs < SLICE_MS;
+    const beginsSlice = this.#sinceMs === undefined;
+    const sliceEndMs = (this.#sinceMs ??= startMs) + SLICE_MS;
+    let nowMs = startMs;
+    let isAnyBusy = false;
     for (const queue of this.#queues) {
-      if (!hasTime()) {
+      if (nowMs >= sliceEndMs) {
         this.#scheduled = true;
         this.#heartbeatWaitingTurns();
-        inRounds(ROUNDS, () => this.#run());
-        return;
+        inRounds(ROUNDS, () => this.#run(Date.now()));
+        break;
       }
       this.#queues.delete(queue);
       const { head } = queue;
-      if (head !== undefined && !head.begun && Date.now() - head.receivedMs > LONG_WAIT_MS) {
+      if (head !== undefined && !head.begun && nowMs - head.receivedMs > LONG_WAIT_MS) {
         this.#sendHeartbeat([head]);
       }
-      if (!queue.pump(hasTime)) {
+      if (!queue.pump(sliceEndMs)) {
         this.#queues.add(queue);
       }
+      isAnyBusy ||= queue.busy;
+      nowMs = Date.now();
     }
-  }
-
-  /**
-   * Starts a time slice. All work in one event loop iteration shares the slice, so that many small messages cannot
-   * starve the loop.
-   */
-  #beginSlice(): number {
-    setImmediate(() => {
+    if (beginsSlice && nowMs === startMs && !isAnyBusy) {
+      // The slice is still unused, so drop it without the cost of a callback.
       this.#sinceMs = undefined;
-    });
-    return Date.now();
+    } else if (beginsSlice) {
+      setImmediate(() => {
+        this.#sinceMs = undefined;
+      });
+    }
   }
 
   #heartbeatWaitingTurns(): void {

@@ -87,9 +87,9 @@ export type TurnOutcome =
  */
 export interface TurnCompletion {
   readonly outcome: TurnOutcome;
-  readonly state?: Payload;
-  readonly tags?: Readonly<Record<string, string>>;
-  readonly workflow?: TurnWorkflow;
+  readonly state?: Payload | undefined;
+  readonly tags?: Readonly<Record<string, string>> | undefined;
+  readonly workflow?: TurnWorkflow | undefined;
   /** The stack trace of an unexpected error, for operators. */
   readonly stackTrace?: string;
 }
@@ -186,7 +186,7 @@ export class Execution {
       return this.#end(CANCELLED);
     }
     this.#startedMs = this.environment.now();
-    this.restartTimeout();
+    this.restartTimeout(this.#startedMs);
     this.#span = this.spec.action === CHECK ? undefined : beginSpan(this.spec);
     const action = this.binding.actions.get(this.spec.action);
     if (action === undefined && this.spec.action !== CHECK) {
@@ -302,10 +302,10 @@ export class Execution {
   }
 
   /** Restarts the turn's timeout locally, without notifying the node. */
-  restartTimeout(): void {
+  restartTimeout(nowMs = this.environment.now()): void {
     this.environment.active?.();
     const { timeoutMs } = this.spec;
-    this.#deadlineMs = timeoutMs > 0 ? this.environment.now() + timeoutMs : Number.POSITIVE_INFINITY;
+    this.#deadlineMs = timeoutMs > 0 ? nowMs + timeoutMs : Number.POSITIVE_INFINITY;
   }
 
   #logTimeout(cause: AbortCause, message = "a turn exceeded its timeout and was aborted"): void {
@@ -366,12 +366,7 @@ export class Execution {
       }
       const tags = context.writtenTags();
       this.#warnOfMutation(action, context);
-      return {
-        outcome,
-        ...(state === undefined ? {} : { state: state.payload ?? NO_VALUE }),
-        ...(tags === undefined ? {} : { tags }),
-        ...(workflow === undefined ? {} : { workflow }),
-      };
+      return { outcome, state: state && (state.payload ?? NO_VALUE), tags, workflow };
     } catch (error) {
       return this.#failure(error);
     }

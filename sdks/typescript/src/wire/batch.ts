@@ -23,6 +23,7 @@ export class BatchWriter {
   readonly #beforeFlush: (() => void) | undefined;
   #waiting: Uint8Array[] = [];
   #scheduled = false;
+  #collecting = false;
   #congested = false;
   #closed = false;
 
@@ -34,7 +35,22 @@ export class BatchWriter {
   /** Queues an encoded message. It is sent at the end of this event loop iteration. */
   push(message: Uint8Array): void {
     this.#waiting.push(message);
-    this.schedule();
+    if (!this.#collecting) {
+      this.schedule();
+    }
+  }
+
+  /** Runs `work` and sends its messages at once, unless a flush is scheduled anyway. */
+  flushAfter(work: () => void): void {
+    this.#collecting = true;
+    try {
+      work();
+    } finally {
+      this.#collecting = false;
+    }
+    if (!this.#scheduled) {
+      this.flush();
+    }
   }
 
   /** Schedules a flush at the end of this event loop iteration. */
@@ -89,7 +105,7 @@ export class BatchWriter {
     }
     if (count === waiting.length) {
       this.#waiting = [];
-      return Buffer.concat(waiting, bytes);
+      return count === 1 && Buffer.isBuffer(waiting[0]) ? waiting[0] : Buffer.concat(waiting, bytes);
     }
     return Buffer.concat(waiting.splice(0, count), bytes);
   }
