@@ -131,9 +131,14 @@ class JsonCodec(Generic[T]):
         return jsontext.text(self._converter.write(value))
 
     def decode(self, payload: Payload) -> T:
-        if media_type(payload.content_type) != JSON:
+        if payload.content_type != JSON and media_type(payload.content_type) != JSON:
             raise PayloadError(f"expected JSON, got content type {payload.content_type!r}")
         value: T = self._read(jsonvalue.loads(payload.data))
+        return value
+
+    def decode_text(self, data: bytes) -> T:
+        """Decodes JSON text. Raises `PayloadError` if it does not contain a `T`."""
+        value: T = self._read(jsontext.loads(data))
         return value
 
     def missing(self) -> T:
@@ -145,7 +150,8 @@ class ReplyCodec(JsonCodec[T]):
     """The JSON codec for an action's reply, based on its return annotation."""
 
     def encode(self, value: T) -> bytes:
-        return self._with_checked_unions(value, jsonvalue.dumps_reply(value, self.value_type))
+        data = jsonvalue.dumps_reply(value, self.value_type)
+        return self._with_checked_unions(value, data) if self._records_in_unions else data
 
 
 class ExactCodec(JsonCodec[T]):

@@ -7,11 +7,13 @@ all three, so comparing the values does not detect these losses.
 from __future__ import annotations
 
 import dataclasses
+import functools
 from collections import defaultdict, deque
 from collections.abc import Iterable
 from typing import Any
 
 from .errors import UnfitError
+from .jsonconverters import CONVERTERS_MAX
 from .jsontext import member
 
 _SCALARS = frozenset({str, int, float, bool, type(None)})
@@ -22,7 +24,11 @@ def check(before: Any, after: Any) -> None:
     """Compares a value (`before`) with its decoded copy (`after`). Raises `UnfitError` with the
     path of the first container that would behave differently.
     """
-    if isinstance(before, _CONTAINERS):
+    kind = type(before)
+    if kind is list or kind is dict:
+        if _SCALARS.issuperset(map(type, before.values() if kind is dict else before)):
+            return
+    elif isinstance(before, _CONTAINERS):
         loss = _loss(before, after)
         if loss is not None:
             raise UnfitError(loss)
@@ -77,13 +83,15 @@ def parts(before: Any, after: Any) -> Iterable[tuple[Any, Any, Any]]:
         if not _SCALARS.issuperset(map(type, before)):
             return zip(range(len(before)), before, after, strict=False)
     elif type(before) is type(after):
-        return (
+        kind: Any = type(before)
+        return [
             (name, getattr(before, name, None), getattr(after, name, None))
-            for name in _field_names(type(before))
-        )
+            for name in _field_names(kind)
+        ]
     return ()
 
 
+@functools.lru_cache(CONVERTERS_MAX)
 def _field_names(kind: type[Any]) -> Iterable[str]:
     if dataclasses.is_dataclass(kind):
         return [one.name for one in dataclasses.fields(kind)]

@@ -13,27 +13,26 @@ from __future__ import annotations
 import asyncio
 import inspect
 import math
+import sys
 import threading
-from collections import deque
 from collections.abc import Callable, Mapping
 from concurrent.futures import CancelledError as ThreadCancelled
-from typing import Any, TypeVar
+from typing import Any
 
-from . import features, logs, turnlog, turnresults
-from .actor import Actor, BoundAction, BoundActor
+from . import logs, turnframes, turnlog, turnresults
+from .actor import BoundAction, BoundActor
 from .context import Context, ReadContext
 from .currentturn import TURN
 from .definition import ActorDef
 from .errors import CallError, PayloadError
 from .execution import Execution
-from .protocol.callboard.host.v1.host_pb2 import Tags, Turn, TurnRun
-from .protocol.callboard.type.v1.type_pb2 import Payload
+from .protocol.callboard.host.v1.host_pb2 import Turn, TurnRun
 from .runningturn import RunningTurn, log_timeout
 from .sideeffects import Next
-from .stacktraces import stack_trace
+from .statecache import StateCache
 from .statecell import StateCell
 from .statecodec import StateError
-from .telemetry import TurnSpan
+from .telemetry import TRACE_MODULE, TurnSpan
 from .threads import Threads
 from .turnprotocols import Link
 from .turnstream import TurnStream
@@ -43,7 +42,6 @@ from .workflows import Workflow
 
 LOG = logs.logger("callboard.host")
 NEVER = math.inf
-T = TypeVar("T")
 
 #: A built-in action of every type, which checks that the stored state is readable.
 CHECK = "$check"
@@ -54,42 +52,22 @@ CHECK = "$check"
 _ActivationKey = tuple[TurnTracker, int, str, str, str]
 
 
-class _ActivationQueue:
-    """The pending runs of one activation, and the task that executes them."""
-
-    __slots__ = ("runs", "task")
-
-    def __init__(self) -> None:
-        self.runs: deque[tuple[TurnRun, list[Turn], TurnTracker]] = deque()
-        self.task: asyncio.Task[None] | None = None
-
-
 class _Run:
     """The data that is shared by a run: the turns of one actor that arrived in one frame."""
 
-    __slots__ = ("bound", "cell", "link", "run", "tags", "task", "unreadable")
+    __slots__ = ("actor", "link", "next", "run", "tags", "task", "turns")
 
-    def __init__(
-        self,
-        bound: BoundActor | None,
-        run: TurnRun,
-        link: TurnTracker,
-        task: asyncio.Task[None] | None,
-    ) -> None:
-        self.bound = bound
+    def __init__(self, run: TurnRun, turns: list[Turn], link: TurnTracker) -> None:
         self.run = run
+        self.actor = run.actor
+        self.turns = turns
         self.link = link
-        self.task = task
-        self.tags = dict(run.tags)
-        self.cell: StateCell[Any] | None = None
-        #: The error from decoding the stored state. If it is set, none of the turns run.
-        self.unreadable: StateError | None = None
-        if bound is not None:
-            given = run.HasField("state_full") and run.state_full.content_type
-            try:
-                self.cell = StateCell(bound.definition.stored, run.state_full if given else None)
-            except StateError as error:
-                self.unreadable = error
+        tags = run.tags
+        self.tags = dict(tags) if tags else {}
+        #: The task that executes the activation's queue.
+        self.task: asyncio.Task[None] | None = None
+        #: The run after this one in the queue.
+        self.next: _Run | None = None
 
 
 class Executor:
@@ -112,7 +90,9 @@ class Executor:
         #: The thread pool for plain (not async) actions. Their turns must acquire a permit from the
         #: pool before they start.
         self.threads = Threads(threads)
-        self._queues: dict[_ActivationKey, _ActivationQueue] = {}
+        #: The last run in the queue of each activation.
+        self._queues: dict[_ActivationKey, _Run] = {}
+        self._caches = {name: StateCache() for name in actors}
         self._links: set[TurnTracker] = set()
         self._timer: asyncio.TimerHandle | None = None
         self._timer_at = NEVER
@@ -140,19 +120,24 @@ class Executor:
     def run(self, run: TurnRun, link: TurnTracker) -> None:
         """Queues a run behind the activation's earlier runs."""
         now = self.loop.time()
-        admitted = [turn for turn in run.turns if link.admit(turn, now)]
+        admitted = []
+        for turn in run.turns[:]:  # a slice is faster than protobuf's iteration
+            timeout = turn.timeout_ms / 1000
+            if link.admit(turn.turn_id, timeout, now):
+                admitted.append(turn)
+                if timeout and now + timeout / 3 < self._timer_at:
+                    self._watch(now + timeout / 3)
         if not admitted:
             return
-        third = max(turn.timeout_ms for turn in admitted) / 3000
-        if third and now + third < self._timer_at:
-            self._watch(now + third)
-        actor = run.actor
+        queued = _Run(run, admitted, link)
+        actor = queued.actor
         key = (link, run.activation_id, actor.system, actor.type, actor.key)
-        queue = self._queues.get(key)
-        if queue is None:
-            queue = self._queues[key] = _ActivationQueue()
-            queue.task = self.loop.create_task(self._drive(key, queue))
-        queue.runs.append((run, admitted, link))
+        last = self._queues.get(key)
+        self._queues[key] = queued
+        if last is None:
+            queued.task = self.loop.create_task(self._drive(key, queued))
+        else:
+            last.next, queued.task = queued, last.task
 
     def close(self) -> None:
         """Cancels all turns. Running threads exit when their action returns."""
@@ -164,18 +149,33 @@ class Executor:
             self._timer.cancel()
         self.threads.close()
 
-    async def _drive(self, key: _ActivationKey, queue: _ActivationQueue) -> None:
+    async def _drive(self, key: _ActivationKey, run: _Run | None) -> None:
+        _, _, _, actor_type, actor_key = key
+        bound = self.actors.get(actor_type)
         try:
-            while queue.runs:
-                run, admitted, link = queue.runs.popleft()
-                shared = _Run(self.actors.get(key[3]), run, link, queue.task)
-                for turn in admitted:
-                    if shared.bound is None and key[3] in self._workflows:
-                        await self._execute(run, turn, link)
-                    else:
-                        await self._turn(shared, turn)
+            if run is not None and run.task is None:  # an eager task runs inside `create_task`
+                run.task = asyncio.current_task()
+            while run is not None:
+                if bound is None and actor_type in self._workflows:
+                    for turn in run.turns:
+                        await self._execute(run.run, turn, run.link)
+                else:
+                    cell = None if bound is None else self._read_state(bound, run.run, actor_key)
+                    for turn in run.turns:
+                        await self._turn(run, turn, bound, cell)
+                    if type(cell) is StateCell and (spare := cell.take_spare()) is not None:
+                        self._caches[actor_type].put(actor_key, spare)
+                run = run.next
         finally:
             del self._queues[key]
+
+    def _read_state(self, bound: BoundActor, run: TurnRun, key: str) -> StateCell[Any] | StateError:
+        form = bound.definition.stored
+        cached = self._caches[bound.definition.name].take(key) if form.cacheable else None
+        try:
+            return StateCell(form, run.state_full, cached)
+        except StateError as error:
+            return error
 
     async def _execute(self, run: TurnRun, turn: Turn, turns: TurnTracker) -> None:
         definition = self._workflows[run.actor.type]
@@ -189,125 +189,133 @@ class Executor:
             turns.executions.pop(turn.turn_id).cancel()
             turns.ended(turn.turn_id)
 
-    async def _turn(self, run: _Run, turn: Turn) -> None:
+    async def _turn(
+        self,
+        run: _Run,
+        turn: Turn,
+        bound: BoundActor | None,
+        cell: StateCell[Any] | StateError | None,
+    ) -> None:
         link = run.link
-        bound = run.bound
-        action = None if bound is None else bound.actions.get(turn.action)
-        in_thread = action is not None and not action.is_async and run.unreadable is None
+        name = turn.action
+        action = None if bound is None else bound.actions.get(name)
+        in_thread = action is not None and not action.is_async and isinstance(cell, StateCell)
         if in_thread:
             await self.threads.enter()
-        link.begins(turn.turn_id, self.loop.time())
-        running = RunningTurn(self, link, run.run.actor, turn, run.tags.copy(), run.task)
-        if turn.action != CHECK:
-            running.span = TurnSpan.begin(run.run.actor, turn)
+        running = RunningTurn(self, link, run.actor, turn, run.tags.copy(), run.task)
+        turn_id = running.turn_id
+        link.begins(turn_id, running.began)
+        if name != CHECK and TRACE_MODULE in sys.modules:
+            running.span = TurnSpan.begin(run.actor, turn)
         try:
-            if link.refused(turn.turn_id):
+            if link.refused(turn_id):
                 if not link.broken:
-                    self._cancelled(running)
-            elif bound is None or (action is None and turn.action != CHECK):
-                self._not_run(running, turnresults.unknown(turn, run.run.actor.type, bound))
-            elif run.unreadable is not None:
-                self._not_run(running, turnresults.unreadable(run.unreadable), run.unreadable)
+                    turnframes.cancelled(running)
+            elif bound is None or cell is None or (action is None and name != CHECK):
+                turnframes.not_run(running, turnresults.unknown(turn, run.actor.type, bound))
+            elif not isinstance(cell, StateCell):
+                turnframes.not_run(running, turnresults.unreadable(cell), cell)
             elif action is None:
-                assert run.cell is not None, "the state was read"
-                run.cell.check()
-                self._reply(run, running, True, Payload(), None, None)
+                cell.check()
+                cell.reading = True
+                turnframes.reply(running, cell, turnresults.NO_OUTPUT)
             else:
-                link.running[turn.turn_id] = running
+                link.running[turn_id] = running
                 if running.deadline < self._timer_at:
                     self._watch(running.deadline)
-                await self._run_action(run, turn, running, bound, action)
+                await self._run_action(run, cell, running, bound, action)
         except StateError as error:  # raised by the check
-            self._not_run(running, turnresults.unreadable(error), error)
+            turnframes.not_run(running, turnresults.unreadable(error), error)
         except Exception as error:
             # Report any error as the turn's result, and continue with the next turn.
-            LOG.exception("turn %d of %s failed", turn.turn_id, run.run.actor.type)
-            self._fail(running, turnresults.crashed(error), error)
+            LOG.exception("turn %d of %s failed", turn.turn_id, run.actor.type)
+            turnframes.fail(running, turnresults.crashed(error), error)
         finally:
             if in_thread:
                 self.threads.leave()
             running.ended = True
-            link.ended(turn.turn_id)
+            # The task's context refers to the turn. Only the garbage collector could free a cycle.
+            running.task = None
+            link.ended(turn_id)
             if running.span is not None:
                 running.span.end()
 
     async def _run_action(
-        self, run: _Run, turn: Turn, running: RunningTurn, bound: BoundActor, action: BoundAction
+        self,
+        run: _Run,
+        cell: StateCell[Any],
+        running: RunningTurn,
+        bound: BoundActor,
+        action: BoundAction,
     ) -> None:
         """Runs the action and sends its reply or error."""
-        cell = run.cell
-        assert cell is not None, "the state was read"
+        turn = running.turn
         TURN.set(running)
         try:
             try:
                 argument = turnresults.argument(action, turn)
             except PayloadError as error:
-                self._not_run(running, turnresults.bad_argument(turn.action, error), error)
+                turnframes.not_run(running, turnresults.bad_argument(turn.action, error), error)
                 return
             read_only = action.read_only or turn.read_only
             cell.reading = read_only
             actor = bound.factory()
             cell.initial = actor.initial
             context = (ReadContext if read_only else Context)(running, run.run, turn, cell)
-            reply = await self._invoke(actor, action, context, argument, running)
+            method = getattr(actor, action.method)
+            arguments = (context,) if argument is turnresults.OMITTED else (context, argument)
+            if action.definition.streaming:
+                stream = running.stream = TurnStream(running)
+                await stream.run(action, method(*arguments))
+                reply = None
+            else:
+                reply = await (
+                    method(*arguments)
+                    if action.is_async
+                    else self._in_thread(method, arguments, running)
+                )
+                if running.cancelling and running.task is not None:
+                    _uncancel(running.task)  # the action finished in spite of the cancellation
             if running.cancel_seen:
                 cell.discard()
-                self._cancelled(running)
+                turnframes.cancelled(running)
                 return
-            payload = Payload() if running.stream else turnresults.output(action, reply)
+            output = turnresults.NO_OUTPUT if running.stream else turnresults.output(action, reply)
             following = reply if isinstance(reply, Next) else None
             state = None
             if read_only:
-                turnresults.check_read_only(action, run.run.actor, cell)
+                turnresults.check_read_only(action, run.actor, cell)
             elif bound.has_state:
                 state = cell.changed()
-            self._reply(run, running, read_only, payload, following, state)
+            new_tags = not read_only and running.tags != run.tags
+            if turnframes.reply(running, cell, output, following, state, new_tags) and new_tags:
+                run.tags = running.tags
         except (asyncio.CancelledError, ThreadCancelled) as error:
             cell.discard()
             self._interrupted(running, run, turn, error)
         except CallError as error:
             cell.discard()
             if error.from_actor and not error.crashed:
-                self._fail(running, error)
+                turnframes.fail(running, error)
             else:
                 turnlog.uncaught(running, error)
-                self._fail(running, turnresults.uncaught(error), error)
+                turnframes.fail(running, turnresults.uncaught(error), error)
         except (KeyboardInterrupt, GeneratorExit):
             raise  # these must stop the process
         except BaseException as error:  # sys.exit and pytest.fail fail only the action
             cell.discard()
             turnlog.crashed(running, error)
-            self._fail(running, turnresults.crashed(error), error)
+            turnframes.fail(running, turnresults.crashed(error), error)
 
-    async def _invoke(
-        self,
-        actor: Actor[Any, Any],
-        action: BoundAction,
-        context: ReadContext[Any],
-        argument: object,
-        running: RunningTurn,
+    async def _in_thread(
+        self, method: Callable[..., Any], arguments: tuple[object, ...], running: RunningTurn
     ) -> object:
-        method = getattr(actor, action.method)
-        arguments = (context, argument) if action.takes_argument else (context,)
-        if argument is turnresults.OMITTED:
-            arguments = (context,)
-        if action.definition.streaming:
-            stream = running.stream = TurnStream(running)
-            await stream.run(action, method(*arguments))
-            return None
-        if action.is_async:
-            reply = await method(*arguments)
-        else:
-            running.in_thread = True
-            try:
-                reply = await self.threads.run(method, arguments)
-            finally:
-                running.in_thread = False
-            if inspect.isawaitable(reply):
-                reply = await reply
-        if running.task is not None and running.cancelling:
-            _uncancel(running.task)  # the action finished in spite of the cancellation
-        return reply
+        running.in_thread = True
+        try:
+            reply = await self.threads.run(method, arguments)
+        finally:
+            running.in_thread = False
+        return await reply if inspect.isawaitable(reply) else reply
 
     def _interrupted(
         self, running: RunningTurn, run: _Run, turn: Turn, error: BaseException
@@ -318,97 +326,16 @@ class Executor:
         elif self._closed and isinstance(error, asyncio.CancelledError):
             raise error
         if running.timed_out:
-            self._fail(running, turnresults.timed_out())
+            turnframes.fail(running, turnresults.timed_out())
         elif running.cancelling:
-            self._cancelled(running)
+            turnframes.cancelled(running)
         else:
             LOG.error(
                 "action %s of %s raised CancelledError although its turn was not cancelled",
                 turn.action,
-                run.run.actor.type,
+                run.actor.type,
             )
-            self._fail(running, turnresults.crashed(error), error)
-
-    def _reply(
-        self,
-        run: _Run,
-        running: RunningTurn,
-        read_only: bool,
-        payload: Payload,
-        following: Next[Any] | None,
-        state: bytes | None,
-    ) -> None:
-        cell = run.cell
-        assert cell is not None, "a bound actor has a state cell"
-        link = running.link.link
-        workflow = None if read_only else running.workflow(following)
-        tags = None if read_only or running.tags == run.tags else Tags(values=running.tags)
-        size = len(payload.data) + (0 if state is None else len(state))
-        if workflow is not None:
-            features.check_workflow(workflow, link.protocol_minor)
-            size += workflow.ByteSize()
-        problem = turnresults.over_limit(link, payload.data, state, size)
-        if problem is not None:
-            raise problem
-        frame = None if running.answered else link.frame(size + running.attached_bytes)
-        if frame is None:
-            cell.discard()
-            return
-        running.answered = True
-        result = frame.result
-        result.turn_id = running.turn_id
-        result.reply.CopyFrom(payload)
-        if running.reply_metadata:
-            result.reply_metadata.update(running.reply_metadata)
-        if read_only:
-            cell.discard()
-            return
-        if state is not None:
-            result.state.CopyFrom(cell.keep(state))
-        if tags is not None:
-            result.tags.CopyFrom(tags)
-            run.tags = running.tags
-        if workflow is not None:
-            result.workflow.CopyFrom(workflow)
-
-    def _not_run(
-        self, running: RunningTurn, error: CallError, cause: Exception | None = None
-    ) -> None:
-        """Fails a turn that this host cannot run, and logs why.
-
-        For a one-way call, this log line may be the only sign of the problem, because the call
-        keeps waiting for a host that can run it.
-        """
-        turnlog.not_run(running, error, cause)
-        self._fail(running, error, cause)
-
-    def _fail(
-        self, running: RunningTurn, error: CallError, cause: BaseException | None = None
-    ) -> None:
-        """Sends an error result, with the stack trace of `cause` for operators."""
-        if running.answered:
-            return
-        filled = error.to_proto()
-        stack = "" if cause is None else stack_trace(cause)
-        if running.span is not None:
-            running.span.failed(error, cause, stack)
-        size = filled.ByteSize() + len(stack.encode()) + running.attached_bytes
-        frame = running.link.link.frame(size)
-        if frame is not None:
-            running.answered = True
-            frame.result.turn_id = running.turn_id
-            frame.result.error.CopyFrom(filled)
-            frame.result.stack_trace = stack
-            frame.result.reply_metadata.update(running.reply_metadata or {})
-
-    def _cancelled(self, running: RunningTurn) -> None:
-        if running.span is not None and not running.answered:
-            running.span.failed(None, None, "")
-        frame = None if running.answered else running.link.link.frame(16)
-        if frame is not None:
-            running.answered = True
-            frame.result.turn_id = running.turn_id
-            frame.result.cancelled.SetInParent()
+            turnframes.fail(running, turnresults.crashed(error), error)
 
     def _watch(self, deadline: float) -> None:
         if self._timer is not None:
@@ -437,7 +364,7 @@ class Executor:
                         log_timeout(running)
                     running.cancel()
                     if running.in_thread:
-                        self._fail(running, turnresults.timed_out())
+                        turnframes.fail(running, turnresults.timed_out())
                 else:
                     earliest = min(earliest, running.deadline)
         if earliest < NEVER:

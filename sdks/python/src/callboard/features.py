@@ -70,9 +70,9 @@ def _service_declares(definition: ActorTypeDefinition) -> bool:
 
 def check_workflow(workflow: Workflow, node_minor: int) -> None:
     """Raises `CallError` for timers and log entries that this node would ignore."""
-    if workflow.timers and node_minor < MINOR_NEEDED:
+    if node_minor < MINOR_NEEDED and workflow.timers:
         text = "the node does not support named timers. The turn was discarded; upgrade the node"
         raise CallError(Code.FAILED_PRECONDITION, TOO_OLD, text)
-    if workflow.log and node_minor < QUERIES_MINOR:
+    if node_minor < QUERIES_MINOR and workflow.log:
         text = "the node does not support logs. The turn was discarded; upgrade the node"
         raise CallError(Code.FAILED_PRECONDITION, TOO_OLD, text)

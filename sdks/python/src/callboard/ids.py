@@ -17,6 +17,8 @@ class ActorId:
     system: str = "default"
 
     def __post_init__(self) -> None:
+        if type(self.type) is type(self.key) is type(self.system) is str:
+            return
         # Reject values such as None, which would otherwise address one shared actor by mistake.
         for what, name in (("type", self.type), ("key", self.key), ("system", self.system)):
             if not isinstance(name, str):

@@ -115,7 +115,7 @@ def _read_whole(value: Any) -> int:
 
 
 def _write_whole(value: Any) -> int:
-    if isinstance(value, int) and not isinstance(value, (bool, enum.Enum)):
+    if type(value) is int or (isinstance(value, int) and not isinstance(value, (bool, enum.Enum))):
         return value
     raise type_mismatch("a whole number", value)
 
@@ -174,6 +174,8 @@ def _exact(kind: type[Any], wanted: str) -> Converter:
         return value
 
     def write(value: Any) -> Any:
+        if type(value) is kind:
+            return value
         if not isinstance(value, kind) or isinstance(value, enum.Enum):
             raise type_mismatch(wanted, value)
         return value

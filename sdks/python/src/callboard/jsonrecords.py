@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import dataclasses
 import enum
+import functools
 import re
 import typing
 from collections import deque
@@ -14,7 +15,15 @@ from typing import Any, Union
 from . import jsontext
 from .errors import PayloadError, UnfitError
 from .generics import field_types
-from .jsonconverters import Converter, Resolver, expected, rejected, shown, type_mismatch
+from .jsonconverters import (
+    CONVERTERS_MAX,
+    Converter,
+    Resolver,
+    expected,
+    rejected,
+    shown,
+    type_mismatch,
+)
 from .jsontext import JsonNumber, in_order, member
 from .jsontimes import format_duration, same_instant
 
@@ -71,14 +80,14 @@ def _dataclass(converter_for: Resolver, kind: type[Any], declared: Any) -> Conve
         if not isinstance(value, dict):
             raise expected(f"an object for {kind.__name__}", value)
         values = {}
-        for name, one in known().items():
+        for name, one in (members or known()).items():
             if name in value:
                 try:
                     values[name] = one.read(value[name])
                 except PayloadError as error:
                     error.within(f".{name}")
                     raise
-        rest = {name: values.pop(name) for name in non_init if name in values}
+        rest = {name: values.pop(name) for name in non_init if name in values} if non_init else {}
         try:
             instance = kind(**values)
         except Exception as error:
@@ -91,7 +100,7 @@ def _dataclass(converter_for: Resolver, kind: type[Any], declared: Any) -> Conve
         if type(value) is not kind:
             raise type_mismatch(f"a {kind.__name__}", value)
         written = {}
-        for name, one in known().items():
+        for name, one in (members or known()).items():
             try:
                 written[name] = one.write(getattr(value, name))
             except UnfitError as error:
@@ -118,7 +127,8 @@ def fields_to_send(value: Any) -> dict[str, Any]:
     """Returns the fields of a dataclass in a reply, an argument, a message or a log entry. Rejects
     any other attribute, unless the receiver's constructor would restore it.
     """
-    fields = {one.name: getattr(value, one.name) for one in dataclasses.fields(value)}
+    kind: Any = type(value)
+    fields = {name: getattr(value, name) for name in _dataclass_fields(kind)}
     for name in _undeclared(value, fields):
         try:
             restored = getattr(dataclasses.replace(value), name)
@@ -127,6 +137,11 @@ def fields_to_send(value: Any) -> dict[str, Any]:
         if difference(getattr(value, name), restored) is not None:
             raise _lost(type(value), name)
     return fields
+
+
+@functools.lru_cache(CONVERTERS_MAX)
+def _dataclass_fields(kind: Any) -> tuple[str, ...]:
+    return tuple(one.name for one in dataclasses.fields(kind))
 
 
 def _undeclared(value: Any, fields: dict[str, Any]) -> list[str]:

@@ -11,7 +11,7 @@ import enum
 import json
 import math
 from collections import OrderedDict
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from datetime import date, time, timedelta
 from decimal import Decimal, InvalidOperation
 from types import MappingProxyType
@@ -32,7 +32,14 @@ class JsonNumber(Decimal):
 def loads(data: bytes) -> Any:
     """Parses JSON text. Raises `PayloadError` if it is invalid."""
     try:
-        return _DECODER.decode(data.decode())
+        source = data.decode()
+        try:
+            value, end = _scan(source, 0)
+            if end == len(source):
+                return value
+        except StopIteration:
+            pass
+        return _DECODER.decode(source)  # skips white space, or explains the error
     except (ValueError, RecursionError) as error:
         raise PayloadError(f"not JSON: {error}") from error
 
@@ -41,7 +48,7 @@ def text(plain: Any) -> bytes:
     """Serializes a plain JSON value compactly. Raises `UnfitError`."""
     try:
         try:
-            return _ENCODER.encode(plain).encode()
+            return "".join(_chunks(plain, 0)).encode()
         except _Exact:
             return "".join(_written(plain)).encode()
     except UnicodeEncodeError as error:
@@ -215,6 +222,33 @@ _ENCODER = json.JSONEncoder(
     default=_encode_default, separators=(",", ":"), ensure_ascii=False, allow_nan=False
 )
 _DECODER = json.JSONDecoder(parse_float=_real, parse_constant=_constant)
+_scan: Callable[[str, int], tuple[Any, int]] = vars(_DECODER)["scan_once"]
+
+
+def _reusable_encoder() -> Callable[[Any, int], Iterable[str]]:
+    """Returns the C encoder that `_ENCODER.encode` would build on every call, which doubles the
+    cost of a small value. It tracks no visited containers, so threads can share it, and a circular
+    value raises RecursionError.
+    """
+    module: Any = json.encoder
+    try:
+        encoder: Callable[[Any, int], Iterable[str]] = module.c_make_encoder(
+            markers=None,
+            default=_encode_default,
+            encoder=module.encode_basestring,
+            indent=None,
+            key_separator=":",
+            item_separator=",",
+            sort_keys=False,
+            skipkeys=False,
+            allow_nan=False,
+        )
+    except (AttributeError, TypeError):  # it is not a public interface
+        return lambda plain, _: (_ENCODER.encode(plain),)
+    return encoder
+
+
+_chunks = _reusable_encoder()
 
 
 def _written(plain: Any) -> Iterable[str]:

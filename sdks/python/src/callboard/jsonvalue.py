@@ -159,9 +159,7 @@ def dumps(value: Any, *, secrets: bool = False) -> bytes:
     receiver might reject.
     """
     try:
-        try:
-            jsontext.check(value)
-        except UnfitError:
+        if not _is_plain(value):
             value = plain(value, secrets)
     except RecursionError as error:
         raise recursion_error() from error
@@ -178,12 +176,24 @@ def dumps_reply(value: Any, kind: Any) -> bytes:
         raise recursion_error() from error
 
 
-def _reply(value: Any, kind: Any) -> Any:
+def _is_plain(value: Any) -> bool:
+    """Returns whether a value is plain JSON already."""
+    if (
+        type(value) is not dict
+        and hasattr(value, "__dataclass_fields__")
+        and not isinstance(value, (str, int, float))
+    ):
+        return False  # saves building the error
     try:
         jsontext.check(value)
-        return value
     except UnfitError:
-        pass
+        return False
+    return True
+
+
+def _reply(value: Any, kind: Any) -> Any:
+    if _is_plain(value):
+        return value
     if kind not in (None, Any):
         try:
             converter_for(kind).write(value)
@@ -209,6 +219,8 @@ def plain(value: Any, secrets: bool = False) -> Any:
     converter = registered(value)
     if converter is not None:
         return converter.write(value)
+    if type(value) in (str, int, bool):
+        return value
     if isinstance(value, enum.Enum):
         return plain(value.value, secrets)
     if isinstance(value, JsonNumber):
@@ -249,9 +261,14 @@ def _model(value: Any, secrets: bool) -> Any:
 
 
 def _members(value: Mapping[Any, Any], secrets: bool) -> dict[str, Any]:
-    written = {
-        _key(name): _within(member(name), plain, item, secrets) for name, item in value.items()
-    }
+    written = {}
+    for name, item in value.items():
+        key = _key(name)
+        try:
+            written[key] = plain(item, secrets)
+        except UnfitError as error:
+            error.within(member(name))
+            raise
     if len(written) != len(value):
         raise UnfitError("two of its keys convert to the same JSON string")
     return written

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import dataclasses
+import functools
 import warnings
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Coroutine, Generator, Mapping
 from dataclasses import dataclass
@@ -31,6 +32,9 @@ T = TypeVar("T")
 Req = TypeVar("Req")
 Rep = TypeVar("Rep")
 Rep_co = TypeVar("Rep_co", covariant=True)
+
+#: The number of cached definitions of actions that are called by name.
+JSON_ACTIONS_MAX = 1024
 
 
 class CallOptions(TypedDict, total=False):
@@ -325,6 +329,7 @@ class SendRef:
         return self._id
 
 
+@functools.lru_cache(JSON_ACTIONS_MAX)
 def json_action(name: str) -> ActionDef[Any, Any]:
     """Returns the definition of an action that is called by name, with a JSON argument
     and reply.

@@ -41,7 +41,6 @@ class RunningTurn:
         "_beat",
         "_calls",
         "_executor",
-        "_metadata",
         "_next_call",
         "_next_read",
         "_thread_wait",
@@ -83,12 +82,11 @@ class RunningTurn:
         self.turn_id = turn.turn_id
         #: The start time in seconds, by the event loop's clock.
         self.began = executor.loop.time()
-        self._timeout = turn.timeout_ms / 1000 if turn.timeout_ms else math.inf
+        self._timeout = turn.timeout_ms / 1000 or math.inf
         #: The earliest time for the next heartbeat.
         self._beat = self.began
         self.deadline = self.began + self._timeout
         self.tags = tags
-        self._metadata = turn.metadata
         self.task = task
         self.cancelling = False
         self.timed_out = False
@@ -123,7 +121,7 @@ class RunningTurn:
         """The turn's idempotency key, which is the same for all attempts."""
         if self.names is not None:
             return self.names.key
-        return self._metadata.get(KEY_ENTRY) or self.turn.request_id
+        return self.turn.metadata.get(KEY_ENTRY) or self.turn.request_id
 
     @property
     def me(self) -> ActorId:
@@ -154,7 +152,9 @@ class RunningTurn:
         if self.ended:
             raise RuntimeError("the turn has ended, so its context cannot trigger side effects")
         if self.outputs is None:
-            self.outputs = SideEffects(self.link.link.payload_bytes_max, self._metadata, self.span)
+            self.outputs = SideEffects(
+                self.link.link.payload_bytes_max, self.turn.metadata, self.span
+            )
         return self.outputs
 
     def workflow(self, following: Next[Any] | None) -> Workflow | None:
@@ -262,8 +262,10 @@ class RunningTurn:
             if names is not None:
                 call.request_id = names.id(number)
                 call.metadata[KEY_ENTRY] = f"{names.key}/{number}"
-            elif KEY_ENTRY in self._metadata:
-                call.request_id = derived_id(self._metadata[KEY_ENTRY], self.me, self._next_call)
+            elif KEY_ENTRY in self.turn.metadata:
+                call.request_id = derived_id(
+                    self.turn.metadata[KEY_ENTRY], self.me, self._next_call
+                )
             self._next_call += 1
         frame.call.CopyFrom(call)
         index = call.call_index

@@ -91,16 +91,15 @@ class SideEffects:
                 raise ValueError(
                     f"a one-way call cannot have the option {name}, because it has no reply"
                 )
-        delay_ms, due_at_ms = later(delay, at)
-        effect = Effect(
-            action=call.action.name,
-            delay_ms=delay_ms,
-            due_at_ms=due_at_ms,
-            metadata={**self._trace(), **(options.get("metadata") or {})},
-        )
+        effect = Effect(action=call.action.name)
+        if delay is not None or at is not None:
+            effect.delay_ms, effect.due_at_ms = later(delay, at)
+        if metadata := {**self._trace(), **(options.get("metadata") or {})}:
+            effect.metadata.update(metadata)
+        payload = effect.payload
         if call.argument is not None:
-            fill_payload(effect.payload, call.action.argument, call.argument)
-        self._check("argument", len(effect.payload.data))
+            fill_payload(payload, call.action.argument, call.argument)
+        self._check("argument", len(payload.data))
         return effect
 
     def broadcast(self, channel: str, message: object, metadata: Mapping[str, str] | None) -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import re
 from collections.abc import Callable
 from typing import Any, Generic, TypeVar
@@ -9,10 +10,11 @@ from typing import Any, Generic, TypeVar
 from google.protobuf.message import Message
 
 from . import containerchecks, jsonrecords, jsontext, readonlychecks, typeddicts, untypedfields
-from .codec import JSON, PROTOBUF, Codec, any_payload, media_type
+from .codec import JSON, PROTOBUF, Codec, JsonCodec, any_payload, media_type
 from .errors import PayloadError, UnfitError
 from .protocol.callboard.type.v1.type_pb2 import Payload
 from .protocompat import SchemaCheck
+from .statecache import is_cacheable
 from .unknownfields import UnknownFields
 
 S = TypeVar("S")
@@ -57,9 +59,23 @@ class StateCodec(Generic[S]):
         self._needs_round_trip = kind not in (None, Any, dict) and codec.content_type != PROTOBUF
         #: Whether the state type has untyped Pydantic fields. Computed lazily.
         self._untyped: bool | None = None
+        concrete: Any = codec
+        self._is_json = type(concrete) is JsonCodec  # a subclass may override `decode`
+        #: True for untyped JSON, which has no unknown fields and no defaults.
+        self.is_plain = self._is_json and not self._needs_round_trip
+        #: Whether a decoded state may be kept for a later run. Set by the first round trip.
+        self.cacheable = False
+        #: Decodes the bytes that `encode` returned.
+        self.parse: Callable[[bytes], S] = (
+            concrete.decode_text
+            if self._is_json
+            else lambda data: codec.decode(self.unversioned(data))
+        )
 
     def current(self, payload: Payload) -> Payload:
         """Migrates a stored state to the current version. Raises `StateError`."""
+        if not self._version and payload.content_type in (JSON, PROTOBUF):
+            return payload
         version = state_version(payload)
         if version > self._version:
             raise StateError(
@@ -205,9 +221,8 @@ class StateCodec(Generic[S]):
         if not self._needs_round_trip:
             return None
         codec = self.codec
-        payload = Payload(content_type=codec.content_type, type_url=codec.type_url, data=data)
         try:
-            back = codec.decode(payload)
+            back = self.parse(data)
         except Exception as error:
             path = getattr(error, "path", "")
             text = str(error.args[0] if path else error)
@@ -216,7 +231,10 @@ class StateCodec(Generic[S]):
         mismatch = jsonrecords.difference(value, back)
         if mismatch is None:
             if self._untyped is None:  # forward references are resolvable only at this point
-                self._untyped = untypedfields.holds(getattr(codec, "value_type", None))
+                kind = getattr(codec, "value_type", None)
+                self._untyped = untypedfields.holds(kind)
+                with contextlib.suppress(Exception):  # an annotation that cannot be resolved
+                    self.cacheable = self._is_json and is_cacheable(kind)
             try:
                 if self._untyped:
                     untypedfields.check(value, back)
@@ -241,6 +259,22 @@ class StateCodec(Generic[S]):
         except Exception:
             return None  # not encodable; an older SDK version may have stored it
         return readonlychecks.written(before, value, old, new, self.codec.content_type == JSON)
+
+    def is_reformatted(self, value: S, data: bytes, stored: bytes) -> bool:
+        """Returns whether an untyped state, encoded as `data`, differs from `stored` only in its
+        formatting, as it may if another SDK stored it.
+        """
+        try:
+            before = jsontext.loads(stored)
+            # `==` rules out most changes cheaply, but it ignores key order, and 1 == 1.0 == True.
+            return bool(before == value) and self.encode(before) == data
+        except Exception:
+            return False
+
+    def unversioned(self, data: bytes) -> Payload:
+        """Wraps an encoded state in a payload for the codec."""
+        codec = self.codec
+        return Payload(content_type=codec.content_type, type_url=codec.type_url, data=data)
 
     def payload(self, data: bytes) -> Payload:
         """Wraps an encoded state in a payload with the current version."""

@@ -22,12 +22,15 @@ if TYPE_CHECKING:
 
 LOG = logs.logger("callboard.host")
 
+#: Tracing is off unless the application has imported this module.
+TRACE_MODULE = "opentelemetry.trace"
+
 _ENTRIES = ("traceparent", "tracestate")
 
 
 def trace_of(metadata: Mapping[str, str]) -> dict[str, str]:
     """Returns the W3C trace context entries of the metadata."""
-    return {name: metadata[name] for name in _ENTRIES if name in metadata}
+    return {name: metadata[name] for name in _ENTRIES if name in metadata} if metadata else {}
 
 
 def with_active_trace(metadata: Mapping[str, str] | None) -> Mapping[str, str]:
@@ -121,7 +124,7 @@ class TurnSpan:
 
 def _api() -> Any:
     """Returns the module `opentelemetry.trace`, or None unless it is fully imported."""
-    api = sys.modules.get("opentelemetry.trace")
+    api = sys.modules.get(TRACE_MODULE)
     return api if hasattr(api, "get_tracer_provider") else None
 
 

@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import contextvars
 import functools
 import os
 import sys
 import time
+from collections import deque
 from collections.abc import Awaitable, Callable
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import Future, ThreadPoolExecutor
 from typing import Any, TypeVar
 
 T = TypeVar("T")
@@ -45,6 +47,9 @@ class Threads:
         self._window = (time.process_time(), time.monotonic())
         #: True if actions used most of the process's CPU time in the last period.
         self._busy = False
+        #: The waiters whose functions have returned, and whether the loop was asked to wake them.
+        self._returned: deque[asyncio.Future[None]] = deque()
+        self._waking = False
 
     async def enter(self) -> None:
         """Acquires a permit."""
@@ -72,18 +77,46 @@ class Threads:
                 sys.setswitchinterval(SWITCH_SECONDS)
         context = contextvars.copy_context()
         cpu_times: list[float] = []
-        call = functools.partial(context.run, _finished, cpu_times, method, *arguments)
+        waiter = asyncio.get_running_loop().create_future()
+        job = self._pool.submit(context.run, _finished, cpu_times, method, *arguments)
+        job.add_done_callback(functools.partial(self._on_return, waiter))
         self._running += 1
         try:
-            return await asyncio.get_running_loop().run_in_executor(self._pool, call)
+            await waiter
+        except asyncio.CancelledError:
+            job.cancel()
+            raise
         finally:
             self._running -= 1
             self._ended(sum(cpu_times))
+        try:
+            return job.result()
+        except BaseException:
+            pass
+        return await asyncio.wrap_future(job)  # raises asyncio's equivalent of the exception
+
+    def _on_return(self, waiter: asyncio.Future[None], _: Future[Any]) -> None:
+        """Runs in the function's thread. Functions that return together share one wake-up of the
+        event loop. With `run_in_executor`, each would make a system call and give up the GIL.
+        """
+        self._returned.append(waiter)
+        if not self._waking:
+            self._waking = True
+            with contextlib.suppress(RuntimeError):  # the loop is closed
+                waiter.get_loop().call_soon_threadsafe(self._wake)
+
+    def _wake(self) -> None:
+        self._waking = False
+        while self._returned:
+            waiter = self._returned.popleft()
+            if not waiter.done():
+                waiter.set_result(None)
 
     def _ended(self, taken: float) -> None:
         self._taken += taken
-        process, wall = time.process_time(), time.monotonic()
+        wall = time.monotonic()
         if wall - self._window[1] >= WINDOW_SECONDS:
+            process = time.process_time()
             self._busy = self._taken > (process - self._window[0]) / 2
             self._taken, self._window = 0.0, (process, wall)
 

@@ -6,11 +6,11 @@ from typing import Any
 
 from . import logs
 from .actor import BoundAction, BoundActor
-from .codec import JSON, Codec, fill_payload, media_type
+from .codec import JSON, Codec, media_type
 from .errors import ActorError, CallError, Code, PayloadError, UnfitError
 from .protocol.callboard.host.v1.host_pb2 import Turn
 from .protocol.callboard.type.v1.type_pb2 import ActorId, Payload
-from .sideeffects import Forward, Pipe, too_large
+from .sideeffects import Next, Pipe, too_large
 from .statecell import StateCell
 from .turnprotocols import Link
 
@@ -18,6 +18,8 @@ LOG = logs.logger("callboard.host")
 
 #: Marks an omitted argument, so that the method's default value applies.
 OMITTED = object()
+#: The output of a turn without a reply.
+NO_OUTPUT = (None, b"")
 
 #: The space reserved in a result for ids, headers and tags.
 RESULT_BYTES_EXTRA = 64 * 1024
@@ -29,7 +31,7 @@ NOT_RUN = frozenset({"UNKNOWN_ACTION", "INVALID_ARGUMENT_PAYLOAD", "STATE_UNREAD
 def argument(action: BoundAction, turn: Turn) -> object:
     """Decodes the argument of a turn. Raises `PayloadError`."""
     if not action.takes_argument:
-        return None
+        return OMITTED
     payload = turn.payload
     try:
         if payload.content_type:
@@ -43,21 +45,30 @@ def argument(action: BoundAction, turn: Turn) -> object:
         raise
 
 
-def output(action: BoundAction, reply: object) -> Payload:
+def output(action: BoundAction, reply: object) -> tuple[Codec[Any] | None, bytes]:
     """Encodes the turn's reply or, for a pipe, the argument for the next actor."""
-    payload = Payload()
     codec: Codec[Any] = action.reply
-    if isinstance(reply, Pipe):
+    if isinstance(reply, Next):
+        if not isinstance(reply, Pipe):
+            return NO_OUTPUT
         codec, reply = reply.call.action.argument, reply.call.argument
-    elif isinstance(reply, Forward):
-        return payload
-    if reply is not None or codec.type_url:
-        try:
-            fill_payload(payload, codec, reply)
-        except UnfitError as error:
-            error.within("reply")
-            raise
-    return payload
+    if reply is None and not codec.type_url:
+        return NO_OUTPUT
+    try:
+        data = codec.encode(reply)
+    except UnfitError as error:
+        error.within("reply")
+        raise
+    # Let protobuf reject a custom codec's wrong result here, before the frame is half filled.
+    return codec, data if type(data) is bytes else Payload(data=data).data
+
+
+def message(action: BoundAction, value: object) -> Payload:
+    """Encodes a message of a streaming action."""
+    codec, data = output(action, value)
+    if codec is None:
+        return Payload()
+    return Payload(content_type=codec.content_type, type_url=codec.type_url, data=data)
 
 
 def check_read_only(action: BoundAction, actor: ActorId, cell: StateCell[Any]) -> None:

@@ -59,7 +59,7 @@ class TurnStream:
                         f"{action.method} is a streaming action, so it cannot pipe or forward"
                     )
                 if self._running.turn.window_bytes:
-                    await self._send(turnresults.output(action, message))
+                    await self._send(turnresults.message(action, message))
                 if time.monotonic() - rested >= SLICE_SECONDS:
                     await asyncio.sleep(0)
                     rested = time.monotonic()

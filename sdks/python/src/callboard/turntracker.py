@@ -7,7 +7,7 @@ import math
 from collections import deque
 
 from .execution import Execution
-from .protocol.callboard.host.v1.host_pb2 import Turn, TurnCallResult
+from .protocol.callboard.host.v1.host_pb2 import TurnCallResult
 from .runningturn import HEARTBEAT_SECONDS, RunningTurn, log_timeout
 from .turnprotocols import Link
 
@@ -36,22 +36,21 @@ class TurnTracker:
         """Returns the number of queued and running turns."""
         return len(self._waiting)
 
-    def admit(self, turn: Turn, now: float) -> bool:
+    def admit(self, turn_id: int, timeout: float, now: float) -> bool:
         """Queues a turn. Returns False for a duplicate of a queued, running or completed turn."""
-        turn_id = turn.turn_id
         if turn_id in self._waiting or turn_id in self._answered:
             return False
         self._waiting.add(turn_id)
-        if turn.timeout_ms:
-            self._queued[turn_id] = (turn.timeout_ms / 1000, now, now)
+        if timeout:
+            self._queued[turn_id] = (timeout, now, now)
         return True
 
     def begins(self, turn_id: int, now: float) -> None:
         """Records the start of a turn. If the turn had to wait, sends a heartbeat so that its
         timeout starts at this point.
         """
-        _, since, _ = self._queued.pop(turn_id, (0.0, now, now))
-        if now - since > HEARTBEAT_SECONDS:
+        queued = self._queued.pop(turn_id, None)
+        if queued is not None and now - queued[1] > HEARTBEAT_SECONDS:
             self.alive([turn_id])
 
     def heartbeat_queued(self, now: float) -> float:
@@ -87,7 +86,6 @@ class TurnTracker:
     def ended(self, turn_id: int) -> None:
         """Records that a turn has completed or was skipped."""
         self.running.pop(turn_id, None)
-        self._queued.pop(turn_id, None)
         self._cancelled.discard(turn_id)
         self._waiting.discard(turn_id)
         self._answered.add(turn_id)
