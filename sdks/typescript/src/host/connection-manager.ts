@@ -22,6 +22,8 @@ export interface HostHealth {
   readonly nodes: readonly string[];
   /** Why the host has no session; undefined if it is connected. */
   readonly reason: string | undefined;
+  /** The number of connected workers. Set only if the host has several. */
+  readonly workers?: number;
 }
 
 /** The configuration of a `ConnectionManager`. */
@@ -31,6 +33,8 @@ export interface ConnectionManagerConfig extends SessionConfig {
   /** The maximum number of concurrent turns across all sessions. */
   readonly credits: number;
   readonly drainMs: number;
+  /** Called when the result of `health` may change. */
+  readonly changed?: () => void;
 }
 
 /** Keeps a host connected to its nodes, and divides its credits (the limit on concurrent turns) among them. */
@@ -127,6 +131,7 @@ export class ConnectionManager implements ConnectionEvents {
   registered(): void {
     this.#everRegistered = true;
     this.#becomeReady();
+    this.#config.changed?.();
   }
 
   /** @internal */
@@ -141,6 +146,7 @@ export class ConnectionManager implements ConnectionEvents {
 
   /** @internal */
   refused(error: CallboardError): boolean {
+    this.#config.changed?.();
     if (this.#everRegistered || this.#stopping) {
       // Keep retrying, because a node has accepted these types before. The rejecting node may run another version, and
       // its replacement may accept them.
@@ -164,6 +170,7 @@ export class ConnectionManager implements ConnectionEvents {
     if (this.#stopping) {
       return;
     }
+    this.#config.changed?.();
     const routes = this.#directory.wanted();
     for (const [route, link] of this.#connections) {
       if (!routes.has(route)) {

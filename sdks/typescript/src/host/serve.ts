@@ -12,10 +12,14 @@ import type { ServerOptions } from "../wire/channel-factory.js";
 import { ChannelFactory } from "../wire/channel-factory.js";
 import type { HostedWorkflow } from "../workflow/definition.js";
 import { bindAll } from "./bindings.js";
-import type { HostHealth, HostMode } from "./connection-manager.js";
+import type { ConnectionManagerConfig, HostHealth, HostMode } from "./connection-manager.js";
 import { ConnectionManager } from "./connection-manager.js";
 import { stopOnSignals } from "./signals.js";
 import { StrictLimit } from "./strict-limit.js";
+import { workerCount } from "./workers/count.js";
+import { requireRestartable } from "./workers/program.js";
+import { Supervisor } from "./workers/supervisor.js";
+import { supervisorLink } from "./workers/worker.js";
 
 /** Settings of a host. */
 export interface ServeOptions extends ServerOptions {
@@ -35,6 +39,14 @@ export interface ServeOptions extends ServerOptions {
    * Default: CALLBOARD_HOST_CONCURRENCY, or 1,000.
    */
   readonly maxConcurrentTurns?: number;
+  /**
+   * The number of processes that run turns: 1 to 256, or "auto" for one per available core. Default:
+   * CALLBOARD_HOST_WORKERS, or 1.
+   *
+   * With more than one, this process only supervises the workers, which share `maxConcurrentTurns`. Each worker runs
+   * the program from its start. In a worker `serve` never resolves, so the code after `await serve(…)` runs only once.
+   */
+  readonly workers?: number | "auto";
   /** Host labels. "name" and "callboard.types" default to CALLBOARD_HOST_NAME and CALLBOARD_HOST_TYPES. */
   readonly labels?: Readonly<Record<string, string>>;
   /**
@@ -87,12 +99,16 @@ const CONCURRENCY_MAX = 65_536;
 /** One week. */
 const DRAIN_SECONDS_MAX = 604_800;
 
+/** The number of calls of `serve` in this process that have not failed. */
+let hostsStarted = 0;
+
 /**
  * Starts a host for the given actor types. Resolves once a node is reachable and has registered the types.
  *
  * @throws CallboardError if the node rejects the types.
  * @throws TypeError if there are no types, two types have the same name, a sidecar host has several nodes, or the
  *   connection settings or the CALLBOARD_HOST_* variables are invalid.
+ * @throws Error if this program cannot have workers, or a worker fails to start.
  */
 export async function serve(options: ServeOptions): Promise<Host> {
   const drainMs = toMillis(
@@ -102,7 +118,7 @@ export async function serve(options: ServeOptions): Promise<Host> {
   const types = bindAll("serve", options.actors ?? [], options.workflows ?? [], logger);
   const credits =
     options.maxConcurrentTurns ?? wholeNumber("CALLBOARD_HOST_CONCURRENCY", 1, CONCURRENCY_MAX) ?? DEFAULT_TURNS;
-  const connections = new ConnectionManager({
+  const config: ConnectionManagerConfig = {
     identity: { instanceId: randomUUID(), labels: labelsOf(options) },
     system: options.system ?? "default",
     ...types,
@@ -112,14 +128,28 @@ export async function serve(options: ServeOptions): Promise<Host> {
     credits,
     strictLimit: new StrictLimit(credits),
     drainMs,
-  });
+  };
+  const workers = Math.min(workerCount(options.workers), Math.floor(credits));
+  if (supervisorLink !== undefined) {
+    return supervisorLink.serve(config);
+  }
+  if (workers > 1) {
+    requireRestartable(hostsStarted === 0);
+  }
+  const connections = workers > 1 ? new Supervisor(workers, config) : new ConnectionManager(config);
   const removeSignalHandlers = options.handleSignals === false ? () => undefined : stopOnSignals(connections, drainMs, logger);
   const removeErrorHandlers = handleUnawaitedErrors(logger);
   void connections.closed.then(() => {
     removeSignalHandlers();
     removeErrorHandlers();
   });
-  await connections.ready;
+  hostsStarted += 1;
+  try {
+    await connections.ready;
+  } catch (error) {
+    hostsStarted -= 1;
+    throw error;
+  }
   return {
     get connected() {
       return connections.connected;

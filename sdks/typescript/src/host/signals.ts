@@ -2,18 +2,24 @@
  * Shuts down a host and its process on SIGTERM and SIGINT: waits for the web servers to finish, then drains the host.
  */
 import type { Logger } from "../logger.js";
-import type { ConnectionManager } from "./connection-manager.js";
 import { WebServers } from "./web-servers.js";
 
 /** The conventional exit codes of a process that a signal terminated: 128 + the signal number. */
 const SIGNALS = { SIGTERM: 143, SIGINT: 130 } as const;
+
+/** The part of a host that signals act on. */
+interface Stoppable {
+  stop(permanent: boolean): Promise<void>;
+  /** Ends the host's other processes immediately. */
+  kill?(): void;
+}
 
 /**
  * Installs the signal handlers. Returns a function that removes them.
  *
  * @param timeoutMs The total time that the rest of the process may take to finish, before and after the drain.
  */
-export function stopOnSignals(connections: ConnectionManager, timeoutMs: number, logger: Logger): () => void {
+export function stopOnSignals(host: Stoppable, timeoutMs: number, logger: Logger): () => void {
   const servers = new WebServers();
   let stopping = false;
 
@@ -23,7 +29,7 @@ export function stopOnSignals(connections: ConnectionManager, timeoutMs: number,
       logger.log("warn", "a web server did not finish in time; draining the host", { waitedMs: timeoutMs });
     }
     const leftMs = Math.max(0, timeoutMs - (performance.now() - beganMs));
-    await connections.stop(false);
+    await host.stop(false);
     if (!othersListen) {
       process.exit(0);
     }
@@ -40,6 +46,7 @@ export function stopOnSignals(connections: ConnectionManager, timeoutMs: number,
   const listeners = (Object.keys(SIGNALS) as (keyof typeof SIGNALS)[]).map((signal) => {
     const listener = (): void => {
       if (stopping) {
+        host.kill?.();
         process.exit(SIGNALS[signal]);
       }
       stopping = true;

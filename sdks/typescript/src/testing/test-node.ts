@@ -67,7 +67,8 @@ export class TestNode {
     this.#host = undefined;
     if (actors.length + workflows.length > 0) {
       const labels = { "callboard.types": "" };
-      this.#host = await serve({ ...this.connection, actors, workflows, labels, logger: this.#logger, drainTimeout: DRAIN_TIMEOUT, handleSignals: false });
+      const lifecycle = { workers: 1, drainTimeout: DRAIN_TIMEOUT, handleSignals: false };
+      this.#host = await serve({ ...this.connection, ...lifecycle, actors, workflows, labels, logger: this.#logger });
     }
   }
 

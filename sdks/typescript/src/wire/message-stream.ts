@@ -83,7 +83,7 @@ export class MessageStream implements FrameSink {
     this.#http2 = http2;
   }
 
-  /** Delivers the complete messages. Returns the remaining bytes if they need grpc-js: compressed data, or a proxy's error page. */
+  /** Delivers the complete messages. Returns the rest if it needs grpc-js: compressed data, or a proxy's error page. */
   #read(chunk: Buffer): Buffer | undefined {
     let bytes = chunk;
     if (this.#missingBytes > 0) {
