@@ -48,13 +48,17 @@ fix: ## Fix format, lints and generated code automatically
 gen: ## Regenerate all generated code
 	tests/scripts/gen.sh
 
-bench: ## Measure throughput, latency and memory in a release build: ARGS="--quick", or "--only ROW,ROW"; SUITE=workflows compares workflow engines
+bench: ## Measure throughput, latency and memory in a release build: ARGS="--quick", or "--only ROW,ROW"; SUITE=calls or SUITE=workflows compares with other systems
 ifeq ($(SUITE),workflows)
 	$(if $(CALLBOARD),,cargo build --release --locked --bin callboard)
-	tests/benchmarks/workflows/run.sh $(ARGS)
+	tests/benchmarks/run.sh workflows $(ARGS)
+else ifeq ($(SUITE),calls)
+	$(if $(and $(CALLBOARD),$(CALLBOARD_BENCH)),,cargo build --release --locked --bin callboard --bin callboard-bench)
+	tests/benchmarks/run.sh calls $(ARGS)
 else
 	cargo build --release --locked --bin callboard --bin callboard-bench --bin callboard-connect --bin callboard-sdk-conformance
 	$(or $(CARGO_TARGET_DIR),target)/release/callboard-bench run $(ARGS)
+	$(if $(ARGS),,tests/benchmarks/run.sh calls)
 endif
 
 sim: ## Simulate SEEDS=20000 clusters under faults, or a single cluster with ARGS="--seed N --trace"

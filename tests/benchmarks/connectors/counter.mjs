@@ -1,17 +1,8 @@
-// The Restate counterpart of the bench host's action Count. Usage: node counter.mjs PACKAGES PORT TALLY_PORT
+// The Restate counterpart of the bench host's action Count.
 import http from "node:http";
-import http2 from "node:http2";
-import { createRequire } from "node:module";
 
-// The SDK needs this function, which Node.js 20 lacks.
-Promise.withResolvers ??= () => {
-  const parts = {};
-  parts.promise = new Promise((resolve, reject) => Object.assign(parts, { resolve, reject }));
-  return parts;
-};
+import { restate, serve } from "./restate-sdk.mjs";
 
-const [packages, port, tallyPort] = process.argv.slice(2);
-const restate = createRequire(`${packages}/`)("@restatedev/restate-sdk");
 const tally = { count: 0, last_ms: 0 };
 
 const counter = restate.object({
@@ -26,5 +17,5 @@ const counter = restate.object({
   },
 });
 
-http2.createServer(restate.createEndpointHandler({ services: [counter] })).listen(port, "127.0.0.1");
-http.createServer((_, response) => response.end(JSON.stringify(tally))).listen(tallyPort, "127.0.0.1");
+http.createServer((_, response) => response.end(JSON.stringify(tally))).listen(process.env.TALLY_PORT, "127.0.0.1");
+serve(counter);

@@ -3,7 +3,6 @@
 import argparse
 import contextlib
 import json
-import os
 import random
 import secrets
 import statistics
@@ -12,10 +11,12 @@ import time
 from collections.abc import Callable, Sequence
 from pathlib import Path
 
+import restate_server
 from kafka_broker import Kafka, install
 from processes import TIMEOUT, eventually
-from services import Message, Service
-from systems import RESTATE_VERSION, Callboard, Restate, install_restate
+from services import Message
+from systems import Callboard, Restate
+from usage import CpuMeter, resident_bytes
 
 Measured = Callboard | Restate
 Watch = Callable[[int], None]
@@ -99,16 +100,6 @@ def idle_delays(system: Measured) -> tuple[float, float]:
     return percentiles[49], percentiles[98]
 
 
-def resident_mib(service: Service) -> int:
-    pages = int(Path(f"/proc/{service.process.pid}/statm").read_text().split()[1])
-    return pages * os.sysconf("SC_PAGE_SIZE") >> 20
-
-
-def cpu_seconds(service: Service) -> float:
-    fields = Path(f"/proc/{service.process.pid}/stat").read_text().rsplit(")", 1)[1].split()
-    return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
-
-
 def spread(rates: Sequence[float]) -> str:
     return f"{statistics.median(rates):,.0f}/s ({min(rates):,.0f} to {max(rates):,.0f})"
 
@@ -141,7 +132,8 @@ def backlog(kafka: Kafka, args: argparse.Namespace) -> None:
         def watch(applied: int) -> None:
             tenth = applied * 10 // args.backlog
             for name, sizes in peaks.items():
-                sizes[tenth] = max(sizes.get(tenth, 0), resident_mib(getattr(system, name)))
+                mib = resident_bytes(getattr(system, name).process.pid) >> 20
+                sizes[tenth] = max(sizes.get(tenth, 0), mib)
 
         drained = kafka_rate(system, args.backlog, watch=watch)
     row(f"backlog of {args.backlog:,} Kafka events", f"{drained:,.0f}/s")
@@ -155,26 +147,14 @@ def restate(kafka: Kafka, args: argparse.Namespace) -> None:
     with Restate(kafka) as system:
         kafka_rate(system, args.events // 4)
         p50, p99 = idle_delays(system)
-        services = {"server": system.server, "TypeScript handler": system.host}
-        before = {name: cpu_seconds(it) for name, it in services.items()}
+        pids = {"server": system.pids["server"], "TypeScript handler": system.pids["host"]}
+        meter = CpuMeter(pids)
         events = kafka_rate(system, args.events)
-        row(f"Restate {RESTATE_VERSION}, Kafka into 1,000 objects", f"{events:,.0f}/s")
-        for name, service in services.items():
-            spent = (cpu_seconds(service) - before[name]) * 1e6 / args.events
-            row(f"  its {name}", f"{spent:.0f} us CPU/event, {resident_mib(service)} MiB")
+        row(f"{restate_server.LABEL}, Kafka into 1,000 objects", f"{events:,.0f}/s")
+        for name, seconds in meter.seconds().items():
+            mib = resident_bytes(pids[name]) >> 20
+            row(f"  its {name}", f"{seconds * 1e6 / args.events:.0f} us CPU/event, {mib} MiB")
     row("  idle event, produce to handler", f"p50 {p50:.0f} ms, p99 {p99:.0f} ms")
-
-
-def restart_offline() -> None:
-    """Runs this script again in a network namespace that has only loopback.
-
-    Restate's server contacts GitHub even when its telemetry is off.
-    """
-    install()
-    install_restate()
-    isolate = ["unshare", "--net", *(["--map-root-user"] if os.getuid() else [])]
-    loopback = ["sh", "-c", 'ip link set lo up && exec "$@"', "sh"]
-    os.execvp("unshare", [*isolate, *loopback, sys.executable, *sys.argv, "--isolated"])
 
 
 def main() -> None:
@@ -189,7 +169,9 @@ def main() -> None:
     parser.add_argument("rows", nargs="+", choices=rows)
     args = parser.parse_args()
     if "connectors-restate" in args.rows and not args.isolated:
-        restart_offline()
+        install()
+        restate_server.install()
+        restate_server.restart_offline()
     args.data.mkdir()
     with contextlib.closing(Kafka(args.data.resolve())) as kafka:
         kafka.start()

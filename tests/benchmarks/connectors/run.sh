@@ -4,5 +4,5 @@ set -euo pipefail
 root=$(cd "$(dirname "$0")/../../.." && pwd)
 
 venv=$("$root/tests/scripts/tools.sh" venv connect "$root/sdks/python" "$root/tests/connectors/requirements.txt")
-export PYTHONPATH=$root/tests/connectors:$root/tests/proxy
+export PYTHONPATH=$root/tests/benchmarks/common:$root/tests/connectors:$root/tests/proxy
 exec "$venv/bin/python" "$root/tests/benchmarks/connectors/measure.py" "$@"

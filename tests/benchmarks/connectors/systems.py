@@ -3,56 +3,22 @@
 import contextlib
 import json
 import os
-import platform
-import subprocess
-import sys
-import tempfile
 from collections.abc import Iterator
 from pathlib import Path
-from typing import Any, Self
 
+import restate_server
 from deployment import CONNECT
 from kafka_broker import Kafka
-from processes import TARGET, Node, eventually, request
-from services import Service, free_port, is_listening
-
-RESTATE_VERSION = "1.8.1"
-RESTATE_SDK_VERSION = "1.17.2"
-LOOPBACK = "127.0.0.1"
+from processes import Node, eventually, request
+from services import free_port
+from testbed import LOOPBACK, Testbed, post, responds
 
 
-class System(contextlib.ExitStack):
+class System(Testbed):
     def __init__(self, kafka: Kafka) -> None:
-        super().__init__()
+        super().__init__(kafka.folder)
         self.kafka = kafka
         self.broker = kafka.service.addresses["OPEN"]
-        self.folder = Path(self.enter_context(tempfile.TemporaryDirectory(dir=kafka.folder)))
-
-    def start(self) -> None:
-        raise NotImplementedError
-
-    def __enter__(self) -> Self:
-        try:
-            self.start()
-        except BaseException:
-            self.close()
-            raise
-        return self
-
-    def service(self, name: str, command: list[Any], **options: Any) -> Service:
-        service = Service(self.folder / f"{name}.log", command, **options)
-
-        @self.push
-        def stop(failure: object, *_: object) -> None:
-            service.kill()
-            if failure:
-                print(f"--- {name}\n{service.log()[-2000:]}", file=sys.stderr)
-
-        return service.start()
-
-
-def responds(port: int, path: str) -> bool:
-    return is_listening(port) and request(f"http://{LOOPBACK}:{port}{path}")[0] == 200
 
 
 class Callboard(System):
@@ -93,63 +59,16 @@ class Callboard(System):
         assert generator.process.wait() == 0, generator.log()
 
 
-def install_restate() -> tuple[Path, Path]:
-    """Returns the folder of the packages, and the server."""
-    folder = (TARGET / f"tools/restate-{RESTATE_VERSION}").resolve()
-    # The platform's own package has the server without the installation analytics of its wrapper.
-    architecture = "arm64" if platform.machine() == "aarch64" else "x64"
-    package = f"@restatedev/restate-server-linux-{architecture}"
-    server = folder / "node_modules" / package / "bin/restate-server"
-    if not server.exists():
-        folder.mkdir(parents=True, exist_ok=True)
-        command = ["npm", "install", "--prefix", folder, "--ignore-scripts", "--no-audit"]
-        command += [
-            f"{package}@{RESTATE_VERSION}",
-            f"@restatedev/restate-sdk@{RESTATE_SDK_VERSION}",
-        ]
-        subprocess.run(command, check=True, stdout=subprocess.DEVNULL)
-    return folder, server
-
-
 class Restate(System):
     def start(self) -> None:
-        packages, server = install_restate()
-        self.admin, self.tally_port, handlers = free_port(), free_port(), free_port()
-        script = Path(__file__).with_name("counter.mjs")
-        self.host = self.service(
-            "host",
-            ["node", script, packages, handlers, self.tally_port],
-            ready=lambda: is_listening(self.tally_port),
-            env={"RESTATE_LOGGING": "WARN", "NODE_ENV": "production"},
+        self.tally_port = free_port()
+        clusters = f'[{{ name = "bench", brokers = ["PLAINTEXT://{self.broker}"] }}]'
+        self.ports = restate_server.start(
+            self,
+            Path(__file__).with_name("counter.mjs"),
+            ingress_settings=f"kafka-clusters = {clusters}",
+            TALLY_PORT=str(self.tally_port),
         )
-        listen = f'listen-mode = "tcp"\nbind-ip = "{LOOPBACK}"\nadvertised-host = "{LOOPBACK}"'
-        config = self.folder / "restate.toml"
-        config.write_text(f"""
-            disable-telemetry = true
-            log-filter = "warn"
-            {listen}
-            bind-port = {free_port()}
-            [admin]
-            {listen}
-            bind-port = {self.admin}
-            [ingress]
-            {listen}
-            bind-port = {free_port()}
-            [[ingress.kafka-clusters]]
-            name = "bench"
-            brokers = ["PLAINTEXT://{self.broker}"]
-        """)
-        command = [server, "--config-file", config, "--base-dir", self.folder / "data"]
-        self.server = self.service("server", command, ready=lambda: responds(self.admin, "/health"))
-        self.post("deployments", {"uri": f"http://{LOOPBACK}:{handlers}"})
-
-    def post(self, path: str, body: object) -> None:
-        url, headers = (
-            f"http://{LOOPBACK}:{self.admin}/{path}",
-            {"Content-Type": "application/json"},
-        )
-        status, reply = request(url, json.dumps(body).encode(), headers)
-        assert status < 300, reply
 
     def tally(self) -> dict[str, int]:
         return json.loads(request(f"http://{LOOPBACK}:{self.tally_port}")[1])
@@ -158,5 +77,5 @@ class Restate(System):
     def reading(self, topic: str) -> Iterator[None]:
         route = {"source": f"kafka://bench/{topic}", "sink": "service://Counter/count"}
         options = {"auto.offset.reset": "earliest", "enable.metrics.push": "false"}
-        self.post("subscriptions", route | {"options": options})
+        post(self.ports.admin, "/subscriptions", route | {"options": options})
         yield

@@ -9,8 +9,8 @@ import time
 from dataclasses import dataclass
 
 from processes import TIMEOUT
+from testbed import LOOPBACK
 
-LOOPBACK = "127.0.0.1"
 STEPS = 5
 CONTENT_LENGTH = re.compile(rb"\r\ncontent-length: *(\d+)", re.IGNORECASE)
 # An odd factor scatters the ids like random ones, and never repeats an id.

@@ -1,36 +1,14 @@
 """Measures workflows on Callboard, Restate, DBOS and Temporal. See tests/benchmarks/README.md."""
 
 import argparse
-import os
 import sys
-import tempfile
 
 import scaling
 import throughput
+from options import add_list, require_disk, require_program
 from processes import CALLBOARD
-from systems import SYSTEMS, output
-
-
-def add_list(parser: argparse.ArgumentParser, flag: str, choices: list[str]) -> None:
-    def names(text: str) -> list[str]:
-        for name in text.split(","):
-            if name not in choices:
-                raise argparse.ArgumentTypeError(f"{name!r} is not one of {', '.join(choices)}")
-        return text.split(",")
-
-    parser.add_argument(flag, type=names, default=choices, help=f"some of {', '.join(choices)}")
-
-
-def restart_offline() -> None:
-    """Runs this script again in a network namespace that has only loopback.
-
-    Restate's server contacts GitHub even when its telemetry is off.
-    """
-    # PostgreSQL refuses to run as a user that is mapped to root.
-    user = ["--map-current-user", "--keep-caps"] if os.getuid() else []
-    loopback = ["sh", "-c", 'ip link set lo up && exec "$@"', "sh"]
-    script = [sys.executable, *sys.argv, "--isolated"]
-    os.execvp("unshare", ["unshare", "--net", *user, *loopback, *script])
+from restate_server import restart_offline
+from systems import SYSTEMS
 
 
 def main() -> None:
@@ -44,10 +22,8 @@ def main() -> None:
     parser.add_argument("--sleepers", type=int, default=1_000_000)
     parser.add_argument("--isolated", action="store_true", help=argparse.SUPPRESS)
     args = parser.parse_args()
-    if not os.access(CALLBOARD, os.X_OK):
-        parser.error(f"{CALLBOARD} is not a program: build it, or set CALLBOARD")
-    if output("stat", "--file-system", "--format=%T", tempfile.gettempdir()) == "tmpfs":
-        parser.error("the temporary directory is in memory: set TMPDIR to a directory on a disk")
+    require_program(parser, CALLBOARD, "CALLBOARD")
+    require_disk(parser)
     if not any(name in args.only for name, it in throughput.ROWS.items() if not it.path):
         args.systems = ["callboard"]
     if not args.isolated:

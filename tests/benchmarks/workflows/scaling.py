@@ -3,18 +3,18 @@
 import argparse
 import contextlib
 import json
-import os
 import sqlite3
 import time
 from collections.abc import Callable
-from pathlib import Path
 from statistics import median
 from typing import Any
 
-from load import LOOPBACK
 from processes import eventually, request
 from report import row, spread
-from systems import Callboard, output
+from systems import Callboard
+from testbed import LOOPBACK
+from tools import output
+from usage import resident_bytes
 
 WINDOW = 100
 FAN_OUT = 1_000
@@ -104,14 +104,13 @@ def signal(system: Callboard, args: argparse.Namespace) -> None:
 
 def sizes(system: Callboard) -> dict[str, int]:
     host = json.loads(request(f"http://{LOOPBACK}:{system.host_port}")[1])
-    pages = int(Path(f"/proc/{system.pids['node']}/statm").read_text().split()[1])
     # The file's size would omit the pages that are still in the write-ahead log.
     query = "SELECT page_count * page_size FROM pragma_page_count, pragma_page_size"
     uri = f"file:{system.folder}/data/store.db?mode=ro"
     with contextlib.closing(sqlite3.connect(uri, uri=True)) as store:
         stored = store.execute(query).fetchone()[0]
     return {
-        "node, resident": pages * os.sysconf("SC_PAGE_SIZE"),
+        "node, resident": resident_bytes(system.pids["node"]),
         "host, resident": host["rss"],
         "host, live heap": host["heapUsed"],
         "store": stored,

@@ -1,53 +1,23 @@
 """The workflow engines. Each starts with an empty store, and runs workflows on HTTP requests."""
 
-import contextlib
-import json
-import os
-import platform
-import re
-import shutil
-import subprocess
 import sys
-import tempfile
 from pathlib import Path
-from typing import Any, ClassVar, Self
+from typing import ClassVar
 
-from load import LOOPBACK
-from processes import ROOT, TARGET, Node, descendants, request
-from services import Service, free_port, is_listening
+import restate_server
+from processes import ROOT, Node
+from services import free_port, is_listening
+from testbed import LOOPBACK, Testbed, metric
+from tools import TOOLS, npm_install, output
 
-RESTATE_VERSION = "1.8.1"
-RESTATE_SDK_VERSION = "1.17.2"
 DBOS_VERSION = "5.3.0"
 TEMPORAL_CLI_VERSION = "1.7.0"
 TEMPORAL_SDK_VERSION = "1.28.0"
 HOSTS = Path(__file__).with_name("hosts")
 SCRIPTS = ROOT / "tests/scripts"
-TOOLS = TARGET.resolve() / "tools"
 
 
-def output(*command: object) -> str:
-    return subprocess.check_output(list(map(str, command)), text=True).strip()
-
-
-def npm_install(folder: Path, *packages: str) -> None:
-    # npm writes this file last.
-    if not (folder / "package-lock.json").exists():
-        folder.mkdir(parents=True, exist_ok=True)
-        output("npm", "install", "--prefix", folder, "--ignore-scripts", "--no-audit", *packages)
-
-
-def cpu_seconds(pid: int) -> float:
-    """Returns the CPU time of a process and its descendants, including those that have exited."""
-    ticks = 0
-    for process in [pid, *descendants(pid)]:
-        with contextlib.suppress(OSError):
-            fields = Path(f"/proc/{process}/stat").read_text().rsplit(")", 1)[1].split()
-            ticks += sum(map(int, fields[11:15]))
-    return ticks / os.sysconf("SC_CLK_TCK")
-
-
-class System(contextlib.ExitStack):
+class System(Testbed):
     label: ClassVar[str]
     # The folder whose node_modules the host uses.
     packages: ClassVar[Path]
@@ -55,46 +25,13 @@ class System(contextlib.ExitStack):
     path: ClassVar[str] = "/{id}"
     port: int
 
-    def __init__(self) -> None:
-        super().__init__()
-        self.folder = Path(self.enter_context(tempfile.TemporaryDirectory()))
-        self.pids: dict[str, int] = {}
-
     @classmethod
     def install(cls) -> None:
         raise NotImplementedError
 
-    def start(self) -> None:
-        raise NotImplementedError
-
-    def __enter__(self) -> Self:
-        try:
-            shutil.copytree(HOSTS, self.folder / "hosts")
-            (self.folder / "node_modules").symlink_to(self.packages / "node_modules")
-            self.start()
-        except BaseException:
-            self.__exit__(*sys.exc_info())
-            raise
-        return self
-
-    def service(self, name: str, command: list[Any], **options: Any) -> None:
-        service = Service(self.folder / f"{name}.log", command, **options)
-
-        @self.push
-        def stop(failure: object, *_: object) -> None:
-            service.kill()
-            if failure:
-                print(f"--- {name}\n{service.log()[-2000:]}", file=sys.stderr)
-
-        self.pids[name] = service.start().process.pid
-
     def start_host(self, script: str, **env: str) -> int:
         """Returns the host's port."""
-        port = free_port()
-        command = ["node", "--expose-gc", self.folder / "hosts" / script]
-        env |= {"NODE_ENV": "production", "PORT": str(port)}
-        self.service("host", command, ready=lambda: is_listening(port), env=env)
-        return port
+        return self.start_script(HOSTS / script, self.packages, **env)
 
     def start_postgres(self) -> str:
         """Returns the database's URL."""
@@ -136,10 +73,7 @@ class Callboard(System):
         self.host_port = self.start_host("callboard.mjs", CALLBOARD_SERVER=self.node.address)
 
     def active_actors(self) -> float:
-        metrics = request(f"http://{self.node.started['adminAddress']}/metrics")[1].decode()
-        values = re.findall(r"^callboard_actors_active\b.* (\S+)$", metrics, re.MULTILINE)
-        assert values, "the node has no metric callboard_actors_active"
-        return sum(map(float, values))
+        return metric(self.node.started["adminAddress"], "callboard_actors_active")
 
 
 class CallboardOnPostgres(Callboard):
@@ -155,57 +89,21 @@ class CallboardOnPostgres(Callboard):
 
 
 class Restate(System):
-    label = f"Restate {RESTATE_VERSION}"
-    packages = TOOLS / f"restate-{RESTATE_VERSION}"
+    label = restate_server.LABEL
     path = "/Five/{id}/run"
-    # The platform's own package has the server without the installation analytics of its wrapper.
-    architecture = "arm64" if platform.machine() == "aarch64" else "x64"
-    server = f"@restatedev/restate-server-linux-{architecture}"
     settings = ""
 
     @classmethod
     def install(cls) -> None:
-        sdk = f"@restatedev/restate-sdk@{RESTATE_SDK_VERSION}"
-        npm_install(cls.packages, f"{cls.server}@{RESTATE_VERSION}", sdk)
+        restate_server.install()
 
     def start(self) -> None:
-        self.port = free_port()
-        admin = free_port()
-        host = self.start_host("restate.mjs", RESTATE_LOGGING="WARN")
-        listen = f'listen-mode = "tcp"\nbind-ip = "{LOOPBACK}"\nadvertised-host = "{LOOPBACK}"'
-        config = self.folder / "restate.toml"
-        config.write_text(f"""
-            disable-telemetry = true
-            log-filter = "warn"
-            {self.settings}
-            {listen}
-            bind-port = {free_port()}
-            [admin]
-            {listen}
-            bind-port = {admin}
-            [ingress]
-            {listen}
-            bind-port = {self.port}
-        """)
-        program = self.packages / "node_modules" / self.server / "bin/restate-server"
-        command = [program, "--config-file", config, "--base-dir", self.folder / "data"]
-        self.service(
-            "server", command, ready=lambda: is_listening(admin) and is_listening(self.port)
-        )
-        status, reply = request(
-            f"http://{LOOPBACK}:{admin}/deployments",
-            json.dumps({"uri": f"http://{LOOPBACK}:{host}"}).encode(),
-            {"Content-Type": "application/json"},
-        )
-        assert status < 300, reply
+        self.port = restate_server.start(self, HOSTS / "restate.mjs", self.settings).ingress
 
 
 class TunedRestate(Restate):
-    """On few cores, the default of 24 partitions costs more CPU time per run."""
-
-    partitions = len(os.sched_getaffinity(0))
-    label = f"{Restate.label}, {partitions} partitions"
-    settings = f"default-num-partitions = {partitions}"
+    label = f"{Restate.label}, {restate_server.TUNED_PARTITIONS} partitions"
+    settings = f"default-num-partitions = {restate_server.TUNED_PARTITIONS}"
 
 
 class Dbos(System):

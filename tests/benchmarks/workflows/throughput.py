@@ -10,7 +10,8 @@ from statistics import median
 
 from load import generate
 from report import row, spread
-from systems import SYSTEMS, Callboard, System, cpu_seconds
+from systems import SYSTEMS, Callboard, System
+from usage import CpuMeter
 
 
 @dataclass
@@ -41,11 +42,11 @@ def sample(system: System, spec: Row, args: argparse.Namespace) -> Sample:
     path = spec.path or system.path
     if args.warmup:
         generate(system.port, path, spec.in_flight, args.warmup)
-    before = {name: cpu_seconds(pid) for name, pid in system.pids.items()}
+    meter = CpuMeter(system.pids)
     generator_before = time.process_time()
     load = generate(system.port, path, spec.in_flight, args.seconds)
     generator = time.process_time() - generator_before
-    cpu = {name: cpu_seconds(pid) - before[name] for name, pid in system.pids.items()}
+    cpu = meter.seconds()
     cpu["load generator"] = generator
     runs = len(load.latencies)
     return Sample(
