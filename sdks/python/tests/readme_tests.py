@@ -5,6 +5,7 @@ from __future__ import annotations
 import importlib
 import os
 import re
+import signal
 import socket
 import subprocess
 import sys
@@ -41,6 +42,7 @@ def programs(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
         "trips.py",
         "watch.py",
         "web.py",
+        "workers.py",
     }
     for name, text in found:
         (tmp_path / name).write_text(text)
@@ -57,7 +59,7 @@ def the_tests_of_the_readme_pass(programs: Path, monkeypatch: pytest.MonkeyPatch
 
 def all_programs_of_the_readme_pass_mypy(programs: Path) -> None:
     names = ["greeter.py", "caller.py", "jobs.py", "orders.py", "reports.py", "trips.py"]
-    names += ["invoices.py", "lots.py", "watch.py", "web.py", "test_refund.py"]
+    names += ["invoices.py", "lots.py", "watch.py", "web.py", "workers.py", "test_refund.py"]
     command = [sys.executable, "-m", "mypy", "--strict", *names]
     done = subprocess.run(command, cwd=programs, capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stdout
@@ -134,14 +136,27 @@ async def a_read_only_action_commits_nothing(programs: Path) -> None:
     assert (await kit.call("count"), kit.revision) == (1, 1)
 
 
-def the_web_app_finishes_a_request_after_sigterm(programs: Path) -> None:
+def the_workers_of_the_readme_serve_calls(programs: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    with real_node() as address:
+        monkeypatch.setenv("CALLBOARD_SERVER", address)
+        with subprocess.Popen([sys.executable, "-m", "workers"], cwd=programs) as host:
+            try:
+                printed = subprocess.check_output([sys.executable, "caller.py"], cwd=programs)
+            finally:
+                host.terminate()
+        assert (printed, host.returncode) == (b"Hello Ada, you are number 1\n", 0)
+
+
+@pytest.mark.parametrize("workers", ["1", "2"])
+def the_web_app_finishes_a_request_after_sigterm(programs: Path, workers: str) -> None:
     command = [sys.executable, "-m", "uvicorn", "web:app", "--port", "0"]
     with (
         real_node() as address,
         subprocess.Popen(
             command,
             cwd=programs,
-            env={**os.environ, "CALLBOARD_SERVER": address},
+            env={**os.environ, "CALLBOARD_SERVER": address, "CALLBOARD_HOST_WORKERS": workers},
+            start_new_session=True,
             stderr=subprocess.PIPE,
             text=True,
         ) as web,
@@ -162,7 +177,7 @@ def the_web_app_finishes_a_request_after_sigterm(programs: Path) -> None:
                 )
                 response = connection.makefile("rb")
                 assert b"100 Continue" in response.readline()
-                web.terminate()
+                os.killpg(web.pid, signal.SIGTERM)
                 logged("Waiting for connections to close")
                 connection.sendall(b'"Ada"')
                 assert b"Hello Ada, you are number 1" in response.read()

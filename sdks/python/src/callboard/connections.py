@@ -8,7 +8,7 @@ import asyncio
 import functools
 import logging
 import random
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 
 from . import logs
 from .backoff import RECONNECT_SECONDS_MAX, Backoff
@@ -187,8 +187,14 @@ class Connections:
     """
 
     def __init__(
-        self, config: HostConfig, executor: Executor, addresses: Sequence[str], discovers: bool
+        self,
+        config: HostConfig,
+        executor: Executor,
+        addresses: Sequence[str],
+        discovers: bool,
+        on_health: Callable[[HostHealth], None] | None = None,
     ) -> None:
+        self._on_health = on_health
         self.config = config
         self.executor = executor
         #: Set while at least one node may send turns.
@@ -224,7 +230,7 @@ class Connections:
             return HostHealth(False, reason="the host is shutting down")
         nodes = tuple(connector.address for connector in connectors if connector.problem is None)
         if nodes:
-            return HostHealth(True, nodes)
+            return HostHealth(True, nodes, workers=1)
         problems = (
             f"no session with {connector.address}: {connector.problem}" for connector in connectors
         )
@@ -259,6 +265,7 @@ class Connections:
         self._ever_registered = True
         if not self._stopping:
             self.ready.set()
+        self._report_health()
 
     def lost(self, connector: Connector, answered: bool) -> None:
         """Records that a session has ended or that its node is shutting down."""
@@ -295,10 +302,15 @@ class Connections:
             self._next_tick = asyncio.get_running_loop().call_later(delay, self._tick)
         if not self.health().connected:
             self.ready.clear()
+        self._report_health()
         share = self._share(max(1, self._live()))
         for connector in self._connectors.values():
             if connector.live:
                 connector.set_credits(share)
+
+    def _report_health(self) -> None:
+        if self._on_health is not None:
+            self._on_health(self.health())
 
     def _tick(self) -> None:
         self._next_tick = None

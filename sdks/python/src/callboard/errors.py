@@ -242,6 +242,6 @@ class UnfitError(_PathError, TypeError):
 
 
 class HostError(Exception):
-    """The node rejected the host or its actor types, and reconnecting cannot help. The message
-    explains what to change.
+    """The node rejected the host or its actor types, or the host's workers cannot start.
+    Reconnecting cannot help. The message explains what to change.
     """

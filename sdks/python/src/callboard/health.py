@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 
 @dataclass(frozen=True, slots=True)
@@ -15,3 +15,5 @@ class HostHealth:
     nodes: tuple[str, ...] = ()
     #: The reason why the host is not connected, or None while it is connected.
     reason: str | None = None
+    #: The number of connected worker processes. A host without workers counts as one.
+    workers: int = field(default=0, compare=False)

@@ -5,13 +5,15 @@ shuts down gracefully.
 from __future__ import annotations
 
 import asyncio
+import dataclasses
 import importlib.util
+import itertools
 import threading
 import time
 from collections.abc import Callable, Coroutine, Iterable, Mapping
 from contextlib import nullcontext
 from types import TracebackType
-from typing import Any, Literal, TypeVar
+from typing import Any, Literal, NoReturn, TypeVar
 from uuid import uuid4
 
 import grpc
@@ -28,7 +30,11 @@ from .loopmonitor import LoopMonitor
 from .pem import FilePath
 from .session import HostConfig
 from .signals import on_shutdown_signal
+from .supervisor import Supervisor
 from .webservers import WebServers
+from .worker import Worker, current_worker
+from .workercount import worker_count
+from .workerlaunch import obstacle
 from .workflowdef import WorkflowDef
 
 LOG = logs.logger("callboard.host")
@@ -37,6 +43,8 @@ T = TypeVar("T")
 _CONCURRENCY_MAX = 65_536
 #: One week.
 _DRAIN_SECONDS_MAX = 604_800
+#: Numbers the hosts that this process starts. A worker runs the first one.
+_STARTS = itertools.count()
 
 
 class Host:
@@ -49,6 +57,9 @@ class Host:
     - `credits`: the maximum number of running or queued turns, divided evenly among the nodes.
       Each node gets at least one. Default: CALLBOARD_HOST_CONCURRENCY, or 256.
     - `threads`: the maximum number of plain (not async) actions that run at the same time.
+    - `workers`: the number of processes that run turns, or "auto" for one per usable core. Default:
+      CALLBOARD_HOST_WORKERS, or 1. With more than one, this process supervises the workers, which
+      share the credits. Each worker runs the program again, up to the start of this host.
     - `drain_timeout`: how many seconds running turns get to finish at shutdown. Default:
       CALLBOARD_HOST_DRAIN_SECONDS, or 25.
     - `labels`: labels that describe the host. "name" and "callboard.types" default to
@@ -66,6 +77,7 @@ class Host:
         system: str = "default",
         credits: int | None = None,
         threads: int | None = None,
+        workers: int | Literal["auto"] | None = None,
         drain_timeout: float | None = None,
         labels: Mapping[str, str] | None = None,
         version: str | None = None,
@@ -108,6 +120,7 @@ class Host:
             access=access,
         )
         self._threads = threads
+        self._workers = min(worker_count(workers), credits)
         self._servers = access.addresses
         self._discovers = mode == "cluster"
         if mode not in ("cluster", "sidecar"):
@@ -115,7 +128,7 @@ class Host:
         if not self._discovers and len(self._servers) > 1:
             raise ValueError(f"a sidecar host serves one node, not {', '.join(self._servers)}")
         self._executor: Executor | None = None
-        self._connections: Connections | None = None
+        self._connections: Connections | Supervisor | None = None
         self._monitor: LoopMonitor | None = None
         self._stopping: asyncio.Event = asyncio.Event()
 
@@ -125,11 +138,16 @@ class Host:
         return ",".join(self._servers)
 
     async def __aenter__(self) -> Host:
-        self._executor = Executor(self._actors, time.time, self._threads, self._workflows)
-        self._connections = Connections(
-            self._config, self._executor, self._servers, self._discovers
-        )
-        self._monitor = LoopMonitor()
+        if self._connections is not None and not self._stopping.is_set():
+            return self  # `serve` inside the block of `async with`
+        is_first = next(_STARTS) == 0
+        if is_first and (worker := current_worker()) is not None:
+            await self._run_as_worker(worker)
+        if self._workers == 1:
+            self._connect()
+        else:
+            _check_workers(is_first)
+            self._connections = Supervisor(self._config, self._workers)
         for name, bound in self._actors.items():
             # Warn about an action named setup, whose author may not expect it to run automatically.
             for setup in (one for one in INIT_ACTIONS if one.lower() == "setup"):
@@ -142,6 +160,27 @@ class Host:
                         setup,
                     )
         return self
+
+    def _connect(self, on_health: Callable[[HostHealth], None] | None = None) -> None:
+        self._executor = Executor(self._actors, time.time, self._threads, self._workflows)
+        self._connections = Connections(
+            self._config, self._executor, self._servers, self._discovers, on_health
+        )
+        self._monitor = LoopMonitor()
+
+    async def _run_as_worker(self, worker: Worker) -> NoReturn:
+        config = self._config
+        try:
+            credits = worker.begin(config.identity(), config.drain_timeout, self._stopping.set)
+            self._config = dataclasses.replace(config, credits=credits)
+            self._connect(worker.report)
+            try:
+                await self.closed()
+            finally:
+                await self.drain(permanent=worker.permanent)
+        except HostError as error:
+            worker.exit(error)
+        worker.exit()
 
     async def __aexit__(
         self,
@@ -158,7 +197,9 @@ class Host:
         return self._connections.health()
 
     async def serve(self, *, handle_signals: bool | None = None) -> None:
-        """Runs the host until SIGTERM or SIGINT, like the function `serve`."""
+        """Runs the host until SIGTERM or SIGINT, like the function `serve`. It can also be called
+        inside the block of `async with`.
+        """
         if handle_signals is None:
             handle_signals = threading.current_thread() is threading.main_thread()
         signalled: asyncio.Future[WebServers] = asyncio.get_running_loop().create_future()
@@ -182,8 +223,9 @@ class Host:
             LOG.warning("a web server has not shut down in %.0f s; draining the host", timeout)
 
     async def ready(self) -> None:
-        """Waits until the host has a session with a node. Raises `HostError` if the node rejected
-        the actor types, or if the host has been drained.
+        """Waits until the host, or each of its workers, has a session with a node. Raises
+        `HostError` if the node rejected the actor types, if a worker failed to start, or if the
+        host has been drained.
         """
         await self._or_failure(lambda connections: connections.ready)
 
@@ -197,16 +239,17 @@ class Host:
         `permanent` notifies the node that no replacement host is expected.
         """
         self._stopping.set()
-        if self._connections is None or self._executor is None:
+        if self._connections is None:
             return
         try:
             await self._connections.leave(permanent)
         finally:
-            self._executor.close()
+            if self._executor is not None:
+                self._executor.close()
             if self._monitor is not None:
                 self._monitor.stop()
 
-    async def _or_failure(self, pick: Callable[[Connections], asyncio.Event]) -> None:
+    async def _or_failure(self, pick: Callable[[Connections | Supervisor], asyncio.Event]) -> None:
         connections = self._connections
         if connections is None:
             raise RuntimeError(
@@ -220,6 +263,26 @@ class Host:
             if connections.failure.cancelled():
                 raise HostError("the host has been drained")
             connections.failure.result()
+
+
+def _check_workers(is_first: bool) -> None:
+    """Raises `HostError` unless a worker would run the program up to this host and no further."""
+    problem = obstacle()
+    if problem is None and not is_first:
+        problem = "only the first host that a program starts can have workers"
+    task = asyncio.current_task()
+    code = getattr(task and task.get_coro(), "cr_code", None)
+    in_background = code in (serve.__code__, Host.serve.__code__) and len(asyncio.all_tasks()) > 1
+    if problem is None and in_background:
+        problem = (
+            "serve() runs as one of several tasks, and each worker would run the other tasks too "
+            "(to avoid this, start them and host.serve() inside `async with host`)"
+        )
+    if problem is not None:
+        raise HostError(
+            f"cannot start workers: {problem}. To run the host in this process, pass workers=1, "
+            "which overrides CALLBOARD_HOST_WORKERS"
+        )
 
 
 def _labels(labels: Mapping[str, str], version: str | None) -> dict[str, str]:
@@ -238,6 +301,7 @@ async def serve(
     system: str = "default",
     credits: int | None = None,
     threads: int | None = None,
+    workers: int | Literal["auto"] | None = None,
     drain_timeout: float | None = None,
     labels: Mapping[str, str] | None = None,
     version: str | None = None,
@@ -264,6 +328,7 @@ async def serve(
         system=system,
         credits=credits,
         threads=threads,
+        workers=workers,
         drain_timeout=drain_timeout,
         labels=labels,
         version=version,

@@ -57,6 +57,11 @@ class HostConfig:
     labels: Mapping[str, str] = field(default_factory=dict)
     strict_limit: StrictLimit = field(default_factory=StrictLimit)
 
+    def identity(self) -> str:
+        """Describes the settings in which a worker's host must equal its supervisor's."""
+        types = ", ".join(sorted(one.name for one in self.definitions))
+        return f"{types} in system {self.system} at {','.join(sorted(self.access.addresses))}"
+
     def hello(self, credits: int) -> Hello:
         """Returns the first frame of a session with this many credits."""
         return Hello(

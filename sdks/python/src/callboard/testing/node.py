@@ -120,7 +120,9 @@ class TestNode:
         await self._host.aclose()
         if actors:
             labels = {"callboard.types": ""}
-            host = Host(*actors, server=self.server, labels=labels, drain_timeout=_STOP_SECONDS)
+            host = Host(
+                *actors, server=self.server, labels=labels, drain_timeout=_STOP_SECONDS, workers=1
+            )
             await self._host.enter_async_context(host)
             await asyncio.wait_for(host.ready(), _START_SECONDS)
 
