@@ -206,10 +206,16 @@ class SendBuffer(Generic[B]):
         if self._wake is not None and not self._wake.done():
             self._wake.set_result(None)
 
-    async def pump(self, write: Callable[[B], Awaitable[Any]]) -> None:
-        """Writes batches until `close`."""
+    async def pump(
+        self,
+        write: Callable[[B], Awaitable[Any]],
+        hold: Callable[[], Awaitable[None]] | None = None,
+    ) -> None:
+        """Writes batches until `close`. `hold` can delay a batch that is not full yet."""
         loop = asyncio.get_running_loop()
         while True:
+            if hold is not None and self._batch is not None and not self._full:
+                await hold()
             if self._full:
                 await write(self._full.popleft())
             elif self._batch is not None:

@@ -12,6 +12,7 @@ import grpc.aio
 
 from . import features, logs
 from .channel import ForkedError, SendBuffer
+from .coalescing import Coalescer
 from .connectionconfig import ConnectionConfig
 from .definition import ActorDef, descriptor_set
 from .errors import CallError, HostError, Retry
@@ -112,6 +113,7 @@ class Session:
         self._executor = executor
         self._turns = executor.attach(self)
         self._send_buffer: SendBuffer[ConnectRequest] = SendBuffer(ConnectRequest)
+        self._coalescer = Coalescer()
         self._broken = False
         self._is_strict = False
         self._drained = asyncio.Event()
@@ -137,6 +139,7 @@ class Session:
         """Adds a frame to the outgoing batch. Returns None if the session is broken."""
         if self._broken:
             return None
+        self._coalescer.frames += 1
         return self._send_buffer.batch(size).frames.add()
 
     def set_credits(self, credits: int) -> None:
@@ -165,7 +168,7 @@ class Session:
                     raise SessionEnded("the node closed the session")
                 if response is None:  # gRPC returns None for bytes that it cannot decode
                     raise SessionEnded("the node sent a message that cannot be decoded")
-                for frame in response.frames:
+                for frame in response.frames[:]:  # a slice is faster than protobuf's iteration
                     self._handle_frame(frame)
         except grpc.aio.AioRpcError as error:
             raise _ended(error) from error
@@ -201,7 +204,7 @@ class Session:
             raise HostError(str(error)) from error
 
     async def _send(self, call: grpc.aio.StreamStreamCall[ConnectRequest, ConnectResponse]) -> None:
-        await self._send_buffer.pump(call.write)
+        await self._send_buffer.pump(call.write, self._coalescer.hold)
         await call.done_writing()
 
     async def drain(self, permanent: bool) -> None:
