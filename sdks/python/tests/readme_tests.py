@@ -14,10 +14,11 @@ from pathlib import Path
 
 import pytest
 
-from callboard import ActorError, Code
+from callboard import ActorError, Code, Host
 from callboard.protocol.callboard.gateway.v1.gateway_pb2 import InvokeRequest, InvokeResponse
 from callboard.testing import TestKit
 from fake_node import FakeNode
+from loop import LOOP
 from real_node import TIMEOUT, binary, real_node
 
 README = Path(__file__).parents[1] / "README.md"
@@ -136,9 +137,16 @@ async def a_read_only_action_commits_nothing(programs: Path) -> None:
     assert (await kit.call("count"), kit.revision) == (1, 1)
 
 
+async def _register_greeter(address: str) -> None:
+    async with Host(importlib.import_module("greeter").Greeter, server=address) as host:
+        await host.ready()
+
+
 def the_workers_of_the_readme_serve_calls(programs: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     with real_node() as address:
         monkeypatch.setenv("CALLBOARD_SERVER", address)
+        # Once the node knows the type, a call waits for the workers to start.
+        LOOP.run_until_complete(_register_greeter(address))
         with subprocess.Popen([sys.executable, "-m", "workers"], cwd=programs) as host:
             try:
                 printed = subprocess.check_output([sys.executable, "caller.py"], cwd=programs)
