@@ -15,8 +15,11 @@ pub(crate) const SYSTEM: &str = "callboard-system";
 pub(crate) const ACTOR_KEY: &str = "callboard-actor-key";
 pub(crate) const IDEMPOTENCY_KEY: &str = "idempotency-key";
 pub(crate) const TIMEOUT: &str = "callboard-timeout";
-const REQUEST_ID: &str = "callboard-request-id";
 pub(crate) const REVISION: &str = "callboard-revision";
+/// Names that every call uses. A name in a string would be validated again each time.
+pub(crate) static PREFER: HeaderName = HeaderName::from_static("prefer");
+static REQUEST_ID_NAME: HeaderName = HeaderName::from_static("callboard-request-id");
+static REVISION_NAME: HeaderName = HeaderName::from_static(REVISION);
 
 /// The characters that are percent-encoded in a name.
 pub(crate) const ENCODED: &AsciiSet =
@@ -157,17 +160,19 @@ impl ReplyMetadata {
             // Mark the id as sensitive to keep it out of the HTTP/2 header table. Each id is unique, so it would only
             // evict useful entries.
             id.set_sensitive(true);
-            attached.headers.insert(REQUEST_ID, id);
+            attached.headers.insert(&REQUEST_ID_NAME, id);
         }
         if reply.revision > 0 {
-            attached.headers.insert(REVISION, reply.revision.into());
+            attached.headers.insert(&REVISION_NAME, reply.revision.into());
         }
         attached
     }
 
     /// Merges the trailers into the headers, because plain HTTP clients do not expose trailers.
     pub(crate) fn into_headers(mut self) -> HeaderMap {
-        self.headers.extend(self.trailers);
+        if !self.trailers.is_empty() {
+            self.headers.extend(self.trailers);
+        }
         self.headers
     }
 }

@@ -42,18 +42,16 @@ impl AsRef<Method> for RuleMatch<'_> {
 
 pub(crate) async fn serve(api: &Arc<Api>, request: Request<Body>) -> Response<Body> {
     let method = request.method().clone();
+    let is_event_source = method == HttpMethod::GET
+        && request::wants_events(request.headers())
+        && is_subscription(api, request.uri().path());
     let (head, body) = request.into_parts();
-    let is_event_source = head.method == HttpMethod::GET
-        && request::wants_events(&head.headers)
-        && is_subscription(api, head.uri.path());
-    let answer = async {
-        match RestRequest::new(api, head) {
-            Ok(req) => route(&req, body).await,
-            Err(error) if is_event_source => channels::refuse(api, error),
-            Err(error) => Err(error.into()),
-        }
+    let answer = match RestRequest::new(api, head) {
+        Ok(ref req) => route(req, body).await,
+        Err(error) if is_event_source => channels::refuse(api, error),
+        Err(error) => Err(error.into()),
     };
-    let mut response = answer.await.unwrap_or_else(|failure| failure.response(None));
+    let mut response = answer.unwrap_or_else(|failure| failure.response(None));
     if method == HttpMethod::OPTIONS && response.status() == StatusCode::METHOD_NOT_ALLOWED {
         *response.status_mut() = StatusCode::NO_CONTENT;
         response.headers_mut().remove(CONTENT_LENGTH);
@@ -81,6 +79,8 @@ fn is_subscription(api: &Api, path: &str) -> bool {
 /// A user's HTTP rule (`google.api.http`) may have a path that starts with `/v1`, like the built-in paths. If both
 /// match, the built-in path wins in two cases: it names a registered actor type, or the request subscribes to channels
 /// with server-sent events.
+///
+/// A future is as large as its largest branch, and is copied several times per request. The rarer branches are boxed.
 async fn route(req: &RestRequest, body: Body) -> HttpResult {
     let sent: Vec<&str> = match req.head.uri().path() {
         "/" => Vec::new(),
@@ -94,12 +94,12 @@ async fn route(req: &RestRequest, body: Body) -> HttpResult {
     let router = req.api.gateway.router();
     let type_of = |system, name| router.catalog().type_of(system, name).cloned();
     match path[..] {
-        ["openapi.json"] => return serve_openapi(req).await,
+        ["openapi.json"] => return Box::pin(serve_openapi(req)).await,
         ["v1", "channels"] if req.wants_events() && req.parameters(CHANNEL).count() > 0 => {
             return channels::serve_many(req);
         }
         ["v1", "channels", channel] if req.wants_events() => {
-            return channels::serve(req, channel, body).await;
+            return Box::pin(channels::serve(req, channel, body)).await;
         }
         ["v1", system, name, ref rest @ ..] if api.may_describe(&req.auth, system) => {
             if let Some(actor_type) = type_of(system, name) {
@@ -108,6 +108,15 @@ async fn route(req: &RestRequest, body: Body) -> HttpResult {
         }
         _ => {}
     }
+    Box::pin(route_by_rule(req, &sent, &path, body)).await
+}
+
+/// Dispatches a request to a user's HTTP rule, or else to the remaining built-in paths. `path` is `sent` without its
+/// percent-encoding and without a final slash.
+async fn route_by_rule(req: &RestRequest, sent: &[&str], path: &[&str], body: Body) -> HttpResult {
+    let encoded = &sent[..path.len()];
+    let api = &req.api;
+    let type_of = |system, name| api.gateway.router().catalog().type_of(system, name).cloned();
     let system = crate::headers::system(req.head.headers())?;
     let lookup = |system: &System| {
         // Also match `/Service/Method`. If a service has no package, the router does not recognize its paths as RPC
@@ -116,7 +125,7 @@ async fn route(req: &RestRequest, body: Body) -> HttpResult {
             [service, method] if req.matches_method("POST") => system.method(service, method),
             _ => None,
         };
-        find_rule(req, system, &sent)
+        find_rule(req, system, sent)
             .or_else(|| Some(RuleMatch(Arc::new(Rule::plain(find_method()?, true)), encoded)))
     };
     if api.may_describe(&req.auth, &system)
@@ -127,21 +136,21 @@ async fn route(req: &RestRequest, body: Body) -> HttpResult {
     }
     match path[..] {
         ["v1", "channels"] => channels::serve_many(req),
-        ["v1", "channels", channel] => channels::serve(req, channel, body).await,
+        ["v1", "channels", channel] => Box::pin(channels::serve(req, channel, body)).await,
         ["v1", last]
             if let Some(system) = last.strip_suffix(queries::AD_HOC)
                 && api.may_describe(&req.auth, system) =>
         {
-            queries::ad_hoc(req, system, body).await
+            Box::pin(queries::ad_hoc(req, system, body)).await
         }
         ["v1", system, last]
             if let Some((name, query)) = last.split_once(':')
                 && api.may_describe(&req.auth, system)
                 && let Some(actor_type) = type_of(system, name) =>
         {
-            queries::declared(req, &actor_type, query, body).await
+            Box::pin(queries::declared(req, &actor_type, query, body)).await
         }
-        _ => Err(no_route_error(req, &system, encoded, &path).await),
+        _ => Err(Box::pin(no_route_error(req, &system, encoded, path)).await),
     }
 }
 

@@ -28,7 +28,7 @@ use callboard_transport::auth::AuthContext;
 use callboard_types::{
     CallError, ErrorKind, Millis, Permission, Target, Tick, external_request_id, limits,
 };
-use futures::stream::BoxStream;
+use futures::{FutureExt as _, future::Either, stream::BoxStream};
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 
@@ -241,30 +241,51 @@ impl Gateway {
     ///
     /// # Errors
     /// Returns the reason why the call was rejected or failed.
-    pub async fn call(
-        &self,
-        auth: &AuthContext,
+    pub fn call<'a>(
+        &'a self,
+        auth: &'a AuthContext,
         request: InvokeRequest,
-    ) -> Result<InvokeResponse, CallError> {
-        let (to, outcome) = oneshot::channel();
-        let now = self.now();
+    ) -> impl Future<Output = Result<InvokeResponse, CallError>> + 'a {
+        // Every caller's future contains this one and is copied several times, so the request stays out of it, and the
+        // rare cases are boxed.
         let catalog = self.router.catalog();
         if reads::is_read(&catalog, &request) {
-            drop(catalog);
-            return reads::call(self, auth, request).await;
+            return Either::Right(reads::call(self, auth, request).boxed());
         }
-        let checked = self.check(auth, &catalog, request, now)?;
-        drop(catalog);
-        if let Some(due) = checked.due {
-            let request_id = checked.routed.call.request_id.clone();
-            let (schedule, reply) = self.schedule_delayed(checked, due).await?;
-            return Ok(InvokeResponse { schedule, ..respond(reply, request_id, None)? });
+        match self.check(auth, &catalog, request, self.now()) {
+            Err(error) => Either::Right(std::future::ready(Err(error)).boxed()),
+            Ok(checked @ CheckedCall { due: Some(due), .. }) => {
+                Either::Right(self.call_later(checked, due).boxed())
+            }
+            Ok(CheckedCall { queue, worker, routed, json_for, concealed, .. }) => {
+                Either::Left(self.call_now(vec![routed], (queue, worker), json_for, concealed))
+            }
         }
-        let CheckedCall { queue, worker, mut routed, json_for, concealed, .. } = checked;
-        routed.call.reply_to = ReplyTo::Unary(to);
-        let request_id = routed.call.request_id.clone();
+    }
+
+    async fn call_later(
+        &self,
+        checked: CheckedCall,
+        due: delayed::Due,
+    ) -> Result<InvokeResponse, CallError> {
+        let request_id = checked.routed.call.request_id.clone();
+        let (schedule, reply) = self.schedule_delayed(checked, due).await?;
+        Ok(InvokeResponse { schedule, ..respond(reply, request_id, None)? })
+    }
+
+    /// Sends a batch of one call, and waits for its reply.
+    async fn call_now(
+        &self,
+        mut batch: Vec<RoutedCall>,
+        (queue, worker): (usize, usize),
+        json_for: Option<JsonConversion>,
+        concealed: Option<ErrorRedaction>,
+    ) -> Result<InvokeResponse, CallError> {
+        let (to, outcome) = oneshot::channel();
+        batch[0].call.reply_to = ReplyTo::Unary(to);
+        let request_id = batch[0].call.request_id.clone();
         let guard = CallGuard { router: &self.router, worker, waiting: true };
-        self.router.send(queue, vec![routed]).await;
+        self.router.send(queue, batch).await;
         let outcome = outcome.await;
         guard.answered();
         let mut outcome = outcome.map_err(|_| stopped())?;

@@ -11,7 +11,10 @@ use callboard_proto::{
     types::v1::ActorId,
 };
 use callboard_types::{CallError, ErrorKind, Kind, Permission, TypeView};
-use http::{HeaderMap, HeaderValue, StatusCode, header::VARY};
+use http::{
+    HeaderMap, HeaderValue, StatusCode,
+    header::{ACCEPT, VARY},
+};
 use prost::Message as _;
 use serde_json::json;
 use tonic::body::Body;
@@ -46,21 +49,21 @@ pub(super) async fn serve(
         [key, action] => (key, Some(action)),
         _ => return Err(no_such_path().into()),
     };
-    let actor = ActorId {
+    let actor = || ActorId {
         system: view.system.to_string(),
         r#type: view.name.to_string(),
         key: key.to_owned(),
     };
-    let Some(action) = action else { return state(req, actor).await };
+    let Some(action) = action else { return Box::pin(state(req, actor())).await };
     if action == queries::LOG && !view.definition.actions.contains_key(action) {
-        return queries::log(req, actor).await;
+        return Box::pin(queries::log(req, actor())).await;
     }
     let lookup = |system: &System| system.types.get(&view.name)?.methods.get(action).cloned();
     let proto_method = match view.definition.service.as_str() {
         "" => None,
         // These paths name a run's actions, which have the same replies with and without a service.
         _ if view.definition.is_workflow() => None,
-        _ => req.api.services.find(&view.system, lookup).await,
+        _ => Box::pin(req.api.services.find(&view.system, lookup)).await,
     };
     let is_read_only = match (&proto_method, view.definition.actions.get(action)) {
         (Some(method), _) => method.read_only,
@@ -73,7 +76,7 @@ pub(super) async fn serve(
     }
     if let Some(method) = proto_method {
         let rule = Arc::new(Rule::plain(method, req.matches_method("POST")));
-        return call_typed(req, rule, Vec::new(), Some(key), body).await;
+        return Box::pin(call_typed(req, rule, Vec::new(), Some(key), body)).await;
     }
     if !req.query.is_empty() {
         return Err(invalid(
@@ -87,7 +90,7 @@ pub(super) async fn serve(
         req.api.gateway.router().budget().hold(MemoryCategory::Calls, req.bytes(body).await?);
     let call = || {
         Ok::<_, HttpError>(InvokeRequest {
-            actor: Some(actor.clone()),
+            actor: Some(actor()),
             action: action.to_owned(),
             argument: Some(Argument::JsonText(req.json(&body)?.to_owned())),
             ..headers::call(req.head.headers())?
@@ -103,7 +106,7 @@ pub(super) async fn serve(
                 );
                 return Err(error.into());
             };
-            Ok(stream::respond(req, call()?, None, framing, Source::Action).await?)
+            Ok(Box::pin(stream::respond(req, call()?, None, framing, Source::Action)).await?)
         }
         answer => answer,
     }
@@ -146,7 +149,7 @@ pub(super) async fn call_result(
     let api = &req.api;
     if source == Source::Action
         && req
-            .header("prefer")
+            .header(&headers::PREFER)
             .split(',')
             .any(|preference| transcode::has_content_type(preference, "respond-async"))
     {
@@ -159,7 +162,7 @@ pub(super) async fn call_result(
         return Ok(response);
     }
     let mut response = match negotiate(req, rule.as_deref())? {
-        Some(framing) => stream::respond(req, call, rule, framing, source).await?,
+        Some(framing) => Box::pin(stream::respond(req, call, rule, framing, source)).await?,
         None => {
             let reply = api.gateway.call(&req.auth, call).await?;
             let headers = ReplyMetadata::from_reply(&reply).into_headers();
@@ -175,8 +178,12 @@ pub(super) async fn call_result(
 
 /// Chooses the response framing from the `Accept` header. `None` means a single reply without framing.
 fn negotiate(req: &RestRequest, rule: Option<&Rule>) -> Result<Option<Framing>, HttpError> {
-    let accept = Accept::of(req.head.headers());
     let streams = rule.is_some_and(|rule| rule.method.descriptor.is_server_streaming());
+    let mut ranges = req.head.headers().get_all(ACCEPT).iter();
+    if !streams && ranges.all(|range| range == "*/*" || range == transcode::JSON) {
+        return Ok(None);
+    }
+    let accept = Accept::of(req.head.headers());
     let [lines, jsonl, events] = Framing::OFFERS.map(|(name, framing)| (name, Some(framing)));
     let offers = [(transcode::JSON, None), lines, jsonl, events];
     if rule.is_some_and(Rule::returns_bytes) {

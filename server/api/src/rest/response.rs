@@ -111,10 +111,13 @@ pub(super) fn streamed(
 }
 
 fn with_headers(content_type: &str, mut headers: HeaderMap, body: Body) -> Response<Body> {
-    let content_type = HeaderValue::try_from(content_type).ok().filter(|it| !it.is_empty());
-    headers.insert(CONTENT_TYPE, content_type.unwrap_or(HeaderValue::from_static(BYTES)));
-    headers.insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
-    headers.entry(CACHE_CONTROL).or_insert(HeaderValue::from_static("no-store"));
+    let content_type = match content_type {
+        transcode::JSON => Some(const { HeaderValue::from_static(transcode::JSON) }),
+        other => HeaderValue::try_from(other).ok().filter(|it| !it.is_empty()),
+    };
+    headers.insert(CONTENT_TYPE, content_type.unwrap_or(const { HeaderValue::from_static(BYTES) }));
+    headers.insert(X_CONTENT_TYPE_OPTIONS, const { HeaderValue::from_static("nosniff") });
+    headers.entry(CACHE_CONTROL).or_insert(const { HeaderValue::from_static("no-store") });
     let mut response = Response::new(body);
     *response.headers_mut() = headers;
     response
