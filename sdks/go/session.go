@@ -149,7 +149,7 @@ func (s *session) sendHello() {
 	}
 	s.send(&hostv1.HostFrame{Frame: &hostv1.HostFrame_Hello{Hello: &hostv1.Hello{
 		ProtocolMajor: protocolMajor, SdkName: "callboard-go", SdkVersion: Version, Runtime: runtime.Version(),
-		InstanceId: s.host.instanceID, Labels: labels, Credits: s.host.initialCredits(s),
+		InstanceId: s.host.instanceID, Labels: labels, Credits: s.host.initialCredits(s), ConditionalTurns: true,
 	}}})
 }
 

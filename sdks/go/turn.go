@@ -24,6 +24,20 @@ type run struct {
 	frame  *hostv1.TurnRun
 	runner runner // nil if the host does not have the type
 	tags   map[string]string
+
+	started   time.Time // when the first turn started
+	succeeded bool      // the previous turn has replied, and has not deleted the actor
+}
+
+// begin reports whether the next turn may start. Only a conditional turn can be skipped.
+func (r *run) begin(next *hostv1.Turn) bool {
+	if r.started.IsZero() {
+		r.started = time.Now()
+	}
+	within := time.Duration(next.StartWithinMs) * time.Millisecond
+	mayStart := within == 0 || r.succeeded && time.Since(r.started) <= within
+	r.succeeded = false
+	return mayStart
 }
 
 // turn is one execution of an action, from its arrival to its result.
@@ -75,7 +89,11 @@ func (t *turn) execute() {
 		t.finish(result, err)
 		t.cancel(nil)
 	}()
-	t.start()
+	if t.run.begin(t.frame) {
+		t.start()
+	} else {
+		t.cancel(nil)
+	}
 	switch {
 	case t.Err() != nil:
 		err = t.Err()
@@ -136,6 +154,7 @@ func (t *turn) finish(result *hostv1.TurnResult, err error) {
 		if err = t.answer(result); err == nil {
 			t.run.runner.commit()
 			t.run.tags = t.tags
+			t.run.succeeded = !result.GetWorkflow().GetDelete()
 			return
 		}
 	}

@@ -6,7 +6,7 @@
 
 use std::{future::Future, thread::JoinHandle};
 
-use tokio::{runtime::Builder, task::LocalSet};
+use tokio::runtime::Builder;
 
 /// Starts a named thread that runs `work` to completion on a current-thread runtime. Tasks that it spawns stay on the
 /// thread.
@@ -21,7 +21,5 @@ where
     F: Future<Output = ()>,
 {
     let runtime = Builder::new_current_thread().enable_all().build()?;
-    std::thread::Builder::new().name(name).spawn(move || {
-        LocalSet::new().block_on(&runtime, work());
-    })
+    std::thread::Builder::new().name(name).spawn(move || runtime.block_on(work()))
 }

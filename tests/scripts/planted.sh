@@ -30,6 +30,7 @@ declare -A UNIT_TESTS=(
   [delivery-not-kept]="data_plane activation::machine"
   [link-not-stored]="data_plane activation::machine"
   [walk-done-early]="data_plane channels::machine_scan"
+  [follower-overtakes]="data_plane activation::machine"
   [firing-ended-early]="data_plane scheduler::machine"
 )
 # The bugs that a lone node always shows when it is killed. reply-before-commit shows only if a kill interrupts a commit.

@@ -31,6 +31,7 @@ mod client_routing;
 mod client_streams;
 mod client_tools;
 mod cluster;
+mod conditional;
 mod control;
 mod environment;
 mod handshake;
@@ -121,6 +122,7 @@ pub fn all() -> Vec<Scenario> {
         blame::SCENARIOS,
         alive::SCENARIOS,
         streams::SCENARIOS,
+        conditional::SCENARIOS,
         lifecycle::SCENARIOS,
         environment::SCENARIOS,
         strict_limit::SCENARIOS,

@@ -21,7 +21,9 @@ use callboard_types::{
 use tokio::sync::{mpsc, oneshot};
 
 pub use delivery::{DeliveryOutcome, DeliveryWaiter};
-pub use ids::{AWAITED_ID_SUFFIX, generate_id, id_timestamp, is_turn_call_id, turn_call_id};
+pub use ids::{
+    AWAITED_ID_SUFFIX, generate_id, id_hash, id_timestamp, is_turn_call_id, turn_call_id,
+};
 pub use redaction::ErrorRedaction;
 pub use reply::{Link, Outcome, Reply, ReplyExtras};
 pub use sink::{MessageSink, Messages, StreamedMessage, interrupted};
@@ -147,8 +149,10 @@ pub struct Call {
     /// The permit from the system's quota. `None` if there is no quota or the call does not come from a client.
     pub permit: Option<quotas::Permit>,
     /// Identifies this call's predecessor by the hash of its request id, or 0 if there is none. The actor rejects this
-    /// call unless it has already accepted the predecessor.
+    /// call unless it has already accepted the predecessor. A delivery also waits until it has been delivered.
     pub after: u64,
+    /// The sequence number of the call's outbox row if its sender delivers and confirms such rows in order, or else 0.
+    pub sequence: u64,
     /// The destination of the reply.
     pub reply_to: ReplyTo,
 }
@@ -176,6 +180,7 @@ impl Call {
             pool_permit: None,
             permit: None,
             after: 0,
+            sequence: 0,
             reply_to: ReplyTo::Discard,
         }
     }
@@ -194,6 +199,12 @@ impl Call {
             self.asynchronous || self.delivery || matches!(self.reply_to, ReplyTo::Scan(_));
         let is_background = is_one_way && self.hops.is_none() && !self.is_awaited();
         if is_background { Priority::Background } else { Priority::Interactive }
+    }
+
+    /// Returns true if the call is a tell that was sent before its predecessor had been delivered.
+    #[must_use]
+    pub fn is_follower(&self) -> bool {
+        self.delivery && self.after != 0
     }
 
     /// Returns true if a workflow waits for the outcome. Only the node chooses the id of a call from an actor's outbox.

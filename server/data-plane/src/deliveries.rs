@@ -15,10 +15,12 @@ pub mod result;
 pub use broadcast::{BroadcastJob, BroadcastQueue};
 pub use item::{BroadcastItem, CallItem, Item, Output};
 
-use callboard_types::Tick;
+use callboard_types::{Tick, limits};
 
 use crate::call::{Call, ReplyTo};
 
+/// The age in milliseconds up to which a side effect is sent with its sequence number.
+pub const SEQUENCED_AGE_MAX_MS: i64 = limits::DELIVERY_AGE_MAX_MS * 2 / 3;
 /// The internal action that waits for the outcome of the call with the same request id.
 pub const OUTCOME_ACTION: &str = "$outcome";
 

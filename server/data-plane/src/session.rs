@@ -46,6 +46,8 @@ pub struct HostInfo {
     pub connected_at: Millis,
     /// True if the host was asked to decline the runs that exceed its concurrency limit.
     pub strict_limit: bool,
+    /// True if the host can skip a turn whose predecessor has failed.
+    pub conditional_turns: bool,
 }
 
 /// A worker's handle to a host session.
@@ -117,6 +119,16 @@ impl SessionLink {
             return 0;
         }
         reserved
+    }
+
+    /// Reserves up to `wanted` credits for conditional turns. They wait behind their own actor, so they leave half of the
+    /// credits to turns that can start at once.
+    pub fn reserve_conditional(&self, wanted: u32) -> u32 {
+        let spare = wanted.min((self.credits() / 2).saturating_sub(self.in_flight()));
+        if spare == 0 || !self.info.conditional_turns || self.info.strict_limit {
+            return 0;
+        }
+        self.reserve(spare, Priority::Background)
     }
 
     /// Returns the number of free credits that turns of this priority may use.

@@ -52,7 +52,9 @@ mod unhosted;
 
 use std::{
     collections::{BTreeMap, HashSet},
+    pin::pin,
     sync::Arc,
+    time::Duration,
 };
 
 use async_recursion::async_recursion as boxed;
@@ -187,8 +189,15 @@ impl Worker {
     pub async fn run(mut self) {
         let mut messages = Vec::with_capacity(ROUND_MESSAGES_MAX);
         let mut results = Vec::new();
+        let mut sleep = pin!(tokio::time::sleep(Duration::ZERO));
+        let mut wake_at = Tick::default();
         loop {
-            let sleep = tokio::time::sleep(self.next_wake().duration_after(Tick::now()));
+            // Setting a timer can cost a system call, so an earlier one stays, at the price of an empty round.
+            let next_wake = self.next_wake();
+            if next_wake < wake_at || sleep.is_elapsed() {
+                wake_at = next_wake;
+                sleep.set(tokio::time::sleep(wake_at.duration_after(Tick::now())));
+            }
             tokio::select! {
                 biased;
                 taken = self.inbox.recv_many(&mut messages, ROUND_MESSAGES_MAX) => {
@@ -197,7 +206,7 @@ impl Worker {
                     }
                 }
                 _ = self.delivery_results.recv_many(&mut results, ROUND_MESSAGES_MAX) => {}
-                () = sleep => {}
+                () = &mut sleep => {}
             }
             self.begin_round(Tick::now());
             if !messages.is_empty() || !results.is_empty() {
@@ -367,10 +376,7 @@ impl Worker {
         for WriteResult { slot, what, result } in results {
             match what {
                 WriteKind::Delivered(ticket) => {
-                    let Executor { cx, deliveries, .. } = executor;
-                    if let Some(confirmation) = deliveries.on_row_deleted(cx, ticket, result) {
-                        confirm(executor, &confirmation);
-                    }
+                    executor.deliveries.on_row_deleted(&mut executor.cx, ticket, result);
                 }
                 WriteKind::Broadcast(ticket) => {
                     fenced.extend(self.broadcasts.on_written(executor, ticket, result));
@@ -434,6 +440,9 @@ impl Worker {
     /// Ends a round: runs the due timers, commits and dispatches the turns of every activation that changed, and sends
     /// the buffered output.
     fn end_round(&mut self) {
+        for confirmation in std::mem::take(&mut self.executor.deliveries.local_confirmations) {
+            confirm(&mut self.executor, &confirmation);
+        }
         self.executor.run_timers();
         if self.ticks.start(self.executor.cx.round.now) {
             self.on_tick();

@@ -37,7 +37,7 @@ use callboard_transport::{accept, server::configure};
 use callboard_types::limits;
 use futures::future::BoxFuture;
 use tokio::sync::watch;
-use tokio_util::sync::CancellationToken;
+use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 use tonic::{body::Body, service::Routes, transport::Server};
 use tonic_health::{ServingStatus, server::HealthReporter};
 use tower::Service as _;
@@ -132,7 +132,7 @@ pub(super) fn spawn(
 fn spawn_essential(tasks: Vec<BoxFuture<'static, ()>>, alarm: &watch::Sender<Option<String>>) {
     for task in tasks {
         let alarm = ExitGuard(alarm.clone());
-        tokio::task::spawn_local(async move {
+        tokio::spawn(async move {
             task.await;
             drop(alarm);
         });
@@ -153,10 +153,12 @@ async fn serve(
     });
     let server = configure(Server::builder()).accept_http1(true);
     let serving = server.serve_with_incoming_shutdown(router, incoming, closing.cancelled_owned());
-    let serving = tokio::task::spawn_local(futures::future::join(serving, sockets));
+    let serving = tokio::spawn(futures::future::join(serving, sockets));
     spawn_essential(extra_tasks, &alarm.0);
+    // Waking a task only queues it. Waking the runtime's main future costs two system calls.
+    let worker = AbortOnDropHandle::new(tokio::spawn(worker.run()));
     tokio::select! {
-        () = worker.run() => {}
+        _ = worker => {}
         () = stop.cancelled() => {
             // Allow time for the last replies, then close the streams that callers still have open.
             let _ = tokio::time::timeout(LAST_REPLIES, serving).await;

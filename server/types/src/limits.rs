@@ -224,8 +224,11 @@ pub const HISTORY_REVISIONS_MAX: u32 = 100_000;
 pub const TURN_OUTPUTS_MAX: usize = 1_024;
 /// Maximum number of actors that a call may pass through by pipes and forwards.
 pub const HOPS_MAX: usize = 32;
-/// Maximum number of side effects that one worker delivers concurrently. Further side effects wait in the outbox.
+/// Maximum number of pairs of sender and target for which one worker delivers side effects concurrently. Further side
+/// effects wait in the outbox.
 pub const DELIVERIES_IN_FLIGHT_MAX: usize = 4_096;
+/// Maximum number of tells that one actor sends ahead to another, while an earlier tell is still being delivered.
+pub const DELIVERY_WINDOW_MAX: usize = 256;
 /// How long the delivery of a side effect is retried before it becomes a dead letter, in milliseconds. This is shorter
 /// than [`DELIVERED_WINDOW_MS`].
 pub const DELIVERY_AGE_MAX_MS: i64 = 3 * 24 * 3_600 * 1_000;

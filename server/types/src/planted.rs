@@ -27,6 +27,8 @@ pub enum Bug {
     ScanDoneEarly,
     /// A schedule's occurrence is reported as complete as soon as its call is sent.
     FiringEndedEarly,
+    /// A tell that was sent ahead runs even if its predecessor must be retried.
+    FollowerOvertakes,
 }
 
 impl Bug {
@@ -42,6 +44,7 @@ impl Bug {
         Self::LinkNotStored,
         Self::ScanDoneEarly,
         Self::FiringEndedEarly,
+        Self::FollowerOvertakes,
     ];
 
     /// Returns the bug's name in `CALLBOARD_PLANTED`.
@@ -58,6 +61,7 @@ impl Bug {
             Self::LinkNotStored => "link-not-stored",
             Self::ScanDoneEarly => "walk-done-early",
             Self::FiringEndedEarly => "firing-ended-early",
+            Self::FollowerOvertakes => "follower-overtakes",
         }
     }
 }

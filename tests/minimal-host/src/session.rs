@@ -45,6 +45,7 @@ pub fn hello(name: &str, credits: u32) -> Hello {
         runtime: "Rust".to_owned(),
         instance_id: uuid::Uuid::now_v7().to_string(),
         credits,
+        conditional_turns: true,
         ..Hello::default()
     }
 }

@@ -4,7 +4,9 @@ use std::collections::HashMap;
 
 use bytes::Bytes;
 use callboard_proto::{
-    host::v1::{Turn, TurnResult, TurnRun, Workflow, turn_result::Outcome, turn_run::State},
+    host::v1::{
+        Cancelled, Turn, TurnResult, TurnRun, Workflow, turn_result::Outcome, turn_run::State,
+    },
     types::v1::{
         ActionDefinition, ActorId, ActorTypeDefinition, CallError, Durability, Kind, Payload,
     },
@@ -82,10 +84,19 @@ pub(crate) fn run(
         Some(State::StateToken(_)) | None => None,
     };
     let mut turns = run.turns.into_iter();
+    let mut has_succeeded = true;
     while let Some(turn) = turns.next() {
         let turn_id = turn.turn_id;
+        // These actions never wait, so the time limit of a conditional turn is not checked.
+        if turn.start_within_ms > 0 && !has_succeeded {
+            let outcome = Some(Outcome::Cancelled(Cancelled {}));
+            result(TurnResult { turn_id, outcome, ..TurnResult::default() });
+            continue;
+        }
         let window = turn.window_bytes;
         let done = act(turn, Context { actor: &actor, epoch, state: state.as_ref() });
+        has_succeeded = matches!(done.outcome, Outcome::Reply(_))
+            && !done.workflow.as_ref().is_some_and(|it| it.delete);
         if done.state.is_some() && turns.len() > 0 {
             state.clone_from(&done.state);
         }

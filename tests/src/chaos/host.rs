@@ -59,7 +59,7 @@ fn types(ledgers: Durability) -> Vec<ActorTypeDefinition> {
         definition(REGISTER, Durability::Durable, &["write", "swap", "read?"]),
         definition(COUNTER, Durability::Volatile, &["count"]),
         tally,
-        definition(TELLER, Durability::Durable, &["tell", "add", "relay", "say"]),
+        definition(TELLER, Durability::Durable, &["tell", "step", "add", "relay", "say"]),
         subscriber,
         definition(ALARM, Durability::Durable, &["ring"]),
     ]
@@ -67,7 +67,7 @@ fn types(ledgers: Durability) -> Vec<ActorTypeDefinition> {
 
 fn run_turn(turn: &Turn, context: Context<'_>) -> Done {
     let kind = context.actor.r#type.as_str();
-    let is_delivery = kind == TELLER && turn.action == "add";
+    let is_delivery = kind == TELLER && matches!(turn.action.as_str(), "add" | "step");
     if is_delivery && rand::rng().random_ratio(1, DELIVERIES_PER_FAILURE) {
         return Done::error(CallError {
             code: 14,

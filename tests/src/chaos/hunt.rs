@@ -45,7 +45,7 @@ fn options_to_expose(bug: Bug, options: &Options) -> Options {
         Bug::RowDeletedEarly | Bug::ScanDoneEarly | Bug::FiringEndedEarly => {
             with_workflows(&lost_commits)
         }
-        Bug::LinkNotStored => with_workflows(&[Kind::Reset]),
+        Bug::LinkNotStored | Bug::FollowerOvertakes => with_workflows(&[Kind::Reset]),
         // These bugs show only if both the old and the new owner serve a call soon after a partition. Use many clients,
         // so that some are not yet blocked by the partition at that time.
         Bug::LeaseNotChecked | Bug::NoTakeoverWait => Options {

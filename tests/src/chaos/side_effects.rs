@@ -6,6 +6,11 @@
 //! | ChaosTeller | durable | sends one-way calls, forwards calls, and publishes to a channel |
 //! | ChaosHearer | durable | receives every message of the channel after its first call |
 //! | ChaosAlarm | durable | is called by schedules |
+//!
+//! Some tells follow a burst of numbered steps, which the node sends ahead. A step or tell that finds another number of
+//! earlier steps than its sender had sent leaves an unexpected mark.
+
+use std::collections::BTreeMap;
 
 use callboard_proto::{
     host::v1::{Broadcast, Effect, NextCall, Turn, Workflow, workflow::Next},
@@ -39,6 +44,9 @@ const TELLER_SECONDS: f64 = 60.0;
 const TELLERS: usize = 16;
 /// The longest delay of an effect, in milliseconds.
 const DELAY_MAX_MS: u64 = 1_500;
+/// The number of steps in a burst, and the number of tells per burst.
+const BURST_STEPS: usize = 24;
+const TELLS_PER_BURST: u64 = 16;
 
 /// Returns a random teller key and a random operation for it.
 pub fn random_operation(random: &mut StdRng, seconds: f64) -> (String, CallKind) {
@@ -92,12 +100,15 @@ struct State {
     total: u64,
     /// The cause, amount, occurrence number and time of each turn.
     marks: Vec<(u64, u32, u64, i64)>,
+    /// The number of steps by the key of their target, and by the key of their sender.
+    sent: BTreeMap<String, u64>,
+    received: BTreeMap<String, u64>,
 }
 
 /// Parses an actor's state. Returns `None` if it is corrupt. Empty data means that the actor was never called.
 #[must_use]
 pub fn marks(data: &[u8]) -> Option<once::Marks> {
-    let State { total, marks } = read(data)?;
+    let State { total, marks, .. } = read(data)?;
     let marks = marks.into_iter();
     let mark = |(cause, amount, number, at_ms)| once::Mark { cause, amount, number, at_ms };
     Some(once::Marks { total, marks: marks.map(mark).collect() })
@@ -136,7 +147,14 @@ pub struct TurnResult {
 #[must_use]
 pub fn run(key: &str, turn: &Turn, argument: &Value, state: &[u8]) -> Option<TurnResult> {
     let mut state = read(state)?;
-    if turn.action != "join" {
+    if let Some(steps) = argument.get("steps").and_then(Value::as_u64) {
+        let received = state.received.entry(turn.caller.as_ref()?.key.clone()).or_default();
+        if *received != steps {
+            state.marks.push((argument.get("add")?.as_u64()?, 0, steps + 1, Millis::now().0));
+        }
+        *received += u64::from(turn.action == "step");
+    }
+    if !matches!(turn.action.as_str(), "join" | "step") {
         let amount = u32::try_from(argument.get("amount")?.as_u64()?).ok()?;
         // The request id of a firing ends with the number of its occurrence.
         let number = match turn.action.as_str() {
@@ -151,7 +169,7 @@ pub fn run(key: &str, turn: &Turn, argument: &Value, state: &[u8]) -> Option<Tur
     let mut reply = json!({"count": count, "total": total});
     let mut workflow = None;
     match turn.action.as_str() {
-        "tell" => workflow = Some(tell(argument)?),
+        "tell" => workflow = Some(tell(argument, &mut state.sent)?),
         "say" => {
             let payload = Some(actors::payload(argument));
             let broadcast = Broadcast { channel: CHANNEL.into(), payload, ..Broadcast::default() };
@@ -179,19 +197,30 @@ pub fn run(key: &str, turn: &Turn, argument: &Value, state: &[u8]) -> Option<Tur
     Some(TurnResult { reply, state: serde_json::to_value(state).ok()?, workflow })
 }
 
-fn tell(argument: &Value) -> Option<Workflow> {
-    let payload = actors::payload(argument);
-    let told = argument.get("to")?.as_array()?;
-    let effects = told.iter().map(|told| {
-        Some(Effect {
-            target: Some(actors::id(TELLER, told.get(0)?.as_str()?)),
-            action: "add".into(),
-            payload: Some(payload.clone()),
-            delay_ms: told.get(1)?.as_u64()?,
-            ..Effect::default()
-        })
-    });
-    Some(Workflow { effects: effects.collect::<Option<_>>()?, ..Workflow::default() })
+fn tell(argument: &Value, sent: &mut BTreeMap<String, u64>) -> Option<Workflow> {
+    let has_burst = argument.get("add")?.as_u64()?.is_multiple_of(TELLS_PER_BURST);
+    let mut effects = Vec::new();
+    for told in argument.get("to")?.as_array()? {
+        let key = told.get(0)?.as_str()?;
+        let delay_ms = told.get(1)?.as_u64()?;
+        let steps = sent.entry(key.to_owned()).or_default();
+        let burst = if has_burst && delay_ms == 0 { BURST_STEPS } else { 0 };
+        for action in std::iter::repeat_n("step", burst).chain(["add"]) {
+            let mut argument = argument.clone();
+            argument["steps"] = json!((delay_ms == 0).then_some(*steps));
+            *steps += u64::from(action == "step");
+            let target = Some(actors::id(TELLER, key));
+            let payload = Some(actors::payload(&argument));
+            effects.push(Effect {
+                target,
+                action: action.into(),
+                payload,
+                delay_ms,
+                ..Effect::default()
+            });
+        }
+    }
+    Some(Workflow { effects, ..Workflow::default() })
 }
 
 #[cfg(test)]

@@ -375,6 +375,7 @@ pub fn turn(turn_id: u64, action: &str, argument: &Value) -> Turn {
         read_only: READ_ONLY.contains(&action),
         window_bytes: 0,
         execution: None,
+        start_within_ms: 0,
     }
 }
 

@@ -34,7 +34,8 @@ pub struct ScriptedHost {
 /// Builds a Hello as an SDK would send it.
 #[must_use]
 pub fn hello(credits: u32) -> Hello {
-    callboard_host::hello("scripted", credits)
+    // A script replies to every turn, like the hosts of earlier releases.
+    Hello { conditional_turns: false, ..callboard_host::hello("scripted", credits) }
 }
 
 /// Converts a session error into the node's rejection. Panics on any other error.

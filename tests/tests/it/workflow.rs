@@ -1,6 +1,7 @@
 //! Tests calls between actors (effects, pipes and forwards) on several nodes, while shards move and nodes or
 //! connections fail.
 
+mod backlogs;
 mod chains;
 
 use std::time::Duration;

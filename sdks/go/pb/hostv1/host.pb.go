@@ -685,8 +685,10 @@ type Hello struct {
 	Credits uint32 `protobuf:"varint,8,opt,name=credits,proto3" json:"credits,omitempty"`
 	// Deprecated and always 0: every TurnRun carries the actor's full state.
 	StateCacheBytes uint64 `protobuf:"varint,9,opt,name=state_cache_bytes,json=stateCacheBytes,proto3" json:"state_cache_bytes,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// True if the host obeys Turn.start_within_ms. Other hosts receive the tells of one sender one run at a time.
+	ConditionalTurns bool `protobuf:"varint,10,opt,name=conditional_turns,json=conditionalTurns,proto3" json:"conditional_turns,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *Hello) Reset() {
@@ -780,6 +782,13 @@ func (x *Hello) GetStateCacheBytes() uint64 {
 		return x.StateCacheBytes
 	}
 	return 0
+}
+
+func (x *Hello) GetConditionalTurns() bool {
+	if x != nil {
+		return x.ConditionalTurns
+	}
+	return false
 }
 
 // The node's answer to Hello.
@@ -1338,7 +1347,12 @@ type Turn struct {
 	// the host runs the action to completion and sends no messages.
 	WindowBytes uint32 `protobuf:"varint,13,opt,name=window_bytes,json=windowBytes,proto3" json:"window_bytes,omitempty"`
 	// Set if the turn executes a workflow function. Its action is "$execute", and it has no state.
-	Execution     *WorkflowExecution `protobuf:"bytes,14,opt,name=execution,proto3" json:"execution,omitempty"`
+	Execution *WorkflowExecution `protobuf:"bytes,14,opt,name=execution,proto3" json:"execution,omitempty"`
+	// If not 0, the turn is conditional. The host starts it only if the previous turn of the run has ended with a reply
+	// and without Workflow.delete, and the run's first turn started at most this many milliseconds ago. Otherwise the host
+	// replies with Cancelled, and continues with the next turn. A tell therefore neither overtakes a failed one, nor keeps
+	// other callers waiting.
+	StartWithinMs uint32 `protobuf:"varint,15,opt,name=start_within_ms,json=startWithinMs,proto3" json:"start_within_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1469,6 +1483,13 @@ func (x *Turn) GetExecution() *WorkflowExecution {
 		return x.Execution
 	}
 	return nil
+}
+
+func (x *Turn) GetStartWithinMs() uint32 {
+	if x != nil {
+		return x.StartWithinMs
+	}
+	return 0
 }
 
 // The result of a turn.
@@ -1621,7 +1642,7 @@ type TurnResult_Error struct {
 }
 
 type TurnResult_Cancelled struct {
-	// The turn was ended by CancelTurn before it had a result. State and tags stay as they were.
+	// The turn was cancelled before it had a result, or was skipped. State and tags stay as they were.
 	Cancelled *Cancelled `protobuf:"bytes,4,opt,name=cancelled,proto3,oneof"`
 }
 
@@ -2226,7 +2247,7 @@ func (x *Tags) GetValues() map[string]string {
 	return nil
 }
 
-// Marks a turn that ended because of CancelTurn.
+// Marks a turn that ended because of CancelTurn, or was skipped because of Turn.start_within_ms.
 type Cancelled struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -3091,7 +3112,7 @@ const file_callboard_host_v1_host_proto_rawDesc = "" +
 	"\x11workflow_response\x18\f \x01(\v2#.callboard.host.v1.WorkflowResponseH\x00\x12:\n" +
 	"\n" +
 	"idle_check\x18\r \x01(\v2$.callboard.host.v1.WorkflowIdleCheckH\x00B\a\n" +
-	"\x05frame\"\x95\x02\n" +
+	"\x05frame\"\xb0\x02\n" +
 	"\x05Hello\x12\x16\n" +
 	"\x0eprotocol_major\x18\x01 \x01(\r\x12\x16\n" +
 	"\x0eprotocol_minor\x18\x02 \x01(\r\x12\x10\n" +
@@ -3101,7 +3122,9 @@ const file_callboard_host_v1_host_proto_rawDesc = "" +
 	"\vinstance_id\x18\x06 \x01(\t\x124\n" +
 	"\x06labels\x18\a \x03(\v2$.callboard.host.v1.Hello.LabelsEntry\x12\x0f\n" +
 	"\acredits\x18\b \x01(\r\x12\x19\n" +
-	"\x11state_cache_bytes\x18\t \x01(\x04\x1a-\n" +
+	"\x11state_cache_bytes\x18\t \x01(\x04\x12\x19\n" +
+	"\x11conditional_turns\x18\n" +
+	" \x01(\b\x1a-\n" +
 	"\vLabelsEntry\x12\v\n" +
 	"\x03key\x18\x01 \x01(\t\x12\r\n" +
 	"\x05value\x18\x02 \x01(\t:\x028\x01\"\xe6\x01\n" +
@@ -3147,7 +3170,7 @@ const file_callboard_host_v1_host_proto_rawDesc = "" +
 	"\tTagsEntry\x12\v\n" +
 	"\x03key\x18\x01 \x01(\t\x12\r\n" +
 	"\x05value\x18\x02 \x01(\t:\x028\x01B\a\n" +
-	"\x05state\"\xd9\x03\n" +
+	"\x05state\"\xf2\x03\n" +
 	"\x04Turn\x12\x0f\n" +
 	"\aturn_id\x18\x01 \x01(\x04\x12\x0e\n" +
 	"\x06action\x18\x02 \x01(\t\x12+\n" +
@@ -3165,7 +3188,8 @@ const file_callboard_host_v1_host_proto_rawDesc = "" +
 	"\brevision\x18\v \x01(\x04\x12\x11\n" +
 	"\tread_only\x18\f \x01(\b\x12\x14\n" +
 	"\fwindow_bytes\x18\r \x01(\r\x127\n" +
-	"\texecution\x18\x0e \x01(\v2$.callboard.host.v1.WorkflowExecution\x1a/\n" +
+	"\texecution\x18\x0e \x01(\v2$.callboard.host.v1.WorkflowExecution\x12\x17\n" +
+	"\x0fstart_within_ms\x18\x0f \x01(\r\x1a/\n" +
 	"\rMetadataEntry\x12\v\n" +
 	"\x03key\x18\x01 \x01(\t\x12\r\n" +
 	"\x05value\x18\x02 \x01(\t:\x028\x01\"\xcd\x03\n" +

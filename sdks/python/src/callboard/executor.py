@@ -55,7 +55,7 @@ _ActivationKey = tuple[TurnTracker, int, str, str, str]
 class _Run:
     """The data that is shared by a run: the turns of one actor that arrived in one frame."""
 
-    __slots__ = ("actor", "link", "next", "run", "tags", "task", "turns")
+    __slots__ = ("actor", "began", "link", "next", "run", "succeeded", "tags", "task", "turns")
 
     def __init__(self, run: TurnRun, turns: list[Turn], link: TurnTracker) -> None:
         self.run = run
@@ -68,6 +68,16 @@ class _Run:
         self.task: asyncio.Task[None] | None = None
         #: The run after this one in the queue.
         self.next: _Run | None = None
+        self.began = NEVER
+        #: Whether the previous turn has succeeded.
+        self.succeeded = False
+
+    def skips(self, turn: Turn, now: float) -> bool:
+        """Returns whether the next turn is conditional, and must not start."""
+        if now < self.began:
+            self.began = now
+        within_ms = turn.start_within_ms
+        return within_ms > 0 and not (self.succeeded and now - self.began <= within_ms / 1000)
 
 
 class Executor:
@@ -205,10 +215,11 @@ class Executor:
         running = RunningTurn(self, link, run.actor, turn, run.tags.copy(), run.task)
         turn_id = running.turn_id
         link.begins(turn_id, running.began)
-        if name != CHECK and TRACE_MODULE in sys.modules:
+        skipped = run.skips(turn, running.began)
+        if name != CHECK and TRACE_MODULE in sys.modules and not skipped:
             running.span = TurnSpan.begin(run.actor, turn)
         try:
-            if link.refused(turn_id):
+            if skipped or link.refused(turn_id):
                 if not link.broken:
                     turnframes.cancelled(running)
             elif bound is None or cell is None or (action is None and name != CHECK):
@@ -234,6 +245,7 @@ class Executor:
             if in_thread:
                 self.threads.leave()
             running.ended = True
+            run.succeeded = running.succeeded
             # The task's context refers to the turn. Only the garbage collector could free a cycle.
             running.task = None
             link.ended(turn_id)

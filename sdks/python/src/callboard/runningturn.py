@@ -59,6 +59,7 @@ class RunningTurn:
         "reply_metadata",
         "span",
         "stream",
+        "succeeded",
         "tags",
         "task",
         "timed_out",
@@ -94,6 +95,8 @@ class RunningTurn:
         self.cancel_seen = False
         #: True once a result was sent.
         self.answered = False
+        #: Whether the turn has replied, and has not deleted the actor.
+        self.succeeded = False
         self.in_thread = False
         #: True once the action returned or raised.
         self.ended = False

@@ -74,6 +74,7 @@ class HostConfig:
             instance_id=self.instance_id,
             labels=dict(self.labels),
             credits=credits,
+            conditional_turns=True,
         )
 
     def register(self) -> Register:

@@ -43,6 +43,7 @@ def reply(
         cell.discard()
         return False
     running.answered = True
+    running.succeeded = workflow is None or not workflow.delete
     # Fill the frame in place. Building a message and copying it costs several times as much.
     result = frame.result
     result.turn_id = running.turn_id

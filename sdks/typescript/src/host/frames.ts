@@ -49,6 +49,7 @@ export function hello(identity: HostIdentity, credits: number): Uint8Array {
         instanceId: identity.instanceId,
         labels: { ...identity.labels },
         credits,
+        conditionalTurns: true,
       },
     },
   });
@@ -152,6 +153,7 @@ export function specOf(run: TurnRun, actor: ActorAddress, turn: Turn): TurnSpec 
     revision: turn.revision,
     readOnly: turn.readOnly,
     windowBytes: turn.windowBytes,
+    startWithinMs: turn.startWithinMs,
     clockOffsetMs: Number(run.clockOffsetMs),
   };
 }

@@ -106,6 +106,7 @@ class FrameReader {
       revision: 0n,
       readOnly: false,
       windowBytes: 0,
+      startWithinMs: 0,
     };
     for (const end = this.#end(); this.#hasField(end); ) {
       switch (this.#field()) {
@@ -123,6 +124,7 @@ class FrameReader {
         case 12: turn.readOnly = reader.bool(); break;
         case 13: turn.windowBytes = reader.uint32(); break;
         case 14: turn.execution = fromBinary(WorkflowExecutionSchema, reader.bytes()); break;
+        case 15: turn.startWithinMs = reader.uint32(); break;
         default: this.#skip();
       }
     }

@@ -31,6 +31,10 @@ export class TurnQueue {
   #image: ActorImage | undefined;
   #position = 0;
   #busy = false;
+  /** When the current run began, on the monotonic clock. Set only if the run has several turns. */
+  #beganMs = 0;
+  /** True if the previous turn has replied, and has not deleted the actor. */
+  #succeeded = false;
 
   constructor(id: string, events: TurnQueueEvents) {
     this.id = id;
@@ -69,12 +73,19 @@ export class TurnQueue {
         this.#runs.shift();
         this.#position = 0;
         this.#image = undefined;
+        this.#succeeded = false;
         continue;
       }
       if (!isFirst && Date.now() >= sliceEndMs) {
         return false;
       }
       isFirst = false;
+      if (this.#position === 0 && run.turns.length > 1) {
+        this.#beganMs = performance.now();
+      }
+      if (!this.#mayStart(turn)) {
+        turn.aborted ??= "cancelled";
+      }
       this.#busy = true;
       const end = turn.start(this.#image ?? run.image, (late) => {
         this.#finish(turn, run, late);
@@ -89,6 +100,10 @@ export class TurnQueue {
     return true;
   }
 
+  #mayStart({ spec: { startWithinMs = 0 } }: Execution): boolean {
+    return startWithinMs === 0 || (this.#succeeded && performance.now() - this.#beganMs <= startWithinMs);
+  }
+
   #finish(turn: Execution, run: Run, end: TurnCompletion): void {
     const sent = this.#events.finished(turn, end);
     if (sent.workflow?.delete === true) {
@@ -97,6 +112,7 @@ export class TurnQueue {
       const before = this.#image ?? run.image;
       this.#image = { state: sent.state ?? before.state, tags: sent.tags ?? before.tags };
     }
+    this.#succeeded = sent.outcome.case === "reply" && sent.workflow?.delete !== true;
     this.#position += 1;
     this.#busy = false;
   }

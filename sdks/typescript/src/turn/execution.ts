@@ -50,6 +50,8 @@ export interface TurnSpec {
   readonly readOnly: boolean;
   /** How many bytes of messages a streaming action may send ahead of its reader; 0 if there is no reader. */
   readonly windowBytes: number;
+  /** If positive, the turn is skipped unless the previous one succeeded and its run began within this time. */
+  readonly startWithinMs?: number;
   /** How far a test has advanced the node's clock. It shifts the times that the action sees, but not the timeout. */
   readonly clockOffsetMs?: number;
 }

@@ -18,13 +18,14 @@ use thin_vec::ThinVec;
 
 use super::{
     chosen_ids::{ChosenIds, OutcomeLocation},
-    delivery_markers::{DeliveryMarker, DeliveryMarkers},
+    delivery_markers::{DeliveryMarker, DeliveryMarkers, QueuePosition},
     named_timers::NamedTimers,
 };
+pub use crate::call::id_hash;
 use crate::call::id_timestamp;
 
 use inline::InlineOutcomes;
-pub use stored::{StoreLookup, StoredOutcome, StoredResult, decode, fingerprint, id_hash};
+pub use stored::{StoreLookup, StoredOutcome, StoredResult, decode, fingerprint};
 use stored::{encode, encode_front};
 
 /// The result of looking up a request id in memory.
@@ -132,8 +133,14 @@ impl Outcomes {
             _ => {}
         }
         // Most calls are newer than every pack. The store would find nothing for them, so they skip this scan.
-        if created_at <= self.spilled_until && self.older.iter().any(|(known, _)| *known == hash) {
-            return OutcomeLookup::AskStore(created_at);
+        if created_at <= self.spilled_until
+            && let Some((_, stored_at)) = self.older.iter().rfind(|(known, _)| *known == hash)
+        {
+            return OutcomeLookup::AskStore(if created_at.0 == 0 {
+                created_at
+            } else {
+                *stored_at
+            });
         }
         OutcomeLookup::New
     }
@@ -172,6 +179,17 @@ impl Outcomes {
         self.chosen.fill(found);
     }
 
+    /// Removes the outcomes of calls created before `floor` from the row, if a retry would be rejected as too old.
+    /// Otherwise, the row of a rarely called actor would grow with each call until it is full.
+    pub fn remove_expired(&mut self, floor: Millis) {
+        if !self.inline.begins_before(floor) {
+            return;
+        }
+        let mut inline = self.inline.to_vec();
+        inline.retain(|outcome| outcome.created_at >= floor || !outcome.has_generated_id());
+        self.inline = InlineOutcomes::of(&inline);
+    }
+
     /// Records an outcome. When the row is full, all older outcomes are spilled together, so that one pack is written
     /// per several turns.
     pub fn record(&mut self, outcome: StoredOutcome) {
@@ -207,11 +225,25 @@ impl Outcomes {
         self.confirmed = RowStatus::Due;
     }
 
-    /// Adds a marker for a delivery whose outcome was just recorded. The marker stays until the sender confirms that it
+    /// Adds a marker for a delivery that has just run. The marker stays until the sender confirms that it
     /// will not retry.
-    pub fn mark(&mut self, request_id: &str, fingerprint: u64, created_at: Millis, now: Tick) {
-        self.marks.add(request_id, fingerprint, created_at);
+    pub fn mark(&mut self, outcome: &StoredOutcome, position: Option<QueuePosition>, now: Tick) {
+        self.marks.add(&outcome.request_id, outcome.fingerprint, outcome.created_at, position);
         self.marked_at = now;
+    }
+
+    pub(super) fn has_marker(&self, request_id: &str) -> bool {
+        self.marks.find(request_id).is_some()
+    }
+
+    /// See [`DeliveryMarkers::has_confirmed`].
+    pub(super) fn has_confirmed(&self, position: QueuePosition) -> Option<bool> {
+        self.marks.has_confirmed(position)
+    }
+
+    /// See [`DeliveryMarkers::on_repeated`].
+    pub(super) fn on_repeated(&mut self, request_id: &str) {
+        self.marks.on_repeated(request_id);
     }
 
     /// Shortens the wait for confirmations by `millis`, because the test clock has skipped that time.
@@ -228,7 +260,9 @@ impl Outcomes {
 
     /// Records that the sender of a delivery will not retry it. See [`DeliveryMarkers::confirm`].
     pub fn confirm_delivery(&mut self, request_id: &str, restamped: bool, wall: Millis) {
-        if self.marks.confirm(request_id, restamped, wall) && self.confirmed == RowStatus::Saved {
+        if self.marks.confirm(request_id, restamped, wall, self.forgotten_until)
+            && self.confirmed == RowStatus::Saved
+        {
             self.confirmed = RowStatus::Unsaved;
         }
     }
@@ -261,10 +295,8 @@ impl Outcomes {
         self.confirmed = RowStatus::Saved;
     }
 
-    /// Returns true if no further delivery marker can be added.
-    #[must_use]
-    pub fn markers_are_full(&self) -> bool {
-        self.marks.is_full()
+    pub(super) fn marker_count(&self) -> usize {
+        self.marks.len()
     }
 
     /// Removes all outcomes from the row, and returns true if there were any. Outcomes of calls created at or after

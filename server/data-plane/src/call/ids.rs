@@ -1,6 +1,7 @@
 //! Generates and parses the request ids that the platform assigns.
 
 use callboard_types::{ActorId, Millis, shard::key_hash};
+use xxhash_rust::xxh3::xxh3_64;
 
 /// The suffix of the request id of a delivery whose outcome a workflow waits for.
 pub const AWAITED_ID_SUFFIX: &str = "/awaited";
@@ -9,9 +10,9 @@ pub const AWAITED_ID_SUFFIX: &str = "/awaited";
 #[must_use]
 pub fn generate_id(now: Millis) -> String {
     let millis = u64::try_from(now.0).unwrap_or(0);
-    let nanos = u32::try_from(millis % 1_000 * 1_000_000).unwrap_or(0);
-    let time = uuid::Timestamp::from_unix(uuid::NoContext, millis / 1_000, nanos);
-    uuid::Uuid::new_v7(time).to_string()
+    // The uuid crate would make a system call for each id. This generator is cryptographically secure too.
+    let id = uuid::Builder::from_unix_timestamp_millis(millis, &rand::random()).into_uuid();
+    id.hyphenated().encode_lower(&mut uuid::Uuid::encode_buffer()).to_owned()
 }
 
 /// Returns the time contained in a request id that is a version 7 UUID, or 0 for any other id. The id of a call made by
@@ -20,6 +21,12 @@ pub fn generate_id(now: Millis) -> String {
 pub fn id_timestamp(request_id: &str) -> Millis {
     let root = request_id.split_once('/').map_or(request_id, |(root, _)| root);
     Millis::of_uuid_v7(root).unwrap_or_default()
+}
+
+/// Hashes a request id for fast comparison. A match must be confirmed by comparing the full id.
+#[must_use]
+pub fn id_hash(request_id: &str) -> u64 {
+    xxh3_64(request_id.as_bytes())
 }
 
 /// Builds the id of a call made by a turn from the turn's request id, the call's index and a hash of the calling actor.

@@ -2,25 +2,31 @@
 //! It uses no clock and no I/O.
 //!
 //! Rows wait in *target queues*, one per source and target. The head of a queue is retried until it completes, and then
-//! the next row follows. Queues do not block each other.
+//! the next row follows. Queues do not block each other. While its deliveries succeed, a queue also sends a *window* of
+//! later rows, which the target runs only after their predecessors.
 //!
 //! Newly committed rows are passed in from memory. Other rows must be read from the store. A *scan* reads a shard's due
-//! rows page by page. A scan starts when the node acquires the shard, when a delayed row becomes due, and
-//! after rows did not fit into memory.
+//! rows page by page. A scan starts when the node acquires the shard, and when a delayed row becomes due.
 //!
 //! If a row does not fit into memory, its queue is marked as *absent*. An absent queue takes no newly committed rows,
-//! because they would overtake the row that was left in the store.
+//! because they would overtake the row that was left in the store. It reads its rows later, from its own position.
 
+mod absent;
 mod backoff;
 mod confirms;
 mod dead_letter_counts;
+mod deletions;
 mod depth;
 mod discard;
+mod flights;
 mod messages;
 mod outbox_scan;
 mod refills;
+mod shard;
 mod target_queues;
+mod usage;
 mod waiting;
+mod window;
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -28,68 +34,39 @@ use std::{
 };
 
 use callboard_types::{
-    ActorId, CallError, Epoch, ErrorKind, Millis, Tick, limits,
+    ActorId, CallError, Epoch, Millis, Tick, limits,
     planted::{self, Bug},
 };
-use hashbrown::HashMap;
 
 use self::{
     confirms::ConfirmationBatches,
     dead_letter_counts::DeadLetterCounts,
-    outbox_scan::Shard,
+    deletions::{Deletion, Deletions},
+    flights::{Flight, Flights},
     refills::Refills,
-    target_queues::{QueueKey, Row, State, TargetQueue, TargetQueues},
+    shard::{Scope, Shard},
+    target_queues::{NextStep, QueueKey, Row, State, TargetQueue, TargetQueues},
+    usage::RowUsage,
+    window::{Follower, Status},
 };
 pub use self::{
     confirms::{CONFIRM_BATCH_DELAY_MS, CONFIRM_BATCH_MAX, CONFIRMS_PENDING_MAX},
     depth::OutboxDepth,
+    flights::ATTEMPTS_MAX,
     messages::{Attempt, Effect, FailedDelivery, Now, Page, StoredRow},
+    usage::{MEMORY_BYTES_MAX, MEMORY_ROWS_MAX, ROWS_BYTES_MAX, ROWS_HELD_MAX},
     waiting::{Tally, Waiting},
 };
 use super::{
-    Item, Output,
+    Output,
     confirm::Confirmation,
     dead_letter::Origin,
-    result::{self, DeliveryResult, UNKNOWN_TARGET_TIMEOUT_MS},
+    result::{self, DeliveryResult},
 };
 use crate::{activity::Activity, call::Outcome, catalog::TypeShard};
 
-/// The maximum number of outbox rows that one worker holds in memory.
-pub const ROWS_HELD_MAX: usize = 16_384;
-/// The maximum total size of those rows in bytes. The effective maximum is lower if `limits.memory` is small.
-pub const ROWS_BYTES_MAX: usize = 64 * 1_024 * 1_024;
-/// The maximum number of memory-only side effects per worker. These come from volatile and snapshot actors, which write
-/// no outbox rows. A turn fails if it would exceed the limit.
-pub const MEMORY_ROWS_MAX: usize = 65_536;
-/// The maximum total size of the memory-only side effects in bytes. The effective maximum is lower if `limits.memory`
-/// is small.
-pub const MEMORY_BYTES_MAX: usize = 128 * 1_024 * 1_024;
 /// The maximum number of rows of one target queue in memory.
 const QUEUE_ROWS_MAX: usize = 256;
-/// The age in milliseconds above which an item is *restamped*: its attempts use the current time as their creation
-/// time. The target would otherwise reject the call as too old.
-const RESTAMP_AGE_MS: i64 = limits::OUTCOME_WINDOW_MS / 2;
-/// The age in milliseconds above which a confirmation reports that the item may have been restamped. It is less than
-/// [`RESTAMP_AGE_MS`], because an earlier attempt may have come from a node whose clock was ahead.
-const RESTAMPED_AGE_MS: i64 = limits::OUTCOME_WINDOW_MS / 4;
-
-/// A completed row whose deletion is being committed.
-#[derive(Debug)]
-struct PendingDeletion {
-    place: TypeShard,
-    epoch: Epoch,
-    sequence: u64,
-    dead: bool,
-    bytes: usize,
-    confirm: Option<(ActorId, Confirmation)>,
-}
-
-/// The number and size of rows in memory, which count against the limits.
-#[derive(Debug, Default)]
-struct RowUsage {
-    rows: usize,
-    bytes: usize,
-}
 
 /// The pending deliveries of one worker's shards.
 #[derive(Debug)]
@@ -101,16 +78,17 @@ pub struct Deliveries {
     pauses: BTreeSet<(Tick, usize)>,
     /// Delayed outputs that have no outbox row, by due time and number.
     later: BTreeMap<(Millis, u64), (QueueKey, Row)>,
-    /// Maps the ticket of each attempt in flight to its queue, or to `None` if the queue has been dropped.
-    flights: HashMap<u64, Option<usize>>,
-    deletions: HashMap<u64, PendingDeletion>,
+    /// The queues that may be able to send more followers.
+    open_windows: BTreeSet<usize>,
+    /// The shards with a queue that may need more of its absent rows.
+    running_low: BTreeSet<TypeShard>,
+    flights: Flights,
+    deletions: Deletions,
     confirms: ConfirmationBatches,
     pub(crate) dead_letters: DeadLetterCounts,
     stored: RowUsage,
     memory: RowUsage,
-    /// The size limits in bytes for outbox rows and for memory-only outputs.
-    bytes_max: (usize, usize),
-    tickets: u64,
+    delayed_outputs: u64,
     scans: u64,
     /// When the shards must next be checked for due scans.
     next_check: Tick,
@@ -123,20 +101,30 @@ pub struct Deliveries {
 
 impl Default for Deliveries {
     fn default() -> Self {
+        Self::with_memory_limit(u64::MAX)
+    }
+}
+
+impl Deliveries {
+    /// Creates a delivery machine for a worker with a memory budget of `bytes`.
+    #[must_use]
+    pub fn with_memory_limit(bytes: u64) -> Self {
+        let budget = usize::try_from(bytes).unwrap_or(usize::MAX);
         Self {
             queues: TargetQueues::default(),
             shards: BTreeMap::new(),
             ready: VecDeque::new(),
             pauses: BTreeSet::new(),
             later: BTreeMap::new(),
-            flights: HashMap::new(),
-            deletions: HashMap::new(),
+            open_windows: BTreeSet::new(),
+            running_low: BTreeSet::new(),
+            flights: Flights::default(),
+            deletions: Deletions::default(),
             confirms: ConfirmationBatches::default(),
             dead_letters: DeadLetterCounts::default(),
-            stored: RowUsage::default(),
-            memory: RowUsage::default(),
-            bytes_max: (ROWS_BYTES_MAX, MEMORY_BYTES_MAX),
-            tickets: 0,
+            stored: RowUsage::of_stored(budget),
+            memory: RowUsage::of_memory_only(budget),
+            delayed_outputs: 0,
             scans: 0,
             next_check: Tick::NEVER,
             next_trim: Tick::default(),
@@ -145,9 +133,7 @@ impl Default for Deliveries {
             closing: false,
         }
     }
-}
 
-impl Deliveries {
     // === shards ===
 
     /// Starts serving a shard in this epoch and reads its rows. `system` and `actor_type` identify the shard's actors.
@@ -161,11 +147,11 @@ impl Deliveries {
     ) {
         if self.shards.get(&place).is_some_and(|shard| shard.epoch == epoch) {
             // The shard was claimed again. The rows in memory are still valid, but the store may have more.
-            return self.begin_scan(place, now, fx);
+            return self.begin_scan(place, Scope::All, now, fx);
         }
         self.close(place);
         self.shards.insert(place, Shard::new(epoch, system, actor_type));
-        self.begin_scan(place, now, fx);
+        self.begin_scan(place, Scope::All, now, fx);
     }
 
     /// Stops serving a shard. Its next owner delivers its rows.
@@ -177,19 +163,12 @@ impl Deliveries {
         let queues: BTreeSet<usize> = self.queues.of_shard(place).into_iter().collect();
         self.ready.retain(|queue| !queues.contains(queue));
         queues.into_iter().for_each(|queue| self.drop_queue(queue));
-        self.deletions.retain(|_, ending| {
-            let stays = ending.place != place;
-            if !stays {
-                self.stored.rows -= 1;
-                self.stored.bytes -= ending.bytes;
-            }
-            stays
-        });
+        self.deletions.close(place).for_each(|deletion| self.stored.remove(deletion.bytes));
     }
 
     /// Reads a shard's rows again, because it is unknown which of them were committed.
     pub fn reload(&mut self, place: TypeShard, now: Now, fx: &mut Vec<Effect>) {
-        self.begin_scan(place, now, fx);
+        self.begin_scan(place, Scope::All, now, fx);
     }
 
     /// Pauses or resumes attempts. No attempts are made while the node has no lease.
@@ -218,7 +197,7 @@ impl Deliveries {
     /// Returns true if the memory-only side effects have reached their limit.
     #[must_use]
     pub fn is_full(&self) -> bool {
-        self.memory.rows >= MEMORY_ROWS_MAX || self.memory.bytes >= self.bytes_max.1
+        self.memory.is_at(100)
     }
 
     /// Returns true if attempts, deletions or confirmations are pending, or a memory-only side effect is ready to send.
@@ -246,14 +225,14 @@ impl Deliveries {
     #[must_use]
     pub fn activity(&self, now: Now) -> Activity {
         let is_sending = !self.flights.is_empty() || !self.ready.is_empty();
-        let uses_store = !self.deletions.is_empty() || self.shards.values().any(Shard::is_scanning);
+        let uses_store = !self.deletions.is_empty() || self.shards.values().any(Shard::is_reading);
         let next_due = (self.shards.values().map(|shard| shard.next_scan_at(now)))
             .fold(self.next_due_in_memory(now), Tick::min);
         Activity {
             unfinished: (is_sending || uses_store)
                 .then(|| "side effects are being delivered".into()),
             next_due: next_due.minus_millis(now.offset_ms),
-            progress: self.tickets,
+            progress: self.delayed_outputs + self.flights.last_ticket + self.deletions.last_ticket,
         }
     }
 
@@ -275,11 +254,10 @@ impl Deliveries {
                 self.add_committed_row(place, key, row, now);
                 continue;
             }
-            self.memory.rows += 1;
-            self.memory.bytes += row.bytes;
+            self.memory.add(row.bytes);
             if row.due_at > now.wall {
-                self.tickets += 1;
-                self.later.insert((row.due_at, self.tickets), (key, row));
+                self.delayed_outputs += 1;
+                self.later.insert((row.due_at, self.delayed_outputs), (key, row));
             } else {
                 self.append(key, row);
             }
@@ -293,6 +271,8 @@ impl Deliveries {
         if target_queue.state == State::Idle {
             target_queue.state = State::Ready;
             self.ready.push_back(queue);
+        } else if target_queue.window.is_open() {
+            self.open_windows.insert(queue);
         }
     }
 
@@ -310,8 +290,12 @@ impl Deliveries {
             self.append(key, row);
         }
         self.check_shards(now, fx);
+        while let Some(place) = self.running_low.pop_first() {
+            self.read_ahead(place, now, fx);
+        }
         if !self.paused {
             self.send(now.tick, fx);
+            self.send_followers(now, fx);
         }
         for (target, confirmed) in self.confirms.take(now.tick, self.closing) {
             fx.push(Effect::SendConfirmations { target, confirmed });
@@ -326,156 +310,136 @@ impl Deliveries {
 
     fn send(&mut self, now: Tick, fx: &mut Vec<Effect>) {
         let mut skipped = Vec::new();
-        while self.flights.len() < limits::DELIVERIES_IN_FLIGHT_MAX
+        while self.flights.heads() < limits::DELIVERIES_IN_FLIGHT_MAX
             && let Some(queue) = self.ready.pop_front()
         {
             if self.closing && self.queues.get(queue).key.stored {
                 skipped.push(queue);
                 continue;
             }
-            self.tickets += 1;
-            let ticket = self.tickets;
+            let ticket = self.flights.start(queue, false);
             let target_queue = self.queues.get_mut(queue);
             (target_queue.state, target_queue.sent_at) = (State::InFlight(ticket), now);
-            self.flights.insert(ticket, Some(queue));
+            self.open_windows.extend(target_queue.window.is_open().then_some(queue));
             fx.push(Effect::Send { ticket });
         }
         skipped.into_iter().rev().for_each(|queue| self.ready.push_front(queue));
     }
 
+    fn send_followers(&mut self, now: Now, fx: &mut Vec<Effect>) {
+        while let Some(queue) = self.open_windows.pop_first() {
+            let target_queue = self.queues.get_mut(queue);
+            while self.flights.has_follower_slot()
+                && !(self.closing && target_queue.key.stored)
+                && let Some(bytes) = target_queue.next_follower(now)
+            {
+                let ticket = self.flights.start(queue, true);
+                target_queue.window.push(ticket, bytes);
+                fx.push(Effect::Send { ticket });
+            }
+        }
+    }
+
+    /// Lets the queue of this attempt send up to `size` tells ahead. The default is none.
+    pub fn allow_window(&mut self, ticket: u64, size: usize) {
+        if let Some(queue) = self.flights.get(ticket).and_then(|flight| flight.queue) {
+            self.queues.get_mut(queue).window.size_max = size;
+        }
+    }
+
     /// Returns the data for the attempt with this ticket. Returns `None` if the ticket is not in
     /// flight, or if its queue has been dropped or is empty.
-    ///
-    /// An item that is at least `RESTAMP_AGE_MS` old, or dated in the future, is sent with the
-    /// current time as its creation time. The target could otherwise reject it.
     #[must_use]
     pub fn attempt(&self, ticket: u64, now: Now) -> Option<Attempt<'_>> {
-        let queue = self.queues.get((*self.flights.get(&ticket)?)?);
-        let row = queue.rows.front()?;
-        let item_time = row.item.created_at();
-        let wall = now.real_wall();
-        let is_recent = item_time.plus(RESTAMP_AGE_MS) > wall && item_time <= wall;
-        let created_at = if is_recent { item_time } else { wall };
-        Some(Attempt { source: queue.source(), item: &row.item, created_at, tries: queue.failures })
+        self.queues.get(self.flights.get(ticket)?.queue?).attempt(ticket, now)
     }
 
     // === attempt results ===
 
     /// Handles the result of an attempt.
     pub fn on_result(&mut self, ticket: u64, outcome: &Outcome, now: Now, fx: &mut Vec<Effect>) {
-        let Some(queue) = self.flights.remove(&ticket).flatten() else { return };
-        let target_queue = self.queues.get_mut(queue);
-        target_queue.attempts += 1;
-        target_queue.failure = outcome.as_ref().err().map(|error| error.kind);
-        let first_tried = *target_queue.first_tried.get_or_insert(now.tick);
-        let row = target_queue.rows.front().expect("a queue with an attempt has a head");
-        let result = match (&row.item, outcome) {
-            _ if target_queue.is_head_replaced => DeliveryResult::Delivered,
-            (Item::Call(call), Err(error)) if call.is_final_error(error) => DeliveryResult::Dead,
-            _ => result::classify(outcome),
+        let Some(Flight { queue: Some(queue), is_follower }) = self.flights.end(ticket) else {
+            return;
         };
-        let bytes = row.bytes;
-        let since = row.item.created_at().max(row.due_at);
-        let too_old =
-            since.plus(limits::DELIVERY_AGE_MAX_MS) < now.real_wall() && row.item.can_expire();
-        let within_timeout = now.tick < first_tried.plus_millis(UNKNOWN_TARGET_TIMEOUT_MS);
-        let place = target_queue.key.place;
-        let mut policy_pause = None;
-        target_queue.has_head_failed = matches!(result, DeliveryResult::ByPolicy(_));
-        if let DeliveryResult::ByPolicy(policy) = result {
-            target_queue.failures += 1;
-            let retry_after_ms = outcome.as_ref().err().map_or(0, |error| error.retry_after_ms);
-            let pause = policy.pause_after(target_queue.failures);
-            policy_pause = pause.map(|pause| pause.max(u64::from(retry_after_ms)));
+        let target_queue = self.queues.get_mut(queue);
+        let is_returned = is_follower && result::classify(outcome) == DeliveryResult::Again;
+        if let Some(row) = target_queue.window.row_of(ticket) {
+            let status = if is_returned {
+                Status::Returned
+            } else {
+                Status::Ended(Box::new(outcome.clone()))
+            };
+            target_queue.window.on_follower_result(row, status);
+        } else if is_returned && !target_queue.rows[0].is_discarded {
+            target_queue.window.on_result(false);
+            target_queue.state = State::Ready;
+            self.ready.push_back(queue);
+        } else if self.on_head_result(queue, (ticket, outcome), now, fx) {
+            self.next_head(queue, now, fx);
         }
-        let retries = match result {
-            DeliveryResult::ByPolicy(_) => {
-                policy_pause.is_some() || self.dead_letters.refuses(place)
-            }
-            DeliveryResult::Delivered => false,
-            DeliveryResult::Dead | DeliveryResult::Rejected => self.dead_letters.refuses(place),
-            DeliveryResult::Again => !too_old || self.dead_letters.refuses(place),
-            DeliveryResult::AgainUntilTimeout => within_timeout || self.dead_letters.refuses(place),
-        };
+    }
+
+    /// Applies the result of a head's attempt. Returns true if the head has left its queue.
+    fn on_head_result(
+        &mut self,
+        queue: usize,
+        (ticket, outcome): (u64, &Outcome),
+        now: Now,
+        fx: &mut Vec<Effect>,
+    ) -> bool {
         let target_queue = self.queues.get_mut(queue);
-        if retries && !planted::is(Bug::RowDeletedEarly) {
-            let longest = backoff::longest_ms(outcome, bytes, self.pauses.len());
-            let pause = policy_pause
-                .unwrap_or_else(|| backoff::pause_ms(target_queue.attempts, longest, ticket));
-            let at = now.tick.plus_millis(pause);
+        let place = target_queue.key.place;
+        let must_keep = || self.dead_letters.refuses(place);
+        let next =
+            target_queue.on_head_result((ticket, outcome), now, self.pauses.len(), must_keep);
+        if let NextStep::Retry(pause_ms) = next
+            && !planted::is(Bug::RowDeletedEarly)
+        {
+            let at = now.tick.plus_millis(pause_ms);
             target_queue.state = State::Paused(at);
             self.pauses.insert((at, queue));
-            return;
+            return false;
         }
         if target_queue.rows[0].answer(outcome) {
-            return self.send_answer(queue);
+            self.send_answer(queue);
+            return false;
         }
-        let error = outcome.as_ref().err().filter(|_| result != DeliveryResult::Delivered).cloned();
+        let error = outcome.as_ref().err().filter(|_| next != NextStep::Delivered).cloned();
         self.complete_head(queue, error, now, fx);
+        true
     }
 
-    /// Stops retrying a timer that its actor has replaced or cancelled, so that it does not block the actor's later
-    /// timers. The timer is identified by its sequence number and request id.
-    ///
-    /// Only the head of the queue is checked. A timer further back is sent as usual, and the actor ignores it.
-    pub fn drop_timer(
-        &mut self,
-        place: TypeShard,
-        actor: &ActorId,
-        (sequence, has_id): (u64, impl Fn(&str) -> bool),
-        now: Now,
-        fx: &mut Vec<Effect>,
-    ) {
-        let Some(queue) = self.queues.of_timers(place, actor) else { return };
-        let target_queue = self.queues.get_mut(queue);
-        // Check the id too, because the timer's row may have been deleted long ago and a restored store can reuse its
-        // sequence number.
-        let is_timer = target_queue.rows.front().is_some_and(|row| has_id(row.item.id()));
-        if is_timer && target_queue.has_head(place, sequence) {
-            target_queue.is_head_replaced = true;
-            self.complete_paused(queue, now, fx);
-        }
-    }
-
-    /// Cancels a call that is waiting for a retry after its action failed, and deletes its row. Returns the ticket of
-    /// the [`Effect::DeleteRow`] and the call's request id.
-    ///
-    /// Returns `None` and cancels nothing in two cases:
-    ///
-    /// - The row is in any other state, so the call may already have been applied.
-    /// - The call belongs to a pipe, a forward or a workflow, so a caller is waiting for its outcome.
-    pub fn cancel_retry(
-        &mut self,
-        place: TypeShard,
-        sequence: u64,
-        now: Now,
-        fx: &mut Vec<Effect>,
-    ) -> Option<(u64, String)> {
-        let queue = self.pauses.iter().map(|(_, queue)| *queue).find(|queue| {
-            let queue = self.queues.get(*queue);
-            queue.has_head_failed && queue.has_head(place, sequence)
-        })?;
-        let item = &self.queues.get(queue).rows.front()?.item;
-        let request_id = match item {
-            Item::Call(call) if call.hops.is_empty() && item.can_expire() => {
-                call.request_id.clone()
+    /// Continues with the rows behind a head that has left. A follower may already have its result.
+    fn next_head(&mut self, queue: usize, now: Now, fx: &mut Vec<Effect>) {
+        loop {
+            let target_queue = self.queues.get_mut(queue);
+            let Some(head) = target_queue.rows.front() else {
+                return self.remove_empty_queue(queue, now);
+            };
+            match target_queue.window.pop() {
+                Some(Follower { ticket, status: Status::InFlight, .. }) => {
+                    target_queue.state = State::InFlight(ticket);
+                    target_queue.sent_at = now.tick;
+                    self.open_windows.insert(queue);
+                    break;
+                }
+                Some(Follower { ticket, status: Status::Ended(outcome), .. }) => {
+                    if !self.on_head_result(queue, (ticket, &outcome), now, fx) {
+                        break;
+                    }
+                }
+                _ if head.is_discarded => self.complete_head(queue, None, now, fx),
+                _ => {
+                    target_queue.state = State::Ready;
+                    self.ready.push_back(queue);
+                    break;
+                }
             }
-            Item::Call(_) | Item::Broadcast(_) => return None,
-        };
-        self.complete_paused(queue, now, fx);
-        Some((self.tickets, request_id))
-    }
-
-    fn complete_paused(&mut self, queue: usize, now: Now, fx: &mut Vec<Effect>) {
-        let target_queue = self.queues.get_mut(queue);
-        if let State::Paused(at) = target_queue.state {
-            target_queue.state = State::Idle;
-            self.pauses.remove(&(at, queue));
-            self.complete_head(queue, None, now, fx);
         }
+        self.top_up(queue, now);
     }
 
-    /// Completes the head of a queue. `error` is set if the delivery was abandoned.
+    /// Removes the head of a queue, and deletes its row. `error` is set if the delivery was abandoned.
     fn complete_head(
         &mut self,
         queue: usize,
@@ -488,15 +452,10 @@ impl Deliveries {
         let attempts = target_queue.forget_head();
         let source = target_queue.source();
         let place = target_queue.key.place;
-        if target_queue.rows.is_empty() {
-            self.remove_empty_queue(queue, now);
-        } else {
-            target_queue.state = State::Ready;
-            self.ready.push_back(queue);
-        }
+        let confirm = row.confirmation(now.real_wall());
         let Some(sequence) = row.sequence else {
-            self.memory.rows -= 1;
-            self.memory.bytes -= row.bytes;
+            self.memory.remove(row.bytes);
+            fx.extend(confirm.map(|(target, confirmed)| Effect::Confirm { target, confirmed }));
             if let Some(error) = error {
                 fx.push(Effect::Lost { source, id: row.item.id().to_owned(), error });
             }
@@ -508,7 +467,6 @@ impl Deliveries {
             let origin = Origin::Turn;
             Box::new(FailedDelivery { source, item, due_at, error, attempts, origin })
         });
-        let confirm = row.confirmation(now.real_wall());
         self.delete_row(place, (sequence, row.bytes), dead, confirm, fx);
     }
 
@@ -526,14 +484,8 @@ impl Deliveries {
         if dead.is_some() {
             self.dead_letters.add(place);
         }
-        self.tickets += 1;
-        let ticket = self.tickets;
-        let is_dead = dead.is_some();
-        // A dead letter may be retried, so its target must keep the delivery marker.
-        let confirm = confirm.filter(|_| !is_dead);
-        let ending = PendingDeletion { place, epoch, sequence, dead: is_dead, bytes, confirm };
-        self.deletions.insert(ticket, ending);
-        fx.push(Effect::DeleteRow { ticket, place, epoch, sequence, dead });
+        let deletion = Deletion { place, epoch, sequence, is_dead: dead.is_some(), bytes };
+        self.deletions.start(deletion, dead, confirm, fx);
     }
 
     /// Handles the commit result of a row's deletion. `durable` is `None` if the result is unknown.
@@ -547,37 +499,36 @@ impl Deliveries {
         now: Now,
         fx: &mut Vec<Effect>,
     ) {
-        let Some(ending) = self.deletions.remove(&ticket) else { return };
-        let PendingDeletion { place, epoch, sequence, dead, bytes, confirm } = ending;
-        if durable.is_none() && !dead {
-            let retry = PendingDeletion { place, epoch, sequence, dead, bytes, confirm };
-            self.deletions.insert(ticket, retry);
-            return fx.push(Effect::DeleteRow { ticket, place, epoch, sequence, dead: None });
-        }
-        self.stored.rows -= 1;
-        self.stored.bytes -= bytes;
+        let ended = self.deletions.on_result(ticket, durable.is_some(), fx);
+        let Some(Deletion { place, sequence, bytes, .. }) = ended else { return };
+        self.stored.remove(bytes);
         if let Some(shard) = self.shards.get_mut(&place) {
             shard.forget(sequence, durable.is_some());
         }
         if durable.is_none() {
-            return self.begin_scan(place, now, fx);
+            self.begin_scan(place, Scope::All, now, fx);
         }
-        if let Some((target, confirmed)) = confirm {
-            fx.push(Effect::Confirm { target, confirmed });
-        }
+    }
+
+    /// Handles a deletion that the store has rejected. The row is left to the shard's next owner.
+    pub fn on_deletion_rejected(&mut self, ticket: u64, fx: &mut Vec<Effect>) {
+        self.deletions.on_rejected(ticket, fx);
     }
 
     /// Drops a queue and its rows, and ignores its attempt in flight. The queue must not be in the ready list.
     fn drop_queue(&mut self, queue: usize) {
-        let TargetQueue { rows, state, key, .. } = self.queues.remove(queue);
+        let TargetQueue { rows, state, key, mut window, .. } = self.queues.remove(queue);
+        self.open_windows.remove(&queue);
+        while let Some(follower) = window.pop() {
+            self.flights.ignore(follower.ticket);
+        }
         match state {
-            State::InFlight(ticket) => drop(self.flights.insert(ticket, None)),
+            State::InFlight(ticket) => self.flights.ignore(ticket),
             State::Paused(at) => drop(self.pauses.remove(&(at, queue))),
             State::Ready | State::Idle => {}
         }
         let usage = if key.stored { &mut self.stored } else { &mut self.memory };
-        usage.rows -= rows.len();
-        usage.bytes -= rows.iter().map(|row| row.bytes).sum::<usize>();
+        rows.iter().for_each(|row| usage.remove(row.bytes));
     }
 }
 
@@ -585,17 +536,6 @@ impl Deliveries {
 fn due_tick(now: Now, due: Millis) -> Tick {
     let wait = u64::try_from(due.0.saturating_sub(now.wall.0)).unwrap_or(0);
     now.tick.plus_millis(wait)
-}
-
-/// Returns the dead-letter error for a row that cannot be decoded.
-fn undecodable(why: &str) -> CallError {
-    CallError::new(
-        ErrorKind::InvalidArgument,
-        format!(
-            "failed to decode the outbox row ({why}): it is corrupt or was written by a later version. It \
-                 was not delivered"
-        ),
-    )
 }
 
 #[cfg(test)]

@@ -45,6 +45,12 @@ pub fn classify(outcome: &Outcome) -> DeliveryResult {
     }
 }
 
+/// Returns true if the delivery is complete, so that the next one of its queue may run.
+#[must_use]
+pub fn is_delivered(outcome: &Outcome) -> bool {
+    classify(outcome) == DeliveryResult::Delivered
+}
+
 /// Returns true if the host has asked for a dead letter.
 #[must_use]
 pub fn is_rejected(error: &CallError) -> bool {

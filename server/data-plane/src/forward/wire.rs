@@ -66,6 +66,7 @@ pub(super) fn call(
         delivery: call.delivery,
         tries: call.tries,
         after: call.after,
+        sequence: call.sequence,
         reads_messages: call.reply_to.message_sink().is_some(),
         hops: call.hops.iter().flat_map(|hops| hops.iter()).map(hop_to_proto).collect(),
     }
@@ -141,6 +142,7 @@ pub(crate) fn from_wire(call: ForwardedCall, now: Tick) -> Result<Call, CallErro
         from_json: !call.descriptor_hash.is_empty(),
         tries: call.tries,
         after: call.after,
+        sequence: call.sequence,
         delivery: call.delivery,
         hops: (!hops.is_empty()).then(|| Box::new(hops)),
         ..Call::of(call.action)

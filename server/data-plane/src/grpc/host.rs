@@ -300,6 +300,7 @@ fn host_info(hello: &Hello, remote: Option<SocketAddr>, filter: &TypeFilter) -> 
     let short = |text: &str| text.chars().take(128).collect::<String>();
     HostInfo {
         strict_limit: filter.is_dedicated(),
+        conditional_turns: hello.conditional_turns,
         instance_id: short(&hello.instance_id),
         name: hello
             .labels

@@ -11,7 +11,9 @@ use std::{
 
 use callboard_proto::{control::v1::GetOutboxResponse, peer::v1::DiscardCallsRequest};
 use callboard_statestore::{CommitResult, DeadLetterRow, OutboxDone};
-use callboard_types::{ActorId, CallError, Durability, Epoch, ErrorKind, Millis, Tick, limits};
+use callboard_types::{
+    ActorId, CallError, Durability, Epoch, ErrorKind, Kind, Millis, Tick, limits,
+};
 use prost::Message as _;
 use tokio::sync::mpsc;
 
@@ -34,7 +36,9 @@ use crate::{
         BroadcastJob, BroadcastQueue, Item,
         confirm::{self, Confirmation},
         dead_letter::DeadLetterBody,
-        machine::{Deliveries, Effect, FailedDelivery, Now, OutboxDepth, Page, Waiting},
+        machine::{
+            ATTEMPTS_MAX, Deliveries, Effect, FailedDelivery, Now, OutboxDepth, Page, Waiting,
+        },
     },
     ports::Directory,
     store::{OutboxRead, ReadJob, WriteJob},
@@ -80,6 +84,8 @@ pub(super) struct DeliveryRunner {
     skipped: SkippedChanges,
     /// Operators who are waiting for a cancelled row to be deleted, by the ticket of the deletion.
     cancellations: BTreeMap<u64, ReplyTo>,
+    /// The confirmations that the worker has not applied yet.
+    pub(super) local_confirmations: Vec<LocalConfirmation>,
     /// A buffer for effects, which is reused between steps to avoid an allocation.
     effects: Vec<Effect>,
 }
@@ -99,13 +105,14 @@ impl DeliveryRunner {
         directory: Arc<dyn Directory>,
         memory: u64,
     ) -> (Self, mpsc::Receiver<DeliveryOutcome>) {
-        let (results, receiver) = mpsc::channel(limits::DELIVERIES_IN_FLIGHT_MAX);
+        let (results, receiver) = mpsc::channel(ATTEMPTS_MAX);
         let runner = Self {
             machine: Deliveries::with_memory_limit(memory),
             results,
             broadcasts,
             skipped: SkippedChanges::new(directory),
             cancellations: BTreeMap::new(),
+            local_confirmations: Vec::new(),
             effects: Vec::new(),
         };
         (runner, receiver)
@@ -300,13 +307,12 @@ impl DeliveryRunner {
     }
 
     /// Applies the result of deleting an outbox row. `None` means that the result is unknown.
-    #[must_use]
     pub(super) fn on_row_deleted(
         &mut self,
         cx: &mut Context,
         ticket: u64,
         result: Option<CommitResult>,
-    ) -> Option<LocalConfirmation> {
+    ) {
         if let Some(to) = self.cancellations.remove(&ticket) {
             let text = "the store did not confirm the cancellation, which may still take effect; check whether the \
                 call is still among the actor's pending calls";
@@ -318,46 +324,42 @@ impl DeliveryRunner {
         let durable = match result {
             Some(CommitResult::Committed) => Some(()),
             None => None,
+            Some(CommitResult::Rejected) => {
+                return self.step(cx, |machine, _, fx| machine.on_deletion_rejected(ticket, fx));
+            }
             // The row is left to the shard's next owner.
-            Some(
-                CommitResult::FenceLost { .. }
-                | CommitResult::RevisionMismatch { .. }
-                | CommitResult::Rejected,
-            ) => return None,
+            Some(CommitResult::FenceLost { .. } | CommitResult::RevisionMismatch { .. }) => return,
         };
-        self.step(cx, |machine, now, fx| machine.on_row_deleted(ticket, durable, now, fx))
+        self.step(cx, |machine, now, fx| machine.on_row_deleted(ticket, durable, now, fx));
     }
 
     /// Confirms a delivery after its outbox row was deleted, so that the target can remove its delivery marker.
     /// Confirmations for actors on other workers are sent in batches.
-    pub(super) fn confirm(
-        &mut self,
-        cx: &Context,
-        target: ActorId,
-        confirmed: Confirmation,
-    ) -> Option<LocalConfirmation> {
-        let actor_type = cx.shards.catalog().require(&target.system, &target.actor_type).ok()?;
+    pub(super) fn confirm(&mut self, cx: &Context, target: ActorId, confirmed: Confirmation) {
+        let Some(actor_type) = cx.shards.catalog().type_of(&target.system, &target.actor_type)
+        else {
+            return;
+        };
         if actor_type.definition.durability != Durability::Durable {
             // Only durable actors store delivery markers, so there is nothing to confirm.
-            return None;
+            return;
         }
         let shard = (actor_type.view.id, actor_type.view.shard_of(&target.key));
         if cx.round.leased && cx.shards.serves(shard) {
-            return Some(LocalConfirmation { type_id: shard.0, key: target.key, confirmed });
+            let local = LocalConfirmation { type_id: shard.0, key: target.key, confirmed };
+            return self.local_confirmations.push(local);
         }
         self.machine.batch_confirmation(target, confirmed, now(cx));
-        None
     }
 
-    /// Runs one step of the state machine and applies its effects. Only the deletion of a row yields a confirmation.
+    /// Runs one step of the state machine and applies its effects.
     fn step(
         &mut self,
         cx: &mut Context,
         step: impl FnOnce(&mut Deliveries, Now, &mut Vec<Effect>),
-    ) -> Option<LocalConfirmation> {
+    ) {
         let mut effects = std::mem::take(&mut self.effects);
         step(&mut self.machine, now(cx), &mut effects);
-        let mut local = None;
         for effect in effects.drain(..) {
             match effect {
                 Effect::Send { ticket } => self.attempt(cx, ticket),
@@ -372,9 +374,7 @@ impl DeliveryRunner {
                     let deletion = OutboxDone { shard, epoch, sequence, dead_letter: dead };
                     cx.out.write(WriteJob::delivered(ticket, deletion));
                 }
-                Effect::Confirm { target, confirmed } => {
-                    local = self.confirm(cx, target, confirmed);
-                }
+                Effect::Confirm { target, confirmed } => self.confirm(cx, target, confirmed),
                 Effect::SendConfirmations { target, confirmed } => {
                     let call = confirm::call(confirmed, cx.round.now);
                     cx.route(TurnCall { target, call });
@@ -386,7 +386,6 @@ impl DeliveryRunner {
             }
         }
         self.effects = effects;
-        local
     }
 
     fn attempt(&mut self, cx: &mut Context, ticket: u64) {
@@ -397,7 +396,16 @@ impl DeliveryRunner {
                 let to = ReplyTo::Delivery(waiter);
                 let mut call = item.attempt(&flight.source, flight.created_at, to);
                 call.tries = flight.tries;
-                cx.route(TurnCall { target: item.target.clone(), call });
+                call.after = flight.after;
+                let target = item.target.clone();
+                // Earlier releases would run a follower even if its predecessor fails.
+                if !cx.shards.catalog().view.before_version_14 {
+                    call.sequence = flight.sequence;
+                    if flight.wants_window {
+                        self.machine.allow_window(ticket, window_for(cx, &target));
+                    }
+                }
+                cx.route(TurnCall { target, call });
             }
             Item::Broadcast(message) => self.broadcasts.send(BroadcastJob {
                 id: message.id.clone(),
@@ -410,6 +418,20 @@ impl DeliveryRunner {
                 done: waiter,
             }),
         }
+    }
+}
+
+/// Returns how many tells may be sent ahead to an actor.
+fn window_for(cx: &Context, target: &ActorId) -> usize {
+    match cx.shards.catalog().type_of(&target.system, &target.actor_type).map(|it| &it.definition) {
+        None => 0,
+        // Each call to a pool may reach another instance, and the node runs the actions of a workflow itself.
+        Some(definition) if definition.kind == Kind::Pooled || definition.is_workflow() => 0,
+        Some(definition) if definition.durability == Durability::Durable => {
+            limits::DELIVERY_WINDOW_MAX
+        }
+        // A window that is sent again should fit into the target's cache of outcomes.
+        Some(_) => limits::DELIVERY_WINDOW_MAX / 2,
     }
 }
 

@@ -100,7 +100,7 @@ impl Dispatcher {
             priority,
         };
         let is_overdue = || entry.activation.is_overdue(executor.cx.round.now);
-        let Reservation { link, credits, only } =
+        let Reservation { link, mut credits, only } =
             match host_choice::reserve(actor_type, requirements, is_overdue) {
                 Ok(reserved) => reserved,
                 Err(reason) => {
@@ -116,34 +116,54 @@ impl Dispatcher {
             entry.activation.runnable_prefix_len(host_has).clamp(1, credits as usize)
         });
         let worker = executor.cx.shards.worker;
-        let next_id = || {
+        // While hosts have different actions, each turn needs its own choice of host.
+        let hosts_differ = actor_type.offers.iter().any(|offer| offer.differs);
+        let run_max = if hosts_differ { 0 } else { turns_by_size.min(self.pacer.run_turns_max()) };
+        let mut next_id = || {
             self.turn_count = self.turn_count.wrapping_add(1);
             turn_id(self.turn_count, slot, worker)
         };
         let taken = executor.step_untouched(slot, |activation, env, fx| {
-            let turns = activation.take_run(env, link.id, turns_max, next_id, fx);
+            let turns = activation.take_run(env, link.id, turns_max, &mut next_id, fx);
             activation.start_execution(env, &link, fx);
-            turns
+            let wanted = activation.followers_ready().min(run_max.saturating_sub(turns));
+            let spare = link.reserve_conditional(to_u32(wanted));
+            credits += spare;
+            if spare == 0 {
+                turns
+            } else {
+                turns + activation.add_followers(env, spare as usize, next_id)
+            }
         });
         let turns = to_u32(taken.unwrap_or(0));
         link.release(credits - turns);
         if turns > 0 {
-            let entry = executor.table.get(slot).expect("the activation has a run");
-            frames::send_run(&mut executor.cx, &executor.stats, (slot, entry), &link);
-            if priority == Priority::Background {
-                // Offset this run against the interactive runs that overtook background calls, on any session of the type.
-                let _ = link.settle_overtakes()
-                    || sessions(&executor.cx.shards, entry.type_id)
-                        .any(SessionLink::settle_overtakes);
-                self.pacer.started(&executor.table, slot, link, turns, executor.cx.round.now);
-            } else {
-                self.pacer.forget(slot);
-                if !self.background.is_empty() {
-                    link.add_overtake();
-                }
-            }
+            self.send_run(executor, slot, link, (priority, turns));
         }
         true
+    }
+
+    /// Sends the run that an activation has just taken, and counts it for its priority.
+    fn send_run(
+        &mut self,
+        executor: &mut Executor,
+        slot: Slot,
+        link: Arc<SessionLink>,
+        (priority, turns): (Priority, u32),
+    ) {
+        let entry = executor.table.get(slot).expect("the activation has a run");
+        frames::send_run(&mut executor.cx, &executor.stats, (slot, entry), &link);
+        if priority == Priority::Background {
+            // Offset this run against the interactive runs that overtook background calls, on any session of the type.
+            let _ = link.settle_overtakes()
+                || sessions(&executor.cx.shards, entry.type_id).any(SessionLink::settle_overtakes);
+            self.pacer.started(&executor.table, slot, link, turns, executor.cx.round.now);
+        } else {
+            self.pacer.forget(slot);
+            if !self.background.is_empty() {
+                link.add_overtake();
+            }
+        }
     }
 
     fn queues(&mut self, priority: Priority) -> &mut DispatchQueues {

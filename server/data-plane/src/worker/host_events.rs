@@ -71,7 +71,10 @@ pub(super) fn on_result(
     if let Err(error) = check_result(&executor.cx.shards, entry, &end) {
         end.workflow = Some(Err(error));
     }
-    executor.stats.on_result(&executor.cx, entry, session, turn_id, &mut end);
+    let is_skipped = entry.activation.is_skipped(&end);
+    if !is_skipped {
+        executor.stats.on_result(&executor.cx, entry, session, turn_id, &mut end);
+    }
     warn_of_large_state(executor, slot, &end);
     let handled = executor.step(slot, |activation, env, fx| {
         let micros = activation.head_micros(env.now);
@@ -80,7 +83,9 @@ pub(super) fn on_result(
     executor.stats.after_result(executor.cx.round.now, slot, executor.table.get(slot));
     match handled {
         Some((ResultStatus::Accepted, micros)) => {
-            executor.cx.metrics.host_answered(micros);
+            if !is_skipped {
+                executor.cx.metrics.host_answered(micros);
+            }
             if let Some(entry) = executor.table.get_mut(slot) {
                 // An `init` turn, or a turn that must run again, leaves the number of calls unchanged.
                 let ended = calls.saturating_sub(entry.activation.depth());

@@ -195,7 +195,18 @@ impl Executor {
         let definition = self.definition(&activation.1);
         let mut next = Some(first);
         while let Some(mut run) = next {
+            let started = Instant::now();
+            let mut has_succeeded = true;
             for (index, turn) in run.turns.iter().enumerate() {
+                let within_ms = u128::from(turn.turn().start_within_ms);
+                if within_ms > 0 && !(has_succeeded && started.elapsed().as_millis() <= within_ms) {
+                    has_succeeded = false;
+                    turn.end();
+                    self.link
+                        .outgoing
+                        .send(Frame::Result(result_of(turn, Outcome::Cancelled(Cancelled {}))));
+                    continue;
+                }
                 let is_last = index + 1 == run.turns.len();
                 let (state, tags) = match is_last {
                     true => (run.state.take(), mem::take(&mut run.tags)),
@@ -203,6 +214,8 @@ impl Executor {
                 };
                 let input = TurnInput { handle: turn.clone(), state, tags };
                 let result = telemetry::in_span(turn, self.run_turn(definition, turn, input)).await;
+                has_succeeded = matches!(result.outcome, Some(Outcome::Reply(_)))
+                    && !result.workflow.as_ref().is_some_and(|it| it.delete);
                 if !is_last {
                     run.state = result.state.clone().or(run.state);
                     run.tags = result.tags.clone().map_or(run.tags, |tags| tags.values);
@@ -246,8 +259,12 @@ impl Executor {
             }
             _ => Outcome::Cancelled(Cancelled {}),
         };
-        TurnResult { turn_id: turn.turn().turn_id, outcome: Some(outcome), ..TurnResult::default() }
+        result_of(turn, outcome)
     }
+}
+
+fn result_of(turn: &TurnHandle, outcome: Outcome) -> TurnResult {
+    TurnResult { turn_id: turn.turn().turn_id, outcome: Some(outcome), ..TurnResult::default() }
 }
 
 fn action<'a>(

@@ -153,6 +153,7 @@ fn hello(config: &Config, credits: u32) -> Hello {
         labels,
         credits,
         state_cache_bytes: 0,
+        conditional_turns: true,
     }
 }
 

@@ -2,23 +2,20 @@
 //! a stored outcome, or queued.
 
 use callboard_statestore::ActorRecord;
-use callboard_types::{
-    CallError, DELAYED_CALL_ID_ENTRY, Durability, ErrorKind, Kind, Millis, Tick, TypeDefinition,
-    limits,
-};
+use callboard_types::{CallError, Durability, ErrorKind, Kind, Millis, Tick, TypeDefinition};
 
 use super::{
-    Activation, Effect, Env, Extension, Phase, QueuedCall, Work, accepted,
+    Activation, Effect, Env, Extension, Phase, QueuedCall, Work, accepted, delivery_checks,
+    duplicates::{check_age, find_outcome, reply_from_marker, reply_from_outcome},
     fingerprints::{fingerprint_of, is_outcome_of},
     operate, reply_to_all, runs, send_outcome, streams,
 };
 use crate::{
     activation::{
-        delivery_markers::{DeliveryMarker, MARKERS_MAX},
         operate::AdminOperation,
         outcome::{OutcomeLookup, Outcomes, StoreLookup, StoredOutcome, id_hash},
     },
-    call::{Call, ReplyTo, id_timestamp},
+    call::{Call, ReplyTo},
     deliveries::outcome_call,
 };
 
@@ -82,35 +79,34 @@ impl Activation {
                 Some((unknown, ask)) => (call, lookup_time) = (unknown, ask),
                 None => {
                     self.stale_rows.extend(replayed.then_some(sequence));
-                    self.completed.add(hash);
                     return Admission::Taken;
                 }
             }
         }
         if call.delivery {
-            match self.check_delivery(env, call, keeps_outcome, work, fx) {
-                Some(admitted) => call = admitted,
-                None => return Admission::Refused,
-            }
+            let checked = delivery_checks::check(self, env, call, (keeps_outcome, work), fx);
+            let Some(admitted) = checked else { return Admission::Refused };
+            call = admitted;
         }
         let to_backlog = env.use_backlog && keeps_outcome && call.asynchronous;
-        if work == Work::Admin(AdminOperation::Purge) {
-            self.cancel_for_purge(fx);
-        } else if !replayed
-            && let Err(error) = self.check_capacity_and_order(env, call.after, to_backlog)
-        {
-            let error = call.refused_for(error);
-            return refuse(call.reply_to, error, fx);
-        }
         let checking = lookup_time.is_some();
+        let order = if work == Work::Admin(AdminOperation::Purge) {
+            self.cancel_for_purge(fx);
+            Ok(false)
+        } else if replayed {
+            Ok(false)
+        } else {
+            self.check_capacity_and_order(env, &call, to_backlog, checking)
+        };
+        let awaits_predecessor = match order.map_err(|error| call.refused_for(error)) {
+            Ok(awaits_predecessor) => awaits_predecessor,
+            Err(error) => return refuse(call.reply_to, error, fx),
+        };
         // Hash the argument only after the checks, because a sender retries a rejected call many times.
         let fingerprint = if keeps_outcome { fingerprint_of(&call) } else { 0 };
-        let mut item = QueuedCall {
-            id_hash: hash,
-            fingerprint,
-            checking,
-            ..QueuedCall::new(call, work, env.now)
-        };
+        let queued = QueuedCall::new(call, work, env.now);
+        let mut item =
+            QueuedCall { id_hash: hash, fingerprint, checking, awaits_predecessor, ..queued };
         if replayed {
             item.sequence = Some(sequence);
             item.row_durable = true;
@@ -131,21 +127,35 @@ impl Activation {
             item.link_waiters = self.take_waiters_for(&item.call);
         }
         self.arm(item.next_deadline(), fx);
+        if item.awaits_predecessor {
+            return self.busy_mut().followers.hold(item, fx);
+        }
         self.busy_mut().mailbox.push_back(item);
     }
 
-    /// Checks that the mailbox has capacity for a call, and that the call would not overtake its predecessor.
+    /// Checks that the mailbox has capacity for a call, and that the call would not overtake its predecessor. Returns true
+    /// if the call is a follower that must wait outside the mailbox.
     fn check_capacity_and_order(
         &mut self,
         env: Env<'_>,
-        after: u64,
+        call: &Call,
         stays: bool,
-    ) -> Result<(), CallError> {
-        if self.depth() + env.backlog_len >= env.definition.mailbox_limit as usize {
+        checking: bool,
+    ) -> Result<bool, CallError> {
+        let after = call.after;
+        let needs_store = checking || self.is_loading();
+        if call.is_follower() && delivery_checks::must_wait(self, after, needs_store)? {
+            return Ok(true);
+        }
+        let limit = env.definition.mailbox_limit as usize;
+        let depth = self.depth() + env.backlog_len;
+        if depth >= limit
+            && depth - self.busy.as_ref().map_or(0, |it| it.followers_in_run()) >= limit
+        {
             return Err(mailbox_full(env.definition));
         }
-        if after == 0 || self.completed.contains(after) {
-            return Ok(());
+        if after == 0 || call.is_follower() || self.completed.contains(after) {
+            return Ok(false);
         }
         let busy_items = self.busy.as_mut().map(|busy| busy.items_mut().rev());
         // Check that the predecessor will run first. It will not if it moves to the backlog while this call stays in
@@ -153,49 +163,11 @@ impl Activation {
         let runs_first =
             |item: &mut QueuedCall| item.id_hash == after && (stays || !item.moves_to_backlog);
         if busy_items.is_some_and(|mut items| items.any(runs_first)) {
-            return Ok(());
+            return Ok(false);
         }
         let text = "this call must run after an earlier call that the actor has not accepted; this call was not run. \
             Retry it once the earlier call has completed";
         Err(CallError::new(ErrorKind::OutOfOrder, text))
-    }
-
-    /// Applies the checks that are specific to deliveries, and returns the call if it should be queued.
-    ///
-    /// A delivery is rejected if no host is connected, because its sender will retry it from the outbox. If an earlier
-    /// attempt's outcome is in the in-memory cache, the delivery receives that outcome and does not run.
-    fn check_delivery(
-        &mut self,
-        env: Env<'_>,
-        call: Call,
-        keeps_outcome: bool,
-        work: Work,
-        fx: &mut Vec<Effect>,
-    ) -> Option<Call> {
-        if !keeps_outcome
-            && let Some(ended) = self.outcome_cache.as_ref().and_then(|e| e.find(&call.request_id))
-        {
-            let outcome = ended.clone();
-            send_outcome(call.reply_to, call.deadline, outcome, fx);
-            return None;
-        }
-        let needs_host = matches!(work, Work::Turn { .. }) && !env.hosted;
-        let markers_full = keeps_outcome && self.outcomes.markers_are_full();
-        if !needs_host && !markers_full {
-            return Some(call);
-        }
-        let error = if needs_host {
-            let text = "no host of the actor's type is connected to the node that owns the actor; the call was not \
-                run";
-            CallError::new(ErrorKind::NoHost, text)
-        } else {
-            let text = "the actor is tracking too many completed deliveries that their senders have not confirmed \
-                yet; the call was not run. Its sender will retry it";
-            CallError::new(ErrorKind::MailboxFull, text).with("limit", MARKERS_MAX)
-        };
-        let error = call.refused_for(error);
-        refuse(call.reply_to, error, fx);
-        None
     }
 
     /// Joins a call with a duplicate that is in flight. Returns the call if there is no such duplicate.
@@ -206,7 +178,7 @@ impl Activation {
         let is_duplicate = |item: &&mut QueuedCall| {
             item.id_hash == hash && item.call.request_id == call.request_id && item.fingerprint != 0
         };
-        let Some(item) = busy.items_mut().find(|item| is_duplicate(item)) else {
+        let Some(item) = busy.all_mut().find(|item| is_duplicate(item)) else {
             return Some(call);
         };
         if item.fingerprint != fingerprint_of(&call) {
@@ -214,6 +186,7 @@ impl Activation {
             return None;
         }
         item.call.begun |= call.begun;
+        self.outcomes.on_repeated(&call.request_id);
         if !call.asynchronous {
             item.joined.push((call.reply_to, call.deadline));
             self.arm(call.deadline, fx);
@@ -272,14 +245,20 @@ impl Activation {
             // `on_loaded` checks the call again once the row is loaded.
             return Some((call, None));
         }
-        match find_outcome(&self.outcomes, &call) {
-            OutcomeLookup::New => Some((call, None)),
-            OutcomeLookup::AskStore(created_at) => Some((call, Some(created_at))),
-            OutcomeLookup::Marked(mark) => {
+        match find_outcome(&mut self.outcomes, &call, env) {
+            None => {
+                refuse(call.reply_to, delivery_checks::superseded(), fx);
+                None
+            }
+            Some(OutcomeLookup::New) => Some((call, None)),
+            Some(OutcomeLookup::AskStore(created_at)) => Some((call, Some(created_at))),
+            Some(OutcomeLookup::Marked(mark)) => {
+                self.completed.add(id_hash(&call.request_id));
                 reply_from_marker(mark, call, fx);
                 None
             }
-            OutcomeLookup::InMemory(found) => {
+            Some(OutcomeLookup::InMemory(found)) => {
+                self.completed.add(id_hash(&call.request_id));
                 reply_from_outcome(&found, call, fx);
                 self.outcomes.renew(&found, env.wall);
                 None
@@ -307,7 +286,11 @@ impl Activation {
         let waiting = self.busy.as_mut().map(|busy| std::mem::take(&mut busy.mailbox));
         for mut item in waiting.into_iter().flatten() {
             if item.fingerprint != 0 {
-                match find_outcome(&self.outcomes, &item.call) {
+                let Some(lookup) = find_outcome(&mut self.outcomes, &item.call, env) else {
+                    reply_to_all(item, Err(delivery_checks::superseded()), fx);
+                    continue;
+                };
+                match lookup {
                     OutcomeLookup::New => item.write_row(fx),
                     OutcomeLookup::AskStore(created_at) => {
                         item.checking = true;
@@ -433,50 +416,6 @@ fn work_of(definition: &TypeDefinition, call: &Call) -> Option<Work> {
     reads.then_some(Work::Read)
 }
 
-/// Looks up a call's request id among the actor's outcomes.
-///
-/// The fast lookup uses the call's creation time. A caller may send a different time with a retry, so the time is used
-/// in only two cases. Either the request id contains it, or the call comes from an outbox, where a node sets it.
-/// Delayed calls are excluded from the second case, because a caller may have used the same id for an immediate call.
-fn find_outcome(outcomes: &Outcomes, call: &Call) -> OutcomeLookup {
-    let by_time = id_timestamp(&call.request_id) == call.created_at
-        || call.delivery && !call.metadata.contains_key(DELAYED_CALL_ID_ENTRY);
-    if by_time {
-        outcomes.find(&call.request_id, call.created_at)
-    } else {
-        outcomes.find_chosen(&call.request_id)
-    }
-}
-
-/// Rejects a call that is too old to be deduplicated, or whose creation time is too far in the future.
-fn check_age(env: Env<'_>, created_at: Millis) -> Result<(), CallError> {
-    if created_at.0 == 0 {
-        // The creation time is unknown, so all stored outcomes are searched instead.
-        return Ok(());
-    }
-    if env.wall == Millis(0) {
-        let text = "the node does not have the cluster time yet; the call was not run. Retry it with the same request id";
-        return Err(CallError::new(ErrorKind::LeaseLost, text));
-    }
-    let oldest = env.low_water.max(env.wall.plus(-env.definition.outcomes_ms()));
-    if created_at < oldest {
-        return Err(CallError::new(
-            ErrorKind::RequestExpired,
-            "the call is older than the outcome retention window, so it is unknown whether an earlier \
-                 attempt was applied. This attempt was not run. Read the actor's state before calling again",
-        )
-        .with("window_ms", env.definition.outcomes_ms()));
-    }
-    if created_at > env.wall.plus(limits::CREATED_AHEAD_MS) {
-        return Err(CallError::new(
-            ErrorKind::RequestExpired,
-            "the call's created_at is in the future; the call was not run. Correct the caller's clock",
-        )
-        .with("ahead_max_ms", limits::CREATED_AHEAD_MS));
-    }
-    Ok(())
-}
-
 fn accept(
     item: &mut QueuedCall,
     sequence: u64,
@@ -496,26 +435,6 @@ fn accept(
     } else {
         fx.push(Effect::Reply { to: waiter, outcome: Ok(accepted(false)) });
     }
-}
-
-fn reply_from_outcome(found: &StoredOutcome, call: Call, fx: &mut Vec<Effect>) {
-    let outcome = if !is_outcome_of(found, fingerprint_of(&call), &call) {
-        Err(CallError::id_reused(&call.request_id))
-    } else {
-        match found.to_outcome() {
-            // An asynchronous caller gets an acceptance instead of the reply, but it does get a stored error.
-            Ok(_) if call.asynchronous => Ok(accepted(true)),
-            known => known,
-        }
-    };
-    send_outcome(call.reply_to, call.deadline, outcome, fx);
-}
-
-/// Replies to a call whose request id has a delivery marker. The sender only needs to know that the delivery ran. Other
-/// callers get the outcome from the store, if it is still retained.
-fn reply_from_marker(mark: DeliveryMarker, call: Call, fx: &mut Vec<Effect>) {
-    let ran = StoredOutcome::from_marker(&call.request_id, mark);
-    reply_from_outcome(&ran, call, fx);
 }
 
 pub(super) fn refuse(to: ReplyTo, error: CallError, fx: &mut Vec<Effect>) -> Admission {

@@ -139,6 +139,7 @@ impl Activation {
     /// side effects could create the actor again. Changes for a projection still run.
     pub(super) fn cancel_for_purge(&mut self, fx: &mut Vec<Effect>) {
         self.abandon_run(fx);
+        self.busy_mut().followers.reject_all(fx);
         let waiting = self.busy.iter_mut().flat_map(|busy| &mut busy.mailbox);
         for item in waiting.filter(|item| matches!(item.work, Work::Turn { .. } | Work::Read)) {
             if item.change_generation().is_none() {

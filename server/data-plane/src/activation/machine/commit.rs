@@ -9,10 +9,7 @@ use super::{
 };
 use crate::{
     deliveries::{
-        CallItem, Item,
-        dead_letter::Origin,
-        machine::FailedDelivery,
-        result::{self, DeliveryResult},
+        CallItem, Item, dead_letter::Origin, machine::FailedDelivery, result::is_delivered,
     },
     derived::Version,
 };
@@ -37,7 +34,7 @@ impl SettledTurn {
         let accepted = self.item.sequence.is_some();
         let error = self.outcome.as_ref().err()?;
         // An error that the action declared is a regular result. Any other error would go unnoticed.
-        if !accepted || result::classify(&self.outcome) == DeliveryResult::Delivered {
+        if !accepted || is_delivered(&self.outcome) {
             return None;
         }
         let call = &self.item.call;
@@ -292,6 +289,7 @@ impl Activation {
                 item.call.begun = true;
                 busy.mailbox.push_front(item);
             }
+            busy.reject_followers(fx);
         }
         if let Some(actor) = &mut self.workflow {
             actor.load(env.key, None, 0);

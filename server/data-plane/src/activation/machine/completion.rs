@@ -20,11 +20,12 @@ use super::{
 use crate::{
     activation::{
         changes,
+        delivery_markers::QueuePosition,
         named_timers::is_timer_call,
         outcome::{StoredOutcome, StoredResult},
     },
     call::{Link, Outcome, Payload, Reply, ReplyExtras, ReplyTo},
-    deliveries::{Output, awaited},
+    deliveries::{Output, awaited, result::is_delivered},
     derived::RebuildStep,
 };
 
@@ -156,14 +157,19 @@ impl Activation {
         extras: Option<Box<ReplyExtras>>,
     ) {
         let stored = stored_outcome(env, item, self.state.revision().0, outcome, link, extras);
-        let created_at = stored.created_at;
-        let print = stored.fingerprint;
+        if item.call.delivery {
+            // A dead letter keeps its marker, so a later confirmation must not cover it.
+            let is_dead = outcome.as_ref().is_err_and(|error| !is_delivered(&Err(error.clone())));
+            let position = QueuePosition::of(&item.call).filter(|_| !is_dead);
+            self.outcomes.mark(&stored, position, env.now);
+            if !item.joined.is_empty() {
+                self.outcomes.on_repeated(&stored.request_id);
+            }
+        }
+        self.outcomes.remove_expired(env.low_water);
         self.outcomes.record(stored);
         if is_timer_call(&item.call) {
             self.outcomes.timers.fired(&item.call.request_id);
-        }
-        if item.call.delivery {
-            self.outcomes.mark(&item.call.request_id, print, created_at, env.now);
         }
     }
 
@@ -306,6 +312,9 @@ impl Activation {
             outcome = outcome.map_err(changes::failed);
         }
         let busy = self.busy.get_or_insert_with(Box::default);
+        if item.call.delivery && (is_delivered(&outcome) || planted::is(Bug::FollowerOvertakes)) {
+            busy.release_follower(item.id_hash, env.now);
+        }
         if !undurable && (busy.settled.is_empty() || planted::is(Bug::ReadUncommitted)) {
             if !outputs.is_empty() {
                 let deliver = TurnOutputs { first_sequence: None, outputs };
@@ -347,7 +356,8 @@ impl Activation {
         if item.call.delivery && ended && item.call.action != callboard_workflow::MESSAGE_ACTION {
             self.cache_outcome(env, &item.call, &outcome, fx);
         }
-        if outcome.as_ref().err().is_none_or(|error| error.retry() == Retry::Never) {
+        let is_final = outcome.as_ref().err().is_none_or(|error| error.retry() == Retry::Never);
+        if is_final && (!item.call.delivery || is_delivered(&outcome)) {
             self.completed.add(item.id_hash);
         }
         if let Some(busy) = self.busy.as_mut() {

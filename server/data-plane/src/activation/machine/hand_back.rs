@@ -28,6 +28,7 @@ impl Activation {
     /// shard.
     pub fn hand_back_waiting(&mut self, now: Tick, fx: &mut Vec<Effect>) {
         let Some(busy) = self.busy.as_mut() else { return };
+        busy.followers.reject_all(fx);
         let waits = busy.waits.drain(..);
         fx.extend(waits.map(|wait| Effect::HandBack(Box::new(wait.call))));
         for item in std::mem::take(&mut busy.mailbox) {
@@ -100,6 +101,7 @@ fn copy_for_waiter(call: &Call, reply_to: ReplyTo, deadline: Tick) -> Call {
         activates_only: call.activates_only,
         from_json: call.from_json,
         after: call.after,
+        sequence: call.sequence,
         begun: call.begun,
         tries: call.tries,
         delivery: call.delivery,

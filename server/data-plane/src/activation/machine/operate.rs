@@ -75,7 +75,8 @@ impl Activation {
             self.arm(env.now.plus_millis(DEACTIVATE_RECHECK_MS), fx);
             return false;
         }
-        let busy = self.busy.take().unwrap_or_default();
+        let mut busy = self.busy.take().unwrap_or_default();
+        busy.followers.reject_all(fx);
         for item in busy.mailbox.into_iter().filter(is_deactivation) {
             let reply = Reply { revision: self.state.revision(), ..Reply::default() };
             super::reply_to_all(item, Ok(reply), fx);

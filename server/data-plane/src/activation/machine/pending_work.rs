@@ -4,7 +4,12 @@ use std::collections::VecDeque;
 
 use callboard_types::{ActorId, SessionId, Tick, limits};
 
-use super::{Effect, QueuedCall, TurnCall, internal::OutcomeRequest, streams::Window};
+use super::{
+    Effect, QueuedCall, TurnCall,
+    followers::{self, Followers},
+    internal::OutcomeRequest,
+    streams::Window,
+};
 use crate::{call::Outcome, deliveries::Output};
 
 /// A turn that is running on a host.
@@ -16,11 +21,20 @@ pub(super) struct RunningTurn {
     /// The actors that the turn called, with the request ids of those calls.
     pub(super) called: Vec<(ActorId, String)>,
     pub(super) cancelled: bool,
+    /// True if the turn was sent as a follower, which the host skips unless the previous turn succeeds in time.
+    pub(super) is_conditional: bool,
 }
 
 impl RunningTurn {
     pub(super) fn new(turn_id: u64, item: QueuedCall) -> Self {
-        Self { turn_id, item, calls_made: 0, called: Vec::new(), cancelled: false }
+        Self {
+            turn_id,
+            item,
+            calls_made: 0,
+            called: Vec::new(),
+            cancelled: false,
+            is_conditional: false,
+        }
     }
 }
 
@@ -43,6 +57,7 @@ pub(super) struct SettledTurn {
 #[derive(Debug, Default)]
 pub(super) struct PendingWork {
     pub(super) mailbox: VecDeque<QueuedCall>,
+    pub(super) followers: Followers,
     /// The host session that is executing the current run.
     pub(super) session: SessionId,
     pub(super) run: VecDeque<RunningTurn>,
@@ -79,9 +94,10 @@ impl PendingWork {
 
     /// Cancels the running turns at their host. Returns all calls, oldest first, and the outcome requests.
     pub(super) fn cancel_all(
-        self,
+        mut self,
         fx: &mut Vec<Effect>,
     ) -> (impl Iterator<Item = QueuedCall> + use<>, Vec<OutcomeRequest>) {
+        self.followers.reject_all(fx);
         let session = self.session;
         fx.extend(
             self.run.iter().map(|turn| Effect::CancelTurn { session, turn_id: turn.turn_id }),
@@ -90,6 +106,48 @@ impl PendingWork {
             .chain(self.run.into_iter().map(|running| running.item))
             .chain(self.mailbox);
         (calls, self.waits)
+    }
+
+    /// Lets the follower of a call run, because that call has been delivered.
+    pub(super) fn release_follower(&mut self, predecessor: u64, now: Tick) {
+        if let Some(next) = self.run.front_mut().filter(|it| it.item.call.after == predecessor) {
+            next.item.awaits_predecessor = false;
+        } else if let Some(item) = self.followers.release(predecessor) {
+            self.mailbox.push_back(QueuedCall { awaits_predecessor: false, due: now, ..item });
+        }
+    }
+
+    /// Rejects all followers, even those in the mailbox, because their predecessors may have to run again.
+    pub(super) fn reject_followers(&mut self, fx: &mut Vec<Effect>) {
+        self.followers.reject_all(fx);
+        for item in std::mem::take(&mut self.mailbox) {
+            if item.call.is_follower() {
+                followers::reject(item, fx);
+            } else {
+                self.mailbox.push_back(item);
+            }
+        }
+    }
+
+    /// Returns a turn of a run that has ended early to the front of the mailbox, or to the followers.
+    pub(super) fn requeue(&mut self, item: QueuedCall, fx: &mut Vec<Effect>) {
+        if item.awaits_predecessor {
+            self.followers.take_back(item, fx);
+        } else {
+            self.mailbox.push_front(item);
+        }
+    }
+
+    /// Returns the number of turns in the run that do not count against the mailbox limit yet.
+    pub(super) fn followers_in_run(&self) -> usize {
+        self.run.iter().filter(|turn| turn.item.awaits_predecessor).count()
+    }
+
+    /// Iterates over all calls, including the followers, in any order.
+    pub(super) fn all_mut(&mut self) -> impl Iterator<Item = &mut QueuedCall> {
+        (self.followers.iter_mut().chain(&mut self.mailbox))
+            .chain(self.run.iter_mut().map(|running| &mut running.item))
+            .chain(self.settled.iter_mut().map(|settled| &mut settled.item))
     }
 
     /// Returns true if a firing of the interval timer is waiting or running.

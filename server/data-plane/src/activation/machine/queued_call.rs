@@ -62,6 +62,8 @@ pub(super) struct QueuedCall {
     pub(super) moves_to_backlog: bool,
     /// True while the store is being searched for an earlier outcome of the call.
     pub(super) checking: bool,
+    /// True if the call is a follower whose predecessor has not been delivered. It is then not in the mailbox.
+    pub(super) awaits_predecessor: bool,
     pub(super) attempts: u32,
     /// The number of times that the action failed and was scheduled for a retry.
     pub(super) failures: u32,
@@ -106,6 +108,7 @@ impl QueuedCall {
             row_durable: false,
             moves_to_backlog: false,
             checking: false,
+            awaits_predecessor: false,
             attempts: 0,
             failures: 0,
             not_before: Tick::default(),

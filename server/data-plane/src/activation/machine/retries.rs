@@ -187,7 +187,9 @@ impl Activation {
             |item: &QueuedCall| item.work != Work::Init && item.call.request_id == request_id;
         let session = busy.session;
         if let Some(head) = busy.run.front_mut().filter(|head| {
-            head.item.work != Work::Init && (request_id.is_empty() || is_target(&head.item))
+            head.item.work != Work::Init
+                && !head.item.awaits_predecessor
+                && (request_id.is_empty() || is_target(&head.item))
         }) {
             head.item.stopped = true;
             if !head.cancelled {

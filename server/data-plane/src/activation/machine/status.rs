@@ -63,12 +63,12 @@ impl Activation {
         self.busy.as_ref().map_or(0, |busy| busy.mailbox.len() + busy.run.len())
     }
 
-    /// Returns the number of calls in the activation, including settled turns and outcome requests.
+    /// Returns the number of calls in the activation, including followers, settled turns and outcome requests.
     #[must_use]
     pub fn call_count(&self) -> usize {
         let busy = self.busy.as_ref();
         busy.map_or(0, |busy| {
-            busy.mailbox.len() + busy.run.len() + busy.settled.len() + busy.waits.len()
+            self.depth() + busy.followers.len() + busy.settled.len() + busy.waits.len()
         })
     }
 

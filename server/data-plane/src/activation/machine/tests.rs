@@ -4,6 +4,7 @@ mod acceptance;
 mod attempts;
 mod calls;
 mod flow;
+mod followers;
 mod hand_back;
 mod operate;
 mod retries;

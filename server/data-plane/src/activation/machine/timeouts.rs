@@ -175,6 +175,7 @@ impl Activation {
             wanted_before && !item.is_wanted()
         };
         busy.mailbox.retain_mut(|item| !remove_callers(item, fx));
+        busy.followers.reject_if(remove_callers, fx);
         let session = busy.session;
         for running in &mut busy.run {
             if remove_callers(&mut running.item, fx) && !running.cancelled {

@@ -72,6 +72,8 @@ pub struct TurnView<'a> {
     pub deadline: Tick,
     /// The initial flow-control window in bytes, or 0 if the turn has no stream reader.
     pub window_bytes: u32,
+    /// True if the host must skip the turn unless the previous turn succeeds in time.
+    pub is_conditional: bool,
     /// Set if the turn executes a workflow function.
     pub execution: Option<&'a WorkflowExecution>,
 }
@@ -97,6 +99,10 @@ impl Activation {
         self.start_timers(env, fx);
         if self.busy.as_ref().is_some_and(|busy| !busy.run.is_empty()) {
             return 0;
+        }
+        if let Some(busy) = self.busy.as_mut().filter(|busy| !busy.followers.is_empty()) {
+            busy.followers.reject_orphans(&busy.mailbox, fx);
+            self.release_if_idle(env, fx);
         }
         let generation = self.generation_of_next_run(env);
         let next_state = |generation| self.state.generations()?.next(generation);
@@ -167,6 +173,36 @@ impl Activation {
         turns
     }
 
+    /// Returns how many followers may join the run that was just taken. They may not overtake the mailbox.
+    #[must_use]
+    pub fn followers_ready(&self) -> usize {
+        let busy = self.busy.as_ref().filter(|busy| busy.mailbox.is_empty());
+        busy.map_or(0, |busy| busy.followers.ready().min(limits::RUN_TURNS_MAX - busy.run.len()))
+    }
+
+    /// Adds up to `max` followers to the run that was just taken, as conditional turns. Returns their number.
+    pub fn add_followers(
+        &mut self,
+        env: Env<'_>,
+        max: usize,
+        turn_id: impl FnMut() -> u64,
+    ) -> usize {
+        let PendingWork { followers, run, .. } = self.busy_mut();
+        let before = run.len();
+        followers.extend_run(env, run, max, turn_id);
+        run.len() - before
+    }
+
+    /// Returns true if this result of the running turn counts for nothing, because the turn is a follower that its host
+    /// has skipped or should have skipped.
+    #[must_use]
+    pub fn is_skipped(&self, end: &TurnCompletion) -> bool {
+        self.busy.as_ref().and_then(|busy| busy.run.front()).is_some_and(|head| {
+            head.item.awaits_predecessor
+                || (head.is_conditional && !head.cancelled && end.outcome.is_none())
+        })
+    }
+
     /// Iterates over the turns of the current run, in order.
     pub fn run(&self) -> impl Iterator<Item = TurnView<'_>> {
         let run = self.busy.iter().flat_map(|busy| busy.run.iter());
@@ -179,6 +215,7 @@ impl Activation {
             read_only: matches!(running.item.work, Work::Turn { read_only: true, .. }),
             deadline: running.item.latest_deadline(),
             window_bytes: if is_read { limits::TURN_WINDOW_BYTES } else { 0 },
+            is_conditional: running.is_conditional,
             execution: self.workflow.as_ref().and_then(|actor| actor.execution.as_ref()),
         })
     }
@@ -235,6 +272,7 @@ impl Activation {
         end: TurnCompletion,
         fx: &mut Vec<Effect>,
     ) -> ResultStatus {
+        let is_skipped = self.is_skipped(&end);
         let Some(busy) = self.busy.as_mut().filter(|busy| busy.session == session) else {
             return ResultStatus::Stale;
         };
@@ -256,7 +294,12 @@ impl Activation {
         if running.item.timer.is_none() {
             self.last_used = env.now;
         }
-        if running.item.stopped {
+        if is_skipped {
+            busy.mailbox.extend(busy.followers.take_back(running.item, fx));
+            if end.outcome.is_some() {
+                self.abandon_run(fx);
+            }
+        } else if running.item.stopped {
             self.end_turn(env, running.item, TurnCompletion::failed(cancelled_by_operator()), fx);
             // Abandon the later turns of the run, because they were computed on the discarded state.
             self.abandon_run(fx);
@@ -280,7 +323,7 @@ impl Activation {
         while let Some(running) = busy.run.pop_back() {
             fx.push(Effect::CancelTurn { session, turn_id: running.turn_id });
             if running.item.work != Work::Init {
-                busy.mailbox.push_front(running.item);
+                busy.requeue(running.item, fx);
             }
         }
     }
@@ -353,7 +396,7 @@ impl Activation {
             if item.work == Work::Init {
                 self.init.on_declined();
             } else if item.is_wanted() {
-                busy.mailbox.push_front(item);
+                busy.requeue(item, fx);
             }
         }
         self.settle_in_memory(env, fx);

@@ -3,7 +3,11 @@
 //! Every commit writes them, and only a retry reads them. Encoded, they need one allocation instead of four each, and
 //! about a third of the memory.
 
-use super::stored::{StoredOutcome, decode, decode_front, encode_appended, encode_front};
+use callboard_types::Millis;
+
+use super::stored::{
+    StoredOutcome, decode, decode_front, encode_appended, encode_front, first_created_at,
+};
 
 /// The outcomes in a row, oldest first.
 #[derive(Debug, Default)]
@@ -19,15 +23,19 @@ impl InlineOutcomes {
     /// Reads the outcomes at the start of a row, and returns them with the rest of the row.
     pub(super) fn load(row: &[u8]) -> Result<(Self, &[u8]), String> {
         let (outcomes, rest) = decode_front(row)?;
-        Ok((Self::of(&outcomes), rest))
+        Ok((Self::with_encoding(&outcomes, &row[..row.len() - rest.len()]), rest))
     }
 
     pub(super) fn of(outcomes: &[StoredOutcome]) -> Self {
+        Self::with_encoding(outcomes, &encode_front(outcomes.iter()))
+    }
+
+    fn with_encoding(outcomes: &[StoredOutcome], encoded: &[u8]) -> Self {
         if outcomes.is_empty() {
             return Self::default();
         }
         Self {
-            encoded: encode_front(outcomes.iter()).as_slice().into(),
+            encoded: encoded.into(),
             len: to_u32(outcomes.len()),
             size: to_u32(outcomes.iter().map(StoredOutcome::size).sum()),
         }
@@ -55,6 +63,11 @@ impl InlineOutcomes {
         self.to_vec().into_iter().find(|outcome| outcome.request_id == request_id)
     }
 
+    /// Returns true if the oldest outcome is of a call that was created before `time`.
+    pub(super) fn begins_before(&self, time: Millis) -> bool {
+        first_created_at(&self.encoded).is_some_and(|created_at| created_at < time)
+    }
+
     pub(super) fn push(&mut self, outcome: &StoredOutcome) {
         // Copy the bytes, because the allocator does not release the spare capacity of a small buffer.
         self.encoded = encode_appended(&self.encoded, outcome).as_slice().into();
@@ -69,8 +82,6 @@ fn to_u32(count: usize) -> u32 {
 
 #[cfg(test)]
 mod tests {
-    use callboard_types::Millis;
-
     use super::*;
     use crate::activation::outcome::StoredResult;
 

@@ -5,11 +5,11 @@ use std::borrow::Cow;
 use bytes::Bytes;
 use callboard_types::{ActorId, CallError, Millis, Revision};
 use serde::{Deserialize, Serialize};
-use xxhash_rust::xxh3::{Xxh3, xxh3_64};
+use xxhash_rust::xxh3::Xxh3;
 
 use crate::{
     activation::delivery_markers::DeliveryMarker,
-    call::{Link, Outcome, Payload, Reply, ReplyExtras, id_timestamp, size_of_metadata},
+    call::{Link, Outcome, Payload, Reply, ReplyExtras, id_hash, id_timestamp, size_of_metadata},
 };
 
 /// The stored outcome of a call.
@@ -86,6 +86,12 @@ impl StoredOutcome {
         id_timestamp(&self.request_id) != self.created_at
     }
 
+    /// Returns true if the request id is a UUID with the call's creation time. An id that is derived from such a UUID
+    /// does not count, because a node may retry its call with a later time.
+    pub(super) fn has_generated_id(&self) -> bool {
+        Millis::of_uuid_v7(&self.request_id) == Some(self.created_at)
+    }
+
     /// Creates an empty successful outcome for a delivery of which only the marker remains.
     #[must_use]
     pub fn from_marker(request_id: &str, mark: DeliveryMarker) -> Self {
@@ -140,12 +146,6 @@ pub fn fingerprint(action: &str, argument: &Payload) -> u64 {
     hash.digest()
 }
 
-/// Hashes a request id for fast comparison. A match must be confirmed by comparing the full id.
-#[must_use]
-pub fn id_hash(request_id: &str) -> u64 {
-    xxh3_64(request_id.as_bytes())
-}
-
 /// Decodes the outcomes of a row or a pack. An unreadable row indicates a bug or corruption, and is never treated as
 /// empty.
 ///
@@ -172,6 +172,13 @@ pub(super) fn decode_front(bytes: &[u8]) -> Result<(Vec<StoredOutcome>, &[u8]), 
         }
     }
     Ok((outcomes, rest))
+}
+
+/// Returns the creation time in the first of some encoded outcomes, without decoding them.
+pub(super) fn first_created_at(encoded: &[u8]) -> Option<Millis> {
+    let (_count, _request_id, _fingerprint, created_at): (usize, &[u8], u64, Millis) =
+        postcard::from_bytes(encoded).ok()?;
+    Some(created_at)
 }
 
 pub(super) fn encode<'a>(outcomes: impl ExactSizeIterator<Item = &'a StoredOutcome>) -> Bytes {

@@ -103,7 +103,7 @@ fn id_index_is_bounded_and_forgotten_ids_are_looked_up_in_the_store() {
 fn a_delivery_is_known_by_its_id_whatever_time_its_next_attempt_names() {
     let mut before = Outcomes::default();
     before.record(outcome(1));
-    before.mark("request-1", 7, Millis(1), Tick(0));
+    before.mark(&outcome(1), None, Tick(0));
     (2..=20).for_each(|n| before.record(outcome(n)));
     before.take_spill(1);
     let row = before.encode_row();
@@ -140,10 +140,10 @@ fn fingerprints_tell_actions_and_arguments_apart() {
 #[test]
 fn a_row_that_still_has_confirmed_marks_is_written_before_the_actor_leaves() {
     let mut outcomes = Outcomes::default();
-    outcomes.mark("said", 1, Millis(1), Tick(0));
+    outcomes.mark(&outcome(1), None, Tick(0));
     outcomes.confirm_delivery("another", false, Millis(2));
     assert!(!outcomes.save_confirmed(), "nothing to save");
-    outcomes.confirm_delivery("said", false, Millis(2));
+    outcomes.confirm_delivery("request-1", false, Millis(2));
     assert!(outcomes.save_confirmed() && outcomes.is_save_due());
     assert!(!outcomes.save_confirmed(), "the save is requested only once");
     outcomes.on_row_submitted();
@@ -179,4 +179,25 @@ fn a_fresh_activation_finds_a_key_that_was_stored_under_another_time_than_it_hol
     assert_eq!(after.find(&key, drawn), OutcomeLookup::AskStore(stored_at));
     let fresh = crate::call::generate_id(stored_at.plus(1));
     assert_eq!(after.find_chosen(&fresh), OutcomeLookup::New, "a new key costs no read");
+}
+
+#[test]
+fn a_row_drops_only_the_outcomes_that_no_retry_can_reach() {
+    let floor = Millis(1_790_000_000_000);
+    let expired = floor.plus(-1);
+    let calls = [
+        (crate::call::generate_id(expired), expired),
+        ("order-17".to_owned(), expired),
+        (format!("{}/step", crate::call::generate_id(expired)), expired),
+        (crate::call::generate_id(floor), floor),
+    ];
+    let stored = calls.map(|(request_id, created_at)| StoredOutcome {
+        request_id,
+        created_at,
+        ..outcome(1)
+    });
+    let mut outcomes = Outcomes::load(&encode(stored.iter()), Millis(0)).expect("a valid row");
+    outcomes.remove_expired(floor);
+    assert_eq!(decode(&outcomes.encode_row()).expect("a valid row"), stored[1..]);
+    assert!(outcomes.take_spill(1).is_empty());
 }

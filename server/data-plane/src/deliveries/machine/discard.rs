@@ -1,4 +1,5 @@
-//! Discards side effects for a purge, whether they are delayed, queued, paused, in flight or only in the store.
+//! Discards side effects for a purge, an operator or a replaced timer. They may be delayed, queued, paused, in flight
+//! or only in the store.
 //!
 //! An attempt in flight cannot be taken back. It is not repeated, and the purge of its target drops it.
 
@@ -28,8 +29,7 @@ impl Deliveries {
         for (_, (_, row)) in
             self.later.extract_if(.., |_, (key, row)| matches(&key.source, &row.item))
         {
-            self.memory.rows -= 1;
-            self.memory.bytes -= row.bytes;
+            self.memory.remove(row.bytes);
         }
         let unstored = self.queues.iter().filter(|(_, queue)| !queue.key.stored);
         for (queue, source) in unstored.map(|(at, queue)| (at, queue.source())).collect::<Vec<_>>()
@@ -53,11 +53,79 @@ impl Deliveries {
         for sequence in sequences {
             // A row counts as known until it is deleted, so that no scan loads it meanwhile.
             if self.shards.get_mut(&place).is_some_and(|shard| shard.remember(*sequence)) {
-                self.stored.rows += 1;
+                self.stored.add(0);
                 self.delete_row(place, (*sequence, 0), None, None, fx);
             }
         }
         self.recount_absent(place, now);
+    }
+
+    /// Stops retrying a timer that its actor has replaced or cancelled, so that it does not block the actor's later
+    /// timers. The timer is identified by its sequence number and request id.
+    ///
+    /// Only the head of the queue is checked. A timer further back is sent as usual, and the actor ignores it.
+    pub fn drop_timer(
+        &mut self,
+        place: TypeShard,
+        actor: &ActorId,
+        (sequence, has_id): (u64, impl Fn(&str) -> bool),
+        now: Now,
+        fx: &mut Vec<Effect>,
+    ) {
+        let Some(queue) = self.queues.of_timers(place, actor) else { return };
+        let target_queue = self.queues.get_mut(queue);
+        // Check the id too, because the timer's row may have been deleted long ago and a restored store can reuse its
+        // sequence number.
+        let is_timer = target_queue.rows.front().is_some_and(|row| has_id(row.item.id()));
+        if is_timer && target_queue.has_head(place, sequence) {
+            target_queue.rows[0].is_discarded = true;
+            self.complete_paused(queue, now, fx);
+        }
+    }
+
+    /// Cancels a call that is waiting for a retry after its action failed, and deletes its row. Returns the ticket of
+    /// the [`Effect::DeleteRow`] and the call's request id.
+    ///
+    /// Returns `None` and cancels nothing in two cases:
+    ///
+    /// - The row is in any other state, so the call may already have been applied.
+    /// - The call belongs to a pipe, a forward or a workflow, so a caller is waiting for its outcome.
+    pub fn cancel_retry(
+        &mut self,
+        place: TypeShard,
+        sequence: u64,
+        now: Now,
+        fx: &mut Vec<Effect>,
+    ) -> Option<(u64, String)> {
+        let queue = self.pauses.iter().map(|(_, queue)| *queue).find(|queue| {
+            let queue = self.queues.get(*queue);
+            queue.has_head_failed && queue.has_head(place, sequence)
+        })?;
+        let item = &self.queues.get(queue).rows.front()?.item;
+        let request_id = match item {
+            Item::Call(call) if call.hops.is_empty() && item.can_expire() => {
+                call.request_id.clone()
+            }
+            Item::Call(_) | Item::Broadcast(_) => return None,
+        };
+        let ticket = self.deletions.last_ticket + 1;
+        self.complete_paused(queue, now, fx);
+        Some((ticket, request_id))
+    }
+
+    fn complete_paused(&mut self, queue: usize, now: Now, fx: &mut Vec<Effect>) {
+        let target_queue = self.queues.get_mut(queue);
+        if let State::Paused(at) = target_queue.state {
+            target_queue.state = State::Idle;
+            self.pauses.remove(&(at, queue));
+            self.drop_head(queue, now, fx);
+        }
+    }
+
+    /// Deletes a head that is not in flight, without delivering it.
+    fn drop_head(&mut self, queue: usize, now: Now, fx: &mut Vec<Effect>) {
+        self.complete_head(queue, None, now, fx);
+        self.next_head(queue, now, fx);
     }
 
     /// Discards the attempt or the delay of a head that has become the reply to a run, and sends that reply.
@@ -65,14 +133,14 @@ impl Deliveries {
         let target_queue = self.queues.get_mut(queue);
         target_queue.forget_head();
         match std::mem::replace(&mut target_queue.state, State::Ready) {
-            State::InFlight(ticket) => drop(self.flights.entry(ticket).and_modify(|it| *it = None)),
+            State::InFlight(ticket) => self.flights.ignore(ticket),
             State::Paused(at) => drop(self.pauses.remove(&(at, queue))),
             State::Ready | State::Idle => return,
         }
         self.ready.push_back(queue);
     }
 
-    /// Discards the matching rows of a queue. A matching head that is in flight is dropped when its attempt ends.
+    /// Discards the matching rows of a queue. A matching row that is in flight is dropped when its attempt ends.
     fn discard_in(
         &mut self,
         queue: usize,
@@ -95,26 +163,26 @@ impl Deliveries {
         if !target_queue.rows.iter().any(&matches) {
             return;
         }
-        let tail = target_queue.rows.split_off(1);
+        let tail = target_queue.rows.split_off(target_queue.window.len() + 1);
+        target_queue.rows.iter_mut().for_each(|row| row.is_discarded |= matches(row));
         let (discarded, kept): (VecDeque<_>, VecDeque<_>) = tail.into_iter().partition(&matches);
         target_queue.rows.extend(kept);
         let place = target_queue.key.place;
         match target_queue.state {
             _ if !target_queue.rows.front().is_some_and(&matches) => {}
-            State::InFlight(_) => target_queue.is_head_replaced = true,
+            State::InFlight(_) => {}
             State::Paused(_) => self.complete_paused(queue, now, fx),
             State::Ready | State::Idle => {
                 target_queue.state = State::Idle;
                 self.ready.retain(|other| *other != queue);
-                self.complete_head(queue, None, now, fx);
+                self.drop_head(queue, now, fx);
             }
         }
         for row in discarded {
             if let Some(sequence) = row.sequence {
                 self.delete_row(place, (sequence, row.bytes), None, None, fx);
             } else {
-                self.memory.rows -= 1;
-                self.memory.bytes -= row.bytes;
+                self.memory.remove(row.bytes);
             }
         }
     }

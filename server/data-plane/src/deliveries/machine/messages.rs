@@ -139,4 +139,10 @@ pub struct Attempt<'a> {
     pub created_at: Millis,
     /// The number of earlier failures of the action.
     pub tries: u32,
+    /// See [`Call::after`](crate::call::Call::after).
+    pub after: u64,
+    /// See [`Call::sequence`](crate::call::Call::sequence).
+    pub sequence: u64,
+    /// True if the item is the head of a queue that could use a window. See [`Deliveries::allow_window`].
+    pub wants_window: bool,
 }

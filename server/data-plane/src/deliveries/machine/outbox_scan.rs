@@ -1,189 +1,102 @@
-//! Reads a shard's outbox rows from the store, and merges them with newly committed rows. A scan reads the due rows
-//! page by page.
+//! Reads a shard's outbox rows from the store, and merges them with newly committed rows. A *scan* reads the due rows page
+//! by page. A queue with a backlog instead reads one page from its position, whenever it runs low.
 
-use std::{collections::VecDeque, sync::Arc};
+use std::collections::VecDeque;
 
-use callboard_types::{ActorId, Epoch, Millis, Tick, limits};
-use hashbrown::{HashMap, HashSet};
+use callboard_types::{CallError, ErrorKind, Millis, Tick, limits};
 
 use super::{
-    Deliveries, Effect, FailedDelivery, MEMORY_BYTES_MAX, Now, Page, QUEUE_ROWS_MAX,
-    ROWS_BYTES_MAX, ROWS_HELD_MAX, Row, State, StoredRow, Tally, TargetQueue, due_tick,
+    Deliveries, Effect, FailedDelivery, Now, Page, QUEUE_ROWS_MAX, Row, State, StoredRow,
+    TargetQueue, due_tick,
     refills::{RECHECK_MS, REFILL_BELOW_PERCENT},
+    shard::{SCAN_PAUSE_MS, Scope, Shard},
     target_queues::QueueKey,
-    undecodable,
 };
 use crate::{
     catalog::TypeShard,
     deliveries::{Item, dead_letter::Origin},
 };
 
-/// The initial and maximum delay before an outbox is read again because its rows did not fit into memory, in
-/// milliseconds.
-const SCAN_PAUSE_MS: (u64, u64) = (250, 30_000);
 /// The maximum interval between checks of shards that have future rows, in milliseconds.
 const CHECK_INTERVAL_MS: u64 = 1_000;
-/// The maximum number of new rows that are buffered during a scan. If more arrive, another scan follows.
-const BUFFERED_MAX: usize = 4_096;
-
-/// The state of one shard's outbox.
-#[derive(Debug)]
-pub(super) struct Shard {
-    pub(super) epoch: Epoch,
-    system: Arc<str>,
-    actor_type: Arc<str>,
-    /// The rows that are in memory or being deleted.
-    known: HashSet<u64>,
-    /// The rows that were deleted since the current scan began. A page that was read before the deletion may still
-    /// contain them.
-    deleted: HashSet<u64>,
-    /// The queues that have rows only in the store.
-    absent: HashMap<QueueKey, Absent>,
-    /// True if the last scan has seen all due rows.
-    is_counted: bool,
-    scan: Option<OutboxScan>,
-    /// When the next row becomes due.
-    next_due: Option<Millis>,
-    /// When to read the rows that did not fit into memory.
-    again_at: Tick,
-    pause_ms: u64,
-}
-
-/// The rows of one queue that are only in the store.
-#[derive(Debug, Default)]
-struct Absent {
-    rows: usize,
-    tally: Tally,
-}
-
-impl Absent {
-    fn add(&mut self, row: &Row) {
-        self.rows += 1;
-        self.tally.add(Tally::of([row]));
-    }
-}
-
-/// A scan in progress.
-#[derive(Debug)]
-struct OutboxScan {
-    number: u64,
-    until: Millis,
-    /// The rows that were committed during the scan.
-    buffered: VecDeque<(QueueKey, Row)>,
-    /// The absent queues from before the scan, which estimate their sizes until the scan has counted them again.
-    absent_before: HashMap<QueueKey, Absent>,
-    /// True if another scan must follow.
-    again: bool,
-    /// True if the scan has loaded any rows into memory.
-    loaded_rows: bool,
-}
-
-impl Shard {
-    pub(super) fn new(epoch: Epoch, system: Arc<str>, actor_type: Arc<str>) -> Self {
-        Self {
-            epoch,
-            system,
-            actor_type,
-            known: HashSet::new(),
-            deleted: HashSet::new(),
-            absent: HashMap::new(),
-            is_counted: false,
-            scan: None,
-            next_due: None,
-            again_at: Tick::NEVER,
-            pause_ms: SCAN_PAUSE_MS.0,
-        }
-    }
-
-    /// Records that a row has left memory. It may still be in the store unless `deleted` is true.
-    pub(super) fn forget(&mut self, sequence: u64, deleted: bool) {
-        self.known.remove(&sequence);
-        if deleted && self.scan.is_some() {
-            self.deleted.insert(sequence);
-        }
-    }
-
-    /// Keeps scans from loading a row. Returns false if the row is already in memory or being deleted.
-    pub(super) fn remember(&mut self, sequence: u64) -> bool {
-        self.known.insert(sequence)
-    }
-
-    pub(super) fn is_scanning(&self) -> bool {
-        self.scan.is_some()
-    }
-
-    /// Returns the numbers of rows that are not in their queues. A queue may occur several times.
-    pub(super) fn unqueued_rows(&self) -> impl Iterator<Item = (&QueueKey, usize)> {
-        let buffered = self.scan.iter().flat_map(|scan| &scan.buffered).map(|(key, _)| (key, 1));
-        self.last_counted().iter().map(|(key, absent)| (key, absent.rows)).chain(buffered)
-    }
-
-    /// Returns the number and age of each queue's rows that are only in the store.
-    pub(super) fn absent_tallies(&self) -> impl Iterator<Item = (&QueueKey, Tally)> {
-        self.last_counted().iter().map(|(key, absent)| (key, absent.tally))
-    }
-
-    fn last_counted(&self) -> &HashMap<QueueKey, Absent> {
-        self.scan.as_ref().map_or(&self.absent, |scan| &scan.absent_before)
-    }
-
-    pub(super) fn has_uncounted_rows(&self) -> bool {
-        !self.is_counted || self.scan.as_ref().is_some_and(|scan| scan.again)
-    }
-
-    /// Returns when the shard needs its next scan.
-    pub(super) fn next_scan_at(&self, now: Now) -> Tick {
-        self.next_row_at(now).min(self.refill_at())
-    }
-
-    fn next_row_at(&self, now: Now) -> Tick {
-        self.next_due.filter(|_| !self.is_scanning()).map_or(Tick::NEVER, |due| due_tick(now, due))
-    }
-
-    pub(super) fn refill_at(&self) -> Tick {
-        if self.is_scanning() { Tick::NEVER } else { self.again_at }
-    }
-
-    fn source(&self, key: &str) -> ActorId {
-        ActorId {
-            system: Arc::clone(&self.system),
-            actor_type: Arc::clone(&self.actor_type),
-            key: key.into(),
-        }
-    }
-}
+/// The maximum number of rows in memory for a queue that is making progress, while memory is plentiful. It covers a full
+/// window and the time of a read.
+const FLOWING_ROWS_MAX: usize = 2_048;
 
 impl Deliveries {
-    /// Creates a delivery machine for a worker with a memory budget of `bytes`.
-    #[must_use]
-    pub fn with_memory_limit(bytes: u64) -> Self {
-        let share = |parts: u64| usize::try_from(bytes / parts).unwrap_or(usize::MAX);
-        let bytes_max = (ROWS_BYTES_MAX.min(share(8)), MEMORY_BYTES_MAX.min(share(4)));
-        Self { bytes_max, ..Self::default() }
-    }
-
-    /// Starts a scan over a shard's rows from the beginning.
-    pub(super) fn begin_scan(&mut self, place: TypeShard, now: Now, fx: &mut Vec<Effect>) {
+    /// Starts a scan of a shard's due rows.
+    pub(super) fn begin_scan(
+        &mut self,
+        place: TypeShard,
+        scope: Scope,
+        now: Now,
+        fx: &mut Vec<Effect>,
+    ) {
         let Some(shard) = self.shards.get_mut(&place) else { return };
         if let Some(scan) = &mut shard.scan {
             scan.again = true;
             return;
         }
         self.scans += 1;
-        let number = self.scans;
-        let until = now.wall;
-        shard.scan = Some(OutboxScan {
-            number,
-            until,
-            buffered: VecDeque::new(),
-            absent_before: std::mem::take(&mut shard.absent),
-            again: false,
-            loaded_rows: false,
-        });
+        let after = shard.begin_scan(self.scans, scope, now.wall);
+        fx.push(Effect::Read { place, number: self.scans, after, until: now.wall });
+    }
+
+    /// Loads a shard's absent rows with the least reading. Only a full scan can replace queues that wait in a full memory.
+    fn refill(&mut self, place: TypeShard, now: Now, fx: &mut Vec<Effect>) {
+        let has_space = !self.stored.is_at(REFILL_BELOW_PERCENT);
+        let Some(shard) = self.shards.get_mut(&place) else { return };
         shard.again_at = Tick::NEVER;
-        shard.next_due = None;
-        shard.deleted.clear();
-        fx.push(Effect::Read { place, number, after: (Millis(i64::MIN), 0), until });
+        if !has_space || shard.needs_recount || !shard.absent.has_few_positions() {
+            self.begin_scan(place, Scope::All, now, fx);
+        } else if shard.absent.has_delayed() {
+            self.begin_scan(place, Scope::Delayed, now, fx);
+        } else {
+            self.read_ahead(place, now, fx);
+        }
+    }
+
+    /// Reads the next page for the shard's queues that are running low. The end of every scan and read calls this again.
+    pub(super) fn read_ahead(&mut self, place: TypeShard, now: Now, fx: &mut Vec<Effect>) {
+        let has_space = !self.stored.is_at(REFILL_BELOW_PERCENT);
+        let is_plentiful = !self.stored.is_at(50);
+        let Some(shard) = self.shards.get_mut(&place).filter(|it| !it.is_reading()) else { return };
+        let wants_rows = |key: &QueueKey| {
+            self.queues.find(key).is_none_or(|it| has_space && is_low(it, is_plentiful, now))
+        };
+        if shard.absent.has_few_positions()
+            && let Some(start) = shard.absent.begin_read(wants_rows)
+        {
+            if has_space {
+                self.scans += 1;
+                shard.read = Some(self.scans);
+                let after = (Millis(0), start - 1);
+                return fx.push(Effect::Read {
+                    place,
+                    number: self.scans,
+                    after,
+                    until: Millis(0),
+                });
+            }
+            shard.again_at = shard.again_at.min(now.tick.plus_millis(shard.pause_ms));
+        }
+        if !shard.absent.is_empty() {
+            shard.again_at = shard.again_at.min(now.tick.plus_millis(SCAN_PAUSE_MS.1));
+        }
+        let next = shard.next_scan_at(now);
+        self.schedule_check(next, now);
+    }
+
+    /// Requests more rows for a queue whose head has just completed, if it is running low.
+    pub(super) fn top_up(&mut self, queue: usize, now: Now) {
+        let queue = self.queues.get(queue);
+        let has_more = |shard: &Shard| shard.absent.has_position(&queue.key);
+        if is_low(queue, !self.stored.is_at(50), now)
+            && !self.stored.is_at(REFILL_BELOW_PERCENT)
+            && self.shards.get(&queue.key.place).is_some_and(has_more)
+        {
+            self.running_low.insert(queue.key.place);
+        }
     }
 
     /// Starts the scans that are due.
@@ -191,18 +104,20 @@ impl Deliveries {
         if self.next_check > now.tick {
             return;
         }
-        let is_saturated = self.flights.len() + self.ready.len() > limits::DELIVERIES_IN_FLIGHT_MAX;
-        let has_space = !self.is_memory_at(REFILL_BELOW_PERCENT);
+        let is_saturated =
+            self.flights.heads() + self.ready.len() > limits::DELIVERIES_IN_FLIGHT_MAX;
+        let has_space = !self.stored.is_at(REFILL_BELOW_PERCENT);
         if is_saturated && let Some(place) = self.refills.start(&self.shards, has_space, now.tick) {
-            self.begin_scan(place, now, fx);
+            self.refill(place, now, fx);
         }
-        let due = |shard: &Shard| {
-            shard.next_row_at(now) <= now.tick || (!is_saturated && shard.refill_at() <= now.tick)
-        };
-        let places: Vec<TypeShard> =
-            self.shards.iter().filter(|(_, shard)| due(shard)).map(|(place, _)| *place).collect();
-        for place in places {
-            self.begin_scan(place, now, fx);
+        let due = self.shards.iter().filter(|(_, shard)| shard.next_scan_at(now) <= now.tick);
+        for place in due.map(|(place, _)| *place).collect::<Vec<_>>() {
+            if !is_saturated && self.shards[&place].refill_at() <= now.tick {
+                self.refill(place, now, fx);
+            }
+            if self.shards[&place].next_row_at(now) <= now.tick {
+                self.begin_scan(place, Scope::Delayed, now, fx);
+            }
         }
         let checks = self.shards.values().map(|shard| shard.next_scan_at(now)).min();
         self.next_check = Tick::NEVER;
@@ -231,17 +146,11 @@ impl Deliveries {
     ) {
         let Some(shard) = self.shards.get_mut(&place) else { return };
         // A scan can read a row before its commit is reported.
-        if row.sequence.is_some_and(|sequence| shard.known.contains(&sequence)) {
+        if row.sequence.is_some_and(|sequence| shard.has_seen(sequence)) {
             return;
         }
         if let Some(scan) = &mut shard.scan {
-            if scan.buffered.len() < BUFFERED_MAX && !scan.again {
-                scan.buffered.push_back((key, row));
-            } else {
-                // The next scan reads this row and all later ones.
-                scan.again = true;
-            }
-            return;
+            return scan.buffer(key, row);
         }
         if row.due_at > now.wall {
             let due = row.due_at;
@@ -254,32 +163,36 @@ impl Deliveries {
     /// Adds a row to its queue and returns true. Returns false if memory is full, or if an earlier row of the queue is
     /// only in the store.
     fn admit(&mut self, place: TypeShard, key: QueueKey, row: Row, now: Now) -> bool {
-        let is_long = |queue: &TargetQueue| {
-            queue.rows.len() >= QUEUE_ROWS_MAX
-                || (self.is_memory_at(50) && queue.is_stalled(now.tick))
-        };
-        let is_blocked = self.queues.find(&key).is_some_and(is_long)
-            || self.shards.get(&place).is_none_or(|shard| shard.absent.contains_key(&key));
-        if !is_blocked && self.is_memory_at(100) {
+        let is_blocked = self.is_long(&key, now)
+            || self.shards.get(&place).is_none_or(|shard| shard.absent.contains(&key));
+        if !is_blocked && self.stored.is_at(100) {
             self.trim_stalled_queues(now);
         }
         let has_capacity =
-            !is_blocked && (!self.is_memory_at(100) || self.evict_paused_queue(&key, now));
+            !is_blocked && (!self.stored.is_at(100) || self.evict_paused_queue(&key, now));
         let Some(shard) = self.shards.get_mut(&place) else { return false };
         if !has_capacity {
-            // A queue starts a scan when it becomes empty. Topping it up earlier would read a long backlog over and over.
+            // A queue in memory requests its rows itself, when it runs low.
             let is_queued = is_blocked && self.queues.find(&key).is_some();
             let at = now.tick.plus_millis(if is_queued { SCAN_PAUSE_MS.1 } else { shard.pause_ms });
-            shard.absent.entry(key).or_default().add(&row);
+            shard.absent.add(key, &row);
             shard.again_at = shard.again_at.min(at);
             self.schedule_check(at, now);
             return false;
         }
-        shard.known.extend(row.sequence);
-        self.stored.rows += 1;
-        self.stored.bytes += row.bytes;
+        shard.remember(row.sequence.unwrap_or_default());
+        self.stored.add(row.bytes);
         self.append(key, row);
         true
+    }
+
+    /// Returns true if a queue may not hold more rows in memory.
+    fn is_long(&self, key: &QueueKey, now: Now) -> bool {
+        let is_plentiful = !self.stored.is_at(50);
+        self.queues.find(key).is_some_and(|queue| {
+            queue.rows.len() >= rows_max(queue, is_plentiful)
+                || (!is_plentiful && queue.is_stalled(now.tick))
+        })
     }
 
     /// Frees memory by dropping the queue whose retry is furthest away. Its rows stay in the store. Returns false if
@@ -287,8 +200,8 @@ impl Deliveries {
     fn evict_paused_queue(&mut self, but: &QueueKey, now: Now) -> bool {
         let mut waiting = self.pauses.iter().rev().map(|(_, queue)| *queue);
         let candidate = waiting.find(|queue| {
-            let key = &self.queues.get(*queue).key;
-            key.stored && key != but
+            let TargetQueue { key, window, .. } = self.queues.get(*queue);
+            key.stored && key != but && window.len() == 0
         });
         let Some(queue) = candidate else { return false };
         let key = self.queues.get(queue).key.clone();
@@ -311,14 +224,12 @@ impl Deliveries {
 
     /// Records that rows of a queue have left memory, and schedules the scan that reads them again.
     fn leave_in_store(&mut self, key: QueueKey, rows: &VecDeque<Row>, now: Now) {
-        self.stored.rows -= rows.len();
-        self.stored.bytes -= rows.iter().map(|row| row.bytes).sum::<usize>();
+        rows.iter().for_each(|row| self.stored.remove(row.bytes));
         let Some(shard) = self.shards.get_mut(&key.place) else { return };
         rows.iter().filter_map(|row| row.sequence).for_each(|it| shard.forget(it, false));
         let at = now.tick.plus_millis(shard.pause_ms);
         shard.again_at = shard.again_at.min(at);
-        let absent = shard.absent.entry(key).or_default();
-        rows.iter().for_each(|row| absent.add(row));
+        rows.iter().rev().for_each(|row| shard.absent.add(key.clone(), row));
         self.schedule_check(at, now);
     }
 
@@ -326,24 +237,21 @@ impl Deliveries {
     pub(super) fn recount_absent(&mut self, place: TypeShard, now: Now) {
         let Some(shard) = self.shards.get_mut(&place) else { return };
         if !shard.absent.is_empty() {
+            shard.needs_recount = true;
             let at = now.tick.plus_millis(SCAN_PAUSE_MS.0);
             shard.again_at = shard.again_at.min(at);
             self.schedule_check(at, now);
         }
     }
 
-    fn is_memory_at(&self, percent: usize) -> bool {
-        self.stored.rows * 100 >= ROWS_HELD_MAX * percent
-            || self.stored.bytes * 100 >= self.bytes_max.0 * percent
-    }
-
     /// Removes an empty queue. If it has more rows in the store, they are read immediately.
     pub(super) fn remove_empty_queue(&mut self, queue: usize, now: Now) {
+        self.open_windows.remove(&queue);
         let queue = self.queues.remove(queue);
         debug_assert!(!matches!(queue.state, State::Paused(_)), "a paused queue has a head");
         if let Some(shard) = self.shards.get_mut(&queue.key.place)
             && queue.key.stored
-            && shard.absent.contains_key(&queue.key)
+            && shard.absent.contains(&queue.key)
         {
             shard.again_at = shard.again_at.min(now.tick);
             self.schedule_check(now.tick, now);
@@ -352,6 +260,9 @@ impl Deliveries {
 
     /// Handles a page of a shard's rows.
     pub fn read(&mut self, place: TypeShard, page: Page, now: Now, fx: &mut Vec<Effect>) {
+        if self.shards.get(&place).is_some_and(|shard| shard.read == Some(page.number)) {
+            return self.on_read_ahead(place, page, now);
+        }
         let awaited = |shard: &Shard| shard.scan.as_ref().map(|scan| (scan.number, scan.until));
         let Some((number, until)) = self.shards.get(&place).and_then(awaited) else { return };
         if number != page.number {
@@ -362,16 +273,48 @@ impl Deliveries {
             after = (row.due_at, row.sequence);
             self.read_row(place, row, now, fx);
         }
-        if page.more {
+        if page.more
+            && let Some(scan) = self.shards.get_mut(&place).and_then(|it| it.scan.as_mut())
+        {
+            scan.on_page_end(after);
             return fx.push(Effect::Read { place, number, after, until });
         }
         self.end_scan(place, page.next_due, now, fx);
     }
 
+    /// Queues the rows of a page that was read from a position.
+    fn on_read_ahead(&mut self, place: TypeShard, page: Page, now: Now) {
+        let end = page.rows.last().filter(|_| page.more).map_or(u64::MAX, |row| row.sequence);
+        for StoredRow { key, sequence, due_at, item } in page.rows {
+            let Some(shard) = self.shards.get(&place).filter(|it| !it.has_seen(sequence)) else {
+                continue;
+            };
+            // Every absent row was decoded when it was counted, so a corrupt row is left to the next scan.
+            let Ok(item) = Item::decode(&item) else { continue };
+            let key = QueueKey::new(place, &shard.source(&key), true, &item);
+            let row = Row::new(Some(sequence), due_at, item);
+            let fits = !self.stored.is_at(100) && !self.is_long(&key, now);
+            if let Some(shard) = self.shards.get_mut(&place)
+                && shard.absent.take(&key, &row, fits)
+            {
+                shard.remember(sequence);
+                self.stored.add(row.bytes);
+                self.append(key, row);
+            }
+        }
+        let Some(shard) = self.shards.get_mut(&place) else { return };
+        shard.absent.end_read(end);
+        shard.end_read();
+        // The next read starts after the due scans, so that a backlog does not delay timers.
+        self.running_low.insert(place);
+        let next = shard.next_scan_at(now);
+        self.schedule_check(next, now);
+    }
+
     /// Queues a row that a scan has read, unless the row is already known or deleted.
     fn read_row(&mut self, place: TypeShard, row: StoredRow, now: Now, fx: &mut Vec<Effect>) {
         let Some(shard) = self.shards.get_mut(&place) else { return };
-        if shard.known.contains(&row.sequence) || shard.deleted.contains(&row.sequence) {
+        if shard.has_seen(row.sequence) {
             return;
         }
         let StoredRow { key, sequence, due_at, item } = row;
@@ -381,7 +324,7 @@ impl Deliveries {
                 let row = Row::new(Some(sequence), due_at, item);
                 let queue = QueueKey::new(place, &source, true, &row.item);
                 // Replacing one waiting queue with another is no progress, so the scans still slow down.
-                let fits = !self.is_memory_at(100);
+                let fits = !self.stored.is_at(100);
                 if self.admit(place, queue, row, now)
                     && fits
                     && let Some(scan) =
@@ -394,10 +337,9 @@ impl Deliveries {
             Err(_) if self.dead_letters.refuses(place) => {}
             Err(why) => {
                 // Make the row a dead letter, so that it does not block the others.
-                shard.known.insert(sequence);
+                shard.remember(sequence);
                 let bytes = item.len();
-                self.stored.rows += 1;
-                self.stored.bytes += bytes;
+                self.stored.add(bytes);
                 let error = undecodable(&why);
                 let origin = Origin::Turn;
                 let dead = FailedDelivery { source, item, due_at, error, attempts: 0, origin };
@@ -415,24 +357,32 @@ impl Deliveries {
         fx: &mut Vec<Effect>,
     ) {
         let Some(shard) = self.shards.get_mut(&place) else { return };
-        let Some(scan) = shard.scan.take() else { return };
-        shard.next_due = next_due;
-        shard.is_counted = !scan.again;
-        shard.pause_ms = if scan.loaded_rows || shard.absent.is_empty() {
-            SCAN_PAUSE_MS.0
-        } else {
-            (shard.pause_ms * 2).min(SCAN_PAUSE_MS.1)
-        };
-        let deleted = std::mem::take(&mut shard.deleted);
+        let Some(scan) = shard.end_scan(next_due) else { return };
         for (key, row) in scan.buffered {
-            if row.sequence.is_none_or(|sequence| !deleted.contains(&sequence)) {
-                self.add_committed_row(place, key, row, now);
-            }
+            self.add_committed_row(place, key, row, now);
         }
         if scan.again {
-            return self.begin_scan(place, now, fx);
+            return self.begin_scan(place, Scope::All, now, fx);
         }
-        let next = self.shards.get(&place).map_or(Tick::NEVER, |shard| shard.next_scan_at(now));
-        self.schedule_check(next, now);
+        self.read_ahead(place, now, fx);
     }
+}
+
+fn rows_max(queue: &TargetQueue, is_plentiful: bool) -> usize {
+    if is_plentiful && queue.window.is_flowing { FLOWING_ROWS_MAX } else { QUEUE_ROWS_MAX }
+}
+
+fn is_low(queue: &TargetQueue, is_plentiful: bool, now: Now) -> bool {
+    !queue.is_stalled(now.tick) && queue.rows.len() <= rows_max(queue, is_plentiful) / 2
+}
+
+/// Returns the dead-letter error for a row that cannot be decoded.
+fn undecodable(why: &str) -> CallError {
+    CallError::new(
+        ErrorKind::InvalidArgument,
+        format!(
+            "failed to decode the outbox row ({why}): it is corrupt or was written by a later version. It \
+                 was not delivered"
+        ),
+    )
 }

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use callboard_types::Tick;
 
-use super::outbox_scan::Shard;
+use super::shard::Shard;
 use crate::catalog::TypeShard;
 
 /// The use of memory, in percent, below which a refill is worth its cost.
@@ -32,7 +32,7 @@ impl Refills {
     ) -> Option<TypeShard> {
         if let Some((place, started_at)) = self.latest
             && now < started_at.plus_millis(INTERVAL_MS_MAX)
-            && (!has_space || shards.get(&place).is_some_and(Shard::is_scanning))
+            && (!has_space || shards.get(&place).is_some_and(Shard::is_reading))
         {
             return None;
         }

@@ -2,20 +2,30 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
-use callboard_types::{ActorId, ErrorKind, Millis, Tick, shard::key_hash};
+use callboard_types::{ActorId, ErrorKind, Millis, Tick, limits, shard::key_hash};
 use callboard_workflow::MESSAGE_ACTION;
 use hashbrown::HashMap;
 use slab::Slab;
 
-use super::RESTAMPED_AGE_MS;
+use super::{Attempt, Now, backoff, window::Window};
 use crate::{
-    call::Outcome,
+    call::{Outcome, id_hash},
     catalog::TypeShard,
-    deliveries::{Item, awaited, confirm::Confirmation},
+    deliveries::{
+        Item, SEQUENCED_AGE_MAX_MS, awaited,
+        confirm::Confirmation,
+        result::{self, DeliveryResult, UNKNOWN_TARGET_TIMEOUT_MS},
+    },
 };
 
 /// How long an attempt may run before its queue counts as stalled, in milliseconds.
 const STALLED_AFTER_MS: u64 = 1_000;
+/// The age in milliseconds above which an item is *restamped*: its attempts use the current time as their creation
+/// time. The target would otherwise reject the call as too old.
+const RESTAMP_AGE_MS: i64 = limits::OUTCOME_WINDOW_MS / 2;
+/// The age in milliseconds above which a confirmation reports that the item may have been restamped. It is less than
+/// [`RESTAMP_AGE_MS`], because an earlier attempt may have come from a node whose clock was ahead.
+const RESTAMPED_AGE_MS: i64 = limits::OUTCOME_WINDOW_MS / 4;
 
 /// Identifies a target queue.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -73,11 +83,20 @@ pub(super) struct Row {
     pub(super) bytes: usize,
     /// The stored call, if it has ended and `item` is the reply to the workflow that waits for it.
     pub(super) answered: Option<Item>,
+    /// True if the row is a timer that was replaced or cancelled, or a call that was discarded. It is not retried.
+    pub(super) is_discarded: bool,
 }
 
 impl Row {
     pub(super) fn new(sequence: Option<u64>, due_at: Millis, item: Item) -> Self {
-        Self { sequence, due_at, bytes: item.size(), item, answered: None }
+        Self { sequence, due_at, bytes: item.size(), item, answered: None, is_discarded: false }
+    }
+
+    /// Returns true if the row is an immediate tell for which nobody waits. Only such rows are sent ahead.
+    pub(super) fn is_plain_tell(&self, now: Now) -> bool {
+        let is_recent = self.item.created_at().plus(SEQUENCED_AGE_MAX_MS) > now.real_wall();
+        let is_tell = matches!(&self.item, Item::Call(call) if call.hops.is_empty());
+        is_tell && is_recent && self.due_at == Millis(0) && self.item.can_expire()
     }
 
     /// Replaces an awaited call with the reply to its run. Returns false if no reply is needed.
@@ -110,6 +129,15 @@ pub(super) enum State {
     Paused(Tick),
 }
 
+/// What happens to a queue's head after an attempt.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum NextStep {
+    Delivered,
+    /// It is retried after this many milliseconds.
+    Retry(u64),
+    Abandon,
+}
+
 /// The ordered rows of one source for one target.
 #[derive(Debug)]
 pub(super) struct TargetQueue {
@@ -129,13 +157,34 @@ pub(super) struct TargetQueue {
     /// True if the action itself failed in the last attempt. For a durable target, this proves that the call has not
     /// been applied.
     pub(super) has_head_failed: bool,
-    /// True if the head is a timer that was replaced or cancelled, or a call that was discarded. It is not retried.
-    pub(super) is_head_replaced: bool,
+    pub(super) window: Window,
 }
 
 impl TargetQueue {
     pub(super) fn source(&self) -> ActorId {
         self.key.source.clone()
+    }
+
+    /// Returns the data for the attempt of the head or a follower.
+    ///
+    /// An item that is at least `RESTAMP_AGE_MS` old, or dated in the future, is sent with the
+    /// current time as its creation time. The target could otherwise reject it.
+    pub(super) fn attempt(&self, ticket: u64, now: Now) -> Option<Attempt<'_>> {
+        let at = self.window.row_of(ticket).unwrap_or(0);
+        let row = self.rows.get(at)?;
+        let item_time = row.item.created_at();
+        let wall = now.real_wall();
+        let is_recent = item_time.plus(RESTAMP_AGE_MS) > wall && item_time <= wall;
+        let created_at = if is_recent { item_time } else { wall };
+        Some(Attempt {
+            source: self.source(),
+            item: &row.item,
+            created_at,
+            tries: if at == 0 { self.failures } else { 0 },
+            after: at.checked_sub(1).map_or(0, |before| id_hash(self.rows[before].item.id())),
+            sequence: row.sequence.filter(|_| row.is_plain_tell(now)).unwrap_or(0),
+            wants_window: at == 0 && self.rows.len() > 1,
+        })
     }
 
     /// Resets everything that is known about the head, and returns its number of attempts.
@@ -144,8 +193,64 @@ impl TargetQueue {
         self.failures = 0;
         self.failure = None;
         self.has_head_failed = false;
-        self.is_head_replaced = false;
         std::mem::take(&mut self.attempts)
+    }
+
+    /// Records the result of the head's attempt, and decides what follows. `paused` is the number of queues that wait for a
+    /// retry. `must_keep` returns true if no dead letter can be stored.
+    pub(super) fn on_head_result(
+        &mut self,
+        (ticket, outcome): (u64, &Outcome),
+        now: Now,
+        paused: usize,
+        must_keep: impl FnOnce() -> bool,
+    ) -> NextStep {
+        self.attempts += 1;
+        self.failure = outcome.as_ref().err().map(|error| error.kind);
+        let first_tried = *self.first_tried.get_or_insert(now.tick);
+        let row = self.rows.front().expect("a queue with an attempt has a head");
+        let result = match (&row.item, outcome) {
+            _ if row.is_discarded => DeliveryResult::Delivered,
+            (Item::Call(call), Err(error)) if call.is_final_error(error) => DeliveryResult::Dead,
+            _ => result::classify(outcome),
+        };
+        self.window.on_result(result == DeliveryResult::Delivered);
+        self.has_head_failed = matches!(result, DeliveryResult::ByPolicy(_));
+        let retries = match result {
+            DeliveryResult::Delivered => return NextStep::Delivered,
+            DeliveryResult::ByPolicy(policy) => {
+                self.failures += 1;
+                let retry_after_ms = outcome.as_ref().err().map_or(0, |error| error.retry_after_ms);
+                if let Some(pause_ms) = policy.pause_after(self.failures) {
+                    return NextStep::Retry(pause_ms.max(u64::from(retry_after_ms)));
+                }
+                false
+            }
+            DeliveryResult::Dead | DeliveryResult::Rejected => false,
+            DeliveryResult::Again => {
+                let since = row.item.created_at().max(row.due_at);
+                since.plus(limits::DELIVERY_AGE_MAX_MS) >= now.real_wall() || !row.item.can_expire()
+            }
+            DeliveryResult::AgainUntilTimeout => {
+                now.tick < first_tried.plus_millis(UNKNOWN_TARGET_TIMEOUT_MS)
+            }
+        };
+        if !retries && !must_keep() {
+            return NextStep::Abandon;
+        }
+        let longest_ms = backoff::longest_ms(outcome, row.bytes, paused);
+        NextStep::Retry(backoff::pause_ms(self.attempts, longest_ms, ticket))
+    }
+
+    /// Returns the size of the next row, if it may be sent ahead now.
+    pub(super) fn next_follower(&self, now: Now) -> Option<usize> {
+        let next = self.rows.get(self.window.len() + 1)?;
+        let can_follow = matches!(self.state, State::InFlight(_))
+            && self.window.fits(next.bytes)
+            && self.rows[self.window.len()].is_plain_tell(now)
+            && next.is_plain_tell(now)
+            && !next.is_discarded;
+        can_follow.then_some(next.bytes)
     }
 
     /// Returns true if the head has needed a retry, or its attempt is slow.
@@ -192,7 +297,7 @@ impl TargetQueues {
             sent_at: Tick::NEVER,
             first_tried: None,
             has_head_failed: false,
-            is_head_replaced: false,
+            window: Window::default(),
         });
         if key.stored {
             self.by_source.insert((key.place, key_hash(&key.source.key), queue));
@@ -223,12 +328,16 @@ impl TargetQueues {
         entries.map(|(.., queue)| &self.all[*queue]).filter(move |it| it.key.is_from(place, actor))
     }
 
-    /// Removes all outbox rows except the head from the stalled queues, and returns them.
+    /// Removes the outbox rows that have not been sent from the stalled queues, and returns them.
     pub(super) fn take_stalled_tails(&mut self, now: Tick) -> Vec<(QueueKey, VecDeque<Row>)> {
         let queues = self.all.iter_mut().map(|(_, queue)| queue);
         queues
-            .filter(|queue| queue.key.stored && queue.rows.len() > 1 && queue.is_stalled(now))
-            .map(|queue| (queue.key.clone(), queue.rows.split_off(1)))
+            .filter(|queue| {
+                queue.key.stored
+                    && queue.rows.len() > queue.window.len() + 1
+                    && queue.is_stalled(now)
+            })
+            .map(|queue| (queue.key.clone(), queue.rows.split_off(queue.window.len() + 1)))
             .collect()
     }
 

@@ -4,11 +4,14 @@ mod back_pressure;
 mod confirmations;
 mod crashes;
 mod waiting;
+mod windows;
+
+use callboard_types::ErrorKind;
 
 use super::*;
 use crate::{
-    call::{Metadata, Payload, Reply},
-    deliveries::{BroadcastItem, CallItem},
+    call::{Metadata, Payload, Reply, id_hash},
+    deliveries::{BroadcastItem, CallItem, Item, result::UNKNOWN_TARGET_TIMEOUT_MS},
 };
 
 const SHARD: TypeShard = (1, 0);
@@ -48,6 +51,8 @@ struct Fixture {
     machine: Deliveries,
     now: Now,
     fx: Vec<Effect>,
+    /// The window that every target supports.
+    window: usize,
 }
 
 impl Fixture {
@@ -57,6 +62,7 @@ impl Fixture {
             machine: Deliveries::default(),
             now: Now { tick: Tick(1_000_000), wall: WALL, offset_ms: 0 },
             fx: Vec::new(),
+            window: 0,
         };
         stage.open();
         let number = stage.reads()[0];
@@ -105,6 +111,7 @@ impl Fixture {
             }
             _ => true,
         });
+        sent.iter().for_each(|ticket| self.machine.allow_window(*ticket, self.window));
         let id = |ticket: u64| {
             let flight = self.machine.attempt(ticket, self.now).expect("it is under way");
             (ticket, flight.item.id().to_owned())

@@ -80,7 +80,8 @@ impl Deliveries {
     pub fn waiting(&self, now: Now) -> Vec<Waiting<'_>> {
         let mut tallies: HashMap<&QueueKey, Tally> = HashMap::new();
         let queued = self.queues.iter().map(|(_, queue)| (&queue.key, Tally::of(&queue.rows)));
-        let stored = self.shards.values().flat_map(|shard| shard.absent_tallies());
+        let stored = self.shards.values().flat_map(|shard| shard.absent.counts());
+        let stored = stored.map(|(key, count)| (key, count.tally));
         for (key, tally) in queued.chain(stored).filter(|(_, tally)| tally.count > 0) {
             tallies.entry(key).or_default().add(tally);
         }

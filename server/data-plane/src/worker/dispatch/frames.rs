@@ -21,6 +21,8 @@ use crate::{
 
 /// The timeout that a host is given for a workflow's execution. It is close to the longest that JavaScript's timers support.
 const EXECUTION_TIMEOUT_MS: u64 = 2_000_000_000;
+/// How long a host may keep starting the followers of a run, in milliseconds. Other callers of the actor wait meanwhile.
+const CONDITIONAL_START_MS: u32 = 50;
 
 /// Queues the activation's current run for a session.
 pub(super) fn send_run(
@@ -89,5 +91,6 @@ fn encode_turn(
         read_only: turn.read_only,
         window_bytes: turn.window_bytes,
         execution: turn.execution.cloned(),
+        start_within_ms: if turn.is_conditional { CONDITIONAL_START_MS } else { 0 },
     }
 }

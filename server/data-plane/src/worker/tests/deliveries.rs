@@ -189,7 +189,7 @@ async fn a_target_on_another_node_gets_all_confirmations_in_one_call() {
         let confirmed = Confirmation { request_id: id.into(), restamped: false };
         let target = ActorId::parse("default", "Counter", "b").expect("a valid name");
         let Executor { cx, deliveries, .. } = &mut harness.worker.executor;
-        assert!(deliveries.confirm(cx, target, confirmed).is_none());
+        deliveries.confirm(cx, target, confirmed);
     }
     harness.advance(CONFIRM_BATCH_DELAY_MS - 1);
     assert!(harness.forwarded_ids().is_empty());

@@ -387,16 +387,19 @@ fn delivery_is_rejected_without_a_host_or_marker_capacity() {
     stage.deliver();
     let refused = results.try_recv().expect("at once").outcome.expect_err("refused");
     assert_eq!(refused.kind, ErrorKind::NoHost);
+    // Each call is newer than the last, so that none needs a lookup in the store.
+    let mut created_at = WALL;
     for n in 0..crate::activation::delivery_markers::MARKERS_MAX {
-        let _results = stage.attempt(&format!("d{n}"), WALL);
+        created_at = created_at.plus(1);
+        let _results = stage.attempt(&format!("d{n}"), created_at);
         stage.run_and_commit();
     }
-    let mut full = stage.attempt("one too many", WALL);
+    let mut full = stage.attempt("one too many", created_at);
     let refused = full.try_recv().expect("at once").outcome.expect_err("refused");
     assert_eq!(refused.kind, ErrorKind::MailboxFull);
     stage.confirm("d0", false);
     assert!(
-        stage.attempt("one too many", WALL).try_recv().is_err(),
+        stage.attempt("one too many", created_at).try_recv().is_err(),
         "the confirmation freed a marker"
     );
 }

@@ -28,7 +28,11 @@ struct World {
     committed: Vec<(String, u64, Output)>,
     /// The rows that were applied, in order, per source and target.
     applied: BTreeMap<(String, String), Vec<u64>>,
-    known: HashSet<String>,
+    known: HashSet<u64>,
+    /// The predecessor that each attempt named when it was sent.
+    predecessors: BTreeMap<u64, u64>,
+    /// A page that has been read, and has not reached the machine yet.
+    page: Option<Page>,
     delayed: HashSet<u64>,
     under_way: Vec<u64>,
     ends: Vec<(u64, u64)>,
@@ -37,9 +41,15 @@ struct World {
 
 impl World {
     fn new(seed: u64) -> Self {
-        let stage = Fixture::new();
+        let mut stage =
+            Fixture { window: if seed.is_multiple_of(3) { 0 } else { 8 }, ..Fixture::new() };
+        // In every second world, only about twenty rows fit into memory.
+        stage.machine.stored.bytes_max =
+            if seed.is_multiple_of(2) { 8_000 } else { ROWS_BYTES_MAX };
         Self {
             stage,
+            predecessors: BTreeMap::new(),
+            page: None,
             rng: Rng(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1),
             rows: BTreeMap::new(),
             next: 1,
@@ -104,14 +114,15 @@ impl World {
         }
         let at = self.rng.roll(u64::try_from(self.under_way.len()).expect("few"));
         let ticket = self.under_way.swap_remove(usize::try_from(at).expect("few"));
-        let refused = self.rng.roll(5) == 0;
+        let after = self.predecessors[&ticket];
+        let refused = self.rng.roll(5) == 0 || (after != 0 && !self.known.contains(&after));
         if let Some(flight) = self.stage.machine.attempt(ticket, self.stage.now)
             && !refused
         {
             let Item::Call(call) = flight.item else { panic!("only calls here") };
             let id = call.request_id.clone();
             let pair = (flight.source.key.to_string(), call.target.key.to_string());
-            if self.known.insert(id.clone()) {
+            if self.known.insert(id_hash(&id)) {
                 self.applied.entry(pair).or_default().push(id.parse().expect("a number"));
             }
         }
@@ -132,6 +143,9 @@ impl World {
     }
 
     fn read_page(&mut self) {
+        if let Some(page) = self.page.take() {
+            return self.stage.read(page);
+        }
         if self.reads.is_empty() {
             return;
         }
@@ -149,7 +163,7 @@ impl World {
             .collect();
         let more = rows.len() == 4;
         let next_due = self.rows.keys().map(|(due, _)| *due).find(|due| *due > until.0).map(Millis);
-        self.stage.read(Page { number, rows, more, next_due });
+        self.page = Some(Page { number, rows, more, next_due });
     }
 
     /// Crashes the owner. Attempts and deletions in flight may still take effect before the next owner reads the rows.
@@ -161,8 +175,10 @@ impl World {
         if self.rng.roll(2) == 0 {
             self.delete_row();
         }
-        let now = self.stage.now;
-        self.stage = Fixture { machine: Deliveries::default(), now, fx: Vec::new() };
+        let crashed = std::mem::take(&mut self.stage.machine);
+        self.stage.machine.stored.bytes_max = crashed.stored.bytes_max;
+        self.stage.fx.clear();
+        self.page = None;
         self.committed.clear();
         self.under_way.clear();
         self.ends.clear();
@@ -171,8 +187,11 @@ impl World {
     }
 
     fn collect(&mut self) {
-        let sent = self.stage.sent();
-        self.under_way.extend(sent.into_iter().map(|(ticket, _)| ticket));
+        for (ticket, _) in self.stage.sent() {
+            let attempt = self.stage.machine.attempt(ticket, self.stage.now).expect("in flight");
+            self.predecessors.insert(ticket, attempt.after);
+            self.under_way.push(ticket);
+        }
         for effect in std::mem::take(&mut self.stage.fx) {
             match effect {
                 Effect::DeleteRow { ticket, sequence, dead, .. } => {

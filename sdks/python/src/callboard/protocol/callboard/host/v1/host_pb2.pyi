@@ -232,6 +232,7 @@ class Hello(_message.Message):
     LABELS_FIELD_NUMBER: _typing.Literal[7]
     CREDITS_FIELD_NUMBER: _typing.Literal[8]
     STATE_CACHE_BYTES_FIELD_NUMBER: _typing.Literal[9]
+    CONDITIONAL_TURNS_FIELD_NUMBER: _typing.Literal[10]
     protocol_major: _builtins.int
     """The protocol's major version, 1. A node refuses a major version that it does not speak."""
     protocol_minor: _builtins.int
@@ -259,6 +260,8 @@ class Hello(_message.Message):
     """The maximum number of concurrent turns on this session. It must be at least 1."""
     state_cache_bytes: _builtins.int
     """Deprecated and always 0: every TurnRun carries the actor's full state."""
+    conditional_turns: _builtins.bool
+    """True if the host obeys Turn.start_within_ms. Other hosts receive the tells of one sender one run at a time."""
     def __init__(
         self,
         *,
@@ -271,6 +274,7 @@ class Hello(_message.Message):
         labels: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
         credits: _builtins.int | None = ...,
         state_cache_bytes: _builtins.int | None = ...,
+        conditional_turns: _builtins.bool | None = ...,
     ) -> None: ...
 
 
@@ -500,6 +504,7 @@ class Turn(_message.Message):
     READ_ONLY_FIELD_NUMBER: _typing.Literal[12]
     WINDOW_BYTES_FIELD_NUMBER: _typing.Literal[13]
     EXECUTION_FIELD_NUMBER: _typing.Literal[14]
+    START_WITHIN_MS_FIELD_NUMBER: _typing.Literal[15]
     turn_id: _builtins.int
     """The id of this attempt to run the turn. A turn that is run again has a new id, and a result for an old id is
     dropped.
@@ -542,6 +547,12 @@ class Turn(_message.Message):
     def execution(self) -> _callboard_host_v1_workflow_pb2.WorkflowExecution:
         """Set if the turn executes a workflow function. Its action is "$execute", and it has no state."""
         ...
+    start_within_ms: _builtins.int
+    """If not 0, the turn is conditional. The host starts it only if the previous turn of the run has ended with a reply
+    and without Workflow.delete, and the run's first turn started at most this many milliseconds ago. Otherwise the host
+    replies with Cancelled, and continues with the next turn. A tell therefore neither overtakes a failed one, nor keeps
+    other callers waiting.
+    """
     def __init__(
         self,
         *,
@@ -559,6 +570,7 @@ class Turn(_message.Message):
         read_only: _builtins.bool | None = ...,
         window_bytes: _builtins.int | None = ...,
         execution: _callboard_host_v1_workflow_pb2.WorkflowExecution | None = ...,
+        start_within_ms: _builtins.int | None = ...,
     ) -> None: ...
     def HasField(self, field_name: _typing.Literal["payload", "caller", "execution"]) -> _builtins.bool: ...
 
@@ -587,7 +599,7 @@ class TurnResult(_message.Message):
         ...
     @_builtins.property
     def cancelled(self) -> Cancelled:
-        """The turn was ended by CancelTurn before it had a result. State and tags stay as they were."""
+        """The turn was cancelled before it had a result, or was skipped. State and tags stay as they were."""
         ...
     @_builtins.property
     def state(self) -> _callboard_type_v1_type_pb2.Payload:
@@ -875,7 +887,7 @@ class Tags(_message.Message):
 
 
 class Cancelled(_message.Message):
-    """Marks a turn that ended because of CancelTurn."""
+    """Marks a turn that ended because of CancelTurn, or was skipped because of Turn.start_within_ms."""
     DESCRIPTOR: _descriptor.Descriptor
     def __init__(self) -> None: ...
 

@@ -44,6 +44,7 @@ public record HostSettings(
         .setInstanceId(instanceId)
         .putAllLabels(labels)
         .setCredits(turns)
+        .setConditionalTurns(true)
         .build();
   }
 }

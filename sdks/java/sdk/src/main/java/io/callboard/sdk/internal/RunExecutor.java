@@ -30,6 +30,9 @@ final class RunExecutor<S> {
   private StateCell<S> cell;
   private Map<String, String> tags;
   private int next;
+  private final long startedNanos = System.nanoTime();
+  /** Whether the previous turn has replied without deleting the actor. */
+  private boolean hasSucceeded;
 
   RunExecutor(
       HostSession session,
@@ -54,7 +57,8 @@ final class RunExecutor<S> {
   void proceed() {
     while (next < turns.size() && !session.isClosed()) {
       RunningTurn turn = turns.get(next++);
-      if (turn.token().isCancelled()) {
+      if (turn.token().isCancelled() || mustSkip(turn)) {
+        hasSucceeded = false;
         session.sendResult(turn, new TurnOutcome.Cancelled());
         continue;
       }
@@ -79,8 +83,15 @@ final class RunExecutor<S> {
     onFinished.run();
   }
 
+  private boolean mustSkip(RunningTurn turn) {
+    long withinNanos = Integer.toUnsignedLong(turn.turn().getStartWithinMs()) * 1_000_000;
+    return withinNanos > 0 && (!hasSucceeded || System.nanoTime() - startedNanos > withinNanos);
+  }
+
   private void settle(RunningTurn turn, Payload before, TurnOutcome outcome) {
     TurnOutcome sent = session.sendResult(turn, outcome);
+    hasSucceeded =
+        sent instanceof TurnOutcome.Replied reply && (reply.workflow() == null || !reply.workflow().getDelete());
     if (sent != outcome) {
       // The result was replaced with a failure, for example because it was too large. Restore the
       // state from before the turn.
