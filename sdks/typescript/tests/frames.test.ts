@@ -15,7 +15,7 @@ import { jsonAction } from "@callboard/sdk";
 import { jsonCodec, payload } from "#sdk/codec";
 import { ConnectRequestSchema, ConnectResponseSchema, TurnRunSchema } from "#sdk/gen/callboard/host/v1/host_pb";
 import { decodeFrames } from "#sdk/host/node-frames";
-import { RecentIds } from "#sdk/host/recent-ids";
+import { firstSlot, RecentIds } from "#sdk/host/recent-ids";
 import { result } from "#sdk/host/result-frame";
 import { ChannelFactory } from "#sdk/wire/channel-factory";
 import { MessageStream } from "#sdk/wire/message-stream";
@@ -89,6 +89,13 @@ test("the last 8,192 turn ids are recognised, and no new id is taken for a repea
   const idOf = (index: number): bigint => (BigInt(index % 2) << 63n) | (BigInt(index >> 1) << 8n);
   for (let index = 0; index < 40_000; index += 1) {
     assert.deepEqual([index, index, Math.max(0, index - 8_191)].map((each) => seen.add(idOf(each))), [true, false, false]);
+  }
+});
+
+test("turn ids spread over the table, whichever of their bits change", () => {
+  for (const shift of [0n, 8n, 32n]) {
+    const slots = Array.from({ length: 8_192 }, (_, index) => firstSlot((BigInt(index) << shift) + 5n));
+    assert.ok(new Set(slots).size > 4_096, `ids in steps of 2^${shift}`);
   }
 });
 

@@ -27,7 +27,7 @@ export class RecentIds {
       this.#hasZero = true;
       return isNew;
     }
-    const hash = Math.imul(Number(BigInt.asUintN(30, id)), HASH_FACTOR) >>> (32 - SLOT_BITS);
+    const hash = firstSlot(id);
     const slot = freeSlot(this.#young, hash, id);
     if (slot === undefined || freeSlot(this.#old, hash, id) === undefined) {
       return false;
@@ -40,6 +40,16 @@ export class RecentIds {
     }
     return true;
   }
+}
+
+const whole = new BigUint64Array(1);
+const halves = new Int32Array(whole.buffer);
+
+/** Hashes both halves of an id. A node's ids for one actor differ only in the high half. */
+export function firstSlot(id: bigint): number {
+  whole[0] = id;
+  const low = Math.imul(halves[0] as number, HASH_FACTOR);
+  return Math.imul(low ^ (halves[1] as number), HASH_FACTOR) >>> (32 - SLOT_BITS);
 }
 
 /** Returns the slot for a new id, or undefined if the table has the id. */
