@@ -218,7 +218,7 @@ impl Node {
         let router = HttpRouter::new(data.gateway.clone(), authenticator, routes, origins);
         let closing = stop.child_token();
         let ends = gateway::ShutdownSignals { closing: closing.clone(), stop: stop.clone() };
-        let workers = plane.workers.into_iter().zip(listeners.gateway.1);
+        let workers = (plane.workers, listeners.gateway.1);
         let mut clients = ClientDrain::default();
         let tasks = [("commit", plane.store_tasks), ("routing", plane.routing_tasks)];
         let threads = gateway::spawn(workers, tasks, &router, &mut clients, &ends, &alarm);

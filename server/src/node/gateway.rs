@@ -35,7 +35,7 @@ use callboard_proto::{
 };
 use callboard_transport::{accept, server::configure};
 use callboard_types::limits;
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, OptionFuture};
 use tokio::sync::watch;
 use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 use tonic::{body::Body, service::Routes, transport::Server};
@@ -78,19 +78,19 @@ pub(super) struct ShutdownSignals {
     pub(super) stop: CancellationToken,
 }
 
-/// One worker's share of the connections, and the service that handles them.
+/// One thread's share of the connections, and the service that handles them.
 struct Connections {
     incoming: accept::Incoming,
     router: HttpRouter,
     requests: Arc<RequestTracker>,
 }
 
-/// Starts one thread per worker, each with its share of the connections.
+/// Starts one thread per share of the connections. The first threads also run the workers.
 ///
 /// `shared_tasks` serve all workers. A single worker runs them on its own thread, which saves two thread switches per
 /// commit. With more workers, each named group gets a thread, so that no worker is slower than the others.
 pub(super) fn spawn(
-    workers: impl ExactSizeIterator<Item = (Worker, accept::Incoming)>,
+    (workers, shares): (Vec<Worker>, Vec<accept::Incoming>),
     shared_tasks: [(&str, Vec<BoxFuture<'static, ()>>); 2],
     router: &HttpRouter,
     clients: &mut ClientDrain,
@@ -112,17 +112,24 @@ pub(super) fn spawn(
             workers_ended.cancelled().await;
         })?);
     }
-    // The shared tasks end with the last worker, whose connections may still need them for their last replies.
-    let running = Arc::new(workers_ended.drop_guard());
-    for (number, (worker, incoming)) in workers.enumerate() {
+    // The shared tasks end with the last thread, whose connections may still need them for their last replies.
+    let running = Arc::new(workers_ended.clone().drop_guard());
+    let mut workers = workers.into_iter();
+    for (number, incoming) in shares.into_iter().enumerate() {
+        let worker = workers.next();
+        let name = if worker.is_some() { format!("worker-{number}") } else { "connections".into() };
         let extra_tasks = std::mem::take(&mut extra_tasks);
+        let others_ended = (!extra_tasks.is_empty()).then(|| workers_ended.clone());
         let running = Arc::clone(&running);
         let served =
             Connections { incoming, router: router.clone(), requests: clients.add_worker() };
         let serving = serve(worker, extra_tasks, served, signals.clone(), ExitGuard(alarm.clone()));
-        started.push(threads::spawn(format!("worker-{number}"), move || async move {
+        started.push(threads::spawn(name, move || async move {
             serving.await;
             drop(running);
+            if let Some(others_ended) = others_ended {
+                others_ended.cancelled().await;
+            }
         })?);
     }
     Ok(started)
@@ -139,9 +146,9 @@ fn spawn_essential(tasks: Vec<BoxFuture<'static, ()>>, alarm: &watch::Sender<Opt
     }
 }
 
-/// The body of a worker thread. Runs the worker and any extra tasks, and serves the worker's share of the connections.
+/// Runs a thread's worker and extra tasks, if it has any, and serves its share of the connections.
 async fn serve(
-    worker: Worker,
+    worker: Option<Worker>,
     extra_tasks: Vec<BoxFuture<'static, ()>>,
     Connections { incoming, mut router, requests }: Connections,
     ShutdownSignals { closing, stop }: ShutdownSignals,
@@ -156,9 +163,9 @@ async fn serve(
     let serving = tokio::spawn(futures::future::join(serving, sockets));
     spawn_essential(extra_tasks, &alarm.0);
     // Waking a task only queues it. Waking the runtime's main future costs two system calls.
-    let worker = AbortOnDropHandle::new(tokio::spawn(worker.run()));
+    let worker = worker.map(|worker| AbortOnDropHandle::new(tokio::spawn(worker.run())));
     tokio::select! {
-        _ = worker => {}
+        Some(_) = OptionFuture::from(worker) => {}
         () = stop.cancelled() => {
             // Allow time for the last replies, then close the streams that callers still have open.
             let _ = tokio::time::timeout(LAST_REPLIES, serving).await;

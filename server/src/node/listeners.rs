@@ -8,6 +8,9 @@ use callboard_transport::{accept, peer::PeerIdentity};
 use super::{Background, Error, Secrets, certificates::Certificates, config_error, peers, reload};
 use crate::Config;
 
+/// The number of connections that a single worker serves alone. It shares further ones with a second thread.
+const SINGLE_THREAD_CONNECTIONS: usize = 32;
+
 /// The bound ports of a node.
 pub(super) struct Listeners {
     pub(super) gateway: (accept::Acceptor, Vec<accept::Incoming>),
@@ -28,17 +31,20 @@ pub(super) struct Addresses {
 impl Listeners {
     pub(super) fn bind(config: &Config) -> Result<Self, Error> {
         let certificates = Certificates::load(&config.listen).map_err(Error::Certificate)?;
+        let has_cores = std::thread::available_parallelism().is_ok_and(|cores| cores.get() > 1);
+        let has_extra_thread = config.worker_count() == 1 && has_cores;
         let limits = accept::Options {
             connections_max: config.listen.connections_max,
             connections_per_ip_max: config.listen.connections_per_ip_max,
             tls: certificates.as_ref().map(Certificates::tls),
             http1: true,
+            spread_above: if has_extra_thread { SINGLE_THREAD_CONNECTIONS } else { 0 },
             ..accept::Options::default()
         };
         let to_error = |address| move |error| Error::Listen { address, error };
         let address = config.listen.gateway;
-        let gateway =
-            accept::listen(address, limits, config.worker_count()).map_err(to_error(address))?;
+        let threads = config.worker_count() + usize::from(has_extra_thread);
+        let gateway = accept::listen(address, limits, threads).map_err(to_error(address))?;
         let secrets = Secrets::load(config).map_err(|error| config_error(&error))?;
         let mut peer = None;
         if let Some(secrets) = &secrets {

@@ -59,6 +59,8 @@ pub struct Options {
     pub tls: Option<Tls>,
     /// Whether HTTP/1 is also served. The HTTP server enforces the timeout for HTTP/1 headers.
     pub http1: bool,
+    /// While at most this many connections are open, new ones go to the first queue.
+    pub spread_above: usize,
 }
 
 impl Default for Options {
@@ -70,6 +72,7 @@ impl Default for Options {
             keepalive: Duration::from_secs(60),
             tls: None,
             http1: false,
+            spread_above: 0,
         }
     }
 }
@@ -194,6 +197,9 @@ impl Acceptor {
         }
         let mut accepted =
             Accepted { stream, remote_address: from, local_address: self.local_address, permit };
+        if self.caps.open() <= self.options.spread_above {
+            self.next_queue = 0;
+        }
         for _ in 0..self.queues.len() {
             let queue = self.next_queue;
             self.next_queue = (queue + 1) % self.queues.len();

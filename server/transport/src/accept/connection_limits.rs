@@ -6,7 +6,7 @@ use parking_lot::Mutex;
 
 use crate::metrics::CONNECTIONS_OPEN;
 
-/// Counts open connections. The lock is taken once when a connection opens and once when it closes.
+/// Counts open connections. The lock is taken only when a connection opens or closes.
 #[derive(Debug)]
 pub(super) struct ConnectionLimits {
     max: usize,
@@ -46,6 +46,10 @@ impl LimitReached {
 impl ConnectionLimits {
     pub(super) fn new(max: usize, per_ip_max: usize) -> Arc<Self> {
         Arc::new(Self { max, per_ip_max, open: Mutex::default() })
+    }
+
+    pub(super) fn open(&self) -> usize {
+        self.open.lock().total
     }
 
     pub(super) fn admit(self: &Arc<Self>, ip: IpAddr) -> Result<Permit, LimitReached> {

@@ -151,6 +151,25 @@ async fn more_connections_than_allowed_are_closed_and_the_first_ones_keep_workin
 }
 
 #[tokio::test]
+async fn a_few_connections_can_stay_on_the_first_queue() {
+    let any_port = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
+    let options = Options { spread_above: 3, ..Options::default() };
+    let (acceptor, mut queues) = listen(any_port, options, 2).expect("bind");
+    let address = acceptor.local_address();
+    tokio::spawn(acceptor.run(CancellationToken::new()));
+    for _round in 0..2 {
+        let mut open = Vec::new();
+        for expected in [0, 0, 0, 1, 0, 1, 0] {
+            let client = TcpStream::connect(address).await.expect("connect");
+            let next = queues.iter_mut().map(futures::StreamExt::next);
+            let (connection, queue, _) = futures::future::select_all(next).await;
+            assert_eq!(queue, expected, "with {} open connections", open.len());
+            open.push((client, connection));
+        }
+    }
+}
+
+#[tokio::test]
 async fn connections_are_distributed_round_robin() {
     let any_port = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
     let (acceptor, mut queues) = listen(any_port, Options::default(), 3).expect("bind");
