@@ -64,9 +64,9 @@ pub struct DeliveryMarker {
     /// The delivery's sequence number, or 0 if it had none or ran in an earlier activation.
     #[serde(skip)]
     sequence: u64,
-    /// True if another attempt has arrived after the one that ran.
+    /// True if the attempt that ran is known to be the last one that has arrived.
     #[serde(skip)]
-    is_repeated: bool,
+    is_last_attempt: bool,
 }
 
 impl DeliveryMarker {
@@ -136,7 +136,14 @@ impl DeliveryMarkers {
         let hash = xxh3_128(request_id.as_bytes());
         let id = position.map_or(hash, |it| (hash & !SENDER_BITS) | it.sender);
         let sequence = position.map_or(0, |it| it.sequence);
-        self.0.push(DeliveryMarker { id, fingerprint, created_at, sequence, ..Default::default() });
+        self.0.push(DeliveryMarker {
+            id,
+            fingerprint,
+            created_at,
+            until: Millis(0),
+            sequence,
+            is_last_attempt: true,
+        });
     }
 
     /// Returns the marker for a request id.
@@ -164,10 +171,10 @@ impl DeliveryMarkers {
         Some(position.sequence <= queue.fingerprint)
     }
 
-    /// Records that another attempt of a delivery has arrived.
+    /// Records that another attempt of a delivery has arrived, or may arrive.
     pub fn on_repeated(&mut self, request_id: &str) {
         if let Some(at) = self.index_of(request_id) {
-            self.0[at].is_repeated = true;
+            self.0[at].is_last_attempt = false;
         }
     }
 
@@ -196,7 +203,7 @@ impl DeliveryMarkers {
             None => self.queue_markers().count() < QUEUE_MARKERS_MAX && has_backlog(),
         };
         // If the last attempt is the one that ran, no attempt has a later time, unless a clock was set back.
-        let is_spare = mark.sequence > 0 && !mark.is_repeated && self.len() > SPARE_MARKERS_MAX;
+        let is_spare = mark.is_last_attempt && self.len() > SPARE_MARKERS_MAX;
         // Every delivery that has run and lies beyond its queue marker must have a marker of its own.
         let may_be_beyond = queue.is_some() && mark.sequence == 0;
         if advances_queue {

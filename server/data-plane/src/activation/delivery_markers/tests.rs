@@ -124,3 +124,13 @@ fn markers_keep_their_stored_format() {
     ];
     assert_eq!(fields, expected);
 }
+
+#[test]
+fn old_tells_without_a_position_do_not_fill_the_markers() {
+    let mut marks = DeliveryMarkers::default();
+    for id in (0..5_000).map(|number| number.to_string()) {
+        marks.add(&id, 1, NOW, None);
+        marks.confirm(&id, true, NOW, Millis(0));
+    }
+    assert_eq!(marks.len(), SPARE_MARKERS_MAX);
+}

@@ -162,7 +162,9 @@ impl Activation {
             let is_dead = outcome.as_ref().is_err_and(|error| !is_delivered(&Err(error.clone())));
             let position = QueuePosition::of(&item.call).filter(|_| !is_dead);
             self.outcomes.mark(&stored, position, env.now);
-            if !item.joined.is_empty() {
+            // Only an actor's outbox is known to make one attempt at a time.
+            let is_from_outbox = item.call.lineage.is_some() && !item.call.asynchronous;
+            if is_dead || !is_from_outbox || !item.joined.is_empty() {
                 self.outcomes.on_repeated(&stored.request_id);
             }
         }

@@ -13,6 +13,8 @@ use crate::{activation::named_timers::is_timer_call, priority::Priority};
 
 /// The maximum number of followers that one actor holds.
 const HELD_MAX: usize = 512;
+/// How long a follower may be held, in milliseconds. Its sender can neither discard it nor shut down meanwhile.
+const HELD_MS_MAX: u64 = 1_000;
 /// The number of followers in an actor's first run.
 const RUN_LIMIT_FIRST: usize = 16;
 
@@ -22,11 +24,13 @@ pub(super) struct Followers {
     held: HashMap<u64, QueuedCall>,
     /// The most followers in the next run. It doubles with each run, and restarts when a host has not run one of them.
     run_limit: usize,
+    /// The number of deliveries that must succeed before followers join runs again.
+    suspects: usize,
 }
 
 impl Default for Followers {
     fn default() -> Self {
-        Self { held: HashMap::new(), run_limit: RUN_LIMIT_FIRST }
+        Self { held: HashMap::new(), run_limit: RUN_LIMIT_FIRST, suspects: 0 }
     }
 }
 
@@ -45,7 +49,13 @@ impl Followers {
 
     /// Returns how many followers the next run may take.
     pub(super) fn ready(&self) -> usize {
-        self.held.len().min(self.run_limit)
+        if self.suspects > 0 { 0 } else { self.held.len().min(self.run_limit) }
+    }
+
+    /// Makes the turns of a lost run go one at a time. The results of the first ones may have been lost with the host, so
+    /// any of them may have crashed it.
+    pub(super) fn on_run_lost(&mut self, turns: usize) {
+        self.suspects = self.suspects.max(turns);
     }
 
     pub(super) fn iter_mut(&mut self) -> impl Iterator<Item = &mut QueuedCall> {
@@ -61,6 +71,7 @@ impl Followers {
     /// Removes and returns the follower of a call that has been delivered.
     pub(super) fn release(&mut self, predecessor: u64) -> Option<QueuedCall> {
         self.run_limit = self.run_limit.max(1);
+        self.suspects = self.suspects.saturating_sub(1);
         self.held.remove(&predecessor)
     }
 
@@ -114,6 +125,11 @@ impl Followers {
             }
         }
         self.run_limit = (self.run_limit * 2).min(limits::RUN_TURNS_MAX);
+    }
+
+    /// Rejects the followers that have waited too long, or all of them if the actor is about to leave this node.
+    pub(super) fn reject_overdue(&mut self, env: Env<'_>, fx: &mut Vec<Effect>) {
+        self.reject_if(|item, _| env.quiet || env.now.millis_after(item.arrived) > HELD_MS_MAX, fx);
     }
 
     /// Rejects the followers whose predecessors have left without being delivered. Call it only between runs.

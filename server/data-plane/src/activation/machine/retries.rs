@@ -201,7 +201,7 @@ impl Activation {
         if request_id.is_empty() {
             return false;
         }
-        if busy.run.iter().any(|running| is_target(&running.item)) {
+        if busy.run.iter().any(|it| is_target(&it.item) && !it.item.awaits_predecessor) {
             self.abandon_run(fx);
         }
         let busy = self.busy_mut();

@@ -72,6 +72,15 @@ impl Activation {
         })
     }
 
+    /// Returns true if calls wait for their turn, and nothing else is in progress.
+    #[must_use]
+    pub fn only_waits(&self) -> bool {
+        self.busy.as_ref().is_some_and(|busy| {
+            let is_working = busy.run.len() + busy.settled.len() + busy.waits.len() > 0;
+            !is_working && !busy.mailbox.is_empty()
+        })
+    }
+
     /// Returns true if a host is running the `init` action.
     #[must_use]
     pub fn is_running_init(&self) -> bool {
@@ -154,7 +163,11 @@ impl Activation {
     pub fn waiting(&self) -> impl Iterator<Item = CallView<'_>> {
         self.busy.iter().flat_map(|busy| {
             let handed_out = busy.run.iter().skip(1).map(|running| &running.item);
-            handed_out.chain(&busy.mailbox).map(QueuedCall::view)
+            // Followers count as waiting at their sender.
+            handed_out
+                .filter(|item| !item.awaits_predecessor)
+                .chain(&busy.mailbox)
+                .map(QueuedCall::view)
         })
     }
 

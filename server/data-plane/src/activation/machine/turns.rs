@@ -101,6 +101,7 @@ impl Activation {
             return 0;
         }
         if let Some(busy) = self.busy.as_mut().filter(|busy| !busy.followers.is_empty()) {
+            busy.followers.reject_overdue(env, fx);
             busy.followers.reject_orphans(&busy.mailbox, fx);
             self.release_if_idle(env, fx);
         }
@@ -346,6 +347,7 @@ impl Activation {
         head.item.due = env.now.plus_millis(pause);
         // Only the first turn was running, so the others are not charged an attempt.
         busy.run.iter_mut().skip(1).for_each(|running| running.item.attempts -= 1);
+        busy.followers.on_run_lost(busy.run.len());
         if gives_up {
             let running = busy.run.pop_front().expect("the run is not empty");
             fx.push(Effect::CancelTurn { session, turn_id: running.turn_id });

@@ -207,7 +207,7 @@ impl Deliveries {
         let key = self.queues.get(queue).key.clone();
         let rows = std::mem::take(&mut self.queues.get_mut(queue).rows);
         self.drop_queue(queue);
-        self.leave_in_store(key, &rows, now);
+        self.leave_in_store(&key, &rows, now);
         true
     }
 
@@ -218,12 +218,12 @@ impl Deliveries {
         }
         self.next_trim = now.tick.plus_millis(SCAN_PAUSE_MS.0);
         for (key, rows) in self.queues.take_stalled_tails(now.tick) {
-            self.leave_in_store(key, &rows, now);
+            self.leave_in_store(&key, &rows, now);
         }
     }
 
     /// Records that rows of a queue have left memory, and schedules the scan that reads them again.
-    fn leave_in_store(&mut self, key: QueueKey, rows: &VecDeque<Row>, now: Now) {
+    fn leave_in_store(&mut self, key: &QueueKey, rows: &VecDeque<Row>, now: Now) {
         rows.iter().for_each(|row| self.stored.remove(row.bytes));
         let Some(shard) = self.shards.get_mut(&key.place) else { return };
         rows.iter().filter_map(|row| row.sequence).for_each(|it| shard.forget(it, false));

@@ -117,16 +117,41 @@ fn senders_share_a_run_but_not_ahead_of_a_waiting_client() {
 }
 
 #[test]
-fn after_a_lost_run_its_first_tell_runs_alone() {
+fn after_a_lost_run_its_tells_run_one_at_a_time() {
     let mut stage = Fixture::durable();
     let _tells = stage.window(["1", "2", "3"]);
     stage.run_with_followers();
     stage.lost();
-    let turns = stage.run_with_followers();
-    assert_eq!(stage.running_ids(), ["1"]);
-    stage.reply(turns[0], "1");
+    let _later = (stage.follow("4", Some("3")), stage.follow("5", Some("4")));
+    for id in ["1", "2", "3"] {
+        let turns = stage.run_with_followers();
+        assert_eq!(stage.running_ids(), [id]);
+        stage.reply(turns[0], id);
+    }
     stage.run_with_followers();
-    assert_eq!(stage.running_ids(), ["2", "3"]);
+    assert_eq!(stage.running_ids(), ["4", "5"]);
+}
+
+#[test]
+fn followers_return_to_their_sender_behind_slow_tells_and_when_the_node_drains() {
+    for (millis, quiet) in [(1_500, false), (0, true)] {
+        let mut stage = Fixture::durable();
+        let [_first, mut second] = stage.window(["1", "2"]);
+        assert!(stage.activation.only_waits());
+        stage.advance(millis);
+        stage.with(|a, env, fx| a.turns_ready(Env { quiet, ..env }, fx));
+        assert_eq!(second.error(), ErrorKind::OutOfOrder);
+    }
+}
+
+#[test]
+fn an_operator_neither_sees_a_follower_nor_disturbs_its_run() {
+    let mut stage = Fixture::durable();
+    let _tells = stage.window(["1", "2"]);
+    stage.run_with_followers();
+    assert_eq!(stage.activation.waiting().count(), 0);
+    assert!(!stage.with(|a, env, fx| a.stop_call(env, "2", fx)));
+    assert_eq!(stage.running_ids(), ["1", "2"]);
 }
 
 #[test]
