@@ -6,7 +6,7 @@
 use std::collections::VecDeque;
 
 use callboard_types::{ActorId, Epoch};
-use hashbrown::HashMap;
+use hashbrown::{HashMap, HashSet};
 
 use super::{Effect, FailedDelivery};
 use crate::{catalog::TypeShard, deliveries::confirm::Confirmation};
@@ -33,6 +33,8 @@ pub(super) struct Deletions {
     pending: HashMap<u64, Deletion>,
     /// The unsent confirmations of each shard with the tickets of their deletions, oldest first.
     confirmations: HashMap<TypeShard, VecDeque<(u64, ActorId, Confirmation)>>,
+    /// The targets of the rows that the store has refused to delete. They get no further confirmations from that shard.
+    withheld: HashMap<TypeShard, HashSet<ActorId>>,
     pub(super) last_ticket: u64,
 }
 
@@ -79,10 +81,15 @@ impl Deletions {
         Some(deletion)
     }
 
-    /// Drops the confirmation of a row that the store has refused to delete, so that it does not hold back all others.
+    /// Handles a row that the store has refused to delete. The shard's next owner will send it again, so its target must
+    /// keep the delivery marker, which any later confirmation would remove. Other targets are not held back.
     pub(super) fn on_rejected(&mut self, ticket: u64, fx: &mut Vec<Effect>) {
         let Some(place) = self.pending.get(&ticket).map(|it| it.place) else { return };
-        self.confirmations.entry(place).or_default().retain(|(other, ..)| *other != ticket);
+        let Some(waiting) = self.confirmations.get_mut(&place) else { return };
+        let position = waiting.iter().position(|(other, ..)| *other == ticket);
+        if let Some((_, target, _)) = position.and_then(|at| waiting.remove(at)) {
+            self.withheld.entry(place).or_default().insert(target);
+        }
         self.release(place, fx);
     }
 
@@ -91,7 +98,9 @@ impl Deletions {
         while let Some((_, target, confirmed)) =
             waiting.pop_front_if(|(ticket, ..)| !self.pending.contains_key(ticket))
         {
-            fx.push(Effect::Confirm { target, confirmed });
+            if !self.withheld.get(&place).is_some_and(|targets| targets.contains(&target)) {
+                fx.push(Effect::Confirm { target, confirmed });
+            }
         }
         if waiting.is_empty() {
             self.confirmations.remove(&place);
@@ -101,6 +110,7 @@ impl Deletions {
     /// Removes and returns the deletions of a shard.
     pub(super) fn close(&mut self, place: TypeShard) -> impl Iterator<Item = Deletion> {
         self.confirmations.remove(&place);
+        self.withheld.remove(&place);
         self.pending.extract_if(move |_, it| it.place == place).map(|(_, deletion)| deletion)
     }
 }

@@ -59,7 +59,7 @@ impl Deliveries {
     /// Reads the next page for the shard's queues that are running low. The end of every scan and read calls this again.
     pub(super) fn read_ahead(&mut self, place: TypeShard, now: Now, fx: &mut Vec<Effect>) {
         let has_space = !self.stored.is_at(REFILL_BELOW_PERCENT);
-        let is_plentiful = !self.stored.is_at(50);
+        let is_plentiful = self.stored.is_plentiful();
         let Some(shard) = self.shards.get_mut(&place).filter(|it| !it.is_reading()) else { return };
         let wants_rows = |key: &QueueKey| {
             self.queues.find(key).is_none_or(|it| has_space && is_low(it, is_plentiful, now))
@@ -91,7 +91,7 @@ impl Deliveries {
     pub(super) fn top_up(&mut self, queue: usize, now: Now) {
         let queue = self.queues.get(queue);
         let has_more = |shard: &Shard| shard.absent.has_position(&queue.key);
-        if is_low(queue, !self.stored.is_at(50), now)
+        if is_low(queue, self.stored.is_plentiful(), now)
             && !self.stored.is_at(REFILL_BELOW_PERCENT)
             && self.shards.get(&queue.key.place).is_some_and(has_more)
         {
@@ -188,7 +188,7 @@ impl Deliveries {
 
     /// Returns true if a queue may not hold more rows in memory.
     fn is_long(&self, key: &QueueKey, now: Now) -> bool {
-        let is_plentiful = !self.stored.is_at(50);
+        let is_plentiful = self.stored.is_plentiful();
         self.queues.find(key).is_some_and(|queue| {
             queue.rows.len() >= rows_max(queue, is_plentiful)
                 || (!is_plentiful && queue.is_stalled(now.tick))

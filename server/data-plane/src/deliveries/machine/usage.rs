@@ -45,6 +45,11 @@ impl RowUsage {
         self.bytes -= bytes;
     }
 
+    /// Returns true if so much memory is free that queues may read far ahead.
+    pub(super) fn is_plentiful(&self) -> bool {
+        !self.is_at(50)
+    }
+
     /// Returns true if the rows have reached this percentage of either limit.
     pub(super) fn is_at(&self, percent: usize) -> bool {
         self.rows * 100 >= self.rows_max * percent || self.bytes * 100 >= self.bytes_max * percent

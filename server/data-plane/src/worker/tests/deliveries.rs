@@ -190,6 +190,7 @@ async fn a_target_on_another_node_gets_all_confirmations_in_one_call() {
         let target = ActorId::parse("default", "Counter", "b").expect("a valid name");
         let Executor { cx, deliveries, .. } = &mut harness.worker.executor;
         deliveries.confirm(cx, target, confirmed);
+        assert!(deliveries.local_confirmations.is_empty());
     }
     harness.advance(CONFIRM_BATCH_DELAY_MS - 1);
     assert!(harness.forwarded_ids().is_empty());

@@ -55,6 +55,22 @@ fn rows_are_completed_and_confirmed_in_order_whatever_the_order_of_results() {
 }
 
 #[test]
+fn a_row_that_cannot_be_deleted_stops_the_confirmations_to_its_target_alone() {
+    let (mut stage, tickets) = flowing();
+    stage.fresh("a", Some(5), vec![call("other", "5")]);
+    let [(other, _)] = stage.sent()[..] else { panic!("the other queue starts") };
+    for ticket in tickets.into_iter().chain([other]) {
+        stage.answer(ticket, &ok());
+    }
+    let deletions = stage.ends();
+    stage.machine.on_deletion_rejected(deletions[0].0, &mut stage.fx);
+    for (ticket, ..) in &deletions[1..] {
+        stage.done(*ticket);
+    }
+    assert_eq!(confirmed(&mut stage), ["5"]);
+}
+
+#[test]
 fn a_discarded_follower_is_not_sent_again() {
     let (mut stage, [second, third, fourth]) = flowing();
     stage.machine.discard_rows(SHARD, &[3].into(), stage.now, &mut stage.fx);
