@@ -80,7 +80,8 @@ impl PendingCalls {
 
     /// Deletes the tells and timers. Purging the targets cancels the accepted calls.
     pub(super) async fn delete(&self, scope: &Scope<'_>) -> Result<(), Failure> {
-        for calls in self.calls.chunks(limits::BULK_ACTORS_MAX / 4) {
+        // Delete the newest first. A queue that is being delivered then stops, instead of skipping some of its tells.
+        for calls in self.calls.rchunks(limits::BULK_ACTORS_MAX / 4) {
             let delete = async || {
                 let request = DropPendingCallsRequest { calls: calls.to_vec() };
                 scope.connection.data().drop_pending_calls(request).await
