@@ -97,9 +97,11 @@ fn sqlite(extended: i32, text: String) -> Error {
         // For example, too many open files. The database file that is already open is unaffected.
         code::CANTOPEN => Error::Unavailable(format!("a file cannot be opened: {text}")),
         code::IOERR => Error::Fatal(format!("reading or writing failed: {text}")),
-        code::CORRUPT | code::NOTADB => {
-            Error::Fatal(format!("the database file is damaged ({text}); restore it from a backup"))
-        }
+        // SQLite also reports CORRUPT if the disk fails to read an intact file. A restore would then lose data for nothing.
+        code::CORRUPT | code::NOTADB => Error::Fatal(format!(
+            "the database file is damaged, or its disk cannot be read ({text}); check the disk, and restore a backup \
+             only if the error remains after a restart"
+        )),
         code::ERROR if text.contains("within a transaction") => {
             Error::Fatal(format!("an earlier transaction could not be ended: {text}"))
         }
