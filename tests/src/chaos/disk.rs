@@ -131,7 +131,9 @@ impl Disk {
     /// Fails if a process has files open on the disk.
     pub async fn power_on(&self) -> Result<(), Error> {
         self.unmount().await?;
-        self.mount()
+        self.mount()?;
+        // The power cut may have undone the removal of the filler file, which is not synced.
+        self.empty()
     }
 
     /// Unmounts the disk.
