@@ -22,7 +22,7 @@ def worker_count(option: object) -> int:
     if option is None:
         name = "CALLBOARD_HOST_WORKERS"
         text = environment.variable(name) or "1"
-        option = int(text) if re.fullmatch(r"\+?[0-9]{1,9}", text) else text
+        option = int(text) if re.fullmatch(r"\+?[0-9]{1,9}", text) else text.lower()
     if option == "auto":
         return min(usable_cores(), WORKERS_MAX)
     if type(option) is not int or not 1 <= option <= WORKERS_MAX:

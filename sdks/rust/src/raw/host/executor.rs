@@ -196,7 +196,7 @@ impl Executor {
         let mut next = Some(first);
         while let Some(mut run) = next {
             let started = Instant::now();
-            let mut has_succeeded = true;
+            let mut has_succeeded = false;
             for (index, turn) in run.turns.iter().enumerate() {
                 let within_ms = u128::from(turn.turn().start_within_ms);
                 if within_ms > 0 && !(has_succeeded && started.elapsed().as_millis() <= within_ms) {
