@@ -1,10 +1,11 @@
 //! The node's state and the helpers that all protocol adapters share.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use callboard_data_plane::{
     budget::{Budget, MemoryCategory},
+    catalog::TypeRuntime,
     gateway::{Gateway, Items},
 };
 use callboard_proto::gateway::v1::{InvokeRequest, InvokeResponse, stream_action_response::Item};
@@ -53,6 +54,11 @@ impl Api {
     /// Returns true if the caller may see which services `system` has.
     pub(crate) fn may_describe(&self, auth: &AuthContext, system: &str) -> bool {
         Permission::ALL.into_iter().any(|any| auth.may_within(any, system))
+    }
+
+    /// Returns the registered type with this name.
+    pub(crate) fn type_of(&self, system: &str, name: &str) -> Option<Arc<TypeRuntime>> {
+        self.gateway.router().catalog().type_of(system, name).cloned()
     }
 
     /// Reads a request body, enforcing the limits on size, time and memory.

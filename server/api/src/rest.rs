@@ -91,8 +91,6 @@ async fn route(req: &RestRequest, body: Body) -> HttpResult {
     let path = path.collect::<Result<Vec<_>, _>>()?;
     let path: Vec<&str> = path.iter().map(AsRef::as_ref).collect();
     let api = &req.api;
-    let router = req.api.gateway.router();
-    let type_of = |system, name| router.catalog().type_of(system, name).cloned();
     match path[..] {
         ["openapi.json"] => return Box::pin(serve_openapi(req)).await,
         ["v1", "channels"] if req.wants_events() && req.parameters(CHANNEL).count() > 0 => {
@@ -102,7 +100,7 @@ async fn route(req: &RestRequest, body: Body) -> HttpResult {
             return Box::pin(channels::serve(req, channel, body)).await;
         }
         ["v1", system, name, ref rest @ ..] if api.may_describe(&req.auth, system) => {
-            if let Some(actor_type) = type_of(system, name) {
+            if let Some(actor_type) = api.type_of(system, name) {
                 return actors::serve(req, &actor_type.view, rest, body).await;
             }
         }
@@ -116,7 +114,6 @@ async fn route(req: &RestRequest, body: Body) -> HttpResult {
 async fn route_by_rule(req: &RestRequest, sent: &[&str], path: &[&str], body: Body) -> HttpResult {
     let encoded = &sent[..path.len()];
     let api = &req.api;
-    let type_of = |system, name| api.gateway.router().catalog().type_of(system, name).cloned();
     let system = crate::headers::system(req.head.headers())?;
     let lookup = |system: &System| {
         // Also match `/Service/Method`. If a service has no package, the router does not recognize its paths as RPC
@@ -146,7 +143,7 @@ async fn route_by_rule(req: &RestRequest, sent: &[&str], path: &[&str], body: Bo
         ["v1", system, last]
             if let Some((name, query)) = last.split_once(':')
                 && api.may_describe(&req.auth, system)
-                && let Some(actor_type) = type_of(system, name) =>
+                && let Some(actor_type) = api.type_of(system, name) =>
         {
             Box::pin(queries::declared(req, &actor_type, query, body)).await
         }
