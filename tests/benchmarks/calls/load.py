@@ -65,7 +65,6 @@ def generate(
         finally:
             generator.kill()
     assert not report["errors"], f"calls have failed: {report['error_kinds']}"
-    system.acknowledged += report.get("acknowledged", report["calls"])
-    system.is_count_exact = "acknowledged" in report
+    system.acknowledged += report["acknowledged"]
     latency = {name: report[f"{name}_us"] / 1e3 for name in ("p50", "p99")}
     return Sample(report["calls"], report["seconds"], cpu, latency)

@@ -52,15 +52,13 @@ class System(Testbed):
     warmup_factor = 1
     # The successful calls so far. Each has added 1 to a counter.
     acknowledged = 0
-    # An older load generator does not count the calls of its warm-up.
-    is_count_exact = True
 
     def stored_total(self) -> int:
         raise NotImplementedError
 
     def check_counters(self) -> None:
         total = self.stored_total()
-        assert total == self.acknowledged if self.is_count_exact else total >= self.acknowledged, (
+        assert total == self.acknowledged, (
             f"the counters add up to {total:,}, but {self.acknowledged:,} calls succeeded"
         )
 
