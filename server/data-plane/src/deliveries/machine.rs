@@ -218,7 +218,7 @@ impl Deliveries {
         let pause = self.pauses.first().map_or(Tick::NEVER, |(at, _)| *at);
         let first_due = self.later.first_key_value().map(|((due, _), _)| *due);
         let due = first_due.map_or(Tick::NEVER, |due| due_tick(now, due));
-        pause.min(due).min(self.confirms.due())
+        pause.min(due).min(self.confirms.due()).min(self.deletions.next_retry())
     }
 
     /// Reports the pending deliveries to the test clock.
@@ -289,6 +289,7 @@ impl Deliveries {
             let (key, row) = entry.remove();
             self.append(key, row);
         }
+        self.deletions.retry_if_due(now.tick, fx);
         self.check_shards(now, fx);
         while let Some(place) = self.running_low.pop_first() {
             self.read_ahead(place, now, fx);
@@ -510,9 +511,9 @@ impl Deliveries {
         }
     }
 
-    /// Handles a deletion that the store has rejected. The row is left to the shard's next owner.
-    pub fn on_deletion_rejected(&mut self, ticket: u64, fx: &mut Vec<Effect>) {
-        self.deletions.on_rejected(ticket, fx);
+    /// Handles a deletion that the store has rejected.
+    pub fn on_deletion_rejected(&mut self, ticket: u64, now: Now, fx: &mut Vec<Effect>) {
+        self.deletions.on_rejected(ticket, now.tick, fx);
     }
 
     /// Drops a queue and its rows, and ignores its attempt in flight. The queue must not be in the ready list.

@@ -325,7 +325,7 @@ impl DeliveryRunner {
             Some(CommitResult::Committed) => Some(()),
             None => None,
             Some(CommitResult::Rejected) => {
-                return self.step(cx, |machine, _, fx| machine.on_deletion_rejected(ticket, fx));
+                return self.step(cx, |machine, now, fx| machine.on_deletion_rejected(ticket, now, fx));
             }
             // The row is left to the shard's next owner.
             Some(CommitResult::FenceLost { .. } | CommitResult::RevisionMismatch { .. }) => return,

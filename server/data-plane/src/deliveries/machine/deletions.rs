@@ -1,15 +1,24 @@
 //! Tracks the deletions of completed rows, and releases their confirmations in order.
 //!
 //! A target takes a confirmation to cover the earlier tells of the same sender. The store may finish deletions in any
-//! order, so a confirmation waits for all earlier deletions in its shard.
+//! order, so a confirmation waits for all earlier deletions in its shard. A deletion that the store has rejected is retried,
+//! and holds back only the confirmations to its own target.
 
 use std::collections::VecDeque;
 
-use callboard_types::{ActorId, Epoch};
-use hashbrown::{HashMap, HashSet};
+use callboard_types::{ActorId, Epoch, Tick};
+use hashbrown::HashMap;
 
 use super::{Effect, FailedDelivery};
 use crate::{catalog::TypeShard, deliveries::confirm::Confirmation};
+
+/// The time between retries of rejected deletions, in milliseconds.
+const RETRY_INTERVAL_MS: u64 = 5_000;
+/// The maximum number of deletions in one retry. Each rejection makes the commit writer split a batch.
+const RETRY_ROWS_MAX: usize = 64;
+/// The maximum number of confirmations that a shard holds back for one target. A durable target rejects deliveries
+/// before this many, and other targets need no confirmations.
+const WITHHELD_MAX: usize = 4_096;
 
 /// A completed row whose deletion is being committed.
 #[derive(Clone, Copy, Debug)]
@@ -28,13 +37,59 @@ impl Deletion {
     }
 }
 
+/// A confirmation that waits for the deletion with this ticket.
+#[derive(Debug)]
+struct Unsent {
+    ticket: u64,
+    target: ActorId,
+    confirmed: Confirmation,
+    was_rejected: bool,
+}
+
+impl Unsent {
+    fn effect(self) -> Effect {
+        Effect::Confirm { target: self.target, confirmed: self.confirmed }
+    }
+}
+
+/// The unsent confirmations of one shard, oldest first.
+#[derive(Debug, Default)]
+struct ShardConfirmations {
+    waiting: VecDeque<Unsent>,
+    /// The confirmations from a rejected deletion on, by target. The shard's next owner would send that row again, so
+    /// the target must keep its delivery marker, which any later confirmation would remove.
+    withheld: HashMap<ActorId, VecDeque<Unsent>>,
+}
+
+impl ShardConfirmations {
+    fn release(&mut self, is_deleted: impl Fn(&Unsent) -> bool, fx: &mut Vec<Effect>) {
+        while let Some(next) = self.waiting.pop_front_if(|it| it.was_rejected || is_deleted(it)) {
+            if !is_deleted(&next) {
+                self.withheld.entry(next.target.clone()).or_default().push_back(next);
+            } else if let Some(withheld) = self.withheld.get_mut(&next.target) {
+                if withheld.len() < WITHHELD_MAX {
+                    withheld.push_back(next);
+                }
+            } else {
+                fx.push(next.effect());
+            }
+        }
+        self.withheld.retain(|_, withheld| {
+            while let Some(next) = withheld.pop_front_if(|it| is_deleted(it)) {
+                fx.push(next.effect());
+            }
+            !withheld.is_empty()
+        });
+    }
+}
+
 #[derive(Debug, Default)]
 pub(super) struct Deletions {
     pending: HashMap<u64, Deletion>,
-    /// The unsent confirmations of each shard with the tickets of their deletions, oldest first.
-    confirmations: HashMap<TypeShard, VecDeque<(u64, ActorId, Confirmation)>>,
-    /// The targets of the rows that the store has refused to delete. They get no further confirmations from that shard.
-    withheld: HashMap<TypeShard, HashSet<ActorId>>,
+    confirmations: HashMap<TypeShard, ShardConfirmations>,
+    /// The tickets of the rejected deletions that wait for a retry.
+    rejected: VecDeque<u64>,
+    retry_at: Tick,
     pub(super) last_ticket: u64,
 }
 
@@ -55,10 +110,8 @@ impl Deletions {
         let ticket = self.last_ticket;
         // A dead letter may be retried, so its target must keep the delivery marker.
         if let Some((target, confirmed)) = confirm.filter(|_| dead.is_none()) {
-            self.confirmations
-                .entry(deletion.place)
-                .or_default()
-                .push_back((ticket, target, confirmed));
+            let unsent = Unsent { ticket, target, confirmed, was_rejected: false };
+            self.confirmations.entry(deletion.place).or_default().waiting.push_back(unsent);
         }
         self.pending.insert(ticket, deletion);
         fx.push(deletion.effect(ticket, dead));
@@ -81,28 +134,40 @@ impl Deletions {
         Some(deletion)
     }
 
-    /// Handles a row that the store has refused to delete. The shard's next owner will send it again, so its target must
-    /// keep the delivery marker, which any later confirmation would remove. Other targets are not held back.
-    pub(super) fn on_rejected(&mut self, ticket: u64, fx: &mut Vec<Effect>) {
-        let Some(place) = self.pending.get(&ticket).map(|it| it.place) else { return };
-        let Some(waiting) = self.confirmations.get_mut(&place) else { return };
-        let position = waiting.iter().position(|(other, ..)| *other == ticket);
-        if let Some((_, target, _)) = position.and_then(|at| waiting.remove(at)) {
-            self.withheld.entry(place).or_default().insert(target);
+    /// Schedules a retry of a rejected deletion. A row with a dead letter is left to the shard's next owner.
+    pub(super) fn on_rejected(&mut self, ticket: u64, now: Tick, fx: &mut Vec<Effect>) {
+        let Some(&Deletion { place, is_dead: false, .. }) = self.pending.get(&ticket) else {
+            return;
+        };
+        if self.rejected.is_empty() {
+            self.retry_at = now.plus_millis(RETRY_INTERVAL_MS);
+        }
+        self.rejected.push_back(ticket);
+        let Some(shard) = self.confirmations.get_mut(&place) else { return };
+        if let Some(unsent) = shard.waiting.iter_mut().find(|it| it.ticket == ticket) {
+            unsent.was_rejected = true;
         }
         self.release(place, fx);
     }
 
-    fn release(&mut self, place: TypeShard, fx: &mut Vec<Effect>) {
-        let Some(waiting) = self.confirmations.get_mut(&place) else { return };
-        while let Some((_, target, confirmed)) =
-            waiting.pop_front_if(|(ticket, ..)| !self.pending.contains_key(ticket))
-        {
-            if !self.withheld.get(&place).is_some_and(|targets| targets.contains(&target)) {
-                fx.push(Effect::Confirm { target, confirmed });
-            }
+    pub(super) fn next_retry(&self) -> Tick {
+        if self.rejected.is_empty() { Tick::NEVER } else { self.retry_at }
+    }
+
+    pub(super) fn retry_if_due(&mut self, now: Tick, fx: &mut Vec<Effect>) {
+        if now < self.next_retry() {
+            return;
         }
-        if waiting.is_empty() {
+        self.retry_at = now.plus_millis(RETRY_INTERVAL_MS);
+        for ticket in self.rejected.drain(..self.rejected.len().min(RETRY_ROWS_MAX)) {
+            fx.extend(self.pending.get(&ticket).map(|deletion| deletion.effect(ticket, None)));
+        }
+    }
+
+    fn release(&mut self, place: TypeShard, fx: &mut Vec<Effect>) {
+        let Some(shard) = self.confirmations.get_mut(&place) else { return };
+        shard.release(|it| !self.pending.contains_key(&it.ticket), fx);
+        if shard.waiting.is_empty() && shard.withheld.is_empty() {
             self.confirmations.remove(&place);
         }
     }
@@ -110,7 +175,7 @@ impl Deletions {
     /// Removes and returns the deletions of a shard.
     pub(super) fn close(&mut self, place: TypeShard) -> impl Iterator<Item = Deletion> {
         self.confirmations.remove(&place);
-        self.withheld.remove(&place);
+        self.rejected.retain(|ticket| self.pending.get(ticket).is_some_and(|it| it.place != place));
         self.pending.extract_if(move |_, it| it.place == place).map(|(_, deletion)| deletion)
     }
 }

@@ -55,7 +55,7 @@ fn rows_are_completed_and_confirmed_in_order_whatever_the_order_of_results() {
 }
 
 #[test]
-fn a_row_that_cannot_be_deleted_stops_the_confirmations_to_its_target_alone() {
+fn a_rejected_deletion_holds_back_its_targets_confirmations_until_a_retry_succeeds() {
     let (mut stage, tickets) = flowing();
     stage.fresh("a", Some(5), vec![call("other", "5")]);
     let [(other, _)] = stage.sent()[..] else { panic!("the other queue starts") };
@@ -63,11 +63,27 @@ fn a_row_that_cannot_be_deleted_stops_the_confirmations_to_its_target_alone() {
         stage.answer(ticket, &ok());
     }
     let deletions = stage.ends();
-    stage.machine.on_deletion_rejected(deletions[0].0, &mut stage.fx);
+    stage.machine.on_deletion_rejected(deletions[0].0, stage.now, &mut stage.fx);
     for (ticket, ..) in &deletions[1..] {
         stage.done(*ticket);
     }
     assert_eq!(confirmed(&mut stage), ["5"]);
+
+    let retry = |stage: &mut Fixture| {
+        assert!(stage.sent().is_empty() && stage.ends().is_empty());
+        stage.advance(5_000);
+        assert!(stage.machine.next_wake(stage.now) <= stage.now.tick);
+        assert!(stage.sent().is_empty());
+        let [(ticket, 2, None)] = stage.ends()[..] else { panic!("the deletion is repeated") };
+        ticket
+    };
+    let ticket = retry(&mut stage);
+    stage.machine.on_deletion_rejected(ticket, stage.now, &mut stage.fx);
+    let ticket = retry(&mut stage);
+    assert!(confirmed(&mut stage).is_empty());
+    stage.done(ticket);
+    assert_eq!(confirmed(&mut stage), ["2", "3", "4"]);
+    assert!(!stage.machine.is_busy());
 }
 
 #[test]
