@@ -6,7 +6,9 @@
 //! The activation remembers the id hash and the creation time of each outcome that it has spilled. This lets it
 //! recognise most new calls without reading the store.
 
+mod forgotten;
 mod inline;
+mod search;
 mod stored;
 
 use std::collections::VecDeque;
@@ -24,8 +26,10 @@ use super::{
 pub use crate::call::id_hash;
 use crate::call::id_timestamp;
 
+use forgotten::ForgottenIds;
 use inline::InlineOutcomes;
-pub use stored::{StoreLookup, StoredOutcome, StoredResult, decode, fingerprint};
+pub use search::{SpilledIds, StoreLookup};
+pub use stored::{StoredOutcome, StoredResult, decode, fingerprint};
 use stored::{encode, encode_front};
 
 /// The result of looking up a request id in memory.
@@ -49,6 +53,9 @@ const RENEW_AFTER_MS: i64 = limits::OUTCOME_WINDOW_MS / 4;
 /// outcome to the sender, deleting the sender's row, and batching the confirmation.
 const CONFIRMED_WITHIN_MS: u64 = 250;
 
+/// The age in milliseconds above which a delivery indicates a backlog.
+const BACKLOG_AGE_MS: i64 = 100;
+
 /// Whether the stored row still contains markers that have been confirmed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum RowStatus {
@@ -67,8 +74,8 @@ pub struct Outcomes {
     older: VecDeque<(u64, Millis)>,
     /// The spilled outcomes whose request ids do not contain their creation time.
     chosen: ChosenIds,
-    /// The latest creation time among outcomes that are neither `inline` nor in `older`.
-    forgotten_until: Millis,
+    /// The outcomes that are neither `inline` nor in `older`.
+    forgotten: ForgottenIds,
     /// The latest creation time among spilled outcomes. It is stored in the row.
     spilled_until: Millis,
     /// Outcomes that the next commit spills.
@@ -105,7 +112,7 @@ impl Outcomes {
         let outcomes = Self {
             inline,
             spilled_until,
-            forgotten_until: spilled_until,
+            forgotten: ForgottenIds::new(spilled_until),
             chosen: ChosenIds::new(spilled_until.0 > 0),
             marks,
             timers,
@@ -122,7 +129,7 @@ impl Outcomes {
         }
         let hash = id_hash(request_id);
         // A creation time of 0 means unknown. Such a call may be old, so it is also looked up in the store.
-        let may_be_forgotten = self.forgotten_until.0 > 0 && created_at <= self.forgotten_until;
+        let may_be_forgotten = self.forgotten.may_contain(hash, created_at);
         match self.chosen.find(hash) {
             // An earlier attempt had a different creation time than the one in the id.
             OutcomeLocation::At(created_at) => return OutcomeLookup::AskStore(created_at),
@@ -174,9 +181,19 @@ impl Outcomes {
         lookup.or_else(|| self.marks.find(request_id).map(OutcomeLookup::Marked))
     }
 
-    /// Completes the index of caller-chosen ids with the result of a full scan of the store.
-    pub fn fill_chosen(&mut self, found: Vec<(u64, Millis)>) {
-        self.chosen.fill(found);
+    /// Takes the result of a scan of all packs. `has_deliveries` is true if a delivery is waiting.
+    pub fn on_scanned(&mut self, ids: SpilledIds, has_deliveries: bool, wall: Millis) {
+        self.chosen.fill(ids.chosen);
+        if has_deliveries || ids.all.len() > limits::KNOWN_IDS_MAX {
+            self.forgotten.fill(ids.all, wall);
+        }
+    }
+
+    /// Prepares for a backlog if a delivery has waited, and the cache of ids will soon overflow.
+    pub(super) fn on_delivery(&mut self, created_at: Millis, wall: Millis) {
+        if self.older.len() > limits::KNOWN_IDS_MAX / 2 && created_at.plus(BACKLOG_AGE_MS) < wall {
+            self.forgotten.keep_filter(wall);
+        }
     }
 
     /// Removes the outcomes of calls created before `floor` from the row, if a retry would be rejected as too old.
@@ -260,7 +277,7 @@ impl Outcomes {
 
     /// Records that the sender of a delivery will not retry it. See [`DeliveryMarkers::confirm`].
     pub fn confirm_delivery(&mut self, request_id: &str, restamped: bool, wall: Millis) {
-        if self.marks.confirm(request_id, restamped, wall, self.forgotten_until)
+        if self.marks.confirm(request_id, restamped, wall, self.forgotten.until())
             && self.confirmed == RowStatus::Saved
         {
             self.confirmed = RowStatus::Unsaved;
@@ -320,8 +337,8 @@ impl Outcomes {
         self.spilled_until = self.spilled_until.max(outcome.created_at);
         self.to_spill.push(outcome);
         while self.older.len() > limits::KNOWN_IDS_MAX {
-            if let Some((_, created_at)) = self.older.pop_front() {
-                self.forgotten_until = self.forgotten_until.max(created_at);
+            if let Some((hash, created_at)) = self.older.pop_front() {
+                self.forgotten.add(hash, created_at);
             }
         }
     }
@@ -335,6 +352,7 @@ impl Outcomes {
             self.older.pop_front();
         }
         self.chosen.prune(floor);
+        self.forgotten.prune(floor, wall);
         if self.older.is_empty() {
             self.older.shrink_to_fit();
         }

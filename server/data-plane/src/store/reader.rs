@@ -2,7 +2,7 @@
 //! The reader also raises the shards' low-water marks (the time before which calls are rejected as too old), and
 //! deletes the outcomes that expire as a result.
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use callboard_statestore::{
     ActorRecord, ClaimResult, Error, InboxEntry, ShardClaim, StateStore, is_full_page,
@@ -48,6 +48,9 @@ const SLOW_PAGE: Duration = Duration::from_millis(50);
 /// The maximum number of inboxes that are read concurrently.
 const INBOXES_AT_A_TIME: usize = 16;
 
+/// The request ids to look up, by worker, activation and creation time. The ids of one entry share a read.
+type LookUps = BTreeMap<(usize, Slot, Millis), (ActorId, Vec<String>)>;
+
 /// The task of a store reader.
 pub struct Reader {
     reads: Reads,
@@ -70,7 +73,7 @@ struct Reads {
 #[derive(Default)]
 struct JobsByKind {
     loads: Vec<(usize, Slot, ActorId)>,
-    look_ups: Vec<(usize, Slot, ActorId, String, Millis)>,
+    look_ups: LookUps,
     claims: Vec<(usize, (u32, u64), Vec<ShardClaim>)>,
     scans: Vec<(usize, u64, ShardId, ScanRead)>,
     low_water: Vec<(Vec<ShardClaim>, Millis)>,
@@ -355,16 +358,21 @@ impl Reads {
         Some(())
     }
 
-    async fn look_up(&self, look_ups: Vec<(usize, Slot, ActorId, String, Millis)>) -> Option<()> {
+    async fn look_up(&self, look_ups: LookUps) -> Option<()> {
         let queries: Vec<(ActorId, Millis)> =
-            look_ups.iter().map(|(_, _, id, _, at)| (id.clone(), *at)).collect();
+            look_ups.iter().map(|((.., at), (id, _))| (id.clone(), *at)).collect();
         let packs = self.read_each(&queries, |queries| self.store.spilled(queries)).await?;
-        for ((worker, slot, id, request_id, at), packs) in look_ups.into_iter().zip(packs) {
-            let lookup = packs.and_then(|packs| StoreLookup::in_packs(&packs, &request_id, at));
-            if let Err(error) = &lookup {
-                tracing::error!(actor = %id, %error, "failed to read stored outcomes");
-            }
-            let answer = vec![(slot, request_id, lookup)];
+        for (((worker, slot, at), (id, request_ids)), packs) in look_ups.into_iter().zip(packs) {
+            let searched = packs.and_then(|it| StoreLookup::each_in_packs(&it, &request_ids, at));
+            let results = match searched {
+                Ok(results) => results.into_iter().map(Ok).collect(),
+                Err(error) => {
+                    tracing::error!(actor = %id, %error, "failed to read stored outcomes");
+                    vec![Err(error); request_ids.len()]
+                }
+            };
+            let answer =
+                request_ids.into_iter().zip(results).map(|(id, it)| (slot, id, it)).collect();
             self.workers.send(worker, Message::LookedUp(answer)).await;
         }
         Some(())
@@ -449,7 +457,8 @@ impl JobsByKind {
         match job {
             ReadJob::Load { slot, id, .. } => self.loads.push((worker, slot, id)),
             ReadJob::LookUp { slot, id, request_id, created_at, .. } => {
-                self.look_ups.push((worker, slot, id, request_id, created_at));
+                let entry = self.look_ups.entry((worker, slot, created_at));
+                entry.or_insert((id, Vec::new())).1.push(request_id);
             }
             ReadJob::Claim { type_id, number, claims } => {
                 self.claims.push((worker, (type_id, number), claims));

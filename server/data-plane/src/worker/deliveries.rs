@@ -325,7 +325,8 @@ impl DeliveryRunner {
             Some(CommitResult::Committed) => Some(()),
             None => None,
             Some(CommitResult::Rejected) => {
-                return self.step(cx, |machine, now, fx| machine.on_deletion_rejected(ticket, now, fx));
+                return self
+                    .step(cx, |machine, now, fx| machine.on_deletion_rejected(ticket, now, fx));
             }
             // The row is left to the shard's next owner.
             Some(CommitResult::FenceLost { .. } | CommitResult::RevisionMismatch { .. }) => return,

@@ -333,9 +333,10 @@ impl Activation {
         lookup: Result<StoreLookup, String>,
         fx: &mut Vec<Effect>,
     ) {
-        let outcome = lookup.map(|StoreLookup { found, chosen }| {
-            if let Some(chosen) = chosen {
-                self.outcomes.fill_chosen(chosen);
+        let outcome = lookup.map(|StoreLookup { found, spilled }| {
+            if let Some(ids) = spilled {
+                let mut waiting = self.busy.iter().flat_map(|busy| &busy.mailbox);
+                self.outcomes.on_scanned(ids, waiting.any(|it| it.call.delivery), env.wall);
             }
             found
         });

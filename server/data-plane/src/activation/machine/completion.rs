@@ -162,6 +162,7 @@ impl Activation {
             let is_dead = outcome.as_ref().is_err_and(|error| !is_delivered(&Err(error.clone())));
             let position = QueuePosition::of(&item.call).filter(|_| !is_dead);
             self.outcomes.mark(&stored, position, env.now);
+            self.outcomes.on_delivery(stored.created_at, env.wall);
             // Only an actor's outbox is known to make one attempt at a time.
             let is_from_outbox = item.call.lineage.is_some() && !item.call.asynchronous;
             if is_dead || !is_from_outbox || !item.joined.is_empty() {

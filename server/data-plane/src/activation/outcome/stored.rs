@@ -9,7 +9,7 @@ use xxhash_rust::xxh3::Xxh3;
 
 use crate::{
     activation::delivery_markers::DeliveryMarker,
-    call::{Link, Outcome, Payload, Reply, ReplyExtras, id_hash, id_timestamp, size_of_metadata},
+    call::{Link, Outcome, Payload, Reply, ReplyExtras, id_timestamp, size_of_metadata},
 };
 
 /// The stored outcome of a call.
@@ -217,37 +217,4 @@ pub(super) fn encode_appended(encoded: &[u8], outcome: &StoredOutcome) -> Vec<u8
         buffer = postcard::to_io(entry, buffer).expect("plain data always encodes");
     }
     buffer
-}
-
-/// The result of searching the store for a request id.
-#[derive(Clone, Debug, Default)]
-pub struct StoreLookup {
-    /// The outcome for the id, if one is stored.
-    pub found: Option<StoredOutcome>,
-    /// The hashes and creation times of all caller-chosen ids, if all packs were searched.
-    pub chosen: Option<Vec<(u64, Millis)>>,
-}
-
-impl StoreLookup {
-    /// Searches packs for a request id. The packs are those for `created_at`, or all of the actor's packs if it is 0.
-    ///
-    /// # Errors
-    /// Returns the decoder's error message if a pack is malformed.
-    pub fn in_packs(packs: &[Bytes], request_id: &str, created_at: Millis) -> Result<Self, String> {
-        let mut looked = Self { found: None, chosen: (created_at.0 == 0).then(Vec::new) };
-        for pack in packs {
-            for outcome in decode(pack)? {
-                if let Some(chosen) = looked.chosen.as_mut().filter(|_| outcome.is_chosen()) {
-                    chosen.push((id_hash(&outcome.request_id), outcome.created_at));
-                }
-                if outcome.request_id == request_id {
-                    looked.found = Some(outcome);
-                }
-            }
-            if looked.found.is_some() && looked.chosen.is_none() {
-                break;
-            }
-        }
-        Ok(looked)
-    }
 }

@@ -175,7 +175,8 @@ fn a_fresh_activation_finds_a_key_that_was_stored_under_another_time_than_it_hol
     before.take_spill(1);
     let mut after = Outcomes::load(&before.encode_row(), before.spilled_until()).expect("decodes");
     assert_eq!(after.find(&key, drawn), OutcomeLookup::AskStore(Millis(0)));
-    after.fill_chosen(vec![(id_hash(&key), stored_at)]);
+    let all = vec![(id_hash(&key), stored_at)];
+    after.on_scanned(SpilledIds { chosen: all.clone(), all }, false, stored_at);
     assert_eq!(after.find(&key, drawn), OutcomeLookup::AskStore(stored_at));
     let fresh = crate::call::generate_id(stored_at.plus(1));
     assert_eq!(after.find_chosen(&fresh), OutcomeLookup::New, "a new key costs no read");
@@ -200,4 +201,22 @@ fn a_row_drops_only_the_outcomes_that_no_retry_can_reach() {
     outcomes.remove_expired(floor);
     assert_eq!(decode(&outcomes.encode_row()).expect("a valid row"), stored[1..]);
     assert!(outcomes.take_spill(1).is_empty());
+}
+
+#[test]
+fn one_scan_finds_several_ids_and_spares_the_next_deliveries_their_lookups() {
+    let mut before = Outcomes::default();
+    let ids = [(); 4].map(|()| crate::call::generate_id(Millis(5)));
+    for id in &ids[1..] {
+        before.spill(StoredOutcome { request_id: id.clone(), ..outcome(5) });
+    }
+    let packs = [before.take_spill(1).remove(0).data];
+    let mut results = StoreLookup::each_in_packs(&packs, &ids[..3], Millis(0)).expect("decodes");
+    let found = results.iter().map(|it| it.found.as_ref().map(|it| &it.request_id));
+    assert!(found.eq([None, Some(&ids[1]), Some(&ids[2])]));
+
+    let mut after = Outcomes::load(&before.encode_row(), before.spilled_until()).expect("decodes");
+    after.on_scanned(results.remove(0).spilled.expect("listed"), true, Millis(9));
+    assert_eq!(after.find(&ids[0], Millis(5)), OutcomeLookup::New);
+    assert_eq!(after.find(&ids[3], Millis(5)), OutcomeLookup::AskStore(Millis(5)));
 }

@@ -400,7 +400,7 @@ fn a_call_made_inside_a_turn_waits_for_the_commits_before_the_turn() {
 }
 
 fn looked(found: Option<StoredOutcome>) -> StoreLookup {
-    StoreLookup { found, chosen: None }
+    StoreLookup { found, spilled: None }
 }
 
 #[test]

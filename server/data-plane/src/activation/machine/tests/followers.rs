@@ -214,3 +214,31 @@ fn a_backlog_needs_no_lookups_and_its_late_attempts_do_not_run() {
     send(&mut stage, &ids[5], 6, WALL);
     assert!(looks_up(&stage) && stage.run().is_empty());
 }
+
+#[test]
+fn a_backlog_without_queue_markers_needs_lookups_only_for_repeated_tells() {
+    let mut stage = Fixture::durable();
+    let sent_at = WALL.plus(-1_000);
+    let send = |stage: &mut Fixture, id: &str| {
+        stage.call_with(id, "add", |call| {
+            as_tell(call);
+            call.created_at = sent_at;
+        });
+        stage.fx.iter().any(|it| matches!(it, Effect::LookUp { .. }))
+    };
+    // Fixed ids rule out a false positive of the filter.
+    let time = format!("{:012x}", sent_at.0);
+    let root = format!("{}-{}-7000-8000-000000000000", &time[..8], &time[8..]);
+    let ids: Vec<_> = (0..2 * limits::KNOWN_IDS_MAX).map(|it| format!("{root}/{it}")).collect();
+    let mut has_looked_up = false;
+    for request_id in ids.iter().cloned() {
+        has_looked_up |= send(&mut stage, &request_id);
+        for turn in stage.run() {
+            stage.reply(turn, "state");
+        }
+        stage.commit_all();
+        stage.with(|a, env, _| a.confirm(env, &Confirmation { request_id, restamped: false }));
+    }
+    assert!(!has_looked_up);
+    assert!(send(&mut stage, &ids[5]) && stage.run().is_empty());
+}
