@@ -43,6 +43,7 @@ REFERENCE_ROWS = {
     "stream-python-workers-256": "stream-python-256",
     tells.SHORT: tells.CALLS,
     tells.LONG: tells.SHORT,
+    tells.MANY: tells.LONG,
 }
 # The variant that is compared with all others.
 MEASURED = "callboard"
@@ -60,7 +61,9 @@ def sample_rows(variant: Variant, host: Host, args: argparse.Namespace) -> dict[
         system = Callboard(variant, host)
         if host == TELLS:
             with system:
-                return tells.sample(system, args)
+                samples = tells.sample(system, args)
+            with Callboard(variant, host) as fresh:
+                return samples | tells.sample_many_senders(fresh, args)
     elif names := [name for name in names if name in RESTATE_ROWS]:
         system = Restate(RESTATE_SETTINGS[variant])
     else:

@@ -1,7 +1,8 @@
-"""Measures tells from one actor to one other, and a client's calls to one actor."""
+"""Measures tells from one or many actors to one other, and a client's calls to one actor."""
 
 import argparse
 import itertools
+import math
 
 from load import Load, Sample, generate
 from systems import Callboard
@@ -11,6 +12,9 @@ from usage import CpuMeter
 CALLS = "tells: a client's calls to one actor"
 SHORT = "tells: short backlog"
 LONG = "tells: long backlog"
+MANY = "tells: many senders"
+# Their first tells fit into the target's mailbox.
+SENDERS = 500
 # Below the node's TURN_OUTPUTS_MAX.
 TELLS_PER_TURN = 1_000
 # Below the timeout of the request that waits for the drain.
@@ -19,13 +23,14 @@ DRAIN_SECONDS_MAX = 100
 _keys = itertools.count()
 
 
-def drain(system: Callboard, size: int, seconds_max: int) -> Sample:
-    """Stores a backlog between a new pair of actors, and times its delivery."""
+def drain(system: Callboard, size: int, seconds_max: int, senders: int = 1) -> Sample:
+    """Stores a backlog from new senders to a new target, and times its delivery."""
     key = f"pair-{next(_keys)}"
     post(system.host_port, "/expect", size)
-    for sent in range(0, size, TELLS_PER_TURN):
-        count = min(TELLS_PER_TURN, size - sent)
-        system.call(f"Sender/{key}/enqueue", {"key": key, "count": count})
+    per_turn = min(TELLS_PER_TURN, math.ceil(size / senders))
+    for turn, sent in enumerate(range(0, size, per_turn)):
+        argument = {"key": key, "count": min(per_turn, size - sent), "sender": turn % senders}
+        system.call(f"Sender/{key}-{turn % senders}/enqueue", argument)
     meter = CpuMeter(system.pids)
     result = post(system.host_port, "/drain", seconds_max)
     cpu = meter.seconds()
@@ -57,3 +62,8 @@ def sample(system: Callboard, args: argparse.Namespace) -> dict[str, Sample]:
     # This comes last, because the rest of the backlog keeps the system busy.
     long = drain(system, args.long_backlog, min(args.seconds, DRAIN_SECONDS_MAX))
     return {CALLS: calls, SHORT: short, LONG: long}
+
+
+def sample_many_senders(system: Callboard, args: argparse.Namespace) -> dict[str, Sample]:
+    drain_repeatedly(system, args.short_backlog, args.warmup / 3)
+    return {MANY: drain(system, args.long_backlog, min(args.seconds, DRAIN_SECONDS_MAX), SENDERS)}

@@ -1,4 +1,4 @@
-// A sender and its target. The HTTP endpoint controls when the target starts to work through its backlog.
+// Senders and their target. The HTTP endpoint controls when the target starts to work through its backlog.
 import { defineActor, serve, to } from "@callboard/sdk";
 
 import { listen } from "./endpoint.mjs";
@@ -9,16 +9,19 @@ class Backlog {
   constructor(size) {
     this.size = size;
     this.delivered = 0;
+    this.lastBySender = [];
     this.released = new Promise((resolve) => (this.release = resolve));
     this.finished = new Promise((resolve) => (this.finish = resolve));
   }
 
-  record(sequence) {
+  /** Returns the sequence number that the sender's tell should have. */
+  record(sender) {
     this.firstMs ??= performance.now();
-    this.delivered = sequence;
-    if (sequence === this.size) {
+    if (++this.delivered === this.size) {
       this.finish();
     }
+    this.lastBySender[sender] ??= 0;
+    return ++this.lastBySender[sender];
   }
 
   async drain(secondsMax) {
@@ -39,13 +42,13 @@ const counter = defineActor({
   actions: {
     hold: () => backlog.released,
     // A client's calls have no sequence number.
-    add(ctx, { amount, sequence }) {
+    add(ctx, { amount, sender, sequence }) {
       ctx.state.total += amount;
       if (sequence !== undefined) {
-        if (sequence !== ctx.state.total) {
-          ctx.state.error ??= `tell ${sequence} arrived in position ${ctx.state.total}`;
+        const position = backlog.record(sender);
+        if (sequence !== position) {
+          ctx.state.error ??= `tell ${sequence} of sender ${sender} arrived in position ${position}`;
         }
-        backlog.record(sequence);
       }
       return { total: ctx.state.total };
     },
@@ -53,17 +56,17 @@ const counter = defineActor({
   reads: { read: (ctx) => ctx.state },
 });
 
-const sender = defineActor({
+const source = defineActor({
   type: "Sender",
   initial: () => ({ sent: 0 }),
   actions: {
-    enqueue(ctx, { key, count }) {
+    enqueue(ctx, { key, count, sender }) {
       const target = to(counter, key);
       if (ctx.state.sent === 0) {
         ctx.tell(target.hold());
       }
       for (let index = 0; index < count; index++) {
-        ctx.tell(target.add({ amount: 1, sequence: ++ctx.state.sent }));
+        ctx.tell(target.add({ amount: 1, sender, sequence: ++ctx.state.sent }));
       }
     },
   },
@@ -76,5 +79,5 @@ const commands = {
   drain: (secondsMax) => backlog.drain(secondsMax),
 };
 
-await serve({ actors: [counter, sender] });
+await serve({ actors: [counter, source] });
 listen((command, argument) => commands[command](argument));
