@@ -6,6 +6,7 @@
 mod dead_letters;
 mod log_reader;
 mod logs;
+mod look_ups;
 mod read_queue;
 mod reader;
 mod writer;

@@ -288,7 +288,9 @@ impl Worker {
             }
 
             Message::Loaded(rows) => commits::on_loaded(executor, rows),
-            Message::LookedUp(outcomes) => commits::on_looked_up(executor, outcomes),
+            Message::LookedUp { slot, reloads, results } => {
+                commits::on_looked_up(executor, slot, reloads, results);
+            }
             Message::LogRead(slot, log) => {
                 executor.step(slot, |actor, env, fx| actor.on_log(env, log, fx));
             }

@@ -346,7 +346,14 @@ pub enum Message {
     /// A log that a workflow has requested.
     LogRead(Slot, LogResult),
     /// The results of outcome lookups.
-    LookedUp(Vec<(Slot, String, Result<StoreLookup, String>)>),
+    LookedUp {
+        /// The activation.
+        slot: Slot,
+        /// How often it had reloaded when it requested the lookups.
+        reloads: u16,
+        /// The request ids with their results.
+        results: Vec<(String, Result<StoreLookup, String>)>,
+    },
     /// Shards of a type that were claimed.
     Claimed {
         /// The type.

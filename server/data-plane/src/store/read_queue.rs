@@ -27,6 +27,8 @@ pub enum ReadJob {
     LookUp {
         /// The activation.
         slot: Slot,
+        /// How often it has reloaded.
+        reloads: u16,
         /// The actor.
         id: ActorId,
         /// The call's request id.

@@ -2,7 +2,7 @@
 //! The reader also raises the shards' low-water marks (the time before which calls are rejected as too old), and
 //! deletes the outcomes that expire as a result.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use callboard_statestore::{
     ActorRecord, ClaimResult, Error, InboxEntry, ShardClaim, StateStore, is_full_page,
@@ -19,10 +19,11 @@ use super::{
     Logs, ReadFailure,
     dead_letters::SharedCounter,
     log_reader::LogReader,
+    look_ups::{LookUps, Search},
     read_queue::{InboxRead, OutboxRead, ReadJob, ReadJobs, ScanRead},
 };
 use crate::{
-    activation::{outcome::StoreLookup, run::LogRequest},
+    activation::run::LogRequest,
     budget::{Budget, MemoryCategory},
     channels::machine_scan::{KEYS_PAGE, ROWS_PAGE},
     deliveries::machine::{Page, StoredRow},
@@ -47,9 +48,6 @@ const OUTBOX_PAGE: usize = 500;
 const SLOW_PAGE: Duration = Duration::from_millis(50);
 /// The maximum number of inboxes that are read concurrently.
 const INBOXES_AT_A_TIME: usize = 16;
-
-/// The request ids to look up, by worker, activation and creation time. The ids of one entry share a read.
-type LookUps = BTreeMap<(usize, Slot, Millis), (ActorId, Vec<String>)>;
 
 /// The task of a store reader.
 pub struct Reader {
@@ -359,21 +357,10 @@ impl Reads {
     }
 
     async fn look_up(&self, look_ups: LookUps) -> Option<()> {
-        let queries: Vec<(ActorId, Millis)> =
-            look_ups.iter().map(|((.., at), (id, _))| (id.clone(), *at)).collect();
+        let queries = look_ups.queries();
         let packs = self.read_each(&queries, |queries| self.store.spilled(queries)).await?;
-        for (((worker, slot, at), (id, request_ids)), packs) in look_ups.into_iter().zip(packs) {
-            let searched = packs.and_then(|it| StoreLookup::each_in_packs(&it, &request_ids, at));
-            let results = match searched {
-                Ok(results) => results.into_iter().map(Ok).collect(),
-                Err(error) => {
-                    tracing::error!(actor = %id, %error, "failed to read stored outcomes");
-                    vec![Err(error); request_ids.len()]
-                }
-            };
-            let answer =
-                request_ids.into_iter().zip(results).map(|(id, it)| (slot, id, it)).collect();
-            self.workers.send(worker, Message::LookedUp(answer)).await;
+        for (worker, message) in look_ups.results(packs) {
+            self.workers.send(worker, message).await;
         }
         Some(())
     }
@@ -456,9 +443,8 @@ impl JobsByKind {
     fn add(&mut self, worker: usize, job: ReadJob) {
         match job {
             ReadJob::Load { slot, id, .. } => self.loads.push((worker, slot, id)),
-            ReadJob::LookUp { slot, id, request_id, created_at, .. } => {
-                let entry = self.look_ups.entry((worker, slot, created_at));
-                entry.or_insert((id, Vec::new())).1.push(request_id);
+            ReadJob::LookUp { slot, reloads, id, request_id, created_at, .. } => {
+                self.look_ups.add(Search { worker, slot, reloads, id, created_at }, request_id);
             }
             ReadJob::Claim { type_id, number, claims } => {
                 self.claims.push((worker, (type_id, number), claims));

@@ -38,9 +38,16 @@ pub(super) fn on_loaded(executor: &mut Executor, rows: Vec<LoadedRow>) {
 
 pub(super) fn on_looked_up(
     executor: &mut Executor,
-    outcomes: Vec<(Slot, String, Result<StoreLookup, String>)>,
+    slot: Slot,
+    reloads: u16,
+    results: Vec<(String, Result<StoreLookup, String>)>,
 ) {
-    for (slot, id, found) in outcomes {
+    // A read from before a reload may lack outcomes that the activation no longer has in memory. The activation repeats
+    // its lookups after it has loaded.
+    if executor.table.get(slot).is_none_or(|entry| entry.reloads != reloads) {
+        return;
+    }
+    for (id, found) in results {
         executor.step(slot, |actor, env, fx| actor.on_looked_up(env, &id, found, fx));
     }
 }
@@ -174,11 +181,12 @@ pub(super) fn on_written(
 
 /// Restarts an activation from its row, because its state differs from the store's or may differ.
 fn reload(executor: &mut Executor, slot: Slot) {
-    let Some(entry) = executor.table.get(slot) else { return };
+    let Some(entry) = executor.table.get_mut(slot) else { return };
     executor.deliveries.reread(&mut executor.cx, entry.shard_key());
     if entry.activation.is_loading() {
         return;
     }
+    entry.reloads = entry.reloads.wrapping_add(1);
     tracing::warn!(actor = ?executor.actor_id(slot), "commit discarded; reloading the actor");
     executor.stats.discard_uncommitted(slot);
     executor.step(slot, |activation, env, fx| activation.restart(env, fx));

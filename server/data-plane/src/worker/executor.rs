@@ -170,7 +170,9 @@ impl Executor {
             Effect::LookUp { request_id, created_at } => {
                 let Some(id) = self.actor_id(slot) else { return };
                 let priority = self.table.get(slot).map_or(Priority::Interactive, Entry::priority);
-                self.cx.out.read(ReadJob::LookUp { slot, id, request_id, created_at, priority });
+                let reloads = self.table.get(slot).map_or(0, |entry| entry.reloads);
+                let job = ReadJob::LookUp { slot, reloads, id, request_id, created_at, priority };
+                self.cx.out.read(job);
             }
             Effect::Accept { sequence, call } => {
                 let Some(id) = self.actor_id(slot) else { return };

@@ -36,6 +36,8 @@ pub(super) struct Entry {
     pub queued: [bool; 2],
     /// The number of running and waiting calls up to the last interactive one. They all inherit its priority.
     pub urgent_calls: u32,
+    /// How often the activation has restarted from its row. The count wraps around.
+    pub reloads: u16,
     /// The activation's state machine.
     pub activation: Activation,
 }
@@ -114,6 +116,7 @@ impl Table {
             listed: false,
             queued: [false; 2],
             urgent_calls: 0,
+            reloads: 0,
             activation,
         }));
         let at = u32::try_from(at).expect("fewer than 2^32 activations fit into memory");

@@ -285,6 +285,7 @@ impl Activation {
         self.last_used = env.now;
         let waiting = self.busy.as_mut().map(|busy| std::mem::take(&mut busy.mailbox));
         for mut item in waiting.into_iter().flatten() {
+            item.checking = false;
             if item.fingerprint != 0 {
                 let Some(lookup) = find_outcome(&mut self.outcomes, &item.call, env) else {
                     reply_to_all(item, Err(delivery_checks::superseded()), fx);

@@ -45,6 +45,7 @@ impl Activation {
             next = next.min(self.next_deadline(env));
         } else {
             self.busy = None;
+            self.outcomes.prune(env.low_water, env.wall);
             self.outcomes.shrink();
             let idle_at = self.last_used.plus_millis(env.definition.idle_timeout_ms);
             // An actor with cached outcomes stays in memory, because eviction would lose them.

@@ -103,9 +103,9 @@ impl ForgottenIds {
     /// Drops an expired filter, and the segments whose calls were all created before `floor`.
     pub(super) fn prune(&mut self, floor: Millis, wall: Millis) {
         let Some(filter) = &mut self.filter else { return };
-        while let Some(oldest) = filter.segments.pop_front_if(|it| it.until < floor) {
-            self.dropped_until = self.dropped_until.max(oldest.until);
-        }
+        filter.segments.retain(|segment| segment.until >= floor);
+        // This also covers the expired ids that leave the cache without entering the filter.
+        self.dropped_until = self.dropped_until.max(filter.until.min(floor));
         if filter.expires_at <= wall {
             self.dropped_until = self.dropped_until.max(filter.until);
             self.filter = None;
@@ -139,7 +139,7 @@ mod tests {
         assert!(!ids.may_contain(hash(0), Millis(count / 4)));
 
         ids.prune(Millis(count / 2), Millis(FILTER_KEPT_MS - 1));
-        assert!(has_all(&ids) && ids.may_contain(hash(0), Millis(count / 4)));
+        assert!(has_all(&ids) && ids.may_contain(hash(0), Millis(count / 2)));
         assert!(!ids.may_contain(hash(0), Millis(count)));
 
         ids.prune(Millis(0), Millis(FILTER_KEPT_MS));

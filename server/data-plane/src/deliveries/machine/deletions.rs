@@ -56,8 +56,8 @@ impl Unsent {
 #[derive(Debug, Default)]
 struct ShardConfirmations {
     waiting: VecDeque<Unsent>,
-    /// The confirmations from a rejected deletion on, by target. The shard's next owner would send that row again, so
-    /// the target must keep its delivery marker, which any later confirmation would remove.
+    /// By target, the confirmation of a rejected deletion and all later ones. The shard's next owner would send that row
+    /// again, so the target must keep its delivery marker, which any later confirmation would remove.
     withheld: HashMap<ActorId, VecDeque<Unsent>>,
 }
 

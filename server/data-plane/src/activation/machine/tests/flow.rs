@@ -469,3 +469,15 @@ fn outcome_request_is_handed_back_along_with_its_delivery() {
     handed.sort_unstable();
     assert_eq!(handed, [(OUTCOME_ACTION, false), ("add", true)]);
 }
+
+#[test]
+fn a_call_does_not_wait_for_a_lookup_from_before_a_reload() {
+    let mut stage = Fixture::durable();
+    stage.activation = Activation::new(env(&stage.definition, stage.now));
+    stage.load(Some(ActorRecord { spilled_until: WALL, ..ActorRecord::default() }));
+    let _waiter = stage.call("chosen", "add");
+    assert!(stage.run().is_empty());
+    stage.with(|a, env, fx| a.restart(env, fx));
+    stage.load(None);
+    assert_eq!(stage.run().len(), 1);
+}
