@@ -288,9 +288,7 @@ impl Worker {
             }
 
             Message::Loaded(rows) => commits::on_loaded(executor, rows),
-            Message::LookedUp { slot, reloads, results } => {
-                commits::on_looked_up(executor, slot, reloads, results);
-            }
+            Message::LookedUp(lookups) => commits::on_looked_up(executor, lookups),
             Message::LogRead(slot, log) => {
                 executor.step(slot, |actor, env, fx| actor.on_log(env, log, fx));
             }

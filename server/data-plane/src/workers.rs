@@ -42,6 +42,17 @@ pub struct Slot {
     pub generation: u32,
 }
 
+/// The results of one activation's outcome lookups.
+#[derive(Debug)]
+pub struct LookupResults {
+    /// The activation.
+    pub slot: Slot,
+    /// How often it had reloaded when it requested the lookups.
+    pub reloads: u16,
+    /// The request ids with their results.
+    pub results: Vec<(String, Result<StoreLookup, String>)>,
+}
+
 impl Slot {
     /// The slot for writes that belong to no activation.
     pub const NONE: Self = Self { index: u32::MAX, generation: 0 };
@@ -346,14 +357,7 @@ pub enum Message {
     /// A log that a workflow has requested.
     LogRead(Slot, LogResult),
     /// The results of outcome lookups.
-    LookedUp {
-        /// The activation.
-        slot: Slot,
-        /// How often it had reloaded when it requested the lookups.
-        reloads: u16,
-        /// The request ids with their results.
-        results: Vec<(String, Result<StoreLookup, String>)>,
-    },
+    LookedUp(LookupResults),
     /// Shards of a type that were claimed.
     Claimed {
         /// The type.

@@ -5,7 +5,7 @@ use callboard_types::{ActorId, Millis};
 
 use crate::{
     activation::outcome::StoreLookup,
-    workers::{Message, Slot},
+    workers::{LookupResults, Slot},
 };
 
 /// A read of one activation's packs.
@@ -40,11 +40,11 @@ impl LookUps {
         self.0.iter().map(|(search, _)| (search.id.clone(), search.created_at)).collect()
     }
 
-    /// Takes the packs of each query, and returns a worker and its message for each.
+    /// Takes the packs of each query, and returns a worker and its results for each.
     pub(super) fn results(
         self,
         packs: Vec<Result<Vec<Bytes>, String>>,
-    ) -> impl Iterator<Item = (usize, Message)> {
+    ) -> impl Iterator<Item = (usize, LookupResults)> {
         self.0.into_iter().zip(packs).map(|((search, request_ids), packs)| {
             let Search { worker, slot, reloads, id, created_at } = search;
             let found =
@@ -56,7 +56,7 @@ impl LookUps {
                     request_ids.into_iter().map(|it| (it, Err(error.clone()))).collect()
                 }
             };
-            (worker, Message::LookedUp { slot, reloads, results })
+            (worker, LookupResults { slot, reloads, results })
         })
     }
 }
@@ -76,10 +76,9 @@ mod tests {
             look_ups.add(search, number.to_string());
         }
         let packs = vec![Ok(Vec::new()); look_ups.queries().len()];
-        let answered = look_ups.results(packs).map(|(_, message)| match message {
-            Message::LookedUp { results, .. } => results.into_iter().map(|(id, _)| id).collect(),
-            _ => String::new(),
-        });
+        let answered = look_ups
+            .results(packs)
+            .map(|(_, it)| it.results.into_iter().map(|(id, _)| id).collect::<String>());
         assert_eq!(answered.collect::<Vec<_>>(), ["02", "1", "3", "4", "5"]);
     }
 }

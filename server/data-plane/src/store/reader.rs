@@ -359,8 +359,8 @@ impl Reads {
     async fn look_up(&self, look_ups: LookUps) -> Option<()> {
         let queries = look_ups.queries();
         let packs = self.read_each(&queries, |queries| self.store.spilled(queries)).await?;
-        for (worker, message) in look_ups.results(packs) {
-            self.workers.send(worker, message).await;
+        for (worker, results) in look_ups.results(packs) {
+            self.workers.send(worker, Message::LookedUp(results)).await;
         }
         Some(())
     }

@@ -5,11 +5,10 @@ use callboard_types::{CallError, ErrorKind};
 
 use super::{deliveries::dead_letter, executor::Executor, index_changes};
 use crate::{
-    activation::outcome::StoreLookup,
     budget::MemoryCategory,
     priority::Priority,
     store::WriteJob,
-    workers::{LoadedRow, Slot, WriteKind},
+    workers::{LoadedRow, LookupResults, Slot, WriteKind},
 };
 
 /// Passes loaded rows to their activations.
@@ -36,12 +35,8 @@ pub(super) fn on_loaded(executor: &mut Executor, rows: Vec<LoadedRow>) {
     }
 }
 
-pub(super) fn on_looked_up(
-    executor: &mut Executor,
-    slot: Slot,
-    reloads: u16,
-    results: Vec<(String, Result<StoreLookup, String>)>,
-) {
+pub(super) fn on_looked_up(executor: &mut Executor, lookups: LookupResults) {
+    let LookupResults { slot, reloads, results } = lookups;
     // A read from before a reload may lack outcomes that the activation no longer has in memory. The activation repeats
     // its lookups after it has loaded.
     if executor.table.get(slot).is_none_or(|entry| entry.reloads != reloads) {
