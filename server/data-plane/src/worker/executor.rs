@@ -6,14 +6,8 @@ use callboard_statestore::InboxInsert;
 use callboard_types::{ActorId, CallError, ClusterView, Kind, Tick, shard::key_hash};
 
 use super::{
-    actor_type::ShardStatus,
-    backlog::Backlog,
-    context::Context,
-    deliveries::DeliveryRunner,
-    purged::PurgedActors,
-    statistics::Statistics,
-    table::{Entry, Table},
-    unhosted::UnhostedActors,
+    actor_type::ShardStatus, backlog::Backlog, context::Context, deliveries::DeliveryRunner,
+    purged::PurgedActors, statistics::Statistics, table::Table, unhosted::UnhostedActors,
 };
 use crate::{
     activation::machine::{Activation, Effect, Env, TurnCall, WakeResult},
@@ -168,9 +162,10 @@ impl Executor {
             }
             Effect::Wake(at) => self.timers.push(Reverse((at, slot))),
             Effect::LookUp { request_id, created_at } => {
-                let Some(id) = self.actor_id(slot) else { return };
-                let priority = self.table.get(slot).map_or(Priority::Interactive, Entry::priority);
-                let reloads = self.table.get(slot).map_or(0, |entry| entry.reloads);
+                let Some(entry) = self.table.get(slot) else { return };
+                let Some(id) = self.cx.shards.actor_id(entry) else { return };
+                let priority = entry.priority();
+                let reloads = entry.reloads;
                 let job = ReadJob::LookUp { slot, reloads, id, request_id, created_at, priority };
                 self.cx.out.read(job);
             }
