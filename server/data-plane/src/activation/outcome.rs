@@ -189,7 +189,8 @@ impl Outcomes {
         }
     }
 
-    /// Prepares for a backlog if a delivery has waited, and the cache of ids will soon overflow.
+    /// Prepares for a backlog if a delivery has waited, and the cache of ids will soon overflow. A delivery with a
+    /// queue marker counts too, because the filter must already exist when a sender without one follows.
     pub(super) fn on_delivery(&mut self, created_at: Millis, wall: Millis) {
         if self.older.len() > limits::KNOWN_IDS_MAX / 2 && created_at.plus(BACKLOG_AGE_MS) < wall {
             self.forgotten.keep_filter(wall);

@@ -6,11 +6,12 @@
 
 use std::collections::VecDeque;
 
-use callboard_types::Millis;
+use callboard_types::{Millis, limits};
 use hashbrown::HashSet;
 
-/// How long the filter is kept after it was last requested, in milliseconds.
-const FILTER_KEPT_MS: i64 = 30_000;
+/// How long the filter is kept after it was last requested, in milliseconds. It must outlast a pause of the backlog,
+/// such as a host's restart. After a longer pause, the senders give the waiting deliveries new creation times.
+const FILTER_KEPT_MS: i64 = limits::OUTCOME_WINDOW_MS / 2;
 /// The number of ids in a full segment of the filter. They fill a hash table of 160 KiB.
 const SEGMENT_IDS: usize = 28_672;
 /// The maximum number of segments. The oldest is dropped first.
