@@ -2,8 +2,10 @@
 import type { ActorDef } from "../definition.js";
 import { toMillis } from "../duration.js";
 import { WorkflowRun } from "../workflow/run.js";
-import { CallboardError, localError } from "./errors.js";
-import { randomId, stringify } from "./json.js";
+import type { Frame } from "./connection.js";
+import { CallboardError, localError, notify } from "./errors.js";
+import { parse, randomId, stringify } from "./json.js";
+import { type ListReply, ListWatcher } from "./live-list.js";
 import { type Request, Requests } from "./requests.js";
 import type * as T from "./types.js";
 
@@ -112,8 +114,9 @@ export class Client {
 
   /** Returns one page of an actor's log. */
   readLog<Value = unknown>({ type, key }: T.ActorAddress, options: T.ReadLogOptions = {}): Promise<T.LogPage<Value>> {
-    const { after, before, limit, newestFirst } = options;
-    return this.#once({ fields: { op: "call", type, key, action: "$log" } }, { after, before, limit, newestFirst }, options);
+    const { after, before, limit, newestFirst, deletions } = options;
+    const argument = { after, before, limit, newestFirst, deletions: deletions || undefined };
+    return this.#once({ fields: { op: "call", type, key, action: "$log" } }, argument, options);
   }
 
   /** Calls `onPage` with one page of a declared query, and again whenever the page changes. */
@@ -141,29 +144,73 @@ export class Client {
     });
   }
 
-  /** Calls `onEntries` with the entries of a log, each once and in order. The first array may be empty. */
+  /** Calls `listener` with the first rows of a declared query, and again after each change. `loadMore` extends the list. */
+  watchList<Row = unknown>(
+    type: string,
+    name: string,
+    parameters: object,
+    listener: (list: T.LiveList<Row>) => void,
+    options: T.ListOptions & T.SubscriptionOptions = {},
+  ): T.ListHandle {
+    const { cursor, pageSize } = options;
+    // Larger subscriptions must have the same parameters, even if the caller changes its object.
+    const { fixed } = parse(stringify({ fixed: parameters })) as { fixed: object };
+    const watcher = new ListWatcher<Row>(
+      (listSize, onReply, onError) => this.watch<Row, ListReply>(type, name, fixed, onReply, { cursor, listSize, onError }),
+      listener,
+      (error) => report(error, options),
+      pageSize,
+    );
+    return { loadMore: (count) => watcher.loadMore(count), unsubscribe: () => watcher.unsubscribe() };
+  }
+
+  /** Calls `onEntries` with the entries of a log, each once and in order. An array may be empty. */
   followLog<Value = unknown>(
     { type, key }: T.ActorAddress,
     onEntries: (entries: readonly T.LogEntry<Value>[]) => void,
     options: T.FollowLogOptions = {},
   ): T.Unsubscribe {
-    const { after = 0, last } = options;
+    const { last, onDeleted } = options;
     const log = { type, key, action: "$log" };
-    const follow = (start: number): T.Unsubscribe =>
-      this.#subscription({ op: "stream", ...log }, { after: start }, options, function (this: Request, { value }) {
-        const { entries } = value as T.LogPage<Value>;
-        if (entries.length > 0) {
-          this.value = stringify({ after: entries.at(-1)?.position });
-        }
+    const argument = { after: options.after ?? 0, deletions: onDeleted && true };
+    let known: T.LogBounds | undefined;
+    let isStopped = false;
+    let stop: T.Unsubscribe;
+    function receive(this: Request, { value }: Frame): void {
+      const { entries, firstPosition, exists = true } = value as T.LogPage<Value>;
+      argument.after = entries.at(-1)?.position ?? argument.after;
+      this.value = stringify(argument);
+      if (firstPosition !== undefined && (firstPosition !== known?.firstPosition || exists !== known.exists)) {
+        known = { firstPosition, exists };
+        notify(() => onDeleted?.({ firstPosition, exists }));
+      }
+      if (!isStopped) {
         onEntries(entries);
-      });
-    if (last === undefined) {
-      return follow(after);
+      }
     }
-    let stop = this.#subscription({ op: "call", ...log }, { newestFirst: true, limit: 1 }, options, ({ value }) => {
-      stop = follow(Math.max(after, ((value as T.LogPage<Value>).entries[0]?.position ?? 0) - last));
-    });
-    return () => stop();
+    const onError = (error: CallboardError): void => {
+      if (!argument.deletions || error.reason !== "INVALID_ARGUMENT") {
+        return report(error, options);
+      }
+      // Nodes before release 0.2.0 reject the field. An error with another cause occurs again.
+      argument.deletions = undefined;
+      follow();
+    };
+    const follow = (): void => {
+      stop = this.#subscription({ op: "stream", ...log }, argument, { onError }, receive);
+    };
+    if (last === undefined) {
+      follow();
+    } else {
+      stop = this.#subscription({ op: "call", ...log }, { newestFirst: true, limit: 1 }, options, ({ value }) => {
+        argument.after = Math.max(argument.after, ((value as T.LogPage<Value>).entries[0]?.position ?? 0) - last);
+        follow();
+      });
+    }
+    return () => {
+      isStopped = true;
+      stop();
+    };
   }
 
   /** Calls `onMessage` with each new message of a channel. After a reconnection, it resumes and drops duplicates. */
@@ -192,13 +239,9 @@ export class Client {
 
   #subscription(fields: Request["fields"], argument: unknown, options: T.SubscriptionOptions, receive: Request["receive"]): T.Unsubscribe {
     const fail = (error: CallboardError): void => {
-      if (this.status.state === "closed") {
-        return;
+      if (this.status.state !== "closed") {
+        report(error, options);
       }
-      if (options.onError === undefined) {
-        throw error;
-      }
-      options.onError(error);
     };
     const cancel = this.#requests.start({ fields, value: stringify(argument), receive, fail });
     return () => cancel();
@@ -251,6 +294,13 @@ function requestIdOf({ idempotencyKey }: T.CallOptions): string {
   return idempotencyKey ?? randomId();
 }
 
-function withPage(parameters: object, { cursor, pageSize }: T.PageOptions): object {
-  return { cursor, pageSize, ...parameters };
+function report(error: CallboardError, options: T.SubscriptionOptions): void {
+  if (options.onError === undefined) {
+    throw error;
+  }
+  options.onError(error);
+}
+
+function withPage(parameters: object, { cursor, pageSize, listSize }: T.PageOptions): object {
+  return { cursor, pageSize, listSize, ...parameters };
 }

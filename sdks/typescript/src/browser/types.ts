@@ -89,6 +89,36 @@ export interface PageOptions {
   readonly cursor?: string | undefined;
   /** The maximum number of rows, up to 1,000. */
   readonly pageSize?: number | undefined;
+  /** Instead of `pageSize`: the number of rows to read from one snapshot, up to 20,000. */
+  readonly listSize?: number | undefined;
+}
+
+/** The options of a live list. */
+export interface ListOptions {
+  /** Starts the list at the `nextCursor` of a page or of another list. */
+  readonly cursor?: string | undefined;
+  /** The number of rows at the start, and the number that `loadMore` adds. The default is 100. */
+  readonly pageSize?: number | undefined;
+}
+
+/** The state of a live list. Its rows come from one snapshot. */
+export interface LiveList<Row> extends Page<Row> {
+  /** True if more rows follow. */
+  readonly hasMore: boolean;
+  /** True from a call of `loadMore` until its rows or its error arrive. */
+  readonly loadingMore: boolean;
+  /** The reason why the last `loadMore` failed. The rows are still live. */
+  readonly error: CallboardError | undefined;
+}
+
+/** Controls a live list. The functions can be passed on without their object. */
+export interface ListHandle {
+  /**
+   * Extends the list by `count` rows, or by `pageSize` if the argument is not a positive number, such as an event.
+   * Does nothing while rows are loading, or if no more rows follow.
+   */
+  readonly loadMore: (count?: number | object) => void;
+  readonly unsubscribe: Unsubscribe;
 }
 
 /** The options of an ad-hoc query. */
@@ -127,8 +157,16 @@ export interface LogEntry<Value> {
   readonly data?: string;
 }
 
-/** One page of a log. */
-export interface LogPage<Value> {
+/** Tells which entries of a log have been deleted. */
+export interface LogBounds {
+  /** All entries before this position have been deleted or have expired. */
+  readonly firstPosition: number;
+  /** False if the actor was deleted or has not been created. */
+  readonly exists: boolean;
+}
+
+/** One page of a log. It has the bounds if it was read with `deletions`. */
+export interface LogPage<Value> extends Partial<LogBounds> {
   readonly entries: readonly LogEntry<Value>[];
   readonly more: boolean;
 }
@@ -139,6 +177,8 @@ export interface ReadLogOptions extends RequestOptions {
   readonly before?: number;
   readonly limit?: number;
   readonly newestFirst?: boolean;
+  /** Adds `firstPosition` and `exists` to the page. */
+  readonly deletions?: boolean;
 }
 
 /** The options of any subscription. */
@@ -161,6 +201,11 @@ export interface FollowLogOptions extends SubscriptionOptions {
   readonly after?: number | undefined;
   /** Starts with at most this number of existing entries. */
   readonly last?: number | undefined;
+  /**
+   * Receives the log's bounds at the start, and whenever they change. A call of `onEntries` follows each time.
+   * Nodes before release 0.2.0 send no bounds.
+   */
+  readonly onDeleted?: ((bounds: LogBounds) => void) | undefined;
 }
 
 /** Ends a subscription. */

@@ -10,6 +10,7 @@ import { stringify } from "../browser/json.js";
 
 const LOG_ENTRIES_DEFAULT = 100;
 const IDLE: T.ConnectionStatus = { state: "idle" };
+const NO_LIST: Omit<T.LiveList<never>, "error"> = { rows: [], nextCursor: null, hasMore: false, loadingMore: false, partial: false };
 const ClientContext = createContext<T.Client | undefined>(undefined);
 
 /** The state of a subscription. `data` keeps its value during a reconnection, and is cleared by an error. */
@@ -18,6 +19,18 @@ export interface Live<Data> {
   readonly error: T.CallboardError | undefined;
   /** True until the first result or error. */
   readonly loading: boolean;
+}
+
+/** The result of `useLiveList`. An error of `loadMore` keeps the rows, and any other error clears them. */
+export interface LiveListResult<Row> extends T.LiveList<Row>, Pick<T.ListHandle, "loadMore"> {
+  /** True until the first result or error. */
+  readonly loading: boolean;
+}
+
+/** The result of `useLog`. */
+export interface LiveLog<Value> extends Live<readonly T.LogEntry<Value>[]> {
+  /** False if the actor was deleted or has not been created. Undefined without data, and with a node before release 0.2.0. */
+  readonly exists: boolean | undefined;
 }
 
 /** The options of all subscription hooks. */
@@ -61,27 +74,53 @@ export function useLiveQuery<Row = unknown, Reply = T.Page<Row>>(
   type: string,
   name: string,
   parameters: object = {},
-  { enabled, cursor, pageSize }: T.PageOptions & HookOptions = {},
+  { enabled, cursor, pageSize, listSize }: T.PageOptions & HookOptions = {},
 ): Live<Reply> {
-  return useSubscription<Reply>([type, name, parameters, cursor, pageSize], enabled, (client, show, onError) =>
-    client.watch<Row, Reply>(type, name, parameters, show, { cursor, pageSize, onError }),
+  return useSubscription<Reply>([type, name, parameters, cursor, pageSize, listSize], enabled, (client, show, onError) =>
+    client.watch<Row, Reply>(type, name, parameters, show, { cursor, pageSize, listSize, onError }),
   );
 }
 
-/** Returns the newest entries of an actor's log, oldest first. `last` limits their number, and is 100 by default. */
+/** Returns the first rows of a declared query, and keeps them up to date. Other parameters or options start a new list. */
+export function useLiveList<Row = unknown>(
+  type: string,
+  name: string,
+  parameters: object = {},
+  { enabled, cursor, pageSize }: T.ListOptions & HookOptions = {},
+): LiveListResult<Row> {
+  const handle = useRef<T.ListHandle | undefined>(undefined);
+  const live = useSubscription<T.LiveList<Row>>([type, name, parameters, cursor, pageSize], enabled, (client, show, onError) => {
+    handle.current = client.watchList<Row>(type, name, parameters, show, { cursor, pageSize, onError });
+    return handle.current.unsubscribe;
+  });
+  const loadMore = useCallback((count?: number | object) => handle.current?.loadMore(count), []);
+  return useMemo(() => ({ ...NO_LIST, error: live.error, ...live.data, loading: live.loading, loadMore }), [live, loadMore]);
+}
+
+/**
+ * Returns the newest entries of an actor's log, oldest first. `last` limits their number, and is 100 by default. Deleted
+ * and expired entries disappear.
+ */
 export function useLog<Value = unknown>(
   actor: T.ActorAddress,
-  { enabled, after, last = LOG_ENTRIES_DEFAULT }: Omit<T.FollowLogOptions, "onError"> & HookOptions = {},
-): Live<readonly T.LogEntry<Value>[]> {
+  { enabled, after, last = LOG_ENTRIES_DEFAULT }: Omit<T.FollowLogOptions, "onError" | "onDeleted"> & HookOptions = {},
+): LiveLog<Value> {
   type Entries = readonly T.LogEntry<Value>[];
-  return useSubscription<Entries>([actor.type, actor.key, after, String(last)], enabled, (client, show, onError) => {
+  type Log = { entries: Entries; exists: boolean | undefined };
+  const live = useSubscription<Log>([actor.type, actor.key, after, String(last)], enabled, (client, show, onError) => {
     let retained: Entries = [];
+    let exists: boolean | undefined;
+    const onDeleted = (bounds: T.LogBounds): void => {
+      retained = retained.filter(({ position }) => position >= bounds.firstPosition);
+      exists = bounds.exists;
+    };
     const append = (entries: Entries): void => {
       retained = [...retained, ...entries].slice(Math.max(retained.length + entries.length - last, 0));
-      show([...retained]);
+      show({ entries: [...retained], exists });
     };
-    return client.followLog(actor, append, { after, last, onError });
+    return client.followLog(actor, append, { after, last, onDeleted, onError });
   });
+  return useMemo(() => ({ ...live, data: live.data?.entries, exists: live.data?.exists }), [live]);
 }
 
 /** Returns the latest message of a channel. React may skip renders, so use `onMessage` to see every message. */
