@@ -187,4 +187,5 @@ story("the newest 200 messages of a busy channel are kept", async (page) => {
   await button(page, "Publish").click();
   await sees(rows(messages).first(), "the last word");
   await counts(rows(messages), 200);
+  await sees(messages, "Only the newest 200 rows are kept.");
 });

@@ -50,6 +50,16 @@ export const button = (within: Page | Locator, name: string): Locator => within.
 
 export const rows = (within: Locator, hasText?: string | RegExp): Locator => within.locator("tbody tr").filter({ hasText });
 
+/** Opens the Queries page with the given URL parameters, and runs the query. */
+export async function ask(page: Page, site: string, params: Record<string, string>): Promise<void> {
+  await open(page, site, "queries", params);
+  // The page applies a changed URL in an event of its own, which precedes the next frame.
+  await page.evaluate(() => new Promise(requestAnimationFrame));
+  const editor = page.getByRole("textbox", { name: "Query", exact: true });
+  await until("the editor has the query", async () => !params.sql || (await editor.inputValue()) === params.sql);
+  await button(page, "Run").click();
+}
+
 /** Waits until the text is visible. */
 export const sees = (within: Page | Locator, text: string | RegExp): Promise<void> => within.getByText(text).first().waitFor();
 

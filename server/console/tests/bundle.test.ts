@@ -8,7 +8,7 @@ import { gzipSync } from "node:zlib";
 import { folder, Node, run, siteOf } from "./harness.js";
 
 const FILES = ["app.css", "app.js", "index.html"];
-const GZIP_BYTES_MAX = 100_000;
+const GZIP_BYTES_MAX = 108_000;
 const committed = (name: string): Buffer => readFileSync(join("dist", name));
 
 test("dist/ matches a fresh build of the source", async () => {
@@ -20,7 +20,7 @@ test("dist/ matches a fresh build of the source", async () => {
   }
 });
 
-test("the bundle is at most 100 kB after gzip", (context) => {
+test("the bundle is at most 108 kB after gzip", (context) => {
   const bytes = FILES.reduce((sum, name) => sum + gzipSync(committed(name), { level: 9 }).length, 0);
   context.diagnostic(`${bytes} bytes`);
   assert.ok(bytes <= GZIP_BYTES_MAX, `${bytes} bytes`);

@@ -72,7 +72,7 @@ const PAGES: [path: string, params: Record<string, string>, shows: (page: Page) 
   }],
   ["queries", { sql: "SELECT * FROM Cart WHERE _key = 'ann'" }, async (page) => {
     await button(page, "Run").click();
-    await rows(panel(page, "Results"), '"scones":6').waitFor();
+    await rows(panel(page, "Results"), "scones: 6").waitFor();
   }],
   ["traces", { type: "Cart", values: "yes" }, async (page) => {
     await rows(panel(page, "Live trace")).nth(7).waitFor();

@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { defineActor } from "@callboard/sdk";
 import type { Locator, Page } from "playwright-core";
 
-import { button, counts, open, panel, picture, rows, sees, story } from "./browser.js";
+import { ask, button, counts, open, panel, picture, rows, sees, story } from "./browser.js";
 import { folder, Node, proxy, until } from "./harness.js";
 
 const Lot = defineActor({
@@ -50,12 +50,6 @@ const bid = (key: string, ...prices: number[]): Promise<string> => node.cli("inv
 const box = (page: Page, name: string): Locator => page.getByRole("textbox", { name, exact: true });
 const results = (page: Page): Locator => panel(page, "Results");
 
-async function ask(page: Page, sql: string, parameters = ""): Promise<void> {
-  await open(page, site, "queries", { sql, parameters });
-  await until("the editor has the query", async () => (await box(page, "Query").inputValue()) === sql);
-  await button(page, "Run").click();
-}
-
 story("a declared query is opened, run and paged with the keyboard", async (page) => {
   await open(page, site, "queries");
   await rows(panel(page, "Indexes"), /byPrice\s*price\s*ready/).waitFor();
@@ -64,7 +58,7 @@ story("a declared query is opened, run and paged with the keyboard", async (page
   await box(page, "Parameters").fill('{"most": 110}');
   await page.keyboard.press("Control+Enter");
   await counts(rows(results(page)), 100);
-  await sees(results(page), "Index byPrice");
+  await sees(panel(page, "Plan"), "index byPrice (price)");
   await button(results(page), "Next page").press("Enter");
   await counts(rows(results(page)), 10);
   assert.deepEqual(await rows(results(page)).first().locator("td").allTextContents(), ["1", "l101", "101"]);
@@ -75,9 +69,9 @@ story("a declared query is opened, run and paged with the keyboard", async (page
 });
 
 story("parameters and results keep their digits, and are shown as text", async (page) => {
-  await ask(page, "SELECT title, price, labels FROM Lot WHERE price = :price", `{"price": ${EXACT}}`);
+  await ask(page, site, { sql: "SELECT title, price, labels FROM Lot WHERE price = :price", parameters: `{"price": ${EXACT}}` });
   await button(page, "Show row 1").click();
-  assert.deepEqual(await results(page).locator("td").allTextContents(), ["1", '<b>\\u202e"],:', EXACT, '[[],{"a":1}]']);
+  assert.deepEqual(await results(page).locator("td").allTextContents(), ["1", '<b>\\u202e"],:', EXACT, "[[], {a: 1}]"]);
   await sees(panel(page, "Row"), EXACT);
   await box(page, "Parameters").fill("[1]");
   await button(page, "Run").click();
@@ -85,7 +79,7 @@ story("parameters and results keep their digits, and are shown as text", async (
 });
 
 story("a syntax error is marked, and a missing index offers a scan", async (page) => {
-  await ask(page, "SELECT COUNT(*) FROM Lot\nWHERE seller != '😀' AND ) = 'ann'");
+  await ask(page, site, { sql: "SELECT COUNT(*) FROM Lot\nWHERE seller != '😀' AND ) = 'ann'" });
   assert.equal(await results(page).locator("mark").textContent(), ")");
   await picture(page, "queries-error");
   await button(page, "Go to the error").click();
@@ -125,7 +119,7 @@ story("a projection without a host shows its lag", async (page) => {
 story("a live query follows changes, also after a restart of the node", async (page) => {
   const shows = (keys: string): Promise<boolean> =>
     until(`the rows are ${keys}`, async () => (await results(page).locator("td.mono").allTextContents()).join() === keys);
-  await ask(page, "SELECT _key FROM Lot WHERE price <= 6 ORDER BY price");
+  await ask(page, site, { sql: "SELECT _key FROM Lot WHERE price <= 6 ORDER BY price" });
   await page.getByLabel("Live").check();
   await sees(results(page), "6 rows, live");
   await bid("l2", 4.5);

@@ -24,6 +24,13 @@ export const count = (amount: Amount): string => (amount < 1e7 ? whole : compact
 
 export const counted = (amount: Amount, noun: string): string => `${count(amount)} ${noun}${Number(amount) === 1 ? "" : "s"}`;
 
+const precise = new Intl.NumberFormat("en", { maximumSignificantDigits: 15 });
+
+/** Formats a value of a chart, which can be negative or a fraction. */
+export const amount = (value: number): string => precise.format(value);
+
+export const roughAmount = (value: number): string => compact.format(value);
+
 export const rate = (perSecond?: number | null): string => (perSecond == null ? NOTHING : compact.format(Math.round(perSecond * 10) / 10));
 
 function scaled(amount: number, units: [name: string, next: number][]): string {

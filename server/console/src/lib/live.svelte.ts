@@ -166,10 +166,11 @@ export class Newest<T> {
   #kept: { id: number; item: T }[] = [];
   #count = 0;
   #drawing = false;
+  #discarded = false;
 
   add(item: T): void {
     this.#kept.unshift({ id: (this.#count += 1), item });
-    this.#kept.splice(Newest.MAX);
+    this.#discarded = this.#kept.splice(Newest.MAX).length > 0;
     if (this.#drawing) return;
     // Throttle rendering, because a busy stream delivers items faster than the page can draw them.
     this.#drawing = true;
@@ -177,6 +178,11 @@ export class Newest<T> {
       this.#drawing = false;
       this.items = [...this.#kept];
     }, 150);
+  }
+
+  /** A note for the end of the list, once older items have been discarded. */
+  get cut(): string | false {
+    return this.items.length === Newest.MAX && this.#discarded && `Only the newest ${Newest.MAX} rows are kept.`;
   }
 
   some(fits: (item: T) => boolean): boolean {

@@ -8,34 +8,55 @@ import { elements, fields } from "./json";
 export interface ResultPage {
   rows: string[];
   columns: string[];
-  index?: string | null;
-  nextCursor?: string | null;
-  partial?: boolean;
-  /** The reason why a projection may differ from its sources. */
-  incomplete?: string | null;
+  /** The argument field that selects the next page, as JSON. It is empty on the last page. */
+  next: string;
+  partial: boolean;
+  /** The reason why the result may be wrong, although the node has read all its rows. */
+  incomplete?: string;
 }
+
+/** The fields of a page, or of a protobuf reply, that are not rows. */
+const PAGING = ["nextCursor", "nextPageToken", "partial"];
 
 /** The parameters that the node binds itself. */
 const BOUND = ["principal", "subject", "claim", "now"];
 
 export const replyText = ({ reply }: InvokeResponse): string => (reply.case === "jsonText" ? reply.value : "{}");
 
+/** Returns the rows of a query in a proto: the elements of the reply's list, or else the reply itself. */
+function messageRows(reply: Map<string, string>, text: string): string[] {
+  const [first, ...others] = [...reply].filter(([name]) => !PAGING.includes(name));
+  if (!first) return [];
+  if (others.length || first[1][0] !== "[") return [text];
+  return elements(first[1]).map((row) => (row[0] === "{" ? row : `{"${first[0]}":${row}}`));
+}
+
 /** Reads a whole page, or applies a live query's changes to the earlier page. */
 export function pageOf(response: InvokeResponse, earlier?: ResultPage): ResultPage {
-  const reply = fields(replyText(response));
-  const read = <T>(name: string): T | null => JSON.parse(reply.get(name) ?? "null") as T | null;
-  const rows = reply.has("rows") ? elements(reply.get("rows")) : [...(earlier?.rows ?? [])];
-  for (const change of elements(reply.get("changes")).map(fields)) {
+  const text = replyText(response);
+  const reply = fields(text);
+  const read = <T>(name: string): T | undefined => JSON.parse(reply.get(name) ?? "null") ?? undefined;
+  const isPage = reply.has("nextCursor") && (reply.has("rows") || reply.has("changes"));
+  const rows = !isPage ? messageRows(reply, text) : reply.has("rows") ? elements(reply.get("rows")) : [...(earlier?.rows ?? [])];
+  for (const change of isPage ? elements(reply.get("changes")).map(fields) : []) {
     rows.splice(Number(change.get("index")), Number(change.get("remove")), ...elements(change.get("insert")));
   }
+  const [cursor, pageToken] = [read<string>("nextCursor"), read<string>("nextPageToken")];
   return {
     rows,
-    columns: read<string[]>("columns") ?? earlier?.columns ?? [],
-    index: reply.has("index") ? read<string>("index") : earlier?.index,
-    nextCursor: read<string>("nextCursor"),
+    columns: (isPage && (read<string[]>("columns") ?? earlier?.columns)) || [],
+    next: cursor || pageToken ? JSON.stringify({ cursor, pageToken }) : "",
     partial: !!read("partial"),
-    incomplete: read<string>("incomplete"),
+    incomplete: isPage ? read<string>("incomplete") : response.metadata["callboard-incomplete"],
   };
+}
+
+/** Explains a page's mark, or returns "" if it has none. `sorted` is true if the node sorted the matches. */
+export function caveatOf({ incomplete, partial, next }: ResultPage, sorted: boolean): string {
+  if (incomplete === "not a number") return "This result is incomplete: a sum or an average leaves out a value that is not a number. Turn off Live to see which actor has it.";
+  if (incomplete) return `These rows may differ from the projection's sources. Its status is "${incomplete}".`;
+  if (!partial) return "";
+  return `This page is partial: the scan budget ran out. ${next && !sorted ? "The next page continues the scan." : "Only the actors that were read are ranked."}`;
 }
 
 /** Returns a JSON object with an empty value for each parameter of a query, or "" if it has none. */

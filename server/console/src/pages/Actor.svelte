@@ -4,6 +4,7 @@
   import { api } from "../lib/api";
   import { bytes, count, counted, hostName, moment, NOTHING, since } from "../lib/format";
   import { getCatalog, Operation, poll } from "../lib/live.svelte";
+  import { marksOverflow } from "../lib/overflow";
   import { link, route } from "../lib/route.svelte";
   import Condition from "../parts/Condition.svelte";
   import Confirm from "../parts/Confirm.svelte";
@@ -74,7 +75,7 @@
   </Panel>
   <Panel title="Now" class={stateless ? "" : "mid"}>
     {#snippet tools()}{#if it}<Condition actor={it} />{/if}{/snippet}
-    <div class="scrolls">
+    <div class="scrolls" {@attach marksOverflow()}>
       {#if described.problem}
         <Refusal problem={described.problem} />
       {:else if it}

@@ -60,6 +60,7 @@
     rows={listed.data?.actors}
     key={({ actor }) => actor?.key}
     source={listed}
+    {next}
     {empty}
   >
     {#snippet cells(row)}

@@ -5,8 +5,9 @@
   import type { ChannelMessage } from "../gen/callboard/gateway/v1/gateway_pb";
   import { type Payload, PayloadSchema } from "../gen/callboard/type/v1/type_pb";
   import { api } from "../lib/api";
-  import { bytes, clock, moment } from "../lib/format";
+  import { bytes, clock, counted, moment } from "../lib/format";
   import { Operation, follow, getCatalog, Newest } from "../lib/live.svelte";
+  import { marksOverflow } from "../lib/overflow";
   import { link, route } from "../lib/route.svelte";
   import ActorLink from "../parts/ActorLink.svelte";
   import Facts from "../parts/Facts.svelte";
@@ -21,6 +22,7 @@
 
   /** The maximum size kept per message. The page keeps 200 messages, and each could otherwise take a megabyte. */
   const KEPT_BYTES_MAX = 64_000;
+  const KNOWN_SHOWN_MAX = 12;
   const { system } = route;
   const catalog = getCatalog();
   const known = $derived([...new Set(catalog.data?.types.flatMap(({ definition }) => definition?.subscriptions.map((it) => it.channel) ?? []))].sort());
@@ -73,9 +75,10 @@
 
 <div class="filters">
   <Field name="channel" label="Channel" placeholder="name, then Enter" whole />
-  {#each known.slice(0, 12) as name (name)}
+  {#each known.slice(0, KNOWN_SHOWN_MAX) as name (name)}
     <a class="button" aria-current={name === channel} href={link("channels", { channel: name })}><Text text={name} /></a>
   {/each}
+  {#if known.length > KNOWN_SHOWN_MAX}<span class="dim">and {counted(known.length - KNOWN_SHOWN_MAX, "more channel")}</span>{/if}
 </div>
 <div class="pair uneven">
   <Panel title="Messages" class="tall" note={missed ? "Some messages were missed." : ""}>
@@ -89,6 +92,7 @@
       key={({ id }) => id}
       selected={chosen?.id}
       source={stream}
+      cut={received.cut}
       empty={channel ? "Messages appear here as they are published." : "Enter a channel name to subscribe."}
     >
       {#snippet cells(row)}
@@ -103,7 +107,7 @@
     </form>
   </Panel>
   <Panel title="Message" class="tall">
-    <div class="scrolls">
+    <div class="scrolls" {@attach marksOverflow()}>
       {#if chosen}
         {const { id, publishedAtMs, metadata, payload } = $derived(chosen.item)}
         <Facts facts={{ Id: id, Published: moment(publishedAtMs), Metadata: Object.entries(metadata).map((entry) => entry.join("=")).join(", ") }} />

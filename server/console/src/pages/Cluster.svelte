@@ -95,9 +95,10 @@
         {/if}
       {/each}
     </div>
+    {#if page.next}<p class="continues">More types are on the next page.</p>{/if}
   </Panel>
   <Panel title="Events" class="low" note="Received while this page was visible and connected">
-    <Table columns={[["Time", 6], ["Event"]]} rows={events.items} key={({ id }) => id} source={watched} empty="No events received.">
+    <Table columns={[["Time", 6], ["Event"]]} rows={events.items} key={({ id }) => id} source={watched} cut={events.cut} empty="No events received.">
       {#snippet cells({ item })}<td class="dim">{clock(item.at)}</td><td><Text text={item.text} /></td>{/snippet}
     </Table>
   </Panel>

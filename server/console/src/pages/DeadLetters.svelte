@@ -4,6 +4,7 @@
   import { PERIODS, selectionOf } from "../lib/dead-letters";
   import { counted, gist, moment } from "../lib/format";
   import { Operation, getCatalog, Pages, poll } from "../lib/live.svelte";
+  import { marksOverflow } from "../lib/overflow";
   import { route } from "../lib/route.svelte";
   import { scoped } from "../lib/session.svelte";
   import ActorLink from "../parts/ActorLink.svelte";
@@ -59,6 +60,7 @@
       key={({ id }) => id}
       selected={wanted}
       source={listed}
+      next={listed.data?.nextPageToken}
       {empty}
     >
       {#snippet cells(letter)}
@@ -75,7 +77,7 @@
     </Table>
   </Panel>
   <Panel title="Letter" class="tall">
-    <div class="scrolls">
+    <div class="scrolls" {@attach marksOverflow()}>
       {#if chosen}
         <Facts
           facts={{

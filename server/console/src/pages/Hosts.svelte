@@ -34,6 +34,7 @@
     rows={page.rows}
     key={({ id }) => id}
     source={listed}
+    next={page.next}
     empty={scoped(`No host of this system is connected${listed.data?.silentNodes.length ? " to the nodes that answered" : ""}.`)}
   >
     {#snippet cells({ host, sessions, types })}

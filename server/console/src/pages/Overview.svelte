@@ -6,6 +6,7 @@
   import { readVisibleConnectors } from "../lib/connectors";
   import { counted, micros, rate } from "../lib/format";
   import { poll } from "../lib/live.svelte";
+  import { marksOverflow } from "../lib/overflow";
   import { link, route } from "../lib/route.svelte";
   import { scoped, session } from "../lib/session.svelte";
   import Chart from "../parts/Chart.svelte";
@@ -14,6 +15,7 @@
   import TypeTable from "../parts/TypeTable.svelte";
   import Vitals from "../parts/Vitals.svelte";
 
+  const BUSIEST_MAX = 6;
   const { system } = route;
   const activity = watchActivity();
   const cluster = poll(() => ({}), api.node.getHealth, 5_000);
@@ -34,9 +36,10 @@
     reading?.types
       .map((type) => ({ type, turns: type.actions.reduce((sum, { host }) => sum + Number(host?.count ?? 0), 0) }))
       .sort((a, b) => b.turns - a.turns)
-      .slice(0, 7)
+      .slice(0, BUSIEST_MAX)
       .map(({ type }) => type),
   );
+  const quieter = $derived((reading?.types.length ?? 0) - BUSIEST_MAX);
 </script>
 
 <Vitals {points} />
@@ -51,7 +54,7 @@
         <a href={link("cluster")}>{up} of {counted(nodes.length, "node")} {cluster.data && isUnconfirmed(cluster.data) ? "confirmed" : "up"}</a>
       {/if}
     {/snippet}
-    <div class="alerts">
+    <div class="alerts" {@attach marksOverflow("a")}>
       {#each alerts as { level, title, detail, href } (title)}
         <a class={level} {href}><b><Text text={title} /></b><span class="dim"><Text text={detail} /></span></a>
       {:else}
@@ -63,6 +66,6 @@
   </Panel>
   <Panel title="Busiest types" class="fixed">
     {#snippet tools()}<a href={link("types")}>All types</a>{/snippet}
-    <TypeTable {activity} rows={busiest} />
+    <TypeTable {activity} rows={busiest} cut={quieter > 0 && `The Types page has ${counted(quieter, "more type")}.`} />
   </Panel>
 </div>

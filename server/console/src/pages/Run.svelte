@@ -3,6 +3,7 @@
   import { api } from "../lib/api";
   import { moment } from "../lib/format";
   import { getCatalog, Operation, poll, type Polled } from "../lib/live.svelte";
+  import { marksOverflow } from "../lib/overflow";
   import { link, route } from "../lib/route.svelte";
   import { readRun, type Run, STATUSES } from "../lib/workflows";
   import Confirm from "../parts/Confirm.svelte";
@@ -52,7 +53,7 @@
       {#if !run.finishedAt || run.status === "failed"}<button onclick={() => call("retry", "The run was retried.")}>Retry</button>{/if}
       {#if !run.finishedAt}<Confirm label="Cancel" run={() => call("cancel", "The run was cancelled.")} />{/if}
     {/snippet}
-    <div class="scrolls">
+    <div class="scrolls" {@attach marksOverflow()}>
       <Facts facts={{ Started: moment(run.startedAt), Finished: moment(run.finishedAt ?? 0), "Next try": run.blocked && moment(run.blocked.retryAt ?? 0) }}>
         {#each run.parents ?? [] as parent}
           <div><dt>Parent</dt><dd><a href={link("run", parent.actor)}><Text text="{parent.actor.type}/{parent.actor.key}" /></a></dd></div>

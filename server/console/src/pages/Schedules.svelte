@@ -56,6 +56,7 @@
     rows={listed.data?.schedules}
     key={({ name }) => name}
     source={listed}
+    next={listed.data?.nextPageToken}
     empty={scoped(filtered ? "No matching schedules on this page." : "No schedules. Create one with callboard schedule create.")}
   >
     {#snippet cells({ name, spec, paused, nextMs, fired, missed, failed, lastError })}

@@ -4,6 +4,7 @@
   import { api } from "../lib/api";
   import { clock, count, micros, unresponsiveNote } from "../lib/format";
   import { follow, Newest } from "../lib/live.svelte";
+  import { marksOverflow } from "../lib/overflow";
   import { route } from "../lib/route.svelte";
   import Field from "../parts/Field.svelte";
   import Legend from "../parts/Legend.svelte";
@@ -70,6 +71,7 @@
       key={({ id }) => id}
       selected={chosen?.id}
       source={traced}
+      cut={turns.cut}
       empty="Turns appear here as they complete."
     >
       {#snippet cells(row)}
@@ -86,7 +88,7 @@
     </Table>
   </Panel>
   <Panel title="Turn" class="tall">
-    <div class="scrolls">
+    <div class="scrolls" {@attach marksOverflow()}>
       {#if chosen}<TurnDetail turn={chosen.item} />{:else}<p class="empty">Select a turn to see its timings.</p>{/if}
     </div>
   </Panel>

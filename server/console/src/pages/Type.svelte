@@ -59,6 +59,7 @@
     rows={polled.data && page.rows}
     key={({ name }) => name}
     source={polled}
+    next={page.next}
     empty={scoped("No matching action is known.")}
   >
     {#snippet cells({ name, tally, mean, declared })}

@@ -19,5 +19,5 @@
 <div class="filters"><Field name="name" label="Name contains" /></div>
 <Panel title="Types" note={reading && (unresponsiveNote(reading.silentNodes) || counted(types.length, "type"))}>
   {#snippet tools()}<Pager {pages} next={page.next} />{/snippet}
-  <TypeTable {activity} rows={page.rows} wide />
+  <TypeTable {activity} rows={page.rows} next={page.next} wide />
 </Panel>

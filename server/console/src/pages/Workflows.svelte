@@ -22,7 +22,7 @@
   const status = $derived(route.get("status"));
   const pages = new Pages(() => [type, status]);
   const call = $derived.by(() => {
-    const value = JSON.stringify({ sql, parameters: { statuses: status ? [status] : Object.keys(STATUSES) }, cursor: pages.token || undefined });
+    const value = JSON.stringify({ sql, parameters: { statuses: status ? [status] : Object.keys(STATUSES) }, ...JSON.parse(pages.token || "{}") });
     return type ? { actor: { system: route.system, type }, action: "$query", argument: { case: "jsonText", value } as const } : undefined;
   });
   let watched = $state.raw<ResultPage>();
@@ -43,12 +43,13 @@
   {#if type && route.get("key")}<a class="button" href={link("run", { type, key: route.get("key") })}>Open</a>{/if}
 </div>
 <Panel title="Runs" class="tall" note="Newest first">
-  {#snippet tools()}<Pager {pages} next={page?.nextCursor ?? ""} />{/snippet}
+  {#snippet tools()}<Pager {pages} next={page?.next} />{/snippet}
   <Table
     columns={[["Run"], ["Status", 9], ["Started", 10], ["Finished", 10]]}
     rows={page?.rows.map((row): { key: string; status: string; startedAt: number; finishedAt: number } => JSON.parse(row))}
     key={({ key }) => key}
     source={type ? { problem: stream.problem, loading: !page } : catalog}
+    next={page?.next}
     empty={scoped(type ? "No runs match." : "No workflows. They appear when a host registers them.")}
   >
     {#snippet cells(run)}

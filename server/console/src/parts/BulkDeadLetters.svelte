@@ -4,6 +4,7 @@
   import { api, type Problem, problemOf } from "../lib/api";
   import type { Selection } from "../lib/dead-letters";
   import { count, counted, plain } from "../lib/format";
+  import { marksOverflow } from "../lib/overflow";
   import Refusal from "./Refusal.svelte";
   import Text from "./Text.svelte";
 
@@ -89,7 +90,7 @@
     </p>
     {#if run.problem}<Refusal problem={run.problem} />{/if}
     {#if run.failed}
-      <ul>{#each run.failures as { id, error }}<li><Text text="{id}: {error?.reason}: {error?.message}" /></li>{/each}</ul>
+      <ul {@attach marksOverflow("li")}>{#each run.failures as { id, error }}<li><Text text="{id}: {error?.reason}: {error?.message}" /></li>{/each}</ul>
     {/if}
     <button onclick={() => (run?.running ? (stopped = true) : (run = undefined))}>{run.running ? "Stop" : "Close"}</button>
   </div>

@@ -1,6 +1,7 @@
 <!-- A time series chart. The legend shows the values under the pointer, or else the newest values. -->
 <script lang="ts">
   import type { Point } from "../lib/activity.svelte";
+  import { ticks, valueTicks } from "../lib/axis";
   import { clock } from "../lib/format";
   import Panel from "./Panel.svelte";
 
@@ -25,14 +26,8 @@
   const x = (seconds: number): number => LEFT + ((seconds - from) / (to - from)) * (right - LEFT);
   const y = (value: number): number => BOTTOM - (value / highest) * (BOTTOM - TOP);
 
-  /** Returns the axis ticks from `low` to `high`, using the first step that gives at most `most` intervals. */
-  function ticks(low: number, high: number, steps: number[], most: number): number[] {
-    const step = steps.find((it) => (high - low) / it <= most) ?? high - low;
-    const first = Math.ceil(low / step);
-    return Array.from({ length: Math.floor(high / step) - first + 1 }, (_, at) => (first + at) * step);
-  }
   const times = $derived(ticks(from, to, [5, 10, 15, 30, 60, 120, 300], (right - LEFT) / 90));
-  const values = $derived(ticks(0, highest, [0.2, 0.5, 1, 2].map((it) => it * 10 ** Math.floor(Math.log10(highest))), 5));
+  const values = $derived(valueTicks(0, highest));
 
   const pointed = $derived.by(() => {
     if (pointerX === undefined) return undefined;

@@ -1,6 +1,7 @@
 <!-- Shows multi-line text. Long text is split into parts. -->
 <script lang="ts">
   import { plain } from "../lib/format";
+  import { marksOverflow } from "../lib/overflow";
 
   const { text, colours = true }: { text: string; colours?: boolean } = $props();
   const PART = 20_000;
@@ -21,7 +22,7 @@
 </script>
 
 <!-- svelte-ignore a11y_no_noninteractive_tabindex (it scrolls) -->
-<pre tabindex="0">{#each pieces as piece, at}{#if at % 2}<span class={piece.endsWith(":") ? "name" : piece[0] === '"' ? "string" : "number"}>{piece}</span>{:else}{piece}{/if}{/each}</pre>
+<pre tabindex="0" {@attach marksOverflow()}>{#each pieces as piece, at}{#if at % 2}<span class={piece.endsWith(":") ? "name" : piece[0] === '"' ? "string" : "number"}>{piece}</span>{:else}{piece}{/if}{/each}</pre>
 {#if parts > 1}
   <div class="foot">
     <span class="note">Part {part + 1} of {parts}</span>

@@ -4,6 +4,7 @@
   import { api } from "../lib/api";
   import { gist, moment, unresponsiveNote } from "../lib/format";
   import { poll } from "../lib/live.svelte";
+  import { marksOverflow } from "../lib/overflow";
   import { route } from "../lib/route.svelte";
   import { scoped } from "../lib/session.svelte";
   import Panel from "./Panel.svelte";
@@ -12,7 +13,8 @@
   import TurnFacts from "./TurnFacts.svelte";
 
   const { type, key = "" }: { type: string; key?: string } = $props();
-  const listed = poll(() => ({ system: route.system, type, key, limit: 50 }), api.insight.listFailures, 3_000);
+  const SHOWN_MAX = 50;
+  const listed = poll(() => ({ system: route.system, type, key, limit: SHOWN_MAX }), api.insight.listFailures, 3_000);
   const failures = $derived(listed.data?.failures ?? []);
   const name = (turn: EndedTurn): string => `${turn.arrivedAtMicros} ${turn.attempt} ${turn.requestId} ${turn.actor?.key}`;
   const silent = $derived(unresponsiveNote(listed.data?.silentNodes));
@@ -31,15 +33,16 @@
     {#if listed.problem}
       <Refusal problem={listed.problem} />
     {:else if open}
-      <div class="choices">
+      <div class="choices" {@attach marksOverflow("button")}>
         {#each new Map(failures.map((turn) => [name(turn), turn])) as [id, turn] (id)}
           <button aria-pressed={id === name(open)} onclick={() => (open = turn)}>
             <b><Text text={turn.action} /></b><span class="dim">{moment(turn.arrivedAtMicros / 1_000n)}</span>
             <span class="wide dim"><Text text={gist(turn.error)} /></span>
           </button>
         {/each}
+        {#if failures.length === SHOWN_MAX}<p class="continues">Only the newest {SHOWN_MAX} are listed.</p>{/if}
       </div>
-      <div class="chosen"><TurnFacts turn={open} /></div>
+      <div class="chosen" {@attach marksOverflow()}><TurnFacts turn={open} /></div>
     {/if}
   </div>
 </Panel>

@@ -3,6 +3,7 @@
   import { api } from "../lib/api";
   import { bytes, moment } from "../lib/format";
   import { getCatalog, Pages, poll } from "../lib/live.svelte";
+  import { marksOverflow } from "../lib/overflow";
   import { textOf } from "../lib/payload";
   import Code from "./Code.svelte";
   import Diff from "./Diff.svelte";
@@ -52,12 +53,13 @@
     {#if listed.problem}
       <Refusal problem={listed.problem} />
     {:else if chosen}
-      <div class="choices">
+      <div class="choices" {@attach marksOverflow("button")}>
         {#each revisions.slice(0, SIZE) as { revision, committedAtMs, stateBytes }, at (revision)}
           <button aria-pressed={revision === chosen[0]} onclick={() => (chosen = [revision, revisions[at + 1]?.revision])}>
             <b>Revision {revision}</b><span class="dim">{bytes(stateBytes)} · {moment(committedAtMs)}</span>
           </button>
         {/each}
+        {#if revisions[SIZE]}<p class="continues">More rows are on the next page.</p>{/if}
       </div>
       <div class="chosen" aria-busy={texts.loading}>
         {#if texts.problem}

@@ -1,16 +1,14 @@
 <!-- The indexes with their build progress, and the declared queries. -->
 <script lang="ts">
-  import { api } from "../lib/api";
-  import { poll } from "../lib/live.svelte";
+  import type { ListIndexesResponse } from "../gen/callboard/control/v1/queries_pb";
+  import type { Polled } from "../lib/live.svelte";
   import { progress } from "../lib/queries";
-  import { route } from "../lib/route.svelte";
   import { scoped } from "../lib/session.svelte";
   import Panel from "./Panel.svelte";
   import Table from "./Table.svelte";
   import Text from "./Text.svelte";
 
-  const { edit }: { edit: (type: string, sql: string) => void } = $props();
-  const source = poll(() => ({ system: route.system, type: route.get("type") }), api.queries.listIndexes, 2_000);
+  const { source, choose }: { source: Polled<ListIndexesResponse>; choose: (type: string, name: string, sql: string) => void } = $props();
   // While an index is being replaced, two have the same name.
   const indexes = $derived(source.data?.indexes.map((index, at) => ({ ...index, at })));
   const queries = $derived(source.data?.queries);
@@ -20,7 +18,7 @@
   <Table columns={[["Type", 10], ["Name", 12], ["Query"]]} rows={queries} key={(it) => `${it.type}/${it.definition?.name}`} {source} empty="">
     {#snippet cells({ type, definition })}
       <td><Text text={type} /></td>
-      <td><button class="row" onclick={() => edit(type, definition?.sql ?? "")}><Text text={definition?.name} /></button></td>
+      <td><button class="row" onclick={() => choose(type, definition?.name ?? "", definition?.sql ?? "")}><Text text={definition?.name} /></button></td>
       <td class="mono"><Text text={definition?.sql.replace(/\s*\n\s*/g, " ")} /></td>
     {/snippet}
   </Table>

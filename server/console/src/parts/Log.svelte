@@ -48,6 +48,7 @@
     key={({ position }) => position}
     selected={chosen?.position}
     source={listed}
+    next={listed.data?.next}
     empty="Older entries are no longer stored."
   >
     {#snippet cells(entry)}

@@ -10,5 +10,5 @@
 <span class="pager">
   <button class="square" aria-label="Previous page" aria-disabled={!back} onclick={() => back && pages.turn()}>‹</button>
   <span>{pages.number}</span>
-  <button class="square" aria-label="Next page" aria-disabled={!on} onclick={() => on && pages.turn(next)}>›</button>
+  <button class={["square", next && "more"]} aria-label="Next page" aria-disabled={!on} onclick={() => on && pages.turn(next)}>›</button>
 </span>

@@ -1,44 +1,74 @@
-<!-- One page of a query's result, and the selected row in full. -->
+<!-- One page of a query's result with its chart and plan, and the selected row in full. -->
 <script lang="ts">
-  import { counted, NOTHING, plain } from "../lib/format";
-  import { fields, indented } from "../lib/json";
+  import { counted, plain } from "../lib/format";
+  import { indented } from "../lib/json";
   import type { Pages } from "../lib/live.svelte";
-  import type { ResultPage } from "../lib/queries";
+  import { type Plan, stepsOf } from "../lib/plan";
+  import { caveatOf, type ResultPage } from "../lib/queries";
+  import { cellText, keysOf, tableOf } from "../lib/result-table";
+  import { link } from "../lib/route.svelte";
   import { scoped } from "../lib/session.svelte";
   import Code from "./Code.svelte";
   import Pager from "./Pager.svelte";
   import Panel from "./Panel.svelte";
+  import ResultChart from "./ResultChart.svelte";
   import Table from "./Table.svelte";
   import Text from "./Text.svelte";
 
-  const { page, pages, loading, live }: { page?: ResultPage; pages: Pages; loading: boolean; live: boolean } = $props();
-  const rows = $derived(page?.rows.map((text, at) => ({ at, text, values: fields(text) })) ?? []);
-  const names = $derived([...new Set([...(page?.columns ?? []), ...rows.flatMap(({ values }) => [...values.keys()])])]);
-  const cell = (json = NOTHING): string => (json[0] === '"' ? JSON.parse(json) : json);
-  /** Returns a column's width in rem, from the length of its longest value. */
-  const width = (name: string): number => 2 + 0.5 * Math.min(70, Math.max(name.length, ...rows.map(({ values }) => values.get(name)?.length ?? 0)));
+  interface Props {
+    page?: ResultPage;
+    plan?: Plan;
+    pages: Pages;
+    loading: boolean;
+    live: boolean;
+    /** The principal that the query ran as, if it is not the caller. */
+    principal?: string;
+  }
+  const { page, plan, pages, loading, live, principal }: Props = $props();
+  const { rows, columns, omitted } = $derived(tableOf(page, plan));
+  const next = $derived(page?.next ?? "");
+  const caveat = $derived(page && caveatOf(page, !!plan?.sorts));
   let chosen = $state("");
 </script>
 
-<Panel title="Results" class="capped" note={page?.index ? `Index ${plain(page.index)}` : ""}>
+{#if caveat}<p class="notice" role="status">{caveat}</p>{/if}
+<ResultChart {rows} {plan} paged={!!next || pages.number > 1} />
+<Panel title="Results" class="capped results" note={omitted ? `Select a row to see ${counted(omitted, "more field")}.` : ""}>
   {#snippet tools()}
-    <span class={["badge", live && "good"]} role="status">{loading ? "running" : `${counted(rows.length, "row")}${live ? ", live" : ""}`}</span>
-    <Pager {pages} next={page?.nextCursor ?? ""} {loading} />
+    {#if principal}<span class="badge warn">as <Text text={principal} /></span>{/if}
+    {#if caveat}<span class="badge warn">{page?.incomplete ? "incomplete" : "partial"}</span>{/if}
+    <span class={["badge", live && "good"]} role="status">
+      {loading ? "running" : `${counted(rows.length, "row")}${next && " and more"}${live ? ", live" : ""}`}
+    </span>
+    <Pager {pages} {next} {loading} />
   {/snippet}
   <Table
-    columns={[["Row", 4], ...names.map((name): [string, number] => [plain(name), width(name)])]}
-    {rows}
+    columns={[["Row", 3.6], ...columns.map(({ name, width, numeric }): [string, number, "num"?] => [plain(name), width, numeric ? "num" : undefined])]}
+    rows={rows.map((values, at) => ({ values, at }))}
     key={({ at }) => at}
-    selected={rows.find(({ text }) => text === chosen)?.at}
+    selected={page?.rows.indexOf(chosen)}
     source={{ problem: undefined, loading }}
     empty={page?.partial ? "No rows on this page." : scoped("No rows match.")}
+    {next}
   >
-    {#snippet cells({ at, text, values })}
-      <td class="dim"><button class="row" aria-label="Show row {at + 1}" onclick={() => (chosen = text)}>{at + 1}</button></td>
-      {#each names as name (name)}<td class="mono"><Text text={cell(values.get(name))} /></td>{/each}
+    {#snippet cells({ values, at })}
+      <td class="dim"><button class="row" aria-label="Show row {at + 1}" onclick={() => (chosen = page?.rows[at] ?? "")}>{at + 1}</button></td>
+      {#each columns as { name, numeric, keyOf } (name)}
+        {const json = $derived(values.get(name))}
+        <td class={["mono", numeric && "num", (json ?? "null") === "null" && "dim"]}>
+          {#each (keyOf && keysOf(json)) || [] as key, index}
+            {index ? ", " : ""}<a href={link("actor", { type: keyOf ?? "", key })}><Text text={key} /></a>
+          {:else}
+            <Text text={cellText(json)} />
+          {/each}
+        </td>
+      {/each}
     {/snippet}
   </Table>
 </Panel>
-{#if page?.incomplete}<p class="notice" role="status">These rows may differ from the projection's sources. Its status is "{page.incomplete}".</p>
-{:else if page?.partial}<p class="notice" role="status">This page is partial: the scan budget ran out. The next page continues the scan.</p>{/if}
 {#if chosen}<Panel title="Row" class="capped" note="As it was when you selected it"><Code text={indented(chosen)} /></Panel>{/if}
+{#if plan}
+  <Panel title="Plan" note={live ? "From a single run of the query" : ""}>
+    <ul class="steps">{#each stepsOf(plan) as text}<li><Text {text} /></li>{/each}</ul>
+  </Panel>
+{/if}

@@ -3,6 +3,7 @@
   import type { Snippet } from "svelte";
 
   import type { Problem } from "../lib/api";
+  import { marksOverflow } from "../lib/overflow";
   import Refusal from "./Refusal.svelte";
 
   interface Props {
@@ -14,15 +15,19 @@
     empty: string;
     cells: Snippet<[Row]>;
     selected?: unknown;
+    /** The token of the next page, if there is one. */
+    next?: string;
+    /** Says which rows the list leaves out, if it has no pages. */
+    cut?: string | false;
   }
-  const { columns, rows, key, source, empty, cells, selected }: Props = $props();
+  const { columns, rows, key, source, empty, cells, selected, next, cut }: Props = $props();
 </script>
 
-<div class="rows" aria-busy={source.loading}>
+<div class="rows" aria-busy={source.loading} {@attach marksOverflow("tbody tr")}>
   <table style:min-width="{columns.reduce((sum, [, width = 9]) => sum + width, 0)}rem">
     <thead>
       <tr>
-        {#each columns as [name, width, align]}<th class={align} style:width={width && `${width}rem`}>{name}</th>{/each}
+        {#each columns as [name, width, align]}<th class={align} style:width={width && `${width}rem`} title={name}>{name}</th>{/each}
       </tr>
     </thead>
     <tbody>
@@ -33,5 +38,7 @@
     <Refusal problem={source.problem} />
   {:else if !rows?.length}
     <p class="empty">{source.loading ? "" : empty}</p>
+  {:else if next || cut}
+    <p class="continues">{cut || "More rows are on the next page."}</p>
   {/if}
 </div>

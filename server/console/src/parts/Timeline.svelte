@@ -2,6 +2,7 @@
 <script lang="ts">
   import { count, millis, moment } from "../lib/format";
   import { Pages } from "../lib/live.svelte";
+  import { marksOverflow } from "../lib/overflow";
   import { link, route } from "../lib/route.svelte";
   import { outcomeOf, type Run, spansOf, STATUSES } from "../lib/workflows";
   import Confirm from "./Confirm.svelte";
@@ -41,6 +42,7 @@
     key={({ id }) => id}
     {selected}
     source={{ problem: undefined }}
+    next={page.next}
     empty="No rows match."
   >
     {#snippet cells(span)}
@@ -69,7 +71,7 @@
         <Confirm label="Fork before this" run={() => fork(forkKey, chosen.name)} />
       {/if}
     {/snippet}
-    <div class="scrolls">
+    <div class="scrolls" {@attach marksOverflow()}>
       {#each chosen.entries as entry}
         <h3><Text text={[moment(entry.at), entry.name, entry.target, outcomeOf(entry), entry.by].filter(Boolean).join(" · ")} /></h3>
         <RunValue value={entry.value} error={entry.error} />

@@ -12,8 +12,10 @@
     rows: TypeActivity[] | undefined;
     /** If true, adds the columns that fit on a full-width page. */
     wide?: boolean;
+    next?: string;
+    cut?: string | false;
   }
-  const { activity, rows, wide = false }: Props = $props();
+  const { activity, rows, wide = false, next, cut }: Props = $props();
   const more: [string, number, "num"][] = [["Wait p99", 6, "num"], ["Commit p99", 7, "num"], ["In memory", 6.5, "num"], ["Stuck", 4.5, "num"], ["Sessions", 6, "num"]];
 </script>
 
@@ -22,6 +24,8 @@
   {rows}
   key={({ type }) => type}
   source={activity.polled}
+  {next}
+  {cut}
   empty={scoped(activity.polled.data?.types.length ? "No type matches." : "No types. They appear when a host registers them.")}
 >
   {#snippet cells(row)}
