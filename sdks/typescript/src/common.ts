@@ -49,7 +49,7 @@ export { silentLogger, stderrLogger } from "./logger.js";
 export type { AnyChannel, Channel, HeardOn, SayOn } from "./message-channel.js";
 export { defineChannel } from "./message-channel.js";
 export type { Change, LogSettings, SourceSettings } from "./queries/declarations.js";
-export type { FollowOptions, LogEntry, LogOptions, LogOwner, LogPage } from "./queries/log.js";
+export type { FollowOptions, LogBounds, LogEntry, LogOptions, LogOwner, LogPage } from "./queries/log.js";
 export type { QueryOptions, ReadOptions, SqlOptions } from "./queries/query.js";
 export type { Page, Queried, QueryName, Row, RowOf, SqlPage } from "./queries/rows.js";
 export type { BroadcastOptions, TellOptions } from "./turn/outputs.js";

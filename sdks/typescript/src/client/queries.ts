@@ -1,8 +1,8 @@
 /** The client's methods for queries and logs. */
 import type { AnyAction, ArgInitOf, ReplyOf } from "../definition.js";
 import type { ActorAddress, CallOptions, Invoked, Invoker } from "../invoker.js";
-import type { FollowOptions, LogEntry, LogOptions, LogOwner, LogPage } from "../queries/log.js";
-import { followLog, readLog } from "../queries/log.js";
+import type { FollowOptions, LogBounds, LogEntry, LogOptions, LogOwner, LogPage } from "../queries/log.js";
+import { followLog, followLogPages, readLog } from "../queries/log.js";
 import type { QueryOptions, SqlOptions } from "../queries/query.js";
 import { Query } from "../queries/query.js";
 import type { Page, Queried, QueryName, RowFor, RowOf, SqlPage } from "../queries/rows.js";
@@ -86,5 +86,10 @@ export abstract class ClientQueries implements Invoker {
   /** Yields each entry of an actor's log once, and waits for new entries. Resumes after a lost connection. */
   followLog<T = unknown>(actor: LogOwner, options: FollowOptions<T> = {}): AsyncGenerator<LogEntry<T>, void, undefined> {
     return followLog(this, actor, options);
+  }
+
+  /** Like `followLog`, but yields pages with `firstPosition` and `exists`. A change of either yields a page, which may be empty. */
+  followLogPages<T = unknown>(actor: LogOwner, options: FollowOptions<T> = {}): AsyncGenerator<LogPage<T> & LogBounds, void, undefined> {
+    return followLogPages(this, actor, options);
   }
 }

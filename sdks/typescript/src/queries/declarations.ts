@@ -7,7 +7,7 @@ export interface SourceSettings<Names extends string = string> {
   readonly type: string;
   /** The projection's action that receives each `Change`. The node makes it internal. */
   readonly action: Names;
-  /** The field of the source's state that holds the key of the receiving actor. Default: the source's key. */
+  /** The field of the source's state with the receiving actor's key, or a list such as `labels[]`. Default: the source's key. */
   readonly key?: string;
   /** The top-level fields that a change includes. Default: all. Changes to other fields are not sent. */
   readonly fields?: readonly string[];

@@ -29,8 +29,16 @@ export interface LogEntry<T = unknown> {
   readonly data?: Uint8Array;
 }
 
-/** One page of an actor's log. */
-export interface LogPage<T = unknown> {
+/** Tells which entries of a log have been deleted. */
+export interface LogBounds {
+  /** All entries before this position have been deleted or have expired. */
+  readonly firstPosition: number;
+  /** False if the actor was deleted or has not been created. */
+  readonly exists: boolean;
+}
+
+/** One page of an actor's log. It has the bounds if it was read with `deletions`. */
+export interface LogPage<T = unknown> extends Partial<LogBounds> {
   readonly entries: LogEntry<T>[];
   /** True if more entries match. Pass the last position as `after` or `before` to read them. */
   readonly more: boolean;
@@ -52,11 +60,13 @@ export interface LogOptions<T = unknown> extends FollowOptions<T> {
   readonly limit?: number;
   /** Start at the newest entry, and go backwards. */
   readonly newestFirst?: boolean;
+  /** Adds `firstPosition` and `exists` to the page. */
+  readonly deletions?: boolean;
 }
 
 /** An entry as the node sends it. */
 export type WireEntry = Omit<LogEntry, "time" | "data"> & { readonly time: string; readonly data?: string };
-type WirePage = { readonly entries: readonly WireEntry[]; readonly more: boolean };
+type WirePage = { readonly entries: readonly WireEntry[]; readonly more: boolean } & Partial<LogBounds>;
 
 /** The built-in action that reads a log. */
 export const READ_LOG = jsonQuery("$log");
@@ -83,9 +93,10 @@ export function encodeEntry(value: unknown, how: ValueCodec<unknown> | DescMessa
 
 /** Reads one page. */
 export async function readLog<T>(invoker: Invoker, actor: LogOwner, options: LogOptions<T>): Promise<LogPage<T>> {
-  const { after, before, limit, newestFirst, entry, ...call } = options;
-  const { entries, more } = (await refOf(invoker, actor).$call(READ_LOG, { after, before, limit, newestFirst }, call)) as WirePage;
-  return { entries: entries.map((one) => decodeEntry(one, entry)), more };
+  const { after, before, limit, newestFirst, deletions, entry, ...call } = options;
+  // Nodes before release 0.2.0 reject `deletions`, even if it is false.
+  const argument = { after, before, limit, newestFirst, ...(deletions && { deletions }) };
+  return decodePage((await refOf(invoker, actor).$call(READ_LOG, argument, call)) as WirePage, entry);
 }
 
 /** Yields each entry once. */
@@ -103,6 +114,24 @@ export async function* followLog<T>(
       yield decodeEntry(one, entry);
     }
   }
+}
+
+/** Yields each entry once, in pages that have the log's bounds. */
+export async function* followLogPages<T>(
+  invoker: Invoker,
+  actor: LogOwner,
+  options: FollowOptions<T>,
+): AsyncGenerator<LogPage<T> & LogBounds, void, undefined> {
+  const { after = 0, entry, ...call } = options;
+  const argument = { after, deletions: true };
+  for await (const page of refOf(invoker, actor).$stream(READ_LOG, argument, call) as AsyncIterable<WirePage>) {
+    argument.after = page.entries.at(-1)?.position ?? argument.after;
+    yield decodePage(page, entry) as LogPage<T> & LogBounds;
+  }
+}
+
+function decodePage<T>({ entries, ...rest }: WirePage, how: FollowOptions<T>["entry"]): LogPage<T> {
+  return { entries: entries.map((one) => decodeEntry(one, how)), ...rest };
 }
 
 function refOf(invoker: Invoker, actor: LogOwner): ActorRef {

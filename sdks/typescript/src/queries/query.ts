@@ -20,6 +20,8 @@ export interface QueryOptions<R = unknown> extends ReadOptions {
   readonly cursor?: string | null | undefined;
   /** The maximum number of rows in a page, at most 1,000. Default: 100, or the query's LIMIT. */
   readonly pageSize?: number;
+  /** Instead of `pageSize`: the number of rows to read from one snapshot, at most 20,000. */
+  readonly listSize?: number;
   /** A codec or Zod 4 schema that decodes each row from JSON, and gives it its type. */
   readonly row?: Pick<ValueCodec<R>, "decode">;
 }
@@ -53,10 +55,11 @@ export class Query<P extends Page<unknown>> {
   readonly #readRow: (row: unknown) => unknown;
 
   private constructor(invoker: Invoker, def: Queried, call: { name: string; sql: string; argument: object }, options: QueryOptions) {
-    const { cursor, pageSize, row, ...rest } = options;
+    const { cursor, pageSize, listSize, row, ...rest } = options;
     this.#target = new ActorRef(invoker, { system: invoker.system, type: def === "" ? "" : typeName(def), key: "" });
     this.#action = jsonQuery(call.name);
-    this.#argument = { ...call.argument, ...(cursor && { cursor }), ...(pageSize !== undefined && { pageSize }) };
+    const sizes = { ...(pageSize !== undefined && { pageSize }), ...(listSize !== undefined && { listSize }) };
+    this.#argument = { ...call.argument, ...(cursor && { cursor }), ...sizes };
     this.#options = rest;
     this.#readRow = row === undefined ? rowReader(def, call.sql) : (json) => row.decode(json);
   }

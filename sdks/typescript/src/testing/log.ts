@@ -51,14 +51,15 @@ export class KitLog {
   }
 
   /** Answers a turn's read of its own log, and refuses all other queries. */
-  async answer({ target, action, argument }: CallRequest): Promise<CallOutcome> {
+  async answer({ target, action, argument }: CallRequest, exists: boolean): Promise<CallOutcome> {
     if (action.name !== READ_LOG.name || !isSelf(target, this.#self)) {
       return { case: "error", value: errorToWire(needsNode(target.type, action.name), false) };
     }
-    const { after = 0, before, limit, newestFirst } = argument as LogOptions;
+    const { after = 0, before, limit, newestFirst, deletions } = argument as LogOptions;
     const matches = this.entries.filter(({ position }) => position > after && position < (before || Infinity));
     const page = (newestFirst === true ? matches.reverse() : matches).slice(0, Math.min(limit || PAGE_ENTRIES_DEFAULT, PAGE_ENTRIES_MAX));
-    return { case: "reply", value: READ_LOG.output.encode({ entries: page.map(toWire), more: matches.length > page.length }) };
+    const bounds = deletions && { firstPosition: this.entries[0]?.position ?? this.#position + 1, exists };
+    return { case: "reply", value: READ_LOG.output.encode({ entries: page.map(toWire), more: matches.length > page.length, ...bounds }) };
   }
 }
 

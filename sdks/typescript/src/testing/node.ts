@@ -361,7 +361,7 @@ export class KitNode {
       return;
     }
     if (action.query) {
-      return turn.calls.settle(request.index, await this.log.answer(request));
+      return turn.calls.settle(request.index, await this.log.answer(request, this.image !== BLANK));
     }
     const argument: unknown = action.input.decode(request.payload);
     this.calls.push({ target, action: action.name, argument });
