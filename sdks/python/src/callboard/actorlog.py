@@ -21,7 +21,13 @@ T = TypeVar("T")
 #: The built-in action that reads a log.
 READ_LOG = json_query("$log")
 
-_OPTIONS = {"after": "after", "before": "before", "limit": "limit", "newest_first": "newestFirst"}
+_OPTIONS = {
+    "after": "after",
+    "before": "before",
+    "limit": "limit",
+    "newest_first": "newestFirst",
+    "deletions": "deletions",
+}
 
 
 class LogOptions(ReadOptions, total=False):
@@ -35,6 +41,8 @@ class LogOptions(ReadOptions, total=False):
     limit: int
     #: Start at the newest entry, and go backwards.
     newest_first: bool
+    #: Set the page's `first_position` and `exists`.
+    deletions: bool
 
 
 @dataclass(frozen=True)
@@ -54,13 +62,25 @@ class LogPage(Generic[T]):
     entries: list[LogEntry[T]]
     #: True if more entries match. Pass the last position as `after` or `before` to read them.
     more: bool
+    #: All entries before this position have been deleted or have expired. None without `deletions`.
+    first_position: int | None = None
+    #: False if the actor was deleted or has not been created. None without `deletions`.
+    exists: bool | None = None
 
 
 async def read_log(caller: Caller, actor: ActorId, kind: Any, options: LogOptions) -> LogPage[Any]:
     """Reads one page, and decodes its entries as `kind`."""
     argument, call = split_options(options, _OPTIONS)
-    reply = await caller.invoke(actor, READ_LOG, argument, call)
-    return LogPage([read_entry(entry, kind) for entry in reply["entries"]], reply["more"])
+    if not argument.get("deletions"):
+        # Nodes before release 0.2.0 reject the field, even if it is false.
+        argument.pop("deletions", None)
+    return read_log_page(await caller.invoke(actor, READ_LOG, argument, call), kind)
+
+
+def read_log_page(reply: Mapping[str, Any], kind: Any) -> LogPage[Any]:
+    """Decodes a reply. Raises `PayloadError`."""
+    entries = [read_entry(entry, kind) for entry in reply["entries"]]
+    return LogPage(entries, reply["more"], reply.get("firstPosition"), reply.get("exists"))
 
 
 def read_entry(entry: Mapping[str, Any], kind: Any) -> LogEntry[Any]:

@@ -123,3 +123,17 @@ class BlockingQueries(ABC):
         return self._iterate(
             self.client.follow_log(actor_type, key, after=after, entry=entry, **options)
         )
+
+    def follow_log_pages(
+        self,
+        actor_type: ActorType,
+        key: str = "",
+        *,
+        after: int = 0,
+        entry: type[Value] | None = None,
+        **options: Unpack[ReadOptions],
+    ) -> Generator[LogPage[Value], None, None]:
+        """Like `follow_log`, but yields pages with `first_position` and `exists`."""
+        return self._iterate(
+            self.client.follow_log_pages(actor_type, key, after=after, entry=entry, **options)
+        )

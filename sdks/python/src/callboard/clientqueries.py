@@ -8,7 +8,7 @@ from collections.abc import AsyncGenerator
 from contextlib import aclosing
 from typing import TYPE_CHECKING, Any
 
-from .actorlog import READ_LOG, LogEntry, LogOptions, LogPage, read_entry, read_log
+from .actorlog import READ_LOG, LogEntry, LogOptions, LogPage, read_entry, read_log, read_log_page
 from .definition import ActionDef, Rep, Req
 from .ids import ActorId
 from .queries import (
@@ -149,6 +149,27 @@ class ClientQueries(Caller):
                 for one in page["entries"]:
                     position["after"] = one["position"]
                     yield read_entry(one, entry)
+
+    async def follow_log_pages(
+        self,
+        actor_type: ActorType,
+        key: str = "",
+        *,
+        after: int = 0,
+        entry: type[Value] | None = None,
+        **options: Unpack[ReadOptions],
+    ) -> AsyncGenerator[LogPage[Value], None]:
+        """Like `follow_log`, but yields pages with `first_position` and `exists`. A change of
+        either yields a page, which may be empty.
+        """
+        actor = self.actor_id(resolve(actor_type)[0], key)
+        argument = {"after": after, "deletions": True}
+        _, call = split_options(options, {})
+        async with aclosing(self.invoke_streaming(actor, READ_LOG, argument, call)) as pages:
+            async for page in pages:
+                if page["entries"]:
+                    argument["after"] = page["entries"][-1]["position"]
+                yield read_log_page(page, entry)
 
     async def _watch(self, query: Query) -> AsyncGenerator[Page[Any], None]:
         target = self.actor_id(query.actor_type, "")

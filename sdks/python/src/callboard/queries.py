@@ -26,7 +26,7 @@ else:
 #: An actor type: its class, its definition or its name.
 ActorType = Union[type[Any], ActorDef[Any], str]
 
-_PAGING = {"cursor": "cursor", "page_size": "pageSize"}
+_PAGING = {"cursor": "cursor", "page_size": "pageSize", "list_size": "listSize"}
 _AD_HOC = {**_PAGING, "allow_scan": "allowScan", "scan_budget": "scanBudget"}
 
 
@@ -45,6 +45,8 @@ class QueryOptions(ReadOptions, total=False):
     cursor: str | None
     #: The maximum number of rows in a page (default 100 or the query's LIMIT, at most 1,000).
     page_size: int
+    #: Instead of `page_size`: the number of rows to read from one snapshot (at most 20,000).
+    list_size: int
 
 
 class SqlOptions(QueryOptions, total=False):

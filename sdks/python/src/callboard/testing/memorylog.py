@@ -44,18 +44,23 @@ class MemoryLog:
         age = self._settings.max_age
         return [one for one in self._entries if not age or now - one.time <= age]
 
-    def read(self, request: Mapping[str, Any], now: datetime) -> Payload:
+    def read(self, request: Mapping[str, Any], now: datetime, exists: bool) -> Payload:
         """Returns the reply to a `$log` call."""
         after, before = request.get("after", 0), request.get("before") or self._position + 1
         limit = min(request.get("limit") or PAGE_ENTRIES_DEFAULT, PAGE_ENTRIES_MAX)
         if min(after, before, limit) < 0:
             text = "after, before and limit must not be negative"
             raise CallError(Code.INVALID_ARGUMENT, "INVALID_ARGUMENT", text)
-        entries = [one for one in self.entries(now) if after < one.position < before]
+        kept = self.entries(now)
+        entries = [one for one in kept if after < one.position < before]
         if request.get("newestFirst"):
             entries.reverse()
         page = [_to_json(one) for one in entries[:limit]]
-        return any_payload({"entries": page, "more": len(entries) > limit})
+        reply: dict[str, Any] = {"entries": page, "more": len(entries) > limit}
+        if request.get("deletions"):
+            first = kept[0].position if kept else self._position + 1
+            reply.update(firstPosition=first, exists=exists)
+        return any_payload(reply)
 
 
 def _proto_settings(service: Any) -> LogSettings:

@@ -266,7 +266,8 @@ class SimulatedNode:
             if call.action != READ_LOG.name:
                 raise needs_node(target.type, call.action)
             if bound is not None:
-                return self.record(target).log.read(effect.argument or {}, self.clock.now())
+                record = self.record(target)
+                return record.log.read(effect.argument or {}, self.clock.now(), record.exists)
         self.outgoing.calls.append(effect)
         chain = (*request.chain, request.target)
         if target in chain:
