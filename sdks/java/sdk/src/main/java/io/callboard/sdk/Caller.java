@@ -271,6 +271,34 @@ public interface Caller {
     return new LogReader<>(this, actor, codec).follow(after, options);
   }
 
+  /**
+   * Like {@link #followLog(ActorId, Class, long)}, but streams pages with their {@link LogPage#bounds}. Each change of
+   * the bounds causes a page, which may be empty.
+   *
+   * @param actor the actor
+   * @param type the class of the entries, which may be a protobuf message
+   * @param after the position after which to start; 0 for the oldest entry
+   * @param <T> the type of the entries
+   * @return the stream, which the caller must close
+   */
+  default <T> ActionStream<LogPage<T>> followLogPages(ActorId actor, Class<T> type, long after) {
+    return followLogPages(actor, Codecs.of(type), after, CallOptions.DEFAULT);
+  }
+
+  /**
+   * Follows the pages of a log with a custom codec; see {@link #followLogPages(ActorId, Class, long)}.
+   *
+   * @param actor the actor
+   * @param codec the codec for the entries
+   * @param after the position after which to start; 0 for the oldest entry
+   * @param options the call options; the timeout applies only until a node has accepted the stream
+   * @param <T> the type of the entries
+   * @return the stream, which the caller must close
+   */
+  default <T> ActionStream<LogPage<T>> followLogPages(ActorId actor, Codec<T> codec, long after, CallOptions options) {
+    return new LogReader<>(this, actor, codec).followPages(after, options);
+  }
+
   // === for generated code and the methods above ===
 
   /**

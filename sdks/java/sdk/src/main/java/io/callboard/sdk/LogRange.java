@@ -7,14 +7,27 @@ package io.callboard.sdk;
  * @param before the exclusive upper position; 0 for no bound
  * @param limit the maximum number of entries, up to 1,000
  * @param newestFirst whether the page starts at the upper end
+ * @param deletions whether the page has its {@link LogPage#bounds}
  */
-public record LogRange(long after, long before, int limit, boolean newestFirst) {
+public record LogRange(long after, long before, int limit, boolean newestFirst, boolean deletions) {
   /** Validates the range. */
   public LogRange {
     if (after < 0 || before < 0 || limit < 1) {
       throw new IllegalArgumentException(
           "a log range needs positions from 0 and a limit from 1, got after " + after + ", before " + before + ", limit " + limit);
     }
+  }
+
+  /**
+   * Creates a range whose page has no bounds.
+   *
+   * @param after the exclusive lower position; 0 for no bound
+   * @param before the exclusive upper position; 0 for no bound
+   * @param limit the maximum number of entries, up to 1,000
+   * @param newestFirst whether the page starts at the upper end
+   */
+  public LogRange(long after, long before, int limit, boolean newestFirst) {
+    this(after, before, limit, newestFirst, false);
   }
 
   /**
@@ -44,7 +57,7 @@ public record LogRange(long after, long before, int limit, boolean newestFirst) 
    * @return the modified range
    */
   public LogRange withAfter(long position) {
-    return new LogRange(position, before, limit, newestFirst);
+    return new LogRange(position, before, limit, newestFirst, deletions);
   }
 
   /**
@@ -54,6 +67,15 @@ public record LogRange(long after, long before, int limit, boolean newestFirst) 
    * @return the modified range
    */
   public LogRange withBefore(long position) {
-    return new LogRange(after, position, limit, newestFirst);
+    return new LogRange(after, position, limit, newestFirst, deletions);
+  }
+
+  /**
+   * Asks for the page's {@link LogPage#bounds}.
+   *
+   * @return the modified range
+   */
+  public LogRange withDeletions() {
+    return new LogRange(after, before, limit, newestFirst, true);
   }
 }

@@ -1,6 +1,7 @@
 package io.callboard.sdk;
 
 import com.fasterxml.jackson.databind.JsonNode;
+import com.fasterxml.jackson.databind.node.ObjectNode;
 import com.google.protobuf.ByteString;
 import io.callboard.sdk.internal.JsonMessages;
 import io.callboard.sdk.internal.Replies;
@@ -14,20 +15,35 @@ import java.util.Collections;
 import java.util.Iterator;
 import java.util.List;
 import java.util.NoSuchElementException;
+import java.util.Optional;
 
 /** Reads and follows the log of one actor. */
 record LogReader<T>(Caller caller, ActorId actor, Codec<T> codec) {
   private static final Action<JsonNode, JsonNode> PAGES = JsonMessages.action(JsonMessages.LOG, page -> page);
 
   LogPage<T> read(LogRange range, CallOptions options) {
-    JsonNode page = caller.callQuery(actor, PAGES, ExactJson.MAPPER.valueToTree(range), options);
-    List<LogEntry<T>> entries = new ArrayList<>();
-    page.path("entries").forEach(entry -> entries.add(decode(entry)));
-    return new LogPage<>(List.copyOf(entries), page.path("more").asBoolean());
+    ObjectNode argument = ExactJson.MAPPER.valueToTree(range);
+    if (!range.deletions()) {
+      // Nodes before release 0.2.0 reject the field, even if it is false.
+      argument.remove("deletions");
+    }
+    return decodePage(caller.callQuery(actor, PAGES, argument, options));
   }
 
   ActionStream<LogEntry<T>> follow(long after, CallOptions options) {
     return new Follower(after, options);
+  }
+
+  ActionStream<LogPage<T>> followPages(long after, CallOptions options) {
+    return new PageFollower(after, options);
+  }
+
+  private LogPage<T> decodePage(JsonNode page) {
+    List<LogEntry<T>> entries = new ArrayList<>();
+    page.path("entries").forEach(entry -> entries.add(decode(entry)));
+    Optional<LogBounds> bounds =
+        Optional.ofNullable(page.get("firstPosition")).map(first -> new LogBounds(first.asLong(), page.path("exists").asBoolean()));
+    return new LogPage<>(List.copyOf(entries), page.path("more").asBoolean(), bounds);
   }
 
   private LogEntry<T> decode(JsonNode entry) {
@@ -48,6 +64,35 @@ record LogReader<T>(Caller caller, ActorId actor, Codec<T> codec) {
         .setTypeUrl(entry.path("typeUrl").asText())
         .setData(ByteString.copyFrom(Base64.getDecoder().decode(entry.path("data").asText())))
         .build();
+  }
+
+  /** Returns pages with their bounds, and resumes after the last returned entry. */
+  private final class PageFollower implements ActionStream<LogPage<T>> {
+    private final ActionStream<JsonNode> pages;
+    private long position;
+
+    PageFollower(long after, CallOptions options) {
+      position = after;
+      pages =
+          caller.streamQuery(actor, PAGES, () -> ExactJson.MAPPER.createObjectNode().put("after", position).put("deletions", true), options);
+    }
+
+    @Override
+    public boolean hasNext() {
+      return pages.hasNext();
+    }
+
+    @Override
+    public LogPage<T> next() {
+      JsonNode page = pages.next();
+      page.path("entries").forEach(entry -> position = entry.path("position").asLong());
+      return decodePage(page);
+    }
+
+    @Override
+    public void close() {
+      pages.close();
+    }
   }
 
   /** Flattens the pages. The stream reconnects only between pages, so it resumes after the last returned entry. */

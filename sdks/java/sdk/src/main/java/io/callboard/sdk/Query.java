@@ -139,6 +139,9 @@ public final class Query<P, R> {
     if (options.pageSize() != 0) {
       argument.put("pageSize", options.pageSize());
     }
+    if (options.listSize() != 0) {
+      argument.put("listSize", options.listSize());
+    }
     return options.cursor().isEmpty() ? argument : argument.put("cursor", options.cursor());
   }
 

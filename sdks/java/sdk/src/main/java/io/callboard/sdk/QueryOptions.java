@@ -10,8 +10,9 @@ import java.util.Objects;
  * @param allowScan whether an ad-hoc query may run without an index
  * @param scanBudget the number of actors that an ad-hoc query may read; 0 for 100,000
  * @param call the timeout and metadata
+ * @param listSize the number of rows to read from one snapshot, instead of a page; 0 for a page
  */
-public record QueryOptions(String cursor, int pageSize, boolean allowScan, long scanBudget, CallOptions call) {
+public record QueryOptions(String cursor, int pageSize, boolean allowScan, long scanBudget, CallOptions call, int listSize) {
   /** Selects the first page. */
   public static final QueryOptions DEFAULT = new QueryOptions("", 0, false, 0, CallOptions.DEFAULT);
 
@@ -22,13 +23,26 @@ public record QueryOptions(String cursor, int pageSize, boolean allowScan, long 
   }
 
   /**
+   * Creates options without a list size.
+   *
+   * @param cursor the cursor of the previous page; empty for the first page
+   * @param pageSize the number of rows in a page; 0 for the query's LIMIT, or 100
+   * @param allowScan whether an ad-hoc query may run without an index
+   * @param scanBudget the number of actors that an ad-hoc query may read; 0 for 100,000
+   * @param call the timeout and metadata
+   */
+  public QueryOptions(String cursor, int pageSize, boolean allowScan, long scanBudget, CallOptions call) {
+    this(cursor, pageSize, allowScan, scanBudget, call, 0);
+  }
+
+  /**
    * Continues after an earlier page.
    *
    * @param next that page's {@link Page#nextCursor}
    * @return the modified options
    */
   public QueryOptions withCursor(String next) {
-    return new QueryOptions(next, pageSize, allowScan, scanBudget, call);
+    return new QueryOptions(next, pageSize, allowScan, scanBudget, call, listSize);
   }
 
   /**
@@ -38,7 +52,17 @@ public record QueryOptions(String cursor, int pageSize, boolean allowScan, long 
    * @return the modified options
    */
   public QueryOptions withPageSize(int rows) {
-    return new QueryOptions(cursor, rows, allowScan, scanBudget, call);
+    return new QueryOptions(cursor, rows, allowScan, scanBudget, call, listSize);
+  }
+
+  /**
+   * Reads a list from one snapshot, which can be larger than a page. The node rejects options that have both sizes.
+   *
+   * @param rows the number of rows, up to 20,000
+   * @return the modified options
+   */
+  public QueryOptions withListSize(int rows) {
+    return new QueryOptions(cursor, pageSize, allowScan, scanBudget, call, rows);
   }
 
   /**
@@ -47,7 +71,7 @@ public record QueryOptions(String cursor, int pageSize, boolean allowScan, long 
    * @return the modified options
    */
   public QueryOptions withAllowScan() {
-    return new QueryOptions(cursor, pageSize, true, scanBudget, call);
+    return new QueryOptions(cursor, pageSize, true, scanBudget, call, listSize);
   }
 
   /**
@@ -57,7 +81,7 @@ public record QueryOptions(String cursor, int pageSize, boolean allowScan, long 
    * @return the modified options
    */
   public QueryOptions withScanBudget(long actors) {
-    return new QueryOptions(cursor, pageSize, allowScan, actors, call);
+    return new QueryOptions(cursor, pageSize, allowScan, actors, call, listSize);
   }
 
   /**
@@ -67,6 +91,6 @@ public record QueryOptions(String cursor, int pageSize, boolean allowScan, long 
    * @return the modified options
    */
   public QueryOptions withCall(CallOptions options) {
-    return new QueryOptions(cursor, pageSize, allowScan, scanBudget, options);
+    return new QueryOptions(cursor, pageSize, allowScan, scanBudget, options, listSize);
   }
 }

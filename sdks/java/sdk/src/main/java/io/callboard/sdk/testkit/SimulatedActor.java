@@ -37,8 +37,8 @@ final class SimulatedActor<S> {
   private record Stored(String action, Payload argument, TurnOutcome outcome, NextCall next, Map<String, String> metadata, Instant at) {}
 
   final NamedTimers namedTimers = new NamedTimers();
-  final SimulatedLog log;
 
+  private final SimulatedLog log;
   private final TestEnvironment environment;
   private final TurnEngine<?, S> engine;
   private final ActorId self;
@@ -201,6 +201,10 @@ final class SimulatedActor<S> {
         applySideEffects(replied, replied.workflow(), argument, how);
       }
     }
+  }
+
+  Payload readLog(Payload range) {
+    return log.read(range, exists);
   }
 
   private void applySideEffects(TurnOutcome.Replied replied, Workflow workflow, Payload argument, TestCall how) {

@@ -74,7 +74,7 @@ final class SimulatedLog {
   }
 
   /** Returns the reply with which a node answers {@code $log}. */
-  Payload read(Payload argument) {
+  Payload read(Payload argument, boolean exists) {
     LogRange range = Codecs.json(LogRange.class).decode(argument);
     NodeLimits.ensure(range.limit() <= PAGE_ENTRIES_MAX, "a page of a log may have at most " + PAGE_ENTRIES_MAX + " entries");
     if (!settings.maxAge().isZero()) {
@@ -87,6 +87,9 @@ final class SimulatedLog {
     }
     ObjectNode page = ExactJson.MAPPER.createObjectNode().put("more", matching.size() > range.limit());
     page.putArray("entries").addAll(matching.stream().limit(range.limit()).map(SimulatedLog::json).toList());
+    if (range.deletions()) {
+      page.put("firstPosition", entries.isEmpty() ? position + 1 : entries.getFirst().position()).put("exists", exists);
+    }
     return JsonMessages.TREE.write(page);
   }
 

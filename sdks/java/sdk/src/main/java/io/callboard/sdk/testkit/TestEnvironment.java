@@ -139,7 +139,7 @@ final class TestEnvironment {
     if (actor == null) {
       throw new IllegalArgumentException("the log of " + target + " cannot be read, because its type was not added to the test kit");
     }
-    return actor.log.read(range);
+    return actor.readLog(range);
   }
 
   private Payload answer(Effect effect, int attempt, Duration timeout) throws Exception {
