@@ -16,7 +16,7 @@ import (
 type Source struct {
 	Type          string
 	Action        string   // the projection's action, which takes a [Change]; the node makes it internal
-	Key           string   // the field whose value is the receiving actor's key; the default is the source's key
+	Key           string   // the field with the receiving actor's key, or a list such as labels[]; the default is the source's key
 	Fields        []string // the top-level fields that a change includes; the default is all
 	SourceActions []string // if set, the projection receives every successful turn of these actions, and nothing else
 	StateOnly     bool     // the action takes the source's new state instead of a change; deletions are not sent

@@ -18,6 +18,7 @@ type LogRange struct {
 	Before      uint64 `json:"before,omitzero"` // an exclusive position; 0 means unbounded
 	Limit       int    `json:"limit,omitzero"`  // at most 1,000
 	NewestFirst bool   `json:"newestFirst,omitzero"`
+	Deletions   bool   `json:"deletions,omitzero"` // sets the page's FirstPosition and Exists
 }
 
 // LogEntry is an entry of an actor's log. For a log with several protobuf types, use *[Payload] as E.
@@ -27,10 +28,13 @@ type LogEntry[E any] struct {
 	Value    E         `json:"value"`
 }
 
-// LogPage is one page of a log.
+// LogPage is one page of a log. Only LogRange.Deletions and [FollowLogPages] set FirstPosition and Exists.
 type LogPage[E any] struct {
 	Entries []LogEntry[E] `json:"entries"`
 	More    bool          `json:"more"` // the range has more entries
+
+	FirstPosition uint64 `json:"firstPosition,omitzero"` // all earlier entries have been deleted or have expired
+	Exists        bool   `json:"exists,omitzero"`        // false if the actor was deleted or has not been created
 }
 
 // AppendLog appends a JSON value or a protobuf message to a durable actor's log when the turn commits. An invalid entry
@@ -74,6 +78,23 @@ func FollowLog[E any](ctx context.Context, c *Client, actor ActorID, after uint6
 	}
 }
 
+// FollowLogPages is like [FollowLog], but yields pages with FirstPosition and Exists. A change of either yields a page,
+// which may be empty.
+func FollowLogPages[E any](ctx context.Context, c *Client, actor ActorID, after uint64, opts ...Option) iter.Seq2[LogPage[E], error] {
+	return func(yield func(LogPage[E], error) bool) {
+		request := logRequest(actor, LogRange{After: after, Deletions: true}, opts)
+		if err := request.watch(ctx, c, func(payload *Payload) bool {
+			page, err := decodeLog[E](payload, nil)
+			if count := len(page.Entries); count > 0 {
+				request.argument = LogRange{After: page.Entries[count-1].Position, Deletions: true}
+			}
+			return yield(page, err) && err == nil
+		}); err != nil {
+			yield(LogPage[E]{}, err)
+		}
+	}
+}
+
 func logRequest(actor ActorID, r LogRange, opts []Option) *readRequest {
 	return &readRequest{actor, "$log", r, append([]Option{InSystem(actor.System)}, opts...)}
 }
@@ -84,13 +105,14 @@ type logMessage struct {
 		ContentType, TypeURL string
 		Data                 []byte
 	}
-	More bool
+	More, Exists  bool
+	FirstPosition uint64
 }
 
 // decodeLog also returns the entries that precede an unreadable one.
 func decodeLog[E any](payload *Payload, err error) (LogPage[E], error) {
 	message, err := decodeReply[logMessage](payload, err)
-	page := LogPage[E]{More: message.More}
+	page := LogPage[E]{More: message.More, FirstPosition: message.FirstPosition, Exists: message.Exists}
 	_, isPayload := any(*new(E)).(*Payload)
 	wantsBytes := isPayload || descriptorOf[E]() != nil
 	for _, entry := range message.Entries {

@@ -40,7 +40,7 @@ var (
 	pipeOptions      = []string{"InSystem"}
 	broadcastOptions = []string{"Metadata"}
 	readOptions      = []string{"InSystem", "Metadata", "Timeout"}
-	queryOptions     = append([]string{"Cursor", "PageSize"}, readOptions...)
+	queryOptions     = append([]string{"Cursor", "PageSize", "ListSize"}, readOptions...)
 	adHocOptions     = append([]string{"AllowScan", "ScanBudget"}, queryOptions...)
 )
 

@@ -136,6 +136,9 @@ func Cursor(cursor string) Option { return queryOption("Cursor", "cursor", curso
 // PageSize sets the number of rows in a page of a query, up to 1,000. The default is the query's LIMIT, or 100.
 func PageSize(rows int) Option { return queryOption("PageSize", "pageSize", rows) }
 
+// ListSize replaces [PageSize] for a list that grows. It sets the number of rows to read from one snapshot, up to 20,000.
+func ListSize(rows int) Option { return queryOption("ListSize", "listSize", rows) }
+
 // AllowScan lets an ad-hoc query read all actors if no index supports it.
 func AllowScan() Option { return queryOption("AllowScan", "allowScan", true) }
 
