@@ -30,6 +30,16 @@ defmodule Callboard do
           columns: [String.t()] | nil,
           index: String.t() | nil
         }
+  @typedoc """
+  A page of a log. With `:deletions`, all entries before `:first_position` have been deleted or have
+  expired, and `:exists` is false if the actor was deleted or has not been created.
+  """
+  @type log_page :: %{
+          required(:entries) => [log_entry()],
+          required(:more) => boolean(),
+          optional(:first_position) => non_neg_integer(),
+          optional(:exists) => boolean()
+        }
   @typedoc "An entry of a log. The last three fields are set only for an entry that is not JSON."
   @type log_entry :: %{
           position: pos_integer(),
@@ -136,6 +146,8 @@ defmodule Callboard do
   Runs a declared query, and returns one page. It also works inside an action.
 
     * `:cursor`, `:page_size` - the `:next_cursor` of the previous page, and the number of rows.
+    * `:list_size` - instead of `:page_size`, the number of rows to read from one snapshot, up to
+      20,000.
     * `:as` - the `t:Callboard.Struct.type/0` of each row, such as `{:row, Cart}` for `SELECT *`.
     * `:timeout`, `:metadata`, `:system`, `:client` - see `call/3`.
   """
@@ -186,13 +198,13 @@ defmodule Callboard do
 
     * `:after`, `:before` - exclusive positions.
     * `:limit`, `:newest_first` - by default 100 and `false`.
+    * `:deletions` - adds `:first_position` and `:exists` to the page.
     * `:as` - the `t:Callboard.Struct.type/0` of each entry's value.
     * `:timeout`, `:metadata`, `:system`, `:client` - see `call/3`.
   """
-  @spec read_log(actor(), keyword()) ::
-          {:ok, %{entries: [log_entry()], more: boolean()}} | {:error, Error.t()}
+  @spec read_log(actor(), keyword()) :: {:ok, log_page()} | {:error, Error.t()}
   def read_log(actor, opts \\ []) do
-    {log, opts} = Log.new(actor, opts, [:after, :before, :limit, :newest_first])
+    {log, opts} = Log.new(actor, opts, [:after, :before, :limit, :newest_first, :deletions])
     Log.read(scope(opts), log, opts)
   end
 
@@ -200,10 +212,13 @@ defmodule Callboard do
   Subscribes the calling process to an actor's log, like `subscribe/2`. The event `{:entry, entry}`
   arrives once for each entry after the position `:after`, by default 0. The other options are
   `:as`, `:timeout`, `:system` and `:client`.
+
+  With `deletions: true`, the event `{:bounds, %{first_position: position, exists: boolean}}`
+  arrives at the start and after each change; see `t:log_page/0`.
   """
   @spec follow_log(actor(), keyword()) :: {:ok, pid()} | {:error, Error.t()}
   def follow_log(actor, opts \\ []) do
-    {log, opts} = Log.new(actor, opts, [:after])
+    {log, opts} = Log.new(actor, opts, [:after, :deletions])
     Subscription.start(client!(opts, "use read_log/2"), log, opts)
   end
 

@@ -7,7 +7,7 @@ defmodule Callboard.Log do
 
   @max_owner_queue 10_000
 
-  defstruct [:call, :range, :value_type]
+  defstruct [:call, :range, :value_type, :bounds]
 
   @type t :: %__MODULE__{}
 
@@ -15,6 +15,8 @@ defmodule Callboard.Log do
   @spec new(Callboard.actor(), keyword(), [atom()]) :: {t(), keyword()}
   def new(actor, opts, names) do
     {range, opts} = Request.take_fields(opts, names)
+    # Nodes before release 0.2.0 reject the field, even if it is false.
+    range = if range["deletions"], do: range, else: Map.delete(range, "deletions")
     {value_type, opts} = Keyword.pop(opts, :as, :any)
     {%__MODULE__{call: Request.new(actor, "$log"), range: range, value_type: value_type}, opts}
   end
@@ -37,9 +39,13 @@ defmodule Callboard.Log do
 
   @impl true
   def event(log, "message", _id, json) do
-    %{entries: entries} = JSON.load!(json, "page", page_type(log))
-    range = if last = List.last(entries), do: %{"after" => last.position}, else: log.range
-    {[:subscribed | Enum.map(entries, &{:entry, &1})], %{log | range: range}}
+    %{entries: entries} = page = JSON.load!(json, "page", page_type(log))
+    last = List.last(entries)
+    range = if last, do: Map.put(log.range, "after", last.position), else: log.range
+    bounds = if log.range["deletions"], do: Map.take(page, [:first_position, :exists])
+    changes = if bounds == log.bounds, do: [], else: [bounds: bounds]
+    events = [:subscribed | changes] ++ Enum.map(entries, &{:entry, &1})
+    {events, %{log | range: range, bounds: bounds}}
   end
 
   def event(log, _other, _id, _json), do: {[], log}
@@ -50,6 +56,7 @@ defmodule Callboard.Log do
   defp page_type(log) do
     entry = [position: :integer, time: :datetime, value: log.value_type]
     encoded = [content_type: :any, type_url: :any, data: {:optional, :bytes}]
-    {:object, entries: {:list, {:object, entry ++ encoded}}, more: :boolean}
+    bounds = if log.range["deletions"], do: [first_position: :integer, exists: :boolean], else: []
+    {:object, [entries: {:list, {:object, entry ++ encoded}}, more: :boolean] ++ bounds}
   end
 end

@@ -79,7 +79,7 @@ defmodule Callboard.Query do
   end
 
   defp take_options(query, opts, names) do
-    {fields, opts} = Request.take_fields(opts, [:cursor, :page_size | names])
+    {fields, opts} = Request.take_fields(opts, [:cursor, :page_size, :list_size | names])
     {row_type, opts} = Keyword.pop(opts, :as, :any)
     {%{query | argument: Map.merge(query.argument, fields), row_type: row_type}, opts}
   end
