@@ -48,9 +48,21 @@ public sealed class ClientRef<T> : ActorRef<T>
         }
     }
 
+    /// <summary>Like FollowLogAsync, but returns pages with FirstPosition and Exists. A change of either causes a page, which may be empty.</summary>
+    public async IAsyncEnumerable<LogPage<TEntry>> FollowLogPagesAsync<TEntry>(
+        long after = 0, [EnumeratorCancellation] CancellationToken cancellationToken = default)
+    {
+        await foreach (var json in _client.Live(() => LogPath(after, deletions: true), null, null).ReadAsync(cancellationToken).ConfigureAwait(false))
+        {
+            var page = JsonCodec.Read<LogPage<TEntry>>(json, "page");
+            after = page.Entries is [.., var last] ? last.Position : after;
+            yield return page;
+        }
+    }
+
     private protected override Task<JsonElement> RequestLogAsync(LogReadOptions options, CancellationToken cancellationToken)
     {
-        var path = $"{LogPath(options.After)}&before={options.Before}&limit={options.Limit}{(options.NewestFirst ? "&newestFirst=true" : "")}";
+        var path = $"{LogPath(options.After, options.Deletions)}&before={options.Before}&limit={options.Limit}{(options.NewestFirst ? "&newestFirst=true" : "")}";
         return _client.ReadAsync(path, null, null, cancellationToken);
     }
 
@@ -58,7 +70,8 @@ public sealed class ClientRef<T> : ActorRef<T>
         ? _client.ScheduleAsync(Id, call, options, cancellationToken)
         : _client.InvokeAsync(Id, call, options, oneWay: true, cancellationToken);
 
-    private string LogPath(long after) => $"{CallboardClient.PathOf(Id.System, Id.Type, Id.Key)}/:log?after={after}";
+    private string LogPath(long after, bool deletions = false) =>
+        $"{CallboardClient.PathOf(Id.System, Id.Type, Id.Key)}/:log?after={after}{(deletions ? "&deletions=true" : "")}";
 
     private protected override Task<JsonElement> InvokeAsync(Invocation call, CallOptions? options, CancellationToken cancellationToken) =>
         _client.InvokeAsync(Id, call, options, oneWay: false, cancellationToken);

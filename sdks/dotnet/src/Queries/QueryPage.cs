@@ -11,6 +11,9 @@ public sealed record QueryOptions
     /// <summary>The number of rows per page, at most 1,000. The default is 100, or the query's LIMIT.</summary>
     public int? PageSize { get; init; }
 
+    /// <summary>Instead of <see cref="PageSize"/>: the number of rows to read from one snapshot, at most 20,000.</summary>
+    public int? ListSize { get; init; }
+
     /// <summary>Whether an ad-hoc query may read all actors of the type if no index supports it.</summary>
     public bool? AllowScan { get; init; }
 
@@ -28,7 +31,8 @@ public sealed record QueryOptions
     internal JsonElement AddTo(JsonElement argument)
     {
         var fields = JsonObject.Create(argument)!;
-        (string, JsonNode? Value)[] options = [("cursor", Cursor), ("pageSize", PageSize), ("allowScan", AllowScan), ("scanBudget", ScanBudget)];
+        (string, JsonNode? Value)[] options =
+            [("cursor", Cursor), ("pageSize", PageSize), ("listSize", ListSize), ("allowScan", AllowScan), ("scanBudget", ScanBudget)];
         foreach (var (name, value) in options.Where(it => it.Value is not null))
         {
             fields[name] = value;
