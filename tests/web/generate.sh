@@ -6,6 +6,7 @@ rm -rf build
 mkdir -p build/es
 callboard gen -q --lang typescript -I proto --out build/gen proto/library.proto proto/shop.proto
 callboard gen -q --lang typescript -I proto --out build/kiosk proto/kiosk.proto
+callboard gen -q --lang typescript -I proto --out build/notes proto/notes.proto
 lots=../../sdk-gen/tests/queries
 callboard gen -q --lang typescript -I "$lots" --out build/lots "$lots/lots.proto"
 ../scripts/protoc.sh -I proto -I "$lots" -I ../../proto -I ../../sdk-gen/proto --es_out=build/es --es_opt=target=js \
@@ -14,6 +15,6 @@ callboard gen -q --lang typescript -I "$lots" --out build/lots "$lots/lots.proto
 bundle=(esbuild --bundle --format=esm --log-level=warning)
 "${bundle[@]}" --packages=external --outdir=build actors=actors.mjs incrementor=../../examples/incrementor/typescript/src/incrementor.ts
 "${bundle[@]}" --outdir=build page.mjs
-"${bundle[@]}" --packages=external --outdir=build lots.mjs
+"${bundle[@]}" --packages=external --outdir=build lots.mjs cards.mjs
 # The SDK is linked by path, so it needs an alias to find this folder's React.
-"${bundle[@]}" --alias:react=react --outdir=build react-page.jsx
+"${bundle[@]}" --alias:react=react --outdir=build react-page.jsx list-page.jsx
