@@ -58,7 +58,7 @@ story("an admin runs a query as another user, which the page marks until it is t
   await counts(results(page), 0);
   assert.equal(await page.getByRole("status", { name: "Run as" }).count(), 0);
   await button(page, "Run").click();
-  await sees(results(page), "No rows match.");
+  await sees(results(page), 'the caller "admin-key" has no such value');
 });
 
 story("the other user's groups and claims apply, and so do their denials", async (page) => {

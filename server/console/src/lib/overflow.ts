@@ -3,7 +3,7 @@ import type { Attachment } from "svelte/attachments";
 
 import { counted } from "./format";
 
-/** An item counts as visible if no more than this many pixels of it are cut off. */
+/** A row counts as visible if no more than this many pixels of it are cut off. */
 const SLACK = 8;
 
 /**
@@ -15,12 +15,15 @@ export const marksOverflow =
   (box) => {
     function update(): void {
       const edges = box.getBoundingClientRect();
-      const beyond = (selector: string, edge: "bottom" | "right", noun: string, arrow: string): string | false => {
-        const { length } = [...box.querySelectorAll(selector)].filter((it) => it.getBoundingClientRect()[edge] > edges[edge] + SLACK);
+      const beyond = (selector: string, isHidden: (item: DOMRect) => boolean, noun: string, arrow: string): string | false => {
+        const { length } = [...box.querySelectorAll(selector)].filter((it) => isHidden(it.getBoundingClientRect()));
         return length > 0 && `${counted(length, noun)} ${arrow}`;
       };
-      const below = items ? beyond(items, "bottom", "more row", "↓") : box.scrollHeight - box.scrollTop > box.clientHeight + 2 * SLACK && "More ↓";
-      box.dataset.more = [below, beyond("th", "right", "more column", "→")].filter(Boolean).join(" · ");
+      const isBelow = ({ bottom }: DOMRect): boolean => bottom > edges.bottom + SLACK;
+      // A column's text starts at its left edge, so the column counts as visible if half of it is.
+      const isAside = ({ left, right }: DOMRect): boolean => (left + right) / 2 > edges.right;
+      const below = items ? beyond(items, isBelow, "more row", "↓") : box.scrollHeight - box.scrollTop > box.clientHeight + 2 * SLACK && "More ↓";
+      box.dataset.more = [below, beyond("th", isAside, "more column", "→")].filter(Boolean).join(" · ");
     }
     const resizes = new ResizeObserver(update);
     const changes = new MutationObserver(update);

@@ -140,7 +140,7 @@ SELECT DATE_TRUNC('day', _created) AS day, COUNT(*) FROM Lot WHERE _created > :n
   {#if claimsMistake}<Refusal problem={{ reason: "NO_JSON", message: claimsMistake }} />{/if}
 {/if}
 <div class="pair uneven">
-  <Panel title="Query" note={name ? `Declared as ${plain(name)}. Editing it makes an ad-hoc query.` : "Ad hoc"}>
+  <Panel title="Query" note={name ? "Declared; an edit makes it ad hoc" : ""}>
     {#snippet tools()}
       <label class="check"><input type="checkbox" disabled={!!name} bind:checked={allowScan} />Allow scan</label>
       <label class="check"><input type="checkbox" bind:checked={live} />Live</label>

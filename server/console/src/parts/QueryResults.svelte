@@ -26,6 +26,10 @@
   }
   const { page, plan, pages, loading, live, principal }: Props = $props();
   const { rows, columns, omitted } = $derived(tableOf(page, plan));
+  // A single column takes the spare width, which would otherwise be shared with the row numbers.
+  const headings = $derived(
+    columns.map(({ name, width, numeric }): [string, number?, "num"?] => [plain(name), columns.length > 1 ? width : undefined, numeric ? "num" : undefined]),
+  );
   const next = $derived(page?.next ?? "");
   const caveat = $derived(page && caveatOf(page, !!plan?.sorts));
   let chosen = $state("");
@@ -43,7 +47,7 @@
     <Pager {pages} {next} {loading} />
   {/snippet}
   <Table
-    columns={[["Row", 3.6], ...columns.map(({ name, width, numeric }): [string, number, "num"?] => [plain(name), width, numeric ? "num" : undefined])]}
+    columns={[["Row", 3.6], ...headings]}
     rows={rows.map((values, at) => ({ values, at }))}
     key={({ at }) => at}
     selected={page?.rows.indexOf(chosen)}
