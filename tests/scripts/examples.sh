@@ -2,7 +2,7 @@
 # Runs the tests of every example in one language. Maven runs the Java examples together with the SDK.
 #
 #   tests/scripts/examples.sh typescript|python
-#   tests/scripts/examples.sh browser   the tests of the auction example that need Chromium
+#   tests/scripts/examples.sh browser [EXAMPLE]   the tests that need Chromium, of the auction or another example
 set -uo pipefail
 
 root=$(cd "$(dirname "$0")/../.." && pwd)
@@ -19,8 +19,8 @@ test_python() { python_tool mypy && python_tests; }
 case ${1:-} in
   typescript) manifest=package.json ;;
   python) manifest=pyproject.toml ;;
-  browser) manifest=auction/package.json ;;
-  *) echo "usage: $0 typescript|python|browser" >&2 && exit 2 ;;
+  browser) manifest=${2:-auction}/package.json ;;
+  *) echo "usage: $0 typescript|python|browser [EXAMPLE]" >&2 && exit 2 ;;
 esac
 
 # Examples that need a node start the `callboard` that is on the PATH.
