@@ -12,11 +12,13 @@ import time
 import urllib.error
 import urllib.request
 import uuid
+from decimal import Decimal
 from pathlib import Path
 
 from processes import CALLBOARD, OPENER, ROOT, TIMEOUT, eventually, kill_tree, request, run
 
 ENCRYPTED = {"STORE__ENCRYPTION_KEYS": "first:AAECAwQFBgcICQoLDA0ODxAREhMUFRYXGBkaGxwdHh8="}
+SECURED = {"ACCESS__REQUIRED": "true", "ACCESS__ADMIN_KEY": "the-admin-key-of-this-test-node-1"}
 SCRIPTS = {
     "postgres": [ROOT / "tests/scripts/postgres.sh"],
     "mariadb": [ROOT / "tests/scripts/mysql.sh", "mariadb"],
@@ -24,6 +26,8 @@ SCRIPTS = {
 }
 HOST = Path(__file__).with_name("host.py")
 RESERVED = []
+ROUNDS = int(os.environ.get("CALLBOARD_QUERIES_ROUNDS", "1"))
+SEED = int(os.environ.get("CALLBOARD_QUERIES_SEED", random.randrange(1 << 32)))
 
 
 def free_address():
@@ -34,6 +38,14 @@ def free_address():
         with contextlib.suppress(OSError), socket.create_server(address):
             RESERVED[-1].bind(address)
             return f"127.0.0.1:{address[1]}"
+
+
+def open_url(url: str, body: bytes | None, headers: dict[str, str]) -> http.client.HTTPResponse:
+    """Returns the response, even if its status is an error."""
+    try:
+        return OPENER.open(urllib.request.Request(url, body, headers), timeout=TIMEOUT)
+    except urllib.error.HTTPError as refusal:
+        return refusal
 
 
 class CallError(Exception):
@@ -49,7 +61,12 @@ class Client:
         self.token = token
         self.headers = {"Authorization": f"Bearer {token}"} if token else {}
 
-    def send(self, path, argument):
+    def with_headers(self, headers: dict[str, str]) -> "Client":
+        client = Client(self.addresses, self.token)
+        client.headers = self.headers | headers
+        return client
+
+    def exchange(self, path: str, argument: object) -> tuple[bytes, http.client.HTTPMessage]:
         """Retries at any of the nodes, like an SDK. Sends a GET if the argument is None."""
         headers = self.headers | {"Idempotency-Key": str(uuid.uuid4())}
         body = None if argument is None else json.dumps(argument).encode()
@@ -57,15 +74,19 @@ class Client:
         while True:
             url = f"http://{random.choice(self.addresses)}/v1/default{path}"
             try:
-                status, reply = request(url, body, headers)
+                with open_url(url, body, headers) as response:
+                    status, reply = response.status, response.read()
             except (OSError, http.client.HTTPException) as error:
                 status, reply = 503, error
             if status == 200:
-                return json.loads(reply or "null")
+                return reply, response.headers
             if status not in (503, 504):
                 raise CallError(json.loads(reply))
             assert time.monotonic() < deadline, reply
             time.sleep(0.05)
+
+    def send(self, path, argument):
+        return json.loads(self.exchange(path, argument)[0] or "null")
 
     def query_once(self, name):
         """Returns a page of a declared query. Unlike `call`, it does not wait for a build."""
@@ -82,6 +103,13 @@ class Client:
 
     def page(self, sql, **options):
         return self.send(":query", {"sql": sql, **options})
+
+    def explain(self, sql: str, **options: object) -> dict:
+        """Returns a page whose numbers are exact, with the additional field `plan`."""
+        explaining = self.with_headers({"callboard-explain": "true"})
+        reply, headers = explaining.exchange(":query", {"sql": sql, **options})
+        page = json.loads(reply, parse_float=Decimal)
+        return page | {"plan": json.loads(headers["callboard-plan"])}
 
     def rows(self, sql, **options):
         page = self.page(sql, **options)
@@ -100,15 +128,9 @@ class Client:
 
     def stream(self, path):
         url = f"http://{self.addresses[0]}/v1/default/{path}"
-        asked = urllib.request.Request(
-            url, headers=self.headers | {"Accept": "application/x-ndjson"}
-        )
-        try:
-            lines = OPENER.open(asked, timeout=TIMEOUT)
-        except urllib.error.HTTPError as refusal:
-            with refusal:
-                raise CallError(json.load(refusal)) from None
-        with lines:
+        with open_url(url, None, self.headers | {"Accept": "application/x-ndjson"}) as lines:
+            if lines.status != 200:
+                raise CallError(json.load(lines))
             for message in (json.loads(line) for line in lines if line.strip()):
                 if "error" in message:
                     raise CallError(message["error"])
@@ -132,6 +154,10 @@ class Client:
         assert result.returncode == 0, result.stdout + result.stderr
         return json.loads(result.stdout or "null")
 
+    def create_user(self, name: str, role: str, *limits: str) -> "Client":
+        key = self.run("keys", "create", name, "--role", role, *limits)
+        return Client(self.addresses, key["secret"])
+
     def states(self, actor_type):
         """Reads all states with an export, which uses neither indexes nor the query engine."""
         result = self.attempt("export", "--type", actor_type, "--no-logs", "-o", "table")
@@ -150,6 +176,12 @@ class Node:
         assert self.process.poll() is None, "the node has exited"
         with contextlib.suppress(OSError):
             return request(f"http://{self.admin}/readyz")[0] == 200
+
+    def metric(self, name: str) -> float:
+        """Returns the sum over all labels."""
+        lines = request(f"http://{self.admin}/metrics")[1].decode().splitlines()
+        own = (line for line in lines if line.startswith((f"{name} ", f"{name}{{")))
+        return sum(float(line.split()[-1]) for line in own)
 
 
 class Deployment(contextlib.ExitStack):
@@ -199,6 +231,10 @@ class Deployment(contextlib.ExitStack):
                 CALLBOARD, "serve", "--data", node.data, *flags, env=self.environment()
             )
         eventually(lambda: all(node.is_ready() for node in nodes))
+
+    def restart(self, node: Node) -> None:
+        kill_tree(node.process)
+        self.launch(node)
 
     def start_host(self, *program, version=None, **options):
         """Returns the process, and the name by which `callboard hosts list` shows it."""
@@ -250,5 +286,7 @@ class Deployment(contextlib.ExitStack):
             json.dumps({"type": actor_type, "key": key, "state": state})
             for key, state in states.items()
         )
-        (self.folder / "load.jsonl").write_text("\n".join(lines))
-        self.client.run("import", "--on-conflict=replace", self.folder / "load.jsonl")
+        file = self.folder / f"{uuid.uuid4().hex}.jsonl"
+        file.write_text("\n".join(lines))
+        self.client.run("import", "--on-conflict=replace", file)
+        file.unlink()

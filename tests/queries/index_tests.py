@@ -7,7 +7,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from deployment import ENCRYPTED, CallError, Client
+from deployment import ENCRYPTED, SECURED, CallError
 from processes import eventually, kill_tree, run
 
 LOT = {
@@ -19,7 +19,6 @@ LOT = {
     },
 }
 OPEN = "FROM Lot WHERE status = 'open' ORDER BY price"
-SECURED = {"ACCESS__REQUIRED": "true", "ACCESS__ADMIN_KEY": "the-admin-key-of-this-test-node-1"}
 
 
 def stored_entries(app):
@@ -150,12 +149,7 @@ def test_encrypting_an_existing_store_replaces_its_readable_entries(app):
 def test_rules_apply_to_rows_counts_live_results_and_logs(app):
     admin = app.start(**SECURED)
     app.host(Lot=LOT, Audit={"log": {"internal": True}})
-
-    def user(name, role, *limits):
-        return Client(
-            admin.addresses, admin.run("keys", "create", name, "--role", role, *limits)["secret"]
-        )
-
+    user = admin.create_user
     ada, bob = user("ada", "caller"), user("bob", "caller")
     north, viewer = (
         user("north", "caller", "--on", "Lot/n*"),

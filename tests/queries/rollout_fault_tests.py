@@ -10,8 +10,8 @@ from dataclasses import dataclass
 
 import pytest
 
-from deployment import Client
-from fault_tests import ROUNDS, SEED, Load
+from deployment import ROUNDS, SEED, Client
+from fault_tests import Load
 from processes import eventually
 
 DELAY_SECONDS = 3
