@@ -86,7 +86,7 @@ def test_a_missing_index_a_spent_budget_and_a_bad_cursor_are_never_silent(app):
     with pytest.raises(CallError, match=r"INVALID_QUERY.*line 2, column 9"):
         client.page("SELECT * FROM Lot\nWHERE a ? 1")
     with pytest.raises(CallError, match="SCAN_BUDGET_EXCEEDED"):
-        client.page("SELECT SUM(price) FROM Lot", scanBudget=100)
+        client.page("SELECT SUM(n) FROM Lot", scanBudget=100)
     rare = "FROM Lot WHERE status = 'open' AND n = 250"
     assert client.page(f"SELECT * {rare}", scanBudget=100)["partial"]
     assert client.keys(rare, scanBudget=100) == ["250"]

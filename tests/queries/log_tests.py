@@ -5,8 +5,9 @@ import sqlite3
 
 import pytest
 
-from deployment import CallError
+from deployment import CallError, Deployment
 from processes import eventually, kill_tree
+from subscription import Subscription
 
 
 def stored_entries(app):
@@ -55,6 +56,39 @@ def test_old_entries_are_deleted_without_a_turn(app):
     app.stop(host)
     eventually(lambda: stored_entries(app) == 1)
     assert (client.log("Chat/a"), client.log("Ledger/a")) == ([], [(1, "stays")])
+
+
+def test_a_follower_learns_that_entries_or_the_actor_were_deleted(app: Deployment) -> None:
+    client = app.start()
+    app.host(Chat={"log": {"max_entries": 2}}, Brief={"log": {"max_age": 2}})
+
+    def follow(path: str) -> Subscription:
+        return app.enter_context(Subscription(client, path))
+
+    def expect(follower: Subscription, first: int, exists: bool) -> None:
+        follower.wait(lambda page: (page["firstPosition"], page["exists"]) == (first, exists))
+
+    chat = follow("/Chat/a/:log?deletions=true")
+    plain = follow("/Chat/a/:log")
+    expect(chat, 1, False)
+    client.call("Chat/a/set", topic="no entry yet")
+    expect(chat, 1, True)
+    for text, first in [("a", 1), ("b", 1), ("c", 2)]:
+        client.call("Chat/a/set", log=[text])
+        expect(chat, first, True)
+    client.call("Chat/a/remove")
+    expect(chat, 4, False)
+    client.call("Chat/a/set", topic="again", log=["d"])
+    expect(chat, 4, True)
+    plain.wait(lambda page: [entry["value"] for entry in page["entries"]][-1:] == ["d"])
+    assert all(page["entries"] and "exists" not in page for page in plain.pages[1:])
+    client.run("purge", "--type", "Chat", "--key", "a", "--yes")
+    expect(chat, 5, False)
+
+    brief = follow("/Brief/a/:log?deletions=true")
+    client.call("Brief/a/set", topic="expiry", log=["a", "b"])
+    expect(brief, 3, True)
+    assert [entry["value"] for page in brief.pages for entry in page["entries"]] == ["a", "b"]
 
 
 def test_logs_count_towards_the_quota_of_stored_bytes(app):

@@ -11,7 +11,7 @@ import pytest
 from processes import CALLBOARD, ROOT, TIMEOUT
 
 
-@pytest.mark.parametrize("page", ["queries", "projections", "actor-log"])
+@pytest.mark.parametrize("page", ["queries", "search", "projections", "actor-log"])
 def test_the_commands_of_a_page_work(app, page):
     text = (ROOT / f"docs/{page}.md").read_text(encoding="utf-8")
     [address] = app.start().addresses

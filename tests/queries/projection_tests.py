@@ -6,7 +6,7 @@ import sys
 
 import pytest
 
-from deployment import HOST, CallError
+from deployment import HOST, CallError, Deployment
 from processes import eventually, kill_tree, request, run
 
 BY_SELLER = {"sources": [{"type": "Lot", "key": "seller", "fields": ["price"]}]}
@@ -50,6 +50,24 @@ def test_a_projection_follows_existing_changed_moved_imported_and_purged_actors(
     check = ["types", "check", "Lot", "--", sys.executable, HOST, json.dumps(cycle)]
     assert "cycle" in run("--server", client.addresses[0], *check).stderr
     assert run("--server", client.addresses[0], "projections", "prune", "Lot").returncode == 3
+
+
+def test_each_distinct_element_of_a_list_key_receives_the_change(app: Deployment) -> None:
+    client = app.start()
+    app.host(Lot={})
+    client.call("Lot/a/set", labels=["old", "rare", "old"], price=1)
+    app.host(Label={"sources": [{"type": "Lot", "key": "labels[]", "fields": ["price"]}]})
+    client.call("Lot/b/set", labels=["rare", None, "", 7, "7"], price=2)
+    assert totals(client, "Label") == {"old": 1, "rare": 3, "7": 2}
+    client.call("Lot/a/set", labels=["new", "rare"], price=4)
+    assert totals(client, "Label") == {"old": 0, "new": 4, "rare": 6, "7": 2}
+    client.call("Lot/b/remove")
+    assert totals(client, "Label") == {"old": 0, "new": 4, "rare": 4, "7": 0}
+    client.run("projections", "rebuild", "Label", "--yes")
+    assert totals(client, "Label") == {"new": 4, "rare": 4}
+    client.call("Lot/c/set", labels=[f"l{number}" for number in range(1025)], price=8)
+    eventually(lambda: status(client, "Label")["deadLetters"] == 1)
+    assert sorted(client.states("Label")) == ["new", "rare"]
 
 
 def test_a_projection_shows_the_mark_of_its_source(app):

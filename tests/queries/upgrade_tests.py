@@ -1,10 +1,13 @@
 """The stores that earlier releases wrote can be indexed."""
 
+import contextlib
+import sqlite3
 import subprocess
+from pathlib import Path
 
 import pytest
 
-from deployment import ENCRYPTED, SCRIPTS
+from deployment import ENCRYPTED, SCRIPTS, Deployment
 from processes import ROOT, eventually
 from write_archive import TYPES
 
@@ -39,6 +42,12 @@ def unpack(app, archive):
     return data
 
 
+def stored_entries(data: Path) -> set[tuple]:
+    store = f"file:{data}/store.db?mode=ro"
+    with contextlib.closing(sqlite3.connect(store, uri=True)) as database:
+        return set(database.execute("SELECT * FROM index_entry"))
+
+
 def test_the_indexes_projections_and_logs_of_b6d9f6c4_keep_working(app):
     unpack(app, "b6d9f6c4-queries")
     client = app.start()
@@ -52,6 +61,28 @@ def test_the_indexes_projections_and_logs_of_b6d9f6c4_keep_working(app):
     client.run("projections", "rebuild", "Whole", "--yes")
     client.run("projections", "list", "--wait")
     assert client.rows("SELECT SUM(price) FROM Whole") == [{"sum": 12}]
+
+
+def test_the_actors_of_b6d9f6c4_have_times_and_need_no_index_build(app: Deployment) -> None:
+    unpack(app, "b6d9f6c4-queries")
+    entries = stored_entries(app.folder / "node0")
+    client = app.start()
+    app.host(**TYPES)
+    assert [index["ready"] for index in client.run("indexes", "list")["items"]] == [True]
+    cheap = client.explain("SELECT _key FROM Lot ORDER BY price")
+    assert [read["index"] for read in cheap["plan"]["reads"]] == ["byPrice"]
+    assert client.rows("SELECT COUNT(*), SUM(price) FROM Lot") == [{"count": 2, "sum": 12}]
+    assert stored_entries(app.nodes[0].data) == entries
+
+    times = "SELECT _created AS created, _updated AS updated FROM Lot WHERE _key = 'a'"
+    [first] = client.rows(times)
+    assert (first["created"], bool(first["updated"])) == (None, True)
+    client.call("Lot/a/set", log=["a commit that keeps the state"])
+    app.restart(app.nodes[0])
+    assert client.rows(times) == [first]
+    client.call("Lot/a/set", price=11)
+    [changed] = client.rows(times)
+    assert (changed["created"], changed["updated"] > first["updated"]) == (None, True)
 
 
 @pytest.mark.parametrize("archive", ARCHIVES)
