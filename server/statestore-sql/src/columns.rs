@@ -88,15 +88,22 @@ pub(crate) fn actor(row: &dyn Columns) -> Result<ActorRecord, Error> {
     })
 }
 
-/// Decodes a scanned actor. The columns, from index 1, are: key, revision, content type, type URL, tags, state, value.
+/// Decodes a scanned actor. The columns, from index 1, are: key, revision, content type, type URL, tags, state, the time of
+/// the last write, and the entry's value.
 pub(crate) fn scanned(row: &dyn Columns) -> Result<ScanRow, Error> {
     Ok(ScanRow {
-        value: row.bytes(7)?,
+        value: row.bytes(8)?,
+        updated_at: Millis(row.number(7)?),
         key: row.text(1)?.to_owned(),
         revision: Revision(row.counter(2)?),
         state: row.state([3, 4, 6])?,
         tags: row.bytes(5)?,
     })
+}
+
+/// Decodes an index entry. The columns, from index 1, are: value, key.
+pub(crate) fn index_entry(row: &dyn Columns) -> Result<(Vec<u8>, String), Error> {
+    Ok((row.nullable_bytes(1)?.unwrap_or_default().to_vec(), row.text(2)?.to_owned()))
 }
 
 /// Decodes a log entry. The columns, from index 1, are: position, time, data.

@@ -2,7 +2,9 @@
 //! (`queries/pool.rs`) and never delay an activation.
 
 use async_trait::async_trait;
-use callboard_statestore::{Error, LogEntry, LogRead, Scan, ScanPage, Snapshot};
+use callboard_statestore::{
+    EntryPage, Error, KeyRead, LogEntry, LogRead, Scan, ScanPage, Snapshot,
+};
 use callboard_types::{ActorId, limits};
 use tokio::sync::{mpsc, oneshot};
 
@@ -17,6 +19,9 @@ pub(crate) use ranges::{ScanBy, ScanRange, ranges};
 /// A read within a transaction.
 pub(crate) enum QueryRequest {
     Scan(Scan, Reply<ScanPage>),
+    Entries(Scan, Reply<EntryPage>),
+    Count(Scan, Reply<u64>),
+    Get(KeyRead, Reply<ScanPage>),
     Log(ActorId, LogRead, Reply<(Vec<LogEntry>, bool)>),
     Select(sea_orm::Statement, Reply<Vec<Row>>),
 }
@@ -50,5 +55,26 @@ impl ReadTransaction {
 impl Snapshot for ReadTransaction {
     async fn scan(&mut self, scan: &Scan) -> Result<ScanPage, Error> {
         self.read(|reply| QueryRequest::Scan(scan.clone(), reply)).await
+    }
+
+    async fn entries(&mut self, scan: &Scan) -> Result<EntryPage, Error> {
+        if scan.index.is_none() {
+            return Ok(EntryPage::default());
+        }
+        self.read(|reply| QueryRequest::Entries(scan.clone(), reply)).await
+    }
+
+    async fn count(&mut self, scan: &Scan) -> Result<u64, Error> {
+        if scan.index.is_none() {
+            return Ok(0);
+        }
+        self.read(|reply| QueryRequest::Count(scan.clone(), reply)).await
+    }
+
+    async fn get(&mut self, read: &KeyRead) -> Result<ScanPage, Error> {
+        if read.keys.is_empty() {
+            return Ok(ScanPage::default());
+        }
+        self.read(|reply| QueryRequest::Get(read.clone(), reply)).await
     }
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use callboard_types::{ActorId, Revision};
+use callboard_types::{ActorId, Millis, Revision};
 
 use crate::{Error, StateBlob};
 
@@ -65,8 +65,10 @@ pub struct ScanRow {
     pub revision: Revision,
     /// The actor's state, or `None` if no turn has set one.
     pub state: Option<StateBlob>,
-    /// The encoded tags.
+    /// See [`ActorRecord::tags`](crate::ActorRecord::tags).
     pub tags: Bytes,
+    /// When the row was last written.
+    pub updated_at: Millis,
 }
 
 impl ScanRow {
@@ -86,9 +88,39 @@ pub struct ScanPage {
     pub more: bool,
 }
 
+/// The first entries of a scan, without their actors. A page may end before the scan's limit.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct EntryPage {
+    /// The value and the key of each entry, in the order of the scan.
+    pub entries: Vec<(Vec<u8>, String)>,
+    /// True if the range has more entries. The page then has at least one.
+    pub more: bool,
+}
+
+/// Actors of one type, by key.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct KeyRead {
+    /// The actors' system.
+    pub system: Arc<str>,
+    /// The actors' type.
+    pub actor_type: Arc<str>,
+    /// Valid, distinct keys in ascending order.
+    pub keys: Vec<String>,
+}
+
 /// A consistent view of all actors and indexes. Dropping it ends its transaction, and is safe at any time.
 #[async_trait]
 pub trait Snapshot: Send {
     /// Reads the first page of a range. After an error, the caller must take a new snapshot.
     async fn scan(&mut self, scan: &Scan) -> Result<ScanPage, Error>;
+
+    /// Like [`scan`](Self::scan), but reads only the index, and so does not check that the actors exist. A scan without an
+    /// index has no entries.
+    async fn entries(&mut self, scan: &Scan) -> Result<EntryPage, Error>;
+
+    /// Counts the [`entries`](Self::entries) of a range, up to the scan's limit.
+    async fn count(&mut self, scan: &Scan) -> Result<u64, Error>;
+
+    /// Reads the first page of the actors that exist among some keys.
+    async fn get(&mut self, read: &KeyRead) -> Result<ScanPage, Error>;
 }

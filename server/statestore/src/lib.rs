@@ -15,7 +15,9 @@ mod log;
 pub mod memory;
 pub mod record;
 
-pub use index::{IndexBackfill, IndexChange, Scan, ScanPage, ScanRow, Snapshot};
+pub use index::{
+    EntryPage, IndexBackfill, IndexChange, KeyRead, Scan, ScanPage, ScanRow, Snapshot,
+};
 pub use log::{LogEntry, LogRead};
 pub use record::{
     ActorCommit, ActorRecord, ActorSummary, BroadcastChange, BroadcastRow, BroadcastStep,

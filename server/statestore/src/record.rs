@@ -26,7 +26,7 @@ pub struct ActorRecord {
     pub revision: Revision,
     /// The actor's state, or `None` if no turn has set one.
     pub state: Option<StateBlob>,
-    /// The encoded tags, or empty if there are none.
+    /// The encoded tags, followed by the times of the actor's creation and last change. Empty if there is neither.
     pub tags: Bytes,
     /// The actor's most recent outcomes, encoded.
     pub outcomes: Bytes,

@@ -8,7 +8,7 @@ use std::{path::Path, time::Duration};
 
 use callboard_proto::types::v1::Payload;
 use callboard_statestore::{ClaimResult, CommitBatch, CommitResult, ShardClaim, StateStore};
-use callboard_statestore_sql::{SqlStore, SqliteOptions};
+use callboard_statestore_sql::{SharedOptions, SqlStore, SqliteOptions};
 use callboard_types::{Epoch, NodeId, ShardId, limits};
 use futures::{StreamExt, TryStreamExt, stream};
 
@@ -61,7 +61,19 @@ pub(crate) async fn run(args: &StoreArgs) -> Result<Report, Error> {
 
 /// Creates a store with `count` actors, using large transactions in key order. `state` maps a key's number to its state.
 pub(crate) async fn fill(data: &Path, count: u64, state: fn(u64) -> Payload) -> Result<(), Error> {
-    let store = SqlStore::open_sqlite(SqliteOptions::new(data)).await?;
+    fill_store(SqlStore::open_sqlite(SqliteOptions::new(data)).await?, count, state).await
+}
+
+/// Like [`fill`], for a shared database.
+pub(crate) async fn fill_database(
+    url: &str,
+    count: u64,
+    state: fn(u64) -> Payload,
+) -> Result<(), Error> {
+    fill_store(SqlStore::open_shared(SharedOptions::new(url)).await?, count, state).await
+}
+
+async fn fill_store(store: SqlStore, count: u64, state: fn(u64) -> Payload) -> Result<(), Error> {
     claim_shards(&store).await?;
     // The next batch is built while one commits.
     stream::iter((0..count).step_by(FILL_ACTORS as usize))

@@ -186,7 +186,7 @@ impl Session for MySqlSession {
         read: RangeRead,
         cells: &[Cell<'_>],
     ) -> Result<Vec<Row>, Failure> {
-        self.run(sql::inline(&sql::range_read(read), cells)).await
+        self.run(sql::inline(&sql::range_read(read, cells), cells)).await
     }
 
     /// Avoids TRUNCATE, which would commit the transaction and block every member of a Galera cluster.

@@ -15,7 +15,7 @@ use sea_orm::{EntityName as _, Iterable as _};
 use crate::{
     queries::ScanBy,
     rows::{Action, Cell, Role, Rows, insert_into, stored},
-    shared::lookup::{Lookup, RangeRead, log_range, scan_range},
+    shared::lookup::{self, Lookup, RangeRead, log_range, scan_range},
 };
 
 /// The maximum number of rows in one statement.
@@ -194,9 +194,20 @@ impl Sql<'_> {
 
 /// The contents are fetched with a conditional subquery. InnoDB reads every blob that the outer query names, even if the
 /// row's result does not use it.
-pub(super) fn range_read(read: RangeRead) -> String {
+pub(super) fn range_read(read: RangeRead, cells: &[Cell<'_>]) -> String {
+    const ENTRIES: &str = "index_entry e FORCE INDEX (PRIMARY)";
     match read {
-        RangeRead::Scan { by, descending } => scan(by, descending),
+        RangeRead::Scan { by, descending } => scanned(by, &scan_range(by, descending)),
+        RangeRead::Entries { by, descending } => lookup::entries(ENTRIES, by, descending),
+        RangeRead::Count { by } => lookup::count(ENTRIES, by),
+        RangeRead::Get => {
+            let keys =
+                Vec::from_iter(read.split(cells).1.iter().map(|it| Literal(*it).to_string()));
+            scanned(
+                ScanBy::Actors,
+                &format!("a.key IN ({}) ORDER BY a.key LIMIT $1", keys.join(", ")),
+            )
+        }
         RangeRead::Log { descending } => format!(
             "SELECT l.data_bytes, l.position, l.appended_at, CASE WHEN l.data_bytes <= $2 THEN (SELECT r.data FROM \
              log_entry r FORCE INDEX (PRIMARY) WHERE r.system = l.system AND r.type = l.type AND r.key = l.key AND \
@@ -206,7 +217,7 @@ pub(super) fn range_read(read: RangeRead) -> String {
     }
 }
 
-fn scan(by: ScanBy, descending: bool) -> String {
+fn scanned(by: ScanBy, end: &str) -> String {
     const SIZE: &str = "coalesce(a.state_bytes, 0) + length(a.tags)";
     let source = match by {
         ScanBy::Actors => "x'' FROM actors a FORCE INDEX (PRIMARY)",
@@ -217,8 +228,8 @@ fn scan(by: ScanBy, descending: bool) -> String {
     format!(
         "SELECT {SIZE}, a.key, a.revision, a.content_type, a.type_url, CASE WHEN {SIZE} <= $2 THEN a.tags END, CASE WHEN \
          {SIZE} <= $2 THEN (SELECT r.state FROM actors r FORCE INDEX (PRIMARY) WHERE r.system = a.system AND r.type = \
-         a.type AND r.key = a.key) END, {source} WHERE a.system = $3 AND a.type = $4 AND a.deleted <> a.revision + 1 AND {}",
-        scan_range(by, descending)
+         a.type AND r.key = a.key) END, a.updated_at, {source} WHERE a.system = $3 AND a.type = $4 AND a.deleted <> \
+         a.revision + 1 AND {end}"
     )
 }
 

@@ -230,11 +230,12 @@ impl Session for PgSession {
         read: RangeRead,
         cells: &[Cell<'_>],
     ) -> Result<Vec<Row>, Failure> {
-        self.run(
-            &sql::range_read(read, self.connection.engine),
-            &Vec::from_iter(cells.iter().map(scalar)),
-        )
-        .await
+        let (scalars, keys) = read.split(cells);
+        let mut parameters = Vec::from_iter(scalars.iter().map(scalar));
+        if !keys.is_empty() {
+            parameters.push((&keys, tokio_postgres::types::Type::TEXT_ARRAY));
+        }
+        self.run(&sql::range_read(read, self.connection.engine), &parameters).await
     }
 
     async fn empty_spill_table(

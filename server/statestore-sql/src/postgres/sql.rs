@@ -11,7 +11,7 @@ use sea_orm::{EntityName as _, Iterable as _};
 use crate::{
     queries::ScanBy,
     rows::{Action, Rows, insert_into, stored},
-    shared::lookup::{Lookup, RangeRead, log_range, scan_range},
+    shared::lookup::{self, Lookup, RangeRead, log_range, scan_range},
 };
 
 /// The version of a stored row: the id of the transaction that last wrote it.
@@ -202,6 +202,16 @@ fn one_actor(system: &str, actor_type: &str, key: &str, engine: Engine) -> Strin
 pub(super) fn range_read(read: RangeRead, engine: Engine) -> String {
     match read {
         RangeRead::Scan { by, descending } => scan(by, descending, engine),
+        RangeRead::Entries { by, descending } => lookup::entries("index_entry e", by, descending),
+        RangeRead::Count { by } => lookup::count("index_entry e", by),
+        RangeRead::Get => {
+            let actor = one_actor("$3", "$4", "e.key", engine);
+            let keys = "unnest($5) WITH ORDINALITY AS e(key, n)";
+            scanned(
+                &format!("''::bytea FROM {keys}, LATERAL (SELECT * {actor}) AS a WHERE"),
+                "true ORDER BY e.n LIMIT $1",
+            )
+        }
         RangeRead::Log { descending } => format!(
             "SELECT l.data_bytes, l.position, l.appended_at, CASE WHEN l.data_bytes <= $2 THEN l.data END FROM log_entry l \
              WHERE {}",
@@ -211,7 +221,6 @@ pub(super) fn range_read(read: RangeRead, engine: Engine) -> String {
 }
 
 fn scan(by: ScanBy, descending: bool, engine: Engine) -> String {
-    const SIZE: &str = "(coalesce(octet_length(a.state), 0) + octet_length(a.tags))::int8";
     let source = match by {
         ScanBy::Actors => "''::bytea FROM actors a WHERE a.system = $3 AND a.type = $4 AND".into(),
         ScanBy::Values | ScanBy::Keys => format!(
@@ -219,10 +228,15 @@ fn scan(by: ScanBy, descending: bool, engine: Engine) -> String {
             one_actor("$3", "$4", "e.key", engine)
         ),
     };
+    scanned(&source, &scan_range(by, descending))
+}
+
+/// `source` is the text from the entry's value to the first condition, and `end` the text after that.
+fn scanned(source: &str, end: &str) -> String {
+    const SIZE: &str = "(coalesce(octet_length(a.state), 0) + octet_length(a.tags))::int8";
     format!(
         "SELECT {SIZE}, a.key, a.revision, a.content_type, a.type_url, CASE WHEN {SIZE} <= $2 THEN a.tags END, CASE WHEN \
-         {SIZE} <= $2 THEN a.state END, {source} a.deleted <> a.revision + 1 AND {}",
-        scan_range(by, descending)
+         {SIZE} <= $2 THEN a.state END, a.updated_at, {source} a.deleted <> a.revision + 1 AND {end}"
     )
 }
 

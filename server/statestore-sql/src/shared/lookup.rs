@@ -2,7 +2,12 @@
 
 use callboard_migrations::entities::{actors, spill, spill_slot};
 
-use crate::{columns::ACTOR, queries::ScanBy, reads::FENCE, rows::stored};
+use crate::{
+    columns::ACTOR,
+    queries::ScanBy,
+    reads::FENCE,
+    rows::{Cell, stored},
+};
 
 /// A statement that finds many rows by key. Each result row starts with the position of its key, from 1, and continues with
 /// [`columns`](Self::columns).
@@ -49,8 +54,22 @@ pub(crate) enum RangeRead {
     /// Reads rows for [`crate::columns::scanned`]. Further parameters: system, type, from, to, and as far as the range has
     /// them, index id and value.
     Scan { by: ScanBy, descending: bool },
+    /// Reads rows for [`crate::columns::index_entry`], with the parameters of `Scan`.
+    Entries { by: ScanBy, descending: bool },
+    /// Counts entries, with the parameters of `Scan`.
+    Count { by: ScanBy },
+    /// Reads rows for [`crate::columns::scanned`]. Further parameters: system, type, and each key in ascending order.
+    Get,
     /// Reads rows for [`crate::columns::log_entry`]. Further parameters: system, type, key, after, before, earliest time.
     Log { descending: bool },
+}
+
+impl RangeRead {
+    /// Splits the parameters into those that every such read has, and the keys of [`Get`](Self::Get).
+    pub(crate) fn split<'c, 'a>(self, cells: &'c [Cell<'a>]) -> (&'c [Cell<'a>], &'c [Cell<'a>]) {
+        const BEFORE_KEYS: usize = 4;
+        cells.split_at(if matches!(self, Self::Get) { BEFORE_KEYS } else { cells.len() })
+    }
 }
 
 /// Returns the end of [`RangeRead::Scan`], from the conditions of the range on. `a` is the actor and `e` the entry.
@@ -65,6 +84,19 @@ pub(crate) fn scan_range(by: ScanBy, descending: bool) -> String {
             "e.index_id = $7 AND e.value = $8 AND e.key >= $5 AND e.key < $6 ORDER BY e.key {order} LIMIT $1"
         ),
     }
+}
+
+/// Returns the statement of [`RangeRead::Entries`]. `table` is that of the entries, with the alias `e`.
+pub(crate) fn entries(table: &str, by: ScanBy, descending: bool) -> String {
+    format!("SELECT NULL, e.value, e.key FROM {table} WHERE {}", scan_range(by, descending))
+}
+
+/// Returns the statement of [`RangeRead::Count`].
+pub(crate) fn count(table: &str, by: ScanBy) -> String {
+    format!(
+        "SELECT count(*) FROM (SELECT 1 FROM {table} WHERE {}) AS counted",
+        scan_range(by, false)
+    )
 }
 
 /// Returns the end of [`RangeRead::Log`], from its conditions on. `l` is the entry.

@@ -1,7 +1,7 @@
 //! A connection of the query pool.
 
 use async_trait::async_trait;
-use callboard_statestore::{Error, LogEntry, LogRead, Scan, ScanPage};
+use callboard_statestore::{EntryPage, Error, KeyRead, LogEntry, LogRead, Scan, ScanPage};
 use callboard_types::ActorId;
 
 use super::{
@@ -32,6 +32,9 @@ impl QueryConnection for QueryReader {
     async fn serve(&mut self, request: QueryRequest) {
         match request {
             QueryRequest::Scan(scan, reply) => drop(reply.send(self.scan(&scan).await)),
+            QueryRequest::Entries(scan, reply) => drop(reply.send(self.entries(&scan).await)),
+            QueryRequest::Count(scan, reply) => drop(reply.send(self.count(&scan).await)),
+            QueryRequest::Get(read, reply) => drop(reply.send(self.get(&read).await)),
             QueryRequest::Log(id, read, reply) => drop(reply.send(self.read_log(&id, read).await)),
             QueryRequest::Select(statement, reply) => {
                 drop(reply.send(self.link.in_snapshot(SnapshotRead::Select(&statement)).await));
@@ -53,26 +56,7 @@ impl QueryReader {
         let mut rows = Vec::new();
         let mut budget = Budget::page(scan.limit.max(1));
         for range in &ranges(scan) {
-            let mut cells = vec![Cell::Text(&scan.system), Cell::Text(&scan.actor_type)];
-            let by = match range {
-                ScanRange::Actors { from, to } => {
-                    cells.extend([Cell::Text(from), Cell::Text(to)]);
-                    ScanBy::Actors
-                }
-                ScanRange::Values { index, from, to } => {
-                    cells.extend([Cell::Bytes(from), Cell::Bytes(to), Cell::Number(*index)]);
-                    ScanBy::Values
-                }
-                ScanRange::Keys { index, value, from, to } => {
-                    cells.extend([
-                        Cell::Text(from),
-                        Cell::Text(to),
-                        Cell::Number(*index),
-                        Cell::Bytes(value),
-                    ]);
-                    ScanBy::Keys
-                }
-            };
+            let (by, cells) = parameters(scan, range);
             let range_read = RangeRead::Scan { by, descending: scan.descending };
             for row in self.page(range_read, cells, &mut budget).await? {
                 rows.push(columns::scanned(&*row)?);
@@ -82,6 +66,56 @@ impl QueryReader {
             }
         }
         Ok(ScanPage { rows, more: budget.is_exceeded })
+    }
+
+    /// An entry has a maximum size, so the limit alone bounds the page.
+    async fn entries(&mut self, scan: &Scan) -> Result<EntryPage, Error> {
+        let limit = scan.limit.max(1);
+        let mut entries = Vec::new();
+        for range in &ranges(scan) {
+            let read = |by| RangeRead::Entries { by, descending: scan.descending };
+            for row in
+                self.read_index(scan, range, read, (limit + 1 - entries.len()) as u64).await?
+            {
+                entries.push(columns::index_entry(&*row)?);
+            }
+            if entries.len() > limit {
+                entries.pop();
+                return Ok(EntryPage { entries, more: true });
+            }
+        }
+        Ok(EntryPage { entries, more: false })
+    }
+
+    async fn count(&mut self, scan: &Scan) -> Result<u64, Error> {
+        let mut count = 0;
+        for range in &ranges(scan) {
+            let limit = scan.limit.max(1) as u64 - count;
+            let rows = self.read_index(scan, range, |by| RangeRead::Count { by }, limit).await?;
+            count += rows.first().map_or(Ok(0), |row| row.counter(0))?;
+        }
+        Ok(count)
+    }
+
+    async fn read_index(
+        &mut self,
+        scan: &Scan,
+        range: &ScanRange<'_>,
+        read: impl FnOnce(ScanBy) -> RangeRead,
+        limit: u64,
+    ) -> Result<Vec<Row>, Error> {
+        let (by, mut cells) = parameters(scan, range);
+        cells.splice(..0, [limit.into(), Cell::Number(0)]);
+        self.link.in_snapshot(SnapshotRead::Range(read(by), &cells)).await
+    }
+
+    async fn get(&mut self, read: &KeyRead) -> Result<ScanPage, Error> {
+        let mut budget = Budget::page(read.keys.len());
+        let mut cells = vec![Cell::Text(&read.system), Cell::Text(&read.actor_type)];
+        cells.extend(read.keys.iter().map(|key| Cell::Text(key)));
+        let rows = self.page(RangeRead::Get, cells, &mut budget).await?;
+        let rows: Result<_, _> = rows.iter().map(|row| columns::scanned(&**row)).collect();
+        Ok(ScanPage { rows: rows?, more: budget.is_exceeded })
     }
 
     async fn read_log(
@@ -121,4 +155,29 @@ impl QueryReader {
         cells.splice(..2, [(page.len() as u64).into(), i64::MAX.into()]);
         self.link.in_snapshot(SnapshotRead::Range(read, &cells)).await
     }
+}
+
+/// Returns the parameters of a range that follow the limit and the size.
+fn parameters<'a>(scan: &'a Scan, range: &'a ScanRange<'_>) -> (ScanBy, Vec<Cell<'a>>) {
+    let mut cells = vec![Cell::Text(&scan.system), Cell::Text(&scan.actor_type)];
+    let by = match range {
+        ScanRange::Actors { from, to } => {
+            cells.extend([Cell::Text(from), Cell::Text(to)]);
+            ScanBy::Actors
+        }
+        ScanRange::Values { index, from, to } => {
+            cells.extend([Cell::Bytes(from), Cell::Bytes(to), Cell::Number(*index)]);
+            ScanBy::Values
+        }
+        ScanRange::Keys { index, value, from, to } => {
+            cells.extend([
+                Cell::Text(from),
+                Cell::Text(to),
+                Cell::Number(*index),
+                Cell::Bytes(value),
+            ]);
+            ScanBy::Keys
+        }
+    };
+    (by, cells)
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use callboard_statestore::{Error, LogEntry, LogRead, Scan, ScanPage};
+use callboard_statestore::{EntryPage, Error, KeyRead, LogEntry, LogRead, Scan, ScanPage};
 use callboard_types::ActorId;
 use rusqlite::ToSql;
 use tokio::task::spawn_blocking;
@@ -19,7 +19,7 @@ use super::{
 };
 use crate::{
     budget::Budget,
-    columns,
+    columns::{self, Columns},
     counter::signed,
     maintenance::read_mark,
     marks::Marks,
@@ -103,6 +103,9 @@ impl QueryConnection for QueryReader {
 fn serve(connection: &StoreConnection, request: QueryRequest) {
     match request {
         QueryRequest::Scan(asked, reply) => drop(reply.send(scan(connection, &asked))),
+        QueryRequest::Entries(asked, reply) => drop(reply.send(entries(connection, &asked))),
+        QueryRequest::Count(asked, reply) => drop(reply.send(count(connection, &asked))),
+        QueryRequest::Get(read, reply) => drop(reply.send(get(connection, &read))),
         QueryRequest::Log(id, read, reply) => drop(reply.send(read_log(connection, &id, read))),
         QueryRequest::Select(statement, reply) => {
             drop(reply.send(executor::query(connection, &statement)));
@@ -111,22 +114,67 @@ fn serve(connection: &StoreConnection, request: QueryRequest) {
 }
 
 fn scan(connection: &StoreConnection, scan: &Scan) -> Result<ScanPage, Error> {
+    let (rows, more) = page(connection, scan, sql::scan, columns::scanned)?;
+    Ok(ScanPage { rows, more })
+}
+
+fn entries(connection: &StoreConnection, scan: &Scan) -> Result<EntryPage, Error> {
+    let (entries, more) = page(connection, scan, sql::entries, columns::index_entry)?;
+    Ok(EntryPage { entries, more })
+}
+
+/// Reads the first rows of a scan. Also returns whether more follow.
+fn page<T>(
+    connection: &StoreConnection,
+    scan: &Scan,
+    statement: fn(ScanBy, bool) -> String,
+    decode: fn(&dyn Columns) -> Result<T, Error>,
+) -> Result<(Vec<T>, bool), Error> {
     let mut rows = Vec::new();
     let mut budget = Budget::page(scan.limit.max(1));
-    let system = &scan.system;
-    let actor_type = &scan.actor_type;
     for range in &ranges(scan) {
-        let (by, values): (_, Vec<&dyn ToSql>) = match range {
-            ScanRange::Actors { from, to } => (ScanBy::Actors, vec![system, actor_type, from, to]),
-            ScanRange::Values { index, from, to } => {
-                (ScanBy::Values, vec![system, actor_type, from, to, index])
-            }
-            ScanRange::Keys { index, value, from, to } => {
-                (ScanBy::Keys, vec![system, actor_type, from, to, index, value])
-            }
-        };
-        let mut statement = connection.prepare(&sql::scan(by, scan.descending))?;
-        rows.extend(statement.rows_within(&mut budget, &*values, |row| columns::scanned(row))?);
+        let (by, values) = parameters(scan, range);
+        let mut statement = connection.prepare(&statement(by, scan.descending))?;
+        rows.extend(statement.rows_within(&mut budget, &*values, |row| decode(row))?);
+        if budget.is_exceeded {
+            break;
+        }
+    }
+    Ok((rows, budget.is_exceeded))
+}
+
+fn count(connection: &StoreConnection, scan: &Scan) -> Result<u64, Error> {
+    let mut count = 0;
+    for range in &ranges(scan) {
+        let limit = signed(scan.limit.max(1) as u64 - count);
+        let (by, mut values) = parameters(scan, range);
+        values[0] = &limit;
+        let mut statement = connection.prepare(&sql::count(by))?;
+        count += statement.row(&*values, |row| row.counter(0))?.unwrap_or(0);
+    }
+    Ok(count)
+}
+
+fn parameters<'a>(scan: &'a Scan, range: &'a ScanRange<'_>) -> (ScanBy, Vec<&'a dyn ToSql>) {
+    let Scan { system, actor_type, .. } = scan;
+    match range {
+        ScanRange::Actors { from, to } => (ScanBy::Actors, vec![system, actor_type, from, to]),
+        ScanRange::Values { index, from, to } => {
+            (ScanBy::Values, vec![system, actor_type, from, to, index])
+        }
+        ScanRange::Keys { index, value, from, to } => {
+            (ScanBy::Keys, vec![system, actor_type, from, to, index, value])
+        }
+    }
+}
+
+fn get(connection: &StoreConnection, read: &KeyRead) -> Result<ScanPage, Error> {
+    let mut rows = Vec::new();
+    let mut budget = Budget::page(read.keys.len());
+    let mut statement = connection.prepare(&sql::get())?;
+    for key in &read.keys {
+        let values = (&*read.system, &*read.actor_type, key);
+        rows.extend(statement.rows_within(&mut budget, values, |row| columns::scanned(row))?);
         if budget.is_exceeded {
             break;
         }

@@ -64,31 +64,50 @@ pub(super) fn find_packs(rows: &Rows<'_>) -> String {
     format!("{packs} AND r.wide = 0 AND r.until_ms <= ?1 UNION ALL {packs} AND r.wide = 1")
 }
 
+/// The columns of [`crate::columns::scanned`], except the entry's value.
+const SCANNED: &str = "coalesce(octet_length(a.state), 0) + octet_length(a.tags), a.key, a.revision, a.content_type, \
+    a.type_url, a.tags, a.state, a.updated_at";
+const OF_TYPE: &str = "a.system = ?1 AND a.type = ?2 AND a.deleted <> a.revision + 1";
+
 /// Parameters: system, type, from, to, and as far as the range has them, index id and value. CROSS JOIN fixes the order.
 pub(super) fn scan(by: ScanBy, descending: bool) -> String {
-    const JOIN: &str = "e.value FROM index_entry e CROSS JOIN actors a ON a.key = e.key";
-    let order = if descending { "DESC" } else { "ASC" };
-    let (source, range) = match by {
-        ScanBy::Actors => {
-            ("x'' FROM actors a", format!("a.key >= ?3 AND a.key < ?4 ORDER BY a.key {order}"))
-        }
-        ScanBy::Values => (
-            JOIN,
-            format!(
-                "e.index_id = ?5 AND e.value >= ?3 AND e.value < ?4 ORDER BY e.value {order}, e.key {order}"
-            ),
-        ),
-        ScanBy::Keys => (
-            JOIN,
-            format!(
-                "e.index_id = ?5 AND e.value = ?6 AND e.key >= ?3 AND e.key < ?4 ORDER BY e.key {order}"
-            ),
-        ),
+    let source = match by {
+        ScanBy::Actors => "x'' FROM actors a",
+        _ => "e.value FROM index_entry e CROSS JOIN actors a ON a.key = e.key",
     };
+    format!("SELECT {SCANNED}, {source} WHERE {OF_TYPE} AND {}", scan_range(by, descending))
+}
+
+/// Takes the parameters of [`scan`].
+pub(super) fn entries(by: ScanBy, descending: bool) -> String {
+    let range = scan_range(by, descending);
+    format!("SELECT length(e.value), e.value, e.key FROM index_entry e WHERE {range}")
+}
+
+/// Takes the parameters of [`scan`], with the limit in place of the system.
+pub(super) fn count(by: ScanBy) -> String {
     format!(
-        "SELECT coalesce(octet_length(a.state), 0) + octet_length(a.tags), a.key, a.revision, a.content_type, a.type_url, \
-         a.tags, a.state, {source} WHERE a.system = ?1 AND a.type = ?2 AND a.deleted <> a.revision + 1 AND {range}"
+        "SELECT count(*) FROM (SELECT 1 FROM index_entry e WHERE {} LIMIT ?1)",
+        scan_range(by, false)
     )
+}
+
+/// Parameters: system, type, key.
+pub(super) fn get() -> String {
+    format!("SELECT {SCANNED}, x'' FROM actors a WHERE {OF_TYPE} AND a.key = ?3")
+}
+
+fn scan_range(by: ScanBy, descending: bool) -> String {
+    let order = if descending { "DESC" } else { "ASC" };
+    match by {
+        ScanBy::Actors => format!("a.key >= ?3 AND a.key < ?4 ORDER BY a.key {order}"),
+        ScanBy::Values => format!(
+            "e.index_id = ?5 AND e.value >= ?3 AND e.value < ?4 ORDER BY e.value {order}, e.key {order}"
+        ),
+        ScanBy::Keys => format!(
+            "e.index_id = ?5 AND e.value = ?6 AND e.key >= ?3 AND e.key < ?4 ORDER BY e.key {order}"
+        ),
+    }
 }
 
 /// Parameters: system, type, key, after, before, earliest time.

@@ -7,8 +7,8 @@ use callboard_types::{Revision, limits};
 
 use super::{Fixture, SharedFixture, claim, claimed, commit, id, record, turn};
 use crate::{
-    ActorCommit, CommitBatch, CommitResult, IndexBackfill, IndexChange, Scan, ScanRow, Snapshot,
-    StateStore,
+    ActorCommit, CommitBatch, CommitResult, IndexBackfill, IndexChange, KeyRead, Scan, ScanRow,
+    Snapshot, StateStore,
 };
 
 const INDEX: u64 = i64::MAX as u64;
@@ -64,6 +64,17 @@ async fn pages(snapshot: &mut dyn Snapshot, mut scan: Scan) -> Vec<Vec<ScanRow>>
     }
 }
 
+/// Checks that the reads without actors agree with a scan whose entries all have an actor.
+async fn check_entries(snapshot: &mut dyn Snapshot, scan: &Scan, all: &[ScanRow]) {
+    let page = snapshot.entries(scan).await.expect("entries");
+    let expected = all.iter().take(scan.limit).map(|row| (row.value.to_vec(), row.key.clone()));
+    assert_eq!((page.entries, page.more), (expected.collect(), all.len() > scan.limit), "{scan:?}");
+    for limit in [scan.limit, usize::MAX] {
+        let count = snapshot.count(&Scan { limit, ..scan.clone() }).await.expect("count");
+        assert_eq!(count, all.len().min(limit) as u64, "{scan:?}");
+    }
+}
+
 /// Returns the entries of an index as `value:key`.
 async fn entries(store: &Arc<dyn StateStore>, index: u64) -> Vec<String> {
     let mut snapshot = store.snapshot().await.expect("snapshot");
@@ -99,12 +110,41 @@ pub async fn index_scans_return_live_actors_only(fixture: &mut impl Fixture) {
             revision: Revision(1),
             state,
             tags: tags.into(),
+            updated_at: record(1, b"").updated_at,
         };
         let found = pages(&mut *snapshot, Scan { limit: 1, ..whole(index) }).await;
         assert_eq!(found, [[row("b", record(1, b"+x").state, "tags")], [row("c", None, "")]]);
         let other = Scan { actor_type: "Other".into(), ..whole(index) };
         assert_eq!(pages(&mut *snapshot, other).await, [[]]);
     }
+    check_reads_by_key(&store).await;
+}
+
+/// A read by key skips missing and deleted actors, and ends its page early if the states are large.
+async fn check_reads_by_key(store: &Arc<dyn StateStore>) {
+    let large = vec![b'x'; limits::PAGE_BYTES / 2];
+    let keys = ["d'?$1", "e\"{,}", "f\\", "é"];
+    let writes = keys.map(|key| turn(key, 0, &large));
+    commit(store, writes.into()).await;
+    let mut snapshot = store.snapshot().await.expect("snapshot");
+    let mut keys = Vec::from_iter(["B", "a", "b", "b "].into_iter().chain(keys).map(str::to_owned));
+    let mut found = Vec::new();
+    loop {
+        let read =
+            KeyRead { system: "default".into(), actor_type: "Counter".into(), keys: keys.clone() };
+        let page = snapshot.get(&read).await.expect("get");
+        assert!(
+            page.rows
+                .iter()
+                .all(|row| row.key == "b" || row.state.as_ref().is_some_and(|it| it.data == large))
+        );
+        keys.retain(|key| page.rows.last().is_some_and(|last| *key > last.key));
+        found.push(Vec::from_iter(page.rows.into_iter().map(|row| row.key)));
+        if !page.more {
+            break;
+        }
+    }
+    assert_eq!(found, [&["b", "d'?$1", "e\"{,}"][..], &["f\\", "é"]]);
 }
 
 /// Bounds are compared byte by byte, even if they are too long or are not text.
@@ -159,7 +199,10 @@ pub async fn index_scans_accept_any_bytes_as_bounds(fixture: &mut impl Fixture) 
         if scan.descending {
             expected.reverse();
         }
-        let found = pages(&mut *snapshot, scan).await.concat();
+        let found = pages(&mut *snapshot, scan.clone()).await.concat();
+        if index.is_some() {
+            check_entries(&mut *snapshot, &scan, &found).await;
+        }
         let found: Vec<_> = found.iter().map(|row| (&*row.value, row.key.as_bytes())).collect();
         assert!(found == expected, "case {n}: {} rows instead of {}", found.len(), expected.len());
     }

@@ -2,6 +2,8 @@
 //!
 //! The associated data must be available whenever the value is read, and must not change while the value is stored.
 
+use std::sync::Arc;
+
 use callboard_types::{ActorId, Millis, Revision, ShardId};
 
 use super::{
@@ -11,7 +13,7 @@ use super::{
 };
 use crate::{
     ActorCommit, ActorRecord, BroadcastRow, BroadcastStep, CommitBatch, DeadLetterRow, Error,
-    HistoryRow, InboxRow, LogEntry, OutboxRow, Scan, ScanRow,
+    HistoryRow, InboxRow, LogEntry, OutboxRow, ScanRow,
 };
 
 fn current(kind: Kind, id: &ActorId, revision: Revision) -> Location {
@@ -113,14 +115,19 @@ impl Keys {
         Ok(())
     }
 
-    pub(super) fn open_scanned(&self, scan: &Scan, row: &mut ScanRow) -> Result<(), Error> {
+    pub(super) fn open_scanned(
+        &self,
+        system: &Arc<str>,
+        actor_type: &Arc<str>,
+        row: &mut ScanRow,
+    ) -> Result<(), Error> {
         // Building the locations takes three allocations per row, which a store without encryption should not pay for.
         if !is_any_sealed(row.state.as_ref(), &row.tags) {
             return Ok(());
         }
         let id = ActorId {
-            system: scan.system.clone(),
-            actor_type: scan.actor_type.clone(),
+            system: system.clone(),
+            actor_type: actor_type.clone(),
             key: row.key.as_str().into(),
         };
         if let Some(state) = &mut row.state {
