@@ -5,7 +5,10 @@ use std::{borrow::Cow, collections::HashMap};
 
 use callboard_data_plane::convert::DEFAULT_SYSTEM;
 use callboard_proto::gateway::v1::{InvokeRequest, InvokeResponse};
-use callboard_types::CallError;
+use callboard_types::{
+    CallError,
+    queries::{EXPLAIN_ENTRY, INCOMPLETE_ENTRY, PLAN_ENTRY, RUN_AS_ENTRY},
+};
 use http::{HeaderMap, HeaderName, HeaderValue, header::AsHeaderName};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode};
 
@@ -75,7 +78,8 @@ pub(crate) fn call(headers: &HeaderMap) -> Result<InvokeRequest, CallError> {
         invalid(format!("the header {TIMEOUT} must be a duration such as 500ms or 2m"))
     })?;
     let mut metadata = HashMap::<String, String>::new();
-    for (name, value) in headers.iter().filter(|(name, _)| is_metadata(name.as_str())) {
+    let is_passed = |name: &str| is_metadata(name) || [EXPLAIN_ENTRY, RUN_AS_ENTRY].contains(&name);
+    for (name, value) in headers.iter().filter(|(name, _)| is_passed(name.as_str())) {
         // Decode a value that is not UTF-8 as Latin-1, which browsers and Python send.
         let latin = |_| value.as_bytes().iter().copied().map(char::from).collect();
         let value = std::str::from_utf8(value.as_bytes()).map_or_else(latin, Cow::Borrowed);
@@ -144,7 +148,7 @@ impl ReplyMetadata {
                 Some(name) => (name, &mut attached.trailers),
                 None => (name.as_str(), &mut attached.headers),
             };
-            if is_metadata(name)
+            if (is_metadata(name) || [INCOMPLETE_ENTRY, PLAN_ENTRY].contains(&name))
                 && let (Ok(name), Ok(value)) = (HeaderName::try_from(name), value.parse())
             {
                 to.append(name, value);

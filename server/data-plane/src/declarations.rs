@@ -9,7 +9,7 @@ use std::{
 };
 
 use callboard_proto::types::v1 as pb;
-use callboard_query::{ChangeFormat, StateSchema, Table, index_layouts};
+use callboard_query::{ChangeFormat, Query, StateSchema, Table, is_new_layout, next_index_layouts};
 use callboard_types::{
     CallError, ErrorKind, Kind, TypeDefinition,
     actor_id::check_name,
@@ -48,10 +48,12 @@ impl Declarations {
     }
 
     /// Reads the declarations of a registration, and checks the indexes and queries against the host's state schema.
+    /// What the type has `stored` stays valid, even if this release would not accept it as a new declaration.
     pub(crate) fn read(
         from: &pb::ActorTypeDefinition,
         pool: &DescriptorPool,
         is_encrypted: bool,
+        stored: &TypeQueries,
     ) -> Result<Self, CallError> {
         check_names("index", from.indexes.iter().map(|it| &it.name), limits::INDEXES_MAX)?;
         check_names("query", from.queries.iter().map(|it| &it.name), limits::QUERIES_MAX)?;
@@ -70,7 +72,7 @@ impl Declarations {
         let schema = StateSchema { pool: pool.clone(), message: from.state_type.clone() };
         let definitions: Vec<_> =
             from.indexes.iter().map(|it| (it.name.clone(), it.fields.clone())).collect();
-        let layouts = index_layouts(&definitions, &schema, is_encrypted)?;
+        let layouts = next_index_layouts(&definitions, &schema, is_encrypted, &stored.indexes)?;
         for ((id, (name, fields)), layout) in (1..).zip(definitions).zip(layouts) {
             declarations.indexes.push(Index { id, name, fields, layout, build: None });
         }
@@ -85,7 +87,10 @@ impl Declarations {
                     "{name} is the name of both a query and an action; rename the query"
                 )));
             }
-            table.declare(name, query)?;
+            match stored.queries.values().any(|it| it.sql == query.sql) {
+                true => table.load(name, query)?,
+                false => table.declare(name, query)?,
+            };
         }
         Ok(declarations)
     }
@@ -102,6 +107,11 @@ impl Declarations {
             return Ok(());
         }
         catalog.check_queryable(definition)?;
+        let has_new_syntax =
+            |it: &DeclaredQuery| Query::parse(&it.sql).is_ok_and(|it| it.has_new_syntax());
+        let is_new = self.indexes.iter().any(|it| is_new_layout(&it.layout))
+            || self.queries.values().any(has_new_syntax);
+        check_all_upgraded(catalog, is_new)?;
         if self.sources.len() > limits::SOURCES_MAX {
             return Err(invalid(format!(
                 "a projection may have at most {} sources",
@@ -130,11 +140,8 @@ impl Declarations {
             }
             let input = pool.get_message_by_name(&handler.input_type);
             // The source's schema may change in the same deployment, so only the syntax and the message are checked.
-            ChangeFormat::new(
-                source,
-                &StateSchema { pool: DescriptorPool::new(), message: String::new() },
-                input,
-            )?;
+            let format = ChangeFormat::new(source, &StateSchema::default(), input)?;
+            check_all_upgraded(catalog, format.has_key_list())?;
             if let Some(known) = catalog.type_of(system, name) {
                 catalog.check_queryable(&known.definition)?;
             }
@@ -159,6 +166,15 @@ pub(crate) fn check_no_cycle(mut types: BTreeMap<&str, &Declarations>) -> Result
         }
     }
     Ok(())
+}
+
+/// Rejects a declaration that a node of release 0.1.0 could not read, while the cluster has such a node.
+fn check_all_upgraded(catalog: &Catalog, is_new: bool) -> Result<(), CallError> {
+    if !is_new || !catalog.view.before_version_14 {
+        return Ok(());
+    }
+    let text = "an index, a query or a source uses a feature that some nodes of the cluster lack; upgrade all nodes first";
+    Err(CallError::new(ErrorKind::ProtocolVersion, text))
 }
 
 fn check_names<'a>(

@@ -1,14 +1,17 @@
 //! The data that a type's commits derive from its states: index entries, and changes for projections.
 
+mod times;
+
 use std::sync::Arc;
 
 use bytes::Bytes;
 use callboard_query::{ChangeFormat, Document};
-use callboard_statestore::StateBlob;
+use callboard_statestore::{ScanRow, StateBlob};
 use callboard_types::{
-    CallError,
+    CallError, Millis,
     queries::{LogSettings, Projection, Source},
 };
+pub use times::Times;
 
 /// The cause that marks a projection after one of its changes has become a dead letter.
 pub const SKIPPED_CHANGE: &str =
@@ -93,23 +96,39 @@ pub struct Version {
     pub state: Option<StateBlob>,
     /// The encoded tags.
     pub tags: Bytes,
+    /// The times of the creation and the last change.
+    pub times: Times,
 }
 
 impl Version {
     /// Returns the data in the query engine's form, or `None` if the actor did not exist.
     #[must_use]
     pub fn document<'a>(&'a self, key: &'a str) -> Option<Document<'a>> {
-        self.exists.then(|| document(key, self.state.as_ref(), &self.tags))
+        self.exists.then(|| document(key, self.state.as_ref(), &self.tags, self.times))
     }
 }
 
 /// Returns an actor's data in the query engine's form.
 #[must_use]
-pub fn document<'a>(key: &'a str, state: Option<&'a StateBlob>, tags: &'a [u8]) -> Document<'a> {
+pub fn document<'a>(
+    key: &'a str,
+    state: Option<&'a StateBlob>,
+    tags: &'a [u8],
+    times: Times,
+) -> Document<'a> {
+    let Times { created: Millis(created), updated: Millis(updated) } = times;
+    let stateless = Document { key, tags, created, updated, ..Document::default() };
     match state {
         Some(StateBlob { content_type, type_url, data }) => {
-            Document { key, content_type, type_url, state: data, tags }
+            Document { content_type, type_url, state: data, ..stateless }
         }
-        None => Document { key, content_type: "", type_url: "", state: &[], tags },
+        None => stateless,
     }
+}
+
+/// Returns a scanned actor in the query engine's form.
+#[must_use]
+pub fn scanned_document(row: &ScanRow) -> Document<'_> {
+    let (tags, times) = Times::split(&row.tags, row.updated_at);
+    document(&row.key, row.state.as_ref(), tags, times)
 }

@@ -6,17 +6,22 @@ mod capacity;
 mod live;
 pub(crate) mod log;
 pub(crate) mod metadata;
+mod query_run;
 mod read;
 mod runner;
 mod subscription;
 mod wakeups;
+mod watcher;
 
 use std::sync::Arc;
 
 use callboard_proto::gateway::v1::InvokeRequest;
 use callboard_statestore::StateStore;
 use callboard_transport::auth::AuthContext;
-use callboard_types::{CallError, ErrorKind, Tick, limits, queries::INCOMPLETE_ENTRY};
+use callboard_types::{
+    CallError, ErrorKind, Target, Tick, limits,
+    queries::{INCOMPLETE_ENTRY, PLAN_ENTRY},
+};
 use futures::{
     FutureExt as _,
     future::{BoxFuture, join3},
@@ -33,6 +38,7 @@ use self::{
     read::Read,
     runner::Runner,
     wakeups::Wakeups,
+    watcher::Watcher,
 };
 use crate::{
     activation::machine::TurnCall,
@@ -77,7 +83,7 @@ impl Reads {
         let wakeups = Arc::<Wakeups>::default();
         let live = Arc::new(LiveReads::new(Arc::clone(&runner), Arc::clone(&wakeups)));
         let reads = Self { runner, live, closing: CancellationToken::new() };
-        let follow = wakeups.follow(Arc::clone(&hints), peers, router.catalog_reader());
+        let follow = Watcher::new(wakeups, router.clone(), peers).run(Arc::clone(&hints));
         let task = join3(follow, hints.publish(), reads.clone().serve_turns(turn_reads));
         (reads, task.map(drop).boxed())
     }
@@ -92,6 +98,10 @@ impl Reads {
         router.budget().admit()?;
         let (mut read, as_json) = Read::of_request(&mut request, router.budget())?;
         let audience = Audience::of_caller(router, auth, &read)?;
+        if let Some(other) = read.run_as() {
+            let target = Target::of_type(&read.target.system, &read.target.actor_type);
+            auth.audit_acting_as(other, &target.action(&read.action));
+        }
         let actor_type = self.runner.type_of(&read)?;
         let pending = self.reserve(Stage::PendingOfClient, &read.target.system)?;
         let quota = actor_type.usage().admit(Tick::now())?;
@@ -143,7 +153,8 @@ impl Reads {
         // A protobuf reply may have no field for the mark.
         let mark = result.page.and_then(|page| page.incomplete());
         let entry = mark.map(|mark| (INCOMPLETE_ENTRY.to_owned(), mark.name().to_owned()));
-        let extras = ReplyExtras::of(entry.into_iter().collect(), false);
+        let plan = result.plan.map(|plan| (PLAN_ENTRY.to_owned(), plan));
+        let extras = ReplyExtras::of(entry.into_iter().chain(plan).collect(), false);
         Ok(Reply { payload: result.payload, extras, ..Reply::default() })
     }
 

@@ -1,19 +1,29 @@
 //! Resolves the fields of a statement against a table, and inserts the values of its parameters.
 
+mod conditions;
+mod impossible;
 mod operands;
+mod slots;
+mod times;
+
+use std::sync::Arc;
 
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::{
+    clock::ClockUse,
     error::{Result, excerpt},
-    field::{Cast, Field},
+    field::{Derived, Field},
     filter::Filter,
     parameters::Parameters,
-    syntax::{Condition, Expression, Function, Operand, Path, Predicate, Statement},
+    syntax::{Function, Statement},
     table::Table,
-    value::Type,
+    text::search::Search,
+    value::{Type, Value, sortable},
 };
-use operands::{Operands, Target};
+use conditions::Conditions;
+use operands::Operands;
+use slots::Slots;
 
 /// The slot of the actor's key.
 pub(crate) const KEY_SLOT: usize = 0;
@@ -23,13 +33,18 @@ pub(crate) const KEY_SLOT: usize = 0;
 pub(crate) struct Bound {
     pub fields: Vec<Field>,
     pub filter: Filter,
+    pub searches: Vec<Search>,
+    pub lookups: Vec<Lookup>,
     /// Empty for `SELECT *`.
     pub columns: Vec<Term>,
     /// `None` if the rows are actors. Empty for aggregates over all rows.
     pub group_by: Option<Vec<usize>>,
-    /// The terms, with true for descending ones.
-    pub order_by: Vec<(Term, bool)>,
+    /// The filter of groups. Its slots are positions in `having_terms`.
+    pub having: Filter,
+    pub having_terms: Vec<Term>,
+    pub order_by: Vec<(Term, Direction)>,
     pub limit: Option<u64>,
+    pub clock: ClockUse,
 }
 
 /// A field, or an aggregate of it.
@@ -39,13 +54,55 @@ pub(crate) struct Term {
     pub slot: usize,
 }
 
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Direction {
+    pub descending: bool,
+    /// True if null counts as the highest value instead of the lowest.
+    pub moves_nulls: bool,
+}
+
+/// A resolved join.
+#[derive(Debug)]
+pub(crate) struct Lookup {
+    pub actor_type: String,
+    /// The slot of the keys. It may belong to an earlier join.
+    pub key: usize,
+    /// True if a row can have several keys.
+    pub is_list: bool,
+}
+
+/// The circumstances in which a statement is bound.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Binding<'a> {
+    /// True while a declaration is checked. Parameters may then be missing, and tests that have no field are left out.
+    pub is_check: bool,
+    /// True to refuse unknown names, and comparisons that can never match.
+    pub is_strict: bool,
+    /// The table of each join. It is empty during a check, because the other types may be registered later.
+    pub joined: &'a [Arc<Table>],
+}
+
+impl Direction {
+    /// Appends a value to a sort key.
+    pub(crate) fn append(self, out: &mut Vec<u8>, value: &Value) {
+        self.append_null_flag(out, *value == Value::Null);
+        sortable::append(out, value, self.descending);
+    }
+
+    /// Appends the part of a sort key that precedes the value, and moves nulls to the other end.
+    pub(crate) fn append_null_flag(self, out: &mut Vec<u8>, is_null: bool) {
+        if self.moves_nulls {
+            sortable::append(out, &Value::Bool(is_null), self.descending);
+        }
+    }
+}
+
 impl Bound {
-    /// Binds a statement. With `is_check`, parameters may be missing, and tests that have no field are left out.
     pub(crate) fn new(
         table: &Table,
         statement: &Statement,
         parameters: &Parameters,
-        is_check: bool,
+        binding: Binding<'_>,
     ) -> Result<Self> {
         if let Some((name, at)) = statement.from.as_ref().filter(|it| !table.is_named(&it.0)) {
             let message = format!(
@@ -55,31 +112,44 @@ impl Bound {
             );
             return Err(statement.error(*at, message));
         }
-        let operands = Operands::new(statement, parameters, is_check);
-        let mut binder = Binder { table, statement, operands, fields: vec![Field::KEY] };
-        let groups = statement
-            .group_by
-            .iter()
-            .map(|it| binder.sort_field(it))
-            .collect::<Result<Vec<_>>>()?;
-        let group_by = statement.is_grouped().then_some(groups);
-        let columns =
-            statement.columns.iter().map(|it| binder.term(&it.expression, group_by.as_deref()));
+        let mut operands = Operands::new(statement, parameters, binding.is_check);
+        let mut slots = Slots::new(table, statement, binding)?;
+        slots.group(&operands)?;
+        let columns = statement.columns.iter().map(|it| slots.term(&it.expression, &operands));
         let columns = columns.collect::<Result<_>>()?;
-        let mut order_by: Vec<(Term, bool)> = Vec::new();
-        for (expression, descending) in &statement.order_by {
-            if expression.function.is_none() {
-                binder.sort_field(&expression.path)?;
-            }
-            let term = binder.term(expression, group_by.as_deref())?;
+        let mut order_by: Vec<(Term, Direction)> = Vec::new();
+        for written in &statement.order_by {
+            let term = slots.order_term(&written.expression, &operands)?;
+            let moves_nulls = written.moves_nulls && term != Term::field(KEY_SLOT);
             if order_by.iter().all(|it| it.0 != term) {
-                order_by.push((term, *descending));
+                order_by.push((term, Direction { descending: written.descending, moves_nulls }));
             }
         }
-        let filter = statement.condition.as_ref().map(|it| binder.condition(it)).transpose()?;
-        let filter = filter.flatten().unwrap_or(Filter::Constant(true));
-        let limit = statement.limit.as_ref().map(|it| binder.operands.limit(it)).transpose()?;
-        Ok(Self { fields: binder.fields, filter, columns, group_by, order_by, limit })
+        let mut conditions = Conditions::new(&mut slots, &mut operands);
+        let filter = conditions.of_actors(statement.condition.as_ref())?;
+        let having = conditions.of_groups(statement.having.as_ref())?;
+        let Conditions { searches, having_terms, clock, .. } = conditions;
+        if statement.order_by.is_empty() && !statement.is_grouped() && filter.has_search() {
+            let best_first = Direction { descending: true, moves_nulls: false };
+            order_by.push((Term::field(slots.slot(Field::score())), best_first));
+        }
+        let limit = statement.limit.as_ref().map(|it| operands.limit(it)).transpose()?;
+        let Slots { fields, lookups, groups: group_by, .. } = slots;
+        // An optional search that was left out gives all rows the same score.
+        order_by.retain(|it| !searches.is_empty() || fields[it.0.slot] != Field::score());
+        Ok(Self {
+            fields,
+            filter,
+            searches,
+            lookups,
+            columns,
+            group_by,
+            having,
+            having_terms,
+            order_by,
+            limit,
+            clock,
+        })
     }
 
     /// Returns a hash that changes when a field gets another meaning.
@@ -88,137 +158,54 @@ impl Bound {
         xxh3_64(&postcard::to_stdvec(&fields).unwrap_or_default())
     }
 
+    /// Returns the columns, and the terms of HAVING and ORDER BY.
+    pub(crate) fn terms(&self) -> impl Iterator<Item = Term> {
+        let ordered = self.order_by.iter().map(|it| &it.0);
+        self.columns.iter().chain(&self.having_terms).chain(ordered).copied()
+    }
+
+    /// Returns true if the best matches of a search come first.
+    pub(crate) fn is_ranked(&self) -> bool {
+        self.order_by.first().is_some_and(|(term, direction)| {
+            direction.descending && self.fields[term.slot] == Field::score()
+        })
+    }
+
     /// Returns the type of a column's values.
     pub(crate) fn column_type(&self, term: Term) -> Type {
         let field = &self.fields[term.slot];
-        match term.function {
-            None if self.group_by.is_none() => field.stored_type.clone(),
+        let is_as_stored = match field.derived {
+            Some(Derived::Lookup { .. }) => true,
+            Some(_) => false,
+            None => term.function.is_none() && self.group_by.is_none(),
+        };
+        match term.value_type(field) {
+            _ if is_as_stored => field.stored_type.clone(),
+            Type::FoldedText => Type::Text,
+            other => other,
+        }
+    }
+
+    /// Returns true if a column's value is a list.
+    pub(crate) fn is_list_column(&self, term: Term) -> bool {
+        let field = &self.fields[term.slot];
+        field.is_list() && (self.group_by.is_none() || field.join().is_some())
+    }
+}
+
+impl Term {
+    pub(crate) fn field(slot: usize) -> Self {
+        Self { function: None, slot }
+    }
+
+    /// Returns the type of the term's value in a group.
+    fn value_type(self, field: &Field) -> Type {
+        match self.function {
             None | Some(Function::Min | Function::Max) => field.value_type(),
             Some(Function::Sum | Function::Avg) if field.stored_type == Type::Duration => {
                 Type::Duration
             }
             Some(_) => Type::Number,
         }
-    }
-}
-
-struct Binder<'a> {
-    table: &'a Table,
-    statement: &'a Statement,
-    operands: Operands<'a>,
-    fields: Vec<Field>,
-}
-
-impl Binder<'_> {
-    fn resolve(&self, path: &Path, is_compared: bool) -> Result<Field> {
-        let at_path = |why| self.statement.error(path.at, why);
-        let field = self.table.resolve(path).map_err(at_path)?;
-        if is_compared {
-            field.require_comparable().map_err(at_path)?;
-        }
-        Ok(field)
-    }
-
-    fn slot(&mut self, field: Field) -> usize {
-        self.fields.iter().position(|it| *it == field).unwrap_or_else(|| {
-            self.fields.push(field);
-            self.fields.len() - 1
-        })
-    }
-
-    fn sort_field(&mut self, path: &Path) -> Result<usize> {
-        let field = self.resolve(path, true)?;
-        if field.is_list() {
-            return Err(self.statement.error(
-                path.at,
-                format!("{path} has several values, so rows cannot be ordered or grouped by it"),
-            ));
-        }
-        Ok(self.slot(field))
-    }
-
-    fn term(&mut self, expression: &Expression, groups: Option<&[usize]>) -> Result<Term> {
-        let Expression { function, path } = expression;
-        let field = self.resolve(path, function.is_some_and(|it| it != Function::Count))?;
-        let value_type = field.value_type();
-        let slot = self.slot(field);
-        let is_numeric =
-            matches!(value_type, Type::Any | Type::Number | Type::Text | Type::Duration);
-        let problem = match function {
-            Some(Function::Sum | Function::Avg) if !is_numeric => {
-                format!("SUM and AVG need numbers, but {path} is {}", value_type.describe())
-            }
-            None if groups.is_some_and(|it| !it.contains(&slot)) => {
-                format!("{path} must be listed in GROUP BY or be used in an aggregate")
-            }
-            _ => return Ok(Term { function: *function, slot }),
-        };
-        Err(self.statement.error(path.at, problem))
-    }
-
-    /// Returns `None` for a condition that depends only on parameters whose values are not known yet.
-    fn condition(&mut self, condition: &Condition) -> Result<Option<Filter>> {
-        Ok(match condition {
-            Condition::All(parts) => self.combine(parts, false, Filter::and)?,
-            Condition::Any(parts) => self.combine(parts, true, Filter::or)?,
-            Condition::Not(inner) => self.condition(inner)?.map(Filter::negate),
-            Condition::Field(path, predicate) => Some(self.field_test(path, predicate)?),
-            Condition::Constant(..) if self.operands.is_check => None,
-            Condition::Constant(left, predicate) => {
-                Some(Filter::Constant(self.operands.evaluate(left, predicate)?))
-            }
-        })
-    }
-
-    fn combine(
-        &mut self,
-        parts: &[Condition],
-        decisive: bool,
-        join: fn(Filter, Filter) -> Filter,
-    ) -> Result<Option<Filter>> {
-        // Constants come first: in `time > :t OR :t IS NULL`, an unset protobuf string must not be converted.
-        let (constants, others): (Vec<_>, Vec<_>) = parts.iter().partition(|it| is_constant(it));
-        let mut combined = None;
-        for part in constants.into_iter().chain(others) {
-            combined = combined.into_iter().chain(self.condition(part)?).reduce(join);
-            if matches!(combined, Some(Filter::Constant(result)) if result == decisive) {
-                break;
-            }
-        }
-        Ok(combined)
-    }
-
-    fn field_test(&mut self, path: &Path, predicate: &Predicate) -> Result<Filter> {
-        let mut field = self.resolve(path, !matches!(predicate, Predicate::IsNull))?;
-        let may_be_text = matches!(field.value_type(), Type::Any | Type::Text);
-        if matches!(predicate, Predicate::Like(_) | Predicate::StartsWith(_)) && !may_be_text {
-            let message = format!(
-                "LIKE and STARTS WITH need a string, but {path} is {}",
-                field.value_type().describe()
-            );
-            return Err(self.statement.error(path.at, message));
-        }
-        // JSON has no timestamps, so a comparison with one would otherwise never match.
-        let is_time = |it: &Operand| self.operands.is_time(it);
-        if may_be_text
-            && field.cast.is_none()
-            && field != Field::KEY
-            && predicate.operands().into_iter().any(is_time)
-        {
-            field.cast = Some(Cast::Timestamp);
-        }
-        let name = &path.to_string();
-        let target = Target { name, value_type: field.value_type(), field: Some(&field) };
-        let test = self.operands.test(predicate, &target)?;
-        Ok(Filter::Field(self.slot(field), test))
-    }
-}
-
-fn is_constant(condition: &Condition) -> bool {
-    match condition {
-        Condition::All(parts) | Condition::Any(parts) => parts.iter().all(is_constant),
-        Condition::Not(inner) => is_constant(inner),
-        Condition::Field(..) => false,
-        Condition::Constant(..) => true,
     }
 }

@@ -1,9 +1,9 @@
 //! Encodes the changes that a source sends to a projection.
 
-use std::borrow::Cow;
+use std::{borrow::Cow, collections::BTreeSet};
 
 use callboard_schema::json::WellKnown;
-use callboard_types::{CallError, ErrorKind, queries::Source};
+use callboard_types::{CallError, ErrorKind, limits::CHANGE_KEYS_MAX, queries::Source};
 use prost_reflect::{FieldDescriptor, Kind, MessageDescriptor};
 
 use crate::{
@@ -14,7 +14,7 @@ use crate::{
     json,
     page::Encoded,
     syntax::{Parser, Path, STATE},
-    value::{Type, Value},
+    value::Type,
     wire,
 };
 
@@ -67,26 +67,35 @@ impl ChangeFormat {
         })
     }
 
-    /// Returns the key of the receiving actor, or `None` if the key field is missing, null or empty.
-    ///
-    /// # Errors
-    /// Returns `InvalidActorKey` if the field holds an object or a list.
-    pub fn target_key(&self, document: Document<'_>) -> Result<Option<String>> {
-        let Some(value) = Reader::new(document, &self.schema).values(&self.key).pop() else {
-            return Ok(None);
+    /// Returns true if the key field is a list, which nodes of release 0.1.0 do not support.
+    #[must_use]
+    pub fn has_key_list(&self) -> bool {
+        self.key.is_list()
+    }
+
+    /// Returns the distinct keys of the receiving actors. A value that is missing, null or empty has no actor. A value that
+    /// cannot be a key, or a list with too many keys, gives an error in place of its keys.
+    #[must_use]
+    pub fn target_keys(&self, document: Document<'_>) -> Vec<Result<String>> {
+        let values = Reader::new(document, &self.schema).values(&self.key);
+        let texts = values.into_iter().map(|it| self.key.stored_type.present(it).into_text());
+        let mut keys: BTreeSet<_> = texts.collect();
+        keys.remove(&Some(String::new()));
+        let error = |problem: &str| {
+            let message = format!(
+                "{} of {}/{} is the key of a projection, so it {problem}",
+                self.key.path(),
+                self.source_type,
+                document.key
+            );
+            CallError::new(ErrorKind::InvalidActorKey, message)
         };
-        match Type::Text.convert(self.key.stored_type.present(value)) {
-            Some(Value::Text(key)) => Ok(Some(key).filter(|it| !it.is_empty())),
-            _ => {
-                let message = format!(
-                    "{} of {}/{} is the key of a projection, so it must be a string, a number or a boolean",
-                    self.key.path(),
-                    self.source_type,
-                    document.key
-                );
-                Err(CallError::new(ErrorKind::InvalidActorKey, message))
-            }
+        if keys.len() > CHANGE_KEYS_MAX {
+            let problem = format!("may have at most {CHANGE_KEYS_MAX} distinct values");
+            return vec![Err(error(&problem).with("limit", CHANGE_KEYS_MAX))];
         }
+        let problem = "must be a string, a number or a boolean; for a list of keys, append [] to the source's key";
+        keys.into_iter().map(|it| it.ok_or_else(|| error(problem))).collect()
     }
 
     /// Returns true if the included fields certainly have the same values in both documents.
@@ -270,13 +279,13 @@ fn key_field(text: &str, schema: &StateSchema) -> Result<Field> {
         return Ok(Field::KEY);
     }
     let mut parser = Parser::new(text)?;
-    let path = parser.path()?;
+    let path = Path { is_quoted: true, ..parser.path()? };
     parser.require_end("the end of the key field")?;
     let field = schema.resolve(&path).map_err(|why| parser.error_at(path.at, why))?;
-    if field.is_list() || matches!(field.stored_type, Type::Composite | Type::Time) {
+    if matches!(field.stored_type, Type::Composite | Type::Time) {
         return Err(parser.error_at(
             path.at,
-            "the key field must be a single string, number, boolean or enum value",
+            "the key field must be a single string, number, boolean or enum value, or a list of these, as in labels[]",
         ));
     }
     Ok(field)

@@ -1,6 +1,6 @@
 //! Reads the fields of a stored actor, whatever the form of its state.
 
-use std::{borrow::Cow, cell::OnceCell};
+use std::{borrow::Cow, cell::OnceCell, collections::BTreeSet};
 
 use callboard_schema::json::write_message;
 use prost_reflect::{DynamicMessage, MessageDescriptor};
@@ -8,8 +8,9 @@ use prost_reflect::{DynamicMessage, MessageDescriptor};
 use crate::{
     field::{Cast, Field, Location, StateSchema, Step},
     json,
-    syntax::STATE,
-    value::{Found, Type, Value},
+    syntax::{CREATED, STATE, UPDATED},
+    text,
+    value::{Found, Type, Value, time::NANOS_PER_MILLI},
     wire::WirePath,
 };
 
@@ -17,7 +18,7 @@ pub(crate) const JSON: &str = "application/json";
 pub(crate) const PROTOBUF: &str = "application/protobuf";
 
 /// An actor as it is stored, after decryption.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 pub struct Document<'a> {
     /// The actor's key.
     pub key: &'a str,
@@ -29,6 +30,10 @@ pub struct Document<'a> {
     pub state: &'a [u8],
     /// The tags as a postcard list of pairs, or empty.
     pub tags: &'a [u8],
+    /// When the actor was created, in Unix milliseconds, or 0 if that is unknown.
+    pub created: i64,
+    /// When the state or the tags last changed, in Unix milliseconds, or 0 if that is unknown.
+    pub updated: i64,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -125,6 +130,13 @@ impl<'a> Reader<'a> {
 
     /// Like [`values`](Self::values), but may stop after `count` values.
     pub(crate) fn first_values(&self, field: &Field, count: usize) -> Vec<Value> {
+        if let Location::Words(fields) = &field.location {
+            let mut terms = BTreeSet::new();
+            for text in fields.iter().flat_map(|it| self.texts(it)) {
+                text::add_terms(&text, &mut terms, count);
+            }
+            return terms.into_iter().map(Value::Text).collect();
+        }
         let (Location::State { steps, .. }, Format::Json) = (&field.location, self.format) else {
             return self.values(field);
         };
@@ -134,8 +146,79 @@ impl<'a> Reader<'a> {
         values.filter(|it| *it != Value::Null).take(count).collect()
     }
 
+    /// Returns the texts in which a search looks for words. A list of strings needs no `[]`.
+    pub(crate) fn texts(&self, location: &Location) -> Vec<String> {
+        let mut texts = Vec::new();
+        for value in self.stored_values(&Field::at(location.clone(), Type::Any)) {
+            match value {
+                Value::Other(list) => {
+                    let elements = json::elements(&list).into_iter().flatten();
+                    texts.extend(elements.filter_map(|it| Value::from_json(it).into_text()));
+                }
+                single => texts.extend(single.into_text()),
+            }
+        }
+        texts
+    }
+
+    /// Like [`values`](Self::values), but separately for each element of the `depth`-th list in the field's path.
+    pub(crate) fn values_per_element(&self, field: &Field, depth: usize) -> Vec<Vec<Value>> {
+        let elements = match field.wire().filter(|it| self.has_message_of(it)) {
+            Some(wire) => wire.read_per_element(self.document.state, depth),
+            None => {
+                let steps = field.location.steps();
+                let lists = steps.iter().enumerate().filter(|it| it.1.each);
+                let (outer, inner) =
+                    steps.split_at(lists.take(depth).last().map_or(0, |it| it.0 + 1));
+                let read = |element| {
+                    let mut found = Found::default();
+                    collect_within(element, false, inner, &mut found);
+                    let values = found.values.into_iter().map(Value::from_json);
+                    values.filter_map(|it| field.stored_type.convert(it)).collect()
+                };
+                self.json_at(outer).into_iter().map(read).collect()
+            }
+        };
+        let target = field.cast.map_or(Type::Any, Cast::target);
+        let convert = |values: Vec<Value>| {
+            let converted = values.into_iter().filter_map(|it| target.convert(it));
+            converted.filter(|it| *it != Value::Null).collect()
+        };
+        elements.into_iter().map(convert).collect()
+    }
+
+    /// Like [`values`](Self::values), but an element of a list that has no value gives null.
+    pub(crate) fn values_with_gaps(&self, field: &Field) -> Vec<Value> {
+        match field.location.steps().iter().filter(|it| it.each).count() {
+            0 => self.values(field),
+            depth => {
+                let elements = self.values_per_element(field, depth).into_iter();
+                elements.map(|mut it| it.pop().unwrap_or(Value::Null)).collect()
+            }
+        }
+    }
+
+    /// Returns the state's own field `_created` or `_updated`. Applications of release 0.1.0 could store and query these
+    /// names, so such a field takes precedence over the node's time.
+    fn own_time(&self, location: &Location) -> Option<&'a str> {
+        let name = match location {
+            Location::Created => CREATED,
+            Location::Updated => UPDATED,
+            _ => return None,
+        };
+        let fields = (self.format == Format::Json).then(|| self.json_fields())??;
+        fields.iter().rfind(|it| it.0 == name).map(|it| it.1)
+    }
+
+    fn time(&self, location: &Location, recorded: i64) -> Option<Value> {
+        match self.own_time(location) {
+            Some(own) => Type::Time.convert(Value::from_json(own)),
+            None => (recorded != 0).then(|| Value::Time(i128::from(recorded) * NANOS_PER_MILLI)),
+        }
+    }
+
     /// Returns true if an element of a list field is null, lacks the field, or has a value that cannot be converted.
-    fn has_null_element(&self, field: &Field, non_null: usize) -> bool {
+    pub(crate) fn has_null_element(&self, field: &Field, non_null: usize) -> bool {
         let elements = match &field.location {
             Location::State { wire: Some(wire), .. } if self.has_message_of(wire) => {
                 wire.find(self.document.state)
@@ -157,6 +240,13 @@ impl<'a> Reader<'a> {
         let steps = match &field.location {
             Location::Key => return vec![Value::Text(self.document.key.to_owned())],
             Location::AllTags => return vec![Value::Other(self.document.tags_json())],
+            Location::Created => {
+                return Vec::from_iter(self.time(&field.location, self.document.created));
+            }
+            Location::Updated => {
+                return Vec::from_iter(self.time(&field.location, self.document.updated));
+            }
+            Location::Words(_) => return self.first_values(field, usize::MAX),
             Location::Tag(name) => {
                 let tag = self.document.tag_list().into_iter().rfind(|it| it.0 == name);
                 return Vec::from_iter(tag.map(|it| Value::Text(it.1.to_owned())));
@@ -191,6 +281,9 @@ impl<'a> Reader<'a> {
 
     /// Returns a field as JSON, as it is stored: a type from an index does not apply.
     pub(crate) fn column(&self, field: &Field) -> String {
+        if let Some(own) = self.own_time(&field.location) {
+            return own.to_owned();
+        }
         let is_protobuf = self.format == Format::Protobuf;
         let mut texts: Vec<String> = match &field.location {
             // The state is another message than the one that the field was resolved in, so resolve the path again.
@@ -213,7 +306,7 @@ impl<'a> Reader<'a> {
                 .map(|it| field.stored_type.present(it).to_json())
                 .collect(),
         };
-        if field.is_list() {
+        if field.location.steps().iter().any(|it| it.each) {
             return format!("[{}]", texts.join(","));
         }
         texts.pop().unwrap_or_else(|| "null".to_owned())
@@ -262,31 +355,4 @@ fn collect_within<'a>(value: &'a str, each: bool, rest: &[Step], found: &mut Fou
     let is_empty = elements.peek().is_none();
     elements.for_each(visit);
     found.has_gap |= is_empty;
-}
-
-/// A document with a cache of the fields that a query uses. A field's position in `fields` is its slot.
-pub(crate) struct Row<'a> {
-    pub reader: Reader<'a>,
-    fields: &'a [Field],
-    values: Vec<OnceCell<Vec<Value>>>,
-}
-
-impl<'a> Row<'a> {
-    pub(crate) fn new(reader: Reader<'a>, fields: &'a [Field]) -> Self {
-        Self { reader, fields, values: vec![OnceCell::new(); fields.len()] }
-    }
-
-    pub(crate) fn values(&self, slot: usize) -> &[Value] {
-        self.values[slot].get_or_init(|| self.reader.values(&self.fields[slot]))
-    }
-
-    /// Returns true if the field is a list in which some element has no value.
-    pub(crate) fn has_null_element(&self, slot: usize) -> bool {
-        let field = &self.fields[slot];
-        field.is_list() && self.reader.has_null_element(field, self.values(slot).len())
-    }
-
-    pub(crate) fn value(&self, slot: usize) -> &Value {
-        self.values(slot).first().unwrap_or(&Value::Null)
-    }
 }

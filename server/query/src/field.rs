@@ -2,16 +2,19 @@
 //!
 //! [`Location`] and [`Cast`] are stored in index layouts. Variants may be appended, but not changed or reordered.
 
+mod resolver;
+
 use callboard_schema::json::WellKnown;
 use prost_reflect::{DescriptorPool, FieldDescriptor, Kind, MessageDescriptor};
 use serde::{Deserialize, Serialize};
 
 use crate::{
     error::excerpt,
-    syntax::{KEY, Path, STATE, Segment, TAGS},
-    value::{Type, Value},
-    wire::{Hop, Leaf, WirePath},
+    syntax::{CREATED, KEY, Path, STATE, Segment, TAGS, UPDATED},
+    value::{Type, Value, calendar::Buckets},
+    wire::{Leaf, WirePath},
 };
+use resolver::Resolver;
 
 /// The number of a message's fields that an error lists.
 const FIELDS_SHOWN_MAX: usize = 30;
@@ -36,6 +39,10 @@ pub(crate) enum Location {
         steps: Vec<Step>,
         wire: Option<WirePath>,
     },
+    Created,
+    Updated,
+    /// The distinct words of these fields, as a list. Only indexes have this location.
+    Words(Vec<Location>),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -52,6 +59,18 @@ pub(crate) enum Cast {
     Number,
     Timestamp,
     String,
+    Nocase,
+}
+
+/// How a query computes a value that is not simply stored in the actor.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Derived {
+    /// The relevance of a search result. The field's location has no meaning.
+    Score,
+    /// The start of the bucket that contains the field's value.
+    Bucket(Buckets),
+    /// The field belongs to the actors that the join at this position finds. With `is_list`, there can be several.
+    Lookup { join: usize, is_list: bool },
 }
 
 /// A resolved field. Equal fields have equal values in every document.
@@ -61,11 +80,12 @@ pub(crate) struct Field {
     pub cast: Option<Cast>,
     /// The type before the cast.
     pub stored_type: Type,
+    pub derived: Option<Derived>,
 }
 
 impl PartialEq for Field {
     fn eq(&self, other: &Self) -> bool {
-        self.location == other.location && self.cast == other.cast
+        self.location == other.location && self.cast == other.cast && self.derived == other.derived
     }
 }
 
@@ -74,8 +94,27 @@ impl StateSchema {
         self.pool.get_message_by_name(&self.message)
     }
 
+    /// Returns true if the state is a message with this field.
+    pub(crate) fn has_field(&self, name: &str) -> bool {
+        self.descriptor().is_some_and(|it| field_named(&it, name).is_some())
+    }
+
+    /// Fails if a path of a JSON state starts with an unquoted `_`, and is none of the node's names. Such a name is
+    /// probably a mistake, which would otherwise be null for every actor.
+    pub(crate) fn check_name(&self, path: &Path, field: &Field) -> Result<(), String> {
+        let is_in_state = matches!(field.location, Location::State { .. });
+        if !is_in_state || path.is_quoted || !path.has_underscore() || !self.message.is_empty() {
+            return Ok(());
+        }
+        let name = excerpt(path.first_name());
+        Err(format!(
+            "{path} is unknown; the names that start with _ are _key, _state, _tags, _created, _updated and \
+             _score. If the state has such a field, write `{name}` in backticks"
+        ))
+    }
+
     pub(crate) fn resolve(&self, path: &Path) -> Result<Field, String> {
-        let make_field = |location, stored_type| Ok(Field { location, cast: None, stored_type });
+        let make_field = |location, stored_type| Ok(Field::at(location, stored_type));
         let segments: Vec<_> = path.segments.iter().map(|it| (it.name.as_str(), it.each)).collect();
         match segments[..] {
             [(KEY, false)] => Ok(Field::KEY),
@@ -88,9 +127,17 @@ impl StateSchema {
                  if a tag's name has a dot, put the name in `backticks`"
                     .to_owned())
             }
+            [(name @ (CREATED | UPDATED), false)] if !path.is_quoted && !self.has_field(name) => {
+                let location = if name == CREATED { Location::Created } else { Location::Updated };
+                make_field(location, Type::Time)
+            }
             // `_state.price` must be the same field as `price`, so that it uses the same indexes.
             [(STATE, false), (name, _), ..] if ![KEY, STATE, TAGS].contains(&name) => {
-                self.resolve(&Path { segments: path.segments[1..].to_vec(), at: path.at })
+                self.resolve(&Path {
+                    segments: path.segments[1..].to_vec(),
+                    at: path.at,
+                    is_quoted: true,
+                })
             }
             _ if self.message.is_empty() => {
                 Ok(Field::in_json(path.segments.iter().map(Step::verbatim).collect()))
@@ -126,6 +173,7 @@ impl Cast {
             Self::Number => "number",
             Self::Timestamp => "timestamp",
             Self::String => "string",
+            Self::Nocase => "nocase",
         }
     }
 
@@ -134,25 +182,63 @@ impl Cast {
             Self::Number => Type::Number,
             Self::Timestamp => Type::Time,
             Self::String => Type::Text,
+            Self::Nocase => Type::FoldedText,
+        }
+    }
+}
+
+impl Location {
+    /// Returns the fields that are read for this location.
+    pub(crate) fn sources(&self) -> &[Self] {
+        match self {
+            Self::Words(fields) => fields,
+            other => std::slice::from_ref(other),
+        }
+    }
+
+    /// Returns the names that lead to a field of the state, and nothing for other locations.
+    pub(crate) fn steps(&self) -> &[Step] {
+        match self {
+            Self::State { steps, .. } => steps,
+            _ => &[],
+        }
+    }
+
+    /// Returns the path that resolves to this location. For words, it is that of their first field.
+    pub(crate) fn path(&self) -> Path {
+        match self {
+            Self::Key => Path::of([KEY]),
+            Self::Tag(name) => Path::of([TAGS, name]),
+            Self::AllTags => Path::of([TAGS]),
+            Self::Created => Path { is_quoted: false, ..Path::of([CREATED]) },
+            Self::Updated => Path { is_quoted: false, ..Path::of([UPDATED]) },
+            Self::Words(fields) => fields.first().unwrap_or(&Self::Key).path(),
+            Self::State { steps, .. } => {
+                let segments =
+                    steps.iter().map(|it| Segment { name: it.name.clone(), each: it.each });
+                Path { segments: segments.collect(), at: 0, is_quoted: true }
+            }
         }
     }
 }
 
 impl Field {
-    pub(crate) const KEY: Self =
-        Self { location: Location::Key, cast: None, stored_type: Type::Text };
+    pub(crate) const KEY: Self = Self::at(Location::Key, Type::Text);
+
+    pub(crate) const fn at(location: Location, stored_type: Type) -> Self {
+        Self { location, cast: None, stored_type, derived: None }
+    }
+
+    pub(crate) fn score() -> Self {
+        Self { derived: Some(Derived::Score), ..Self::at(Location::Key, Type::Number) }
+    }
 
     pub(crate) fn in_json(steps: Vec<Step>) -> Self {
-        Self { location: Location::State { steps, wire: None }, cast: None, stored_type: Type::Any }
+        Self::at(Location::State { steps, wire: None }, Type::Any)
     }
 
     pub(crate) fn in_message(message: &MessageDescriptor, path: &Path) -> Result<Self, String> {
-        let mut resolver = Resolver {
-            hops: Vec::new(),
-            kind: Kind::Message(message.clone()),
-            collection: None,
-            has_default: false,
-        };
+        let mut resolver = Resolver::new(message);
         let steps = path.segments.iter().enumerate().map(|(position, segment)| {
             let is_root = position == 0 && segment.name == STATE;
             let step = if is_root { Step::verbatim(segment) } else { resolver.enter(segment)? };
@@ -163,12 +249,12 @@ impl Field {
         });
         let steps = steps.collect::<Result<_, String>>()?;
         let (wire, stored_type) = resolver.finish(message);
-        Ok(Self { location: Location::State { steps, wire: Some(wire) }, cast: None, stored_type })
+        Ok(Self::at(Location::State { steps, wire: Some(wire) }, stored_type))
     }
 
     /// Restores a field of a stored layout. Only the names of enum values come from the schema.
     pub(crate) fn restore(location: Location, cast: Option<Cast>, schema: &StateSchema) -> Self {
-        let mut field = Self { location, cast, stored_type: Type::Any };
+        let mut field = Self { cast, ..Self::at(location, Type::Any) };
         if let Some(wire) = field.wire() {
             field.stored_type = match schema.resolve(&field.path()) {
                 Ok(current) if current.location == field.location => current.stored_type,
@@ -179,7 +265,37 @@ impl Field {
     }
 
     pub(crate) fn value_type(&self) -> Type {
-        self.cast.map_or_else(|| self.stored_type.clone(), Cast::target)
+        match self.derived {
+            Some(Derived::Bucket(_)) => Type::Time,
+            _ => self.cast.map_or_else(|| self.stored_type.clone(), Cast::target),
+        }
+    }
+
+    /// Converts one of the field's values to the form that callers see.
+    pub(crate) fn present(&self, value: Value) -> Value {
+        match &self.derived {
+            Some(Derived::Bucket(buckets)) => buckets.present(value),
+            _ => self.value_type().present(value),
+        }
+    }
+
+    /// Returns the position of the join that the field belongs to.
+    pub(crate) fn join(&self) -> Option<usize> {
+        match self.derived {
+            Some(Derived::Lookup { join, .. }) => Some(join),
+            _ => None,
+        }
+    }
+
+    /// Returns true if the values of `stored` are this field's values, or are all that is needed to compute them.
+    pub(crate) fn is_read_from(&self, stored: &Self) -> bool {
+        matches!(self.derived, None | Some(Derived::Bucket(_)))
+            && self.location == stored.location
+            && self.cast == stored.cast
+    }
+
+    pub(crate) fn is_words(&self) -> bool {
+        matches!(self.location, Location::Words(_))
     }
 
     pub(crate) fn wire(&self) -> Option<&WirePath> {
@@ -191,20 +307,22 @@ impl Field {
 
     /// Returns true if the field can have several values.
     pub(crate) fn is_list(&self) -> bool {
-        matches!(&self.location, Location::State { steps, .. } if steps.iter().any(|it| it.each))
+        self.is_words()
+            || self.location.steps().iter().any(|it| it.each)
+            || matches!(self.derived, Some(Derived::Lookup { is_list: true, .. }))
     }
 
     pub(crate) fn path(&self) -> Path {
-        match &self.location {
-            Location::Key => Path::of([KEY]),
-            Location::Tag(name) => Path::of([TAGS, name]),
-            Location::AllTags => Path::of([TAGS]),
-            Location::State { steps, .. } => {
-                let segments =
-                    steps.iter().map(|it| Segment { name: it.name.clone(), each: it.each });
-                Path { segments: segments.collect(), at: 0 }
-            }
+        self.location.path()
+    }
+
+    /// Fails if the field cannot contain words.
+    pub(crate) fn require_text(&self) -> Result<(), String> {
+        self.require_comparable()?;
+        if matches!(self.stored_type, Type::Any | Type::Text) {
+            return Ok(());
         }
+        Err(format!("{} is {}, which has no words", self.path(), self.stored_type.describe()))
     }
 
     /// Fails if the field's values have no order.
@@ -232,98 +350,6 @@ pub(crate) fn unknown_field(message: &MessageDescriptor, name: &str) -> String {
         excerpt(name),
         names.join(", ")
     )
-}
-
-/// Follows a path through message descriptors.
-struct Resolver {
-    hops: Vec<Hop>,
-    kind: Kind,
-    /// The current field, if it is a map or a list without `[]`.
-    collection: Option<FieldDescriptor>,
-    has_default: bool,
-}
-
-impl Resolver {
-    /// Moves to the message field or map entry that `segment` names. Returns the step that finds the same value in JSON.
-    fn enter(&mut self, segment: &Segment) -> Result<Step, String> {
-        let name = &segment.name;
-        self.enter_well_known(WellKnown::Value, "struct_value");
-        self.enter_well_known(WellKnown::Struct, "fields");
-        let step = match (self.collection.take(), self.kind.clone()) {
-            (Some(map), Kind::Message(entry)) if map.is_map() => {
-                let key_leaf = leaf(&entry.map_entry_key_field().kind());
-                // Keys are compared as text. A round trip through the key's type validates and normalizes it: "007" is 7.
-                let typed_key = leaf_type(key_leaf).convert(Value::Text(name.clone()));
-                let Some(Value::Text(key)) = typed_key.and_then(|it| Type::Text.convert(it)) else {
-                    return Err(format!(
-                        "{:?} cannot be a key of the map {}",
-                        excerpt(name),
-                        map.name()
-                    ));
-                };
-                // The last hop leads to the whole map. Replace it with a hop to one entry.
-                self.hops.pop();
-                self.hops.push(Hop::Entry { number: map.number(), key_leaf, key });
-                self.enter_field(&entry.map_entry_value_field());
-                self.has_default = true;
-                Step::verbatim(segment)
-            }
-            (Some(list), _) => {
-                return Err(format!("{0} is a list; write {0}[].{1}", list.name(), excerpt(name)));
-            }
-            (None, Kind::Message(message)) => {
-                let field =
-                    field_named(&message, name).ok_or_else(|| unknown_field(&message, name))?;
-                self.enter_field(&field);
-                Step::of(&field, segment.each)
-            }
-            (None, _) => {
-                return Err(format!(
-                    "the field before {:?} is not a message or a map",
-                    excerpt(name)
-                ));
-            }
-        };
-        Ok(step)
-    }
-
-    fn enter_elements(&mut self, name: &str) -> Result<(), String> {
-        self.enter_well_known(WellKnown::Value, "list_value");
-        self.enter_well_known(WellKnown::ListValue, "values");
-        let list = self.collection.take().filter(FieldDescriptor::is_list);
-        let list = list.ok_or_else(|| {
-            format!("{} is not a list; to search within a string, use LIKE", excerpt(name))
-        })?;
-        self.hops.pop();
-        self.hops.push(Hop::Each(list.number()));
-        Ok(())
-    }
-
-    fn enter_field(&mut self, field: &FieldDescriptor) {
-        self.hops.push(Hop::Field(field.number()));
-        self.kind = field.kind();
-        self.collection = (field.is_list() || field.is_map()).then(|| field.clone());
-        self.has_default = !field.supports_presence();
-    }
-
-    /// Enters a field that ProtoJSON does not show, if the current message has this type.
-    fn enter_well_known(&mut self, expected: WellKnown, name: &str) {
-        let message = self.kind.as_message().filter(|it| WellKnown::of(it) == Some(expected));
-        if self.collection.is_none()
-            && let Some(field) = message.and_then(|it| it.get_field_by_name(name))
-        {
-            self.enter_field(&field);
-        }
-    }
-
-    fn finish(mut self, root: &MessageDescriptor) -> (WirePath, Type) {
-        self.enter_well_known(WellKnown::Wrapper, "value");
-        let leaf = if self.collection.is_some() { Leaf::Composite } else { leaf(&self.kind) };
-        let stored_type =
-            if self.collection.is_some() { Type::Composite } else { kind_type(&self.kind) };
-        let message = root.full_name().to_owned();
-        (WirePath { message, hops: self.hops, leaf, has_default: self.has_default }, stored_type)
-    }
 }
 
 /// Returns the kind of a wrapper's value, and any other kind unchanged.

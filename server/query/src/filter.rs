@@ -3,7 +3,17 @@
 
 use std::{cmp::Ordering, collections::BTreeSet, mem::discriminant};
 
-use crate::{document::Row, like::Pattern, value::Value};
+use crate::{like::Pattern, value::Value};
+
+/// An actor or a group, as a filter sees it.
+pub(crate) trait Tested {
+    /// Returns the values in a slot, without nulls.
+    fn values(&self, slot: usize) -> &[Value];
+    /// Returns true if the slot is a list in which some element has no value.
+    fn has_null_element(&self, slot: usize) -> bool;
+    /// Returns true if the search at this position matches.
+    fn is_found_by(&self, search: usize) -> bool;
+}
 
 #[derive(Debug)]
 pub(crate) enum Filter {
@@ -13,6 +23,8 @@ pub(crate) enum Filter {
     Not(Box<Filter>),
     /// A test of the field in this slot.
     Field(usize, Test),
+    /// The search at this position among the query's searches.
+    Search(usize),
 }
 
 #[derive(Debug)]
@@ -29,7 +41,7 @@ pub(crate) enum Test {
 }
 
 impl Filter {
-    pub(crate) fn matches(&self, row: &Row<'_>) -> bool {
+    pub(crate) fn matches(&self, row: &impl Tested) -> bool {
         match self {
             Self::Constant(result) => *result,
             Self::All(filters) => filters.iter().all(|it| it.matches(row)),
@@ -42,6 +54,7 @@ impl Filter {
                 true
             }
             Self::Field(slot, test) => test.matches(row.values(*slot)),
+            Self::Search(search) => row.is_found_by(*search),
         }
     }
 
@@ -86,19 +99,36 @@ impl Filter {
         }
     }
 
+    /// Returns the filters that AND combines into this one.
+    pub(crate) fn conjuncts(&self) -> Vec<&Self> {
+        match self {
+            Self::All(filters) => filters.iter().flat_map(Self::conjuncts).collect(),
+            Self::Constant(true) => Vec::new(),
+            other => vec![other],
+        }
+    }
+
     /// Returns the tests that every matching row passes.
     pub(crate) fn required_tests(&self) -> Vec<(usize, &Test)> {
+        let tests = self.conjuncts().into_iter().filter_map(|filter| match filter {
+            Self::Field(slot, test) => Some((*slot, test)),
+            _ => None,
+        });
+        tests.collect()
+    }
+
+    /// Returns true if the filter has a search that is not negated.
+    pub(crate) fn has_search(&self) -> bool {
         match self {
-            Self::All(filters) => filters.iter().flat_map(Self::required_tests).collect(),
-            Self::Field(slot, test) => vec![(*slot, test)],
-            _ => Vec::new(),
+            Self::All(filters) | Self::Any(filters) => filters.iter().any(Self::has_search),
+            other => matches!(other, Self::Search(_)),
         }
     }
 
     /// Returns the slots of all tested fields.
     pub(crate) fn slots(&self) -> Vec<usize> {
         match self {
-            Self::Constant(_) => Vec::new(),
+            Self::Constant(_) | Self::Search(_) => Vec::new(),
             Self::All(filters) | Self::Any(filters) => {
                 filters.iter().flat_map(Self::slots).collect()
             }

@@ -3,15 +3,17 @@
 //!
 //! | Step | Modules |
 //! |---|---|
-//! | Read fields of JSON and protobuf states | `field`, `document`, `json`, `wire`, `value` |
+//! | Read fields of JSON and protobuf states | `field`, `document`, `row`, `json`, `wire`, `value` |
+//! | Split text into words, and search it | `text` |
 //! | Compute a commit's index entries | `table`, `index` |
 //! | Parse a query and its argument | `syntax`, `query`, `request`, `parameters` |
-//! | Resolve it and choose an index | `bind`, `filter`, `like`, `plan` |
+//! | Resolve it and choose an index | `bind`, `filter`, `like`, `clock`, `plan` |
 //! | Compute and encode a page | `execution`, `cursor`, `reply`, `convert`, `page` |
 //! | Encode a change for a projection | `change` |
 
 mod bind;
 mod change;
+mod clock;
 mod convert;
 mod cursor;
 mod document;
@@ -28,16 +30,21 @@ mod plan;
 mod query;
 mod reply;
 mod request;
+mod row;
 mod syntax;
 mod table;
+mod text;
 mod value;
 mod wire;
 
 pub use change::ChangeFormat;
 pub use document::Document;
-pub use execution::{Execution, Read};
+pub use execution::{Answer, Execution, Read, Span};
 pub use field::StateSchema;
-pub use index::{Entry, layout::index_layouts};
+pub use index::{
+    Entry,
+    layout::{index_layouts, is_new_layout, next_index_layouts},
+};
 pub use page::{Encoded, Page};
 pub use plan::Interest;
 pub use query::Query;

@@ -48,6 +48,11 @@ impl Pattern {
         &self.0[0].literal
     }
 
+    /// Returns true if every text with the [`prefix`](Self::prefix) matches.
+    pub(crate) fn is_prefix(&self) -> bool {
+        matches!(&self.0[..], [first, last] if first.rest.is_empty() && last.length() == 0)
+    }
+
     pub(crate) fn matches(&self, text: &str) -> bool {
         let Some(rest) = self.0[0].strip(text) else { return false };
         let Some((last, middle)) = self.0[1..].split_last() else { return rest.is_empty() };

@@ -10,6 +10,7 @@ use crate::{
     document::{JSON, PROTOBUF},
     json,
     query::Query,
+    reply::ROWS_BYTES_MAX,
 };
 
 /// An encoded reply or argument.
@@ -65,10 +66,11 @@ impl PartialEq for Page {
 }
 
 impl Page {
-    /// Marks the page of a projection that may differ from its sources. This also sets `partial`, which is the one mark
+    /// Marks a page that may be wrong, such as one of a projection that differs from its sources. This also sets `partial`, which is the one mark
     /// that every client and protobuf reply can show.
     #[must_use]
     pub fn marked(self, incomplete: Option<Incomplete>) -> Self {
+        let incomplete = incomplete.or(self.incomplete);
         Self { partial: self.partial || incomplete.is_some(), incomplete, ..self }
     }
 
@@ -99,10 +101,10 @@ impl Page {
     }
 
     /// Encodes the splices that turn `earlier` into this page. Returns the whole page for a protobuf query, and if the
-    /// two pages have no row in common.
+    /// two pages have no row in common. A change of the mark needs it too, because clients keep fields that are left out.
     #[must_use]
     pub fn changes_since(&self, earlier: &Page) -> Encoded {
-        if self.query.output.is_some() {
+        if self.query.output.is_some() || self.incomplete != earlier.incomplete {
             return self.encode();
         }
         let [old, new] =
@@ -122,6 +124,9 @@ impl Page {
                 );
             }
             index += inserted.len();
+        }
+        if splices.iter().map(Vec::len).sum::<usize>() > ROWS_BYTES_MAX {
+            return self.encode();
         }
         Encoded::json(
             [

@@ -6,10 +6,10 @@ use callboard_types::queries::DeclaredQuery;
 use prost_reflect::{DescriptorPool, MessageDescriptor};
 
 use crate::{
-    bind::Bound,
+    bind::{Binding, Bound},
     error::{Result, invalid_query},
     parameters::{NOW, Parameter, is_bound_by_node, is_from_caller},
-    plan::Plan,
+    plan,
     reply::ReplyMessage,
     request::{CURSOR, PAGE_SIZE, message::RequestMessage},
     syntax::Statement,
@@ -43,7 +43,11 @@ impl Query {
         })
     }
 
-    pub(crate) fn declare(table: &Table, declared: &DeclaredQuery) -> Result<Self> {
+    pub(crate) fn declare(
+        table: &Table,
+        declared: &DeclaredQuery,
+        is_strict: bool,
+    ) -> Result<Self> {
         let statement = Statement::parse(&declared.sql)?;
         let input = message(table, &declared.input_type)?
             .map(|it| RequestMessage::new(it, &statement))
@@ -56,12 +60,13 @@ impl Query {
         }
         let mut samples = input.as_ref().map(RequestMessage::samples).unwrap_or_default();
         samples.insert(NOW.to_owned(), Parameter::time(0));
-        let bound = Bound::new(table, &statement, &samples, true)?;
+        let binding = Binding { is_check: true, is_strict, joined: &[] };
+        let bound = Bound::new(table, &statement, &samples, binding)?;
         let output = message(table, &declared.output_type)?.map(|it| {
             ReplyMessage::new(it, &declared.rows_field, &table.schema, &statement, &bound)
         });
         let output = output.transpose().map_err(invalid_query)?;
-        Plan::check(table, &bound)?;
+        plan::check(table, &bound)?;
         Ok(Self {
             statement: Arc::new(statement),
             input: input.map(Arc::new),
@@ -75,6 +80,17 @@ impl Query {
     #[must_use]
     pub fn from_type(&self) -> Option<&str> {
         self.statement.from.as_ref().map(|it| it.0.as_str())
+    }
+
+    /// Returns the type of each join.
+    pub fn joined_types(&self) -> impl Iterator<Item = &str> {
+        self.statement.joins.iter().map(|it| it.actor_type.as_str())
+    }
+
+    /// Returns true if nodes of release 0.1.0 cannot parse the query.
+    #[must_use]
+    pub fn has_new_syntax(&self) -> bool {
+        self.statement.has_new_syntax
     }
 
     /// Returns the names of the parameters that callers set, in the order of their first use.
@@ -107,9 +123,8 @@ impl Query {
         self.statement.parameters.keys().any(|name| is_from_caller(name))
     }
 
-    /// Returns true if the query uses `:now`, so that its result can change without a commit.
-    #[must_use]
-    pub fn uses_time(&self) -> bool {
+    /// Returns true if the query uses `:now`.
+    pub(crate) fn uses_time(&self) -> bool {
         self.statement.parameters.contains_key(NOW)
     }
 

@@ -2,9 +2,9 @@
 
 pub(crate) mod message;
 
-use std::collections::HashMap;
+use std::{collections::HashMap, sync::Arc};
 
-use callboard_types::limits::{QUERY_SCAN_ROWS_DEFAULT, QUERY_SCAN_ROWS_MAX};
+use callboard_types::limits::{QUERY_LIST_ROWS_MAX, QUERY_SCAN_ROWS_DEFAULT, QUERY_SCAN_ROWS_MAX};
 
 use crate::{
     cursor::invalid_cursor,
@@ -14,11 +14,13 @@ use crate::{
     parameters::{Parameter, Parameters, is_bound_by_node},
     plan::Scan,
     query::Query,
+    table::Table,
     value::Value,
 };
 
 pub(crate) const CURSOR: &str = "cursor";
 pub(crate) const PAGE_SIZE: &str = "pageSize";
+const LIST_SIZE: &str = "listSize";
 
 /// A query with the parameters and the paging options of one call.
 #[derive(Clone, Debug)]
@@ -29,13 +31,23 @@ pub struct Request {
     pub(crate) cursor: String,
     /// 0 for the default.
     pub(crate) page_size: u64,
+    /// The size of a page that may exceed the usual limits and must not be cut short, or 0.
+    pub(crate) list_size: u64,
     /// The number of the page, from 1, if the caller pages as in Spawn. Otherwise 0.
     pub(crate) page_number: u64,
     pub(crate) scan: Scan,
     pub(crate) scan_budget: u64,
     pub(crate) is_ad_hoc: bool,
-    /// True if the next cursor must have the format that nodes of release 0.1.0 can open.
-    pub has_legacy_cursor: bool,
+    /// True while a node runs release 0.1.0. It must be able to open the next cursor, and its commit hints are coarser.
+    pub has_old_nodes: bool,
+    /// True for a live query.
+    pub is_live: bool,
+    /// True if the caller may see every actor, so that the store can count entries without returning their keys.
+    pub sees_all: bool,
+    /// True if an index entry alone does not show that its actor belongs to the result.
+    pub needs_states: bool,
+    /// The table of each of [`Query::joined_types`].
+    pub joined: Vec<Arc<Table>>,
 }
 
 impl Request {
@@ -46,10 +58,15 @@ impl Request {
             parameters: Parameters::new(),
             cursor: String::new(),
             page_size: 0,
+            list_size: 0,
             page_number: 0,
             scan_budget: QUERY_SCAN_ROWS_DEFAULT,
             is_ad_hoc: false,
-            has_legacy_cursor: false,
+            has_old_nodes: false,
+            is_live: false,
+            sees_all: false,
+            needs_states: false,
+            joined: Vec::new(),
         }
     }
 
@@ -123,7 +140,7 @@ impl Request {
                 },
                 _ => {
                     return Err(invalid_argument(format!(
-                        "unknown field {:?}; the fields are sql, parameters, cursor, pageSize, allowScan and scanBudget",
+                        "unknown field {:?}; the fields are sql, parameters, cursor, pageSize, listSize, allowScan and scanBudget",
                         excerpt(&name)
                     )));
                 }
@@ -141,8 +158,15 @@ impl Request {
 
     /// Reads the paging options, and returns the other fields.
     fn take_paging<'a>(&mut self, mut fields: json::Fields<'a>) -> Result<json::Fields<'a>> {
-        for (name, value) in fields.extract_if(.., |it| it.0 == CURSOR || it.0 == PAGE_SIZE) {
+        // Queries of release 0.1.0 can have a parameter of this name.
+        let has_list_size =
+            self.is_ad_hoc || !self.query.statement.parameters.contains_key(LIST_SIZE);
+        let is_paging = |name: &str| {
+            name == CURSOR || name == PAGE_SIZE || (name == LIST_SIZE && has_list_size)
+        };
+        for (name, value) in fields.extract_if(.., |it| is_paging(&it.0)) {
             match Value::from_json(value) {
+                value if name == LIST_SIZE => self.set_list_size(LIST_SIZE, &value)?,
                 value if name == PAGE_SIZE => self.page_size = count(PAGE_SIZE, &value)?,
                 Value::Text(cursor) => self.cursor = cursor,
                 Value::Null => {}
@@ -150,6 +174,18 @@ impl Request {
             }
         }
         Ok(fields)
+    }
+
+    fn set_list_size(&mut self, name: &str, value: &Value) -> Result<()> {
+        self.list_size = count(name, value)?;
+        if self.list_size <= QUERY_LIST_ROWS_MAX as u64 {
+            return Ok(());
+        }
+        let message = format!(
+            "{name} may be at most {QUERY_LIST_ROWS_MAX}, but is {}; start another list at the last cursor",
+            self.list_size
+        );
+        Err(invalid_argument(message).with("field", name).with("limit", QUERY_LIST_ROWS_MAX))
     }
 
     fn set_parameters(&mut self, fields: json::Fields<'_>, is_text: bool) -> Result<()> {

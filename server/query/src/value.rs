@@ -1,5 +1,6 @@
 //! The values that queries compare, and their conversion to the type of a field.
 
+pub(crate) mod calendar;
 mod number;
 pub(crate) mod sortable;
 pub(crate) mod time;
@@ -10,7 +11,7 @@ use base64::{
 };
 use prost_reflect::EnumDescriptor;
 
-use crate::json;
+use crate::{json, text::fold_case};
 pub(crate) use number::Number;
 
 /// A value. The order of the variants is the order of their kinds in queries.
@@ -66,6 +67,22 @@ impl Value {
         size_of::<Self>() + heap
     }
 
+    /// Converts a string, a number or a boolean.
+    pub(crate) fn into_text(self) -> Option<String> {
+        match Type::Text.convert(self)? {
+            Self::Text(text) => Some(text),
+            _ => None,
+        }
+    }
+
+    /// Converts a timestamp in any of its forms to nanoseconds since 1970.
+    pub(crate) fn to_time(&self) -> Option<i128> {
+        match Type::Time.convert(self.clone())? {
+            Self::Time(nanos) => Some(nanos),
+            _ => None,
+        }
+    }
+
     /// Converts an integer, or a string that contains one.
     pub(crate) fn to_count(&self) -> Option<u64> {
         match Type::Number.convert(self.clone())? {
@@ -104,6 +121,8 @@ pub(crate) enum Type {
     Number,
     Time,
     Text,
+    /// Text that is compared without regard to case.
+    FoldedText,
     /// Compared as base64 text.
     Bytes,
     /// Compared as a number of seconds.
@@ -135,6 +154,7 @@ impl Type {
             },
             (Self::Text, Value::Number(number)) => Value::Text(number.to_string()),
             (Self::Text, Value::Bool(value)) => Value::Text(value.to_string()),
+            (Self::FoldedText, value) => Value::Text(fold_case(&value.into_text()?)),
             (Self::Bytes, Value::Text(text)) => {
                 let text = text.trim_end_matches('=');
                 let bytes = STANDARD_NO_PAD.decode(text).or_else(|_| URL_SAFE_NO_PAD.decode(text));
@@ -173,7 +193,7 @@ impl Type {
             Self::Bool => "a boolean",
             Self::Number => "a number",
             Self::Time => "a timestamp such as '2026-12-29T10:00:00Z'",
-            Self::Text => "a string",
+            Self::Text | Self::FoldedText => "a string",
             Self::Bytes => "bytes in base64",
             Self::Duration => "a duration such as '1.5s'",
             Self::Enum(names) => return format!("a value of the enum {}", names.full_name()),

@@ -144,14 +144,7 @@ impl WirePath {
                 out.values.push(self.leaf.last(data, *number, self.has_default)?);
             }
             (Hop::Field(number), None) => {
-                // Decoders merge the occurrences of a message field, which equals concatenating them.
-                let mut merged: Option<Cow<'_, [u8]>> = None;
-                for record in occurrences(data, *number) {
-                    match &mut merged {
-                        Some(earlier) => earlier.to_mut().extend(record?.content),
-                        None => merged = Some(record?.content.into()),
-                    }
-                }
+                let merged = merged(data, *number)?;
                 out.has_gap |= merged.is_none();
                 return merged.map_or(Some(()), |message| self.collect(&message, rest, out));
             }
@@ -174,23 +167,89 @@ impl WirePath {
                 }
             }
             (Hop::Entry { number, key_leaf, key }, _) => {
-                let mut last_match = None;
-                for record in occurrences(data, *number) {
-                    let matches = match key_leaf.last(record?.content, 1, true)? {
-                        Value::Text(text) => text == *key,
-                        other => other.to_json() == *key,
-                    };
-                    last_match = if matches { record } else { last_match };
-                }
-                out.has_gap |= last_match.is_none();
-                return last_match.map_or(Some(()), |entry| self.collect(entry.content, rest, out));
+                let entry = map_entry(data, *number, *key_leaf, key)?;
+                out.has_gap |= entry.is_none();
+                return entry.map_or(Some(()), |entry| self.collect(entry, rest, out));
             }
         }
         Some(())
     }
+
+    /// Returns the values within each element of the path's `depth`-th list.
+    pub(crate) fn read_per_element(&self, data: &[u8], depth: usize) -> Vec<Vec<Value>> {
+        let lists = self.hops.iter().enumerate().filter(|it| matches!(it.1, Hop::Each(_)));
+        let end = lists.take(depth).last().map_or(0, |it| it.0 + 1);
+        let (outer, inner) = self.hops.split_at(end);
+        if inner.is_empty() {
+            return self.read(data).into_iter().map(|it| vec![it]).collect();
+        }
+        let mut elements = Vec::new();
+        let mut read = |element: &[u8]| {
+            let mut found = Found::default();
+            self.collect(element, inner, &mut found).map(|()| elements.push(found.values))
+        };
+        visit_messages(data, outer, &mut read).map(|()| elements).unwrap_or_default()
+    }
+}
+
+/// Calls `visit` for each message at the end of `hops`. Returns `None` if the data is malformed.
+fn visit_messages(
+    data: &[u8],
+    hops: &[Hop],
+    visit: &mut dyn FnMut(&[u8]) -> Option<()>,
+) -> Option<()> {
+    let Some((hop, rest)) = hops.split_first() else { return visit(data) };
+    let mut enter = |message: &[u8]| visit_messages(message, rest, visit);
+    match hop {
+        Hop::Field(number) => merged(data, *number)?.map_or(Some(()), |it| enter(&it)),
+        Hop::Each(number) => occurrences(data, *number).try_for_each(|it| enter(it?.content)),
+        Hop::Entry { number, key_leaf, key } => {
+            map_entry(data, *number, *key_leaf, key)?.map_or(Some(()), enter)
+        }
+    }
+}
+
+/// Returns a message field if it is set. Decoders merge its occurrences, which equals concatenating them. The outer
+/// `None` means that the data is malformed.
+fn merged(data: &[u8], number: u32) -> Option<Option<Cow<'_, [u8]>>> {
+    let mut merged: Option<Cow<'_, [u8]>> = None;
+    for record in occurrences(data, number) {
+        match &mut merged {
+            Some(earlier) => earlier.to_mut().extend(record?.content),
+            None => merged = Some(record?.content.into()),
+        }
+    }
+    Some(merged)
+}
+
+/// Returns the last entry of a map that has this key. The outer `None` means that the data is malformed.
+fn map_entry<'a>(
+    data: &'a [u8],
+    number: u32,
+    key_leaf: Leaf,
+    key: &str,
+) -> Option<Option<&'a [u8]>> {
+    let mut last_match = None;
+    for record in occurrences(data, number) {
+        let entry = record?.content;
+        let matches = match key_leaf.last(entry, 1, true)? {
+            Value::Text(text) => text == key,
+            other => other.to_json() == key,
+        };
+        last_match = if matches { Some(entry) } else { last_match };
+    }
+    Some(last_match)
 }
 
 impl Leaf {
+    pub(crate) fn is_integer(self) -> bool {
+        use Leaf::{
+            Fixed32, Fixed64, Int32, Int64, SignedFixed32, SignedFixed64, Unsigned, ZigZag,
+        };
+        [Int32, Int64, Unsigned, ZigZag, Fixed32, Fixed64, SignedFixed32, SignedFixed64]
+            .contains(&self)
+    }
+
     fn scalar_wire_type(self) -> Option<WireType> {
         Some(match self {
             Self::Bool | Self::Int32 | Self::Int64 | Self::Unsigned | Self::ZigZag | Self::Enum => {

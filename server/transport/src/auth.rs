@@ -6,6 +6,7 @@
 
 pub mod api_key;
 mod context;
+mod impersonation;
 pub mod jwt;
 mod layer;
 mod method_permissions;
@@ -26,10 +27,11 @@ use tonic::transport::server::TcpConnectInfo;
 
 use crate::{accept::ConnectInfo, certificates::PeerCertificate, metrics::REQUESTS_DENIED};
 pub use context::AuthContext;
+pub use impersonation::described_principal;
 use jwt::JwtVerifier;
 pub use layer::AuthService;
 use method_permissions::{Method, RequiredPermission};
-pub use rules::AccessRules;
+pub use rules::{AccessRules, RuleChanges};
 
 /// The log target of audit records, which cover denied requests and administrative changes.
 pub const AUDIT: &str = "callboard::audit";

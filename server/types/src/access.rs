@@ -134,6 +134,12 @@ impl Caller {
 // === impl Access ===
 
 impl Access {
+    /// Returns true if both have the same rules, whatever their API keys.
+    #[must_use]
+    pub fn has_same_rules(&self, other: &Self) -> bool {
+        self.rules == other.rules
+    }
+
     /// Builds the value from the lists of API keys and access rules that a snapshot stores.
     #[must_use]
     pub fn new(keys: Vec<ApiKey>, rules: Vec<Rule>) -> Self {

@@ -302,6 +302,9 @@ pub const INDEX_VALUE_BYTES_MAX: usize = 1_024;
 /// Maximum number of list elements for which one actor has separate index entries. An actor with a longer list is read
 /// by every query that uses the index.
 pub const INDEX_LIST_ELEMENTS_MAX: usize = 1_024;
+/// Maximum number of distinct words for which one actor has separate entries in a text index. An actor with more words is
+/// read by every search that uses the index.
+pub const INDEX_WORDS_MAX: usize = 8_192;
 /// Default time for which an index, a query or a log retention is kept after its last host has been replaced by hosts
 /// without it, in milliseconds. A rollback without a rollout takes effect after the same time.
 pub const UNDECLARED_KEPT_MS: u64 = 60_000;
@@ -309,6 +312,10 @@ pub const UNDECLARED_KEPT_MS: u64 = 60_000;
 pub const RELEASES_MAX: usize = 256;
 /// Largest change that a source sends to a projection, in bytes. A change contains two states.
 pub const CHANGE_BYTES_MAX: usize = 7 * 1024 * 1024;
+/// Maximum number of distinct keys in a list that selects the actors of a projection.
+pub const CHANGE_KEYS_MAX: usize = 1_024;
+/// Largest total size of the changes that one turn sends to one projection, in bytes.
+pub const CHANGES_BYTES_MAX: usize = 32 * 1024 * 1024;
 /// Largest message that carries forwarded calls between nodes, in bytes.
 pub const FORWARD_MESSAGE_BYTES_MAX: usize = CHANGE_BYTES_MAX + 1024 * 1024;
 /// Maximum number of queries that a type declares.
@@ -321,6 +328,16 @@ pub const QUERY_DEPTH_MAX: usize = 32;
 pub const QUERY_TERMS_MAX: usize = 256;
 /// Maximum number of values in one `IN` list.
 pub const QUERY_LIST_VALUES_MAX: usize = 1_000;
+/// Maximum number of `JOIN` clauses in a query.
+pub const QUERY_LOOKUPS_MAX: usize = 8;
+/// Maximum number of alternatives of an `OR` for which a query merges indexes.
+pub const QUERY_ALTERNATIVES_MAX: usize = 32;
+/// Longest search text, in bytes.
+pub const SEARCH_BYTES_MAX: usize = 16 * 1_024;
+/// Maximum number of words in a search text.
+pub const SEARCH_WORDS_MAX: usize = 256;
+/// Maximum `listSize` of a query.
+pub const QUERY_LIST_ROWS_MAX: usize = 20_000;
 /// Default number of rows in a page of a query, and of entries in a page of a log.
 pub const QUERY_PAGE_ROWS_DEFAULT: usize = 100;
 /// Maximum number of rows in a page of a query, and of entries in a page of a log.
@@ -330,6 +347,7 @@ pub const QUERY_GROUPS_MAX: usize = 100_000;
 /// Most memory that one query uses for groups and for sorting, in bytes.
 pub const QUERY_MEMORY_BYTES_MAX: usize = 32 * 1_024 * 1_024;
 /// Default scan budget of a query: the number of actors that it may read. Each 4 KiB of state count as one more actor.
+/// If a query reads only an index, 100 entries count as one actor.
 pub const QUERY_SCAN_ROWS_DEFAULT: u64 = 100_000;
 /// Largest scan budget that an ad-hoc query may request.
 pub const QUERY_SCAN_ROWS_MAX: u64 = 20_000_000;
@@ -340,7 +358,7 @@ pub const QUERIES_RUNNING_MAX: usize = 4;
 /// Maximum number of queries and log reads that run or wait on one node.
 pub const QUERIES_WAITING_MAX: usize = 4_096;
 /// Maximum number of live queries and followed logs on one node.
-pub const LIVE_SUBSCRIBERS_MAX: usize = 100_000;
+pub const LIVE_SUBSCRIBERS_MAX: usize = 250_000;
 /// Maximum number of concurrent calls and subscriptions on one WebSocket.
 pub const SOCKET_REQUESTS_MAX: usize = 1_024;
 /// Maximum number of sources of one projection.

@@ -21,6 +21,13 @@ pub const LOG_ACTION: &str = "$log";
 /// The entry of a reply's metadata which says why a projection may differ from its sources.
 pub const INCOMPLETE_ENTRY: &str = "callboard-incomplete";
 
+/// The entry of a query's metadata which asks for [`PLAN_ENTRY`].
+pub const EXPLAIN_ENTRY: &str = "callboard-explain";
+/// The entry of a reply's metadata which describes the query's plan, as JSON.
+pub const PLAN_ENTRY: &str = "callboard-plan";
+/// The entry of a query's metadata with which an admin runs the query as another principal.
+pub const RUN_AS_ENTRY: &str = "callboard-run-as";
+
 /// The metadata of each type that has any, by type id.
 pub type Queries = BTreeMap<u32, Arc<TypeQueries>>;
 
@@ -132,7 +139,7 @@ pub struct ProjectionStatus {
     pub damage: Option<String>,
 }
 
-/// The reason why the results of a projection's queries may differ from its sources.
+/// The reason why a query's result may be wrong. Most say why a projection may differ from its sources.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Incomplete {
     /// A new source has not sent all its states yet.
@@ -141,6 +148,8 @@ pub enum Incomplete {
     Rebuilding,
     /// Only a rebuild makes the results right again.
     NeedsRebuild,
+    /// A live `SUM` or `AVG` has left out a value.
+    NotANumber,
 }
 
 /// A source that is in effect.
@@ -220,6 +229,7 @@ impl Incomplete {
             Self::Building => "building",
             Self::Rebuilding => "rebuilding",
             Self::NeedsRebuild => "needs rebuild",
+            Self::NotANumber => "not a number",
         }
     }
 }

@@ -101,6 +101,7 @@ impl Conditions {
             use_backlog: false,
             full_fingerprints: false,
             before_version_12: false,
+            before_version_14: false,
         }
     }
 }

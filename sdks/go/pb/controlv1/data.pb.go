@@ -97,7 +97,12 @@ type ActorData struct {
 	// The actor's tags.
 	Tags map[string]string `protobuf:"bytes,3,rep,name=tags,proto3" json:"tags,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// The position of the last log entry that was committed with this state, or 0 if the log is empty. Imports ignore it.
-	LogPosition   uint64 `protobuf:"varint,4,opt,name=log_position,json=logPosition,proto3" json:"log_position,omitempty"`
+	LogPosition uint64 `protobuf:"varint,4,opt,name=log_position,json=logPosition,proto3" json:"log_position,omitempty"`
+	// When the actor was created, in Unix milliseconds, or 0 if that is unknown. Queries call it `_created`. An import that
+	// sets neither time uses the current time.
+	CreatedAtMs int64 `protobuf:"varint,5,opt,name=created_at_ms,json=createdAtMs,proto3" json:"created_at_ms,omitempty"`
+	// When the actor's state or tags last changed, in Unix milliseconds. Queries call it `_updated`.
+	UpdatedAtMs   int64 `protobuf:"varint,6,opt,name=updated_at_ms,json=updatedAtMs,proto3" json:"updated_at_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -156,6 +161,20 @@ func (x *ActorData) GetTags() map[string]string {
 func (x *ActorData) GetLogPosition() uint64 {
 	if x != nil {
 		return x.LogPosition
+	}
+	return 0
+}
+
+func (x *ActorData) GetCreatedAtMs() int64 {
+	if x != nil {
+		return x.CreatedAtMs
+	}
+	return 0
+}
+
+func (x *ActorData) GetUpdatedAtMs() int64 {
+	if x != nil {
+		return x.UpdatedAtMs
 	}
 	return 0
 }
@@ -1311,12 +1330,14 @@ var File_callboard_control_v1_data_proto protoreflect.FileDescriptor
 
 const file_callboard_control_v1_data_proto_rawDesc = "" +
 	"\n" +
-	"\x1fcallboard/control/v1/data.proto\x12\x14callboard.control.v1\x1a%callboard/options/v1/permission.proto\x1a\x1ccallboard/type/v1/type.proto\"\xdd\x01\n" +
+	"\x1fcallboard/control/v1/data.proto\x12\x14callboard.control.v1\x1a%callboard/options/v1/permission.proto\x1a\x1ccallboard/type/v1/type.proto\"\x8b\x02\n" +
 	"\tActorData\x12)\n" +
 	"\x05actor\x18\x01 \x01(\v2\x1a.callboard.type.v1.ActorId\x12)\n" +
 	"\x05state\x18\x02 \x01(\v2\x1a.callboard.type.v1.Payload\x127\n" +
 	"\x04tags\x18\x03 \x03(\v2).callboard.control.v1.ActorData.TagsEntry\x12\x14\n" +
-	"\flog_position\x18\x04 \x01(\x04\x1a+\n" +
+	"\flog_position\x18\x04 \x01(\x04\x12\x15\n" +
+	"\rcreated_at_ms\x18\x05 \x01(\x03\x12\x15\n" +
+	"\rupdated_at_ms\x18\x06 \x01(\x03\x1a+\n" +
 	"\tTagsEntry\x12\v\n" +
 	"\x03key\x18\x01 \x01(\t\x12\r\n" +
 	"\x05value\x18\x02 \x01(\t:\x028\x01\"X\n" +

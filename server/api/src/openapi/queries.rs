@@ -100,6 +100,8 @@ impl Document<'_> {
         let reply = json!({ "type": "object", "required": ["entries", "more"], "properties": {
             "entries": { "type": "array", "items": entry },
             "more": { "type": "boolean" },
+            "firstPosition": { "type": "integer", "format": "int64", "description": "With `deletions`: all earlier entries are gone." },
+            "exists": { "type": "boolean", "description": "With `deletions`: false if the actor does not exist." },
         } });
         let position =
             json!({ "type": "integer", "format": "int64", "minimum": 0, "maximum": POSITION_MAX });
@@ -110,6 +112,7 @@ impl Document<'_> {
             parameter("query", "before", false, position),
             parameter("query", "limit", false, page_size()),
             parameter("query", "newestFirst", false, json!({ "type": "boolean" })),
+            parameter("query", "deletions", false, json!({ "type": "boolean" })),
             parameter(
                 "header",
                 LAST_EVENT_ID,
@@ -138,7 +141,7 @@ fn json_query(http_method: &str, names: &[String], reply: &Value) -> Operation {
     let mut operation = Operation::of_query(http_method, &content(JSON, reply));
     let parameters = names.iter().map(|name| (name.as_str(), json!({})));
     let fields: Map<_, _> =
-        parameters.chain(paging()).map(|(name, it)| (name.to_owned(), it)).collect();
+        paging().into_iter().chain(parameters).map(|(name, it)| (name.to_owned(), it)).collect();
     if http_method == "POST" {
         operation.json["requestBody"] = body(&fields.into(), names);
     } else {
@@ -154,10 +157,14 @@ fn body(fields: &Value, required: &[String]) -> Value {
     json!({ "required": !required.is_empty(), "content": content(JSON, &schema) })
 }
 
-fn paging() -> [(&'static str, Value); 2] {
+fn paging() -> [(&'static str, Value); 3] {
     let cursor =
         json!({ "type": "string", "description": "The `nextCursor` of the previous page." });
-    [("cursor", cursor), ("pageSize", page_size())]
+    let list_size = json!({
+        "type": "integer", "minimum": 1, "maximum": limits::QUERY_LIST_ROWS_MAX,
+        "description": "Instead of `pageSize`: the number of rows in a list that can be larger than a page.",
+    });
+    [("cursor", cursor), ("pageSize", page_size()), ("listSize", list_size)]
 }
 
 fn page_size() -> Value {
@@ -168,7 +175,8 @@ fn page(row: &Value) -> Value {
     json!({ "type": "object", "required": ["rows", "nextCursor", "partial"], "properties": {
         "rows": { "type": "array", "items": row },
         "nextCursor": { "type": ["string", "null"] },
-        "partial": { "type": "boolean", "description": "True if the scan budget ended the page early." },
+        "partial": { "type": "boolean", "description": "True if the scan budget ended the page early, or `incomplete` is set." },
+        "incomplete": { "type": "string", "description": "The reason why the rows may be wrong." },
     } })
 }
 

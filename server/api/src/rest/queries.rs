@@ -152,11 +152,13 @@ fn log_range(req: &RestRequest) -> Result<String, CallError> {
     for (name, text) in &req.query {
         let value = match (name.as_str(), text.parse::<bool>()) {
             ("after" | "before" | "limit", _) => number(name, text)?,
-            ("newestFirst", Ok(flag)) => flag.into(),
-            ("newestFirst", Err(_)) => return Err(invalid("newestFirst must be true or false")),
+            ("newestFirst" | "deletions", Ok(flag)) => flag.into(),
+            ("newestFirst" | "deletions", Err(_)) => {
+                return Err(invalid(format!("{name} must be true or false")));
+            }
             _ => {
                 return Err(invalid(format!(
-                    "unknown parameter {name:?}; a log takes after, before, limit and newestFirst"
+                    "unknown parameter {name:?}; a log takes after, before, limit, newestFirst and deletions"
                 )));
             }
         };

@@ -4,8 +4,12 @@
 //! lists the feeds to which it has sent a state. The first change for any other feed has no `before`. An actor is therefore
 //! counted once, whether a turn or the projection's build reaches it first.
 
+use std::collections::BTreeSet;
+
 use callboard_query::{ChangeFormat, Document};
-use callboard_types::{ActorId, CallError, ErrorKind, Millis, Revision, actor_id::check_key};
+use callboard_types::{
+    ActorId, CallError, ErrorKind, Millis, Revision, actor_id::check_key, limits::CHANGES_BYTES_MAX,
+};
 use xxhash_rust::xxh3::xxh3_128;
 
 use crate::{
@@ -84,27 +88,47 @@ impl Change<'_> {
             Err(error) => return outputs.push(self.output(feed, self.key, Err(error.clone()))),
         };
         // An invalid key in the earlier state was reported when that state was new.
-        let old_target = target(feed, format, before).unwrap_or_default();
-        let new_target = target(feed, format, self.after).unwrap_or_else(|error| {
-            outputs.push(self.output(feed, self.key, Err(error)));
-            None
-        });
-        let mut send = |to: Option<String>, change: Self| {
-            if let Some(to) = to.filter(|_| change.after.is_some() || !feed.source.state_only) {
-                outputs.push(self.output(feed, &to, change.encode(format, feed.bytes_max)));
+        let old_targets: BTreeSet<_> =
+            targets(feed, format, before).into_iter().flatten().collect();
+        let mut new_targets = BTreeSet::new();
+        let mut problem = None;
+        for target in targets(feed, format, self.after) {
+            match target {
+                Ok(key) => drop(new_targets.insert(key)),
+                Err(error) => problem = problem.or(Some(error)),
             }
-        };
-        if is_event {
-            send(new_target.or(old_target), self);
-        } else if old_target != new_target {
-            send(old_target, Self { after: None, ..self });
-            send(new_target, Self { before: None, ..self });
-        } else if !before
-            .zip(self.after)
-            .is_some_and(|(before, after)| format.is_unchanged(before, after))
-        {
-            send(new_target, self);
         }
+        let batches = if is_event {
+            vec![(
+                Vec::from_iter(if new_targets.is_empty() { &old_targets } else { &new_targets }),
+                self,
+            )]
+        } else {
+            let mut kept = Vec::from_iter(old_targets.intersection(&new_targets));
+            if !kept.is_empty()
+                && before.zip(self.after).is_some_and(|(a, b)| format.is_unchanged(a, b))
+            {
+                kept.clear();
+            }
+            vec![
+                (old_targets.difference(&new_targets).collect(), Self { after: None, ..self }),
+                (new_targets.difference(&old_targets).collect(), Self { before: None, ..self }),
+                (kept, self),
+            ]
+        };
+        let mut calls = Vec::new();
+        for (keys, change) in batches {
+            if !keys.is_empty() && (change.after.is_some() || !feed.source.state_only) {
+                let argument = change.encode(format, feed.bytes_max);
+                calls.extend(keys.into_iter().map(|key| (key, argument.clone())));
+            }
+        }
+        if let Err(error) = check_total_size(calls.iter().flat_map(|it| &it.1)) {
+            problem = Some(error);
+            calls.clear();
+        }
+        outputs.extend(problem.map(|error| self.output(feed, self.key, Err(error))));
+        outputs.extend(calls.into_iter().map(|(key, argument)| self.output(feed, key, argument)));
     }
 
     fn encode(self, format: &ChangeFormat, bytes_max: usize) -> Result<Payload, CallError> {
@@ -160,15 +184,29 @@ impl Change<'_> {
     }
 }
 
-/// Returns the key of the projection's actor that a state belongs to.
-fn target(
+/// Returns the keys of the projection's actors that a state belongs to.
+fn targets(
     feed: &OutgoingFeed,
     format: &ChangeFormat,
     document: Option<Document<'_>>,
-) -> Result<Option<String>, CallError> {
-    let Some(document) = document else { return Ok(None) };
+) -> Vec<Result<String, CallError>> {
+    let Some(document) = document else { return Vec::new() };
     if feed.source.key.is_empty() {
-        return Ok(Some(document.key.to_owned()));
+        return vec![Ok(document.key.to_owned())];
     }
-    format.target_key(document)?.map(|key| check_key(&key).map(|()| key)).transpose()
+    let keys = format.target_keys(document).into_iter();
+    keys.map(|key| key.and_then(|key| check_key(&key).map(|()| key))).collect()
+}
+
+/// Each key of a list gets a copy of the change, and all copies are stored in one commit.
+fn check_total_size<'a>(changes: impl Iterator<Item = &'a Payload>) -> Result<(), CallError> {
+    let bytes: usize = changes.map(|it| it.data.len()).sum();
+    if bytes <= CHANGES_BYTES_MAX {
+        return Ok(());
+    }
+    let text = format!(
+        "its copies for all keys have {bytes} bytes, over the limit of {CHANGES_BYTES_MAX}. Limit the source to the \
+         fields that the projection needs"
+    );
+    Err(CallError::new(ErrorKind::PayloadTooLarge, text))
 }

@@ -171,7 +171,7 @@ impl CompiledQueries {
         let (compiled, declared) = self.declared.get(name).zip(self.metadata.queries.get(name))?;
         let compile = || {
             let table = self.typed_table(self.own_indexes(name))?;
-            Ok((table.declare(name, declared)?, Arc::new(table)))
+            Ok((table.load(name, declared)?, Arc::new(table)))
         };
         Some(compiled.get_or_init(compile).as_ref().map_err(Clone::clone))
     }

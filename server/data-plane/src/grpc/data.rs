@@ -18,7 +18,7 @@ use callboard_proto::{
 };
 use callboard_statestore::StateBlob;
 use callboard_transport::{auth::AuthContext, status::to_status};
-use callboard_types::{CallError, Durability, ErrorKind, Revision, Tick, limits};
+use callboard_types::{CallError, Durability, ErrorKind, Millis, Revision, Tick, limits};
 use futures::future::join_all;
 use tokio::sync::oneshot;
 use tonic::{Request, Response, Status};
@@ -28,8 +28,12 @@ use crate::{
     activation::operate::{AdminOperation, ImportOutcome, PastState},
     budget::MemoryCategory,
     call::{Payload, Reply, ReplyTo, generate_id},
+    derived::Times,
     router::Route,
 };
+
+/// The end of the year 9999, which is the latest time that queries can represent.
+const TIME_MAX_MS: i64 = 253_402_300_799_999;
 
 impl Actors {
     async fn import(
@@ -67,6 +71,15 @@ impl Actors {
         }
         let tags = convert::tags_from_proto(data.tags);
         check_size("the tags have", tags.len(), limits::TAGS_BYTES_MAX)?;
+        let times =
+            Times { created: Millis(data.created_at_ms), updated: Millis(data.updated_at_ms) };
+        if [times.created, times.updated].iter().any(|it| !(0..=TIME_MAX_MS).contains(&it.0)) {
+            let text = "the times of an actor must be between the years 1970 and 9999";
+            return Err(CallError::new(ErrorKind::InvalidArgument, text));
+        }
+        // An owner of an earlier release would take the times for tags.
+        let has_times = times != Times::default() && !self.router.catalog().view.before_version_14;
+        let tags = if has_times { times.after(&tags) } else { tags };
         let mut past = PastState { revision: Revision::ZERO, state: None, tags };
         if let Some(pb::Payload { content_type, type_url, data }) = data.state {
             check_size("the state has", data.len(), limits::STATE_BYTES_MAX)?;

@@ -34,7 +34,7 @@ use crate::{
         MessageSink, Messages, ReplyTo, StreamExtras, StreamOutcome, StreamSink, StreamedMessage,
     },
     catalog::{Catalog, CatalogReader},
-    commit_hints::CommitHints,
+    commit_hints::{self, CommitHints},
     forward::wire,
     gateway::Channels,
     insight::check_trace,
@@ -172,7 +172,12 @@ impl ForwardService for Forwarding {
     ) -> Result<Response<Self::WatchCommitsStream>, Status> {
         sender(&request)?;
         let stops = self.router.readers_cut_off().cancelled_owned();
-        Ok(Response::new(self.hints.listen().take_until(stops).map(Ok).boxed()))
+        let convert = if request.get_ref().accepts_wide {
+            std::convert::identity
+        } else {
+            commit_hints::narrowed
+        };
+        Ok(Response::new(self.hints.listen().map(convert).take_until(stops).map(Ok).boxed()))
     }
 
     async fn survey(

@@ -14,7 +14,7 @@ use crate::{
     call::{ReplyTo, generate_id},
     catalog::TypeRuntime,
     declarations::machine::builds::Goal,
-    derived::document,
+    derived::scanned_document,
     store::{off_thread, read_error},
     worker::shutting_down,
     workers::RoutedCall,
@@ -212,10 +212,10 @@ fn entries_of(
 ) -> Result<Vec<IndexBackfill>, CallError> {
     let table = actor_type.compiled.written()?;
     let mut backfills = Vec::with_capacity(rows.len());
-    for ScanRow { key, revision, state, tags, .. } in rows {
+    for row @ ScanRow { key, revision, .. } in rows {
         let id = actor_type.view.actor_id(key);
         let shard = actor_type.view.shard_of(key);
-        let entries = table.entries(document(key, state.as_ref(), tags)).into_iter();
+        let entries = table.entries(scanned_document(row)).into_iter();
         backfills.extend(entries.filter(|entry| indexes.contains(&entry.index)).map(|entry| {
             IndexBackfill {
                 id: id.clone(),

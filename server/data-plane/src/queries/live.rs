@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use callboard_types::{CallError, Retry, Tick, limits};
+use callboard_types::{CallError, Tick, limits};
 use tokio::{
     sync::{Notify, Semaphore, watch},
     time::{sleep, timeout},
@@ -23,6 +23,7 @@ use super::{
 use crate::{
     budget::{MemoryCategory, MemoryReservation},
     call::Payload,
+    commit_hints::Topic,
     store::off_thread_if_large,
 };
 
@@ -30,10 +31,8 @@ use crate::{
 const PAUSE: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(5));
 /// Within those bounds, the pause is this many times the duration of the last refresh, which limits its share of the CPU.
 const PAUSE_FACTOR: u32 = 3;
-/// The interval between refreshes without a hint. They notice lost hints, and changed queries and access rules.
-const REFRESH_INTERVAL: Duration = Duration::from_secs(10);
-/// The interval for a read that failed or that depends on the time.
-const SHORT_INTERVAL: Duration = Duration::from_secs(1);
+/// The delay before a read that has failed runs again.
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// The approximate memory of a shared result in bytes, without its rows.
 const OVERHEAD_BYTES: usize = 8 * 1_024;
 
@@ -84,7 +83,7 @@ impl LiveReads {
     pub(super) fn join(self: &Arc<Self>, key: Key) -> Arc<SharedResult> {
         let mut results = self.shared();
         if let Some(known) = results.get(&key).and_then(Weak::upgrade) {
-            known.signal.notify_one();
+            known.refresh();
             return known;
         }
         let (sender, latest) = watch::channel(None);
@@ -102,7 +101,7 @@ impl LiveReads {
         self.shared.lock().expect("no code panics while it holds the shared results")
     }
 
-    /// Reruns a live read whenever it is signalled or an interval passes, and publishes each result.
+    /// Reruns a live read whenever it is signalled, and publishes each result.
     async fn keep_fresh(
         self: Arc<Self>,
         (read, audience): Key,
@@ -110,31 +109,38 @@ impl LiveReads {
         to: watch::Sender<Option<Refresh>>,
     ) {
         let mut registration = Registration::new(Arc::clone(&self.wakeups), Arc::clone(&signal));
+        // The declarations can change while the first refresh is being planned.
+        let of_type = Topic::of_type(&read.target.system, &read.target.actor_type);
+        registration.set_topics(vec![of_type.of_declarations()]);
         let mut previous = None;
         loop {
             let began = Tick::now();
             // Measure the cost from when the topics are reported, which excludes the wait for other reads.
             let mut planned_at = None;
             let mut on_topics = |topics| {
-                planned_at = Some(Tick::now());
-                registration.set(topics);
+                planned_at.get_or_insert_with(Tick::now);
+                registration.set_topics(topics);
             };
+            let mut changes_at = None;
             let refresh = async {
                 let result = self.runner.run(&read, &audience, Some(&mut on_topics)).await?;
+                changes_at = result.changes_at;
                 self.next_version(previous.clone(), result).await
             };
-            let outcome = within(began.plus_millis(limits::CALL_TIMEOUT_DEFAULT_MS), refresh).await;
+            // The box keeps the state of a refresh out of the task while it is idle.
+            let outcome =
+                Box::pin(within(began.plus_millis(limits::CALL_TIMEOUT_DEFAULT_MS), refresh)).await;
+            registration.set_time(changes_at);
             let cost =
                 planned_at.filter(|_| outcome.is_ok()).map(|at| Tick::now().duration_after(at));
-            let is_soon = outcome
-                .as_ref()
-                .map_or_else(|error| error.retry() != Retry::Never, |it| it.result.uses_time);
+            let has_failed = outcome.is_err();
             previous = outcome.clone().ok().or(previous);
             to.send_replace(Some(Refresh { began, outcome }));
             sleep((cost.unwrap_or_default() * PAUSE_FACTOR).clamp(PAUSE.0, PAUSE.1)).await;
-            let _ =
-                timeout(if is_soon { SHORT_INTERVAL } else { REFRESH_INTERVAL }, signal.notified())
-                    .await;
+            match has_failed {
+                true => timeout(RETRY_DELAY, signal.notified()).await.unwrap_or_default(),
+                false => signal.notified().await,
+            }
         }
     }
 
@@ -167,6 +173,13 @@ impl LiveReads {
             }))
         })
         .await
+    }
+}
+
+impl SharedResult {
+    /// Makes sure that a refresh begins after this call.
+    pub(super) fn refresh(&self) {
+        self.signal.notify_one();
     }
 }
 

@@ -4,13 +4,13 @@ use std::fmt::Write as _;
 
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use bytes::Bytes;
-use callboard_statestore::{LogEntry, LogRead};
+use callboard_statestore::{Error, LogEntry, LogRead, StateStore};
 use callboard_types::{ActorId, CallError, ErrorKind, Millis, limits, queries::LogSettings};
 use serde::{Deserialize, Serialize};
 use serde_json::{json, value::RawValue};
 
 use crate::{
-    activation::log::decode_entry,
+    activation::{log::decode_entry, machine::Extension},
     call::Payload,
     catalog::TypeRuntime,
     store::{Logs, read_error},
@@ -27,6 +27,44 @@ pub(crate) struct LogRange {
     limit: Option<usize>,
     #[serde(alias = "newest_first")]
     newest_first: Option<bool>,
+    /// True to add the [`LogBounds`] to each page.
+    deletions: Option<bool>,
+}
+
+/// What has been deleted of a log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct LogBounds {
+    /// All entries before this position are gone.
+    first_position: u64,
+    pub(super) exists: bool,
+}
+
+impl LogBounds {
+    /// Also returns the time at which the first entry expires.
+    pub(super) async fn read(
+        store: &dyn StateStore,
+        actor_type: &TypeRuntime,
+        id: &ActorId,
+        now: Millis,
+    ) -> Result<(Self, Option<Millis>), Error> {
+        // The row is read first, so that an entry that is appended meanwhile does not count as deleted.
+        let record = store.load(std::slice::from_ref(id)).await?.pop().flatten();
+        let log = record.as_ref().map(Extension::log_of).transpose().map_err(Error::Rejected)?;
+        let settings = actor_type.queries.log;
+        let oldest = LogRange { limit: Some(1), ..LogRange::default() }.to_read(settings, now);
+        let first = Logs::new(store, &actor_type.definition).read(id, oldest).await?.0.pop();
+        let bounds = Self {
+            first_position: first
+                .as_ref()
+                .map_or(log.map_or(0, |it| it.end()) + 1, |it| it.position),
+            exists: first.is_some() || record.is_some_and(|it| !it.deleted),
+        };
+        let first = first.filter(|_| settings.max_age_ms > 0);
+        Ok((
+            bounds,
+            first.map(|it| Millis(it.at.0.saturating_add_unsigned(settings.max_age_ms)).plus(1)),
+        ))
+    }
 }
 
 impl LogRange {
@@ -51,9 +89,13 @@ impl LogRange {
             let text = "a log is followed forwards from the position `after`; remove `before` and `newestFirst`";
             return Err(CallError::new(ErrorKind::InvalidArgument, text));
         }
-        Ok(json!(Self { after: last.or(self.after), limit: self.limit, ..Self::default() })
+        Ok(json!(Self { after: last.or(self.after), before: None, newest_first: None, ..self })
             .to_string()
             .into())
+    }
+
+    pub(super) fn wants_bounds(self) -> bool {
+        self.deletions == Some(true)
     }
 
     /// Returns the read for the store. It leaves out the expired entries that have not been deleted yet.
@@ -106,6 +148,7 @@ pub(super) fn encode_page(
     actor_type: &TypeRuntime,
     entries: &[LogEntry],
     more: bool,
+    bounds: Option<LogBounds>,
 ) -> Result<(Payload, Option<u64>), CallError> {
     let mut text = String::from(r#"{"entries":["#);
     let mut last = None;
@@ -121,8 +164,11 @@ pub(super) fn encode_page(
         last = Some(entry.position);
     }
     let has_more = more || last != entries.last().map(|entry| entry.position);
-    let _ = write!(text, r#"],"more":{has_more}}}"#);
-    Ok((transcode::text_payload(text), last))
+    let _ = write!(text, r#"],"more":{has_more}"#);
+    if let Some(LogBounds { first_position, exists }) = bounds {
+        let _ = write!(text, r#","firstPosition":{first_position},"exists":{exists}"#);
+    }
+    Ok((transcode::text_payload(text + "}"), last))
 }
 
 fn encode_entry(actor_type: &TypeRuntime, entry: &LogEntry) -> Result<String, CallError> {

@@ -7,7 +7,7 @@ use callboard_proto::gateway::v1::{InvokeMode, InvokeRequest, invoke_request::Ar
 use callboard_query::Request;
 use callboard_types::{
     ActorId, CallError, ErrorKind,
-    queries::{LOG_ACTION, QUERY_ACTION},
+    queries::{EXPLAIN_ENTRY, LOG_ACTION, QUERY_ACTION, RUN_AS_ENTRY},
 };
 use serde_json::value::RawValue;
 
@@ -20,7 +20,8 @@ use crate::{
 };
 
 /// The metadata entries that affect a result. Spawn's clients select pages with the first two.
-const OPTIONS: [&str; 3] = ["page", "page_size", TEXT_PARAMETERS_ENTRY];
+const OPTIONS: [&str; 5] =
+    ["page", "page_size", TEXT_PARAMETERS_ENTRY, EXPLAIN_ENTRY, RUN_AS_ENTRY];
 
 /// Equal reads have equal results, so their subscribers can share the work.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -88,6 +89,15 @@ impl Read {
 
     pub(super) fn is_log(&self) -> bool {
         self.action == LOG_ACTION
+    }
+
+    pub(super) fn wants_plan(&self) -> bool {
+        self.options.get(EXPLAIN_ENTRY).is_some_and(|it| !it.eq_ignore_ascii_case("false"))
+    }
+
+    /// Returns the description of the principal as which a client wants to run the query.
+    pub(super) fn run_as(&self) -> Option<&str> {
+        self.options.get(RUN_AS_ENTRY).map(String::as_str)
     }
 
     /// Converts a JSON argument into the query's request message, if it has one.

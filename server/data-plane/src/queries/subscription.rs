@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use callboard_transport::auth::AuthContext;
+use callboard_transport::auth::{AuthContext, RuleChanges};
 use callboard_types::{CallError, ErrorKind, Tick, limits};
 use futures::{
     StreamExt as _,
@@ -18,7 +18,7 @@ use tokio_util::sync::CancellationToken;
 use super::{
     access::Audience,
     live::{LiveReads, Refresh, SharedResult},
-    log::LogRange,
+    log::{LogBounds, LogRange},
     read::Read,
 };
 use crate::{
@@ -28,7 +28,10 @@ use crate::{
 struct Subscription {
     live: Arc<LiveReads>,
     auth: AuthContext,
+    rules: RuleChanges,
     read: Read,
+    /// What the follower of a log has last been told about deletions.
+    bounds: Option<LogBounds>,
     joined: Option<Membership>,
     has_begun: bool,
     _permits: (OwnedSemaphorePermit, StreamPermits),
@@ -60,8 +63,17 @@ pub(super) async fn open(
     let mut quota = StreamPermits::default();
     quota.enter(live.runner.type_of(&read)?.usage())?;
     gauge!(LIVE_SUBSCRIBERS).increment(1);
-    let mut subscription =
-        Subscription { live, auth, read, joined: None, has_begun: false, _permits: (place, quota) };
+    let rules = auth.rule_changes();
+    let mut subscription = Subscription {
+        live,
+        auth,
+        rules,
+        read,
+        bounds: None,
+        joined: None,
+        has_begun: false,
+        _permits: (place, quota),
+    };
     let first = subscription.next_until(&closing).await?;
     subscription.has_begun = true;
     let updates =
@@ -94,7 +106,15 @@ impl Subscription {
             if let Some(refresh) =
                 refresh.filter(|it| it.began >= joined.since || is_following && it.outcome.is_ok())
             {
+                let is_recent = refresh.began >= joined.since;
                 let version = refresh.outcome?;
+                // An older refresh could take back what the follower has been told.
+                if !is_recent && version.result.bounds != self.bounds {
+                    joined.latest.changed().await.map_err(|_| shutting_down())?;
+                    continue;
+                }
+                let has_deletions =
+                    std::mem::replace(&mut self.bounds, version.result.bounds) != self.bounds;
                 let sent = joined.sent.replace(version.number);
                 if let Some(last) = version.result.last_position {
                     self.read.argument =
@@ -102,7 +122,7 @@ impl Subscription {
                     self.joined = None;
                     return Ok(version.result.payload.clone());
                 }
-                if sent != Some(version.number) && !is_following {
+                if has_deletions || (sent != Some(version.number) && !is_following) {
                     let changes = version
                         .changes
                         .as_ref()
@@ -110,7 +130,14 @@ impl Subscription {
                     return Ok(changes.unwrap_or(&version.result.payload).clone());
                 }
             }
-            joined.latest.changed().await.map_err(|_| shutting_down())?;
+            tokio::select! {
+                changed = joined.latest.changed() => changed.map_err(|_| shutting_down())?,
+                () = self.rules.changed() => {
+                    if joined.shared.key.1.depends_on_rules() {
+                        joined.shared.refresh();
+                    }
+                }
+            }
         }
     }
 }

@@ -1,76 +1,86 @@
-//! Wakes live reads when any node reports a commit with one of their topics.
-//!
-//! Whenever hints may have been missed, all live reads are woken.
+//! The live reads of a node, by the topics and the times that can change their results.
 
 use std::{
-    collections::HashMap,
+    collections::BTreeMap,
     sync::{Arc, Mutex, MutexGuard},
-    time::Duration,
 };
 
-use callboard_proto::peer::v1::{WatchCommitsRequest, WatchCommitsResponse};
-use callboard_types::queries::Queries;
-use futures::StreamExt as _;
-use tokio::{sync::Notify, time::sleep};
-use tokio_util::task::AbortOnDropHandle;
+use callboard_proto::peer::v1::WatchCommitsResponse;
+use callboard_types::Millis;
+use tokio::sync::Notify;
 
-use crate::{
-    catalog::CatalogReader,
-    commit_hints::{CommitHints, Topic},
-    forward::{Client, Peers},
-};
+use crate::commit_hints::{NARROW_BITS, Topic};
 
-/// The delay before the stream from another node is opened again.
-const RECONNECT_DELAY: Duration = Duration::from_millis(250);
-/// The interval at which the node checks whether it still needs hints.
-const IDLE_CHECK_INTERVAL: Duration = Duration::from_secs(10);
-
-/// The signals of the live reads by topic. The inner key is the signal's address.
-type Signals = HashMap<Topic, HashMap<usize, Arc<Notify>>>;
+/// The second part of each key is the signal's address.
+#[derive(Debug, Default)]
+struct Signals {
+    /// The topics are rotated, so that those with the same narrow form are adjacent.
+    by_topic: BTreeMap<(u32, usize), Arc<Notify>>,
+    by_time: BTreeMap<(Millis, usize), Arc<Notify>>,
+}
 
 #[derive(Debug, Default)]
 pub(super) struct Wakeups {
     /// Only live reads take this lock, never calls or commits.
     signals: Mutex<Signals>,
-    needed: Notify,
+    /// Notified when a live read registers.
+    pub(super) needed: Notify,
 }
 
-/// The topics of one live read. Dropping it unsubscribes.
+/// What one live read waits for. Dropping it unsubscribes.
 pub(super) struct Registration {
     wakeups: Arc<Wakeups>,
     signal: Arc<Notify>,
     topics: Vec<Topic>,
+    time: Option<Millis>,
+}
+
+fn rotated(topic: Topic) -> u32 {
+    topic.0.rotate_right(NARROW_BITS)
 }
 
 impl Registration {
     pub(super) fn new(wakeups: Arc<Wakeups>, signal: Arc<Notify>) -> Self {
-        Self { wakeups, signal, topics: Vec::new() }
+        Self { wakeups, signal, topics: Vec::new(), time: None }
     }
 
-    pub(super) fn set(&mut self, topics: Vec<Topic>) {
+    fn id(&self) -> usize {
+        Arc::as_ptr(&self.signal).addr()
+    }
+
+    pub(super) fn set_topics(&mut self, topics: Vec<Topic>) {
         if topics == self.topics {
             return;
         }
         let mut signals = self.wakeups.signals();
-        let id = Arc::as_ptr(&self.signal).addr();
         for topic in &self.topics {
-            if signals.get_mut(topic).is_some_and(|subscribers| {
-                subscribers.remove(&id).is_some() && subscribers.is_empty()
-            }) {
-                signals.remove(topic);
-            }
+            signals.by_topic.remove(&(rotated(*topic), self.id()));
         }
         for topic in &topics {
-            signals.entry(*topic).or_default().insert(id, Arc::clone(&self.signal));
+            signals.by_topic.insert((rotated(*topic), self.id()), Arc::clone(&self.signal));
         }
         self.topics = topics;
         self.wakeups.needed.notify_one();
+    }
+
+    /// Sets the time at which the read is woken. It is on the cluster's clock, including the test clock's offset.
+    pub(super) fn set_time(&mut self, time: Option<Millis>) {
+        if time.or(self.time).is_none() {
+            return;
+        }
+        let id = self.id();
+        let mut signals = self.wakeups.signals();
+        if let Some(earlier) = std::mem::replace(&mut self.time, time) {
+            signals.by_time.remove(&(earlier, id));
+        }
+        signals.by_time.extend(time.map(|time| ((time, id), Arc::clone(&self.signal))));
     }
 }
 
 impl Drop for Registration {
     fn drop(&mut self) {
-        self.set(Vec::new());
+        self.set_topics(Vec::new());
+        self.set_time(None);
     }
 }
 
@@ -79,86 +89,57 @@ impl Wakeups {
         self.signals.lock().expect("no code panics while it holds the signals")
     }
 
-    fn wake(&self, hints: &WatchCommitsResponse) {
+    pub(super) fn is_unused(&self) -> bool {
+        self.signals().by_topic.is_empty()
+    }
+
+    pub(super) fn wake(&self, hints: &WatchCommitsResponse) {
         if hints.missed {
             return self.wake_all();
         }
+        let unknown_bits = if hints.is_wide { 0 } else { u32::MAX >> NARROW_BITS };
         let signals = self.signals();
-        let woken = hints.topics.iter().filter_map(|topic| signals.get(&Topic(*topic)));
-        woken.flat_map(HashMap::values).for_each(|signal| signal.notify_one());
-    }
-
-    fn wake_all(&self) {
-        self.signals().values().flat_map(HashMap::values).for_each(|signal| signal.notify_one());
-    }
-
-    /// Listens to all nodes for as long as this node has live reads. Runs until it is dropped.
-    pub(super) async fn follow(
-        self: Arc<Self>,
-        local: Arc<CommitHints>,
-        peers: Peers,
-        catalog: CatalogReader,
-    ) {
-        loop {
-            self.needed.notified().await;
-            let in_use = async {
-                while !self.signals().is_empty() {
-                    sleep(IDLE_CHECK_INTERVAL).await;
-                }
-            };
-            tokio::select! {
-                biased;
-                () = in_use => {}
-                () = local.listen().map(|hints| self.wake(&hints)).collect::<()>() => {}
-                () = self.follow_peers(&peers, catalog.clone()) => {}
-            }
+        for first in hints.topics.iter().map(|it| rotated(Topic(*it))) {
+            let woken = signals.by_topic.range((first, 0)..=(first | unknown_bits, usize::MAX));
+            woken.for_each(|(_, signal)| signal.notify_one());
         }
     }
 
-    async fn follow_peers(self: &Arc<Self>, peers: &Peers, mut catalog: CatalogReader) {
-        let mut tasks = HashMap::new();
-        let mut last_queries = Arc::clone(&catalog.load().view.queries);
-        loop {
-            let view = Arc::clone(&catalog.load().view);
-            let mut before = std::mem::take(&mut tasks);
-            let others = view.nodes.iter().filter(|node| node.id != view.node);
-            for (node, (address, client)) in
-                others.filter_map(|it| Some((it.id, peers.client(&view, it.id)?)))
-            {
-                let peer = (node, address);
-                let wakeups = Arc::clone(self);
-                let spawn = || AbortOnDropHandle::new(tokio::spawn(wakeups.follow_peer(client)));
-                let task = before.remove(&peer).unwrap_or_else(spawn);
-                tasks.insert(peer, task);
-            }
-            // A node that has failed may not have reported its last commits.
-            if before.drain().count() > 0 || results_may_differ(&last_queries, &view.queries) {
-                self.wake_all();
-            }
-            last_queries = Arc::clone(&view.queries);
-            catalog.changed().await;
-        }
+    pub(super) fn wake_topic(&self, topic: Topic) {
+        self.wake(&WatchCommitsResponse { topics: vec![topic.0], missed: false, is_wide: true });
     }
 
-    async fn follow_peer(self: Arc<Self>, mut client: Client) {
-        loop {
-            if let Ok(mut response) = client.watch_commits(WatchCommitsRequest {}).await {
-                while let Ok(Some(hints)) = response.get_mut().message().await {
-                    self.wake(&hints);
-                }
-            }
-            sleep(RECONNECT_DELAY).await;
+    pub(super) fn wake_all(&self) {
+        self.signals().by_topic.values().for_each(|signal| signal.notify_one());
+    }
+
+    /// Wakes the reads whose time has come.
+    pub(super) fn wake_until(&self, now: Millis) {
+        let mut signals = self.signals();
+        while let Some(due) = signals.by_time.first_entry().filter(|it| it.key().0 <= now) {
+            due.remove().notify_one();
         }
     }
 }
 
-/// Returns true if the text of a query or the mark of a projection has changed, which no commit reports.
-fn results_may_differ(before: &Queries, after: &Queries) -> bool {
-    before.iter().any(|(type_id, old)| {
-        after.get(type_id).is_some_and(|new| {
-            new.revision != old.revision
-                && (new.queries != old.queries
-                    || new.projection.incomplete() != old.projection.incomplete())
-        })
-    })
+#[cfg(test)]
+mod tests {
+    use futures::FutureExt as _;
+
+    use super::*;
+    use crate::commit_hints::narrowed;
+
+    #[test]
+    fn a_narrow_hint_of_an_earlier_release_wakes_all_topics_that_it_may_stand_for() {
+        let wakeups = Arc::<Wakeups>::default();
+        let topics = [5, 5 + (3 << NARROW_BITS), 6];
+        let mut reads = topics.map(|_| Registration::new(Arc::clone(&wakeups), Arc::default()));
+        reads.iter_mut().zip(topics).for_each(|(read, topic)| read.set_topics(vec![Topic(topic)]));
+        let woken = || reads.each_ref().map(|it| it.signal.notified().now_or_never().is_some());
+        let hints = WatchCommitsResponse { topics: vec![topics[1]], missed: false, is_wide: true };
+        wakeups.wake(&hints);
+        assert_eq!(woken(), [false, true, false]);
+        wakeups.wake(&narrowed(hints));
+        assert_eq!(woken(), [true, true, false]);
+    }
 }

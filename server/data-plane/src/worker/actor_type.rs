@@ -129,6 +129,7 @@ impl TypeState {
             use_backlog: false,
             full_fingerprints: false,
             before_version_12: false,
+            before_version_14: false,
         }
     }
 

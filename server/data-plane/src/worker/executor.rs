@@ -100,9 +100,20 @@ impl Executor {
         let env = shards.actor_type(entry.type_id)?.env(round, entry.shard, &entry.key);
         let outbox_full = self.deliveries.is_full();
         let quiet = env.quiet || round.is_paused();
-        let ClusterView { fingerprints_arguments: full_fingerprints, before_version_12, .. } =
-            *shards.catalog().view;
-        let env = Env { outbox_full, quiet, full_fingerprints, before_version_12, ..env };
+        let ClusterView {
+            fingerprints_arguments: full_fingerprints,
+            before_version_12,
+            before_version_14,
+            ..
+        } = *shards.catalog().view;
+        let env = Env {
+            outbox_full,
+            quiet,
+            full_fingerprints,
+            before_version_12,
+            before_version_14,
+            ..env
+        };
         let calls_before = entry.activation.call_count();
         let mut effects = std::mem::take(&mut self.effects);
         let result = step(&mut entry.activation, env, &mut effects);

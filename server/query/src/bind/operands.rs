@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use callboard_types::{CallError, limits::QUERY_LIST_VALUES_MAX};
 
+use super::times;
 use crate::{
     error::{Result, excerpt, invalid_argument},
     field::{Field, Location},
@@ -39,6 +40,7 @@ impl<'a> Operands<'a> {
         let parameter = match operand {
             Operand::Literal(value, _) => Some(Parameter::single(value.clone())),
             Operand::Parameter(name) => self.parameters.get(name).cloned(),
+            computed => Some(Parameter::single(times::evaluate(self, computed)?)),
         };
         let values = parameter.iter().flat_map(|it| &it.values);
         self.bound_bytes += values.map(Value::size).sum::<usize>();
@@ -51,13 +53,44 @@ impl<'a> Operands<'a> {
         Ok(parameter)
     }
 
-    pub(super) fn is_time(&self, operand: &Operand) -> bool {
-        let Operand::Parameter(name) = operand else { return false };
-        self.parameters.get(name).is_some_and(|it| matches!(it.values[..], [Value::Time(_), ..]))
+    /// Returns the value of a literal or of a parameter that is no list, or `None` if it is not known yet.
+    pub(super) fn single(&self, operand: &Operand) -> Result<Option<Value>> {
+        match operand {
+            Operand::Literal(value, _) => Ok(Some(value.clone())),
+            Operand::Parameter(name) => match self.parameters.get(name) {
+                Some(it) if it.is_list => {
+                    Err(self.error(operand, "is a list, but a single value is needed"))
+                }
+                given => Ok(given.map(|it| it.values.first().cloned().unwrap_or(Value::Null))),
+            },
+            computed => times::evaluate(self, computed).map(Some),
+        }
     }
 
-    fn error(&self, operand: &Operand, problem: &str) -> CallError {
+    pub(super) fn search_text(&self, operand: &Operand) -> Result<String> {
+        match self.single(operand)? {
+            None => Ok("sample".to_owned()),
+            Some(Value::Null) => Ok(String::new()),
+            Some(value) => {
+                value.into_text().ok_or_else(|| self.error(operand, "must be a text to search for"))
+            }
+        }
+    }
+
+    pub(super) fn is_time(&self, operand: &Operand) -> bool {
         match operand {
+            Operand::Literal(..) => false,
+            Operand::Parameter(name) => self
+                .parameters
+                .get(name)
+                .is_some_and(|it| matches!(it.values[..], [Value::Time(_), ..])),
+            Operand::Shifted(_) | Operand::Truncated(_) => true,
+        }
+    }
+
+    pub(super) fn error(&self, operand: &Operand, problem: &str) -> CallError {
+        match operand {
+            Operand::Shifted(_) | Operand::Truncated(_) => self.error(operand.origin(), problem),
             Operand::Literal(_, at) => self.statement.error(*at, format!("the value {problem}")),
             Operand::Parameter(name) => {
                 let message = format!("the parameter :{name} {problem}");
@@ -113,7 +146,11 @@ impl<'a> Operands<'a> {
             }
             Predicate::Range(low, high) => self.range([low, high], target)?.unwrap_or(never),
             Predicate::StartsWith(operand) | Predicate::Like(operand) => {
-                let target = Target { value_type: Type::Text, ..*target };
+                let value_type = match target.value_type {
+                    Type::FoldedText => Type::FoldedText,
+                    _ => Type::Text,
+                };
+                let target = Target { value_type, ..*target };
                 let Some(Value::Text(text)) = self.values(operand, &target, false)?.pop() else {
                     return Ok(never);
                 };
@@ -160,8 +197,10 @@ impl<'a> Operands<'a> {
         let value = match operand {
             Operand::Literal(value, _) => Some(value),
             Operand::Parameter(name) => self.parameters.get(name).and_then(|it| it.values.first()),
+            Operand::Shifted(_) | Operand::Truncated(_) => None,
         };
-        if target.value_type != Type::Text || !matches!(value, Some(Value::Number(_))) {
+        let is_text = matches!(target.value_type, Type::Text | Type::FoldedText);
+        if !is_text || !matches!(value, Some(Value::Number(_))) {
             return Ok(());
         }
         let name = target.name;

@@ -1,28 +1,10 @@
 //! Decides which range to read next, and tracks how far each one has been read.
 
-use bytes::Bytes;
-
+use super::read::Span;
 use crate::plan::{Plan, range::Range};
 
-/// The most rows in one read: the largest page, and one row that shows whether more follow.
-pub(super) const READ_ROWS_MAX: usize = callboard_types::limits::QUERY_PAGE_ROWS_MAX + 1;
 /// The factor by which each further read of a range is larger.
 const READ_GROWTH: usize = 2;
-
-/// A read of the entries with `from <= (value, actor key) < to`, joined with their actors.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Read {
-    /// The index, or `None` to read the actors by key. The values are then empty.
-    pub index: Option<u64>,
-    /// The inclusive lower bound.
-    pub from: (Bytes, Bytes),
-    /// The exclusive upper bound.
-    pub to: (Bytes, Bytes),
-    /// True to start at the upper bound.
-    pub descending: bool,
-    /// The most rows to return.
-    pub limit: usize,
-}
 
 #[derive(Debug)]
 pub(super) struct Scanner {
@@ -30,10 +12,12 @@ pub(super) struct Scanner {
     pending: Vec<Pending>,
     /// True if the ranges are merged by sort key, instead of being read one after another.
     merges: bool,
+    rows_max: usize,
 }
 
 #[derive(Debug)]
 struct Pending {
+    source: usize,
     range: Range,
     /// A lower bound for the sort keys of the unread rows.
     frontier: Vec<u8>,
@@ -41,24 +25,29 @@ struct Pending {
 }
 
 impl Scanner {
-    /// `rows` is the number of rows that the query expects to read.
-    pub(super) fn new(plan: &Plan, rows: usize) -> Self {
-        let merges = !plan.order.is_empty();
+    /// `rows` is the number of rows that the query expects to read, and `rows_max` the most that one read may return.
+    pub(super) fn new(plan: &Plan, merges: bool, rows: usize, rows_max: usize) -> Self {
+        let count: usize = plan.sources.iter().map(|it| it.ranges.len()).sum();
         // A merge reads from every range, so many ranges must start small to stay within the budget.
-        let share =
-            if merges { rows.saturating_mul(2).div_ceil(plan.ranges.len().max(2)) } else { rows };
-        let limit = share.clamp(1, READ_ROWS_MAX);
-        let pending = plan.ranges.iter().map(|it| Pending {
-            range: it.clone(),
-            frontier: it.sort_prefix.clone(),
+        let share = if merges { rows.saturating_mul(2).div_ceil(count.max(2)) } else { rows };
+        let limit = share.clamp(1, rows_max);
+        let ranges = plan
+            .sources
+            .iter()
+            .enumerate()
+            .flat_map(|(source, it)| it.ranges.iter().map(move |range| (source, range)));
+        let pending = ranges.map(|(source, range)| Pending {
+            source,
+            range: range.clone(),
+            frontier: range.sort_prefix.clone(),
             limit,
         });
         let mut pending: Vec<_> = pending.collect();
-        if plan.ranges.first().is_some_and(|it| !it.descending) {
+        if pending.first().is_some_and(|it| !it.range.descending) {
             pending.reverse();
         }
         pending.sort_by(|a, b| b.frontier.cmp(&a.frontier));
-        Self { pending, merges }
+        Self { pending, merges, rows_max }
     }
 
     /// Shrinks every range, to continue at a cursor.
@@ -74,11 +63,15 @@ impl Scanner {
         self.pending.last().map(|it| &it.frontier[..])
     }
 
-    pub(super) fn next_read(&self, index: Option<u64>, rows_max: usize) -> Option<Read> {
-        let Pending { range, limit, .. } = self.pending.last()?;
-        let [from, to] =
-            [&range.from, &range.to].map(|it| (it.0.clone().into(), it.1.clone().into()));
-        Some(Read { index, from, to, descending: range.descending, limit: rows_max.min(*limit) })
+    /// Returns the position of the source that is being read.
+    pub(super) fn source(&self) -> usize {
+        self.pending.last().map_or(0, |it| it.source)
+    }
+
+    pub(super) fn next_span(&self, plan: &Plan, rows_max: usize) -> Option<Span> {
+        let Pending { source, range, limit, .. } = self.pending.last()?;
+        let index = plan.sources[*source].index.as_ref().map(|it| it.id);
+        Some(Span::new(index, range, rows_max.min(*limit)))
     }
 
     pub(super) fn finish_range(&mut self) {
@@ -89,7 +82,7 @@ impl Scanner {
     pub(super) fn advance(&mut self, value: &[u8], key: &str) {
         let Some(mut current) = self.pending.pop() else { return };
         current.range.skip_through(value, key.as_bytes());
-        current.limit = (current.limit * READ_GROWTH).min(READ_ROWS_MAX);
+        current.limit = (current.limit * READ_GROWTH).min(self.rows_max);
         if self.merges {
             current.frontier = current.range.sort_key_after(value, key);
         }

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use callboard_types::limits::QUERY_MEMORY_BYTES_MAX;
 use xxhash_rust::xxh3::xxh3_128;
 
+use super::lookups::Unfinished;
 use crate::{
     cursor::{Position, SORT_KEY_BYTES_MAX},
     error::Result,
@@ -13,11 +14,18 @@ use crate::{
 
 #[derive(Debug)]
 pub(super) struct Candidate {
-    /// The encoded row. An error counts only if the row is still on the page at the end.
-    pub encoded: Result<Vec<u8>>,
+    pub content: Content,
     pub key: String,
     /// The value of the row's index entry, if the query has no order.
     pub entry: Option<Vec<u8>>,
+}
+
+#[derive(Debug)]
+pub(super) enum Content {
+    /// An error counts only if the row is still on the page at the end.
+    Encoded(Result<Vec<u8>>),
+    /// The row waits for its lookups.
+    Unfinished(Unfinished),
 }
 
 #[derive(Debug, Default)]
@@ -35,7 +43,10 @@ pub(super) struct TopRows {
 
 impl Candidate {
     fn size(&self) -> usize {
-        self.encoded.as_ref().map_or(0, Vec::len)
+        match &self.content {
+            Content::Encoded(row) => row.as_ref().map_or(0, Vec::len),
+            Content::Unfinished(row) => row.size(),
+        }
     }
 }
 
@@ -91,6 +102,33 @@ impl TopRows {
         self.len() > self.rows_max || (is_large && self.len() > 1)
     }
 
+    pub(super) fn unfinished(&self) -> impl Iterator<Item = &Unfinished> {
+        self.rows.values().filter_map(|it| match &it.content {
+            Content::Unfinished(row) => Some(row),
+            Content::Encoded(_) => None,
+        })
+    }
+
+    /// Encodes the unfinished rows, given with their keys. Returns true if that has made the last rows exceed the page.
+    pub(super) fn finish_rows(
+        &mut self,
+        encode: impl Fn(Unfinished, &str) -> Result<Vec<u8>>,
+    ) -> bool {
+        let rows = std::mem::take(&mut self.rows);
+        let count = rows.len();
+        self.bytes = 0;
+        self.sort_key_bytes = 0;
+        for (sort_key, mut candidate) in rows {
+            self.offer(sort_key, || {
+                if let Content::Unfinished(row) = candidate.content {
+                    candidate.content = Content::Encoded(encode(row, &candidate.key));
+                }
+                candidate
+            });
+        }
+        self.len() < count
+    }
+
     /// Ends the page before `sort_key`. Returns true if that removed rows.
     pub(super) fn truncate(&mut self, sort_key: &[u8]) -> bool {
         !self.rows.split_off(sort_key).is_empty()
@@ -111,6 +149,10 @@ impl TopRows {
     }
 
     pub(super) fn into_rows(self, skip: usize) -> Result<Vec<Vec<u8>>> {
-        self.rows.into_values().skip(skip).map(|it| it.encoded).collect()
+        let encoded = self.rows.into_values().skip(skip).filter_map(|it| match it.content {
+            Content::Encoded(row) => Some(row),
+            Content::Unfinished(_) => None,
+        });
+        encoded.collect()
     }
 }

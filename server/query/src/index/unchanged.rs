@@ -3,10 +3,10 @@
 
 use crate::{
     document::{Document, Format},
-    field::{Field, Location},
+    field::{Location, Step},
     json,
     syntax::STATE,
-    wire::{self, Hop, Leaf, Record},
+    wire::{self, Hop, Leaf, Record, WirePath},
 };
 
 /// The number of an object's fields that one pass compares, using the stack.
@@ -16,6 +16,8 @@ const FIELDS_PER_PASS: usize = 16;
 #[derive(Debug, Default)]
 pub(crate) struct IndexedParts {
     has_tags: bool,
+    has_created: bool,
+    has_updated: bool,
     has_enums: bool,
     names: Tree<String>,
     numbers: Tree<u32>,
@@ -32,12 +34,23 @@ struct Tree<K> {
 }
 
 impl IndexedParts {
-    /// Records that an index reads `field`: by its names for JSON states, and by its field numbers for protobuf states.
-    pub(crate) fn add(&mut self, field: &Field) {
-        let Location::State { steps, wire } = &field.location else {
-            self.has_tags |= field.location != Location::Key;
-            return;
-        };
+    /// Records that an index reads a field: by its names for JSON states, and by its field numbers for protobuf states.
+    pub(crate) fn add(&mut self, location: &Location) {
+        match location {
+            Location::Key => {}
+            Location::Tag(_) | Location::AllTags => self.has_tags = true,
+            Location::Words(fields) => fields.iter().for_each(|it| self.add(it)),
+            Location::State { steps, wire } => self.add_state_field(steps, wire.as_ref()),
+            Location::Created | Location::Updated => {
+                self.has_created |= *location == Location::Created;
+                self.has_updated |= *location == Location::Updated;
+                // A JSON state can have its own field of this name.
+                self.names.child(location.path().first_name().to_owned()).is_leaf = true;
+            }
+        }
+    }
+
+    fn add_state_field(&mut self, steps: &[Step], wire: Option<&WirePath>) {
         let mut names = &mut self.names;
         names.is_leaf |= steps.first().is_some_and(|it| it.name == STATE);
         for step in steps {
@@ -48,7 +61,7 @@ impl IndexedParts {
             names.is_leaf |= step.each;
         }
         names.is_leaf = true;
-        let message = wire.as_ref().map(|it| it.message.clone());
+        let message = wire.map(|it| it.message.clone());
         if !self.messages.contains(&message) {
             self.messages.push(message);
         }
@@ -78,7 +91,12 @@ impl IndexedParts {
         if a.key != b.key || (self.has_tags && a.tags != b.tags) {
             return false;
         }
-        if self.messages.is_empty() {
+        if (self.has_created && a.created != b.created)
+            || (self.has_updated && a.updated != b.updated)
+        {
+            return false;
+        }
+        if self.names.children.is_empty() {
             return true;
         }
         if a.content_type != b.content_type || a.type_url != b.type_url {

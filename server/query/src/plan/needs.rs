@@ -1,51 +1,46 @@
-//! The parts of a query that an index can serve, and the index that serves them best.
+//! The parts of a query that an index can serve.
 
 use std::collections::BTreeSet;
 
 use crate::{
-    bind::{Bound, KEY_SLOT},
-    field::Field,
-    filter::Test,
-    index::layout::check_addition,
+    bind::{Bound, Direction, KEY_SLOT},
+    field::{Field, Location},
+    filter::{Filter, Test},
     syntax::Function,
+    text::search::Search,
     value::Value,
 };
 
 /// The most ranges that a query reads. It fits a full IN list of untyped text, where each value has two readings.
 pub(super) const RANGES_MAX: usize = 2_048;
 
+#[derive(Clone)]
 pub(super) struct Needs<'a> {
     pub bound: &'a Bound,
     /// The tests that every matching row passes and that correspond to ranges of an index.
     pub tests: Vec<(usize, &'a Test)>,
+    /// The searches that every matching row passes.
+    pub searches: Vec<&'a Search>,
+    /// The one word of a search that an index of words is asked for.
+    pub word: Option<(&'a Search, &'a Test)>,
     /// The total order of the actors, which ends with the key. Empty if their order does not matter.
-    pub order: Vec<(usize, bool)>,
+    pub order: Vec<(usize, Direction)>,
     /// The field, if the query only asks for its minimum or maximum.
     pub extreme: Option<usize>,
+    /// True if commits report only the topic of an index's first field.
+    pub has_old_nodes: bool,
 }
 
 impl<'a> Needs<'a> {
-    pub(super) fn of(bound: &'a Bound) -> Self {
-        let mut tests = bound.filter.required_tests();
-        tests.retain(|(slot, test)| match test {
-            // A null element has no entry, and neither has an empty list.
-            Test::In(values) => {
-                values.len() <= RANGES_MAX
-                    && !(bound.fields[*slot].is_list() && values.contains(&Value::Null))
-            }
-            Test::Like(pattern) => !pattern.prefix().is_empty(),
-            Test::NotNull | Test::Range(..) | Test::EitherRange(_) => true,
-        });
-        let mut needs = Self { bound, tests, order: Vec::new(), extreme: None };
+    pub(super) fn of(bound: &'a Bound, has_old_nodes: bool) -> Self {
+        let mut needs =
+            Self { has_old_nodes, ..Self::of_filters(bound, &bound.filter.conjuncts()) };
         match (&bound.group_by, bound.order_by.last()) {
-            (None, Some(&(_, last_descending))) => {
-                let terms =
-                    bound.order_by.iter().map(|(term, descending)| (term.slot, *descending));
+            (None, Some(&(_, last))) => {
+                let terms = bound.order_by.iter().map(|(term, direction)| (term.slot, *direction));
                 // The key is unique, so it ends the order. Terms whose field can have only one value do not affect it.
-                let key = terms
-                    .clone()
-                    .find(|it| it.0 == KEY_SLOT)
-                    .unwrap_or((KEY_SLOT, last_descending));
+                let key = terms.clone().find(|it| it.0 == KEY_SLOT);
+                let key = key.unwrap_or((KEY_SLOT, Direction { moves_nulls: false, ..last }));
                 let varies =
                     |slot: usize| needs.values(&bound.fields[slot]).is_none_or(|it| it.len() > 1);
                 needs.order = terms
@@ -54,7 +49,7 @@ impl<'a> Needs<'a> {
                     .chain([key])
                     .collect();
             }
-            (Some(groups), _) if groups.is_empty() => {
+            (Some(groups), _) if groups.is_empty() && bound.having_terms.is_empty() => {
                 needs.extreme = bound.columns.first().map(|it| it.slot).filter(|slot| {
                     let mut columns = bound.columns.iter();
                     !bound.fields[*slot].is_list()
@@ -69,8 +64,39 @@ impl<'a> Needs<'a> {
         needs
     }
 
+    /// Returns the needs of some conditions that all hold, without an order.
+    pub(super) fn of_filters(bound: &'a Bound, filters: &[&'a Filter]) -> Self {
+        let mut tests = Vec::new();
+        let mut searches = Vec::new();
+        for filter in filters {
+            match filter {
+                Filter::Field(slot, test) if has_ranges(&bound.fields[*slot], test) => {
+                    tests.push((*slot, test));
+                }
+                Filter::Search(position) => searches.push(&bound.searches[*position]),
+                _ => {}
+            }
+        }
+        let order = Vec::new();
+        Self { bound, tests, searches, word: None, order, extreme: None, has_old_nodes: false }
+    }
+
+    /// Returns the needs of one alternative of an `OR`, whose own conditions are `other`.
+    pub(super) fn and(&self, other: &Self) -> Self {
+        Self { tests: [&other.tests[..], &self.tests].concat(), extreme: None, ..self.clone() }
+    }
+
+    pub(super) fn ordered_by_key(&self) -> Self {
+        Self { order: vec![(KEY_SLOT, Direction::default())], ..self.clone() }
+    }
+
     pub(super) fn tests_of(&self, field: &Field) -> impl Iterator<Item = &'a Test> {
-        self.tests.iter().filter(move |it| self.bound.fields[it.0] == *field).map(|it| it.1)
+        let word = self.word.filter(|(search, _)| match &field.location {
+            Location::Words(indexed) => search.locations.iter().all(|it| indexed.contains(it)),
+            _ => false,
+        });
+        let tests = self.tests.iter().filter(move |it| self.bound.fields[it.0] == *field);
+        tests.map(|it| it.1).chain(word.map(|it| it.1))
     }
 
     /// Returns the smallest set of values to which the query restricts a field.
@@ -101,50 +127,15 @@ impl<'a> Needs<'a> {
         slots.retain(|slot| self.tests.iter().any(|it| it.0 == *slot));
         slots
     }
+}
 
-    /// Returns the declaration of the best index. It is empty if no index would help.
-    pub(super) fn declaration(&self, encrypted: bool) -> String {
-        let fields = &self.bound.fields;
-        let (mut equal, ranged): (Vec<_>, Vec<_>) =
-            self.narrowing_fields().into_iter().partition(|it| self.values(&fields[*it]).is_some());
-        // The index lists the `equal` fields and then the `sorted` ones, which are pairs of a slot and "descending".
-        let sorted = match &self.order[..] {
-            // Entries already end with the key, in the direction of their last field.
-            [.., (_, last_descending), (_, key_descending)]
-                if last_descending == key_descending =>
-            {
-                self.order[..self.order.len() - 1].to_vec()
-            }
-            [_, _, ..] => self.order.clone(),
-            [_] if !equal.is_empty() => Vec::new(),
-            _ => {
-                let extreme = self.extreme.filter(|it| *it != KEY_SLOT);
-                Vec::from_iter(ranged.first().copied().or(extreme).map(|slot| (slot, false)))
-            }
-        };
-        if equal.is_empty() && sorted.is_empty() {
-            equal.extend(self.filtered_fields().first());
+fn has_ranges(field: &Field, test: &Test) -> bool {
+    match test {
+        // A null element has no entry, and neither has an empty list.
+        Test::In(values) => {
+            values.len() <= RANGES_MAX && !(field.is_list() && values.contains(&Value::Null))
         }
-        let equal = equal.into_iter().map(|slot| (slot, None));
-        let mut added = Vec::new();
-        let mut texts = Vec::new();
-        for (slot, descending) in equal.chain(sorted.into_iter().map(|it| (it.0, Some(it.1)))) {
-            let field = &fields[slot];
-            if check_addition(&added, field).is_err() {
-                continue;
-            }
-            let path = field.path().to_string();
-            let cast =
-                fields.iter().filter(|it| it.location == field.location).find_map(|it| it.cast);
-            let words = [
-                Some(path.as_str()),
-                cast.map(|it| it.keyword()),
-                (descending == Some(true)).then_some("desc"),
-                (encrypted && descending.is_some() && slot != KEY_SLOT).then_some("plaintext"),
-            ];
-            texts.push(words.into_iter().flatten().collect::<Vec<_>>().join(" "));
-            added.push(field.clone());
-        }
-        texts.join(", ")
+        Test::Like(pattern) => !pattern.prefix().is_empty(),
+        Test::NotNull | Test::Range(..) | Test::EitherRange(_) => true,
     }
 }

@@ -35,6 +35,10 @@ impl Range {
         self.from >= self.to
     }
 
+    pub(crate) fn is_one_key(&self) -> bool {
+        self.from.0 == self.to.0 && successor(&self.from.1) == self.to.1
+    }
+
     pub(crate) fn contains(&self, value: &[u8], key: &[u8]) -> bool {
         (&self.from.0[..], &self.from.1[..]) <= (value, key)
             && (value, key) < (&self.to.0[..], &self.to.1[..])

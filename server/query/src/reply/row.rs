@@ -8,7 +8,7 @@ use crate::{
     convert,
     document::Reader,
     field::{Field, StateSchema, Step, field_named, kind_type, unknown_field, unwrapped},
-    syntax::{Column, Function, Path, TAGS},
+    syntax::{CREATED, Column, Function, Path, SCORE, TAGS, UPDATED},
     value::Type,
     wire,
 };
@@ -41,7 +41,12 @@ pub(super) fn column_field(
     message: &MessageDescriptor,
     column: &Column,
 ) -> Option<FieldDescriptor> {
-    let by_path = || field_named(message, column.expression.path.last_name());
+    let is_node_field = [CREATED, UPDATED, SCORE].contains(&column.name.as_str());
+    let last_name = column.expression.path.last_name();
+    let by_path = || {
+        let without_underscore = || field_named(message, last_name.strip_prefix('_')?);
+        field_named(message, last_name).or_else(|| without_underscore().filter(|_| is_node_field))
+    };
     let marked = || message.fields().find(|it| column.name == "key" && is_key(it));
     field_named(message, &column.name)
         .or_else(|| by_path().or_else(marked).filter(|_| !column.has_alias))
@@ -184,14 +189,16 @@ pub(super) fn check_column(
     let kind = unwrapped(&target.kind());
     let is_integer =
         kind_type(&kind) == Type::Number && !matches!(kind, Kind::Float | Kind::Double);
+    if bound.fields[term.slot] == Field::score() && is_integer {
+        return Err(format!("{} cannot hold a score; make it a double", target.full_name()));
+    }
     if term.function == Some(Function::Avg) && is_integer {
         return Err(format!(
             "{} cannot hold the fraction of an average; make it a double or a string",
             target.full_name()
         ));
     }
-    let is_list = term.function.is_none() && bound.fields[term.slot].is_list();
-    check_type(&bound.column_type(term), is_list, target, takes_list)
+    check_type(&bound.column_type(term), bound.is_list_column(term), target, takes_list)
 }
 
 /// Checks that a column of type `source` fits `target`. `is_list` describes the column, and `takes_list` the target.

@@ -22,6 +22,7 @@ pub(crate) struct RequestMessage {
     parameters: Vec<(String, Field)>,
     cursor: Option<Field>,
     page_size: Option<Field>,
+    list_size: Option<Field>,
 }
 
 impl RequestMessage {
@@ -69,7 +70,10 @@ impl RequestMessage {
         };
         let cursor = reserved(&["page_token", "pageToken", "cursor"], Type::Text)?;
         let page_size = reserved(&["page_size", "pageSize"], Type::Number)?;
-        Ok(Self { descriptor, parameters, cursor, page_size })
+        // A message of release 0.1.0 can have a field of this name for another purpose.
+        let list_size = reserved(&["list_size", "listSize"], Type::Number).unwrap_or_default();
+        let list_size = list_size.filter(|it| parameters.iter().all(|(_, field)| field != it));
+        Ok(Self { descriptor, parameters, cursor, page_size, list_size })
     }
 
     pub(crate) fn has_cursor(&self) -> bool {
@@ -126,7 +130,7 @@ impl RequestMessage {
             request.cursor = cursor;
         }
         request.page_size = count("page_size", &value(&self.page_size).unwrap_or(Value::Null))?;
-        Ok(())
+        request.set_list_size("list_size", &value(&self.list_size).unwrap_or(Value::Null))
     }
 
     fn parameter(field: &Field, data: &[u8]) -> Parameter {

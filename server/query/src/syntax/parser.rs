@@ -10,6 +10,7 @@ use callboard_types::{
 use super::{
     Operand, ParameterUse, Path, Segment,
     lexer::{Kind, Token, tokens},
+    time,
 };
 use crate::{
     error::{Result, error_at, excerpt},
@@ -19,23 +20,24 @@ use crate::{
 /// SQL that the language lacks, by the token at which the parser stops.
 const UNSUPPORTED: &[(&[&str], &str)] = &[
     (
-        &["JOIN", "INNER", "LEFT", "RIGHT", "FULL", "CROSS"],
-        "JOIN is not supported; combine types in a projection",
+        &["INNER", "RIGHT", "FULL", "CROSS"],
+        "only JOIN and LEFT JOIN are supported; both keep rows that have no matching actor",
     ),
     (&["OFFSET"], "OFFSET is not supported; pass the cursor of the previous page"),
-    (&["HAVING"], "HAVING is not supported; order by the aggregate and use LIMIT"),
-    (&["DISTINCT"], "DISTINCT is not supported; use GROUP BY"),
+    (&["DISTINCT"], "DISTINCT is supported only in COUNT(DISTINCT field); use GROUP BY"),
     (&["SELECT", "WITH", "EXISTS"], "subqueries and multiple statements are not supported"),
     (&["UNION", "INTERSECT", "EXCEPT"], "UNION, INTERSECT and EXCEPT are not supported"),
     (
         &["INSERT", "UPDATE", "DELETE", "DROP"],
         "queries are read-only; call an action to change an actor",
     ),
-    (&["ILIKE"], "ILIKE is not supported; store a lower-case copy of the field"),
-    (&["NULLS"], "NULLS FIRST and NULLS LAST are not supported; null is the lowest value"),
+    (
+        &["ILIKE"],
+        "ILIKE is not supported; use SEARCH, or LIKE on a field that is indexed with `nocase`",
+    ),
     (
         &["+", "-", "/"],
-        "arithmetic is not supported; if this is part of a name, put the name in `backticks`",
+        "arithmetic is not supported, except for a time and an INTERVAL; if this is part of a name, put the name in `backticks`",
     ),
 ];
 
@@ -45,6 +47,7 @@ pub(crate) struct Parser<'a> {
     next: usize,
     terms: usize,
     pub(super) parameters: BTreeMap<String, ParameterUse>,
+    pub(super) has_new_syntax: bool,
 }
 
 impl<'a> Parser<'a> {
@@ -54,7 +57,9 @@ impl<'a> Parser<'a> {
                 format!("the text has {} bytes, but the limit is {QUERY_BYTES_MAX}", text.len());
             return Err(error_at(text, 0, message));
         }
-        Ok(Self { text, tokens: tokens(text)?, next: 0, terms: 0, parameters: BTreeMap::new() })
+        let tokens = tokens(text)?;
+        let parameters = BTreeMap::new();
+        Ok(Self { text, tokens, next: 0, terms: 0, parameters, has_new_syntax: false })
     }
 
     pub(super) fn peek(&self, ahead: usize) -> Token<'a> {
@@ -72,6 +77,18 @@ impl<'a> Parser<'a> {
         let is_match = self.peek(0).is(text);
         self.next += usize::from(is_match);
         is_match
+    }
+
+    /// Like [`accept`](Self::accept), for a keyword that release 0.1.0 does not have.
+    pub(super) fn accept_new(&mut self, text: &str) -> bool {
+        let is_match = self.accept(text);
+        self.has_new_syntax |= is_match;
+        is_match
+    }
+
+    /// Returns true if a call of this function follows.
+    pub(super) fn at_call(&self, function: &str) -> bool {
+        self.peek(0).is(function) && self.peek(1).is("(")
     }
 
     pub(super) fn require(&mut self, text: &str) -> Result<()> {
@@ -132,7 +149,7 @@ impl<'a> Parser<'a> {
     }
 
     pub(crate) fn path(&mut self) -> Result<Path> {
-        let at = self.peek(0).at;
+        let Token { at, kind, .. } = self.peek(0);
         let segments = self.separated(".", |parser| {
             let name = parser.name("a field name")?;
             let each = parser.accept("[");
@@ -148,7 +165,7 @@ impl<'a> Parser<'a> {
                 self.error_at(at, format!("a path may have at most {QUERY_DEPTH_MAX} names"))
             );
         }
-        Ok(Path { segments, at })
+        Ok(Path { segments, at, is_quoted: kind == Kind::QuotedName })
     }
 
     /// Parses a path in a query. A keyword is a field name only if the token after it can follow a field.
@@ -158,7 +175,8 @@ impl<'a> Parser<'a> {
         ];
         const AFTER_FIELD: &[&str] = &[
             "AS", "FROM", "WHERE", "GROUP", "ORDER", "LIMIT", "ASC", "DESC", "IS", "IN", "NOT",
-            "BETWEEN", "STARTS", "LIKE", "CONTAINS", "AND", "OR",
+            "BETWEEN", "STARTS", "LIKE", "CONTAINS", "AND", "OR", "JOIN", "LEFT", "HAVING",
+            "NULLS",
         ];
         let after = self.peek(1);
         let can_follow = match after.kind {
@@ -181,8 +199,8 @@ impl<'a> Parser<'a> {
             return Ok(());
         }
         Err(self.error(format!(
-            "the function {} is not supported here; SELECT and ORDER BY accept COUNT, SUM, MIN, MAX and AVG, and the \
-             current time is :now",
+            "the function {} is not supported here; SELECT, HAVING and ORDER BY accept COUNT, SUM, MIN, MAX, AVG and \
+             DATE_TRUNC, WHERE accepts SEARCH, and the current time is :now",
             excerpt(self.peek(0).text)
         )))
     }
@@ -194,6 +212,11 @@ impl<'a> Parser<'a> {
     }
 
     pub(super) fn operand(&mut self) -> Result<Operand> {
+        time::operand(self)
+    }
+
+    /// Parses a literal or a parameter.
+    pub(super) fn value(&mut self) -> Result<Operand> {
         let token = self.peek(0);
         if self.accept(":") {
             let name = self.separated(".", |parser| parser.name("a parameter name"))?.join(".");

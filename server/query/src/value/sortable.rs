@@ -3,7 +3,7 @@
 //! No encoding is a prefix of another. Encodings can therefore be concatenated, and inverting all bits reverses their
 //! order. The first byte is below 0x80 unless the encoding is inverted.
 
-use bigdecimal::num_bigint::Sign;
+use bigdecimal::{BigDecimal, num_bigint::Sign};
 
 use super::{Number, Value, number::significand};
 
@@ -96,6 +96,38 @@ pub(crate) fn decode_text(encoded: &[u8]) -> Option<(Vec<u8>, &[u8])> {
     }
 }
 
+/// Decodes exactly one value, in either direction.
+pub(crate) fn decode(encoded: &[u8]) -> Option<Value> {
+    let mut bytes = encoded.to_vec();
+    invert_if(*encoded.first()? >= 0x80, &mut bytes);
+    let tag = bytes[0];
+    Some(match tag {
+        NULL => Value::Null,
+        FALSE | TRUE => Value::Bool(tag == TRUE),
+        NEGATIVE_INFINITY => Value::Number(Number::NegativeInfinity),
+        INFINITY => Value::Number(Number::Infinity),
+        ZERO => Value::integer(0),
+        NEGATIVE | POSITIVE => {
+            invert_if(tag == NEGATIVE, &mut bytes[1..]);
+            let (exponent, digits) = bytes[1..].split_first_chunk()?;
+            let digits = str::from_utf8(digits.strip_suffix(&[END])?).ok()?;
+            let scale = digits.len() as i64 - (i64::from(u16::from_be_bytes(*exponent)) - 0x8000);
+            let size = BigDecimal::new(digits.parse().ok()?, scale);
+            Value::Number(Number::Finite(if tag == NEGATIVE { -size } else { size }))
+        }
+        TIME => {
+            let shifted = bytes[1..].iter().fold(0, |high, byte| high << 8 | i128::from(*byte));
+            Value::Time(shifted - (1 << (TIME_BYTES * 8 - 1)))
+        }
+        TEXT | OTHER => {
+            bytes[0] = TEXT;
+            let text = String::from_utf8(decode_text(&bytes)?.0).ok()?;
+            if tag == TEXT { Value::Text(text) } else { Value::Other(text) }
+        }
+        _ => return None,
+    })
+}
+
 /// Returns the lowest and the highest first byte of values of the same kind.
 pub(crate) fn kind_bounds(value: &Value) -> (u8, u8) {
     match value {
@@ -114,7 +146,8 @@ pub(crate) fn split_values(bytes: &[u8], count: usize) -> (&[u8], &[u8]) {
     bytes.split_at(end.unwrap_or(usize::MAX).min(bytes.len()))
 }
 
-fn first_length(bytes: &[u8]) -> Option<usize> {
+/// Returns the length of the first value, which may exceed that of `bytes` if they were cut.
+pub(crate) fn first_length(bytes: &[u8]) -> Option<usize> {
     let mask = if *bytes.first()? < 0x80 { 0 } else { 0xff };
     let (header, end) = match bytes[0] ^ mask {
         TEXT | OTHER => (1, END),

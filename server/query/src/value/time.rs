@@ -9,6 +9,7 @@ use jiff::{
 };
 
 pub(crate) const NANOS_PER_SECOND: i128 = 1_000_000_000;
+pub(crate) const NANOS_PER_MILLI: i128 = 1_000_000;
 const EPOCH: DateTime = date(1970, 1, 1).at(0, 0, 0, 0);
 const FRACTION_DIGITS_MAX: usize = 9;
 
@@ -31,7 +32,11 @@ pub(super) fn parse(text: &str) -> Option<i128> {
         None => return None,
     };
     let local = pieces.date().to_datetime(pieces.time().unwrap_or(Time::MIN));
-    checked(local.duration_since(EPOCH).as_nanos() - i128::from(offset) * NANOS_PER_SECOND)
+    checked(from_utc(local) - i128::from(offset) * NANOS_PER_SECOND)
+}
+
+pub(super) fn from_utc(time: DateTime) -> i128 {
+    time.duration_since(EPOCH).as_nanos()
 }
 
 /// Returns the timestamp if its year has at most four digits.
@@ -44,7 +49,7 @@ pub(super) fn format(nanos: i128) -> String {
     format!("{}Z", in_utc(nanos).unwrap_or(DateTime::MAX))
 }
 
-fn in_utc(nanos: i128) -> Option<DateTime> {
+pub(super) fn in_utc(nanos: i128) -> Option<DateTime> {
     let seconds = i64::try_from(nanos / NANOS_PER_SECOND).ok()?;
     EPOCH.checked_add(SignedDuration::new(seconds, (nanos % NANOS_PER_SECOND) as i32)).ok()
 }

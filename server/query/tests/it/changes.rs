@@ -33,7 +33,10 @@ fn a_json_change_has_the_included_fields_with_all_digits() {
         r#"{"source":{"type":"Lot","key":"k"},"revision":7,"action":"bid","before":null,"after":{"price":1.10}}"#
     );
     let key = |id: &str| {
-        format.target_key(Actor::json(format!("{{\"by\":{{\"id\":{id}}}}}")).document("k"))
+        format
+            .target_keys(Actor::json(format!("{{\"by\":{{\"id\":{id}}}}}")).document("k"))
+            .pop()
+            .transpose()
     };
     for (id, expected) in [
         ("\"x\"", Some("x")),
@@ -48,13 +51,22 @@ fn a_json_change_has_the_included_fields_with_all_digits() {
 }
 
 #[test]
+fn a_list_has_one_key_for_each_distinct_element() {
+    let format = ChangeFormat::new(&source("l[]", &[]), &StateSchema::default(), None).unwrap();
+    let keys = |list| format.target_keys(Actor::json(json!({ "l": list })).document("k"));
+    assert_eq!(keys(json!(["b", 1, "1", "", null, "b"])), ["1", "b"].map(|it| Ok(it.to_owned())));
+    assert_eq!(keys(json!(Vec::from_iter(0..1_024))).len(), 1_024);
+    fails(keys(json!(Vec::from_iter(0..1_025))).remove(0), InvalidActorKey, "at most 1024");
+}
+
+#[test]
 fn a_protobuf_change_is_spliced_or_converted_by_name() {
     let lot = message("Lot", json!({"price": 5, "status": "OPEN"}));
     for schema in [schema(), StateSchema::default()] {
         let format =
             ChangeFormat::new(&source("status", &["price"]), &schema, Some(descriptor("Change")))
                 .unwrap();
-        assert_eq!(format.target_key(lot.document("k")).unwrap().unwrap(), "OPEN");
+        assert_eq!(format.target_keys(lot.document("k")), [Ok("OPEN".to_owned())]);
         assert!(
             format
                 .is_unchanged(lot.document("k"), message("Lot", json!({"price": 5})).document("k"))
@@ -72,7 +84,7 @@ fn a_protobuf_change_is_spliced_or_converted_by_name() {
             "32-bit",
         );
     }
-    fails(ChangeFormat::new(&source("labels[]", &[]), &schema(), None), InvalidQuery, "single");
+    fails(ChangeFormat::new(&source("labels", &[]), &schema(), None), InvalidQuery, "labels[]");
     fails(ChangeFormat::new(&source("", &["prize"]), &schema(), None), InvalidQuery, "prize");
     fails(
         ChangeFormat::new(&source("", &[]), &schema(), Some(descriptor("Lot"))),

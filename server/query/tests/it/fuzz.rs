@@ -18,6 +18,11 @@ const SAMPLES: &[&str] = &[
     "WHERE ( :p IS NULL OR items[].sku IN ( 'a' , 'it''s' ) ) AND NOT title LIKE 'a%_é%' -- note",
     "SELECT _key , `title` WHERE labels CONTAINS 'x' OR price BETWEEN -1.5e3 AND :now /* c */",
     "SELECT MIN ( price ) WHERE _key STARTS WITH 'a'",
+    "SELECT _key , _score , _created WHERE SEARCH ( title , labels[] , :q ) OR SEARCH ( _key , '\"a b\" 東' ) ORDER BY _score DESC NULLS FIRST",
+    "SELECT title , a.price , b._key FROM auction_lot AS l LEFT JOIN Lot AS a ON l.title = a._key JOIN Lot b ON a.labels[]",
+    "SELECT DATE_TRUNC ( 'day' , ends_at , 'Asia/Tokyo' ) AS d , items[].sku , COUNT ( DISTINCT price ) , SUM ( items[].count ) GROUP BY d , items[].sku HAVING count > 0 OR MAX ( ends_at ) < :now",
+    "WHERE _updated < DATE_TRUNC ( 'week' , :now - INTERVAL '1 day' ) + INTERVAL :n HOURS",
+    "title words , labels[] words plaintext , _created desc , id nocase",
     "status , price timestamp desc plaintext , items[].sku string , _tags.region",
 ];
 const ODD: &[&str] = &[
@@ -102,7 +107,7 @@ fn any_text_is_run_or_refused_with_its_position_or_parameter() {
     let mut refused = BTreeSet::new();
     for seed in seeds() {
         let random = &mut StdRng::seed_from_u64(seed);
-        for _ in 0..500 {
+        for _ in 0..1_000 {
             let text = text(random, &words);
             let store = stores.choose(random).unwrap();
             let index = index_layouts(&[("i".into(), text.clone())], &store.schema, false);
@@ -123,7 +128,7 @@ fn any_text_is_run_or_refused_with_its_position_or_parameter() {
         }
     }
     // The mutations must keep reaching the executor as well as the errors.
-    for sample in &SAMPLES[..SAMPLES.len() - 1] {
+    for sample in &SAMPLES[..SAMPLES.len() - 2] {
         assert!(ran.contains(*sample), "{sample} never ran");
     }
     assert!(ran.len() > 10 * seeds().count(), "only {} different queries ran", ran.len());
@@ -150,6 +155,8 @@ fn unusual_query(random: &mut StdRng) -> String {
         "`null`",
         "`not`",
         "`7`",
+        "_created",
+        "`_id`",
     ];
     let tests = [
         "= 'OPEN'",

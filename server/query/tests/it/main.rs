@@ -2,12 +2,16 @@
 #![cfg(test)]
 
 mod changes;
+mod clock;
 mod entries;
 mod fuzz;
+mod lookups;
 mod model;
 mod paging;
 mod planning;
 mod protobuf;
+mod reports;
+mod search;
 mod store;
 mod syntax;
 mod values;

@@ -1,8 +1,11 @@
 //! Compares planned, paged queries with a naive evaluation that shares no code with the engine.
 
-use std::{cmp::Ordering, collections::BTreeMap};
+use std::{
+    cmp::Ordering,
+    collections::{BTreeMap, BTreeSet},
+};
 
-use callboard_query::{Execution, Interest, Request, StateSchema};
+use callboard_query::{Execution, Request, StateSchema};
 use callboard_types::{ErrorKind, Millis};
 use rand::prelude::*;
 use serde_json::{Value, json};
@@ -96,7 +99,13 @@ fn test(random: &mut StdRng) -> (String, Predicate) {
             "<= :one",
         ],
     );
-    let operands: Vec<_> = (0..6).map(|_| value(random, field)).collect();
+    let mut operands: Vec<_> = (0..6).map(|_| value(random, field)).collect();
+    // The node refuses these as comparisons that can never match.
+    let operator = if (field, operator) == ("_key", "IS NULL") { "=" } else { operator };
+    if operator == "BETWEEN" && kind(&operands[0]) != kind(&operands[1]) {
+        operands[1] = operands[0].clone();
+    }
+    operands[..2].sort_by(compare);
     let prefix = operands[0].as_str().unwrap_or("x").to_owned();
     let right = match operator {
         "IN" => format!("({})", operands.iter().map(literal).collect::<Vec<_>>().join(", ")),
@@ -138,9 +147,9 @@ fn condition(random: &mut StdRng, depth: u32) -> (String, Predicate) {
     }
     let (left, a) = condition(random, depth - 1);
     let (right, b) = condition(random, depth - 1);
-    match random.random_range(0..8) {
+    match random.random_range(0..10) {
         0 => (format!("NOT ({left})"), Box::new(move |key, state| !a(key, state))),
-        1 => (
+        1 | 3 | 4 => (
             format!("({left} OR {right})"),
             Box::new(move |key, state| a(key, state) || b(key, state)),
         ),
@@ -153,16 +162,43 @@ fn condition(random: &mut StdRng, depth: u32) -> (String, Predicate) {
 }
 
 /// Returns a query, its expected rows, and whether their order is defined.
-fn query(random: &mut StdRng, actors: &Actors) -> (String, Vec<Value>, bool) {
+fn query(random: &mut StdRng, actors: &Actors, sees_all: bool) -> (String, Vec<Value>, bool) {
     let (filter, passes) = condition(random, 2);
-    let mut rows: Vec<_> =
-        actors.iter().filter(|it| !it.0.ends_with("hidden") && passes(it.0, it.1)).collect();
+    let mut rows: Vec<_> = actors
+        .iter()
+        .filter(|it| (sees_all || !it.0.ends_with("hidden")) && passes(it.0, it.1))
+        .collect();
     let field = pick(random, &SCALARS);
     let mut values: Vec<_> = rows.iter().map(|it| it.1[field].clone()).collect();
     values.sort_by(compare);
     values.dedup();
     let keys = |rows: &[(&String, &Value)]| rows.iter().map(|it| json!({"key": it.0})).collect();
-    match random.random_range(0..7) {
+    match random.random_range(0..11) {
+        7 | 8 => {
+            (format!("SELECT COUNT(*) WHERE {filter}"), vec![json!({"count": rows.len()})], true)
+        }
+        9 => {
+            let mut elements = Vec::from_iter(rows.iter().flat_map(|it| read("l[]", it.0, it.1)));
+            elements.sort_by(compare);
+            elements.dedup();
+            let count = |element| {
+                rows.iter().filter(|it| read("l[]", it.0, it.1).contains(element)).count()
+            };
+            let groups = elements
+                .iter()
+                .filter(|it| !it.is_null())
+                .map(|it| json!({"l": it, "count": count(it)}));
+            (format!("SELECT l[], COUNT(*) WHERE {filter} GROUP BY l[]"), groups.collect(), true)
+        }
+        10 => {
+            let count = values.iter().filter(|it| !it.is_null()).count();
+            let expected = Vec::from_iter((count > 1).then(|| json!({"count": count})));
+            (
+                format!("SELECT COUNT(DISTINCT {field}) WHERE {filter} HAVING count > 1"),
+                expected,
+                true,
+            )
+        }
         0 => {
             values.retain(|it| !it.is_null());
             (
@@ -192,15 +228,21 @@ fn query(random: &mut StdRng, actors: &Actors) -> (String, Vec<Value>, bool) {
             let count = pick(random, &[1, 1, 2, 3]);
             let limit = pick(random, &[0, 1, 7, 99, 99, 99, 99]);
             let fields: Vec<_> = ["a", "b", "n", "_key"].choose_multiple(random, count).collect();
-            let mut order: Vec<_> =
-                fields.into_iter().map(|it| (*it, pick(random, &["ASC", "DESC"]))).collect();
+            let mut order: Vec<_> = fields
+                .into_iter()
+                .map(|it| {
+                    (*it, pick(random, &["ASC", "DESC", "ASC NULLS LAST", "DESC NULLS FIRST"]))
+                })
+                .collect();
             let terms =
                 order.iter().map(|it| format!("{} {}", it.0, it.1)).collect::<Vec<_>>().join(", ");
             order.push(("_key", order[count - 1].1));
             for (field, direction) in order.into_iter().rev() {
                 rows.sort_by(|a, b| {
-                    let ordering = compare(&read(field, a.0, a.1)[0], &read(field, b.0, b.1)[0]);
-                    if direction == "DESC" { ordering.reverse() } else { ordering }
+                    let [a, b] = [a, b].map(|it| read(field, it.0, it.1).remove(0));
+                    let is_moved = |it: &Value| it.is_null() && direction.contains("NULLS");
+                    let ordering = is_moved(&a).cmp(&is_moved(&b)).then(compare(&a, &b));
+                    if direction.starts_with("DESC") { ordering.reverse() } else { ordering }
                 });
             }
             rows.truncate(limit);
@@ -221,7 +263,8 @@ fn parameters(sql: &str) -> Value {
 fn random_store(random: &mut StdRng) -> (Store, Actors) {
     let mut store = Store::with(StateSchema::default(), random.random_bool(0.4), &[]);
     store.read_rows_max = pick(random, &[None, Some(1), Some(3)]);
-    for _ in 0..3 {
+    store.sees_all = random.random();
+    for _ in 0..pick(random, &[3, 8]) {
         let count = random.random_range(1..4);
         let fields: Vec<_> =
             ["a", "b", "n", "l[]", "_key"].choose_multiple(random, count).collect();
@@ -242,11 +285,12 @@ fn write(random: &mut StdRng) -> (String, Value) {
 
 #[test]
 fn every_query_equals_a_naive_scan() {
+    let mut plans = BTreeSet::new();
     for seed in seeds() {
         let random = &mut StdRng::seed_from_u64(seed);
         let (mut store, actors) = random_store(random);
         for _ in 0..25 {
-            let (sql, expected, is_ordered) = query(random, &actors);
+            let (sql, expected, is_ordered) = query(random, &actors, store.sees_all);
             let context = format!("seed {seed}: {}", sql.replace(&"x".repeat(1_000), "..."));
             let size = pick(random, &[1, 3, 8, 100]);
             let scan = random.random_ratio(1, 5);
@@ -256,6 +300,10 @@ fn every_query_equals_a_naive_scan() {
                 assert_eq!(error.kind, ErrorKind::IndexRequired, "{context}: {error}");
                 store.add_indexes(&[&error.metadata["index"]]).expect(&context);
             }
+            let request = Request::ad_hoc(argument.to_string().as_bytes()).unwrap();
+            let plan: Value =
+                serde_json::from_str(&store.execute(&request).unwrap().explain()).unwrap();
+            plans.insert(format!("{} {}", plan["method"], plan["reads"][1].is_object()));
             for budget in [0, random.random_range(1..30)] {
                 argument["scanBudget"] = json!(budget);
                 let mut rows = match store.all(argument.clone()) {
@@ -275,6 +323,7 @@ fn every_query_equals_a_naive_scan() {
             }
         }
     }
+    assert_eq!(plans.len(), 4, "a kind of plan was never used: {plans:?}");
 }
 
 #[test]
@@ -283,7 +332,7 @@ fn a_live_query_is_told_of_every_change_and_its_splices_give_the_new_page() {
     for seed in seeds() {
         let random = &mut StdRng::seed_from_u64(seed);
         let (mut store, mut actors) = random_store(random);
-        let sql = query(random, &actors).0;
+        let sql = query(random, &actors, store.sees_all).0;
         let argument =
             json!({"sql": sql, "parameters": parameters(&sql), "allowScan": true, "pageSize": 10});
         let table = store.table();
@@ -295,14 +344,15 @@ fn a_live_query_is_told_of_every_change_and_its_splices_give_the_new_page() {
             let (key, state) = write(random);
             store.fill([(&key, Actor::json(&state))]);
             let states = actors.insert(key.clone(), state.clone()).into_iter().chain([state]);
-            let mut entries = states.flat_map(|it| table.entries(Actor::json(it).document(&key)));
-            let is_told = match &interest {
-                Interest::Type => true,
-                Interest::Keys(keys) => keys.contains(&key),
-                Interest::Topics(topics) => entries.any(|it| topics.contains(&it.topic)),
-            };
+            let mut topics = states.flat_map(|it| table.topics(Actor::json(it).document(&key)));
+            let is_told = interest.is_whole_type
+                || interest.keys.contains(&key)
+                || topics.any(|it| interest.topics.contains(&it));
             let page = store.run(&request).unwrap();
-            assert!(page == earlier || (is_told && !key.ends_with("hidden")), "seed {seed}");
+            assert!(
+                page == earlier || (is_told && (store.sees_all || !key.ends_with("hidden"))),
+                "seed {seed}"
+            );
             let message: Value = serde_json::from_slice(&page.changes_since(&first).data).unwrap();
             let mut rows =
                 message.get("rows").unwrap_or(&decode(&first)["rows"]).as_array().unwrap().clone();

@@ -57,7 +57,7 @@ fn cursors_work_in_both_directions_with_release_0_1_0() {
     let store = Store::of_values("v", &["1", "2"]);
     let first = json!({"sql": "ORDER BY v", "pageSize": 1});
     let mut request = Request::ad_hoc(first.to_string().as_bytes()).unwrap();
-    request.has_legacy_cursor = true;
+    request.has_old_nodes = true;
     assert_eq!(decode(&store.run(&request).unwrap())["nextCursor"], RELEASED);
     assert_ne!(store.reply(&first).unwrap()["nextCursor"], RELEASED);
     let second = store.reply(&json!({"sql": "ORDER BY v", "cursor": RELEASED})).unwrap();

@@ -1,8 +1,10 @@
 //! The choice of an index, and how much a query reads.
 
-use callboard_query::StateSchema;
+use callboard_query::{Request, StateSchema};
 use callboard_types::{
-    ErrorKind::{IndexNotReady, IndexRequired, ScanBudgetExceeded},
+    ErrorKind::{
+        IndexNotReady, IndexRequired, InvalidArgument, PayloadTooLarge, ScanBudgetExceeded,
+    },
     limits::INDEXES_MAX,
     queries::Build,
 };
@@ -37,6 +39,9 @@ fn each_page_reads_only_about_its_own_rows() {
         ("WHERE l CONTAINS 3 ORDER BY p DESC", 11),
         ("SELECT MIN(p), MAX(p) WHERE s = 2", 2),
         ("SELECT MAX(p)", 1),
+        ("WHERE s = 1 OR l CONTAINS 3 ORDER BY p DESC", 22),
+        ("WHERE s = 1 OR p = 7 OR _key = 'k500'", 30),
+        ("WHERE s = 2 ORDER BY p NULLS LAST", 11),
     ] {
         let mut argument = json!({"sql": sql, "pageSize": 10});
         for _ in 0..4 {
@@ -117,13 +122,56 @@ fn the_budget_gives_a_partial_page_or_an_error() {
         ScanBudgetExceeded,
         "\"s, p desc\"",
     );
-    fails(store.reply(&argument("SELECT COUNT(*)", 999)), ScanBudgetExceeded, "aggregate");
-    assert_eq!(
-        store.reply(&argument("SELECT COUNT(*)", 1_000)).unwrap()["rows"][0]["count"],
-        1_000
-    );
+    fails(store.reply(&argument("SELECT COUNT(p)", 999)), ScanBudgetExceeded, "fields \"p\"");
+    fails(store.reply(&argument("SELECT COUNT(*)", 9)), ScanBudgetExceeded, "aggregate");
+    assert_eq!(store.reply(&argument("SELECT COUNT(*)", 10)).unwrap()["rows"][0]["count"], 1_000);
     assert_eq!(
         store.text("SELECT s GROUP BY s ORDER BY SUM(p) DESC LIMIT 2"),
         r#"[{"s":3},{"s":2}]"#
     );
+}
+
+#[test]
+fn an_or_without_the_order_is_sorted_if_it_is_small_and_otherwise_follows_the_order() {
+    let mut store = large(&["s", "p", "q"]);
+    assert_eq!(store.explain("WHERE p = 3 OR q = 1 ORDER BY s")["scanned"], 1);
+    store.fill((0..11_000).map(|n| (format!("m{n}"), Actor::json(json!({"s": 0, "q": 1})))));
+    let plan = store.explain("WHERE p = 3 OR q = 1 ORDER BY s");
+    assert!(plan["sorts"] == false && plan["scanned"].as_u64() < Some(1_000), "{plan}");
+}
+
+#[test]
+fn a_live_query_is_told_apart_by_all_its_equal_fields() {
+    let store = Store::new(&["s, p, _created"]);
+    let request =
+        Request::ad_hoc(br#"{"sql": "WHERE s = 1 AND p = 2 ORDER BY _created"}"#).unwrap();
+    let is_told = |request: &Request, state: &str| {
+        let topics = store.table().topics(Actor::json(state).document("k"));
+        store.execute(request).unwrap().interest().topics.iter().any(|it| topics[..2].contains(it))
+    };
+    assert!(is_told(&request, r#"{"s":1,"p":2}"#) && !is_told(&request, r#"{"s":1,"p":3}"#));
+    let mut beside_old_nodes = request;
+    beside_old_nodes.has_old_nodes = true;
+    assert!(is_told(&beside_old_nodes, r#"{"s":1,"p":3}"#));
+}
+
+#[test]
+fn a_list_is_one_long_page_or_an_error() {
+    let mut store = large(&["p"]);
+    store.fill(
+        (0..1_500)
+            .map(|n| (format!("m{n}"), Actor::json(json!({"p": -1, "text": "x".repeat(3_000)})))),
+    );
+    let list = |sql: &str, size: u32| store.reply(&json!({"sql": sql, "listSize": size}));
+    for (size, rows, has_more) in
+        [(2_499, 2_499, true), (2_500, 2_500, false), (20_000, 2_500, false)]
+    {
+        let reply = list("SELECT _key ORDER BY p", size).unwrap();
+        assert_eq!(
+            (reply["rows"].as_array().unwrap().len(), reply["nextCursor"].is_string()),
+            (rows, has_more)
+        );
+    }
+    fails(list("ORDER BY p", 1_500), PayloadTooLarge, "a list may have");
+    fails(list("ORDER BY p", 20_001), InvalidArgument, "at most 20000");
 }

@@ -35,7 +35,7 @@ pub(crate) fn message(name: &str, json: Value) -> Actor {
         content_type: "application/protobuf",
         type_url: format!("test.{name}"),
         state,
-        tags: Vec::new(),
+        ..Actor::default()
     }
 }
 

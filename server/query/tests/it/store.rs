@@ -7,7 +7,9 @@ use std::{
 };
 
 use bytes::Bytes;
-use callboard_query::{Document, Execution, Page, Request, StateSchema, Table, index_layouts};
+use callboard_query::{
+    Answer, Document, Execution, Page, Read, Request, Span, StateSchema, Table, next_index_layouts,
+};
 use callboard_types::{
     CallError, ErrorKind, Millis,
     access::Principal,
@@ -23,6 +25,7 @@ pub(crate) struct Actor {
     pub type_url: String,
     pub state: Vec<u8>,
     pub tags: Vec<u8>,
+    pub created: i64,
 }
 
 impl Actor {
@@ -37,6 +40,8 @@ impl Actor {
             type_url: &self.type_url,
             state: &self.state,
             tags: &self.tags,
+            created: self.created,
+            updated: self.created,
         }
     }
 }
@@ -50,10 +55,19 @@ pub(crate) struct Store {
     pub now: i64,
     /// Ends reads early, as a store does for large states.
     pub read_rows_max: Option<usize>,
+    /// True if no actor is hidden from the caller. Otherwise, keys that end with `hidden` are.
+    pub sees_all: bool,
+    pub is_live: bool,
+    /// The type that joins read.
+    pub other: Option<Box<Store>>,
     actors: BTreeMap<String, Actor>,
-    /// Entries are never removed, so every update leaves stale ones behind.
-    entries: BTreeSet<(Option<u64>, (Bytes, Bytes))>,
+    /// The entries that lead to actors. They are never removed, so every update leaves stale ones behind.
+    entries: Entries,
+    /// The entries as commits maintain them.
+    maintained: Entries,
 }
+
+type Entries = BTreeSet<(Option<u64>, (Bytes, Bytes))>;
 
 impl Store {
     pub(crate) fn new(indexes: &[&str]) -> Self {
@@ -82,7 +96,9 @@ impl Store {
     pub(crate) fn add_indexes(&mut self, indexes: &[&str]) -> Result<(), CallError> {
         let named: Vec<_> = indexes.iter().map(|it| (it.to_string(), it.to_string())).collect();
         for (layout, (name, fields)) in
-            index_layouts(&named, &self.schema, self.encrypted)?.into_iter().zip(named)
+            next_index_layouts(&named, &self.schema, self.encrypted, &self.metadata.indexes)?
+                .into_iter()
+                .zip(named)
         {
             self.metadata.revision += 1;
             self.metadata.indexes.push(Index {
@@ -93,7 +109,8 @@ impl Store {
                 build: None,
             });
         }
-        self.fill(self.actors.clone());
+        let actors = std::mem::take(&mut self.actors);
+        self.fill(actors);
         Ok(())
     }
 
@@ -120,31 +137,68 @@ impl Store {
             self.entries.extend(
                 entries.chain([(None, Bytes::new())]).map(|it| (it.0, (it.1, key.clone().into()))),
             );
+            let before = self.actors.get(&key).map(|it| it.document(&key));
+            for (entry, is_present) in table.entry_changes(before, Some(actor.document(&key))) {
+                let entry = (Some(entry.index), (entry.value, key.clone().into()));
+                let _changed = if is_present {
+                    self.maintained.insert(entry)
+                } else {
+                    self.maintained.remove(&entry)
+                };
+            }
             self.actors.insert(key, actor);
         }
     }
 
-    /// Runs a request for a caller who cannot see keys that end with `hidden`.
     pub(crate) fn run(&self, request: &Request) -> Result<Page, CallError> {
+        self.execute(request)?.finish()
+    }
+
+    /// Performs all reads of a request.
+    pub(crate) fn execute(&self, request: &Request) -> Result<Execution, CallError> {
+        let mut request = request.clone();
+        let other = self.other.as_deref().unwrap_or(self);
+        request.joined = request.query().joined_types().map(|_| other.table()).collect();
+        request.sees_all = self.sees_all;
+        request.is_live = self.is_live;
+        let is_visible = |key: &str| self.sees_all || !key.ends_with("hidden");
+        let rows_max = self.read_rows_max.unwrap_or(usize::MAX);
         let mut execution =
-            Execution::new(&self.table(), request, self.caller.as_ref(), Millis(self.now))?;
-        while let Some(read) = execution.next_read() {
-            let mut range = self.entries.range((read.index, read.from)..(read.index, read.to));
-            let entries =
-                std::iter::from_fn(
-                    || if read.descending { range.next_back() } else { range.next() },
-                );
-            let rows = entries.take(read.limit.min(self.read_rows_max.unwrap_or(usize::MAX))).map(
-                |(_, (value, key))| {
-                    let key = str::from_utf8(key).unwrap();
-                    (&value[..], self.actors[key].document(key))
-                },
-            );
-            let rows: Vec<_> = rows.collect();
-            let more = rows.len() == read.limit || range.next().is_some();
-            execution.feed(&rows, more, &|key| !key.ends_with("hidden"))?;
+            Execution::new(&self.table(), &request, self.caller.as_ref(), Millis(self.now))?;
+        while let Some(read) = execution.next_read()? {
+            match read {
+                Read::Actors(span) => {
+                    let (entries, more) = first(&self.entries, span, rows_max);
+                    let rows = entries
+                        .into_iter()
+                        .map(|(value, key)| (value, self.actors[key].document(key)));
+                    execution.feed(Answer::Actors(&Vec::from_iter(rows), more), &is_visible)
+                }
+                Read::Entries(span) => {
+                    let (entries, more) = first(&self.maintained, span, rows_max);
+                    execution.feed(Answer::Entries(&entries, more), &is_visible)
+                }
+                Read::Count(span) => {
+                    let count = first(&self.maintained, span, usize::MAX).0.len();
+                    execution.feed(Answer::Count(count as u64), &is_visible)
+                }
+                Read::Keys { join, keys } => {
+                    let actors = &join.map_or(self, |_| other).actors;
+                    let mut found =
+                        keys.iter().filter_map(|it| Some((&[][..], actors.get(it)?.document(it))));
+                    let rows = Vec::from_iter(found.by_ref().take(rows_max));
+                    execution.feed(Answer::Actors(&rows, found.next().is_some()), &is_visible)
+                }
+            }?;
         }
-        execution.finish()
+        Ok(execution)
+    }
+
+    /// Returns the plan of a query.
+    #[track_caller]
+    pub(crate) fn explain(&self, sql: &str) -> Value {
+        let request = Request::ad_hoc(json!({ "sql": sql }).to_string().as_bytes()).unwrap();
+        serde_json::from_str(&self.execute(&request).unwrap().explain()).unwrap()
     }
 
     pub(crate) fn page(&self, argument: &Value) -> Result<Page, CallError> {
@@ -209,6 +263,19 @@ impl Store {
         )?;
         Ok(keys(&decode(&self.run(&request)?)["rows"]))
     }
+}
+
+/// Returns the first entries of a span, and whether more may follow.
+fn first(entries: &Entries, span: Span, rows_max: usize) -> (Vec<(&[u8], &str)>, bool) {
+    let mut range = entries.range((span.index, span.from)..(span.index, span.to));
+    let found =
+        std::iter::from_fn(|| if span.descending { range.next_back() } else { range.next() });
+    let found = found
+        .take(span.limit.min(rows_max))
+        .map(|(_, (value, key))| (&value[..], str::from_utf8(key).unwrap()));
+    let found = Vec::from_iter(found);
+    let more = found.len() == span.limit || range.next().is_some();
+    (found, more)
 }
 
 pub(crate) fn decode(page: &Page) -> Value {

@@ -20,7 +20,7 @@ fn missing_null_and_wrongly_typed_fields() {
     assert_eq!(store.keys("WHERE v != 1"), "abdefghi");
     assert_eq!(store.text("WHERE _key = 'f'"), r#"[{"key":"f","state":null,"tags":{}}]"#);
     assert_eq!(store.text("SELECT COUNT(v)"), r#"[{"count":4}]"#);
-    fails(store.sql("SELECT SUM(v)"), InvalidQuery, "v of actor \"a\"");
+    fails(store.sql("SELECT SUM(v)"), InvalidQuery, "v of actor \"d\"");
 }
 
 #[test]

@@ -6,12 +6,12 @@ use std::{
 };
 
 use callboard_types::{
-    Access, CallError, Caller, Lease, Permission, Target, Tick, access::OwnedTarget,
-    access::stale_rules,
+    Access, CallError, Caller, Lease, Permission, Target, Tick,
+    access::{OwnedTarget, Principal, stale_rules},
 };
 use parking_lot::Mutex;
 
-use super::{AUDIT, AccessRules, method_permissions::Method};
+use super::{AUDIT, AccessRules, RuleChanges, method_permissions::Method};
 use crate::metrics::REQUESTS_DENIED;
 
 /// The maximum number of targets named in one audit record. Further targets are only counted.
@@ -83,6 +83,31 @@ impl AuthContext {
     #[must_use]
     pub fn needing(&self, needs: Permission) -> Self {
         Self { needs, ..self.clone() }
+    }
+
+    /// Returns the context that a request of another principal would have. The caller must check that this is allowed.
+    /// With authentication off, every principal stays trusted.
+    #[must_use]
+    pub fn acting_as(&self, principal: Arc<Principal>) -> Self {
+        match self.caller {
+            Caller::Known(_) => {
+                Self { caller: Caller::Known(principal), checked: None, ..self.clone() }
+            }
+            Caller::Trusted => self.clone(),
+        }
+    }
+
+    /// Writes to the audit log that the caller acts as another principal.
+    pub fn audit_acting_as(&self, other: &str, target: &Target<'_>) {
+        let principal = self.caller.name();
+        let about = format!("{target} as {other}");
+        tracing::info!(target: AUDIT, outcome = "ok", principal, method = self.method, about);
+    }
+
+    /// Starts to watch the access rules that apply to the caller.
+    #[must_use]
+    pub fn rule_changes(&self) -> RuleChanges {
+        RuleChanges::new(self.rules.as_ref())
     }
 
     /// Checks that the caller has the method's permission for this target.

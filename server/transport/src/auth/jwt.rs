@@ -22,6 +22,7 @@ use tokio::sync::Notify;
 
 use super::refused;
 pub use claims::Issuer;
+pub(super) use claims::{GROUP, convert as claims_of};
 use keys::Key;
 
 /// The tolerated clock skew, in seconds.

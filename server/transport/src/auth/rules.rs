@@ -54,3 +54,26 @@ impl AccessRules {
         self.0.changes.subscribe()
     }
 }
+
+/// Reports changes of the access rules, but not those of the API keys.
+#[derive(Debug)]
+pub struct RuleChanges(Option<(AccessRules, watch::Receiver<()>, Arc<Access>)>);
+
+impl RuleChanges {
+    pub(super) fn new(rules: Option<&AccessRules>) -> Self {
+        Self(rules.map(|rules| (rules.clone(), rules.changes(), rules.get())))
+    }
+
+    /// Waits until the rules differ from those at the previous call. It is safe to cancel.
+    pub async fn changed(&mut self) {
+        while let Some((rules, changes, known)) = &mut self.0
+            && changes.changed().await.is_ok()
+        {
+            let earlier = std::mem::replace(known, rules.get());
+            if !earlier.has_same_rules(known) {
+                return;
+            }
+        }
+        std::future::pending().await
+    }
+}

@@ -241,6 +241,7 @@ fn env<'a>(cluster: &'a Cluster, name: &'a Name) -> Env<'a> {
         use_backlog: false,
         full_fingerprints: false,
         before_version_12: false,
+        before_version_14: false,
     }
 }
 

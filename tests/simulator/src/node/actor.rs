@@ -71,6 +71,7 @@ impl ActorContext<'_> {
             use_backlog: false,
             full_fingerprints: false,
             before_version_12: false,
+            before_version_14: false,
             derivations: callboard_data_plane::derived::Derivations::NONE,
         }
     }

@@ -63,6 +63,8 @@ async fn actors_are_found_by_tag_and_size_over_many_pages() {
     shell.host(counters()).await.answer_all(counter);
     let data = |number: usize| ActorData {
         log_position: 0,
+        created_at_ms: 0,
+        updated_at_ms: 0,
         actor: Some(actor("Counter", &format!("k{number:04}"))),
         state: Some(json(&"7".repeat(if number % 700 == 5 { number } else { 1 }))),
         tags: [(

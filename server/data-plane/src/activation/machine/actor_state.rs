@@ -3,30 +3,36 @@
 use bytes::Bytes;
 use callboard_statestore::{ActorCommit, ActorRecord, HistoryCutoff, HistoryInsert, StateBlob};
 use callboard_types::{Durability, Millis, Revision};
-use thin_vec::ThinVec;
 
 use super::{Env, Extension, generation::Generations};
 use crate::{
     activation::{changes::Change, log::ActorLog},
     deliveries::Output,
-    derived::{Version, document},
+    derived::{Times, Version, document},
 };
+
+/// The creation time of an actor whose newest revision is a deletion. A flag would enlarge every activation.
+const DELETED: Millis = Millis(i64::MIN);
 
 /// The actor's data after its most recent turn, whether or not that turn has been committed.
 #[derive(Debug, Default)]
 pub(super) struct ActorState {
     blob: Option<StateBlob>,
     tags: Bytes,
+    times: Times,
     revision: Revision,
     /// The revision of the last commit that was submitted to the writer.
     submitted: Revision,
-    /// The revision at which the actor was last deleted, or zero if it never was.
-    deleted_at: Revision,
-    /// The entries that the next commit adds to the state history.
-    new_history: ThinVec<HistoryInsert>,
-    /// The next commit deletes the history entries below this revision. Zero if there are none to delete.
-    prune_below: Revision,
+    history: Option<Box<HistoryChanges>>,
     extension: Option<Box<Extension>>,
+}
+
+/// What the next commit does to the state history.
+#[derive(Debug, Default)]
+struct HistoryChanges {
+    added: Vec<HistoryInsert>,
+    /// The entries below this revision are deleted. Zero if there are none to delete.
+    prune_below: Revision,
 }
 
 impl ActorState {
@@ -35,9 +41,10 @@ impl ActorState {
         self.extension = extension;
         self.revision = record.revision;
         self.submitted = record.revision;
-        self.deleted_at = if record.deleted { record.revision } else { Revision::ZERO };
         self.blob = record.state;
-        self.tags = record.tags;
+        let (tags, times) = Times::split(&record.tags, record.updated_at);
+        self.tags = record.tags.slice_ref(tags);
+        self.times = if record.deleted { Times { created: DELETED, ..times } } else { times };
     }
 
     pub(super) fn blob(&self) -> Option<&StateBlob> {
@@ -54,7 +61,7 @@ impl ActorState {
 
     /// Returns true if the newest revision is a deletion.
     pub(super) fn is_deleted(&self) -> bool {
-        self.deleted_at != Revision::ZERO && self.deleted_at == self.revision
+        self.times.created == DELETED && self.revision != Revision::ZERO
     }
 
     /// Returns true if the actor has been created and has not been deleted since.
@@ -65,6 +72,10 @@ impl ActorState {
     /// Applies a turn's changes. `None` leaves a value unchanged.
     pub(super) fn update(&mut self, env: Env<'_>, blob: Option<StateBlob>, tags: Option<Bytes>) {
         self.remember(env);
+        if (blob.is_some() && blob != self.blob) || tags.as_ref().is_some_and(|it| *it != self.tags)
+        {
+            self.touch(env);
+        }
         if blob.is_some() {
             self.blob = blob;
         }
@@ -77,7 +88,34 @@ impl ActorState {
     pub(super) fn replace(&mut self, env: Env<'_>, blob: Option<StateBlob>, tags: Bytes) {
         self.remember(env);
         (self.blob, self.tags) = (blob, tags);
+        self.touch(env);
         self.advance(env, true);
+    }
+
+    /// Sets the times that an import has brought, after [`replace`](Self::replace).
+    pub(super) fn set_times(&mut self, imported: Times) {
+        self.times.created = imported.created;
+        if imported.updated != Millis(0) {
+            self.times.updated = imported.updated;
+        }
+    }
+
+    /// Records a change of the state or the tags. The time never decreases, although the clocks of nodes differ slightly.
+    fn touch(&mut self, env: Env<'_>) {
+        self.times.updated = self.times.updated.max(env.advanced_wall());
+    }
+
+    /// Returns the tags and the times for the actor's row, which is written at `env.wall`.
+    pub(super) fn stored_tags(&mut self, env: Env<'_>) -> Bytes {
+        if !self.exists() {
+            return self.tags.clone();
+        }
+        // An earlier release would keep the times without updating them.
+        if env.before_version_14 && self.times.created == Millis(0) {
+            self.times.updated = env.wall;
+            return self.tags.clone();
+        }
+        self.times.after(&self.tags)
     }
 
     /// Starts a new revision after a turn. A failed turn does not create its actor, so in that case the new revision is
@@ -86,15 +124,20 @@ impl ActorState {
         if succeeded {
             self.remember(env);
         }
+        if succeeded && !self.exists() {
+            let updated = env.advanced_wall();
+            self.times =
+                Times { created: if env.before_version_14 { Millis(0) } else { updated }, updated };
+        }
         let exists = succeeded || self.exists();
         self.revision = self.revision.next();
         if env.definition.durability != Durability::Durable {
-            return;
+            return self.forget_deletion();
         }
         if !exists {
-            self.deleted_at = self.revision;
+            self.times.created = DELETED;
         } else if env.definition.settings.history.is_kept() {
-            self.new_history.push(HistoryInsert {
+            self.history.get_or_insert_default().added.push(HistoryInsert {
                 revision: self.revision,
                 at: env.advanced_wall(),
                 state: self.blob.clone(),
@@ -107,18 +150,20 @@ impl ActorState {
     pub(super) fn delete(&mut self) {
         self.blob = None;
         self.tags = Bytes::new();
-        self.deleted_at = self.revision;
-        self.new_history.clear();
+        self.times.created = DELETED;
         if let Some(extension) = &mut self.extension {
             extension.log.clear();
             extension.generations.delete_next();
         }
-        self.prune_below = self.revision;
+        self.history =
+            Some(Box::new(HistoryChanges { added: Vec::new(), prune_below: self.revision }));
     }
 
     /// Treats a deleted actor as existing, so that deleting it again rewrites its tombstone.
     pub(super) fn forget_deletion(&mut self) {
-        self.deleted_at = Revision::ZERO;
+        if self.times.created == DELETED {
+            self.times.created = Millis(0);
+        }
     }
 
     /// Records that the newest revision is being committed, and returns the revision that the commit replaces.
@@ -183,6 +228,7 @@ impl ActorState {
         extension.log.trim(next.log_start);
         self.blob = next.blob;
         self.tags = next.tags;
+        self.touch(env);
         true
     }
 
@@ -194,8 +240,10 @@ impl ActorState {
             return;
         }
         let exists = self.exists();
-        let version =
-            || Box::new(Version { exists, state: self.blob.clone(), tags: self.tags.clone() });
+        let times = self.times;
+        let version = || {
+            Box::new(Version { exists, state: self.blob.clone(), tags: self.tags.clone(), times })
+        };
         let extension = self.extension.get_or_insert_default();
         if has_indexes {
             extension.committed.get_or_insert_with(version);
@@ -221,7 +269,10 @@ impl ActorState {
             action,
             now: env.wall,
             before: before.state.as_ref().and(before.document(env.key)),
-            after: self.blob.as_ref().map(|state| document(env.key, Some(state), &self.tags)),
+            after: self
+                .blob
+                .as_ref()
+                .map(|state| document(env.key, Some(state), &self.tags, self.times)),
         };
         for feed in &env.derivations.feeds {
             change.send(feed, extension.feeds.contains(&feed.id), outputs);
@@ -256,9 +307,9 @@ impl ActorState {
     ) -> (Vec<HistoryInsert>, Option<HistoryCutoff>) {
         let retention = env.definition.settings.history;
         let no_cutoff = HistoryCutoff { below: Revision::ZERO, before: Millis::default() };
-        let mut cutoff =
-            HistoryCutoff { below: std::mem::take(&mut self.prune_below), ..no_cutoff };
-        if !self.new_history.is_empty() && retention.is_kept() {
+        let Some(changes) = self.history.take() else { return (Vec::new(), None) };
+        let mut cutoff = HistoryCutoff { below: changes.prune_below, ..no_cutoff };
+        if !changes.added.is_empty() && retention.is_kept() {
             if retention.revisions > 0 {
                 let kept_from =
                     (self.revision.0 + 1).saturating_sub(u64::from(retention.revisions));
@@ -269,6 +320,6 @@ impl ActorState {
                 cutoff.before = env.advanced_wall().plus(-age);
             }
         }
-        (std::mem::take(&mut self.new_history).into(), (cutoff != no_cutoff).then_some(cutoff))
+        (changes.added, (cutoff != no_cutoff).then_some(cutoff))
     }
 }

@@ -1,6 +1,6 @@
 //! Applies an import, a purge or a step of a projection's build to one actor.
 
-use callboard_types::{CallError, Durability, ErrorKind, Kind, Tick};
+use callboard_types::{CallError, Durability, ErrorKind, Kind, Millis, Tick};
 
 use super::{
     Activation, Effect, Env, QueuedCall, TurnCompletion, Work, completion::payload_of,
@@ -9,7 +9,7 @@ use super::{
 use crate::{
     activation::operate::{AdminOperation, ImportOutcome, PastState, octets},
     call::{Reply, ReplyTo},
-    derived::RebuildStep,
+    derived::{RebuildStep, Times},
 };
 
 impl Activation {
@@ -24,6 +24,8 @@ impl Activation {
                 return self.settle(env, item, Err(error), (false, Vec::new()), fx);
             }
         };
+        let (without_times, times) = Times::split(&tags, Millis(0));
+        let tags = tags.slice_ref(without_times);
         let same_state = match (self.state.blob(), state.as_ref()) {
             (Some(current), Some(imported)) => {
                 payload_of(current).is_equal_to(&payload_of(imported))
@@ -42,6 +44,9 @@ impl Activation {
         let changes = matches!(result, ImportOutcome::Created | ImportOutcome::Replaced);
         if changes {
             self.state.replace(env, state, tags);
+            if times != Times::default() {
+                self.state.set_times(times);
+            }
             if env.definition.durability == Durability::Durable {
                 self.record_outcome(env, &item, &Ok(result.encode()), None, None);
             }

@@ -151,11 +151,11 @@ impl Activation {
         rows
     }
 
-    fn record(&self, env: Env<'_>) -> ActorRecord {
+    fn record(&mut self, env: Env<'_>) -> ActorRecord {
         ActorRecord {
             revision: self.state.revision(),
             state: self.state.blob().cloned(),
-            tags: self.state.tags().clone(),
+            tags: self.state.stored_tags(env),
             outcomes: self.outcomes.encode_row_with(&self.state.encode_extension()),
             spilled_until: self.outcomes.spilled_until(),
             updated_at: env.wall,

@@ -51,6 +51,8 @@ pub struct Env<'a> {
     /// True if a node older than command version 12 may own the actor next. See
     /// [`ClusterView`](callboard_types::ClusterView).
     pub before_version_12: bool,
+    /// The same for command version 14.
+    pub before_version_14: bool,
 }
 
 impl Env<'_> {

@@ -196,6 +196,7 @@ fn env(definition: &TypeDefinition, now: Tick) -> Env<'_> {
         use_backlog: false,
         full_fingerprints: false,
         before_version_12: false,
+        before_version_14: false,
         derivations: crate::derived::Derivations::NONE,
     }
 }

@@ -8,7 +8,7 @@ use callboard_types::{ActorId, CallError, Target, actor_id::check_field, limits}
 use futures::future::{OptionFuture, join};
 use prost::Message as _;
 
-use crate::{convert, grpc::control::Actors, store::read_error};
+use crate::{convert, derived::Times, grpc::control::Actors, store::read_error};
 
 /// The maximum number of actors per store listing. Exports share the store's readers with activations.
 const LISTED_MAX: usize = 4 * limits::LOAD_ACTORS_MAX;
@@ -36,6 +36,9 @@ impl Page<'_> {
                 data.state = record.state.as_ref().map(convert::state_to_proto);
                 data.log_position = super::log::last_position(&record);
                 data.tags = convert::tags_to_proto(&record.tags);
+                let (_, times) = Times::split(&record.tags, record.updated_at);
+                data.created_at_ms = times.created.0;
+                data.updated_at_ms = times.updated.0;
             }
             self.bytes += data.encoded_len();
             self.response.actors.push(data);

@@ -278,8 +278,13 @@ fn check(
         }
         options::add_declarations(descriptors.pool(), &mut given)?;
         convert::expand_workflow(&catalog.view, &mut given)?;
-        let declarations = Declarations::read(&given, descriptors.pool(), catalog.is_encrypted)
-            .map_err(|error| of_type(&given.name, error))?;
+        let stored = catalog
+            .type_of(&system, &given.name)
+            .map(|it| Arc::clone(&it.queries))
+            .unwrap_or_default();
+        let declarations =
+            Declarations::read(&given, descriptors.pool(), catalog.is_encrypted, &stored)
+                .map_err(|error| of_type(&given.name, error))?;
         let settings = convert::host_settings(&given)?;
         let streaming = given.actions.iter().filter(|action| action.streaming);
         let streaming: HashSet<String> = streaming.map(|action| action.name.clone()).collect();

@@ -16,7 +16,7 @@ use super::LEEWAY_S;
 /// The prefix of a principal's name.
 const JWT: &str = "jwt:";
 /// The prefix of a group's name.
-const GROUP: &str = "group:";
+pub(crate) const GROUP: &str = "group:";
 /// Claims whose string value is a space-separated list (RFC 8693, section 4.2).
 const SPACE_SEPARATED: [&str; 2] = ["scope", "scp"];
 
@@ -139,7 +139,7 @@ impl Issuer {
 }
 
 /// Converts JSON claims. A null claim is treated as absent.
-fn convert(object: &Map<String, Value>) -> Claims {
+pub(crate) fn convert(object: &Map<String, Value>) -> Claims {
     let present = object.iter().filter(|(_, value)| !value.is_null());
     Claims(present.map(|(name, value)| (name.clone(), claim(value))).collect())
 }
