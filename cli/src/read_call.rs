@@ -1,6 +1,6 @@
 //! Queries and log reads. Both are read-only calls with JSON in each direction, so they can always be retried.
 
-use std::time::Duration;
+use std::{collections::HashMap, time::Duration};
 
 use callboard_proto::{
     gateway::v1::{
@@ -29,6 +29,7 @@ pub(crate) struct ReadCall<'a> {
     pub(crate) connection: &'a Connection,
     pub(crate) actor: ActorId,
     pub(crate) action: &'a str,
+    pub(crate) metadata: HashMap<String, String>,
 }
 
 /// A stream of replies that is reopened whenever it breaks.
@@ -44,21 +45,21 @@ impl ReadCall<'_> {
         &self,
         argument: &impl Serialize,
     ) -> Result<T, Failure> {
-        Ok(self.get_with_mark(argument).await?.0)
+        Ok(self.get_with_metadata(argument).await?.0)
     }
 
-    /// Also returns the reason why a queried projection may differ from its sources.
-    pub(crate) async fn get_with_mark<T: DeserializeOwned>(
+    /// Also returns the reply's metadata.
+    pub(crate) async fn get_with_metadata<T: DeserializeOwned>(
         &self,
         argument: &impl Serialize,
-    ) -> Result<(T, Option<String>), Failure> {
+    ) -> Result<(T, HashMap<String, String>), Failure> {
         // A caller that may not list a type's queries can name an action by mistake. A retry must not run it again.
         let request =
             InvokeRequest { request_id: Uuid::now_v7().to_string(), ..self.request(argument) };
         let invoke = async || self.connection.gateway().invoke(request.clone()).await;
         let mut response = self.connection.call_with_retry(invoke).await?;
-        let mark = response.metadata.remove(callboard_types::queries::INCOMPLETE_ENTRY);
-        Ok((parse_reply(response)?, mark))
+        let metadata = std::mem::take(&mut response.metadata);
+        Ok((parse_reply(response)?, metadata))
     }
 
     pub(crate) fn subscribe(&self) -> Subscription<'_> {
@@ -71,6 +72,7 @@ impl ReadCall<'_> {
             actor: Some(self.actor.clone()),
             action: self.action.to_owned(),
             argument: Some(Argument::JsonText(text)),
+            metadata: self.metadata.clone(),
             timeout_ms: u32::try_from(self.global.timeout.as_millis()).unwrap_or(u32::MAX).max(1),
             ..InvokeRequest::default()
         }

@@ -2,16 +2,22 @@
 
 mod declared;
 mod page;
+mod plan;
 mod text;
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, HashMap},
     io::{self, IsTerminal as _},
 };
 
 use callboard_proto::{json::Json, types::v1::ActorId};
 use callboard_query::Query;
-use callboard_types::{limits, queries::QUERY_ACTION};
+use callboard_types::{
+    limits,
+    queries::{
+        EXPLAIN_ENTRY, INCOMPLETE_ENTRY, Incomplete, PLAN_ENTRY, QUERY_ACTION, RUN_AS_ENTRY,
+    },
+};
 use clap::{Args, builder::NonEmptyStringValueParser, value_parser};
 
 use crate::{args::Global, failure::Failure, output::Format, payload, read_call::ReadCall, shell};
@@ -50,6 +56,11 @@ pub(crate) struct QueryArgs {
     #[arg(long, value_name = "N", value_parser = value_parser!(u64).range(1..=limits::QUERY_PAGE_ROWS_MAX as u64))]
     page_size: Option<u64>,
 
+    /// Read this many rows from one snapshot, which may be more than a page can have
+    #[arg(long, value_name = "N", conflicts_with = "page_size")]
+    #[arg(value_parser = value_parser!(u64).range(1..=limits::QUERY_LIST_ROWS_MAX as u64))]
+    list_size: Option<u64>,
+
     /// Continue after the page that returned this cursor
     #[arg(long, value_name = "CURSOR", allow_hyphen_values = true, value_parser = NonEmptyStringValueParser::new())]
     cursor: Option<String>,
@@ -66,6 +77,15 @@ pub(crate) struct QueryArgs {
     #[arg(long, value_name = "N", conflicts_with = "name")]
     #[arg(value_parser = value_parser!(u64).range(1..=limits::QUERY_SCAN_ROWS_MAX))]
     scan_budget: Option<u64>,
+
+    /// Also print the plan: the indexes that were used, and how much was read. Needs the viewer role
+    #[arg(long, conflicts_with_all = ["watch", "all"])]
+    explain: bool,
+
+    /// Run the query with the parameters and access rules of a principal, such as jwt:ada, or of
+    /// '{"principal": "jwt:ada", "groups": [...], "claims": {...}}'. Needs the admin role
+    #[arg(long = "as", value_name = "PRINCIPAL", value_parser = NonEmptyStringValueParser::new())]
+    run_as: Option<String>,
 
     /// Print the page again whenever it changes. Reconnects if the connection breaks
     #[arg(short, long)]
@@ -97,7 +117,10 @@ impl QueryArgs {
         let connection = global.connect().await?;
         let actor = ActorId { system: global.system.clone(), ..ActorId::default() };
         let action = self.name.as_deref().unwrap_or(QUERY_ACTION);
-        let mut call = ReadCall { global, connection: &connection, actor, action };
+        let mut metadata =
+            HashMap::from_iter(self.run_as.clone().map(|it| (RUN_AS_ENTRY.to_owned(), it)));
+        metadata.extend(self.explain.then(|| (EXPLAIN_ENTRY.to_owned(), "true".to_owned())));
+        let mut call = ReadCall { global, connection: &connection, actor, action, metadata };
         let (names, actor_type) = match &sql {
             // Only `-o name` needs the type. The node, which may be newer, decides whether the query is valid.
             Some(sql) => {
@@ -117,6 +140,7 @@ impl QueryArgs {
             }
         }
         argument.extend(self.page_size.map(|size| ("pageSize".into(), number(size))));
+        argument.extend(self.list_size.map(|size| ("listSize".into(), number(size))));
         argument.extend(self.cursor.clone().map(|at| (names.cursor.into(), Json::String(at))));
         let query = Prepared { call, argument, names, actor_type };
         let printed = match self.watch {
@@ -164,10 +188,12 @@ impl QueryArgs {
         let mut collected = Vec::new();
         let mut bytes = 0;
         loop {
-            let (reply, mark): (Fields, _) = query.call.get_with_mark(&query.argument).await?;
+            let (reply, mut metadata): (Fields, _) =
+                query.call.get_with_metadata(&query.argument).await?;
             let earlier_mark = page.incomplete.take();
             page.update(&reply, &query.names)?;
-            page.incomplete = mark.or(earlier_mark);
+            page.incomplete = metadata.remove(INCOMPLETE_ENTRY).or(earlier_mark);
+            page.plan = metadata.get(PLAN_ENTRY).and_then(|it| serde_json::from_str(it).ok());
             page.partial |= page.incomplete.is_some();
             // Without access to the declaration, only the reply shows that a protobuf query uses page tokens.
             if query.names.rows == RowsField::Unknown && reply.text("nextPageToken").is_some() {
@@ -228,13 +254,18 @@ impl QueryArgs {
         sent: &BTreeMap<String, Json>,
     ) {
         let reporter = global.reporter();
-        if let Some(status) = &page.incomplete {
+        page.plan.iter().for_each(|it| reporter.note(&plan::describe(it)));
+        if page.incomplete.as_deref() == Some(Incomplete::NotANumber.name()) {
+            reporter.warn("a value that is not a number was left out; run the query without --watch to see its actor");
+        } else if let Some(status) = &page.incomplete {
             reporter.warn(&format!(
                 "these rows may differ from the projection's sources; its status is \"{status}\". See `callboard \
                  projections list`"
             ));
         } else if page.partial {
-            reporter.warn("this page is partial: the scan budget ran out before the page was full");
+            reporter.warn(
+                "this page is partial: the scan budget ran out before all its rows were known",
+            );
         }
         match &page.next_cursor {
             Some(_) if self.watch => {

@@ -105,6 +105,24 @@ async fn declared_and_ad_hoc_queries_are_read_page_by_page() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_query_shows_its_plan_and_runs_as_another_principal() {
+    let (_node, operator) = auction().await;
+    let plan = notes(&operator, "query Lot cheap -p most=3 --explain").await;
+    assert!(plan.contains("reads actors through index byPrice (price); used 3"), "{plan}");
+    let list = operator.json("query Lot cheap -p most=9 --list-size 4 --explain").await;
+    assert_eq!(
+        (list["rows"][3]["key"].as_str(), list["plan"]["sorts"].as_bool()),
+        (Some("l4"), Some(false))
+    );
+    operator.write("q", "SELECT COUNT(*) FROM Lot WHERE seller = :subject");
+    for (principal, count) in [("jwt:7", 5), ("jwt:8", 0)] {
+        let page = operator.json(&format!("query @q --scan --as {principal}")).await;
+        assert_eq!(page["rows"][0]["count"], count);
+    }
+    operator.fails("query @q --scan --as ada", 1, &["such as jwt:ada"]).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_protobuf_query_pages_with_its_own_fields() {
     let node = LocalNode::start().await;
     let operator = Operator::at(&node.address());

@@ -48,6 +48,10 @@ pub(crate) struct ExportArgs {
     #[arg(long)]
     no_logs: bool,
 
+    /// Include the times that queries call _created and _updated, so that an import keeps them
+    #[arg(long)]
+    times: bool,
+
     /// Resume an interrupted export. If FILE.part exists, the export continues after that file's last complete actor
     #[arg(long, requires = "file")]
     resume: bool,
@@ -62,7 +66,7 @@ impl ExportArgs {
         let system = if self.all_systems { "" } else { &global.system };
         let mut scan = self.selection.scan(&connection, system).await?;
         let writer = |out: Box<dyn io::Write + Send>| {
-            Writer::new(&connection, global.reporter(), out, !self.no_logs)
+            Writer::new(&connection, global.reporter(), out, !self.no_logs).with_times(self.times)
         };
         let count = match self.file.as_deref().filter(|path| *path != "-") {
             None => writer(stdout()).copy(scan).await?,
@@ -118,6 +122,9 @@ impl ExportArgs {
         let mut options_json = serde_json::json!({ "system": system, "selection": self.selection });
         if self.no_logs {
             options_json["noLogs"] = true.into();
+        }
+        if self.times {
+            options_json["times"] = true.into();
         }
         let options_json = options_json.to_string();
         if file.metadata()?.len() == 0 {

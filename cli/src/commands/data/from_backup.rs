@@ -128,7 +128,8 @@ impl RestoreActorsArgs {
             None => super::export::stdout(),
         };
         let scan = self.selection.scan(&past, &global.system).await?;
-        let count = Writer::new(&past, global.reporter(), out, true).copy(scan).await?;
+        let writer = Writer::new(&past, global.reporter(), out, true).with_times(!self.dry_run);
+        let count = writer.copy(scan).await?;
         if count == 0 {
             let text = format!("none of the selected actors existed at {time}");
             return Err(Failure::new(Exit::NotFound, "UNKNOWN_ACTOR", text));

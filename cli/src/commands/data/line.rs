@@ -36,6 +36,10 @@ struct Line<'a> {
     state: Option<&'a RawValue>,
     #[serde(skip_serializing_if = "Option::is_none")]
     state_base64: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    created_at_ms: Option<i64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    updated_at_ms: Option<i64>,
     /// The position of the last of the log entries that follow. Versions without logs reject the field.
     #[serde(skip_serializing_if = "Option::is_none")]
     log_position: Option<u64>,
@@ -99,6 +103,8 @@ pub(super) fn write(data: ActorData, out: &mut Vec<u8>) {
         type_url,
         state: json,
         state_base64: base64,
+        created_at_ms: Some(data.created_at_ms).filter(|it| *it != 0),
+        updated_at_ms: Some(data.updated_at_ms).filter(|it| *it != 0),
         log_position,
         log_entry: None,
     };
@@ -151,7 +157,17 @@ pub(super) fn read(text: &str) -> Result<Record, String> {
     let Some(entry) = line.log_entry else {
         let tags = line.tags.into_iter().flatten().collect();
         let log_position = line.log_position.unwrap_or(0);
-        return Ok(Record::Actor(ActorData { actor: Some(actor), state, tags, log_position }));
+        let created_at_ms = line.created_at_ms.unwrap_or(0);
+        let updated_at_ms = line.updated_at_ms.unwrap_or(0);
+        let actor = Some(actor);
+        return Ok(Record::Actor(ActorData {
+            actor,
+            state,
+            tags,
+            log_position,
+            created_at_ms,
+            updated_at_ms,
+        }));
     };
     if state.is_some() || line.tags.is_some() || line.log_position.is_some() {
         return Err("a line with `logEntry` cannot have a state, tags or `logPosition`".into());

@@ -176,9 +176,9 @@ impl<'a> SpawnReader<'a> {
             actor: Some(ActorId { r#type: DIRECTORY_TYPE.to_owned(), ..id.clone() }),
             state: Some(directory_entry(parent)),
             tags: HashMap::new(),
-            log_position: 0,
+            ..ActorData::default()
         });
-        Ok([ActorData { actor: Some(id), state, tags, log_position: 0 }]
+        Ok([ActorData { actor: Some(id), state, tags, ..ActorData::default() }]
             .into_iter()
             .chain(entry)
             .collect())

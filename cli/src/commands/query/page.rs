@@ -36,6 +36,8 @@ pub(super) struct Page {
     columns: Vec<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     index: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) plan: Option<serde_json::Value>,
     #[serde(skip)]
     actor_type: String,
     /// True after a page with the field `rows`. In any other reply, a field `changes` belongs to the user's message.

@@ -120,7 +120,13 @@ impl<'a> RunQuery<'a> {
         let calls = workflows.iter().map(|name| {
             let system = global.system.clone();
             let actor = ActorId { system, r#type: name.to_string(), key: String::new() };
-            ReadCall { global, connection, actor, action: QUERY_ACTION }
+            ReadCall {
+                global,
+                connection,
+                actor,
+                action: QUERY_ACTION,
+                metadata: Default::default(),
+            }
         });
         let page_size = limits::QUERY_PAGE_ROWS_MAX;
         Self { calls: calls.collect(), statuses: json!(statuses), page_size, after: None }

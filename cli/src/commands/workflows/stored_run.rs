@@ -43,7 +43,13 @@ impl StoredRun {
         connection: &Connection,
         actor: ActorId,
     ) -> Result<Option<Self>, Failure> {
-        let call = ReadCall { global, connection, actor, action: LOG_ACTION };
+        let call = ReadCall {
+            global,
+            connection,
+            actor,
+            action: LOG_ACTION,
+            metadata: Default::default(),
+        };
         let mut latest = read_state(&call).await?;
         for _ in 0..ATTEMPTS_MAX {
             let Some(state) = latest else { return Ok(None) };

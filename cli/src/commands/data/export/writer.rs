@@ -28,6 +28,7 @@ pub(in crate::commands::data) struct Writer<'a> {
     reporter: Reporter,
     progress: Progress,
     with_logs: bool,
+    with_times: bool,
     pages: mpsc::Sender<Vec<Record>>,
     thread: JoinHandle<io::Result<()>>,
     actors: usize,
@@ -59,6 +60,7 @@ impl<'a> Writer<'a> {
             reporter,
             progress: Progress::new(reporter),
             with_logs,
+            with_times: false,
             pages,
             thread,
             actors: 0,
@@ -73,9 +75,17 @@ impl<'a> Writer<'a> {
         copied.map(|()| self.actors)
     }
 
+    pub(in crate::commands::data) fn with_times(self, with_times: bool) -> Self {
+        Self { with_times, ..self }
+    }
+
     async fn copy_pages(&mut self, mut scan: Scan) -> Result<(), Failure> {
         let connection = self.connection;
-        while let Some(page) = scan.next_page(connection).await? {
+        while let Some(mut page) = scan.next_page(connection).await? {
+            for data in page.iter_mut().filter(|_| !self.with_times) {
+                data.created_at_ms = 0;
+                data.updated_at_ms = 0;
+            }
             self.actors += page.len();
             if !self.with_logs || page.iter().all(|data| data.log_position == 0) {
                 let records = page
