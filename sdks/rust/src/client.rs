@@ -141,6 +141,18 @@ impl Client {
         self.raw.follow_log(ActorId { system, r#type, key }, after).await
     }
 
+    /// Like [`follow_log`](Self::follow_log), but yields whole pages, which may be empty. With
+    /// [`LogRead::with_deletions`], a page also arrives when entries or the actor are deleted.
+    pub async fn follow_log_pages(
+        &self,
+        actor_type: &str,
+        key: &str,
+        read: LogRead,
+    ) -> Result<BoxStream<'static, Result<LogPage>>> {
+        let [system, r#type, key] = [&self.system, actor_type, key].map(str::to_owned);
+        self.raw.follow_log_pages(ActorId { system, r#type, key }, read).await
+    }
+
     pub(crate) async fn read<R>(&self, call: Call<R>) -> Result<R> {
         let decoder = call.reply;
         let response = self.raw.query(call.into_request(&self.system, InvokeMode::Sync)?).await?;

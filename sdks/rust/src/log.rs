@@ -24,6 +24,8 @@ pub struct LogRead {
     limit: Option<u32>,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     newest_first: bool,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    deletions: bool,
 }
 
 impl LogRead {
@@ -47,6 +49,11 @@ impl LogRead {
         Self { before: Some(position), ..self }
     }
 
+    /// Also asks for [`LogPage::first_position`] and [`LogPage::exists`].
+    pub fn with_deletions(self) -> Self {
+        Self { deletions: true, ..self }
+    }
+
     pub(crate) fn into_call(self, actor_type: &str, key: &str) -> Call<LogPage> {
         Call::json(actor_type, key, LOG_ACTION, &self)
     }
@@ -54,12 +61,17 @@ impl LogRead {
 
 /// One page of a log.
 #[derive(Clone, Debug, PartialEq, Deserialize)]
+#[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct LogPage {
     /// The entries, in the requested order.
     pub entries: Vec<LogEntry>,
     /// True if more entries match. Continue from the position of the last entry.
     pub more: bool,
+    /// With [`LogRead::with_deletions`]: all entries before this position have been deleted or have expired.
+    pub first_position: Option<u64>,
+    /// With [`LogRead::with_deletions`]: false if the actor was deleted or has not been created.
+    pub exists: Option<bool>,
 }
 
 impl LogPage {

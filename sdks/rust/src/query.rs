@@ -57,6 +57,12 @@ impl<T> Query<Page<T>> {
         self.set("pageSize", &rows)
     }
 
+    /// Reads up to 20,000 rows from one snapshot, instead of a page. To extend a live list without gaps, watch the query
+    /// again with a larger size.
+    pub fn list_size(self, rows: u32) -> Self {
+        self.set("listSize", &rows)
+    }
+
     /// Lets an ad-hoc query read all actors of the type if no index supports it.
     pub fn allow_scan(self) -> Self {
         self.set("allowScan", &true)

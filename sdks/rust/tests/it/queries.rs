@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use callboard::{Change, Page, Query, Result, Row, Source};
+use callboard::{Change, LogRead, Page, Query, Result, Row, Source};
 use futures::TryStreamExt;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json, value::RawValue};
@@ -180,5 +180,22 @@ async fn a_system_time_is_a_parameter() -> Result<()> {
         let ad_hoc = Query::<Lots>::sql("SELECT * FROM Lot WHERE ends_at IN :times", &list);
         assert_eq!(node.client().query(ad_hoc).await?.rows.len(), 1 - found);
     }
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_live_list_is_extended_and_a_follower_learns_of_a_deletion() -> Result<()> {
+    let node = start(lots()).await;
+    put(&node, "ann", &[("a", 1), ("b", 2), ("c", 3)]).await;
+    for (size, rows, has_more) in [(2, 2, true), (5_000, 3, false)] {
+        let list = next(&mut node.client().watch(below(99).list_size(size)).await?).await;
+        assert_eq!((list.rows.len(), list.next_cursor.is_some()), (rows, has_more));
+    }
+    let read = LogRead::default().with_deletions();
+    let mut pages = node.client().follow_log_pages("Lot", "a", read).await?;
+    assert_eq!(next(&mut pages).await.exists, Some(true));
+    node.client().call(DELETE.to("a", &())).await?;
+    let page = next(&mut pages).await;
+    assert_eq!((page.exists, page.first_position), (Some(false), Some(1)));
     Ok(())
 }

@@ -56,19 +56,30 @@ impl Client {
         actor: ActorId,
         after: u64,
     ) -> Result<BoxStream<'static, Result<LogEntry>>> {
+        let pages = self.follow_log_pages(actor, LogRead::default().after(after)).await?;
+        Ok(pages.map_ok(|page| stream::iter(page.entries).map(Ok)).try_flatten().boxed())
+    }
+
+    /// Like [`follow_log`](Self::follow_log), but yields whole pages, which may be empty. With
+    /// [`LogRead::with_deletions`], a page also arrives when entries or the actor are deleted.
+    pub async fn follow_log_pages(
+        &self,
+        actor: ActorId,
+        read: LogRead,
+    ) -> Result<BoxStream<'static, Result<LogPage>>> {
         let actor = Some(actor);
         let action = LOG_ACTION.into();
-        let argument = Some(log_argument(after)?);
+        let argument = Some(log_argument(read)?);
         let request = InvokeRequest { actor, action, argument, ..InvokeRequest::default() };
         let call = LiveCall::open(self.clone(), request).await?;
-        let pages = stream::try_unfold(call, |mut call| async {
+        let pages = stream::try_unfold(call, move |mut call| async move {
             let page: LogPage = call.next().await?.json()?;
             if let Some(last) = page.entries.last() {
-                call.request.argument = Some(log_argument(last.position)?);
+                call.request.argument = Some(log_argument(read.after(last.position))?);
             }
-            Ok::<_, Error>(Some((stream::iter(page.entries).map(Ok), call)))
+            Ok(Some((page, call)))
         });
-        Ok(pages.try_flatten().boxed())
+        Ok(pages.boxed())
     }
 
     async fn open_live(
@@ -84,8 +95,8 @@ impl Client {
     }
 }
 
-fn log_argument(after: u64) -> Result<Argument> {
-    Encoder::JSON.encode("argument", &LogRead::default().after(after)).map(Argument::Payload)
+fn log_argument(read: LogRead) -> Result<Argument> {
+    Encoder::JSON.encode("argument", &read).map(Argument::Payload)
 }
 
 /// A streaming call without a deadline, which is made again after each retryable error.
