@@ -148,7 +148,7 @@ def test_an_export_and_an_import_keep_the_times_of_actors(app: Deployment) -> No
     app.host(Doc={"indexes": {"byCreation": "_created"}})
     for key in "bab":
         old.call(f"Doc/{key}/write")
-    old.run("export", app.folder / "export.jsonl")
+    old.run("export", "--times", app.folder / "export.jsonl")
     new = app.start(data="new", **ENCRYPTED)
     app.host(Doc={"indexes": {"byCreation": "_created plaintext"}})
     new.run("import", app.folder / "export.jsonl")
