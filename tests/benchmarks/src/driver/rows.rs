@@ -8,6 +8,7 @@ mod data;
 mod databases;
 mod durable;
 mod fairness;
+mod help_desk;
 mod idle;
 mod insight;
 mod joins;
@@ -58,6 +59,7 @@ enum Kind {
     IndexBuild,
     QueryPage,
     QueryLive,
+    HelpDesk { on_postgres: bool },
     LogAppend,
     HotKey,
     Resting,
@@ -116,6 +118,8 @@ pub(crate) const GROUPS: &[Group] = &[
     Group { rows: &["index-build"], kind: Kind::IndexBuild },
     Group { rows: &["query-page"], kind: Kind::QueryPage },
     Group { rows: &["query-live"], kind: Kind::QueryLive },
+    Group { rows: &["query-desk-sqlite"], kind: Kind::HelpDesk { on_postgres: false } },
+    Group { rows: &["query-desk-postgres"], kind: Kind::HelpDesk { on_postgres: true } },
     Group { rows: &["log-append"], kind: Kind::LogAppend },
     Group { rows: &["durable-sustained-256"], kind: Kind::Sustained },
     Group { rows: &["effects"], kind: Kind::Effects },
@@ -169,6 +173,7 @@ impl Group {
             Kind::IndexBuild => queries::writes::index_build(bench).await,
             Kind::QueryPage => queries::reads::page(bench).await,
             Kind::QueryLive => queries::reads::live(bench).await,
+            Kind::HelpDesk { on_postgres } => help_desk::measure(bench, on_postgres).await,
             Kind::LogAppend => queries::writes::log_append(bench).await,
             Kind::HotKey => durable::measure_hot_key(bench).await,
             Kind::Resting => idle::measure(bench).await,

@@ -148,7 +148,7 @@ async fn deliver(auction: &Auction, subscribers: usize, queries: usize) -> Resul
 }
 
 /// Waits for the next message, which must contain `expected`.
-async fn receive(
+pub(crate) async fn receive(
     stream: &mut Streaming<StreamActionResponse>,
     expected: &str,
 ) -> Result<(), Error> {
@@ -170,7 +170,7 @@ fn query(start: &Value) -> InvokeRequest {
     }
 }
 
-fn text(response: InvokeResponse) -> String {
+pub(crate) fn text(response: InvokeResponse) -> String {
     match response.reply {
         Some(Reply::JsonText(text)) => text,
         Some(Reply::Payload(payload)) => String::from_utf8_lossy(&payload.data).into_owned(),
