@@ -1,8 +1,8 @@
 //! Tells live queries which data the node's commits may have changed.
 //!
-//! A commit has *topics*: its type, its actor, and the values of its index entries. The commit writer queues their hashes, and
-//! a task publishes them in batches. Topics that share a hash only cause a needless refresh. While nobody listens, no topics
-//! are computed.
+//! A commit has *topics*: its type, its actor, and the values of its index entries. The commit writer queues their hashes,
+//! and a task publishes them in batches. Topics that share a hash only cause a needless refresh. While nobody listens, no
+//! topics are computed.
 
 use std::{
     sync::{

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use callboard_proto::types::v1 as pb;
 use callboard_statestore::StateBlob;
 use callboard_transport::status;
-use callboard_types::{ActorId, CallError, ErrorKind, Target, limits};
+use callboard_types::{ActorId, CallError, ErrorKind, Target, limits, queries::RUN_AS_ENTRY};
 
 use crate::call::{Metadata, Payload, size_of_metadata};
 
@@ -130,6 +130,15 @@ pub fn check_request_id(id: &str) -> Result<(), CallError> {
     let message = "a request id must have 1 to 128 bytes and no NUL; the call was not run";
     Err(CallError::new(ErrorKind::InvalidArgument, message)
         .with("limit", limits::REQUEST_ID_BYTES_MAX))
+}
+
+/// Refuses to ignore a request to act as another principal, which only a query supports.
+pub(crate) fn check_not_run_as(principal: Option<&str>) -> Result<(), CallError> {
+    if principal.is_none() {
+        return Ok(());
+    }
+    let message = format!("only a query accepts {RUN_AS_ENTRY}; the call was not run");
+    Err(CallError::new(ErrorKind::InvalidArgument, message))
 }
 
 /// Checks the size of metadata.

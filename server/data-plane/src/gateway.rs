@@ -27,6 +27,7 @@ use callboard_statestore::StateStore;
 use callboard_transport::auth::AuthContext;
 use callboard_types::{
     CallError, ErrorKind, Millis, Permission, Target, Tick, external_request_id, limits,
+    queries::RUN_AS_ENTRY,
 };
 use futures::{FutureExt as _, future::Either, stream::BoxStream};
 use tokio::sync::oneshot;
@@ -181,6 +182,7 @@ impl Gateway {
         convert::check_size(argument.data.len())?;
         crate::key_field::check(&route.actor_type, &request.action, &argument, &route.key)?;
         convert::check_metadata(&request.metadata)?;
+        convert::check_not_run_as(request.metadata.get(RUN_AS_ENTRY).map(String::as_str))?;
         set_principal(&mut request.metadata, auth.caller.name());
         request.metadata.remove(TIMER_ENTRY);
         argument.data = self.router.budget().hold(MemoryCategory::Calls, argument.data);

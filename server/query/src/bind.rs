@@ -134,6 +134,7 @@ impl Bound {
             order_by.push((Term::field(slots.slot(Field::score())), best_first));
         }
         let limit = statement.limit.as_ref().map(|it| operands.limit(it)).transpose()?;
+        slots.check_lookups_used()?;
         let Slots { fields, lookups, groups: group_by, .. } = slots;
         // An optional search that was left out gives all rows the same score.
         order_by.retain(|it| !searches.is_empty() || fields[it.0.slot] != Field::score());

@@ -163,7 +163,7 @@ impl Execution {
                 scan.feed(prepared, plan, collector, (rows, more), is_visible)?;
             }
             (Stage::Entries(scan), answer) => {
-                scan.feed(prepared, plan, collector, answer, is_visible)?
+                scan.feed(prepared, plan, collector, answer, is_visible)?;
             }
             (Stage::Boundaries(boundaries), Answer::Entries(entries, _)) => {
                 boundaries.feed(entries.first().map(|it| it.0), &mut collector.clock);

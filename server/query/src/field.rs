@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     error::excerpt,
-    syntax::{CREATED, KEY, Path, STATE, Segment, TAGS, UPDATED},
+    syntax::{CREATED, KEY, Path, SCORE, STATE, Segment, TAGS, UPDATED},
     value::{Type, Value, calendar::Buckets},
     wire::{Leaf, WirePath},
 };
@@ -107,6 +107,9 @@ impl StateSchema {
             return Ok(());
         }
         let name = excerpt(path.first_name());
+        if name == SCORE {
+            return Err(format!("{path} exists only in the result of a search"));
+        }
         Err(format!(
             "{path} is unknown; the names that start with _ are _key, _state, _tags, _created, _updated and \
              _score. If the state has such a field, write `{name}` in backticks"
@@ -175,6 +178,10 @@ impl Cast {
             Self::String => "string",
             Self::Nocase => "nocase",
         }
+    }
+
+    pub(crate) fn noun(self) -> &'static str {
+        if self == Self::Nocase { "case-insensitive string" } else { self.keyword() }
     }
 
     pub(crate) fn target(self) -> Type {

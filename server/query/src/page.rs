@@ -66,8 +66,8 @@ impl PartialEq for Page {
 }
 
 impl Page {
-    /// Marks a page that may be wrong, such as one of a projection that differs from its sources. This also sets `partial`, which is the one mark
-    /// that every client and protobuf reply can show.
+    /// Marks a page that may be wrong, such as one of a projection that differs from its sources. This also sets
+    /// `partial`, which is the one mark that every client and protobuf reply can show.
     #[must_use]
     pub fn marked(self, incomplete: Option<Incomplete>) -> Self {
         let incomplete = incomplete.or(self.incomplete);

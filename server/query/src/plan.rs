@@ -1,7 +1,7 @@
 //! Chooses the indexes for a query.
 //!
-//! The *baseline* is the best plan that reads one index, or the actors by key. A cursor records its index. A search, an `OR` or
-//! an aggregate can have further plans, which give the same rows in the same order. Each page may therefore use another one.
+//! The *baseline* is the best plan that reads one index, or the actors by key. A cursor records its index. A search, an `OR`
+//! or an aggregate can have further plans, which give the same rows in the same order. Each page may use another one.
 
 mod access;
 mod advice;
@@ -82,7 +82,7 @@ pub(crate) struct Source {
     pub ranges: Vec<Range>,
     /// The number of leading fields whose values are the same within a range.
     pub equal_fields: usize,
-    /// The encoded values of these fields, if the query depends on the clock. It includes those whose range is empty for now.
+    /// The encoded values of these fields, if the query depends on the clock, including those whose range is still empty.
     pub prefixes: Vec<Vec<u8>>,
 }
 

@@ -176,11 +176,13 @@ impl Statement {
         !self.group_by.is_empty() || self.columns.iter().any(|it| it.expression.function.is_some())
     }
 
-    /// Resolves an alias, or the name of a computed column.
+    /// Resolves an alias, or the name of a computed or looked-up column.
     pub(crate) fn column_named(&self, path: &Path) -> Option<&Expression> {
         let [only] = &path.segments[..] else { return None };
         let column = self.columns.iter().find(|it| it.name == only.name && !only.each)?;
-        (column.has_alias || !column.expression.is_field()).then_some(&column.expression)
+        let expression = &column.expression;
+        let is_looked_up = self.joins.iter().any(|it| expression.path.within(&it.alias).is_some());
+        (column.has_alias || is_looked_up || !expression.is_field()).then_some(expression)
     }
 }
 

@@ -14,7 +14,7 @@ use callboard_types::{
 };
 
 use super::read::Read;
-use crate::{call::Metadata, catalog::Catalog, router::Router};
+use crate::{call::Metadata, catalog::Catalog, convert, router::Router};
 
 /// Everything about a caller that affects a result. Callers with equal audiences can share one.
 #[derive(Clone, Debug, Default)]
@@ -39,6 +39,7 @@ impl Audience {
         let ActorId { system, actor_type, key } = &read.target;
         let catalog = router.catalog();
         if read.is_log() {
+            convert::check_not_run_as(read.run_as())?;
             let actor = Target::actor(system, actor_type, key);
             if catalog.type_of(system, actor_type).is_some_and(|known| known.queries.log.internal) {
                 auth.check_for(Permission::View, &actor)?;

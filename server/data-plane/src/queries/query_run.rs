@@ -1,7 +1,7 @@
 //! Plans one query, and performs the reads that its execution asks for.
 //!
-//! All reads use one snapshot, so the query counts each actor once, even if that actor's entry moves meanwhile. Large results
-//! are evaluated on blocking threads, because the threads that receive queries also serve calls.
+//! All reads use one snapshot, so the query counts each actor once, even if that actor's entry moves meanwhile. Large
+//! results are evaluated on blocking threads, because the threads that receive queries also serve calls.
 
 use std::{collections::HashSet, sync::Arc};
 

@@ -1,4 +1,4 @@
-//! Watches everything that can change the result of a live read: the commits of all nodes, the types' metadata, and the clock.
+//! Watches what can change the result of a live read: the commits of all nodes, the types' metadata, and the clock.
 //!
 //! A live read has no periodic refresh. Whenever hints may have been missed, all live reads are therefore woken.
 
@@ -179,7 +179,8 @@ fn results_may_differ(old: &TypeRuntime, new: &TypeRuntime) -> bool {
 
 impl PeerStream {
     fn open(wakeups: &Arc<Wakeups>, client: Client) -> Self {
-        let is_open = Arc::<AtomicBool>::default();
+        // A stream counts as open until it fails, because its first message wakes all reads anyway.
+        let is_open = Arc::new(AtomicBool::new(true));
         let task = tokio::spawn(Self::follow(Arc::clone(wakeups), client, Arc::clone(&is_open)));
         Self { is_open, _task: AbortOnDropHandle::new(task) }
     }

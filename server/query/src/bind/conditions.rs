@@ -186,8 +186,8 @@ impl<'b, 'a> Conditions<'b, 'a> {
         Ok(Filter::Search(self.searches.len() - 1))
     }
 
-    /// Records the operands that depend on `:now`. If they are a bound of a field, `bound` has the field's slot, and true for
-    /// an upper bound.
+    /// Records the operands that depend on `:now`. If they are a bound of a field, `bound` has the field's slot, and true
+    /// for an upper bound.
     fn note_clock<'o>(
         &mut self,
         operands: impl IntoIterator<Item = &'o Operand>,

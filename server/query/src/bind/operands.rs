@@ -230,6 +230,15 @@ impl<'a> Operands<'a> {
         target: &Target<'_>,
         allows_list: bool,
     ) -> Result<Vec<Value>> {
+        // The callers "Ann" and "ann" must not see each other's rows.
+        if is_identity(operand) && target.value_type == Type::FoldedText {
+            let name = target.name;
+            let problem = format!(
+                "identifies the caller, so it must be compared exactly, but {name} is indexed with nocase; remove \
+                 nocase, or compare another field"
+            );
+            return Err(self.error(operand, &problem));
+        }
         let Some(given) = self.get(operand)? else {
             return Ok(vec![Value::Text("sample".to_owned())]);
         };

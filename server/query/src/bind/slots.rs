@@ -42,13 +42,14 @@ impl<'a> Slots<'a> {
     fn add_lookup(&mut self, join: &Join) -> Result<()> {
         let mut field = self.resolve(&join.key)?;
         let is_of_groups = self.statement.is_grouped() && field.join().is_none();
-        // A group has only the converted value, and an actor's key must keep its case.
+        // A group has only the converted value, and "Ada" or "007" is another key than "ada" or "7".
         field.cast = field.cast.filter(|_| is_of_groups);
         let is_key_type = !matches!(field.value_type(), Type::Composite | Type::Time);
-        if !is_key_type || field == Field::score() || field.cast == Some(Cast::Nocase) {
-            let what = match field.cast {
-                Some(Cast::Nocase) => "grouped without regard to case".to_owned(),
-                _ => field.value_type().describe(),
+        let lossy = field.cast.filter(|it| *it != Cast::String && it.target() != field.stored_type);
+        if !is_key_type || field == Field::score() || lossy.is_some() {
+            let what = match lossy {
+                Some(cast) => format!("grouped as a {}, because of its index", cast.noun()),
+                None => field.value_type().describe(),
             };
             let message = format!("a join needs an actor's key, but {} is {what}", join.key);
             return Err(self.error(&join.key, message));
@@ -57,6 +58,16 @@ impl<'a> Slots<'a> {
         let key = self.slot(field);
         self.lookups.push(Lookup { actor_type: join.actor_type.clone(), key, is_list });
         Ok(())
+    }
+
+    /// Fails if no field of a joined actor is used. A misspelled alias would otherwise be a field that is always null.
+    pub(super) fn check_lookups_used(&self) -> Result<()> {
+        let is_used = |join: usize| self.fields.iter().any(|it| it.join() == Some(join));
+        let mut joins = self.statement.joins.iter().enumerate();
+        let Some((_, Join { alias, key, .. })) = joins.find(|it| !is_used(it.0)) else {
+            return Ok(());
+        };
+        Err(self.error(key, format!("no column uses this join; select a field as {alias}.FIELD")))
     }
 
     /// Resolves any path: of the actor, of a looked-up actor, or the score.

@@ -1,8 +1,9 @@
 //! Reads the actors in a plan's ranges.
 //!
 //! A query without an order takes rows as the ranges return them. An ordered query keeps the best rows so far, and stops
-//! when no unread row can sort before them. That one rule covers an index in the right order, merged ranges of one or several
-//! indexes, cut values and a full sort. They differ only in how much a range's position reveals about its unread rows.
+//! when no unread row can sort before them. That one rule covers an index in the right order, merged ranges of one or
+//! several indexes, cut values and a full sort. They differ only in how much a range's position reveals about its unread
+//! rows.
 
 use bytes::Bytes;
 

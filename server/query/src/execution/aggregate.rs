@@ -50,10 +50,10 @@ impl Aggregate {
                 hashes.insert(xxh3_128(&sortable::encode(value, false)));
             }
             Self::Min(least) if least.as_ref().is_none_or(|it| value < it) => {
-                *least = Some(value.clone())
+                *least = Some(value.clone());
             }
             Self::Max(most) if most.as_ref().is_none_or(|it| value > it) => {
-                *most = Some(value.clone())
+                *most = Some(value.clone());
             }
             Self::Min(_) | Self::Max(_) => {}
             Self::Sum(sum) => {

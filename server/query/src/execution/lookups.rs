@@ -62,7 +62,7 @@ impl Unfinished {
 fn keys_of(bound: &Bound, owner: Option<usize>, values: impl Fn(usize) -> Vec<Value>) -> Vec<Keys> {
     let keys = bound.lookups.iter().map(|lookup| {
         let field = &bound.fields[lookup.key];
-        let own = (field.join() == owner).then(|| values(lookup.key)).unwrap_or_default();
+        let own = if field.join() == owner { values(lookup.key) } else { Vec::new() };
         let texts = own.into_iter().map(|it| field.present(it).into_text());
         texts.map(|key| key.filter(|it| check_key(it).is_ok())).collect()
     });
@@ -126,7 +126,7 @@ impl Lookups {
         for document in answer.0.iter().filter(|it| is_visible(it.key)) {
             let reader = Reader::new(*document, &prepared.joined[join].schema);
             let columns = bound.columns.iter().map(|term| &bound.fields[term.slot]).map(|field| {
-                (field.join() == Some(join)).then(|| reader.column(field)).unwrap_or_default()
+                if field.join() == Some(join) { reader.column(field) } else { String::new() }
             });
             let keys =
                 keys_of(bound, Some(join), |slot| reader.values_with_gaps(&bound.fields[slot]));

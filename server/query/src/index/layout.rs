@@ -191,22 +191,22 @@ impl<'a> Declarations<'a> {
 
     fn add_cast(&mut self, field: &Field, cast: Cast, index: &'a str) -> Result<(), String> {
         let path = field.path();
-        let keyword = cast.keyword();
+        let noun = cast.noun();
         let converts = matches!(
             (&field.stored_type, cast),
             (Type::Any | Type::Text, _) | (Type::Number, Cast::Timestamp)
         );
         if cast.target() != field.stored_type && (!converts || *field == Field::KEY) {
             return Err(format!(
-                "{path} is {}, and cannot be indexed as a {keyword}",
+                "{path} is {}, and cannot be indexed as a {noun}",
                 field.stored_type.describe()
             ));
         }
         match self.casts.iter().find(|it| it.0 == *field) {
             Some((_, other, name)) if *other != cast => {
-                let other = other.keyword();
+                let other = other.noun();
                 return Err(format!(
-                    "{path} is a {keyword} here, but a {other} in index {name:?}; a field has one type"
+                    "{path} is a {noun} here, but a {other} in index {name:?}; a field has one type"
                 ));
             }
             Some(_) => {}

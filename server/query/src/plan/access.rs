@@ -157,7 +157,7 @@ impl<'a> Access<'a> {
     pub(super) fn plan(&self) -> Plan {
         let is_empty = matches!(self.needs.bound.filter, Filter::Constant(false));
         let uses_clock = !is_empty && !self.needs.bound.clock.bounds.is_empty();
-        let prefixes = uses_clock.then(|| self.combinations(self.equal.len())).unwrap_or_default();
+        let prefixes = if uses_clock { self.combinations(self.equal.len()) } else { Vec::new() };
         let source = Source {
             index: self.index.cloned(),
             ranges: if is_empty { Vec::new() } else { self.ranges() },

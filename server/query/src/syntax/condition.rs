@@ -70,7 +70,9 @@ fn search(parser: &mut Parser<'_>) -> Result<Condition> {
         }
         fields.push(parser.field()?);
         if !parser.accept(",") {
-            return Err(parser.expected("a comma and the search text, as in SEARCH(title, :text)"));
+            return Err(parser.expected(
+                "a comma and the search text, as in SEARCH(title, :text) or SEARCH(title, 'jam')",
+            ));
         }
     }
     let text = parser.value()?;

@@ -89,7 +89,9 @@ fn phrases(folded: &str) -> Vec<Phrase> {
             let words: Vec<_> = words(group).map(|it| (it.kind, it.text.to_owned())).collect();
             let Some((last_kind, _)) = words.last() else { continue };
             let is_closed = is_quoted && position + 1 < sections.len();
-            is_last_open = *last_kind == Kind::Spaced && !is_closed;
+            // "c++" and "c#" must not find every word that starts with c.
+            let is_complete = is_closed || group.ends_with(['+', '#']);
+            is_last_open = *last_kind == Kind::Spaced && !is_complete;
             phrases.push(Phrase { words, ends_with_prefix: false });
         }
     }

@@ -1,8 +1,9 @@
 //! Joins by key.
 
+use callboard_types::ErrorKind::InvalidQuery;
 use serde_json::json;
 
-use crate::store::{Actor, Store};
+use crate::store::{Actor, Store, fails};
 
 fn desk(assignees: &[&str]) -> Store {
     let mut agents = Store::new(&[]);
@@ -58,5 +59,18 @@ fn large_looked_up_fields_shorten_the_page_and_lose_no_row() {
         let argument = json!({"sql": format!("SELECT _key, Agent.name JOIN Agent ON v {order}")});
         assert_eq!(store.reply(&argument).unwrap()["rows"].as_array().unwrap().len(), 2);
         assert_eq!(crate::store::keys(&store.all(argument).unwrap().into()), "abcde");
+    }
+}
+
+#[test]
+fn a_join_that_would_silently_give_other_rows_is_an_error() {
+    let mut store = desk(&[r#""007""#]);
+    store.add_indexes(&["v number"]).unwrap();
+    for (sql, message) in [
+        ("SELECT Agent.name JOIN Agent ON v ORDER BY name", "can only be selected"),
+        ("SELECT Agent.name JOIN Agent AS a ON v", "select a field as a.FIELD"),
+        ("SELECT Agent.name, COUNT(*) JOIN Agent ON v GROUP BY v", "grouped as a number"),
+    ] {
+        fails(store.sql(sql), InvalidQuery, message);
     }
 }

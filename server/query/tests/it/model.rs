@@ -101,7 +101,7 @@ fn test(random: &mut StdRng) -> (String, Predicate) {
     );
     let mut operands: Vec<_> = (0..6).map(|_| value(random, field)).collect();
     // The node refuses these as comparisons that can never match.
-    let operator = if (field, operator) == ("_key", "IS NULL") { "=" } else { operator };
+    let operator = if field == "_key" && operator.ends_with("NULL") { "=" } else { operator };
     if operator == "BETWEEN" && kind(&operands[0]) != kind(&operands[1]) {
         operands[1] = operands[0].clone();
     }
@@ -193,11 +193,8 @@ fn query(random: &mut StdRng, actors: &Actors, sees_all: bool) -> (String, Vec<V
         10 => {
             let count = values.iter().filter(|it| !it.is_null()).count();
             let expected = Vec::from_iter((count > 1).then(|| json!({"count": count})));
-            (
-                format!("SELECT COUNT(DISTINCT {field}) WHERE {filter} HAVING count > 1"),
-                expected,
-                true,
-            )
+            let sql = format!("SELECT COUNT(DISTINCT {field}) WHERE {filter} HAVING count > 1");
+            (sql, expected, true)
         }
         0 => {
             values.retain(|it| !it.is_null());

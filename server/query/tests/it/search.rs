@@ -1,7 +1,7 @@
 //! Text search, and indexes that ignore case.
 
 use callboard_query::StateSchema;
-use callboard_types::ErrorKind::{IndexRequired, InvalidArgument};
+use callboard_types::ErrorKind::{IndexRequired, InvalidArgument, InvalidQuery};
 use serde_json::{Value, json};
 
 use crate::store::{Actor, Store, fails, keys};
@@ -35,6 +35,7 @@ fn words_prefixes_and_phrases_are_found_in_any_spelling() {
             ("“jam”", "a"),
             ("\"jammed pa", "b"),
             ("p", "ab"),
+            ("p++", ""),
             ("cafe\u{301}", "a"),
             ("ＣＡＦＥ", "a"),
             ("straße", "b"),
@@ -128,4 +129,13 @@ fn nocase_ignores_case_but_not_accents() {
     assert_eq!(store.keys("WHERE v IN ('STRASSE', 'e\u{301}', 'e') ORDER BY _key"), "bd");
     assert_eq!(store.keys("WHERE v LIKE 'sTr%E'"), "b");
     assert_eq!(store.text("SELECT v WHERE v = 'a'"), r#"[{"v":"A"},{"v":"a"}]"#);
+}
+
+#[test]
+fn nocase_cannot_widen_a_comparison_with_the_caller() {
+    let store = Store::of_values("v nocase", &[r#""Ann""#]);
+    for test in ["= :subject", "IN (:principal)", "STARTS WITH :claim.tenant"] {
+        let declared = store.declared(&format!("SELECT _key WHERE v {test}"), &json!({}), false);
+        fails(declared, InvalidQuery, "must be compared exactly");
+    }
 }

@@ -74,6 +74,6 @@ impl RuleChanges {
                 return;
             }
         }
-        std::future::pending().await
+        std::future::pending::<()>().await;
     }
 }

@@ -92,11 +92,12 @@ impl ActorState {
         self.advance(env, true);
     }
 
-    /// Sets the times that an import has brought, after [`replace`](Self::replace).
+    /// Sets the times that an import has brought, after [`replace`](Self::replace). A time in the future would hide all
+    /// later changes, so it is not taken for the last change.
     pub(super) fn set_times(&mut self, imported: Times) {
         self.times.created = imported.created;
         if imported.updated != Millis(0) {
-            self.times.updated = imported.updated;
+            self.times.updated = self.times.updated.min(imported.updated);
         }
     }
 
