@@ -144,6 +144,8 @@ def test_a_query_can_run_with_the_groups_and_claims_of_a_user(app: Deployment) -
             keys(**user)
     with pytest.raises(CallError, match="INVALID_ARGUMENT"):
         admin.with_headers({"callboard-run-as": "{"}).call("Ticket:mine")
-    for not_a_query in ["Ticket/1/set", "Ticket/1/:log"]:
-        with pytest.raises(CallError, match="only a query accepts"):
-            admin.with_headers({"callboard-run-as": "jwt:cy"}).call(not_a_query)
+    as_cy = admin.with_headers({"callboard-run-as": "jwt:cy"})
+    with pytest.raises(CallError, match="only a query accepts"):
+        as_cy.call("Ticket/1/set")
+    with pytest.raises(CallError, match="only a query accepts"):
+        Subscription(as_cy, "/Ticket/1/:log")
