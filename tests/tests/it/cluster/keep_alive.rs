@@ -2,6 +2,7 @@
 //! that they have sent.
 
 use std::{
+    error::Error as _,
     io,
     sync::{
         Arc,
@@ -10,19 +11,22 @@ use std::{
     time::Duration,
 };
 
+use callboard_proto::gateway::v1::{InvokeRequest, gateway_service_client::GatewayServiceClient};
 use callboard_tests::local::caller::{call, text};
-use callboard_types::{CallError, ErrorKind};
 use tokio::{
     io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader},
     net::{TcpListener, TcpStream},
     sync::watch,
     task::JoinSet,
 };
+use tonic::{Code, Status};
 
-use super::{Client, Fleet, Hosts, RECOVERY_TIMEOUT, fleet};
+use super::{Client, Fleet, Hosts, RECOVERY_TIMEOUT, fleet, traffic::channel};
 
 /// Each client's pause between calls, in milliseconds. The node must not close a connection during a pause.
 const PAUSES_MS: [u64; 3] = [0, 5, 200];
+/// The timeout of a gRPC call: an SDK's default.
+const TIMEOUT_MS: u32 = 30_000;
 /// The number of actors.
 const KEYS: usize = 24;
 /// The number of nodes, each of which is restarted once.
@@ -33,7 +37,7 @@ const NODES: usize = 3;
 struct Progress {
     /// The number of calls that were started. Unless the client fails, each is acknowledged.
     calls: AtomicUsize,
-    /// The number of requests that tonic cancelled without sending them.
+    /// The number of requests that GOAWAY stopped.
     unsent: AtomicUsize,
     is_stopped: AtomicBool,
 }
@@ -85,19 +89,27 @@ async fn http_client(address: String, pause: Duration, progress: Arc<Progress>) 
     Ok(())
 }
 
-/// Returns true for hyper's error for a request that was still in the client's own queue when GOAWAY arrived. No server
-/// can prevent that. gRPC specifies a transparent retry for such a request, which tonic does not implement.
-fn is_unsent(error: &CallError) -> bool {
-    error.kind == ErrorKind::Cancelled && error.message == "operation was canceled"
+/// Returns true if GOAWAY stopped a request before the node could run it. No server can prevent that. gRPC specifies a
+/// transparent retry for such a request, which tonic does not implement.
+///
+/// hyper cancels a request that is still in its queue. If it has just passed the request to h2, the error is the GOAWAY.
+fn is_unsent(status: &Status) -> bool {
+    let mut causes = std::iter::successors(status.source(), |it| (*it).source());
+    let goaway = causes.find_map(|it| it.downcast_ref::<h2::Error>()).filter(|it| it.is_go_away());
+    goaway.is_some_and(|it| it.is_remote() && it.reason() == Some(h2::Reason::NO_ERROR))
+        || (status.code() == Code::Cancelled && status.message() == "operation was canceled")
 }
 
 async fn grpc_client(address: String, pause: Duration, progress: Arc<Progress>) -> io::Result<()> {
-    let client = Client::new(&[address]);
+    let client = GatewayServiceClient::new(channel(&address));
     while let Some(key) = progress.next_key() {
         // Each attempt has its own request id. If the first had reached a node, the totals would be too high.
-        let send = || client.invoke_once(call("Counter", &format!("k{key}"), "add", "1"));
+        let send = async || {
+            let request = call("Counter", &format!("k{key}"), "add", "1");
+            client.clone().invoke(InvokeRequest { timeout_ms: TIMEOUT_MS, ..request }).await
+        };
         let result = match send().await {
-            Err(error) if is_unsent(&error) => {
+            Err(status) if is_unsent(&status) => {
                 progress.unsent.fetch_add(1, Relaxed);
                 send().await
             }

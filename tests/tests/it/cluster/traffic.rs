@@ -33,7 +33,7 @@ const DEADLINE: Duration = Duration::from_secs(30);
 /// The initial and maximum backoff between attempts, in milliseconds.
 const PAUSE: (u64, u64) = (10, 500);
 
-fn channel(address: &str) -> Channel {
+pub(super) fn channel(address: &str) -> Channel {
     Endpoint::from_shared(format!("http://{address}"))
         .expect("an address is a URI")
         .tcp_nodelay(true)
