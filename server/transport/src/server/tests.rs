@@ -131,26 +131,3 @@ async fn headers_over_the_limit_are_refused_and_the_connection_goes_on() {
     is_served(address).await;
     shutdown.cancel();
 }
-
-#[tokio::test]
-async fn rapid_resets_end_their_connection_only() {
-    let (address, shutdown) = start();
-    let stream = TcpStream::connect(address).await.expect("connect");
-    let (mut sending, connection) = h2::client::handshake(stream).await.expect("handshake");
-    let connection = tokio::spawn(connection);
-    for _ in 0..100_000 {
-        let Ok(mut ready) = sending.clone().ready().await else {
-            break;
-        };
-        let Ok((_answer, mut body)) = ready.send_request(watch_request(address), false) else {
-            break;
-        };
-        body.send_reset(h2::Reason::CANCEL);
-        sending = ready;
-        if connection.is_finished() {
-            break;
-        }
-    }
-    is_served(address).await;
-    shutdown.cancel();
-}

@@ -5,11 +5,13 @@ use super::*;
 // Frame types and flags from RFC 9113.
 const HEADERS: u8 = 1;
 const PRIORITY: u8 = 2;
+const RST_STREAM: u8 = 3;
 const SETTINGS: u8 = 4;
 const PING: u8 = 6;
 const WINDOW_UPDATE: u8 = 8;
 const CONTINUATION: u8 = 9;
 const END_HEADERS: u8 = 4;
+const CANCEL: u32 = 8;
 
 fn frame(kind: u8, flags: u8, stream: u32, payload: &[u8]) -> Vec<u8> {
     let length = u32::try_from(payload.len()).expect("short").to_be_bytes();
@@ -74,6 +76,22 @@ async fn headers_without_end_end_their_connection_only() {
         ended.expect("the connection is closed").expect("no panic");
         is_served(address).await;
     }
+    shutdown.cancel();
+}
+
+#[tokio::test]
+async fn rapid_resets_end_their_connection_only() {
+    let (address, shutdown) = start();
+    let headers = watch_headers();
+    let streams = (0..10_000).map(|number| {
+        let stream = 2 * number + 1;
+        let request = frame(HEADERS, END_HEADERS, stream, &headers);
+        [request, frame(RST_STREAM, 0, stream, &CANCEL.to_be_bytes())].concat()
+    });
+    let ended = flood(address, std::iter::once(streams.flatten().collect())).await;
+    let ended = tokio::time::timeout(Duration::from_secs(60), ended).await;
+    ended.expect("the connection is closed").expect("no panic");
+    is_served(address).await;
     shutdown.cancel();
 }
 
