@@ -3,7 +3,7 @@
 
 pub(crate) mod search;
 
-use std::collections::BTreeSet;
+use std::{borrow::Cow, collections::BTreeSet};
 
 use caseless::Caseless as _;
 use unicode_normalization::UnicodeNormalization as _;
@@ -14,10 +14,16 @@ use unicode_segmentation::UnicodeSegmentation as _;
 
 /// The longest word in an index, in bytes. Longer words are cut, and a search compares the rest from the state.
 const TERM_BYTES_MAX: usize = 64;
+/// The apostrophes of folded text.
+const APOSTROPHES: [char; 2] = ['\'', '`'];
+/// The characters that [`fold`] replaces with a plain apostrophe.
+const OTHER_APOSTROPHES: [char; 4] = ['‘', '’', 'ʼ', '´'];
+/// The most parts that apostrophes join into one word. It bounds the number of a word's spellings.
+const WORD_PARTS_MAX: usize = 4;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Kind {
-    /// Letters and digits between separators.
+    /// Letters and digits between separators, with the apostrophes between them.
     Spaced,
     /// One character of a script that does not separate its words.
     Unspaced,
@@ -28,6 +34,24 @@ pub(crate) enum Kind {
 pub(crate) struct Word<'a> {
     pub kind: Kind,
     pub text: &'a str,
+}
+
+impl<'a> Word<'a> {
+    /// Returns the word without its apostrophes, which is how a search asks for it.
+    pub(crate) fn joined(self) -> String {
+        self.text.replace(APOSTROPHES, "")
+    }
+
+    /// Returns each search word that finds this word. "o'brien's" is found by each run of its parts, such as "obrien".
+    pub(crate) fn spellings(self) -> impl Iterator<Item = Cow<'a, str>> {
+        let parts: Vec<_> = match self.text.contains(APOSTROPHES) {
+            true => self.text.split(APOSTROPHES).collect(),
+            false => Vec::new(),
+        };
+        let whole = parts.is_empty().then_some(Cow::Borrowed(self.text));
+        let runs = (1..=parts.len()).flat_map(|count| parts.windows(count));
+        whole.into_iter().chain(Vec::from_iter(runs.map(|it| Cow::Owned(it.concat()))))
+    }
 }
 
 /// Removes the differences in case, and those between equivalent encodings of a character.
@@ -44,7 +68,8 @@ pub(crate) fn fold(text: &str) -> String {
         return text.to_ascii_lowercase();
     }
     let mut plain = String::with_capacity(text.len());
-    for character in text.nfkd().default_case_fold().nfkd() {
+    let characters = text.chars().map(|it| if OTHER_APOSTROPHES.contains(&it) { '\'' } else { it });
+    for character in characters.nfkd().default_case_fold().nfkd() {
         match without_stroke(character) {
             Some(letters) => plain.push_str(letters),
             None if is_ignored(character) => {}
@@ -135,7 +160,7 @@ pub(crate) fn words(mut rest: &str) -> impl Iterator<Item = Word<'_>> {
             rest.char_indices().find_map(|(at, it)| Some((at, it, kind_of(it)?)))?;
         let text = &rest[start..];
         let length = match kind {
-            Kind::Spaced => text.find(|it| kind_of(it) != Some(kind)).unwrap_or(text.len()),
+            Kind::Spaced => spaced_length(text),
             Kind::Unspaced => first.len_utf8(),
             // A flag consists of two characters.
             Kind::Emoji => text.graphemes(true).next().map_or(text.len(), str::len),
@@ -143,6 +168,20 @@ pub(crate) fn words(mut rest: &str) -> impl Iterator<Item = Word<'_>> {
         rest = &text[length..];
         Some(Word { kind, text: &text[..length] })
     })
+}
+
+/// Returns the length of the word of letters and digits that starts the text.
+fn spaced_length(text: &str) -> usize {
+    let part_length =
+        |rest: &str| rest.find(|it| kind_of(it) != Some(Kind::Spaced)).unwrap_or(rest.len());
+    let mut length = part_length(text);
+    for _ in 1..WORD_PARTS_MAX {
+        match text[length..].strip_prefix(APOSTROPHES).map(part_length) {
+            None | Some(0) => break,
+            Some(part) => length += 1 + part,
+        }
+    }
+    length
 }
 
 /// Returns the text under which an index stores a word. A single character is too common to be useful, so it is stored
@@ -161,6 +200,10 @@ pub(crate) fn add_terms(text: &str, terms: &mut BTreeSet<String>, count: usize) 
     while terms.len() < count
         && let Some(word) = words.next()
     {
-        terms.insert(term(word, words.peek()));
+        for text in word.spellings() {
+            if terms.len() < count {
+                terms.insert(term(Word { text: &text, ..word }, words.peek()));
+            }
+        }
     }
 }

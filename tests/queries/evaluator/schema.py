@@ -46,6 +46,7 @@ TEAMS = ["red", "blue", "1"]
 LABELS = ["a", "b", "c", "A", 1, f"{LONG}a", f"{LONG}b"]
 WORDS = [
     *["paper", "Paper", "papers", "jam", "JAMMED", "ja", "print", "printer", "Printers", "a", "or"],
+    *["O'Neil", "o’neil’s", "ONeil", "neil", "l'homme", "homme", "'cafe'"],
     *["Café", "cafe", "CAFE\u0301", "Straße", "STRASSE", "ｐｒｉｎｔ", "naïve", "Ångström"],
     *["Привет", "ΟΔΟΣ", "οδός", "42", "420", "ada@example.com", "e-mail", "mail", "example"],
     *["internationalisation", "internationalization", "international", f"{LONG}a", f"{LONG}b"],

@@ -86,7 +86,7 @@ fn phrases(folded: &str) -> Vec<Phrase> {
         let is_quoted = position % 2 == 1;
         let is_break = |it: char| !is_quoted && (it.is_whitespace() || BREAKS.contains(&it));
         for group in section.split(is_break) {
-            let words: Vec<_> = words(group).map(|it| (it.kind, it.text.to_owned())).collect();
+            let words: Vec<_> = words(group).map(|it| (it.kind, it.joined())).collect();
             let Some((last_kind, _)) = words.last() else { continue };
             let is_closed = is_quoted && position + 1 < sections.len();
             // "c++" and "c#" must not find every word that starts with c.
@@ -128,14 +128,17 @@ impl Phrase {
     /// Counts the occurrences in a text.
     fn frequency(&self, text: &[Word<'_>]) -> f64 {
         let Some(((_, last), leading)) = self.words.split_last() else { return 0.0 };
+        let is_found = |wanted: &str, word: Word<'_>| word.spellings().any(|it| it == wanted);
         let weights = text.windows(self.words.len()).map(|window| {
-            let found = window[leading.len()].text;
-            let weight = match found == last {
+            let found = window[leading.len()];
+            let has_prefix = || found.spellings().any(|it| it.starts_with(last));
+            let weight = match is_found(last, found) {
                 true => 1.0,
-                false if self.ends_with_prefix && found.starts_with(last) => PREFIX_WEIGHT,
+                false if self.ends_with_prefix && has_prefix() => PREFIX_WEIGHT,
                 false => return 0.0,
             };
-            let is_adjacent = leading.iter().zip(window).all(|(wanted, it)| wanted.1 == it.text);
+            let is_adjacent =
+                leading.iter().zip(window).all(|(wanted, it)| is_found(&wanted.1, *it));
             if is_adjacent { weight } else { 0.0 }
         });
         weights.sum()

@@ -77,7 +77,7 @@ fn the_words_of_every_character_keep_their_bytes() {
         let actor = Actor::json(json!({"s": each.join(" "), "l": each}));
         table.entries(actor.document("k")).iter().for_each(|it| hash.update(&it.value));
     }
-    assert_eq!(format!("{:x}", hash.digest()), "5e56a09e4bfbe3c");
+    assert_eq!(format!("{:x}", hash.digest()), "3b37ee63d750a1db");
 }
 
 #[test]
