@@ -151,6 +151,11 @@ impl<'a> Parser<'a> {
     pub(crate) fn path(&mut self) -> Result<Path> {
         let Token { at, kind, .. } = self.peek(0);
         let segments = self.separated(".", |parser| {
+            if parser.peek(0).is("*") && parser.peek(0).at > at {
+                return Err(
+                    parser.error("name the fields, or write _state instead of * for a whole state")
+                );
+            }
             let name = parser.name("a field name")?;
             let each = parser.accept("[");
             if each && !parser.accept("]") {

@@ -58,6 +58,7 @@ fn errors_name_their_cause() {
         ("SELECT a JOIN B ON C.b JOIN C ON a", "must come first"),
         ("SELECT a JOIN B ON a WHERE B.b = 1", "use a projection"),
         ("SELECT B.b, COUNT(*) JOIN B ON a GROUP BY B.b", "a must be listed"),
+        ("SELECT a, B.* JOIN B ON a", "_state instead of *"),
         ("SELECT *, a", "_key and _state"),
         ("SELECT _craeted", "_created, _updated"),
         ("SELECT _score", "needs a SEARCH"),
