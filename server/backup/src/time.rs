@@ -10,8 +10,6 @@ use serde::{Deserialize, Serialize};
 const STEP_IGNORED_MS: i64 = 2_000;
 /// The maximum number of periods that a backup remembers.
 const PERIODS_MAX: usize = 256;
-/// The last millisecond of the year 9999.
-const TIME_MAX: i64 = 253_402_300_799_999;
 
 /// A point in a backup's history. Unlike times, moments never decrease.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -80,7 +78,7 @@ impl Timeline {
 /// Formats a time as RFC 3339 in UTC, with milliseconds.
 #[must_use]
 pub fn show_time(time: Millis) -> String {
-    let since_epoch = Duration::from_millis(time.0.clamp(0, TIME_MAX).unsigned_abs());
+    let since_epoch = Duration::from_millis(time.0.clamp(0, Millis::LAST.0).unsigned_abs());
     humantime::format_rfc3339_millis(UNIX_EPOCH + since_epoch).to_string()
 }
 

@@ -88,6 +88,9 @@ impl Tick {
 pub struct Millis(pub i64);
 
 impl Millis {
+    /// The last millisecond of the year 9999, which is the latest time that RFC 3339 can represent.
+    pub const LAST: Self = Self(253_402_300_799_999);
+
     /// Reads this machine's wall clock, which may be wrong. Use the [`ClusterClock`] for times that other nodes act on.
     /// State machines must not call this. The async code that drives them passes the time in.
     #[must_use]

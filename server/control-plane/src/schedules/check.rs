@@ -2,7 +2,7 @@
 
 use callboard_types::{ActorId, CallError, ErrorKind, Millis, access::PRINCIPAL_ENTRY, limits};
 
-use super::times::{LAST, Times};
+use super::times::Times;
 use crate::machine::schedules::{Spec, When};
 
 /// The maximum size of a scheduled call's argument, in bytes. Every node keeps the argument in memory for as long as
@@ -133,7 +133,7 @@ pub(crate) fn when(spec: &Spec) -> Result<(), CallError> {
 
 /// Rejects a time outside the years 1970 to 9999. `what` names the field in the error.
 pub(crate) fn time_in_range(what: &str, time: Millis) -> Result<(), CallError> {
-    if (Millis(0)..=LAST).contains(&time) {
+    if (Millis(0)..=Millis::LAST).contains(&time) {
         return Ok(());
     }
     invalid(format!("{what} is not within the years 1970 to 9999"))
@@ -142,7 +142,7 @@ pub(crate) fn time_in_range(what: &str, time: Millis) -> Result<(), CallError> {
 /// Checks the time or delay of a one-shot schedule.
 fn one_shot_time(when: &When) -> Result<(), CallError> {
     match when {
-        When::At(at) if *at <= Millis(0) || *at > LAST => {
+        When::At(at) if *at <= Millis(0) || *at > Millis::LAST => {
             invalid("the scheduled time is not within the years 1970 to 9999".into())
         }
         When::After(delay) if *delay > INTERVAL_MAX_MS => {

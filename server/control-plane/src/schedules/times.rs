@@ -15,8 +15,6 @@ use super::{
 };
 use crate::machine::schedules::{NextTime, Overlap, Schedule, Spec, UNTIL_NEXT, When};
 
-/// The last instant of the year 9999. Nothing is due later.
-pub(crate) const LAST: Millis = Millis(253_402_300_799_999);
 /// The maximum number of missed occurrences that are counted one by one. Further occurrences are skipped without being
 /// counted.
 const COUNTED_MAX: u64 = 10_000;
@@ -92,7 +90,7 @@ impl Times {
             }
         };
         let seed = xxh3_64_with_seed(name.as_bytes(), xxh3_64_with_seed(system.as_bytes(), 0));
-        let ends_at = spec.ends_at.unwrap_or(LAST).min(LAST);
+        let ends_at = spec.ends_at.unwrap_or(Millis::LAST).min(Millis::LAST);
         Ok(Self { rule, from, ends_at, jitter_ms: spec.jitter_ms, seed })
     }
 

@@ -32,9 +32,6 @@ use crate::{
     router::Route,
 };
 
-/// The end of the year 9999, which is the latest time that queries can represent.
-const TIME_MAX_MS: i64 = 253_402_300_799_999;
-
 impl Actors {
     async fn import(
         &self,
@@ -73,7 +70,8 @@ impl Actors {
         check_size("the tags have", tags.len(), limits::TAGS_BYTES_MAX)?;
         let times =
             Times { created: Millis(data.created_at_ms), updated: Millis(data.updated_at_ms) };
-        if [times.created, times.updated].iter().any(|it| !(0..=TIME_MAX_MS).contains(&it.0)) {
+        if [times.created, times.updated].iter().any(|it| !(Millis(0)..=Millis::LAST).contains(it))
+        {
             let text = "the times of an actor must be between the years 1970 and 9999";
             return Err(CallError::new(ErrorKind::InvalidArgument, text));
         }

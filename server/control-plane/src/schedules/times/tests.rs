@@ -431,10 +431,10 @@ fn a_schedule_committed_after_its_times_were_computed_fires_each_time_once() {
 fn a_preview_after_a_time_that_no_calendar_reaches_is_refused() {
     let preview =
         |after| crate::schedules::Schedules::preview(&cron("@daily", "Asia/Tokyo"), after, 2);
-    for after in [i64::MIN, -1, LAST.0 + 1, i64::MAX] {
+    for after in [i64::MIN, -1, Millis::LAST.0 + 1, i64::MAX] {
         let error = preview(Millis(after)).expect_err("out of range");
         assert_eq!(error.kind, ErrorKind::InvalidArgument, "{error}");
     }
-    assert_eq!(preview(LAST).expect("in range"), []);
+    assert_eq!(preview(Millis::LAST).expect("in range"), []);
     assert_eq!(preview(Millis(0)).expect("in range").len(), 2);
 }

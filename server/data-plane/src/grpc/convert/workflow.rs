@@ -87,7 +87,7 @@ fn effect(target: ActorId, from: pb_host::Effect, now: Millis) -> Result<SideEff
         return Err(invalid("an effect may have a delay or a due time, but not both"));
     }
     let delay_ms = i64::try_from(from.delay_ms).ok().filter(|delay| *delay <= DELAY_MAX_MS);
-    if delay_ms.is_none() || !(0..=DUE_MAX_MS).contains(&from.due_at_ms) {
+    if delay_ms.is_none() || !(0..=Millis::LAST.0).contains(&from.due_at_ms) {
         return Err(invalid(
             "an effect's delay or due time is out of range: the delay may be at most 100 years, and \
             the due time must be in the years 1970 to 9999",
@@ -109,8 +109,6 @@ fn effect(target: ActorId, from: pb_host::Effect, now: Millis) -> Result<SideEff
 
 /// The maximum delay: a hundred years.
 const DELAY_MAX_MS: i64 = 100 * 366 * 24 * 3_600 * 1_000;
-/// The latest due time: the end of the year 9999.
-const DUE_MAX_MS: i64 = 253_402_300_799_999;
 
 fn broadcast(from: pb_host::Broadcast, now: Millis) -> Result<BroadcastOutput, CallError> {
     check_channel(&from.channel)?;
