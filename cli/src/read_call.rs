@@ -39,7 +39,17 @@ pub(crate) struct Subscription<'a> {
     has_received: bool,
 }
 
-impl ReadCall<'_> {
+impl<'a> ReadCall<'a> {
+    /// Creates a call without metadata.
+    pub(crate) fn new(
+        global: &'a Global,
+        connection: &'a Connection,
+        actor: ActorId,
+        action: &'a str,
+    ) -> Self {
+        Self { global, connection, actor, action, metadata: HashMap::new() }
+    }
+
     /// Makes the call and parses its reply.
     pub(crate) async fn get<T: DeserializeOwned>(
         &self,

@@ -95,13 +95,7 @@ impl LogArgs {
     pub(super) async fn run(self, global: &Global) -> Result<(), Failure> {
         let connection = global.connect().await?;
         let actor = self.actor.in_system(&global.system);
-        let call = ReadCall {
-            global,
-            connection: &connection,
-            actor,
-            action: LOG_ACTION,
-            metadata: Default::default(),
-        };
+        let call = ReadCall::new(global, &connection, actor, LOG_ACTION);
         let mut after = self.start(&call).await?;
         let before = self.before.unwrap_or(0);
         let mut left = self.limit.unwrap_or(match self.follow {

@@ -120,13 +120,7 @@ impl<'a> RunQuery<'a> {
         let calls = workflows.iter().map(|name| {
             let system = global.system.clone();
             let actor = ActorId { system, r#type: name.to_string(), key: String::new() };
-            ReadCall {
-                global,
-                connection,
-                actor,
-                action: QUERY_ACTION,
-                metadata: Default::default(),
-            }
+            ReadCall::new(global, connection, actor, QUERY_ACTION)
         });
         let page_size = limits::QUERY_PAGE_ROWS_MAX;
         Self { calls: calls.collect(), statuses: json!(statuses), page_size, after: None }

@@ -43,13 +43,7 @@ impl StoredRun {
         connection: &Connection,
         actor: ActorId,
     ) -> Result<Option<Self>, Failure> {
-        let call = ReadCall {
-            global,
-            connection,
-            actor,
-            action: LOG_ACTION,
-            metadata: Default::default(),
-        };
+        let call = ReadCall::new(global, connection, actor, LOG_ACTION);
         let mut latest = read_state(&call).await?;
         for _ in 0..ATTEMPTS_MAX {
             let Some(state) = latest else { return Ok(None) };

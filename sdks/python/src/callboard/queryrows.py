@@ -25,9 +25,7 @@ Reader = Callable[[Any], Any]
 
 _COMMENT = re.compile(r"--[^\r\n]*|/\*.*?\*/|\ufeff", re.DOTALL)
 #: A query without SELECT returns the same rows as `SELECT *`.
-_SELECTS_STATES = re.compile(
-    r"\s*(?:select\s*\*|(?:from|join|left|where|group|order|limit)\b)", re.IGNORECASE
-)
+_SELECTS_STATES = re.compile(r"\s*(?:select\s*\*|(?:from|where|group|order|limit)\b)", re.I)
 
 
 @dataclass(frozen=True)

@@ -51,7 +51,7 @@ type Trimmed<Text> = Text extends `${" " | "\n" | "\r" | "\t"}${infer Rest}`
 /** The text from the first column on. A query without SELECT returns the same rows as `SELECT *`. */
 type Selected<Text> = Text extends `select${infer Rest}`
   ? Trimmed<Rest>
-  : Text extends `${"from" | "join" | "left" | "where" | "group" | "order" | "limit"}${string}`
+  : Text extends `${"from" | "where" | "group" | "order" | "limit"}${string}`
     ? "*"
     : "";
 
@@ -65,7 +65,7 @@ export type RowOf<Def, Name> = Def extends { readonly queries: infer Queries }
   : Record<string, unknown>;
 
 const COMMENTS = /--[^\r\n]*|\/\*.*?\*\//gs;
-const SELECTS_STATES = /^\s*(?:select\s*\*|(?:from|join|left|where|group|order|limit)\b)/i;
+const SELECTS_STATES = /^\s*(?:select\s*\*|(?:from|where|group|order|limit)\b)/i;
 
 /** Returns the default decoder for the rows of a query. */
 export function rowReader(def: Queried, sql: string): (row: unknown) => unknown {
