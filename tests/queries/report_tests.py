@@ -1,5 +1,6 @@
 """Counts of many or large actors, time buckets, and the times of actors, on one node."""
 
+import json
 from datetime import datetime, timedelta
 
 import pytest
@@ -157,3 +158,18 @@ def test_an_export_and_an_import_keep_the_times_of_actors(app: Deployment) -> No
     new.call("Doc/b/write")
     assert times(new)["b"][0] == times(old)["b"][0]
     assert times(new)["b"][1] != times(old)["b"][1]
+
+
+def test_an_imported_time_in_the_future_does_not_hide_later_changes(app: Deployment) -> None:
+    client = app.start()
+    app.host(Doc={})
+    actor = {"type": "Doc", "key": "a", "state": {}, "updatedAtMs": 253_402_300_799_999}
+    file = app.folder / "future.jsonl"
+    file.write_text(json.dumps(actor))
+    client.run("import", file)
+    past = "FROM Doc WHERE _updated < :now + INTERVAL 1 MINUTE"
+    assert client.keys(past, allowScan=True) == ["a"]
+    file.write_text(json.dumps(actor | {"updatedAtMs": actor["updatedAtMs"] + 1}))
+    refused = client.attempt("import", "--on-conflict=replace", file)
+    assert refused.returncode != 0
+    assert "1970 and 9999" in refused.stdout + refused.stderr
