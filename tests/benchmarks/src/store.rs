@@ -28,6 +28,8 @@ const EPOCH: Epoch = Epoch(1);
 
 /// The number of actors in each transaction that fills a store.
 const FILL_ACTORS: u64 = 20_000;
+/// The same for a shared database, whose statements have a time limit.
+const FILL_SHARED_ACTORS: u64 = 2_000;
 
 /// Commits batches for the configured time and returns the report.
 pub(crate) async fn run(args: &StoreArgs) -> Result<Report, Error> {
@@ -61,7 +63,8 @@ pub(crate) async fn run(args: &StoreArgs) -> Result<Report, Error> {
 
 /// Creates a store with `count` actors, using large transactions in key order. `state` maps a key's number to its state.
 pub(crate) async fn fill(data: &Path, count: u64, state: fn(u64) -> Payload) -> Result<(), Error> {
-    fill_store(SqlStore::open_sqlite(SqliteOptions::new(data)).await?, count, state).await
+    let store = SqlStore::open_sqlite(SqliteOptions::new(data)).await?;
+    fill_store(store, count, FILL_ACTORS, state).await
 }
 
 /// Like [`fill`], for a shared database.
@@ -70,14 +73,20 @@ pub(crate) async fn fill_database(
     count: u64,
     state: fn(u64) -> Payload,
 ) -> Result<(), Error> {
-    fill_store(SqlStore::open_shared(SharedOptions::new(url)).await?, count, state).await
+    let store = SqlStore::open_shared(SharedOptions::new(url)).await?;
+    fill_store(store, count, FILL_SHARED_ACTORS, state).await
 }
 
-async fn fill_store(store: SqlStore, count: u64, state: fn(u64) -> Payload) -> Result<(), Error> {
+async fn fill_store(
+    store: SqlStore,
+    count: u64,
+    per_batch: u64,
+    state: fn(u64) -> Payload,
+) -> Result<(), Error> {
     claim_shards(&store).await?;
     // The next batch is built while one commits.
-    stream::iter((0..count).step_by(FILL_ACTORS as usize))
-        .map(|first| producers::new_actors(first..count.min(first + FILL_ACTORS), state))
+    stream::iter((0..count).step_by(per_batch as usize))
+        .map(|first| producers::new_actors(first..count.min(first + per_batch), state))
         .try_for_each_concurrent(2, |batch| commit(&store, batch))
         .await?;
     // Remove the fences, so that a new node can claim the shards.
