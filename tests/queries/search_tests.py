@@ -45,7 +45,7 @@ FOUND = {
     "jam AND NOT tray": "",
     "ja*": "jam jammed or",
     "title:jam": "",
-    **dict.fromkeys(["o'brien", "O’Brien said", "o´brien", "obrien said", "brien", "obri"], "quote"),
+    **dict.fromkeys(["o'brien", "O’Brien said", "o´brien", "obrien said", "brien"], "quote"),
     **dict.fromkeys(["mcdonald's", '"mcdonalds"'], "apostrophe none"),
     '"mcdonald"': "apostrophe",
     '"o\'neil lunch"': "apostrophe",

@@ -42,7 +42,7 @@ fn unfinished_projection(cx: &Context) -> Option<String> {
 }
 
 fn of_actor(cx: &Context, entry: &Entry) -> Option<Activity> {
-    let env = cx.shards.actor_type(entry.type_id)?.env(&cx.round, entry.shard, &entry.key);
+    let env = cx.shards.actor_type(entry.type_id)?.env(cx, entry.shard, &entry.key);
     let actor = &entry.activation;
     let name = &env.definition.name;
     let key = env.key.escape_debug();

@@ -7,7 +7,7 @@ use callboard_types::{
     host_settings::HostSettings,
 };
 
-use super::round::Round;
+use super::context::Context;
 use crate::{activation::machine::Env, catalog::TypeRuntime, session::SessionLink};
 
 /// One actor type in one worker.
@@ -106,7 +106,9 @@ impl TypeState {
     }
 
     /// Builds the environment for a step of an actor's state machine.
-    pub(super) fn env<'a>(&'a self, round: &Round, shard: u32, key: &'a str) -> Env<'a> {
+    pub(super) fn env<'a>(&'a self, cx: &Context, shard: u32, key: &'a str) -> Env<'a> {
+        let round = &cx.round;
+        let cluster = &cx.shards.catalog().view;
         let state = &self.shards[shard as usize];
         Env {
             now: round.now,
@@ -127,9 +129,9 @@ impl TypeState {
             outbox_full: false,
             backlog_len: 0,
             use_backlog: false,
-            full_fingerprints: false,
-            before_version_12: false,
-            before_version_14: false,
+            full_fingerprints: cluster.fingerprints_arguments,
+            before_version_12: cluster.before_version_12,
+            before_version_14: cluster.before_version_14,
         }
     }
 

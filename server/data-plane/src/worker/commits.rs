@@ -64,7 +64,7 @@ pub(super) fn commit(executor: &mut Executor, slot: Slot) {
     let Executor { cx, table, .. } = executor;
     let Some(entry) = table.get_mut(slot) else { return };
     let Some(actor_type) = cx.shards.actor_type(entry.type_id) else { return };
-    let env = actor_type.env(&cx.round, entry.shard, &entry.key);
+    let env = actor_type.env(cx, entry.shard, &entry.key);
     let id = || actor_type.runtime.view.actor_id(&entry.key);
     let before = actor_type.shards[entry.shard as usize].next_row;
     let mut next_row = before;
@@ -118,7 +118,7 @@ pub(super) fn save_snapshot(executor: &mut Executor, slot: Slot, immediately: bo
     let Executor { cx, table, .. } = executor;
     let Some(entry) = table.get_mut(slot) else { return };
     let Some(actor_type) = cx.shards.actor_type(entry.type_id) else { return };
-    let env = actor_type.env(&cx.round, entry.shard, &entry.key);
+    let env = actor_type.env(cx, entry.shard, &entry.key);
     let id = || actor_type.runtime.view.actor_id(&entry.key);
     if let Some(commit) = entry.activation.take_snapshot(env, id, entry.shard, immediately) {
         cx.out.write(WriteJob::snapshot(slot, commit));

@@ -3,7 +3,7 @@
 use std::{cmp::Reverse, collections::BinaryHeap, sync::Arc};
 
 use callboard_statestore::InboxInsert;
-use callboard_types::{ActorId, CallError, ClusterView, Kind, Tick, shard::key_hash};
+use callboard_types::{ActorId, CallError, Kind, Tick, shard::key_hash};
 
 use super::{
     actor_type::ShardStatus, backlog::Backlog, context::Context, deliveries::DeliveryRunner,
@@ -96,24 +96,10 @@ impl Executor {
         step: impl FnOnce(&mut Activation, Env<'_>, &mut Vec<Effect>) -> R,
     ) -> Option<R> {
         let entry = self.table.get_mut(slot)?;
-        let Context { round, shards, .. } = &self.cx;
-        let env = shards.actor_type(entry.type_id)?.env(round, entry.shard, &entry.key);
+        let env = self.cx.shards.actor_type(entry.type_id)?.env(&self.cx, entry.shard, &entry.key);
         let outbox_full = self.deliveries.is_full();
-        let quiet = env.quiet || round.is_paused();
-        let ClusterView {
-            fingerprints_arguments: full_fingerprints,
-            before_version_12,
-            before_version_14,
-            ..
-        } = *shards.catalog().view;
-        let env = Env {
-            outbox_full,
-            quiet,
-            full_fingerprints,
-            before_version_12,
-            before_version_14,
-            ..env
-        };
+        let quiet = env.quiet || self.cx.round.is_paused();
+        let env = Env { outbox_full, quiet, ..env };
         let calls_before = entry.activation.call_count();
         let mut effects = std::mem::take(&mut self.effects);
         let result = step(&mut entry.activation, env, &mut effects);
@@ -265,7 +251,7 @@ impl Executor {
             return slot;
         }
         let actor_type = self.cx.shards.actor_type(shard.0).expect("the type is in the catalog");
-        let activation = Activation::new(actor_type.env(&self.cx.round, shard.1, key));
+        let activation = Activation::new(actor_type.env(&self.cx, shard.1, key));
         let loading = activation.is_loading();
         let slot = self.table.insert(shard, key, key_hash, activation);
         actor_type.runtime.activated();

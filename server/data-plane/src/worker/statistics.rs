@@ -144,7 +144,7 @@ impl Statistics {
     /// Records the running turn as lost if it has exceeded its timeout.
     pub(super) fn on_timer(&mut self, cx: &Context, slot: Slot, entry: &Entry) {
         let Some(actor_type) = cx.shards.actor_type(entry.type_id) else { return };
-        if entry.activation.is_turn_overdue(actor_type.env(&cx.round, entry.shard, &entry.key)) {
+        if entry.activation.is_turn_overdue(actor_type.env(cx, entry.shard, &entry.key)) {
             if let Some(host) = running_host(cx, entry) {
                 host.count_turn(true);
             }

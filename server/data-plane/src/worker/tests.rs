@@ -11,6 +11,7 @@ mod lease;
 mod moves;
 mod streams;
 mod timers;
+mod upgrades;
 
 use std::{collections::VecDeque, sync::Arc, time::Duration};
 

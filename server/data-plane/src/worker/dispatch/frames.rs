@@ -34,7 +34,7 @@ pub(super) fn send_run(
     let Some(actor_type) = cx.shards.actor_type(entry.type_id) else { return };
     let view = &actor_type.runtime.view;
     let (state, tags) = entry.activation.run_state();
-    let env = actor_type.env(&cx.round, entry.shard, &entry.key);
+    let env = actor_type.env(cx, entry.shard, &entry.key);
     let turns = entry.activation.run().map(|it| encode_turn(&it, env, &actor_type.runtime, stats));
     let run = TurnRun {
         actor: Some(pb::ActorId {

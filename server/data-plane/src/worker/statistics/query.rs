@@ -194,7 +194,7 @@ impl Query<'_> {
         let Context { round, shards, .. } = self.cx;
         let actor_type = shards.actor_type(entry.type_id)?;
         let activation = &entry.activation;
-        let env = actor_type.env(round, entry.shard, &entry.key);
+        let env = actor_type.env(self.cx, entry.shard, &entry.key);
         let call = |held: CallView<'_>| HeldCall {
             action: held.call.action.clone(),
             request_id: held.call.request_id.clone(),
