@@ -191,6 +191,7 @@ class Deployment(contextlib.ExitStack):
         super().__init__()
         self.folder = folder
         self.settings = {}
+        self.clock = {}
         self.nodes = []
         self.client = None
 
@@ -221,8 +222,17 @@ class Deployment(contextlib.ExitStack):
         self.client = Client(addresses, self.settings.get("ACCESS__ADMIN_KEY", ""))
         return self.client
 
+    def set_clock(self, unix_seconds: float) -> None:
+        """Sets the wall clock of the nodes that start from now on."""
+        subprocess.run([ROOT / "tests/scripts/tools.sh", "debian", "libfaketime"], check=True)
+        self.clock = {
+            "LD_PRELOAD": str(next(Path("/usr/lib").glob("*/faketime/libfaketimeMT.so.1"))),
+            "FAKETIME": f"{unix_seconds - time.time():+.0f}",
+            "FAKETIME_DONT_FAKE_MONOTONIC": "1",
+        }
+
     def environment(self):
-        return {f"CALLBOARD__{name}": value for name, value in self.settings.items()}
+        return self.clock | {f"CALLBOARD__{name}": value for name, value in self.settings.items()}
 
     def launch(self, *nodes):
         for node in nodes:

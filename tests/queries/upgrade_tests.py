@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from deployment import ENCRYPTED, SCRIPTS, Deployment
-from processes import ROOT, eventually
+from processes import ROOT, TIMEOUT, eventually
 from write_archive import TYPES
 
 HOST = """
@@ -49,7 +49,9 @@ def stored_entries(data: Path) -> set[tuple]:
 
 
 def test_the_indexes_projections_and_logs_of_b6d9f6c4_keep_working(app):
-    unpack(app, "b6d9f6c4-queries")
+    data = unpack(app, "b6d9f6c4-queries")
+    # The change in the archive's outbox would have passed its delivery time limit by now.
+    app.set_clock((data / "store.db-wal").stat().st_mtime + 60)
     client = app.start()
     assert client.query_once("Lot:cheap")["rows"] == [{"key": "b"}, {"key": "a"}]
     assert client.log("Lot/a") == [(2, "two"), (3, "three")]
@@ -61,6 +63,9 @@ def test_the_indexes_projections_and_logs_of_b6d9f6c4_keep_working(app):
     client.run("projections", "rebuild", "Whole", "--yes")
     client.run("projections", "list", "--wait")
     assert client.rows("SELECT SUM(price) FROM Whole") == [{"sum": 12}]
+    # After SIGKILL, libfaketime would leave its shared memory behind.
+    app.nodes[0].process.terminate()
+    app.nodes[0].process.wait(TIMEOUT)
 
 
 def test_the_actors_of_b6d9f6c4_have_times_and_need_no_index_build(app: Deployment) -> None:
