@@ -105,7 +105,8 @@ story("states with many fields, without fields or with markup are shown as text"
 });
 
 story("the keys of lookups link to their actors, and the plan names each step", async (page) => {
-  const sql = `SELECT _key, assignee, Agent.name, watchers FROM Ticket JOIN Agent ON assignee JOIN Agent AS Watcher ON watchers[]
+  const sql = `SELECT _key, assignee, Agent.name, watchers, Watcher.name AS watcherNames
+FROM Ticket JOIN Agent ON assignee JOIN Agent AS Watcher ON watchers[]
 WHERE requester = 'user1' OR assignee = 'ada' ORDER BY title LIMIT 2`;
   await ask(page, site, { sql });
   await counts(rows(results(page)), 2);
