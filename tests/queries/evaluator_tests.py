@@ -31,6 +31,8 @@ SINGLE_COMMITS = 12
 AD_HOC_SUBSCRIPTIONS = 5
 WRITERS = 2
 LIST_SIZE = 2000
+# A subscription must hold the whole result, and a grouping by a list can have thousands of rows.
+LIVE_SIZE = 20_000
 
 
 def declared_queries() -> dict[str, Query]:
@@ -148,7 +150,7 @@ class Comparison:
 
     @contextlib.contextmanager
     def watching(self, query: Query, path: str, **argument: object) -> Iterator[None]:
-        with Subscription(self.reader, path, listSize=LIST_SIZE, **argument) as subscription:
+        with Subscription(self.reader, path, listSize=LIVE_SIZE, **argument) as subscription:
             self.live.append((query, subscription))
             yield
             self.live.pop()
