@@ -801,7 +801,8 @@ type Welcome struct {
 	// The protocol's major version that the session speaks.
 	ProtocolMajor uint32 `protobuf:"varint,3,opt,name=protocol_major,json=protocolMajor,proto3" json:"protocol_major,omitempty"`
 	// The highest minor version that the node knows. Version 1 adds internal actions and named timers. Version 2 adds
-	// indexes, queries, projections and logs. Version 3 adds workflows.
+	// indexes, queries, projections and logs. Version 3 adds workflows. Version 4 adds tools, resumable streams and call
+	// history.
 	ProtocolMinor uint32 `protobuf:"varint,4,opt,name=protocol_minor,json=protocolMinor,proto3" json:"protocol_minor,omitempty"`
 	// The server's version, for display.
 	ServerVersion string `protobuf:"bytes,5,opt,name=server_version,json=serverVersion,proto3" json:"server_version,omitempty"`
@@ -2293,7 +2294,8 @@ type TurnCall struct {
 	// The turn that makes the call.
 	TurnId uint64 `protobuf:"varint,1,opt,name=turn_id,json=turnId,proto3" json:"turn_id,omitempty"`
 	// The position of this call among the turn's calls, starting at 0. The node derives the call's request id from this
-	// index and the turn's request id.
+	// index and the turn's request id. Writes to resumable streams are numbered separately, from 2^31, because their
+	// number differs between attempts.
 	CallIndex uint32 `protobuf:"varint,2,opt,name=call_index,json=callIndex,proto3" json:"call_index,omitempty"`
 	// The actor to call.
 	Target *typev1.ActorId `protobuf:"bytes,3,opt,name=target,proto3" json:"target,omitempty"`

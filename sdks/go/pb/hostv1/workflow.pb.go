@@ -1046,6 +1046,8 @@ type WorkflowResponse struct {
 	Eager bool `protobuf:"varint,3,opt,name=eager,proto3" json:"eager,omitempty"`
 	// When the operation ended, in Unix milliseconds. It is the same in every replay.
 	EndedAtMs int64 `protobuf:"varint,4,opt,name=ended_at_ms,json=endedAtMs,proto3" json:"ended_at_ms,omitempty"`
+	// For a received signal, the principal that sent it. Empty if authentication is off.
+	Sender string `protobuf:"bytes,13,opt,name=sender,proto3" json:"sender,omitempty"`
 	// The response. Unset means that the request was accepted and has no value.
 	//
 	// Types that are valid to be assigned to Response:
@@ -1119,6 +1121,13 @@ func (x *WorkflowResponse) GetEndedAtMs() int64 {
 		return x.EndedAtMs
 	}
 	return 0
+}
+
+func (x *WorkflowResponse) GetSender() string {
+	if x != nil {
+		return x.Sender
+	}
+	return ""
 }
 
 func (x *WorkflowResponse) GetResponse() isWorkflowResponse_Response {
@@ -1508,12 +1517,13 @@ const file_callboard_host_v1_workflow_proto_rawDesc = "" +
 	"\afailure\x18\x01 \x01(\v2\x1c.callboard.type.v1.CallErrorH\x00\x121\n" +
 	"\texception\x18\x02 \x01(\v2\x1c.callboard.type.v1.CallErrorH\x00\x12\x13\n" +
 	"\vstack_trace\x18\x03 \x01(\tB\t\n" +
-	"\aoutcome\"\x99\x03\n" +
+	"\aoutcome\"\xa9\x03\n" +
 	"\x10WorkflowResponse\x12\x0f\n" +
 	"\aturn_id\x18\x01 \x01(\x04\x12\r\n" +
 	"\x05index\x18\x02 \x01(\r\x12\r\n" +
 	"\x05eager\x18\x03 \x01(\b\x12\x13\n" +
-	"\vended_at_ms\x18\x04 \x01(\x03\x12+\n" +
+	"\vended_at_ms\x18\x04 \x01(\x03\x12\x0e\n" +
+	"\x06sender\x18\r \x01(\t\x12+\n" +
 	"\x05value\x18\x05 \x01(\v2\x1a.callboard.type.v1.PayloadH\x00\x12-\n" +
 	"\x05error\x18\x06 \x01(\v2\x1c.callboard.type.v1.CallErrorH\x00\x121\n" +
 	"\aattempt\x18\a \x01(\v2\x1e.callboard.host.v1.StepAttemptH\x00\x12\x18\n" +

@@ -61,7 +61,9 @@ type ActorOptions struct {
 	// The types whose changes this type receives, which make it a projection.
 	Sources []*typev1.SourceDefinition `protobuf:"bytes,14,rep,name=sources,proto3" json:"sources,omitempty"`
 	// The settings of each actor's log.
-	Log           *typev1.LogSettings `protobuf:"bytes,15,opt,name=log,proto3" json:"log,omitempty"`
+	Log *typev1.LogSettings `protobuf:"bytes,15,opt,name=log,proto3" json:"log,omitempty"`
+	// Makes the node store a record of each turn.
+	CallHistory   *typev1.CallHistorySettings `protobuf:"bytes,16,opt,name=call_history,json=callHistory,proto3" json:"call_history,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -201,6 +203,13 @@ func (x *ActorOptions) GetLog() *typev1.LogSettings {
 	return nil
 }
 
+func (x *ActorOptions) GetCallHistory() *typev1.CallHistorySettings {
+	if x != nil {
+		return x.CallHistory
+	}
+	return nil
+}
+
 // Makes a service a workflow. Its method Run has the input and the result. The optional methods Start, Result and
 // Cancel call the built-in actions of these names. Every other method is a signal.
 type WorkflowOptions struct {
@@ -208,7 +217,9 @@ type WorkflowOptions struct {
 	// The workflow's name. Empty means the service's own name without the package.
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	// How long a finished run is kept, in milliseconds. 0 means 30 days.
-	RetentionMs   uint64 `protobuf:"varint,2,opt,name=retention_ms,json=retentionMs,proto3" json:"retention_ms,omitempty"`
+	RetentionMs uint64 `protobuf:"varint,2,opt,name=retention_ms,json=retentionMs,proto3" json:"retention_ms,omitempty"`
+	// Makes the workflow a tool of the MCP endpoint.
+	Tool          *typev1.ToolOptions `protobuf:"bytes,3,opt,name=tool,proto3" json:"tool,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -257,6 +268,13 @@ func (x *WorkflowOptions) GetRetentionMs() uint64 {
 	return 0
 }
 
+func (x *WorkflowOptions) GetTool() *typev1.ToolOptions {
+	if x != nil {
+		return x.Tool
+	}
+	return nil
+}
+
 // Makes a method a query, which the node runs without a host. The fields of the request are its parameters. A method
 // that returns a stream is a live query.
 type QueryOptions struct {
@@ -266,7 +284,9 @@ type QueryOptions struct {
 	// The repeated field of the reply that receives the rows. Empty means the reply's only repeated field.
 	RowsField string `protobuf:"bytes,2,opt,name=rows_field,json=rowsField,proto3" json:"rows_field,omitempty"`
 	// The number of rows per page if the request specifies none. 0 means 100, or the query's LIMIT if it has one.
-	PageSize      uint32 `protobuf:"varint,3,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
+	PageSize uint32 `protobuf:"varint,3,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
+	// Makes the query a tool of the MCP endpoint.
+	Tool          *typev1.ToolOptions `protobuf:"bytes,4,opt,name=tool,proto3" json:"tool,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -322,13 +342,22 @@ func (x *QueryOptions) GetPageSize() uint32 {
 	return 0
 }
 
+func (x *QueryOptions) GetTool() *typev1.ToolOptions {
+	if x != nil {
+		return x.Tool
+	}
+	return nil
+}
+
 // Describes one action. Read-only actions are marked with the standard option `idempotency_level = NO_SIDE_EFFECTS`.
 type ActionOptions struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// True to keep this action from running on state that is not yet committed.
 	SpeculationOff bool `protobuf:"varint,1,opt,name=speculation_off,json=speculationOff,proto3" json:"speculation_off,omitempty"`
 	// True if only actors and schedules may call the action.
-	Internal      bool `protobuf:"varint,2,opt,name=internal,proto3" json:"internal,omitempty"`
+	Internal bool `protobuf:"varint,2,opt,name=internal,proto3" json:"internal,omitempty"`
+	// Makes the action a tool of the MCP endpoint.
+	Tool          *typev1.ToolOptions `protobuf:"bytes,3,opt,name=tool,proto3" json:"tool,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -375,6 +404,13 @@ func (x *ActionOptions) GetInternal() bool {
 		return x.Internal
 	}
 	return false
+}
+
+func (x *ActionOptions) GetTool() *typev1.ToolOptions {
+	if x != nil {
+		return x.Tool
+	}
+	return nil
 }
 
 var file_callboard_options_v1_options_proto_extTypes = []protoimpl.ExtensionInfo{
@@ -456,7 +492,7 @@ var File_callboard_options_v1_options_proto protoreflect.FileDescriptor
 
 const file_callboard_options_v1_options_proto_rawDesc = "" +
 	"\n" +
-	"\"callboard/options/v1/options.proto\x12\x14callboard.options.v1\x1a\x1ccallboard/type/v1/type.proto\x1a google/protobuf/descriptor.proto\"\xd6\x03\n" +
+	"\"callboard/options/v1/options.proto\x12\x14callboard.options.v1\x1a\x1ccallboard/type/v1/type.proto\x1a google/protobuf/descriptor.proto\"\x94\x04\n" +
 	"\fActorOptions\x12\f\n" +
 	"\x04name\x18\x01 \x01(\t\x12%\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x17.callboard.type.v1.Kind\x121\n" +
@@ -475,18 +511,22 @@ const file_callboard_options_v1_options_proto_rawDesc = "" +
 	"\bpool_max\x18\f \x01(\r\x123\n" +
 	"\aindexes\x18\r \x03(\v2\".callboard.type.v1.IndexDefinition\x124\n" +
 	"\asources\x18\x0e \x03(\v2#.callboard.type.v1.SourceDefinition\x12+\n" +
-	"\x03log\x18\x0f \x01(\v2\x1e.callboard.type.v1.LogSettings\"5\n" +
+	"\x03log\x18\x0f \x01(\v2\x1e.callboard.type.v1.LogSettings\x12<\n" +
+	"\fcall_history\x18\x10 \x01(\v2&.callboard.type.v1.CallHistorySettings\"c\n" +
 	"\x0fWorkflowOptions\x12\f\n" +
 	"\x04name\x18\x01 \x01(\t\x12\x14\n" +
-	"\fretention_ms\x18\x02 \x01(\x04\"B\n" +
+	"\fretention_ms\x18\x02 \x01(\x04\x12,\n" +
+	"\x04tool\x18\x03 \x01(\v2\x1e.callboard.type.v1.ToolOptions\"p\n" +
 	"\fQueryOptions\x12\v\n" +
 	"\x03sql\x18\x01 \x01(\t\x12\x12\n" +
 	"\n" +
 	"rows_field\x18\x02 \x01(\t\x12\x11\n" +
-	"\tpage_size\x18\x03 \x01(\r\":\n" +
+	"\tpage_size\x18\x03 \x01(\r\x12,\n" +
+	"\x04tool\x18\x04 \x01(\v2\x1e.callboard.type.v1.ToolOptions\"h\n" +
 	"\rActionOptions\x12\x17\n" +
 	"\x0fspeculation_off\x18\x01 \x01(\b\x12\x10\n" +
-	"\binternal\x18\x02 \x01(\b:T\n" +
+	"\binternal\x18\x02 \x01(\b\x12,\n" +
+	"\x04tool\x18\x03 \x01(\v2\x1e.callboard.type.v1.ToolOptions:T\n" +
 	"\x05actor\x12\x1f.google.protobuf.ServiceOptions\x18\xf1\x8c\x03 \x01(\v2\".callboard.options.v1.ActorOptions:Z\n" +
 	"\bworkflow\x12\x1f.google.protobuf.ServiceOptions\x18\xf6\x8c\x03 \x01(\v2%.callboard.options.v1.WorkflowOptions:U\n" +
 	"\x06action\x12\x1e.google.protobuf.MethodOptions\x18\xf2\x8c\x03 \x01(\v2#.callboard.options.v1.ActionOptions:S\n" +
@@ -517,9 +557,11 @@ var file_callboard_options_v1_options_proto_goTypes = []any{
 	(*typev1.IndexDefinition)(nil),      // 6: callboard.type.v1.IndexDefinition
 	(*typev1.SourceDefinition)(nil),     // 7: callboard.type.v1.SourceDefinition
 	(*typev1.LogSettings)(nil),          // 8: callboard.type.v1.LogSettings
-	(*descriptorpb.ServiceOptions)(nil), // 9: google.protobuf.ServiceOptions
-	(*descriptorpb.MethodOptions)(nil),  // 10: google.protobuf.MethodOptions
-	(*descriptorpb.FieldOptions)(nil),   // 11: google.protobuf.FieldOptions
+	(*typev1.CallHistorySettings)(nil),  // 9: callboard.type.v1.CallHistorySettings
+	(*typev1.ToolOptions)(nil),          // 10: callboard.type.v1.ToolOptions
+	(*descriptorpb.ServiceOptions)(nil), // 11: google.protobuf.ServiceOptions
+	(*descriptorpb.MethodOptions)(nil),  // 12: google.protobuf.MethodOptions
+	(*descriptorpb.FieldOptions)(nil),   // 13: google.protobuf.FieldOptions
 }
 var file_callboard_options_v1_options_proto_depIdxs = []int32{
 	4,  // 0: callboard.options.v1.ActorOptions.kind:type_name -> callboard.type.v1.Kind
@@ -527,20 +569,24 @@ var file_callboard_options_v1_options_proto_depIdxs = []int32{
 	6,  // 2: callboard.options.v1.ActorOptions.indexes:type_name -> callboard.type.v1.IndexDefinition
 	7,  // 3: callboard.options.v1.ActorOptions.sources:type_name -> callboard.type.v1.SourceDefinition
 	8,  // 4: callboard.options.v1.ActorOptions.log:type_name -> callboard.type.v1.LogSettings
-	9,  // 5: callboard.options.v1.actor:extendee -> google.protobuf.ServiceOptions
-	9,  // 6: callboard.options.v1.workflow:extendee -> google.protobuf.ServiceOptions
-	10, // 7: callboard.options.v1.action:extendee -> google.protobuf.MethodOptions
-	10, // 8: callboard.options.v1.query:extendee -> google.protobuf.MethodOptions
-	11, // 9: callboard.options.v1.actor_id:extendee -> google.protobuf.FieldOptions
-	0,  // 10: callboard.options.v1.actor:type_name -> callboard.options.v1.ActorOptions
-	1,  // 11: callboard.options.v1.workflow:type_name -> callboard.options.v1.WorkflowOptions
-	3,  // 12: callboard.options.v1.action:type_name -> callboard.options.v1.ActionOptions
-	2,  // 13: callboard.options.v1.query:type_name -> callboard.options.v1.QueryOptions
-	14, // [14:14] is the sub-list for method output_type
-	14, // [14:14] is the sub-list for method input_type
-	10, // [10:14] is the sub-list for extension type_name
-	5,  // [5:10] is the sub-list for extension extendee
-	0,  // [0:5] is the sub-list for field type_name
+	9,  // 5: callboard.options.v1.ActorOptions.call_history:type_name -> callboard.type.v1.CallHistorySettings
+	10, // 6: callboard.options.v1.WorkflowOptions.tool:type_name -> callboard.type.v1.ToolOptions
+	10, // 7: callboard.options.v1.QueryOptions.tool:type_name -> callboard.type.v1.ToolOptions
+	10, // 8: callboard.options.v1.ActionOptions.tool:type_name -> callboard.type.v1.ToolOptions
+	11, // 9: callboard.options.v1.actor:extendee -> google.protobuf.ServiceOptions
+	11, // 10: callboard.options.v1.workflow:extendee -> google.protobuf.ServiceOptions
+	12, // 11: callboard.options.v1.action:extendee -> google.protobuf.MethodOptions
+	12, // 12: callboard.options.v1.query:extendee -> google.protobuf.MethodOptions
+	13, // 13: callboard.options.v1.actor_id:extendee -> google.protobuf.FieldOptions
+	0,  // 14: callboard.options.v1.actor:type_name -> callboard.options.v1.ActorOptions
+	1,  // 15: callboard.options.v1.workflow:type_name -> callboard.options.v1.WorkflowOptions
+	3,  // 16: callboard.options.v1.action:type_name -> callboard.options.v1.ActionOptions
+	2,  // 17: callboard.options.v1.query:type_name -> callboard.options.v1.QueryOptions
+	18, // [18:18] is the sub-list for method output_type
+	18, // [18:18] is the sub-list for method input_type
+	14, // [14:18] is the sub-list for extension type_name
+	9,  // [9:14] is the sub-list for extension extendee
+	0,  // [0:9] is the sub-list for field type_name
 }
 
 func init() { file_callboard_options_v1_options_proto_init() }

@@ -545,8 +545,10 @@ type ActionDefinition struct {
 	InputJsonSchema string `protobuf:"bytes,10,opt,name=input_json_schema,json=inputJsonSchema,proto3" json:"input_json_schema,omitempty"`
 	// The JSON Schema of a JSON reply, or of each message of a streaming action.
 	OutputJsonSchema string `protobuf:"bytes,11,opt,name=output_json_schema,json=outputJsonSchema,proto3" json:"output_json_schema,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// Makes the action a tool of the MCP endpoint. A node with a protocol version below 1.4 ignores this field.
+	Tool          *ToolOptions `protobuf:"bytes,12,opt,name=tool,proto3" json:"tool,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ActionDefinition) Reset() {
@@ -656,6 +658,79 @@ func (x *ActionDefinition) GetOutputJsonSchema() string {
 	return ""
 }
 
+func (x *ActionDefinition) GetTool() *ToolOptions {
+	if x != nil {
+		return x.Tool
+	}
+	return nil
+}
+
+// Offers an action, a declared query or a workflow as a tool of the MCP endpoint.
+type ToolOptions struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The tool's name within its system: 1 to 64 ASCII letters, digits, '_', '-' or '.'. Empty means "TYPE_ACTION", or
+	// the workflow's name.
+	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// The text from which a model learns when to use the tool. Empty means the comment of the protobuf method.
+	Description string `protobuf:"bytes,2,opt,name=description,proto3" json:"description,omitempty"`
+	// The pattern of the actor's key or the run's id, such as "{subject}" or "{claim:org}:{key}". "{key}" stands for the
+	// text that the model supplies. Empty means "{key}". Only keyed types and workflows have keys.
+	Key           string `protobuf:"bytes,3,opt,name=key,proto3" json:"key,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ToolOptions) Reset() {
+	*x = ToolOptions{}
+	mi := &file_callboard_type_v1_type_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ToolOptions) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ToolOptions) ProtoMessage() {}
+
+func (x *ToolOptions) ProtoReflect() protoreflect.Message {
+	mi := &file_callboard_type_v1_type_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ToolOptions.ProtoReflect.Descriptor instead.
+func (*ToolOptions) Descriptor() ([]byte, []int) {
+	return file_callboard_type_v1_type_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *ToolOptions) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *ToolOptions) GetDescription() string {
+	if x != nil {
+		return x.Description
+	}
+	return ""
+}
+
+func (x *ToolOptions) GetKey() string {
+	if x != nil {
+		return x.Key
+	}
+	return ""
+}
+
 // The retry policy for a call whose caller does not wait for the reply. The call is retried after an uncaught exception
 // (CallError.crashed) or an error marked RETRY_SAFE. If the last attempt fails, the call becomes a dead letter. A
 // crash whose error has the metadata entry `callboard-dead-letter` becomes a dead letter at once.
@@ -676,7 +751,7 @@ type RetryPolicy struct {
 
 func (x *RetryPolicy) Reset() {
 	*x = RetryPolicy{}
-	mi := &file_callboard_type_v1_type_proto_msgTypes[4]
+	mi := &file_callboard_type_v1_type_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -688,7 +763,7 @@ func (x *RetryPolicy) String() string {
 func (*RetryPolicy) ProtoMessage() {}
 
 func (x *RetryPolicy) ProtoReflect() protoreflect.Message {
-	mi := &file_callboard_type_v1_type_proto_msgTypes[4]
+	mi := &file_callboard_type_v1_type_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -701,7 +776,7 @@ func (x *RetryPolicy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetryPolicy.ProtoReflect.Descriptor instead.
 func (*RetryPolicy) Descriptor() ([]byte, []int) {
-	return file_callboard_type_v1_type_proto_rawDescGZIP(), []int{4}
+	return file_callboard_type_v1_type_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *RetryPolicy) GetAttemptsMax() uint32 {
@@ -799,15 +874,21 @@ type ActorTypeDefinition struct {
 	// The settings of each actor's log. Unset means that entries are kept until the actor is deleted.
 	Log *LogSettings `protobuf:"bytes,26,opt,name=log,proto3" json:"log,omitempty"`
 	// Makes the type a workflow, whose actions and state the node defines. The definition may then also have only name,
-	// service, comments and shards. An older node ignores this field, so it needs protocol version 1.3.
-	Workflow      *WorkflowDefinition `protobuf:"bytes,27,opt,name=workflow,proto3" json:"workflow,omitempty"`
+	// service, comments, shards and call_history. An older node ignores this field, so it needs protocol version 1.3.
+	Workflow *WorkflowDefinition `protobuf:"bytes,27,opt,name=workflow,proto3" json:"workflow,omitempty"`
+	// Makes the node store a record of each turn of a durable type. An older node ignores this field and the next, so
+	// they need protocol version 1.4.
+	CallHistory *CallHistorySettings `protobuf:"bytes,28,opt,name=call_history,json=callHistory,proto3" json:"call_history,omitempty"`
+	// Makes the type a stream type, whose actions and state the node defines. The definition may then also have only name
+	// and shards.
+	Stream        *StreamDefinition `protobuf:"bytes,29,opt,name=stream,proto3" json:"stream,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ActorTypeDefinition) Reset() {
 	*x = ActorTypeDefinition{}
-	mi := &file_callboard_type_v1_type_proto_msgTypes[5]
+	mi := &file_callboard_type_v1_type_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -819,7 +900,7 @@ func (x *ActorTypeDefinition) String() string {
 func (*ActorTypeDefinition) ProtoMessage() {}
 
 func (x *ActorTypeDefinition) ProtoReflect() protoreflect.Message {
-	mi := &file_callboard_type_v1_type_proto_msgTypes[5]
+	mi := &file_callboard_type_v1_type_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -832,7 +913,7 @@ func (x *ActorTypeDefinition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ActorTypeDefinition.ProtoReflect.Descriptor instead.
 func (*ActorTypeDefinition) Descriptor() ([]byte, []int) {
-	return file_callboard_type_v1_type_proto_rawDescGZIP(), []int{5}
+	return file_callboard_type_v1_type_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *ActorTypeDefinition) GetName() string {
@@ -1024,6 +1105,121 @@ func (x *ActorTypeDefinition) GetWorkflow() *WorkflowDefinition {
 	return nil
 }
 
+func (x *ActorTypeDefinition) GetCallHistory() *CallHistorySettings {
+	if x != nil {
+		return x.CallHistory
+	}
+	return nil
+}
+
+func (x *ActorTypeDefinition) GetStream() *StreamDefinition {
+	if x != nil {
+		return x.Stream
+	}
+	return nil
+}
+
+// The settings of the records of a type's turns.
+type CallHistorySettings struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// How long records are kept, in milliseconds. 0 means 30 days.
+	MaxAgeMs uint64 `protobuf:"varint,1,opt,name=max_age_ms,json=maxAgeMs,proto3" json:"max_age_ms,omitempty"`
+	// True to store the argument and the reply too.
+	Payloads      bool `protobuf:"varint,2,opt,name=payloads,proto3" json:"payloads,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CallHistorySettings) Reset() {
+	*x = CallHistorySettings{}
+	mi := &file_callboard_type_v1_type_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CallHistorySettings) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CallHistorySettings) ProtoMessage() {}
+
+func (x *CallHistorySettings) ProtoReflect() protoreflect.Message {
+	mi := &file_callboard_type_v1_type_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CallHistorySettings.ProtoReflect.Descriptor instead.
+func (*CallHistorySettings) Descriptor() ([]byte, []int) {
+	return file_callboard_type_v1_type_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *CallHistorySettings) GetMaxAgeMs() uint64 {
+	if x != nil {
+		return x.MaxAgeMs
+	}
+	return 0
+}
+
+func (x *CallHistorySettings) GetPayloads() bool {
+	if x != nil {
+		return x.Payloads
+	}
+	return false
+}
+
+// The definition of a stream type. Each of its actors is a resumable stream.
+type StreamDefinition struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// How long a stream is kept after it has ended, in milliseconds: at least a minute. 0 means a day.
+	RetentionMs   uint64 `protobuf:"varint,1,opt,name=retention_ms,json=retentionMs,proto3" json:"retention_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *StreamDefinition) Reset() {
+	*x = StreamDefinition{}
+	mi := &file_callboard_type_v1_type_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StreamDefinition) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StreamDefinition) ProtoMessage() {}
+
+func (x *StreamDefinition) ProtoReflect() protoreflect.Message {
+	mi := &file_callboard_type_v1_type_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StreamDefinition.ProtoReflect.Descriptor instead.
+func (*StreamDefinition) Descriptor() ([]byte, []int) {
+	return file_callboard_type_v1_type_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *StreamDefinition) GetRetentionMs() uint64 {
+	if x != nil {
+		return x.RetentionMs
+	}
+	return 0
+}
+
 // The definition of a workflow: a function whose progress the node stores.
 type WorkflowDefinition struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1038,14 +1234,16 @@ type WorkflowDefinition struct {
 	// The signals. If the list is empty, a run accepts signals of any name.
 	Signals []*SignalDefinition `protobuf:"bytes,5,rep,name=signals,proto3" json:"signals,omitempty"`
 	// How long a finished run is kept, in milliseconds: at least 10 minutes. 0 means 30 days.
-	RetentionMs   uint64 `protobuf:"varint,6,opt,name=retention_ms,json=retentionMs,proto3" json:"retention_ms,omitempty"`
+	RetentionMs uint64 `protobuf:"varint,6,opt,name=retention_ms,json=retentionMs,proto3" json:"retention_ms,omitempty"`
+	// Makes the workflow a tool of the MCP endpoint.
+	Tool          *ToolOptions `protobuf:"bytes,7,opt,name=tool,proto3" json:"tool,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *WorkflowDefinition) Reset() {
 	*x = WorkflowDefinition{}
-	mi := &file_callboard_type_v1_type_proto_msgTypes[6]
+	mi := &file_callboard_type_v1_type_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1057,7 +1255,7 @@ func (x *WorkflowDefinition) String() string {
 func (*WorkflowDefinition) ProtoMessage() {}
 
 func (x *WorkflowDefinition) ProtoReflect() protoreflect.Message {
-	mi := &file_callboard_type_v1_type_proto_msgTypes[6]
+	mi := &file_callboard_type_v1_type_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1070,7 +1268,7 @@ func (x *WorkflowDefinition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkflowDefinition.ProtoReflect.Descriptor instead.
 func (*WorkflowDefinition) Descriptor() ([]byte, []int) {
-	return file_callboard_type_v1_type_proto_rawDescGZIP(), []int{6}
+	return file_callboard_type_v1_type_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *WorkflowDefinition) GetInputType() string {
@@ -1115,6 +1313,13 @@ func (x *WorkflowDefinition) GetRetentionMs() uint64 {
 	return 0
 }
 
+func (x *WorkflowDefinition) GetTool() *ToolOptions {
+	if x != nil {
+		return x.Tool
+	}
+	return nil
+}
+
 // A signal that a workflow accepts.
 type SignalDefinition struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1130,7 +1335,7 @@ type SignalDefinition struct {
 
 func (x *SignalDefinition) Reset() {
 	*x = SignalDefinition{}
-	mi := &file_callboard_type_v1_type_proto_msgTypes[7]
+	mi := &file_callboard_type_v1_type_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1142,7 +1347,7 @@ func (x *SignalDefinition) String() string {
 func (*SignalDefinition) ProtoMessage() {}
 
 func (x *SignalDefinition) ProtoReflect() protoreflect.Message {
-	mi := &file_callboard_type_v1_type_proto_msgTypes[7]
+	mi := &file_callboard_type_v1_type_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1155,7 +1360,7 @@ func (x *SignalDefinition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignalDefinition.ProtoReflect.Descriptor instead.
 func (*SignalDefinition) Descriptor() ([]byte, []int) {
-	return file_callboard_type_v1_type_proto_rawDescGZIP(), []int{7}
+	return file_callboard_type_v1_type_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *SignalDefinition) GetName() string {
@@ -1192,7 +1397,7 @@ type IndexDefinition struct {
 
 func (x *IndexDefinition) Reset() {
 	*x = IndexDefinition{}
-	mi := &file_callboard_type_v1_type_proto_msgTypes[8]
+	mi := &file_callboard_type_v1_type_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1204,7 +1409,7 @@ func (x *IndexDefinition) String() string {
 func (*IndexDefinition) ProtoMessage() {}
 
 func (x *IndexDefinition) ProtoReflect() protoreflect.Message {
-	mi := &file_callboard_type_v1_type_proto_msgTypes[8]
+	mi := &file_callboard_type_v1_type_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1217,7 +1422,7 @@ func (x *IndexDefinition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IndexDefinition.ProtoReflect.Descriptor instead.
 func (*IndexDefinition) Descriptor() ([]byte, []int) {
-	return file_callboard_type_v1_type_proto_rawDescGZIP(), []int{8}
+	return file_callboard_type_v1_type_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *IndexDefinition) GetName() string {
@@ -1249,14 +1454,16 @@ type QueryDefinition struct {
 	// The repeated field of the reply that receives the rows. Empty means the reply's only repeated field.
 	RowsField string `protobuf:"bytes,5,opt,name=rows_field,json=rowsField,proto3" json:"rows_field,omitempty"`
 	// The number of rows per page if the caller specifies none. 0 means 100, or the query's LIMIT if it has one.
-	PageSize      uint32 `protobuf:"varint,6,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
+	PageSize uint32 `protobuf:"varint,6,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
+	// Makes the query a tool of the MCP endpoint.
+	Tool          *ToolOptions `protobuf:"bytes,7,opt,name=tool,proto3" json:"tool,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *QueryDefinition) Reset() {
 	*x = QueryDefinition{}
-	mi := &file_callboard_type_v1_type_proto_msgTypes[9]
+	mi := &file_callboard_type_v1_type_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1268,7 +1475,7 @@ func (x *QueryDefinition) String() string {
 func (*QueryDefinition) ProtoMessage() {}
 
 func (x *QueryDefinition) ProtoReflect() protoreflect.Message {
-	mi := &file_callboard_type_v1_type_proto_msgTypes[9]
+	mi := &file_callboard_type_v1_type_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1281,7 +1488,7 @@ func (x *QueryDefinition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryDefinition.ProtoReflect.Descriptor instead.
 func (*QueryDefinition) Descriptor() ([]byte, []int) {
-	return file_callboard_type_v1_type_proto_rawDescGZIP(), []int{9}
+	return file_callboard_type_v1_type_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *QueryDefinition) GetName() string {
@@ -1326,6 +1533,13 @@ func (x *QueryDefinition) GetPageSize() uint32 {
 	return 0
 }
 
+func (x *QueryDefinition) GetTool() *ToolOptions {
+	if x != nil {
+		return x.Tool
+	}
+	return nil
+}
+
 // A source of a projection: a durable type of the same system, whose committed changes the projection receives.
 type SourceDefinition struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1349,7 +1563,7 @@ type SourceDefinition struct {
 
 func (x *SourceDefinition) Reset() {
 	*x = SourceDefinition{}
-	mi := &file_callboard_type_v1_type_proto_msgTypes[10]
+	mi := &file_callboard_type_v1_type_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1361,7 +1575,7 @@ func (x *SourceDefinition) String() string {
 func (*SourceDefinition) ProtoMessage() {}
 
 func (x *SourceDefinition) ProtoReflect() protoreflect.Message {
-	mi := &file_callboard_type_v1_type_proto_msgTypes[10]
+	mi := &file_callboard_type_v1_type_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1374,7 +1588,7 @@ func (x *SourceDefinition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SourceDefinition.ProtoReflect.Descriptor instead.
 func (*SourceDefinition) Descriptor() ([]byte, []int) {
-	return file_callboard_type_v1_type_proto_rawDescGZIP(), []int{10}
+	return file_callboard_type_v1_type_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *SourceDefinition) GetType() string {
@@ -1434,7 +1648,7 @@ type LogSettings struct {
 
 func (x *LogSettings) Reset() {
 	*x = LogSettings{}
-	mi := &file_callboard_type_v1_type_proto_msgTypes[11]
+	mi := &file_callboard_type_v1_type_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1446,7 +1660,7 @@ func (x *LogSettings) String() string {
 func (*LogSettings) ProtoMessage() {}
 
 func (x *LogSettings) ProtoReflect() protoreflect.Message {
-	mi := &file_callboard_type_v1_type_proto_msgTypes[11]
+	mi := &file_callboard_type_v1_type_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1459,7 +1673,7 @@ func (x *LogSettings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogSettings.ProtoReflect.Descriptor instead.
 func (*LogSettings) Descriptor() ([]byte, []int) {
-	return file_callboard_type_v1_type_proto_rawDescGZIP(), []int{11}
+	return file_callboard_type_v1_type_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *LogSettings) GetMaxEntries() uint64 {
@@ -1497,7 +1711,7 @@ type TimerDefinition struct {
 
 func (x *TimerDefinition) Reset() {
 	*x = TimerDefinition{}
-	mi := &file_callboard_type_v1_type_proto_msgTypes[12]
+	mi := &file_callboard_type_v1_type_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1509,7 +1723,7 @@ func (x *TimerDefinition) String() string {
 func (*TimerDefinition) ProtoMessage() {}
 
 func (x *TimerDefinition) ProtoReflect() protoreflect.Message {
-	mi := &file_callboard_type_v1_type_proto_msgTypes[12]
+	mi := &file_callboard_type_v1_type_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1522,7 +1736,7 @@ func (x *TimerDefinition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TimerDefinition.ProtoReflect.Descriptor instead.
 func (*TimerDefinition) Descriptor() ([]byte, []int) {
-	return file_callboard_type_v1_type_proto_rawDescGZIP(), []int{12}
+	return file_callboard_type_v1_type_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *TimerDefinition) GetAction() string {
@@ -1555,7 +1769,7 @@ type ChannelSubscription struct {
 
 func (x *ChannelSubscription) Reset() {
 	*x = ChannelSubscription{}
-	mi := &file_callboard_type_v1_type_proto_msgTypes[13]
+	mi := &file_callboard_type_v1_type_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1567,7 +1781,7 @@ func (x *ChannelSubscription) String() string {
 func (*ChannelSubscription) ProtoMessage() {}
 
 func (x *ChannelSubscription) ProtoReflect() protoreflect.Message {
-	mi := &file_callboard_type_v1_type_proto_msgTypes[13]
+	mi := &file_callboard_type_v1_type_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1580,7 +1794,7 @@ func (x *ChannelSubscription) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChannelSubscription.ProtoReflect.Descriptor instead.
 func (*ChannelSubscription) Descriptor() ([]byte, []int) {
-	return file_callboard_type_v1_type_proto_rawDescGZIP(), []int{13}
+	return file_callboard_type_v1_type_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *ChannelSubscription) GetChannel() string {
@@ -1617,7 +1831,7 @@ type NodeAddress struct {
 
 func (x *NodeAddress) Reset() {
 	*x = NodeAddress{}
-	mi := &file_callboard_type_v1_type_proto_msgTypes[14]
+	mi := &file_callboard_type_v1_type_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1629,7 +1843,7 @@ func (x *NodeAddress) String() string {
 func (*NodeAddress) ProtoMessage() {}
 
 func (x *NodeAddress) ProtoReflect() protoreflect.Message {
-	mi := &file_callboard_type_v1_type_proto_msgTypes[14]
+	mi := &file_callboard_type_v1_type_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1642,7 +1856,7 @@ func (x *NodeAddress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeAddress.ProtoReflect.Descriptor instead.
 func (*NodeAddress) Descriptor() ([]byte, []int) {
-	return file_callboard_type_v1_type_proto_rawDescGZIP(), []int{14}
+	return file_callboard_type_v1_type_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *NodeAddress) GetNodeId() uint64 {
@@ -1690,7 +1904,7 @@ const file_callboard_type_v1_type_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\t:\x028\x01\x1a4\n" +
 	"\x12ReplyMetadataEntry\x12\v\n" +
 	"\x03key\x18\x01 \x01(\t\x12\r\n" +
-	"\x05value\x18\x02 \x01(\t:\x028\x01\"\x99\x02\n" +
+	"\x05value\x18\x02 \x01(\t:\x028\x01\"\xc7\x02\n" +
 	"\x10ActionDefinition\x12\f\n" +
 	"\x04name\x18\x01 \x01(\t\x12\x12\n" +
 	"\n" +
@@ -1704,12 +1918,17 @@ const file_callboard_type_v1_type_proto_rawDesc = "" +
 	"\binternal\x18\t \x01(\b\x12\x19\n" +
 	"\x11input_json_schema\x18\n" +
 	" \x01(\t\x12\x1a\n" +
-	"\x12output_json_schema\x18\v \x01(\t\"\\\n" +
+	"\x12output_json_schema\x18\v \x01(\t\x12,\n" +
+	"\x04tool\x18\f \x01(\v2\x1e.callboard.type.v1.ToolOptions\"=\n" +
+	"\vToolOptions\x12\f\n" +
+	"\x04name\x18\x01 \x01(\t\x12\x13\n" +
+	"\vdescription\x18\x02 \x01(\t\x12\v\n" +
+	"\x03key\x18\x03 \x01(\t\"\\\n" +
 	"\vRetryPolicy\x12\x14\n" +
 	"\fattempts_max\x18\x01 \x01(\r\x12\x10\n" +
 	"\bpause_ms\x18\x02 \x01(\x04\x12\x14\n" +
 	"\fpause_max_ms\x18\x03 \x01(\x04\x12\x0f\n" +
-	"\areasons\x18\x04 \x03(\t\"\xf8\a\n" +
+	"\areasons\x18\x04 \x03(\t\"\xeb\b\n" +
 	"\x13ActorTypeDefinition\x12\f\n" +
 	"\x04name\x18\x01 \x01(\t\x12%\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x17.callboard.type.v1.Kind\x121\n" +
@@ -1740,10 +1959,18 @@ const file_callboard_type_v1_type_proto_rawDesc = "" +
 	"\aqueries\x18\x18 \x03(\v2\".callboard.type.v1.QueryDefinition\x124\n" +
 	"\asources\x18\x19 \x03(\v2#.callboard.type.v1.SourceDefinition\x12+\n" +
 	"\x03log\x18\x1a \x01(\v2\x1e.callboard.type.v1.LogSettings\x127\n" +
-	"\bworkflow\x18\x1b \x01(\v2%.callboard.type.v1.WorkflowDefinition\x1a/\n" +
+	"\bworkflow\x18\x1b \x01(\v2%.callboard.type.v1.WorkflowDefinition\x12<\n" +
+	"\fcall_history\x18\x1c \x01(\v2&.callboard.type.v1.CallHistorySettings\x123\n" +
+	"\x06stream\x18\x1d \x01(\v2#.callboard.type.v1.StreamDefinition\x1a/\n" +
 	"\rCommentsEntry\x12\v\n" +
 	"\x03key\x18\x01 \x01(\t\x12\r\n" +
-	"\x05value\x18\x02 \x01(\t:\x028\x01\"\xc0\x01\n" +
+	"\x05value\x18\x02 \x01(\t:\x028\x01\";\n" +
+	"\x13CallHistorySettings\x12\x12\n" +
+	"\n" +
+	"max_age_ms\x18\x01 \x01(\x04\x12\x10\n" +
+	"\bpayloads\x18\x02 \x01(\b\"(\n" +
+	"\x10StreamDefinition\x12\x14\n" +
+	"\fretention_ms\x18\x01 \x01(\x04\"\xee\x01\n" +
 	"\x12WorkflowDefinition\x12\x12\n" +
 	"\n" +
 	"input_type\x18\x01 \x01(\t\x12\x13\n" +
@@ -1751,7 +1978,8 @@ const file_callboard_type_v1_type_proto_rawDesc = "" +
 	"\x11input_json_schema\x18\x03 \x01(\t\x12\x1a\n" +
 	"\x12output_json_schema\x18\x04 \x01(\t\x124\n" +
 	"\asignals\x18\x05 \x03(\v2#.callboard.type.v1.SignalDefinition\x12\x14\n" +
-	"\fretention_ms\x18\x06 \x01(\x04\"O\n" +
+	"\fretention_ms\x18\x06 \x01(\x04\x12,\n" +
+	"\x04tool\x18\a \x01(\v2\x1e.callboard.type.v1.ToolOptions\"O\n" +
 	"\x10SignalDefinition\x12\f\n" +
 	"\x04name\x18\x01 \x01(\t\x12\x12\n" +
 	"\n" +
@@ -1759,7 +1987,7 @@ const file_callboard_type_v1_type_proto_rawDesc = "" +
 	"\x11input_json_schema\x18\x03 \x01(\t\"/\n" +
 	"\x0fIndexDefinition\x12\f\n" +
 	"\x04name\x18\x01 \x01(\t\x12\x0e\n" +
-	"\x06fields\x18\x02 \x01(\t\"|\n" +
+	"\x06fields\x18\x02 \x01(\t\"\xaa\x01\n" +
 	"\x0fQueryDefinition\x12\f\n" +
 	"\x04name\x18\x01 \x01(\t\x12\v\n" +
 	"\x03sql\x18\x02 \x01(\t\x12\x12\n" +
@@ -1768,7 +1996,8 @@ const file_callboard_type_v1_type_proto_rawDesc = "" +
 	"\voutput_type\x18\x04 \x01(\t\x12\x12\n" +
 	"\n" +
 	"rows_field\x18\x05 \x01(\t\x12\x11\n" +
-	"\tpage_size\x18\x06 \x01(\r\"y\n" +
+	"\tpage_size\x18\x06 \x01(\r\x12,\n" +
+	"\x04tool\x18\a \x01(\v2\x1e.callboard.type.v1.ToolOptions\"y\n" +
 	"\x10SourceDefinition\x12\f\n" +
 	"\x04type\x18\x01 \x01(\t\x12\x0e\n" +
 	"\x06action\x18\x02 \x01(\t\x12\v\n" +
@@ -1829,7 +2058,7 @@ func file_callboard_type_v1_type_proto_rawDescGZIP() []byte {
 }
 
 var file_callboard_type_v1_type_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_callboard_type_v1_type_proto_msgTypes = make([]protoimpl.MessageInfo, 18)
+var file_callboard_type_v1_type_proto_msgTypes = make([]protoimpl.MessageInfo, 21)
 var file_callboard_type_v1_type_proto_goTypes = []any{
 	(Retry)(0),                  // 0: callboard.type.v1.Retry
 	(Kind)(0),                   // 1: callboard.type.v1.Kind
@@ -1839,46 +2068,54 @@ var file_callboard_type_v1_type_proto_goTypes = []any{
 	(*Payload)(nil),             // 5: callboard.type.v1.Payload
 	(*CallError)(nil),           // 6: callboard.type.v1.CallError
 	(*ActionDefinition)(nil),    // 7: callboard.type.v1.ActionDefinition
-	(*RetryPolicy)(nil),         // 8: callboard.type.v1.RetryPolicy
-	(*ActorTypeDefinition)(nil), // 9: callboard.type.v1.ActorTypeDefinition
-	(*WorkflowDefinition)(nil),  // 10: callboard.type.v1.WorkflowDefinition
-	(*SignalDefinition)(nil),    // 11: callboard.type.v1.SignalDefinition
-	(*IndexDefinition)(nil),     // 12: callboard.type.v1.IndexDefinition
-	(*QueryDefinition)(nil),     // 13: callboard.type.v1.QueryDefinition
-	(*SourceDefinition)(nil),    // 14: callboard.type.v1.SourceDefinition
-	(*LogSettings)(nil),         // 15: callboard.type.v1.LogSettings
-	(*TimerDefinition)(nil),     // 16: callboard.type.v1.TimerDefinition
-	(*ChannelSubscription)(nil), // 17: callboard.type.v1.ChannelSubscription
-	(*NodeAddress)(nil),         // 18: callboard.type.v1.NodeAddress
-	nil,                         // 19: callboard.type.v1.CallError.MetadataEntry
-	nil,                         // 20: callboard.type.v1.CallError.ReplyMetadataEntry
-	nil,                         // 21: callboard.type.v1.ActorTypeDefinition.CommentsEntry
-	(*anypb.Any)(nil),           // 22: google.protobuf.Any
+	(*ToolOptions)(nil),         // 8: callboard.type.v1.ToolOptions
+	(*RetryPolicy)(nil),         // 9: callboard.type.v1.RetryPolicy
+	(*ActorTypeDefinition)(nil), // 10: callboard.type.v1.ActorTypeDefinition
+	(*CallHistorySettings)(nil), // 11: callboard.type.v1.CallHistorySettings
+	(*StreamDefinition)(nil),    // 12: callboard.type.v1.StreamDefinition
+	(*WorkflowDefinition)(nil),  // 13: callboard.type.v1.WorkflowDefinition
+	(*SignalDefinition)(nil),    // 14: callboard.type.v1.SignalDefinition
+	(*IndexDefinition)(nil),     // 15: callboard.type.v1.IndexDefinition
+	(*QueryDefinition)(nil),     // 16: callboard.type.v1.QueryDefinition
+	(*SourceDefinition)(nil),    // 17: callboard.type.v1.SourceDefinition
+	(*LogSettings)(nil),         // 18: callboard.type.v1.LogSettings
+	(*TimerDefinition)(nil),     // 19: callboard.type.v1.TimerDefinition
+	(*ChannelSubscription)(nil), // 20: callboard.type.v1.ChannelSubscription
+	(*NodeAddress)(nil),         // 21: callboard.type.v1.NodeAddress
+	nil,                         // 22: callboard.type.v1.CallError.MetadataEntry
+	nil,                         // 23: callboard.type.v1.CallError.ReplyMetadataEntry
+	nil,                         // 24: callboard.type.v1.ActorTypeDefinition.CommentsEntry
+	(*anypb.Any)(nil),           // 25: google.protobuf.Any
 }
 var file_callboard_type_v1_type_proto_depIdxs = []int32{
 	0,  // 0: callboard.type.v1.CallError.retry:type_name -> callboard.type.v1.Retry
-	19, // 1: callboard.type.v1.CallError.metadata:type_name -> callboard.type.v1.CallError.MetadataEntry
-	22, // 2: callboard.type.v1.CallError.details:type_name -> google.protobuf.Any
-	20, // 3: callboard.type.v1.CallError.reply_metadata:type_name -> callboard.type.v1.CallError.ReplyMetadataEntry
-	8,  // 4: callboard.type.v1.ActionDefinition.retry:type_name -> callboard.type.v1.RetryPolicy
-	1,  // 5: callboard.type.v1.ActorTypeDefinition.kind:type_name -> callboard.type.v1.Kind
-	2,  // 6: callboard.type.v1.ActorTypeDefinition.durability:type_name -> callboard.type.v1.Durability
-	7,  // 7: callboard.type.v1.ActorTypeDefinition.actions:type_name -> callboard.type.v1.ActionDefinition
-	16, // 8: callboard.type.v1.ActorTypeDefinition.timers:type_name -> callboard.type.v1.TimerDefinition
-	17, // 9: callboard.type.v1.ActorTypeDefinition.subscriptions:type_name -> callboard.type.v1.ChannelSubscription
-	21, // 10: callboard.type.v1.ActorTypeDefinition.comments:type_name -> callboard.type.v1.ActorTypeDefinition.CommentsEntry
-	12, // 11: callboard.type.v1.ActorTypeDefinition.indexes:type_name -> callboard.type.v1.IndexDefinition
-	13, // 12: callboard.type.v1.ActorTypeDefinition.queries:type_name -> callboard.type.v1.QueryDefinition
-	14, // 13: callboard.type.v1.ActorTypeDefinition.sources:type_name -> callboard.type.v1.SourceDefinition
-	15, // 14: callboard.type.v1.ActorTypeDefinition.log:type_name -> callboard.type.v1.LogSettings
-	10, // 15: callboard.type.v1.ActorTypeDefinition.workflow:type_name -> callboard.type.v1.WorkflowDefinition
-	11, // 16: callboard.type.v1.WorkflowDefinition.signals:type_name -> callboard.type.v1.SignalDefinition
-	3,  // 17: callboard.type.v1.ChannelSubscription.deliver:type_name -> callboard.type.v1.Deliver
-	18, // [18:18] is the sub-list for method output_type
-	18, // [18:18] is the sub-list for method input_type
-	18, // [18:18] is the sub-list for extension type_name
-	18, // [18:18] is the sub-list for extension extendee
-	0,  // [0:18] is the sub-list for field type_name
+	22, // 1: callboard.type.v1.CallError.metadata:type_name -> callboard.type.v1.CallError.MetadataEntry
+	25, // 2: callboard.type.v1.CallError.details:type_name -> google.protobuf.Any
+	23, // 3: callboard.type.v1.CallError.reply_metadata:type_name -> callboard.type.v1.CallError.ReplyMetadataEntry
+	9,  // 4: callboard.type.v1.ActionDefinition.retry:type_name -> callboard.type.v1.RetryPolicy
+	8,  // 5: callboard.type.v1.ActionDefinition.tool:type_name -> callboard.type.v1.ToolOptions
+	1,  // 6: callboard.type.v1.ActorTypeDefinition.kind:type_name -> callboard.type.v1.Kind
+	2,  // 7: callboard.type.v1.ActorTypeDefinition.durability:type_name -> callboard.type.v1.Durability
+	7,  // 8: callboard.type.v1.ActorTypeDefinition.actions:type_name -> callboard.type.v1.ActionDefinition
+	19, // 9: callboard.type.v1.ActorTypeDefinition.timers:type_name -> callboard.type.v1.TimerDefinition
+	20, // 10: callboard.type.v1.ActorTypeDefinition.subscriptions:type_name -> callboard.type.v1.ChannelSubscription
+	24, // 11: callboard.type.v1.ActorTypeDefinition.comments:type_name -> callboard.type.v1.ActorTypeDefinition.CommentsEntry
+	15, // 12: callboard.type.v1.ActorTypeDefinition.indexes:type_name -> callboard.type.v1.IndexDefinition
+	16, // 13: callboard.type.v1.ActorTypeDefinition.queries:type_name -> callboard.type.v1.QueryDefinition
+	17, // 14: callboard.type.v1.ActorTypeDefinition.sources:type_name -> callboard.type.v1.SourceDefinition
+	18, // 15: callboard.type.v1.ActorTypeDefinition.log:type_name -> callboard.type.v1.LogSettings
+	13, // 16: callboard.type.v1.ActorTypeDefinition.workflow:type_name -> callboard.type.v1.WorkflowDefinition
+	11, // 17: callboard.type.v1.ActorTypeDefinition.call_history:type_name -> callboard.type.v1.CallHistorySettings
+	12, // 18: callboard.type.v1.ActorTypeDefinition.stream:type_name -> callboard.type.v1.StreamDefinition
+	14, // 19: callboard.type.v1.WorkflowDefinition.signals:type_name -> callboard.type.v1.SignalDefinition
+	8,  // 20: callboard.type.v1.WorkflowDefinition.tool:type_name -> callboard.type.v1.ToolOptions
+	8,  // 21: callboard.type.v1.QueryDefinition.tool:type_name -> callboard.type.v1.ToolOptions
+	3,  // 22: callboard.type.v1.ChannelSubscription.deliver:type_name -> callboard.type.v1.Deliver
+	23, // [23:23] is the sub-list for method output_type
+	23, // [23:23] is the sub-list for method input_type
+	23, // [23:23] is the sub-list for extension type_name
+	23, // [23:23] is the sub-list for extension extendee
+	0,  // [0:23] is the sub-list for field type_name
 }
 
 func init() { file_callboard_type_v1_type_proto_init() }
@@ -1892,7 +2129,7 @@ func file_callboard_type_v1_type_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_callboard_type_v1_type_proto_rawDesc), len(file_callboard_type_v1_type_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   18,
+			NumMessages:   21,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
