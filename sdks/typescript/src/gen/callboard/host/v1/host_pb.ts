@@ -241,7 +241,8 @@ export type Welcome = Message<"callboard.host.v1.Welcome"> & {
 
   /**
    * The highest minor version that the node knows. Version 1 adds internal actions and named timers. Version 2 adds
-   * indexes, queries, projections and logs. Version 3 adds workflows.
+   * indexes, queries, projections and logs. Version 3 adds workflows. Version 4 adds tools, resumable streams and call
+   * history.
    */
   protocolMinor: number;
 
@@ -702,7 +703,8 @@ export type TurnCall = Message<"callboard.host.v1.TurnCall"> & {
 
   /**
    * The position of this call among the turn's calls, starting at 0. The node derives the call's request id from this
-   * index and the turn's request id.
+   * index and the turn's request id. Writes to resumable streams are numbered separately, from 2^31, because their
+   * number differs between attempts.
    */
   callIndex: number;
 

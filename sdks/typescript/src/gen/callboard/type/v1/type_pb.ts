@@ -9,7 +9,7 @@ import { file_google_protobuf_any } from "@bufbuild/protobuf/wkt";
 
 /** Describes the file callboard/type/v1/type.proto. */
 export const file_callboard_type_v1_type: GenFile = /*@__PURE__*/ fileDesc(
-  "ChxjYWxsYm9hcmQvdHlwZS92MS90eXBlLnByb3RvEhFjYWxsYm9hcmQudHlwZS52MRoZZ29vZ2xlL3Byb3RvYnVmL2FueS5wcm90byI0CgdBY3RvcklkEg4KBnN5c3RlbRgBIAEoCRIMCgR0eXBlGAIgASgJEgsKA2tleRgDIAEoCSI/CgdQYXlsb2FkEhQKDGNvbnRlbnRfdHlwZRgBIAEoCRIQCgh0eXBlX3VybBgCIAEoCRIMCgRkYXRhGAMgASgMIrUDCglDYWxsRXJyb3ISDAoEY29kZRgBIAEoBRIOCgZyZWFzb24YAiABKAkSDwoHbWVzc2FnZRgDIAEoCRInCgVyZXRyeRgEIAEoDjIYLmNhbGxib2FyZC50eXBlLnYxLlJldHJ5EhYKDnJldHJ5X2FmdGVyX21zGAUgASgNEhIKCmZyb21fYWN0b3IYBiABKAgSPAoIbWV0YWRhdGEYByADKAsyKi5jYWxsYm9hcmQudHlwZS52MS5DYWxsRXJyb3IuTWV0YWRhdGFFbnRyeRIlCgdkZXRhaWxzGAggAygLMhQuZ29vZ2xlLnByb3RvYnVmLkFueRIPCgdjcmFzaGVkGAkgASgIEkcKDnJlcGx5X21ldGFkYXRhGAogAygLMi8uY2FsbGJvYXJkLnR5cGUudjEuQ2FsbEVycm9yLlJlcGx5TWV0YWRhdGFFbnRyeRovCg1NZXRhZGF0YUVudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAEaNAoSUmVwbHlNZXRhZGF0YUVudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAEimQIKEEFjdGlvbkRlZmluaXRpb24SDAoEbmFtZRgBIAEoCRISCgppbnB1dF90eXBlGAIgASgJEhMKC291dHB1dF90eXBlGAMgASgJEhEKCXJlYWRfb25seRgEIAEoCBIXCg9zcGVjdWxhdGlvbl9vZmYYBSABKAgSLQoFcmV0cnkYBiABKAsyHi5jYWxsYm9hcmQudHlwZS52MS5SZXRyeVBvbGljeRIXCg90dXJuX3RpbWVvdXRfbXMYByABKAQSEQoJc3RyZWFtaW5nGAggASgIEhAKCGludGVybmFsGAkgASgIEhkKEWlucHV0X2pzb25fc2NoZW1hGAogASgJEhoKEm91dHB1dF9qc29uX3NjaGVtYRgLIAEoCSJcCgtSZXRyeVBvbGljeRIUCgxhdHRlbXB0c19tYXgYASABKA0SEAoIcGF1c2VfbXMYAiABKAQSFAoMcGF1c2VfbWF4X21zGAMgASgEEg8KB3JlYXNvbnMYBCADKAki+AcKE0FjdG9yVHlwZURlZmluaXRpb24SDAoEbmFtZRgBIAEoCRIlCgRraW5kGAIgASgOMhcuY2FsbGJvYXJkLnR5cGUudjEuS2luZBIxCgpkdXJhYmlsaXR5GAMgASgOMh0uY2FsbGJvYXJkLnR5cGUudjEuRHVyYWJpbGl0eRI0CgdhY3Rpb25zGAQgAygLMiMuY2FsbGJvYXJkLnR5cGUudjEuQWN0aW9uRGVmaW5pdGlvbhISCgpzdGF0ZV90eXBlGAUgASgJEg8KB3NlcnZpY2UYBiABKAkSFwoPaWRsZV90aW1lb3V0X21zGAcgASgEEhwKFHNuYXBzaG90X2ludGVydmFsX21zGAggASgEEhcKD3R1cm5fdGltZW91dF9tcxgJIAEoBBIVCg1tYWlsYm94X2xpbWl0GAogASgNEg4KBnNoYXJkcxgLIAEoDRIXCg9zcGVjdWxhdGlvbl9vZmYYDCABKAgSMgoGdGltZXJzGA0gAygLMiIuY2FsbGJvYXJkLnR5cGUudjEuVGltZXJEZWZpbml0aW9uEj0KDXN1YnNjcmlwdGlvbnMYDiADKAsyJi5jYWxsYm9hcmQudHlwZS52MS5DaGFubmVsU3Vic2NyaXB0aW9uEhAKCHBvb2xfbWluGA8gASgNEhAKCHBvb2xfbWF4GBAgASgNEhkKEWhpc3RvcnlfcmV2aXNpb25zGBEgASgNEhYKDmhpc3RvcnlfYWdlX21zGBIgASgEEhUKDXN0YXRlX3ZlcnNpb24YEyABKA0SEwoLb3V0Y29tZXNfbXMYFCABKAQSRgoIY29tbWVudHMYFSADKAsyNC5jYWxsYm9hcmQudHlwZS52MS5BY3RvclR5cGVEZWZpbml0aW9uLkNvbW1lbnRzRW50cnkSGQoRc3RhdGVfanNvbl9zY2hlbWEYFiABKAkSMwoHaW5kZXhlcxgXIAMoCzIiLmNhbGxib2FyZC50eXBlLnYxLkluZGV4RGVmaW5pdGlvbhIzCgdxdWVyaWVzGBggAygLMiIuY2FsbGJvYXJkLnR5cGUudjEuUXVlcnlEZWZpbml0aW9uEjQKB3NvdXJjZXMYGSADKAsyIy5jYWxsYm9hcmQudHlwZS52MS5Tb3VyY2VEZWZpbml0aW9uEisKA2xvZxgaIAEoCzIeLmNhbGxib2FyZC50eXBlLnYxLkxvZ1NldHRpbmdzEjcKCHdvcmtmbG93GBsgASgLMiUuY2FsbGJvYXJkLnR5cGUudjEuV29ya2Zsb3dEZWZpbml0aW9uGi8KDUNvbW1lbnRzRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgJOgI4ASLAAQoSV29ya2Zsb3dEZWZpbml0aW9uEhIKCmlucHV0X3R5cGUYASABKAkSEwoLb3V0cHV0X3R5cGUYAiABKAkSGQoRaW5wdXRfanNvbl9zY2hlbWEYAyABKAkSGgoSb3V0cHV0X2pzb25fc2NoZW1hGAQgASgJEjQKB3NpZ25hbHMYBSADKAsyIy5jYWxsYm9hcmQudHlwZS52MS5TaWduYWxEZWZpbml0aW9uEhQKDHJldGVudGlvbl9tcxgGIAEoBCJPChBTaWduYWxEZWZpbml0aW9uEgwKBG5hbWUYASABKAkSEgoKaW5wdXRfdHlwZRgCIAEoCRIZChFpbnB1dF9qc29uX3NjaGVtYRgDIAEoCSIvCg9JbmRleERlZmluaXRpb24SDAoEbmFtZRgBIAEoCRIOCgZmaWVsZHMYAiABKAkifAoPUXVlcnlEZWZpbml0aW9uEgwKBG5hbWUYASABKAkSCwoDc3FsGAIgASgJEhIKCmlucHV0X3R5cGUYAyABKAkSEwoLb3V0cHV0X3R5cGUYBCABKAkSEgoKcm93c19maWVsZBgFIAEoCRIRCglwYWdlX3NpemUYBiABKA0ieQoQU291cmNlRGVmaW5pdGlvbhIMCgR0eXBlGAEgASgJEg4KBmFjdGlvbhgCIAEoCRILCgNrZXkYAyABKAkSDgoGZmllbGRzGAQgAygJEhYKDnNvdXJjZV9hY3Rpb25zGAUgAygJEhIKCnN0YXRlX29ubHkYBiABKAgiSAoLTG9nU2V0dGluZ3MSEwoLbWF4X2VudHJpZXMYASABKAQSEgoKbWF4X2FnZV9tcxgCIAEoBBIQCghpbnRlcm5hbBgDIAEoCCI2Cg9UaW1lckRlZmluaXRpb24SDgoGYWN0aW9uGAEgASgJEhMKC2ludGVydmFsX21zGAIgASgEImMKE0NoYW5uZWxTdWJzY3JpcHRpb24SDwoHY2hhbm5lbBgBIAEoCRIOCgZhY3Rpb24YAiABKAkSKwoHZGVsaXZlchgDIAEoDjIaLmNhbGxib2FyZC50eXBlLnYxLkRlbGl2ZXIiLwoLTm9kZUFkZHJlc3MSDwoHbm9kZV9pZBgBIAEoBBIPCgdhZGRyZXNzGAIgASgJKlIKBVJldHJ5EhUKEVJFVFJZX1VOU1BFQ0lGSUVEEAASDwoLUkVUUllfTkVWRVIQARIOCgpSRVRSWV9TQUZFEAISEQoNUkVUUllfU0FNRV9JRBADKk8KBEtpbmQSFAoQS0lORF9VTlNQRUNJRklFRBAAEg4KCktJTkRfTkFNRUQQARIQCgxLSU5EX1VOTkFNRUQQAhIPCgtLSU5EX1BPT0xFRBADKnIKCkR1cmFiaWxpdHkSGgoWRFVSQUJJTElUWV9VTlNQRUNJRklFRBAAEhYKEkRVUkFCSUxJVFlfRFVSQUJMRRABEhcKE0RVUkFCSUxJVFlfU05BUFNIT1QQAhIXChNEVVJBQklMSVRZX1ZPTEFUSUxFEAMqSQoHRGVsaXZlchIXChNERUxJVkVSX1VOU1BFQ0lGSUVEEAASEgoOREVMSVZFUl9BQ1RJVkUQARIRCg1ERUxJVkVSX0VWRVJZEAJCGAoUaW8uY2FsbGJvYXJkLnR5cGUudjFQAWIGcHJvdG8z",
+  "ChxjYWxsYm9hcmQvdHlwZS92MS90eXBlLnByb3RvEhFjYWxsYm9hcmQudHlwZS52MRoZZ29vZ2xlL3Byb3RvYnVmL2FueS5wcm90byI0CgdBY3RvcklkEg4KBnN5c3RlbRgBIAEoCRIMCgR0eXBlGAIgASgJEgsKA2tleRgDIAEoCSI/CgdQYXlsb2FkEhQKDGNvbnRlbnRfdHlwZRgBIAEoCRIQCgh0eXBlX3VybBgCIAEoCRIMCgRkYXRhGAMgASgMIrUDCglDYWxsRXJyb3ISDAoEY29kZRgBIAEoBRIOCgZyZWFzb24YAiABKAkSDwoHbWVzc2FnZRgDIAEoCRInCgVyZXRyeRgEIAEoDjIYLmNhbGxib2FyZC50eXBlLnYxLlJldHJ5EhYKDnJldHJ5X2FmdGVyX21zGAUgASgNEhIKCmZyb21fYWN0b3IYBiABKAgSPAoIbWV0YWRhdGEYByADKAsyKi5jYWxsYm9hcmQudHlwZS52MS5DYWxsRXJyb3IuTWV0YWRhdGFFbnRyeRIlCgdkZXRhaWxzGAggAygLMhQuZ29vZ2xlLnByb3RvYnVmLkFueRIPCgdjcmFzaGVkGAkgASgIEkcKDnJlcGx5X21ldGFkYXRhGAogAygLMi8uY2FsbGJvYXJkLnR5cGUudjEuQ2FsbEVycm9yLlJlcGx5TWV0YWRhdGFFbnRyeRovCg1NZXRhZGF0YUVudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAEaNAoSUmVwbHlNZXRhZGF0YUVudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAEixwIKEEFjdGlvbkRlZmluaXRpb24SDAoEbmFtZRgBIAEoCRISCgppbnB1dF90eXBlGAIgASgJEhMKC291dHB1dF90eXBlGAMgASgJEhEKCXJlYWRfb25seRgEIAEoCBIXCg9zcGVjdWxhdGlvbl9vZmYYBSABKAgSLQoFcmV0cnkYBiABKAsyHi5jYWxsYm9hcmQudHlwZS52MS5SZXRyeVBvbGljeRIXCg90dXJuX3RpbWVvdXRfbXMYByABKAQSEQoJc3RyZWFtaW5nGAggASgIEhAKCGludGVybmFsGAkgASgIEhkKEWlucHV0X2pzb25fc2NoZW1hGAogASgJEhoKEm91dHB1dF9qc29uX3NjaGVtYRgLIAEoCRIsCgR0b29sGAwgASgLMh4uY2FsbGJvYXJkLnR5cGUudjEuVG9vbE9wdGlvbnMiPQoLVG9vbE9wdGlvbnMSDAoEbmFtZRgBIAEoCRITCgtkZXNjcmlwdGlvbhgCIAEoCRILCgNrZXkYAyABKAkiXAoLUmV0cnlQb2xpY3kSFAoMYXR0ZW1wdHNfbWF4GAEgASgNEhAKCHBhdXNlX21zGAIgASgEEhQKDHBhdXNlX21heF9tcxgDIAEoBBIPCgdyZWFzb25zGAQgAygJIusIChNBY3RvclR5cGVEZWZpbml0aW9uEgwKBG5hbWUYASABKAkSJQoEa2luZBgCIAEoDjIXLmNhbGxib2FyZC50eXBlLnYxLktpbmQSMQoKZHVyYWJpbGl0eRgDIAEoDjIdLmNhbGxib2FyZC50eXBlLnYxLkR1cmFiaWxpdHkSNAoHYWN0aW9ucxgEIAMoCzIjLmNhbGxib2FyZC50eXBlLnYxLkFjdGlvbkRlZmluaXRpb24SEgoKc3RhdGVfdHlwZRgFIAEoCRIPCgdzZXJ2aWNlGAYgASgJEhcKD2lkbGVfdGltZW91dF9tcxgHIAEoBBIcChRzbmFwc2hvdF9pbnRlcnZhbF9tcxgIIAEoBBIXCg90dXJuX3RpbWVvdXRfbXMYCSABKAQSFQoNbWFpbGJveF9saW1pdBgKIAEoDRIOCgZzaGFyZHMYCyABKA0SFwoPc3BlY3VsYXRpb25fb2ZmGAwgASgIEjIKBnRpbWVycxgNIAMoCzIiLmNhbGxib2FyZC50eXBlLnYxLlRpbWVyRGVmaW5pdGlvbhI9Cg1zdWJzY3JpcHRpb25zGA4gAygLMiYuY2FsbGJvYXJkLnR5cGUudjEuQ2hhbm5lbFN1YnNjcmlwdGlvbhIQCghwb29sX21pbhgPIAEoDRIQCghwb29sX21heBgQIAEoDRIZChFoaXN0b3J5X3JldmlzaW9ucxgRIAEoDRIWCg5oaXN0b3J5X2FnZV9tcxgSIAEoBBIVCg1zdGF0ZV92ZXJzaW9uGBMgASgNEhMKC291dGNvbWVzX21zGBQgASgEEkYKCGNvbW1lbnRzGBUgAygLMjQuY2FsbGJvYXJkLnR5cGUudjEuQWN0b3JUeXBlRGVmaW5pdGlvbi5Db21tZW50c0VudHJ5EhkKEXN0YXRlX2pzb25fc2NoZW1hGBYgASgJEjMKB2luZGV4ZXMYFyADKAsyIi5jYWxsYm9hcmQudHlwZS52MS5JbmRleERlZmluaXRpb24SMwoHcXVlcmllcxgYIAMoCzIiLmNhbGxib2FyZC50eXBlLnYxLlF1ZXJ5RGVmaW5pdGlvbhI0Cgdzb3VyY2VzGBkgAygLMiMuY2FsbGJvYXJkLnR5cGUudjEuU291cmNlRGVmaW5pdGlvbhIrCgNsb2cYGiABKAsyHi5jYWxsYm9hcmQudHlwZS52MS5Mb2dTZXR0aW5ncxI3Cgh3b3JrZmxvdxgbIAEoCzIlLmNhbGxib2FyZC50eXBlLnYxLldvcmtmbG93RGVmaW5pdGlvbhI8CgxjYWxsX2hpc3RvcnkYHCABKAsyJi5jYWxsYm9hcmQudHlwZS52MS5DYWxsSGlzdG9yeVNldHRpbmdzEjMKBnN0cmVhbRgdIAEoCzIjLmNhbGxib2FyZC50eXBlLnYxLlN0cmVhbURlZmluaXRpb24aLwoNQ29tbWVudHNFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAk6AjgBIjsKE0NhbGxIaXN0b3J5U2V0dGluZ3MSEgoKbWF4X2FnZV9tcxgBIAEoBBIQCghwYXlsb2FkcxgCIAEoCCIoChBTdHJlYW1EZWZpbml0aW9uEhQKDHJldGVudGlvbl9tcxgBIAEoBCLuAQoSV29ya2Zsb3dEZWZpbml0aW9uEhIKCmlucHV0X3R5cGUYASABKAkSEwoLb3V0cHV0X3R5cGUYAiABKAkSGQoRaW5wdXRfanNvbl9zY2hlbWEYAyABKAkSGgoSb3V0cHV0X2pzb25fc2NoZW1hGAQgASgJEjQKB3NpZ25hbHMYBSADKAsyIy5jYWxsYm9hcmQudHlwZS52MS5TaWduYWxEZWZpbml0aW9uEhQKDHJldGVudGlvbl9tcxgGIAEoBBIsCgR0b29sGAcgASgLMh4uY2FsbGJvYXJkLnR5cGUudjEuVG9vbE9wdGlvbnMiTwoQU2lnbmFsRGVmaW5pdGlvbhIMCgRuYW1lGAEgASgJEhIKCmlucHV0X3R5cGUYAiABKAkSGQoRaW5wdXRfanNvbl9zY2hlbWEYAyABKAkiLwoPSW5kZXhEZWZpbml0aW9uEgwKBG5hbWUYASABKAkSDgoGZmllbGRzGAIgASgJIqoBCg9RdWVyeURlZmluaXRpb24SDAoEbmFtZRgBIAEoCRILCgNzcWwYAiABKAkSEgoKaW5wdXRfdHlwZRgDIAEoCRITCgtvdXRwdXRfdHlwZRgEIAEoCRISCgpyb3dzX2ZpZWxkGAUgASgJEhEKCXBhZ2Vfc2l6ZRgGIAEoDRIsCgR0b29sGAcgASgLMh4uY2FsbGJvYXJkLnR5cGUudjEuVG9vbE9wdGlvbnMieQoQU291cmNlRGVmaW5pdGlvbhIMCgR0eXBlGAEgASgJEg4KBmFjdGlvbhgCIAEoCRILCgNrZXkYAyABKAkSDgoGZmllbGRzGAQgAygJEhYKDnNvdXJjZV9hY3Rpb25zGAUgAygJEhIKCnN0YXRlX29ubHkYBiABKAgiSAoLTG9nU2V0dGluZ3MSEwoLbWF4X2VudHJpZXMYASABKAQSEgoKbWF4X2FnZV9tcxgCIAEoBBIQCghpbnRlcm5hbBgDIAEoCCI2Cg9UaW1lckRlZmluaXRpb24SDgoGYWN0aW9uGAEgASgJEhMKC2ludGVydmFsX21zGAIgASgEImMKE0NoYW5uZWxTdWJzY3JpcHRpb24SDwoHY2hhbm5lbBgBIAEoCRIOCgZhY3Rpb24YAiABKAkSKwoHZGVsaXZlchgDIAEoDjIaLmNhbGxib2FyZC50eXBlLnYxLkRlbGl2ZXIiLwoLTm9kZUFkZHJlc3MSDwoHbm9kZV9pZBgBIAEoBBIPCgdhZGRyZXNzGAIgASgJKlIKBVJldHJ5EhUKEVJFVFJZX1VOU1BFQ0lGSUVEEAASDwoLUkVUUllfTkVWRVIQARIOCgpSRVRSWV9TQUZFEAISEQoNUkVUUllfU0FNRV9JRBADKk8KBEtpbmQSFAoQS0lORF9VTlNQRUNJRklFRBAAEg4KCktJTkRfTkFNRUQQARIQCgxLSU5EX1VOTkFNRUQQAhIPCgtLSU5EX1BPT0xFRBADKnIKCkR1cmFiaWxpdHkSGgoWRFVSQUJJTElUWV9VTlNQRUNJRklFRBAAEhYKEkRVUkFCSUxJVFlfRFVSQUJMRRABEhcKE0RVUkFCSUxJVFlfU05BUFNIT1QQAhIXChNEVVJBQklMSVRZX1ZPTEFUSUxFEAMqSQoHRGVsaXZlchIXChNERUxJVkVSX1VOU1BFQ0lGSUVEEAASEgoOREVMSVZFUl9BQ1RJVkUQARIRCg1ERUxJVkVSX0VWRVJZEAJCGAoUaW8uY2FsbGJvYXJkLnR5cGUudjFQAWIGcHJvdG8z",
   [file_google_protobuf_any],
 );
 
@@ -146,11 +146,36 @@ export type ActionDefinition = Message<"callboard.type.v1.ActionDefinition"> & {
 
   /** The JSON Schema of a JSON reply, or of each message of a streaming action. */
   outputJsonSchema: string;
+
+  /** Makes the action a tool of the MCP endpoint. A node with a protocol version below 1.4 ignores this field. */
+  tool?: ToolOptions | undefined;
 };
 
 /** Describes the message callboard.type.v1.ActionDefinition. Use `create(ActionDefinitionSchema)` to create one. */
 export const ActionDefinitionSchema: GenMessage<ActionDefinition> = /*@__PURE__*/
   messageDesc(file_callboard_type_v1_type, 3);
+
+/** Offers an action, a declared query or a workflow as a tool of the MCP endpoint. */
+export type ToolOptions = Message<"callboard.type.v1.ToolOptions"> & {
+  /**
+   * The tool's name within its system: 1 to 64 ASCII letters, digits, '_', '-' or '.'. Empty means "TYPE_ACTION", or
+   * the workflow's name.
+   */
+  name: string;
+
+  /** The text from which a model learns when to use the tool. Empty means the comment of the protobuf method. */
+  description: string;
+
+  /**
+   * The pattern of the actor's key or the run's id, such as "{subject}" or "{claim:org}:{key}". "{key}" stands for the
+   * text that the model supplies. Empty means "{key}". Only keyed types and workflows have keys.
+   */
+  key: string;
+};
+
+/** Describes the message callboard.type.v1.ToolOptions. Use `create(ToolOptionsSchema)` to create one. */
+export const ToolOptionsSchema: GenMessage<ToolOptions> = /*@__PURE__*/
+  messageDesc(file_callboard_type_v1_type, 4);
 
 /**
  * The retry policy for a call whose caller does not wait for the reply. The call is retried after an uncaught exception
@@ -176,7 +201,7 @@ export type RetryPolicy = Message<"callboard.type.v1.RetryPolicy"> & {
 
 /** Describes the message callboard.type.v1.RetryPolicy. Use `create(RetryPolicySchema)` to create one. */
 export const RetryPolicySchema: GenMessage<RetryPolicy> = /*@__PURE__*/
-  messageDesc(file_callboard_type_v1_type, 4);
+  messageDesc(file_callboard_type_v1_type, 5);
 
 /** The definition of an actor type, as hosts register it. Unset numbers mean the server's default. */
 export type ActorTypeDefinition = Message<"callboard.type.v1.ActorTypeDefinition"> & {
@@ -289,14 +314,49 @@ export type ActorTypeDefinition = Message<"callboard.type.v1.ActorTypeDefinition
 
   /**
    * Makes the type a workflow, whose actions and state the node defines. The definition may then also have only name,
-   * service, comments and shards. An older node ignores this field, so it needs protocol version 1.3.
+   * service, comments, shards and call_history. An older node ignores this field, so it needs protocol version 1.3.
    */
   workflow?: WorkflowDefinition | undefined;
+
+  /**
+   * Makes the node store a record of each turn of a durable type. An older node ignores this field and the next, so
+   * they need protocol version 1.4.
+   */
+  callHistory?: CallHistorySettings | undefined;
+
+  /**
+   * Makes the type a stream type, whose actions and state the node defines. The definition may then also have only name
+   * and shards.
+   */
+  stream?: StreamDefinition | undefined;
 };
 
 /** Describes the message callboard.type.v1.ActorTypeDefinition. Use `create(ActorTypeDefinitionSchema)` to create one. */
 export const ActorTypeDefinitionSchema: GenMessage<ActorTypeDefinition> = /*@__PURE__*/
-  messageDesc(file_callboard_type_v1_type, 5);
+  messageDesc(file_callboard_type_v1_type, 6);
+
+/** The settings of the records of a type's turns. */
+export type CallHistorySettings = Message<"callboard.type.v1.CallHistorySettings"> & {
+  /** How long records are kept, in milliseconds. 0 means 30 days. */
+  maxAgeMs: bigint;
+
+  /** True to store the argument and the reply too. */
+  payloads: boolean;
+};
+
+/** Describes the message callboard.type.v1.CallHistorySettings. Use `create(CallHistorySettingsSchema)` to create one. */
+export const CallHistorySettingsSchema: GenMessage<CallHistorySettings> = /*@__PURE__*/
+  messageDesc(file_callboard_type_v1_type, 7);
+
+/** The definition of a stream type. Each of its actors is a resumable stream. */
+export type StreamDefinition = Message<"callboard.type.v1.StreamDefinition"> & {
+  /** How long a stream is kept after it has ended, in milliseconds: at least a minute. 0 means a day. */
+  retentionMs: bigint;
+};
+
+/** Describes the message callboard.type.v1.StreamDefinition. Use `create(StreamDefinitionSchema)` to create one. */
+export const StreamDefinitionSchema: GenMessage<StreamDefinition> = /*@__PURE__*/
+  messageDesc(file_callboard_type_v1_type, 8);
 
 /** The definition of a workflow: a function whose progress the node stores. */
 export type WorkflowDefinition = Message<"callboard.type.v1.WorkflowDefinition"> & {
@@ -317,11 +377,14 @@ export type WorkflowDefinition = Message<"callboard.type.v1.WorkflowDefinition">
 
   /** How long a finished run is kept, in milliseconds: at least 10 minutes. 0 means 30 days. */
   retentionMs: bigint;
+
+  /** Makes the workflow a tool of the MCP endpoint. */
+  tool?: ToolOptions | undefined;
 };
 
 /** Describes the message callboard.type.v1.WorkflowDefinition. Use `create(WorkflowDefinitionSchema)` to create one. */
 export const WorkflowDefinitionSchema: GenMessage<WorkflowDefinition> = /*@__PURE__*/
-  messageDesc(file_callboard_type_v1_type, 6);
+  messageDesc(file_callboard_type_v1_type, 9);
 
 /** A signal that a workflow accepts. */
 export type SignalDefinition = Message<"callboard.type.v1.SignalDefinition"> & {
@@ -337,7 +400,7 @@ export type SignalDefinition = Message<"callboard.type.v1.SignalDefinition"> & {
 
 /** Describes the message callboard.type.v1.SignalDefinition. Use `create(SignalDefinitionSchema)` to create one. */
 export const SignalDefinitionSchema: GenMessage<SignalDefinition> = /*@__PURE__*/
-  messageDesc(file_callboard_type_v1_type, 7);
+  messageDesc(file_callboard_type_v1_type, 10);
 
 /** An index on fields of the state, or on tags. */
 export type IndexDefinition = Message<"callboard.type.v1.IndexDefinition"> & {
@@ -350,7 +413,7 @@ export type IndexDefinition = Message<"callboard.type.v1.IndexDefinition"> & {
 
 /** Describes the message callboard.type.v1.IndexDefinition. Use `create(IndexDefinitionSchema)` to create one. */
 export const IndexDefinitionSchema: GenMessage<IndexDefinition> = /*@__PURE__*/
-  messageDesc(file_callboard_type_v1_type, 8);
+  messageDesc(file_callboard_type_v1_type, 11);
 
 /**
  * A query that callers run by name, like an action of the type with an empty actor key. The node runs it without a
@@ -374,11 +437,14 @@ export type QueryDefinition = Message<"callboard.type.v1.QueryDefinition"> & {
 
   /** The number of rows per page if the caller specifies none. 0 means 100, or the query's LIMIT if it has one. */
   pageSize: number;
+
+  /** Makes the query a tool of the MCP endpoint. */
+  tool?: ToolOptions | undefined;
 };
 
 /** Describes the message callboard.type.v1.QueryDefinition. Use `create(QueryDefinitionSchema)` to create one. */
 export const QueryDefinitionSchema: GenMessage<QueryDefinition> = /*@__PURE__*/
-  messageDesc(file_callboard_type_v1_type, 9);
+  messageDesc(file_callboard_type_v1_type, 12);
 
 /** A source of a projection: a durable type of the same system, whose committed changes the projection receives. */
 export type SourceDefinition = Message<"callboard.type.v1.SourceDefinition"> & {
@@ -409,7 +475,7 @@ export type SourceDefinition = Message<"callboard.type.v1.SourceDefinition"> & {
 
 /** Describes the message callboard.type.v1.SourceDefinition. Use `create(SourceDefinitionSchema)` to create one. */
 export const SourceDefinitionSchema: GenMessage<SourceDefinition> = /*@__PURE__*/
-  messageDesc(file_callboard_type_v1_type, 10);
+  messageDesc(file_callboard_type_v1_type, 13);
 
 /** The settings of the log that each durable actor has. */
 export type LogSettings = Message<"callboard.type.v1.LogSettings"> & {
@@ -425,7 +491,7 @@ export type LogSettings = Message<"callboard.type.v1.LogSettings"> & {
 
 /** Describes the message callboard.type.v1.LogSettings. Use `create(LogSettingsSchema)` to create one. */
 export const LogSettingsSchema: GenMessage<LogSettings> = /*@__PURE__*/
-  messageDesc(file_callboard_type_v1_type, 11);
+  messageDesc(file_callboard_type_v1_type, 14);
 
 /**
  * An action that runs at a fixed interval while the actor is in memory. If the actor falls behind, the missed ticks are
@@ -441,7 +507,7 @@ export type TimerDefinition = Message<"callboard.type.v1.TimerDefinition"> & {
 
 /** Describes the message callboard.type.v1.TimerDefinition. Use `create(TimerDefinitionSchema)` to create one. */
 export const TimerDefinitionSchema: GenMessage<TimerDefinition> = /*@__PURE__*/
-  messageDesc(file_callboard_type_v1_type, 12);
+  messageDesc(file_callboard_type_v1_type, 15);
 
 /** An actor type's subscription to a channel. */
 export type ChannelSubscription = Message<"callboard.type.v1.ChannelSubscription"> & {
@@ -460,7 +526,7 @@ export type ChannelSubscription = Message<"callboard.type.v1.ChannelSubscription
 
 /** Describes the message callboard.type.v1.ChannelSubscription. Use `create(ChannelSubscriptionSchema)` to create one. */
 export const ChannelSubscriptionSchema: GenMessage<ChannelSubscription> = /*@__PURE__*/
-  messageDesc(file_callboard_type_v1_type, 13);
+  messageDesc(file_callboard_type_v1_type, 16);
 
 /** The id and address of a cluster node. */
 export type NodeAddress = Message<"callboard.type.v1.NodeAddress"> & {
@@ -473,7 +539,7 @@ export type NodeAddress = Message<"callboard.type.v1.NodeAddress"> & {
 
 /** Describes the message callboard.type.v1.NodeAddress. Use `create(NodeAddressSchema)` to create one. */
 export const NodeAddressSchema: GenMessage<NodeAddress> = /*@__PURE__*/
-  messageDesc(file_callboard_type_v1_type, 14);
+  messageDesc(file_callboard_type_v1_type, 17);
 
 /** Whether the same call may be sent again. */
 export const Retry = {
