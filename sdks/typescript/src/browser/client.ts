@@ -1,6 +1,7 @@
 /** The methods of the browser client. Each one converts its arguments to a request, and frames to results. */
 import type { ActorDef } from "../definition.js";
 import { toMillis } from "../duration.js";
+import { StreamAccumulator, type StreamPage, type StreamState } from "../streams/pages.js";
 import { WorkflowRun } from "../workflow/run.js";
 import type { Frame } from "./connection.js";
 import { CallboardError, localError, notify } from "./errors.js";
@@ -26,7 +27,7 @@ export function connect(options: T.ConnectOptions): Client {
   return new Client(options);
 }
 
-/** Calls actors and follows channels, queries and logs over one WebSocket. */
+/** Calls actors and follows channels, queries, logs and streams over one WebSocket. */
 export class Client {
   readonly #requests: Requests;
 
@@ -211,6 +212,29 @@ export class Client {
       isStopped = true;
       stop();
     };
+  }
+
+  /** Calls `onState` with the contents of a resumable stream, and again after each change, until a state is `done`. */
+  followStream<Value = unknown>(
+    { type, key }: T.ActorAddress,
+    onState: (state: StreamState<Value>) => void,
+    options: T.FollowStreamOptions = {},
+  ): T.Unsubscribe {
+    const accumulator = new StreamAccumulator<Value>();
+    const fields = { op: "stream", type, key, action: "read" };
+    return this.#subscription(fields, { after: options.after ?? 0 }, options, function (this: Request, { op, value }) {
+      if (op === "message") {
+        const state = accumulator.apply(value as StreamPage<Value>);
+        this.value = stringify({ after: state.position });
+        this.isComplete = state.done;
+        onState(state);
+      }
+    });
+  }
+
+  /** Ends a resumable stream, and keeps its values. The writer learns of it with its next batch. */
+  async stopStream(stream: T.ActorAddress, options: T.CallOptions = {}): Promise<void> {
+    await this.call(stream, "stop", null, options);
   }
 
   /** Calls `onMessage` with each new message of a channel. After a reconnection, it resumes and drops duplicates. */

@@ -24,6 +24,8 @@ export interface Request {
   timeoutMs?: number;
   /** True once a streaming action has sent a message, which a retry would repeat. */
   hasOutput?: boolean;
+  /** Set by `receive` after the last message of a subscription, which a reconnection must not repeat. */
+  isComplete?: boolean;
   receive(frame: Frame): void;
   fail(error: CallboardError): void;
 }
@@ -156,6 +158,9 @@ export class Requests {
     }
     entry.failures = 0;
     notify(() => entry.request.receive(frame));
+    if (entry.request.isComplete) {
+      this.#end(entry);
+    }
   }
 
   #retryOrFail(entry: Entry, error: ErrorFields): void {

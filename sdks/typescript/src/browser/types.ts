@@ -208,5 +208,11 @@ export interface FollowLogOptions extends SubscriptionOptions {
   readonly onDeleted?: ((bounds: LogBounds) => void) | undefined;
 }
 
+/** The options of a followed stream. */
+export interface FollowStreamOptions extends SubscriptionOptions {
+  /** Starts after this position. The states then have only the later values. */
+  readonly after?: number | undefined;
+}
+
 /** Ends a subscription. */
 export type Unsubscribe = () => void;

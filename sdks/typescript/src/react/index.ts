@@ -11,6 +11,7 @@ import { stringify } from "../browser/json.js";
 const LOG_ENTRIES_DEFAULT = 100;
 const IDLE: T.ConnectionStatus = { state: "idle" };
 const NO_LIST: Omit<T.LiveList<never>, "error"> = { rows: [], nextCursor: null, hasMore: false, loadingMore: false, partial: false };
+const NO_STREAM: T.StreamState<never> = { values: [], text: "", status: "absent", done: false, failure: undefined, position: 0, events: [] };
 const ClientContext = createContext<T.Client | undefined>(undefined);
 
 /** The state of a subscription. `data` keeps its value during a reconnection, and is cleared by an error. */
@@ -31,6 +32,12 @@ export interface LiveListResult<Row> extends T.LiveList<Row>, Pick<T.ListHandle,
 export interface LiveLog<Value> extends Live<readonly T.LogEntry<Value>[]> {
   /** False if the actor was deleted or has not been created. Undefined without data, and with a node before release 0.2.0. */
   readonly exists: boolean | undefined;
+}
+
+/** The result of `useStream`. An `error` ends the subscription and clears the values. */
+export interface LiveStream<Value> extends Omit<T.StreamState<Value>, "events">, Omit<Live<never>, "data"> {
+  /** Stops the stream for all readers and for its writer. It can be an event handler. */
+  readonly stop: () => Promise<void>;
 }
 
 /** The options of all subscription hooks. */
@@ -121,6 +128,23 @@ export function useLog<Value = unknown>(
     return client.followLog(actor, append, { after, last, onDeleted, onError });
   });
   return useMemo(() => ({ ...live, data: live.data?.entries, exists: live.data?.exists }), [live]);
+}
+
+/** Returns the contents of a resumable stream, and keeps them up to date. Unmounting does not stop the stream. */
+export function useStream<Value = unknown>(
+  { type, key }: T.ActorAddress,
+  { enabled, after }: Omit<T.FollowStreamOptions, "onError"> & HookOptions = {},
+): LiveStream<Value> {
+  const client = useClient();
+  const stream = useMemo(() => ({ type, ...(key !== undefined && { key }) }), [type, key]);
+  const stop = useCallback(() => client.stopStream(stream), [client, stream]);
+  const live = useSubscription<T.StreamState<Value>>([type, key, after], enabled, (_, show, onError) =>
+    client.followStream(stream, show, { after, onError }),
+  );
+  return useMemo(() => {
+    const { events: _, ...state } = live.data ?? NO_STREAM;
+    return { ...state, error: live.error, loading: live.loading, stop };
+  }, [live, stop]);
 }
 
 /** Returns the latest message of a channel. React may skip renders, so use `onMessage` to see every message. */
