@@ -1,5 +1,5 @@
 // Builds the alerts for the overview page, most severe first. Each alert links to a page with details.
-import { NodeState } from "../gen/callboard/control/v1/control_pb";
+import { type ActorType, NodeState } from "../gen/callboard/control/v1/control_pb";
 import type { ListDeadLettersResponse } from "../gen/callboard/control/v1/dead_letters_pb";
 import type { EndedTurn, GetActivityResponse, ListFailuresResponse } from "../gen/callboard/control/v1/insight_pb";
 import type { GetHealthResponse, HealthProblem } from "../gen/callboard/control/v1/node_pb";
@@ -8,6 +8,7 @@ import type { Connectors } from "./connectors";
 import { counted, gist, unresponsiveNote } from "./format";
 import type { Polled } from "./live.svelte";
 import { link, route } from "./route.svelte";
+import { isStream } from "./streams";
 
 export interface Alert {
   level: "bad" | "warn";
@@ -66,7 +67,7 @@ export function gapsOf(sources: Sources): string[] {
   ].filter((gap) => typeof gap === "string" && gap) as string[];
 }
 
-export function alertsOf(sources: Sources): Alert[] {
+export function alertsOf(sources: Sources, types: ActorType[] = []): Alert[] {
   const [cluster, activity] = [sources.cluster.data, sources.activity.data];
   const alerts = new Map<string, Alert>();
   const add = (level: Alert["level"], title: string, detail: string, href: string): void => {
@@ -97,7 +98,9 @@ export function alertsOf(sources: Sources): Alert[] {
     if (!it.sessions && connectors.some(({ name }) => type === `sink.${name}`)) continue;
     const waiting = `${counted(backlogOf(it), "call")} waiting`;
     const where = activity?.silentNodes.length ? " on the nodes that answered" : "";
-    if (!it.sessions) add(backlogOf(it) ? "bad" : "warn", `${type} has no host${where}`, waiting, link("hosts"));
+    // The node runs the actions of a stream type itself.
+    const lacksHost = !it.sessions && !types.some(({ definition }) => definition?.name === type && isStream(definition));
+    if (lacksHost) add(backlogOf(it) ? "bad" : "warn", `${type} has no host${where}`, waiting, link("hosts"));
     if (it.stuck) add("bad", `${type} is stuck`, `${counted(it.stuck, "actor")}, ${waiting}`, link("actors", { type, only: "stuck" }));
     if (it.storedCalls) add("warn", `${type} has more calls than fit in memory`, waiting, link("actors", { type, order: "mailbox" }));
   }

@@ -1,4 +1,4 @@
-<!-- One actor: its state and failures, then its calls, pending calls, log and history. -->
+<!-- One actor: its state and failures, then its calls, pending calls, call history, log and revisions. -->
 <script lang="ts">
   import { Durability } from "../gen/callboard/type/v1/type_pb";
   import { api } from "../lib/api";
@@ -6,6 +6,8 @@
   import { getCatalog, Operation, poll } from "../lib/live.svelte";
   import { marksOverflow } from "../lib/overflow";
   import { link, route } from "../lib/route.svelte";
+  import { isStream } from "../lib/streams";
+  import CallHistory from "../parts/CallHistory.svelte";
   import Condition from "../parts/Condition.svelte";
   import Confirm from "../parts/Confirm.svelte";
   import Facts from "../parts/Facts.svelte";
@@ -16,6 +18,7 @@
   import Panel from "../parts/Panel.svelte";
   import Pending from "../parts/Pending.svelte";
   import Refusal from "../parts/Refusal.svelte";
+  import Stream from "../parts/Stream.svelte";
   import Table from "../parts/Table.svelte";
   import Text from "../parts/Text.svelte";
   import Value from "../parts/Value.svelte";
@@ -42,7 +45,8 @@
   });
   const calls = $derived(it && [...(it.running ? [it.running] : []), ...it.waiting]);
   const catalog = getCatalog();
-  const durability = $derived(catalog.data?.types.find(({ definition }) => definition?.name === type)?.definition?.durability);
+  const definition = $derived(catalog.data?.types.find((it) => it.definition?.name === type)?.definition);
+  const durability = $derived(definition?.durability);
   const hasLog = $derived(!catalog.loading && durability !== Durability.VOLATILE && durability !== Durability.SNAPSHOT);
   const operation = new Operation(described.refresh);
 
@@ -64,6 +68,7 @@
   <a class="button" href={link("playground", { type, key })}>Call</a>
   <button onclick={deactivate}>Deactivate</button>
 </div>
+{#if isStream(definition)}<Stream {actor} newest={it?.revision} stored={stored.data?.state} />{/if}
 <div class={["pair", stateless && "stacked"]}>
   <Panel title="State" class="mid" note={stateNote} empty={stateless && "No committed state."}>
     {#snippet tools()}<button onclick={stored.refresh}>Reload</button>{/snippet}
@@ -120,6 +125,9 @@
   </Table>
 </Panel>
 {#if it}<Pending actor={it} source={described} {cancel} />{/if}
-{#if hasLog}<Log {actor} newest={it?.revision} />{/if}
+{#if hasLog}
+  <CallHistory {actor} newest={it?.revision} declared={!!definition?.callHistory} />
+  <Log {actor} newest={it?.revision} />
+{/if}
 <History {actor} newest={it?.revision} />
 <Outcome {operation} />

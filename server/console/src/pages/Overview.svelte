@@ -5,7 +5,7 @@
   import { api } from "../lib/api";
   import { readVisibleConnectors } from "../lib/connectors";
   import { counted, micros, rate } from "../lib/format";
-  import { poll } from "../lib/live.svelte";
+  import { getCatalog, poll } from "../lib/live.svelte";
   import { marksOverflow } from "../lib/overflow";
   import { link, route } from "../lib/route.svelte";
   import { scoped, session } from "../lib/session.svelte";
@@ -17,6 +17,7 @@
 
   const BUSIEST_MAX = 6;
   const { system } = route;
+  const catalog = getCatalog();
   const activity = watchActivity();
   const cluster = poll(() => ({}), api.node.getHealth, 5_000);
   const failures = poll(() => ({ system, limit: FAILURES_MAX }), api.insight.listFailures, 5_000);
@@ -26,7 +27,7 @@
   const reading = $derived(activity.polled.data);
   const points = $derived(activity.pointsOf(""));
   const sources = { cluster, activity: activity.polled, failures, letters, connectors };
-  const alerts = $derived(alertsOf(sources));
+  const alerts = $derived(alertsOf(sources, catalog.data?.types));
   const gaps = $derived(gapsOf(sources));
   const complete = $derived(!gaps.length && !session.staleSince && Object.values(sources).every(({ data }) => data));
   const nodes = $derived(cluster.data?.status?.nodes);

@@ -6,6 +6,7 @@
   import { getCatalog, Pages } from "../lib/live.svelte";
   import { link, route } from "../lib/route.svelte";
   import { scoped } from "../lib/session.svelte";
+  import { isStream, STREAM_MARKER } from "../lib/streams";
   import Facts from "../parts/Facts.svelte";
   import Failures from "../parts/Failures.svelte";
   import Legend from "../parts/Legend.svelte";
@@ -27,7 +28,7 @@
     const counters = new Map(polled.data?.types.find((it) => it.type === type)?.actions.map((it) => [it.action, [it]]));
     const declared = new Map(definition?.actions.map((it) => [it.name, it]));
     return [...new Set([...counters.keys(), ...declared.keys()])]
-      .filter((name) => name.toLowerCase().includes(wanted.toLowerCase()))
+      .filter((name) => name !== STREAM_MARKER && name.toLowerCase().includes(wanted.toLowerCase()))
       .map((name) => {
         const tally = new Tally(polled.data?.boundsMicros ?? [], counters.get(name) ?? []);
         const [wait = 0, host = 0, commit = 0] = PHASES.map((phase) => tally.sums[phase] / (tally.turns || 1));
@@ -81,7 +82,7 @@
   <Panel title="Definition">
     <Facts
       facts={{
-        Kind: word(Kind, definition.kind),
+        Kind: isStream(definition) ? "stream" : word(Kind, definition.kind),
         Durability: word(Durability, definition.durability),
         State: (definition.stateType || "JSON") + (definition.stateVersion ? `, version ${definition.stateVersion}` : ""),
         Service: definition.service,
