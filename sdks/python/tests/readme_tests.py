@@ -34,6 +34,7 @@ def programs(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
         "caller.py",
         "test_greeter.py",
         "test_on_a_node.py",
+        "test_poet.py",
         "test_refund.py",
         "invoices.py",
         "jobs.py",
@@ -55,12 +56,13 @@ def the_tests_of_the_readme_pass(programs: Path, monkeypatch: pytest.MonkeyPatch
     monkeypatch.setenv("CALLBOARD", str(binary()))
     command = [sys.executable, "-m", "pytest", "-q"]
     done = subprocess.run(command, cwd=programs, capture_output=True, text=True, check=False)
-    assert done.returncode == 0 and "4 passed" in done.stdout, done.stdout
+    assert done.returncode == 0 and "5 passed" in done.stdout, done.stdout
 
 
 def all_programs_of_the_readme_pass_mypy(programs: Path) -> None:
     names = ["greeter.py", "caller.py", "jobs.py", "orders.py", "reports.py", "trips.py"]
     names += ["invoices.py", "lots.py", "watch.py", "web.py", "workers.py", "test_refund.py"]
+    names += ["test_poet.py"]
     command = [sys.executable, "-m", "mypy", "--strict", *names]
     done = subprocess.run(command, cwd=programs, capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stdout

@@ -5,6 +5,7 @@ import json
 import os
 import threading
 import time
+import uuid
 from concurrent.futures import Future, as_completed
 from dataclasses import dataclass, replace
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
@@ -12,6 +13,7 @@ from pathlib import Path
 from typing import Any
 
 from execution import Body, CallboardError, Execution, Json, spawn
+from writer import TYPES, run_action, write_values
 
 DIRECTORY = Path(os.environ["SCRIPT_DIRECTORY"])
 VERSION = os.environ.get("CALLBOARD_HOST_VERSION")
@@ -45,6 +47,13 @@ class Script:
             case "signal":
                 answer = request(signal={"signal": it["name"], "timeout_ms": it.get("timeout_ms")})
                 return "timeout" if "timed_out" in answer else answer.get("value")
+            case "sender":
+                answer = request(signal={"signal": it["name"]})
+                return {"value": answer.get("value"), "sender": answer.get("sender", "")}
+            case "end_stream":
+                argument = {"error": it["error"]} if "error" in it else {}
+                end = {"type": "Tokens", "key": it["key"], "action": "end", "argument": argument}
+                request(tell=end)
             case "call" | "tell":
                 return self.call(named, it)
             case "child":
@@ -120,6 +129,10 @@ class Script:
             line = {"run": self.execution.turn["actor"]["key"], "name": name, "value": value}
             line |= {"attempt": attempt["number"], "key": attempt["idempotency_key"]}
             record(line | {"event": event})
+            if "write" in it:
+                part = name if event == "step" else f"{name}/undo"
+                owner = {"part": part, "writer": uuid.uuid4().hex}
+                write_values(self.execution.turn, it["write"], owner, aborted)
             while "until" in it and not (DIRECTORY / it["until"]).exists():
                 if aborted.wait(0.01):
                     record(line | {"event": "aborted"})
@@ -146,12 +159,15 @@ def record(event: Json) -> None:
 
 class Handler(BaseHTTPRequestHandler):
     def do_GET(self) -> None:
-        self.respond({"version": VERSION, "types": [{"name": "Script", "workflow": {}}]})
+        script = {"name": "Script", "workflow": {"tool": {"description": "Runs a program."}}}
+        self.respond({"version": VERSION, "types": [script, *TYPES]})
 
     def do_POST(self) -> None:
         turn = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
         execution = Execution(turn)
-        if isinstance(turn.get("argument"), list):
+        if turn["actor"]["type"] == "Writer":
+            self.respond(run_action(turn))
+        elif isinstance(turn.get("argument"), list):
             self.respond(execution.run(lambda: Script(execution).run(turn["argument"])))
         else:
             self.respond({"error": {"reason": "INVALID_ARGUMENT_PAYLOAD"}})

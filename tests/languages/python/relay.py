@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from callboard import Context, JsonActor, action, serve
 from script import script
 from values import ValuesPython
+from writer import Writer, tokens
 
 
 @dataclass
@@ -38,6 +39,6 @@ class RelayPython(JsonActor[State]):
 
 
 if os.getenv("SCRIPT_DIRECTORY"):
-    asyncio.run(serve(script, system=os.getenv("CALLBOARD_SYSTEM", "default")))
+    asyncio.run(serve(script, tokens, Writer, system=os.getenv("CALLBOARD_SYSTEM", "default")))
 else:
     asyncio.run(serve(RelayPython, ValuesPython))

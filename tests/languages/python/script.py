@@ -9,14 +9,16 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from callboard import ActorError, Code, Limit, RetryPolicy, Workflow, workflow
+from callboard import ActorError, Code, Limit, RetryPolicy, Tool, Workflow, workflow
+from writer import tokens, write_values
 
 Fields = dict[str, Any]
 DIRECTORY = Path(os.getenv("SCRIPT_DIRECTORY", ""))
 
 
-@workflow(name="Script")
+@workflow(name="Script", tool=Tool())
 async def script(wf: Workflow, program: list[Fields]) -> list[Any]:
+    """Runs a program."""
     return await run(program, "", wf)
 
 
@@ -48,6 +50,11 @@ async def perform(it: Fields, prefix: str, wf: Workflow) -> Any:
             return received.value if received else "timeout"
         case "signal":
             return (await wf.signal(name)).value
+        case "sender":
+            signal = await wf.signal(name)
+            return {"value": signal.value, "sender": signal.sender or ""}
+        case "end_stream":
+            await wf.end_stream(name, tokens, it["key"], it.get("error"))
         case "call":
             call = partial(wf.ref(it["type"], it["key"]).call, argument=it["argument"])
             undo = (lambda _: call(it["undo"])) if "undo" in it else None
@@ -99,6 +106,8 @@ def limit(period_ms: int = 0, **fields: Any) -> Limit:
 
 async def body(wf: Workflow, it: Fields, name: str, event: str, value: Any) -> Any:
     record(wf, name, event, value)
+    if "write" in it:
+        await write_values(wf.write_stream(tokens, it["write"]["key"]), it["write"])
     try:
         while "until" in it and not (DIRECTORY / it["until"]).exists():  # noqa: ASYNC110
             await asyncio.sleep(0.01)

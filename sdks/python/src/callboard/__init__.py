@@ -19,7 +19,7 @@ from .deadletters import (
     DroppedLetters,
     RetriedLetters,
 )
-from .declarations import Change, ChangeSource, LogSettings, Source
+from .declarations import CallHistory, Change, ChangeSource, LogSettings, QueryDef, Source, Tool
 from .definition import (
     ActionDef,
     ActorDef,
@@ -61,6 +61,8 @@ from .saga import Progress, Saga, SagaError, SagaTurn, Step
 from .schedules import Overlap, Schedule, Schedules, When
 from .services import ServiceClient
 from .sideeffects import Forward, Pipe
+from .streams import StreamContent, StreamEvent, StreamPage, StreamRef, StreamType
+from .streamwriter import StreamWriter
 from .subscription import Message, Missed, Published, Subscription
 from .version import VERSION as __version__
 from .workflowdef import RunRef, RunStarted, RunStatus, Signal, WorkflowDef
@@ -84,6 +86,7 @@ __all__ = [
     "BlockingClient",
     "Call",
     "CallError",
+    "CallHistory",
     "CallOptions",
     "Caller",
     "Change",
@@ -137,6 +140,7 @@ __all__ = [
     "Progress",
     "ProtoCodec",
     "Published",
+    "QueryDef",
     "QueryOptions",
     "ReadContext",
     "Received",
@@ -165,10 +169,17 @@ __all__ = [
     "Step",
     "StepOptions",
     "Stored",
+    "StreamContent",
+    "StreamEvent",
+    "StreamPage",
+    "StreamRef",
+    "StreamType",
+    "StreamWriter",
     "StreamingCall",
     "Subscription",
     "Timer",
     "Timing",
+    "Tool",
     "Trace",
     "TracedValue",
     "TypeActivity",

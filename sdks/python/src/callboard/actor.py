@@ -14,7 +14,7 @@ from google.protobuf.message import Message
 
 from .codec import Codec, JsonCodec, ProtoCodec
 from .context import Context, ReadContext
-from .declarations import LogSettings, Source
+from .declarations import CallHistory, LogSettings, QueryDef, Source
 from .decorators import action, actions, by_wire_name, timer, with_options, with_timers
 from .definition import (
     ActionDef,
@@ -61,7 +61,7 @@ class Actor(ABC, Generic[S, R]):
     The host creates a new instance for each turn, so keep persistent data in `ctx.state`.
 
     Class keywords set the type's `channels`, `pooled`, `history`, `outcomes`, `state_version`,
-    `indexes`, `queries`, `sources` and `log` (see `Settings`):
+    `indexes`, `queries`, `sources`, `log` and `call_history` (see `Settings`):
     `class Room(RoomActor, channels=["news"], history=History(revisions=10))`.
     """
 
@@ -79,9 +79,10 @@ class Actor(ABC, Generic[S, R]):
         outcomes: timedelta | None = None,
         state_version: int = 0,
         indexes: Mapping[str, str] | None = None,
-        queries: Mapping[str, str] | None = None,
+        queries: Mapping[str, str | QueryDef] | None = None,
         sources: Sequence[Source] = (),
         log: LogSettings | None = None,
+        call_history: CallHistory | None = None,
         **kwargs: Any,
     ) -> None:
         try:
@@ -92,8 +93,8 @@ class Actor(ABC, Generic[S, R]):
             raise TypeError(
                 f"class {cls.__name__}(..., {', '.join(f'{name}=' for name in kwargs)}): {error}; "
                 "the class keywords of an actor are channels, pooled, history, outcomes, "
-                "state_version, indexes, queries, sources and log; set the name and other "
-                "settings in the class body, with type_name = ... and settings = ..."
+                "state_version, indexes, queries, sources, log and call_history; set the name and "
+                "other settings in the class body, with type_name = ... and settings = ..."
             ) from error
         base = cls._declared()
         if base is not None:
@@ -114,6 +115,7 @@ class Actor(ABC, Generic[S, R]):
                 queries={**settings.queries, **(queries or {})},
                 sources=tuple(by_wire_name(spec, one) for one in (*settings.sources, *sources)),
                 log=log or settings.log,
+                call_history=call_history or settings.call_history,
             )
             migrate, migrate_bytes = (
                 _migrate(cls, name) if settings.state_version else None for name in _MIGRATIONS

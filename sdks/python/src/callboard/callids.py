@@ -20,6 +20,8 @@ KEY_ENTRY = "callboard-key"
 #: The call index of a turn's first query or log read. Reads are numbered separately: a repeated
 #: turn may read another number of pages, which must not change the ids of its other calls.
 FIRST_READ_INDEX = 1_000_000
+#: The call index of a turn's first write to a resumable stream, for the same reason.
+FIRST_WRITE_INDEX = 2**31
 
 _CRASHES = frozenset({"ACTION_ERROR", "TURN_CRASHED_HOST"})
 

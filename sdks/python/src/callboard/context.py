@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import logging
 import types
-from collections.abc import Awaitable, Callable, Mapping, MutableMapping
+from collections.abc import Awaitable, Callable, Mapping
 from datetime import datetime, timedelta, timezone
 from typing import TYPE_CHECKING, Any, Generic, TypeVar
 
@@ -16,6 +16,7 @@ from .queries import ActorType, Query, QueryOptions, Value
 from .queryrows import Page
 from .ref import Call, CallOptions, JsonRef, json_action, read_reply
 from .sideeffects import Forward, Pipe
+from .streams import StreamType, stream_name
 from .timers import TIMER_ENTRY, check_timer
 
 if TYPE_CHECKING:
@@ -26,6 +27,7 @@ if TYPE_CHECKING:
     from .protocol.callboard.type.v1 import type_pb2
     from .runningturn import RunningTurn
     from .statecell import StateCell
+    from .streamwriter import StreamWriter
 
 LOG = logs.logger("callboard.host")
 
@@ -38,23 +40,6 @@ S = TypeVar("S")
 T = TypeVar("T")
 Req = TypeVar("Req")
 Rep = TypeVar("Rep")
-
-
-if TYPE_CHECKING:
-    _Adapter = logging.LoggerAdapter[logging.Logger]
-else:
-    _Adapter = logging.LoggerAdapter
-
-
-class _Log(_Adapter):
-    """Merges the turn's fields into a log record's `extra`. The standard `LoggerAdapter` would
-    overwrite `extra` instead.
-    """
-
-    def process(
-        self, msg: Any, kwargs: MutableMapping[str, Any]
-    ) -> tuple[Any, MutableMapping[str, Any]]:
-        return msg, {**kwargs, "extra": {**(self.extra or {}), **(kwargs.get("extra") or {})}}
 
 
 def actor_id(message: type_pb2.ActorId) -> ActorId:
@@ -216,7 +201,7 @@ class ReadContext(Generic[S]):
             actor = self.self
             facts = {"actor": str(actor), "action": self.action, "request_id": self.request_id}
             facts = {name: logs.escaped(text) for name, text in facts.items()}
-            self._log = _Log(logs.logger(f"callboard.actor.{actor.type}"), facts)
+            self._log = logs.FieldsAdapter(logs.logger(f"callboard.actor.{actor.type}"), facts)
         return self._log
 
     def actor_id(self, actor_type: str, key: str) -> ActorId:
@@ -303,6 +288,9 @@ class ReadContext(Generic[S]):
         def append_log(self, value):
             raise TypeError(f"action {self.action} is read-only and cannot append to the log")
 
+        def write_stream(self, *_, **__):
+            raise TypeError(f"action {self.action} is read-only and cannot write to a stream")
+
 
 class Context(ReadContext[S]):
     """The context of an action that may change the state, by mutating or replacing `state`.
@@ -378,6 +366,17 @@ class Context(ReadContext[S]):
         if not self._running.definition.durable:
             raise ValueError(f"actor type {self.self.type} is not durable, so it has no log")
         self._running.side_effects().append_log(value)
+
+    def write_stream(
+        self, stream_type: StreamType | str, key: str, *, end: bool = True
+    ) -> StreamWriter:
+        """Returns a writer to a resumable stream. A repeated turn replaces the values of its
+        earlier attempt. Unless `end` is false, the stream ends when this turn commits.
+        """
+        stream = self.ref(stream_name(stream_type), key)
+        if end:
+            self.tell(stream.call("end"))
+        return self._running.write_stream(stream.actor_id, self.request_id)
 
     def pipe(self, call: Call[Rep]) -> Pipe[Rep]:
         """Delegates the reply to another actor, with a new argument.

@@ -1,9 +1,10 @@
-"""The declarations of projections and logs, and the change that a projection receives."""
+"""The declarations of tools, queries, projections, logs and call history."""
 
 from __future__ import annotations
 
+import inspect
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import KW_ONLY, dataclass, replace
 from datetime import timedelta
 from typing import Generic, TypeVar
 
@@ -11,6 +12,61 @@ from .protocol.callboard.type.v1 import type_pb2
 from .times import millis
 
 S = TypeVar("S")
+
+
+@dataclass(frozen=True, slots=True)
+class Tool:
+    """Offers an action, a declared query or a workflow as a tool of the MCP endpoint."""
+
+    #: The text from which a model learns when to use the tool. Default: the docstring.
+    description: str = ""
+    _: KW_ONLY
+    #: Default: `TYPE_ACTION`, or the workflow's name.
+    name: str = ""
+    #: The pattern of the actor's key or the run's id, such as "{subject}" or "{claim:org}:{key}".
+    #: "{key}" is the default, and stands for the text that the model supplies.
+    key: str = ""
+
+    def described_by(self, function: object) -> Tool:
+        """Returns the tool with the function's docstring, unless it has a description."""
+        return replace(self, description=self.description or inspect.getdoc(function) or "")
+
+    def to_proto(self) -> type_pb2.ToolOptions:
+        """Converts the options to protobuf."""
+        return type_pb2.ToolOptions(name=self.name, description=self.description, key=self.key)
+
+
+@dataclass(frozen=True, slots=True)
+class QueryDef:
+    """A declared query with options. For a query without them, its text is enough."""
+
+    sql: str
+    tool: Tool | None = None
+
+    @staticmethod
+    def of(query: QueryDef | str) -> QueryDef:
+        """Returns the definition of a query that may be given as its text."""
+        return QueryDef(query) if isinstance(query, str) else query
+
+    def to_proto(self, name: str) -> type_pb2.QueryDefinition:
+        """Converts the query to protobuf."""
+        tool = None if self.tool is None else self.tool.to_proto()
+        return type_pb2.QueryDefinition(name=name, sql=self.sql, tool=tool)
+
+
+@dataclass(frozen=True, slots=True)
+class CallHistory:
+    """Makes the node store a record of each turn of a durable type or a workflow."""
+
+    #: How long records are kept (default 30 days).
+    max_age: timedelta | None = None
+    #: If true, a record also has the argument and the reply.
+    payloads: bool = False
+
+    def to_proto(self) -> type_pb2.CallHistorySettings:
+        """Converts the settings to protobuf."""
+        max_age_ms = millis(self.max_age or 0)
+        return type_pb2.CallHistorySettings(max_age_ms=max_age_ms, payloads=self.payloads)
 
 
 @dataclass(frozen=True, slots=True)

@@ -12,7 +12,7 @@ from datetime import timedelta
 from typing import Any, TypeVar, overload
 
 from .codec import JsonCodec, ReplyCodec
-from .declarations import Source
+from .declarations import Source, Tool
 from .definition import INIT_ACTIONS, ActionDef, ActorDef, Channel, RetryPolicy, Timer
 from .protocol.callboard.options.v1 import options_pb2
 
@@ -48,6 +48,7 @@ class _Mark:
     retry: RetryPolicy | None
     turn_timeout: timedelta | None
     internal: bool
+    tool: Tool | None
 
 
 @overload
@@ -63,6 +64,7 @@ def action(
     speculation_off: bool = False,
     retry: RetryPolicy | None = None,
     turn_timeout: timedelta | float | None = None,
+    tool: Tool | None = None,
 ) -> Callable[[F], F]: ...
 
 
@@ -74,6 +76,7 @@ def action(
     speculation_off: bool = False,
     retry: RetryPolicy | None = None,
     turn_timeout: timedelta | float | None = None,
+    tool: Tool | None = None,
 ) -> Any:
     """Declares a method of a `JsonActor` as an action. An async generator is a streaming action.
 
@@ -85,9 +88,10 @@ def action(
     - `retry`: the retry policy for one-way calls.
     - `turn_timeout`: how long one turn of the action may take, as a timedelta or seconds. It
       overrides the type's turn timeout.
+    - `tool`: offers the action as a tool of the MCP endpoint.
 
-    On a method of a generated actor, only `internal`, `retry` and `turn_timeout` apply. The proto
-    defines the rest.
+    On a method of a generated actor, only `internal`, `retry`, `turn_timeout` and `tool` apply.
+    The proto defines the rest.
     """
     limit = timedelta(0, turn_timeout) if isinstance(turn_timeout, (int, float)) else turn_timeout
     if limit is not None and limit <= timedelta(0):
@@ -95,7 +99,9 @@ def action(
 
     def mark(function: F) -> F:
         wire = name if isinstance(name, str) and name else function.__name__
-        setattr(function, _MARK, _Mark(wire, read_only, speculation_off, retry, limit, internal))
+        described = tool and tool.described_by(function)
+        options = _Mark(wire, read_only, speculation_off, retry, limit, internal, described)
+        setattr(function, _MARK, options)
         return function
 
     return mark(name) if callable(name) else mark
@@ -116,6 +122,7 @@ def with_options(cls: type[Any], base: ActorDef[Any]) -> ActorDef[Any]:
                 retry=mark.retry or one.retry,
                 turn_timeout=mark.turn_timeout or one.turn_timeout,
                 internal=mark.internal or one.internal,
+                tool=mark.tool or one.tool,
             )
     return dataclasses.replace(base, actions=tuple(actions))
 
@@ -204,6 +211,7 @@ def actions(cls: type[Any]) -> tuple[ActionDef[Any, Any], ...]:
                 turn_timeout=mark.turn_timeout,
                 streaming=_streams(function),
                 internal=mark.internal,
+                tool=mark.tool,
             )
         )
     return tuple(definitions)

@@ -14,6 +14,7 @@ from google.protobuf import descriptor_pb2
 from google.protobuf.message import Message
 
 from .codec import Codec, ProtoCodec
+from .declarations import QueryDef, Tool
 from .jsonschemas import JsonSchemas
 from .protocol.callboard.type.v1 import type_pb2
 from .settings import Channel as Channel
@@ -65,6 +66,8 @@ class ActionDef(Generic[Req, Rep]):
     query: bool = False
     #: False for a long wait, which must not hold back a client's later calls to the same actor.
     ordered: bool = True
+    #: Offers the action as a tool of the MCP endpoint.
+    tool: Tool | None = None
 
 
 def proto_action(
@@ -219,12 +222,10 @@ class ActorDef(Generic[S]):
                 type_pb2.IndexDefinition(name=name, fields=fields)
                 for name, fields in settings.indexes.items()
             ],
-            queries=[
-                type_pb2.QueryDefinition(name=name, sql=sql)
-                for name, sql in settings.queries.items()
-            ],
+            queries=[QueryDef.of(query).to_proto(name) for name, query in settings.queries.items()],
             sources=[source.to_proto() for source in settings.sources],
             log=None if settings.log is None else settings.log.to_proto(),
+            call_history=settings.call_history.to_proto() if settings.call_history else None,
         )
 
     def files(self) -> list[Any]:
@@ -251,6 +252,7 @@ def _action_to_proto(
         internal=action.internal,
         input_json_schema=schemas.of(action.argument, "argument"),
         output_json_schema=schemas.of(action.reply, "reply"),
+        tool=None if action.tool is None else action.tool.to_proto(),
     )
 
 

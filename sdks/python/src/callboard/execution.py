@@ -16,6 +16,7 @@ from .protocol.callboard.host.v1 import workflow_pb2 as pb
 from .protocol.callboard.host.v1.host_pb2 import Cancelled, Turn, TurnResult
 from .protocol.callboard.type.v1.type_pb2 import ActorId, Payload
 from .stacktraces import stack_trace
+from .streamcalls import StreamCalls
 from .threads import Threads
 from .turnprotocols import Link
 from .workflowdef import WorkflowDef
@@ -64,6 +65,7 @@ class Execution:
         self.definition = definition
         self.actor = actor
         self.compensations: dict[str, tuple[Codec[Any], _Compensate]] = {}
+        self.stream_calls = StreamCalls(link, turn.turn_id, asyncio.get_running_loop())
         self._turn = turn
         self._link = link
         self._threads = threads
@@ -184,7 +186,8 @@ class Execution:
         assert operation.body is not None, "only steps have attempts"
         name = operation.request.name
         key = attempt.idempotency_key
-        step = RunningStep(operation.body, Attempt(attempt.number, key), self._threads)
+        info = Attempt(attempt.number, key)
+        step = RunningStep(name, operation.body, info, self._threads, self.stream_calls)
         traced = Turn(action=name, request_id=key, attempt=attempt.number)
         traced.metadata.update(self._turn.metadata)
         task = self.spawn(step.run(self.actor, traced))

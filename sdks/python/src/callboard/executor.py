@@ -245,6 +245,9 @@ class Executor:
             if in_thread:
                 self.threads.leave()
             running.ended = True
+            if running.writers is not None:
+                running.writers.cancel()
+                running.writers = None
             run.succeeded = running.succeeded
             # The task's context refers to the turn. Only the garbage collector could free a cycle.
             running.task = None
@@ -288,6 +291,8 @@ class Executor:
                 )
                 if running.cancelling and running.task is not None:
                     _uncancel(running.task)  # the action finished in spite of the cancellation
+            if running.writers is not None:
+                await running.writers.close()
             if running.cancel_seen:
                 cell.discard()
                 turnframes.cancelled(running)

@@ -1,4 +1,4 @@
-"""Checks for features that need protocol 1.1 to 1.3. An older node would silently ignore their
+"""Checks for features that need protocol 1.1 to 1.4. An older node would silently ignore their
 fields, so the host raises an error instead.
 """
 
@@ -19,12 +19,21 @@ MINOR_NEEDED = 1
 QUERIES_MINOR = 2
 #: The minor version that added workflows.
 WORKFLOWS_MINOR = 3
+#: The minor version that added resumable streams and call history.
+STREAMS_MINOR = 4
 #: The error reason of a turn that uses a feature that its node is too old to support.
 TOO_OLD = "PROTOCOL_VERSION"
 
 
 def check_types(register: Register, node_minor: int) -> None:
     """Raises `HostError` if the types declare something that this node would ignore."""
+    if node_minor < STREAMS_MINOR:
+        names = [one.name for one in register.types if _streams_or_records(one)]
+        if names:
+            raise HostError(
+                "the node does not support resumable streams or call history "
+                f"({', '.join(names)}). Nothing was registered; upgrade the node"
+            )
     names = [one.name for one in register.types if one.HasField("workflow")]
     if names and node_minor < WORKFLOWS_MINOR:
         raise HostError(
@@ -57,15 +66,31 @@ def _declares(definition: Any) -> bool:
     return any(field.name in names for field, _ in definition.ListFields())
 
 
-def _service_declares(definition: ActorTypeDefinition) -> bool:
+def _streams_or_records(definition: ActorTypeDefinition) -> bool:
+    if definition.HasField("stream") or definition.HasField("call_history"):
+        return True
+    service = _service(definition)
+    return service is not None and _actor_options(service).HasField("call_history")
+
+
+def _service(definition: ActorTypeDefinition) -> Any:
     try:
-        service: Any = descriptor_pool.Default().FindServiceByName(definition.service)
+        return descriptor_pool.Default().FindServiceByName(definition.service)
     except KeyError:
+        return None
+
+
+def _actor_options(service: Any) -> Any:
+    return service.GetOptions().Extensions[options_pb2.DESCRIPTOR.extensions_by_name["actor"]]
+
+
+def _service_declares(definition: ActorTypeDefinition) -> bool:
+    service = _service(definition)
+    if service is None:
         return False
-    option = options_pb2.DESCRIPTOR.extensions_by_name["actor"]
     actions = {action.name for action in definition.actions}
     has_queries = any(method.name not in actions for method in service.methods)
-    return has_queries or _declares(service.GetOptions().Extensions[option])
+    return has_queries or _declares(_actor_options(service))
 
 
 def check_workflow(workflow: Workflow, node_minor: int) -> None:

@@ -13,7 +13,7 @@ import time
 from collections.abc import Callable, Coroutine, Iterable, Mapping
 from contextlib import nullcontext
 from types import TracebackType
-from typing import Any, Literal, NoReturn, TypeVar
+from typing import Any, Literal, NoReturn, TypeVar, Union
 from uuid import uuid4
 
 import grpc
@@ -30,6 +30,7 @@ from .loopmonitor import LoopMonitor
 from .pem import FilePath
 from .session import HostConfig
 from .signals import on_shutdown_signal
+from .streams import StreamType
 from .supervisor import Supervisor
 from .webservers import WebServers
 from .worker import Worker, current_worker
@@ -39,6 +40,8 @@ from .workflowdef import WorkflowDef
 
 LOG = logs.logger("callboard.host")
 T = TypeVar("T")
+#: An actor class, a workflow or a stream type.
+Servable = Union[type[Actor[Any, Any]], WorkflowDef[Any, Any], StreamType]
 #: The most credits that a node accepts.
 _CONCURRENCY_MAX = 65_536
 #: One week.
@@ -71,7 +74,7 @@ class Host:
 
     def __init__(
         self,
-        *actors: type[Actor[Any, Any]] | WorkflowDef[Any, Any],
+        *actors: Servable,
         server: str | Iterable[str] | None = None,
         mode: Literal["cluster", "sidecar"] = "cluster",
         system: str = "default",
@@ -99,20 +102,27 @@ class Host:
             )
         if credits < 1:
             raise ValueError("credits must be at least 1")
-        bound = [bind(actor) for actor in actors if not isinstance(actor, WorkflowDef)]
+        bound = [bind(one) for one in actors if not isinstance(one, (WorkflowDef, StreamType))]
+        streams = {one.name: one for one in actors if isinstance(one, StreamType)}
         self._workflows = {one.name: one for one in actors if isinstance(one, WorkflowDef)}
         for name, definition in self._workflows.items():
             if definition.function is None:
                 raise TypeError(f"workflow {name} has no function; define it with @workflow")
         self._actors = {one.definition.name: one for one in bound}
-        if len({*self._actors, *self._workflows}) != len(actors):
-            raise TypeError("two actor classes or workflows have the same actor type name")
+        if len({*self._actors, *self._workflows, *streams}) != len(actors):
+            raise TypeError(
+                "two actor classes, workflows or stream types have the same actor type name"
+            )
         access = ConnectionConfig(
             server, credentials=credentials, ca=ca, cert=cert, cert_key=cert_key, token=token
         )
         self._config = HostConfig(
             system=system,
-            definitions=(*(one.definition for one in bound), *self._workflows.values()),
+            definitions=(
+                *(one.definition for one in bound),
+                *self._workflows.values(),
+                *streams.values(),
+            ),
             instance_id=str(uuid4()),
             credits=credits,
             drain_timeout=drain_timeout,
@@ -295,7 +305,7 @@ def _labels(labels: Mapping[str, str], version: str | None) -> dict[str, str]:
 
 
 async def serve(
-    *actors: type[Actor[Any, Any]] | WorkflowDef[Any, Any],
+    *actors: Servable,
     server: str | Iterable[str] | None = None,
     mode: Literal["cluster", "sidecar"] = "cluster",
     system: str = "default",

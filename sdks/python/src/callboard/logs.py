@@ -9,12 +9,31 @@ from __future__ import annotations
 import logging
 import re
 import traceback
+from collections.abc import MutableMapping
+from typing import TYPE_CHECKING, Any
 
 #: The characters to escape: Unicode line separators, text direction overrides, and all control
 #: characters except the tab.
 _UNSAFE = re.compile("[\x00-\x08\x0a-\x1f\x7f-\x9f\u2028-\u202e\u2066-\u2069]")
 #: The prefix of each traceback line, so that a line cannot be mistaken for a log record.
 _MARGIN = "  | "
+
+
+if TYPE_CHECKING:
+    _Adapter = logging.LoggerAdapter[logging.Logger]
+else:
+    _Adapter = logging.LoggerAdapter
+
+
+class FieldsAdapter(_Adapter):
+    """Merges a turn's fields into a log record's `extra`. The standard `LoggerAdapter` would
+    overwrite `extra` instead.
+    """
+
+    def process(
+        self, msg: Any, kwargs: MutableMapping[str, Any]
+    ) -> tuple[Any, MutableMapping[str, Any]]:
+        return msg, {**kwargs, "extra": {**(self.extra or {}), **(kwargs.get("extra") or {})}}
 
 
 def logger(name: str) -> logging.Logger:

@@ -9,6 +9,7 @@ from datetime import timedelta
 from typing import TYPE_CHECKING, Any, TypedDict, Union, cast
 
 from . import jsonvalue
+from .declarations import QueryDef
 from .definition import ActionDef, ActorDef, RepM, ReqM, proto_action
 from .queryrows import Page, Reader, read_page, row_reader
 from .ref import Caller, CallOptions, json_action
@@ -90,7 +91,8 @@ class Query:
         """Prepares a query that the type declares."""
         type_name, definition = resolve(actor_type)
         paging, call = split_options(options, _PAGING)
-        sql = "" if definition is None else definition.settings.queries.get(name, "")
+        queries = {} if definition is None else definition.settings.queries
+        sql = QueryDef.of(queries.get(name, "")).sql
         argument = {**_parameters(parameters), **paging}
         return Query(type_name, json_query(name), argument, call, row_reader(row, definition, sql))
 

@@ -27,6 +27,8 @@ from .protocol.callboard.type.v1 import type_pb2
 from .protocol.callboard.type.v1.type_pb2 import Payload
 from .ref import CallOptions
 from .sideeffects import Next, SideEffects, fill_target, too_large
+from .streamcalls import StreamCalls, StreamWriters
+from .streamwriter import StreamWriter
 from .telemetry import TurnSpan
 from .turnprotocols import StreamWindow, TurnRuntime, TurnSource
 
@@ -65,6 +67,7 @@ class RunningTurn:
         "timed_out",
         "turn",
         "turn_id",
+        "writers",
     )
 
     def __init__(
@@ -106,6 +109,8 @@ class RunningTurn:
         self.reply_metadata: dict[str, str] | None = None
         #: The output stream of a streaming action.
         self.stream: StreamWindow | None = None
+        #: The writers to resumable streams. Created lazily.
+        self.writers: StreamWriters | None = None
         #: The turn's span, if tracing is enabled.
         self.span: TurnSpan | None = None
         self._next_call = 0
@@ -159,6 +164,17 @@ class RunningTurn:
                 self.link.link.payload_bytes_max, self.turn.metadata, self.span
             )
         return self.outputs
+
+    def write_stream(self, stream: ActorId, part: str) -> StreamWriter:
+        """Returns a writer to a resumable stream."""
+        if self.ended:
+            raise RuntimeError("the turn has ended, so its context cannot write to a stream")
+        if self.cancelling:
+            raise asyncio.CancelledError
+        if self.writers is None:
+            calls = StreamCalls(self.link.link, self.turn_id, self._executor.loop, self.heartbeat)
+            self.writers = StreamWriters(calls)
+        return self.writers.open(stream, part)
 
     def workflow(self, following: Next[Any] | None) -> Workflow | None:
         """Returns the turn's side effects as protobuf, or None if there are none."""
@@ -231,6 +247,8 @@ class RunningTurn:
         if self.cancelling:
             return
         self.cancelling = True
+        if self.writers is not None:
+            self.writers.cancel()
         if not self.in_thread and self.task is not None:
             self.task.cancel()
         elif self._thread_wait is not None:
@@ -287,6 +305,8 @@ class RunningTurn:
 
     def answer(self, result: TurnCallResult) -> None:
         """Completes one of the turn's nested calls."""
+        if self.writers is not None:
+            self.writers.calls.answer(result)
         future = self._calls.get(result.call_index) if self._calls else None
         if future is None or future.done():
             return

@@ -30,6 +30,7 @@ from .protocol.callboard.host.v1.host_pb2 import (
 )
 from .protocol.callboard.host.v1.host_rpc import HostService
 from .rpcstatus import call_error
+from .streams import StreamType
 from .strictlimit import StrictLimit
 from .version import VERSION
 from .workflowdef import WorkflowDef
@@ -48,7 +49,7 @@ class HostConfig:
     """The host's settings and actor types, which all of its sessions share."""
 
     system: str
-    definitions: tuple[ActorDef[Any] | WorkflowDef[Any, Any], ...]
+    definitions: tuple[ActorDef[Any] | WorkflowDef[Any, Any] | StreamType, ...]
     instance_id: str
     #: The maximum number of turns in flight, across all sessions.
     credits: int

@@ -7,7 +7,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import timedelta
 
-from .declarations import LogSettings, Source
+from .declarations import CallHistory, LogSettings, QueryDef, Source
 from .protocol.callboard.type.v1 import type_pb2
 from .times import millis
 
@@ -156,14 +156,19 @@ class Settings:
     #: The fields of each index, by name: `{"by_status": "status, ends_at timestamp"}`.
     indexes: Mapping[str, str] = field(default_factory=dict, hash=False)
     #: The text of each declared query, by name: `{"open": "SELECT * WHERE status = 'open'"}`.
-    queries: Mapping[str, str] = field(default_factory=dict, hash=False)
+    #: Use a `QueryDef` to make it a tool.
+    queries: Mapping[str, str | QueryDef] = field(default_factory=dict, hash=False)
     #: The types whose changes this type receives, which make it a projection.
     sources: Sequence[Source] = ()
     #: The settings of each actor's log. By default, entries are kept until the actor is deleted.
     log: LogSettings | None = None
+    #: Stores a record of each turn. None disables the call history.
+    call_history: CallHistory | None = None
 
     def __post_init__(self) -> None:
-        declared: list[tuple[str, object]] = [*self.indexes.items(), *self.queries.items()]
+        declared: list[tuple[str, object]] = [*self.indexes.items()]
+        for name, query in self.queries.items():
+            declared.append((name, query.sql if isinstance(query, QueryDef) else query))
         for name, text in declared:
             if not isinstance(text, str):
                 raise TypeError(f'the index or query {name!r} must be one string, such as "a, b"')

@@ -118,6 +118,8 @@ class TurnTracker:
         running = self.running.get(result.turn_id)
         if running is not None:
             running.answer(result)
+        elif result.turn_id in self.executions:
+            self.executions[result.turn_id].stream_calls.answer(result)
 
     async def idle(self) -> None:
         """Waits until all turns have completed."""

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any, Generic, TypedDict, TypeVar
 
 from .actor import default_codec
 from .codec import Codec, JsonCodec
+from .declarations import CallHistory, Tool
 from .definition import ActionDef, Rep, Req
 from .errors import CallError
 from .jsonschemas import JsonSchemas
@@ -51,6 +52,9 @@ class WorkflowDef(Generic[Req, Rep]):
     service: str = ""
     file: Any = None
     comments: Mapping[str, str] = field(default_factory=dict, compare=False, repr=False)
+    #: Offers the workflow as a tool of the MCP endpoint.
+    tool: Tool | None = None
+    call_history: CallHistory | None = None
 
     def define(self, function: Callable[[Any, Req], Awaitable[Rep]]) -> WorkflowDef[Req, Rep]:
         """Returns the workflow with this function of a `Workflow`. Use it as a decorator."""
@@ -75,12 +79,17 @@ class WorkflowDef(Generic[Req, Rep]):
             input_json_schema=schemas.of(self.input, "argument"),
             output_json_schema=schemas.of(self.result, "reply"),
             retention_ms=millis(self.retention or 0),
+            tool=self.tool.described_by(self.function).to_proto() if self.tool else None,
         )
         for signal in self.signals:
             declared = workflow.signals.add(name=signal.name, input_type=signal.codec.type_url)
             declared.input_json_schema = schemas.of(signal.codec, "argument")
         return ActorTypeDefinition(
-            name=self.name, service=self.service, comments=self.comments, workflow=workflow
+            name=self.name,
+            service=self.service,
+            comments=self.comments,
+            workflow=workflow,
+            call_history=self.call_history.to_proto() if self.call_history else None,
         )
 
     def files(self) -> list[Any]:

@@ -7,12 +7,13 @@ import contextlib
 import functools
 import inspect
 from collections.abc import Awaitable, Callable, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from datetime import datetime, timedelta, timezone
 from typing import TYPE_CHECKING, Any, Generic, NoReturn, TypedDict, TypeVar, overload
 
 from .actor import default_codec
 from .codec import Codec, ExactCodec, ReplyCodec
+from .declarations import CallHistory, Tool
 from .decorators import annotation
 from .definition import ActionDef, Rep, Req, RetryPolicy
 from .errors import CallError
@@ -22,9 +23,11 @@ from .protocol.callboard.host.v1 import workflow_pb2 as pb
 from .protocol.callboard.type.v1.type_pb2 import Payload
 from .ref import Call, CallOptions, JsonRef
 from .sideeffects import fill_target
+from .streams import StreamType, stream_name
+from .streamwriter import StreamWriter
 from .times import millis, to_millis
 from .workflowdef import Duration, Signal, WorkflowDef
-from .workflowstep import ATTEMPT, Attempt, StepBody
+from .workflowstep import ATTEMPT, STEP, Attempt, StepBody
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack
@@ -57,6 +60,8 @@ class Received(Generic[T]):
     """A signal that has arrived. Unlike its value, it is never None or false."""
 
     value: T
+    #: The principal that sent the signal, such as `jwt:ada`. None if authentication is off.
+    sender: str | None = field(default=None, compare=False)
 
 
 class StepOptions(TypedDict, total=False):
@@ -195,8 +200,24 @@ class Workflow:
         if timeout is not None:
             wait.timeout_ms = _wait_ms(timeout)
         response = await self._request(declared.name, signal=wait)
-        timed_out = response.HasField("timed_out")
-        return None if timed_out else Received(decode(declared.codec, response.value))
+        if response.HasField("timed_out"):
+            return None
+        return Received(decode(declared.codec, response.value), response.sender or None)
+
+    def write_stream(self, stream_type: StreamType | str, key: str) -> StreamWriter:
+        """Returns a writer to a resumable stream, inside the body of a step. A repeated step
+        replaces the values of its earlier attempt.
+        """
+        if (step := STEP.get()) is None:
+            raise RuntimeError("wf.write_stream is available only inside the body of a step")
+        return step.write_stream(self.actor_id(stream_name(stream_type), key))
+
+    async def end_stream(
+        self, name: str, stream_type: StreamType | str, key: str, error: str | None = None
+    ) -> None:
+        """Ends a resumable stream. With `error`, the stream has failed."""
+        stream = self.ref(stream_name(stream_type), key)
+        await self.tell(name, stream.call("end", None if error is None else {"error": error}))
 
     async def call(self, name: str, call: Call[T], *, undo: UndoCall[T] | None = None) -> T:
         """Calls an actor and returns its reply. `undo` returns the compensating call."""
@@ -319,7 +340,12 @@ _Function = Callable[[Workflow, Req], Awaitable[Rep]]
 def workflow(function: _Function[Req, Rep], /) -> WorkflowDef[Req, Rep]: ...
 @overload
 def workflow(
-    *, name: str = "", signals: Sequence[Signal[Any]] = (), retention: timedelta | None = None
+    *,
+    name: str = "",
+    signals: Sequence[Signal[Any]] = (),
+    retention: timedelta | None = None,
+    tool: Tool | None = None,
+    call_history: CallHistory | None = None,
 ) -> Callable[[_Function[Req, Rep]], WorkflowDef[Req, Rep]]: ...
 
 
@@ -327,6 +353,7 @@ def workflow(function: Any = None, /, *, name: str = "", **options: Any) -> Any:
     """Makes `async def name(wf: Workflow, value: Input) -> Result` a workflow.
 
     With `signals`, a run rejects all other signals. `retention` is how long a finished run is kept.
+    `tool` offers the workflow as a tool of the MCP endpoint.
     """
     if function is None:
         return functools.partial(workflow, name=name, **options)

@@ -9,12 +9,14 @@ from collections.abc import Callable
 from contextvars import ContextVar
 from dataclasses import dataclass, field
 
-from . import turnresults
+from . import ids, turnresults
 from .errors import CallError
 from .protocol.callboard.host.v1.host_pb2 import Turn
 from .protocol.callboard.host.v1.workflow_pb2 import StepReport
 from .protocol.callboard.type.v1.type_pb2 import ActorId, Payload
 from .stacktraces import TRACE_BYTES_MAX, stack_trace
+from .streamcalls import StreamCalls, StreamWriters
+from .streamwriter import StreamWriter
 from .telemetry import TurnSpan
 from .threads import Threads
 
@@ -32,6 +34,7 @@ class Attempt:
 
 
 ATTEMPT: ContextVar[Attempt | None] = ContextVar("callboard_attempt", default=None)
+STEP: ContextVar[RunningStep | None] = ContextVar("callboard_step", default=None)
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,7 +55,11 @@ def describe_exception(error: BaseException) -> CallError:
 class RunningStep:
     """One attempt, which can be aborted."""
 
-    def __init__(self, body: StepBody, attempt: Attempt, threads: Threads) -> None:
+    def __init__(
+        self, name: str, body: StepBody, attempt: Attempt, threads: Threads, calls: StreamCalls
+    ) -> None:
+        self._name = name
+        self._writers = StreamWriters(calls)
         self._body = body
         self.attempt = attempt
         self._threads = threads
@@ -62,15 +69,22 @@ class RunningStep:
     def abort(self) -> None:
         """Asks the body to stop."""
         self.attempt.aborted.set()
+        self._writers.cancel()
         if self._task is not None:
             self._task.cancel()
+
+    def write_stream(self, stream: ids.ActorId) -> StreamWriter:
+        """Returns a writer whose part has the step's name."""
+        return self._writers.open(stream, self._name)
 
     async def run(self, actor: ActorId, traced: Turn) -> StepReport:
         """Runs the body in a span that `traced` describes."""
         ATTEMPT.set(self.attempt)
+        STEP.set(self)
         span = TurnSpan.begin(actor, traced)
         try:
             value = await self._invoke()
+            await self._writers.close()
         except (KeyboardInterrupt, GeneratorExit):
             raise
         except BaseException as cause:
@@ -82,6 +96,7 @@ class RunningStep:
                 span.failed(error, cause, stack)
             return StepReport(error=error.to_proto(), stack_trace=stack)
         finally:
+            self._writers.cancel()
             if span is not None:
                 span.end()
         try:

@@ -18,6 +18,7 @@ from ..protocol.callboard.host.v1.host_pb2 import TurnMessage, TurnResult
 from ..protocol.callboard.type.v1.type_pb2 import Payload
 from ..ref import ActorRef, CallOptions, json_action, read_reply, report_reply_metadata, request_id
 from ..statecodec import state_version
+from ..streams import StreamContent, StreamType, stream_name
 from ..turnstream import cost
 from .clock import START, VirtualClock
 from .limits import check_call, check_message
@@ -192,6 +193,15 @@ class TestKit(Generic[S, R]):
         if record.state is None:
             return record.bound.factory().initial()
         return record.bound.definition.stored.decode(record.state)
+
+    def stream(self, stream_type: StreamType | str, key: str) -> StreamContent:
+        """Returns the values that turns have written to a resumable stream, and its status."""
+        stream = self.actor_id(stream_name(stream_type), key)
+        return self._node.streams.contents.get(stream, StreamContent())
+
+    def stop_stream(self, stream_type: StreamType | str, key: str) -> None:
+        """Stops a resumable stream, as a client would."""
+        self._node.streams.finish(self.actor_id(stream_name(stream_type), key), "stopped")
 
     def add(self, *actors: type[Actor[Any, Any]]) -> None:
         """Adds actor types that the actor under test can call."""

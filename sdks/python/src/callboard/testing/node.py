@@ -9,14 +9,11 @@ import json
 import os
 import subprocess
 from datetime import timedelta
-from typing import Any
 
 from .. import environment
-from ..actor import Actor
 from ..client import Client
-from ..host import Host
+from ..host import Host, Servable
 from ..times import millis
-from ..workflowdef import WorkflowDef
 
 #: The node stops when `cat` exits, and `cat` exits when its input closes. The node thus cannot
 #: outlive the tests.
@@ -92,7 +89,7 @@ class TestNode:
     server: str
     _process: _NodeProcess
 
-    def __init__(self, *actors: type[Actor[Any, Any]] | WorkflowDef[Any, Any]) -> None:
+    def __init__(self, *actors: Servable) -> None:
         self._actors = actors
         self._host = contextlib.AsyncExitStack()
         self._cleanup = contextlib.AsyncExitStack()
@@ -113,7 +110,7 @@ class TestNode:
     async def __aexit__(self, *_: object) -> None:
         await self._cleanup.aclose()
 
-    async def deploy(self, *actors: type[Actor[Any, Any]] | WorkflowDef[Any, Any]) -> None:
+    async def deploy(self, *actors: Servable) -> None:
         """Replaces the host with one for these types. The actors keep their states, so a test can
         check a migration. Without types, this only stops the host.
         """

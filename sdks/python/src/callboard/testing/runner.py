@@ -9,7 +9,7 @@ from dataclasses import dataclass
 
 from ..actor import BoundActor
 from ..actorlog import READ_LOG
-from ..callids import FIRST_READ_INDEX
+from ..callids import FIRST_READ_INDEX, FIRST_WRITE_INDEX
 from ..context import PRINCIPAL_ENTRY
 from ..errors import CallError, Code, Retry
 from ..executor import Executor
@@ -154,7 +154,8 @@ class TurnRunner:
         if attempt is None:
             return
         try:
-            if call.call_index % FIRST_READ_INDEX >= limits.TURN_CALLS_MAX:
+            is_counted = call.call_index < FIRST_WRITE_INDEX
+            if is_counted and call.call_index % FIRST_READ_INDEX >= limits.TURN_CALLS_MAX:
                 text = f"a turn can make at most {limits.TURN_CALLS_MAX} calls; split the work"
                 raise CallError(Code.INVALID_ARGUMENT, "INVALID_ARGUMENT", text)
             if call.action != READ_LOG.name:

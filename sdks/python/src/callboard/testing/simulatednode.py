@@ -11,8 +11,9 @@ from typing import Any
 
 from ..actor import BoundActor
 from ..actorlog import READ_LOG
-from ..callids import FIRST_READ_INDEX
+from ..callids import FIRST_READ_INDEX, FIRST_WRITE_INDEX
 from ..codec import any_payload, any_value
+from ..context import actor_id
 from ..definition import INIT_ACTIONS, ActorDef, Kind
 from ..errors import CallError, Code, Retry
 from ..ids import ActorId
@@ -22,6 +23,7 @@ from ..telemetry import trace_of
 from .chains import check_chain, crashed_host, follow, next_call
 from .clock import VirtualClock
 from .limits import CHAIN_MAX, check_type
+from .memorystreams import MemoryStreams
 from .model import ActorRecord, CallFailedError, Effect, Fault, Request
 from .outgoing import Outgoing
 from .rules import OUTCOME_WINDOW, is_outcome, needs_node, refuse_stream, streams
@@ -35,6 +37,7 @@ class SimulatedNode:
         self.system = system
         self.outgoing = Outgoing(self)
         self.clock = VirtualClock(now, self.advance)
+        self.streams = MemoryStreams()
         self.actors: dict[str, BoundActor] = {}
         self.records: dict[ActorId, ActorRecord] = {}
         self.stubs: dict[str, Mapping[str, Any]] = {}
@@ -247,6 +250,9 @@ class SimulatedNode:
         if result.workflow.WhichOneof("next"):
             self.outgoing.next[request.target] = next_call(request, result)
         self.outgoing.committed(request, result.workflow)
+        for effect in result.workflow.effects:
+            if effect.action == "end" and actor_id(effect.target) in self.streams.contents:
+                self.streams.finish(actor_id(effect.target), "ended")
         record.log.commit(result.workflow, self.clock.now())
         if result.workflow.delete:
             record.state, record.tags = None, {}
@@ -256,6 +262,8 @@ class SimulatedNode:
     async def _in_turn(self, request: Request, call: TurnCall) -> Payload:
         target = ActorId(call.target.type, call.target.key, call.target.system or "default")
         payload = call.payload if call.HasField("payload") else None
+        if call.call_index >= FIRST_WRITE_INDEX:
+            return any_payload(self.streams.write(target, any_value(payload)))
         request_id = call.request_id or f"{request.request_id}/{call.call_index}"
         effect = Effect(
             target, call.action, any_value(payload), request.target, request_id=request_id

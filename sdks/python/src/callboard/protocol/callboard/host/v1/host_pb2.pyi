@@ -297,7 +297,8 @@ class Welcome(_message.Message):
     """The protocol's major version that the session speaks."""
     protocol_minor: _builtins.int
     """The highest minor version that the node knows. Version 1 adds internal actions and named timers. Version 2 adds
-    indexes, queries, projections and logs. Version 3 adds workflows.
+    indexes, queries, projections and logs. Version 3 adds workflows. Version 4 adds tools, resumable streams and call
+    history.
     """
     server_version: _builtins.str
     """The server's version, for display."""
@@ -911,7 +912,8 @@ class TurnCall(_message.Message):
     """The turn that makes the call."""
     call_index: _builtins.int
     """The position of this call among the turn's calls, starting at 0. The node derives the call's request id from this
-    index and the turn's request id.
+    index and the turn's request id. Writes to resumable streams are numbered separately, from 2^31, because their
+    number differs between attempts.
     """
     @_builtins.property
     def target(self) -> _callboard_type_v1_type_pb2.ActorId:

@@ -360,6 +360,7 @@ class WorkflowResponse(_message.Message):
     INDEX_FIELD_NUMBER: _typing.Literal[2]
     EAGER_FIELD_NUMBER: _typing.Literal[3]
     ENDED_AT_MS_FIELD_NUMBER: _typing.Literal[4]
+    SENDER_FIELD_NUMBER: _typing.Literal[13]
     VALUE_FIELD_NUMBER: _typing.Literal[5]
     ERROR_FIELD_NUMBER: _typing.Literal[6]
     ATTEMPT_FIELD_NUMBER: _typing.Literal[7]
@@ -378,6 +379,8 @@ class WorkflowResponse(_message.Message):
     """
     ended_at_ms: _builtins.int
     """When the operation ended, in Unix milliseconds. It is the same in every replay."""
+    sender: _builtins.str
+    """For a received signal, the principal that sent it. Empty if authentication is off."""
     @_builtins.property
     def value(self) -> _callboard_type_v1_type_pb2.Payload:
         """The operation's result."""
@@ -411,6 +414,7 @@ class WorkflowResponse(_message.Message):
         index: _builtins.int | None = ...,
         eager: _builtins.bool | None = ...,
         ended_at_ms: _builtins.int | None = ...,
+        sender: _builtins.str | None = ...,
         value: _callboard_type_v1_type_pb2.Payload | None = ...,
         error: _callboard_type_v1_type_pb2.CallError | None = ...,
         attempt: StepAttempt | None = ...,

@@ -37,6 +37,7 @@ class ActorOptions(_message.Message):
     INDEXES_FIELD_NUMBER: _typing.Literal[13]
     SOURCES_FIELD_NUMBER: _typing.Literal[14]
     LOG_FIELD_NUMBER: _typing.Literal[15]
+    CALL_HISTORY_FIELD_NUMBER: _typing.Literal[16]
     name: _builtins.str
     """The type's name. Empty means the service's own name without the package."""
     kind: _builtins.int
@@ -75,6 +76,10 @@ class ActorOptions(_message.Message):
     def log(self) -> _callboard_type_v1_type_pb2.LogSettings:
         """The settings of each actor's log."""
         ...
+    @_builtins.property
+    def call_history(self) -> _callboard_type_v1_type_pb2.CallHistorySettings:
+        """Makes the node store a record of each turn."""
+        ...
     def __init__(
         self,
         *,
@@ -93,8 +98,9 @@ class ActorOptions(_message.Message):
         indexes: _abc.Iterable[_callboard_type_v1_type_pb2.IndexDefinition] | None = ...,
         sources: _abc.Iterable[_callboard_type_v1_type_pb2.SourceDefinition] | None = ...,
         log: _callboard_type_v1_type_pb2.LogSettings | None = ...,
+        call_history: _callboard_type_v1_type_pb2.CallHistorySettings | None = ...,
     ) -> None: ...
-    def HasField(self, field_name: _typing.Literal["log"]) -> _builtins.bool: ...
+    def HasField(self, field_name: _typing.Literal["log", "call_history"]) -> _builtins.bool: ...
 
 
 class WorkflowOptions(_message.Message):
@@ -104,16 +110,23 @@ class WorkflowOptions(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
     NAME_FIELD_NUMBER: _typing.Literal[1]
     RETENTION_MS_FIELD_NUMBER: _typing.Literal[2]
+    TOOL_FIELD_NUMBER: _typing.Literal[3]
     name: _builtins.str
     """The workflow's name. Empty means the service's own name without the package."""
     retention_ms: _builtins.int
     """How long a finished run is kept, in milliseconds. 0 means 30 days."""
+    @_builtins.property
+    def tool(self) -> _callboard_type_v1_type_pb2.ToolOptions:
+        """Makes the workflow a tool of the MCP endpoint."""
+        ...
     def __init__(
         self,
         *,
         name: _builtins.str | None = ...,
         retention_ms: _builtins.int | None = ...,
+        tool: _callboard_type_v1_type_pb2.ToolOptions | None = ...,
     ) -> None: ...
+    def HasField(self, field_name: _typing.Literal["tool"]) -> _builtins.bool: ...
 
 
 class QueryOptions(_message.Message):
@@ -124,19 +137,26 @@ class QueryOptions(_message.Message):
     SQL_FIELD_NUMBER: _typing.Literal[1]
     ROWS_FIELD_FIELD_NUMBER: _typing.Literal[2]
     PAGE_SIZE_FIELD_NUMBER: _typing.Literal[3]
+    TOOL_FIELD_NUMBER: _typing.Literal[4]
     sql: _builtins.str
     """The query, such as "SELECT * WHERE seller = :seller ORDER BY price"."""
     rows_field: _builtins.str
     """The repeated field of the reply that receives the rows. Empty means the reply's only repeated field."""
     page_size: _builtins.int
     """The number of rows per page if the request specifies none. 0 means 100, or the query's LIMIT if it has one."""
+    @_builtins.property
+    def tool(self) -> _callboard_type_v1_type_pb2.ToolOptions:
+        """Makes the query a tool of the MCP endpoint."""
+        ...
     def __init__(
         self,
         *,
         sql: _builtins.str | None = ...,
         rows_field: _builtins.str | None = ...,
         page_size: _builtins.int | None = ...,
+        tool: _callboard_type_v1_type_pb2.ToolOptions | None = ...,
     ) -> None: ...
+    def HasField(self, field_name: _typing.Literal["tool"]) -> _builtins.bool: ...
 
 
 class ActionOptions(_message.Message):
@@ -144,16 +164,23 @@ class ActionOptions(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
     SPECULATION_OFF_FIELD_NUMBER: _typing.Literal[1]
     INTERNAL_FIELD_NUMBER: _typing.Literal[2]
+    TOOL_FIELD_NUMBER: _typing.Literal[3]
     speculation_off: _builtins.bool
     """True to keep this action from running on state that is not yet committed."""
     internal: _builtins.bool
     """True if only actors and schedules may call the action."""
+    @_builtins.property
+    def tool(self) -> _callboard_type_v1_type_pb2.ToolOptions:
+        """Makes the action a tool of the MCP endpoint."""
+        ...
     def __init__(
         self,
         *,
         speculation_off: _builtins.bool | None = ...,
         internal: _builtins.bool | None = ...,
+        tool: _callboard_type_v1_type_pb2.ToolOptions | None = ...,
     ) -> None: ...
+    def HasField(self, field_name: _typing.Literal["tool"]) -> _builtins.bool: ...
 
 actor: _extension_dict._ExtensionFieldDescriptor[_google_protobuf_descriptor_pb2.ServiceOptions, ActorOptions]
 """Makes the service an actor type."""

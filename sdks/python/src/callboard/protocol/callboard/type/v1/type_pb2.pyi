@@ -221,6 +221,7 @@ class ActionDefinition(_message.Message):
     INTERNAL_FIELD_NUMBER: _typing.Literal[9]
     INPUT_JSON_SCHEMA_FIELD_NUMBER: _typing.Literal[10]
     OUTPUT_JSON_SCHEMA_FIELD_NUMBER: _typing.Literal[11]
+    TOOL_FIELD_NUMBER: _typing.Literal[12]
     name: _builtins.str
     """The action's name, exactly as callers write it."""
     input_type: _builtins.str
@@ -249,6 +250,10 @@ class ActionDefinition(_message.Message):
     """
     output_json_schema: _builtins.str
     """The JSON Schema of a JSON reply, or of each message of a streaming action."""
+    @_builtins.property
+    def tool(self) -> ToolOptions:
+        """Makes the action a tool of the MCP endpoint. A node with a protocol version below 1.4 ignores this field."""
+        ...
     def __init__(
         self,
         *,
@@ -263,8 +268,34 @@ class ActionDefinition(_message.Message):
         internal: _builtins.bool | None = ...,
         input_json_schema: _builtins.str | None = ...,
         output_json_schema: _builtins.str | None = ...,
+        tool: ToolOptions | None = ...,
     ) -> None: ...
-    def HasField(self, field_name: _typing.Literal["retry"]) -> _builtins.bool: ...
+    def HasField(self, field_name: _typing.Literal["retry", "tool"]) -> _builtins.bool: ...
+
+
+class ToolOptions(_message.Message):
+    """Offers an action, a declared query or a workflow as a tool of the MCP endpoint."""
+    DESCRIPTOR: _descriptor.Descriptor
+    NAME_FIELD_NUMBER: _typing.Literal[1]
+    DESCRIPTION_FIELD_NUMBER: _typing.Literal[2]
+    KEY_FIELD_NUMBER: _typing.Literal[3]
+    name: _builtins.str
+    """The tool's name within its system: 1 to 64 ASCII letters, digits, '_', '-' or '.'. Empty means "TYPE_ACTION", or
+    the workflow's name.
+    """
+    description: _builtins.str
+    """The text from which a model learns when to use the tool. Empty means the comment of the protobuf method."""
+    key: _builtins.str
+    """The pattern of the actor's key or the run's id, such as "{subject}" or "{claim:org}:{key}". "{key}" stands for the
+    text that the model supplies. Empty means "{key}". Only keyed types and workflows have keys.
+    """
+    def __init__(
+        self,
+        *,
+        name: _builtins.str | None = ...,
+        description: _builtins.str | None = ...,
+        key: _builtins.str | None = ...,
+    ) -> None: ...
 
 
 class RetryPolicy(_message.Message):
@@ -329,6 +360,8 @@ class ActorTypeDefinition(_message.Message):
     SOURCES_FIELD_NUMBER: _typing.Literal[25]
     LOG_FIELD_NUMBER: _typing.Literal[26]
     WORKFLOW_FIELD_NUMBER: _typing.Literal[27]
+    CALL_HISTORY_FIELD_NUMBER: _typing.Literal[28]
+    STREAM_FIELD_NUMBER: _typing.Literal[29]
     name: _builtins.str
     """The type's name within its system, 1 to 128 bytes."""
     kind: _builtins.int
@@ -420,7 +453,19 @@ class ActorTypeDefinition(_message.Message):
     @_builtins.property
     def workflow(self) -> WorkflowDefinition:
         """Makes the type a workflow, whose actions and state the node defines. The definition may then also have only name,
-        service, comments and shards. An older node ignores this field, so it needs protocol version 1.3.
+        service, comments, shards and call_history. An older node ignores this field, so it needs protocol version 1.3.
+        """
+        ...
+    @_builtins.property
+    def call_history(self) -> CallHistorySettings:
+        """Makes the node store a record of each turn of a durable type. An older node ignores this field and the next, so
+        they need protocol version 1.4.
+        """
+        ...
+    @_builtins.property
+    def stream(self) -> StreamDefinition:
+        """Makes the type a stream type, whose actions and state the node defines. The definition may then also have only name
+        and shards.
         """
         ...
     def __init__(
@@ -453,8 +498,40 @@ class ActorTypeDefinition(_message.Message):
         sources: _abc.Iterable[SourceDefinition] | None = ...,
         log: LogSettings | None = ...,
         workflow: WorkflowDefinition | None = ...,
+        call_history: CallHistorySettings | None = ...,
+        stream: StreamDefinition | None = ...,
     ) -> None: ...
-    def HasField(self, field_name: _typing.Literal["log", "workflow"]) -> _builtins.bool: ...
+    def HasField(self, field_name: _typing.Literal["log", "workflow", "call_history", "stream"]) -> _builtins.bool: ...
+
+
+class CallHistorySettings(_message.Message):
+    """The settings of the records of a type's turns."""
+    DESCRIPTOR: _descriptor.Descriptor
+    MAX_AGE_MS_FIELD_NUMBER: _typing.Literal[1]
+    PAYLOADS_FIELD_NUMBER: _typing.Literal[2]
+    max_age_ms: _builtins.int
+    """How long records are kept, in milliseconds. 0 means 30 days."""
+    payloads: _builtins.bool
+    """True to store the argument and the reply too."""
+    def __init__(
+        self,
+        *,
+        max_age_ms: _builtins.int | None = ...,
+        payloads: _builtins.bool | None = ...,
+    ) -> None: ...
+
+
+class StreamDefinition(_message.Message):
+    """The definition of a stream type. Each of its actors is a resumable stream."""
+    DESCRIPTOR: _descriptor.Descriptor
+    RETENTION_MS_FIELD_NUMBER: _typing.Literal[1]
+    retention_ms: _builtins.int
+    """How long a stream is kept after it has ended, in milliseconds: at least a minute. 0 means a day."""
+    def __init__(
+        self,
+        *,
+        retention_ms: _builtins.int | None = ...,
+    ) -> None: ...
 
 
 class WorkflowDefinition(_message.Message):
@@ -466,6 +543,7 @@ class WorkflowDefinition(_message.Message):
     OUTPUT_JSON_SCHEMA_FIELD_NUMBER: _typing.Literal[4]
     SIGNALS_FIELD_NUMBER: _typing.Literal[5]
     RETENTION_MS_FIELD_NUMBER: _typing.Literal[6]
+    TOOL_FIELD_NUMBER: _typing.Literal[7]
     input_type: _builtins.str
     """Full name of the protobuf input message. Empty for JSON."""
     output_type: _builtins.str
@@ -480,6 +558,10 @@ class WorkflowDefinition(_message.Message):
         ...
     retention_ms: _builtins.int
     """How long a finished run is kept, in milliseconds: at least 10 minutes. 0 means 30 days."""
+    @_builtins.property
+    def tool(self) -> ToolOptions:
+        """Makes the workflow a tool of the MCP endpoint."""
+        ...
     def __init__(
         self,
         *,
@@ -489,7 +571,9 @@ class WorkflowDefinition(_message.Message):
         output_json_schema: _builtins.str | None = ...,
         signals: _abc.Iterable[SignalDefinition] | None = ...,
         retention_ms: _builtins.int | None = ...,
+        tool: ToolOptions | None = ...,
     ) -> None: ...
+    def HasField(self, field_name: _typing.Literal["tool"]) -> _builtins.bool: ...
 
 
 class SignalDefinition(_message.Message):
@@ -541,6 +625,7 @@ class QueryDefinition(_message.Message):
     OUTPUT_TYPE_FIELD_NUMBER: _typing.Literal[4]
     ROWS_FIELD_FIELD_NUMBER: _typing.Literal[5]
     PAGE_SIZE_FIELD_NUMBER: _typing.Literal[6]
+    TOOL_FIELD_NUMBER: _typing.Literal[7]
     name: _builtins.str
     """The query's name. It must differ from the names of the type's actions."""
     sql: _builtins.str
@@ -553,6 +638,10 @@ class QueryDefinition(_message.Message):
     """The repeated field of the reply that receives the rows. Empty means the reply's only repeated field."""
     page_size: _builtins.int
     """The number of rows per page if the caller specifies none. 0 means 100, or the query's LIMIT if it has one."""
+    @_builtins.property
+    def tool(self) -> ToolOptions:
+        """Makes the query a tool of the MCP endpoint."""
+        ...
     def __init__(
         self,
         *,
@@ -562,7 +651,9 @@ class QueryDefinition(_message.Message):
         output_type: _builtins.str | None = ...,
         rows_field: _builtins.str | None = ...,
         page_size: _builtins.int | None = ...,
+        tool: ToolOptions | None = ...,
     ) -> None: ...
+    def HasField(self, field_name: _typing.Literal["tool"]) -> _builtins.bool: ...
 
 
 class SourceDefinition(_message.Message):
