@@ -14,7 +14,6 @@
   import { link, route } from "../lib/route.svelte";
   import { base, session } from "../lib/session.svelte";
   import { SNIPPETS } from "../lib/snippets";
-  import { STREAM_MARKER } from "../lib/streams";
   import Code from "../parts/Code.svelte";
   import Copy from "../parts/Copy.svelte";
   import Field from "../parts/Field.svelte";
@@ -28,7 +27,7 @@
   const catalog = getCatalog();
   const type = $derived(route.get("type"));
   const registered = $derived(catalog.data?.types.find(({ definition }) => definition?.name === type));
-  const actions = $derived(registered?.definition?.actions.filter(({ name, internal }) => !internal && name !== STREAM_MARKER));
+  const actions = $derived(registered?.definition?.actions.filter(({ internal }) => !internal));
   const action = $derived(route.get("action") || (actions?.[0]?.name ?? ""));
   const declared = $derived(actions?.find(({ name }) => name === action));
   // The list of actions omits internal ones, but the page's URL can still select one.

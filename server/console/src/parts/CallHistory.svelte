@@ -3,7 +3,7 @@
   import { api } from "../lib/api";
   import { gist, millis, moment, NOTHING } from "../lib/format";
   import { elements, fields, indented } from "../lib/json";
-  import { Pages, poll } from "../lib/live.svelte";
+  import { getCatalog, Pages, poll } from "../lib/live.svelte";
   import { marksOverflow } from "../lib/overflow";
   import { replyText } from "../lib/queries";
   import { link } from "../lib/route.svelte";
@@ -33,6 +33,7 @@
 
   const { actor, newest, declared }: { actor: Address; newest?: bigint; declared: boolean } = $props();
   const SIZE = 50;
+  const catalog = getCatalog();
   const pages = new Pages();
   // Each record has a revision of its own, so a new record reloads the first page.
   const listed = poll(
@@ -72,7 +73,12 @@
         <td class="dim">{moment(Date.parse(call.time))}</td>
         <td><Text text={call.action} /></td>
         <td>
-          {#if call.caller}<a href={link("actor", { type, key: key.join("/") })}><Text text={call.caller} /></a>{:else}<Text text={call.principal ?? NOTHING} />{/if}
+          <!-- A caller in another system begins with that system's name, and gets no link. -->
+          {#if catalog.data?.types.some(({ definition }) => definition?.name === type)}
+            <a href={link("actor", { type, key: key.join("/") })}><Text text={call.caller} /></a>
+          {:else}
+            <Text text={call.caller ?? call.principal ?? NOTHING} />
+          {/if}
         </td>
         <td class="mono"><Text text={call.requestId} /></td>
         <td class="num">{millis(call.durationMs)}</td>
