@@ -2,7 +2,6 @@ package callboard
 
 import (
 	"cmp"
-	"context"
 	"log/slog"
 	"maps"
 	"time"
@@ -28,7 +27,7 @@ type Context[S any] struct {
 
 // Turn is a *[Context] with any state type.
 type Turn interface {
-	context.Context
+	WriterContext
 	current() *turn
 }
 

@@ -29,13 +29,40 @@ type LogSettings struct {
 	Internal   bool // only actors and principals with the viewer role may read the log
 }
 
-// addDeclarations adds the indexes, queries, sources and log settings. The node validates them.
+// CallHistory configures the stored records of a type's turns.
+type CallHistory struct {
+	MaxAge   time.Duration // how long records are kept; the default is 30 days
+	Payloads bool          // stores the argument and the reply too
+}
+
+func (h *CallHistory) proto() *typev1.CallHistorySettings {
+	if h == nil {
+		return nil
+	}
+	return &typev1.CallHistorySettings{MaxAgeMs: millis(h.MaxAge), Payloads: h.Payloads}
+}
+
+// hasCallHistory reports whether a type or its service, which may be nil, records its calls.
+func hasCallHistory(d *typev1.ActorTypeDefinition, service protoreflect.ServiceDescriptor) bool {
+	if d.CallHistory != nil || service == nil {
+		return d.CallHistory != nil
+	}
+	actor := proto.GetExtension(service.Options(), optionsv1.E_Actor).(*optionsv1.ActorOptions)
+	workflow := proto.GetExtension(service.Options(), optionsv1.E_Workflow).(*optionsv1.WorkflowOptions)
+	return actor.GetCallHistory() != nil || workflow.GetCallHistory() != nil
+}
+
+// addDeclarations adds the indexes, queries, sources, and the settings of the log and the call history. The node validates them.
 func (t *Type[S]) addDeclarations(d *typev1.ActorTypeDefinition) {
 	for _, name := range slices.Sorted(maps.Keys(t.Indexes)) {
 		d.Indexes = append(d.Indexes, &typev1.IndexDefinition{Name: name, Fields: t.Indexes[name]})
 	}
 	for _, name := range slices.Sorted(maps.Keys(t.Queries)) {
-		d.Queries = append(d.Queries, &typev1.QueryDefinition{Name: name, Sql: t.Queries[name]})
+		query := &typev1.QueryDefinition{Name: name, Sql: t.Queries[name]}
+		if tool, isTool := t.QueryTools[name]; isTool {
+			query.Tool = tool.proto()
+		}
+		d.Queries = append(d.Queries, query)
 	}
 	for _, s := range t.Sources {
 		d.Sources = append(d.Sources, &typev1.SourceDefinition{
@@ -43,6 +70,7 @@ func (t *Type[S]) addDeclarations(d *typev1.ActorTypeDefinition) {
 			Fields: slices.Clone(s.Fields), SourceActions: slices.Clone(s.SourceActions),
 		})
 	}
+	d.CallHistory = t.CallHistory.proto()
 	if t.Log != nil {
 		d.Log = &typev1.LogSettings{MaxEntries: t.Log.MaxEntries, MaxAgeMs: millis(t.Log.MaxAge), Internal: t.Log.Internal}
 	}

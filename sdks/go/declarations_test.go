@@ -29,3 +29,17 @@ func TestAnOlderNodeGetsNoQueriesOrLogEntries(t *testing.T) {
 		t.Errorf("got %v", err)
 	}
 }
+
+func TestAnOlderNodeGetsNoStreamsOrCallHistory(t *testing.T) {
+	workflow := NewWorkflow[None, None]("Declaring").Define(nil)
+	workflow.CallHistory = new(CallHistory)
+	for _, declaring := range []AnyType{StreamType[string]{Name: "Declaring"}, &Type[int]{Name: "Declaring", CallHistory: new(CallHistory)}, workflow} {
+		host, err := NewHost(Config{IgnoreEnv: true}, declaring)
+		if err == nil {
+			err = (&session{host: host}).register(t.Context(), &hostv1.Welcome{ProtocolMajor: 1, ProtocolMinor: 3})
+		}
+		if !errors.Is(err, errRejected) || !strings.Contains(err.Error(), "[Declaring]") {
+			t.Errorf("%T: got %v", declaring, err)
+		}
+	}
+}

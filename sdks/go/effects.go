@@ -96,11 +96,16 @@ func (t *turn) startCall(to ActorID, action string, in any, opts []Option, isRea
 		digest := sha256.Sum256([]byte(self.System + "/" + self.String()))
 		call.RequestId = fmt.Sprintf("%s/%d-%x", key, call.CallIndex, digest[:4])
 	}
+	return t.sendCall(call, count)
+}
+
+// sendCall increments count if the call is sent. It requires t.mu.
+func (t *turn) sendCall(call *hostv1.TurnCall, count *uint32) (<-chan *hostv1.TurnCallResult, error) {
 	if err := t.executor.send(&hostv1.HostFrame{Frame: &hostv1.HostFrame_Call{Call: call}}); err != nil {
 		return nil, err
 	}
 	result := make(chan *hostv1.TurnCallResult, 1)
-	put(&t.calls, index, result)
+	put(&t.calls, call.CallIndex, result)
 	*count++
 	return result, nil
 }
@@ -108,14 +113,18 @@ func (t *turn) startCall(to ActorID, action string, in any, opts []Option, isRea
 func (t *turn) awaitCall(pending <-chan *hostv1.TurnCallResult) (*Payload, error) {
 	select {
 	case result := <-pending:
-		if failure := errorFromProto(result.GetError()); failure != nil {
-			return nil, failure
-		}
-		return result.GetReply(), nil
+		return replyOf(result)
 	case <-t.Done():
 		// The call's outcome is unknown, so the action must not commit as if the call had failed.
 		return nil, t.failWith(t.Err())
 	}
+}
+
+func replyOf(result *hostv1.TurnCallResult) (*Payload, error) {
+	if failure := errorFromProto(result.GetError()); failure != nil {
+		return nil, failure
+	}
+	return result.GetReply(), nil
 }
 
 func (t *turn) completeCall(result *hostv1.TurnCallResult) {

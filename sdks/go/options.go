@@ -27,6 +27,7 @@ type options struct {
 	onReplyMetadata   func(map[string]string)
 	queryArgument     map[string]any
 	traced            bool // the metadata has the trace context of a span
+	keepOpen          bool // the turn does not end the stream
 	unordered         bool // the call waits long, and must not hold back later calls to its actor
 }
 

@@ -12,7 +12,8 @@ import (
 	"callboard.invalid/callboard/pb/gatewayv1"
 )
 
-// readRequest is a query or a log read. Any node serves it, so it is neither routed nor ordered with an actor's calls.
+// readRequest is a query, or a read of a log or a resumable stream. Any node accepts it, so it is
+// neither routed nor ordered with an actor's calls.
 type readRequest struct {
 	target   ActorID
 	name     string
@@ -81,7 +82,7 @@ func (r *readRequest) watch(ctx context.Context, c *Client, yield func(*Payload)
 		if !backoff.Sleep(ctx, delay) {
 			return contextError(ctx, nil)
 		}
-		c.dialer.config.Logger.Debug("resuming a live query or log", "name", r.name, "error", failure)
+		c.dialer.config.Logger.Debug("resuming a live query, log or stream", "name", r.name, "error", failure)
 	}
 }
 

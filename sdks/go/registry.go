@@ -28,6 +28,7 @@ type registry struct {
 	hasInternal bool
 	withQueries []string // the types that need minorWithQueries
 	workflows   []string
+	withStreams []string // the types that need minorWithStreams
 	unfillable  []string // the fields with an initial value to which Type.FillMissing does not apply
 	tracer      trace.Tracer
 }
@@ -44,6 +45,10 @@ func newRegistry(system string, types []AnyType) (r *registry, err error) {
 	}
 	r.frame.DescriptorSet, err = proto.MarshalOptions{Deterministic: true}.Marshal(&descriptorpb.FileDescriptorSet{File: r.files})
 	return r, err
+}
+
+func (r *registry) has(name string) bool {
+	return slices.ContainsFunc(r.frame.Types, func(d *typev1.ActorTypeDefinition) bool { return d.Name == name })
 }
 
 // include adds the file of a descriptor, after its imports, and returns the descriptor's name.
@@ -79,6 +84,9 @@ func (t *Type[S]) register(r *registry) error {
 	if hasDeclarations(definition, service) {
 		r.withQueries = append(r.withQueries, t.Name)
 	}
+	if hasCallHistory(definition, service) {
+		r.withStreams = append(r.withStreams, t.Name)
+	}
 	actions := map[string]*boundAction[S]{}
 	for _, handler := range t.Actions {
 		action := proto.CloneOf(handler.definition)
@@ -101,7 +109,7 @@ func (t *Type[S]) register(r *registry) error {
 // validate finds the mistakes that a node cannot see. The node checks names and limits.
 func (t *Type[S]) validate(r *registry) error {
 	switch {
-	case r.runners[t.Name] != nil:
+	case r.has(t.Name):
 		return errors.New("it is passed to the host twice")
 	case descriptorOf[S]() != nil:
 		return errors.New("the state type must be the message's struct, not a pointer to it")
@@ -111,8 +119,14 @@ func (t *Type[S]) validate(r *registry) error {
 		return errors.New("FillMissing needs a JSON state, because protobuf cannot tell a missing field from zero")
 	case t.Migrate != nil && t.StateVersion == 0:
 		return errors.New("its Migrate would never run; set StateVersion")
-	case min(t.IdleTimeout, t.SnapshotInterval, t.TurnTimeout, t.Outcomes, t.HistoryAge) < 0, t.Log != nil && t.Log.MaxAge < 0:
+	case min(t.IdleTimeout, t.SnapshotInterval, t.TurnTimeout, t.Outcomes, t.HistoryAge) < 0, t.Log != nil && t.Log.MaxAge < 0,
+		t.CallHistory != nil && t.CallHistory.MaxAge < 0:
 		return errors.New("a duration is negative")
+	}
+	for name := range t.QueryTools {
+		if _, isDeclared := t.Queries[name]; !isDeclared {
+			return fmt.Errorf("QueryTools has the query %q, which is not in Queries", name)
+		}
 	}
 	for _, handler := range t.Actions {
 		if handler.actorType != t.Name {

@@ -53,6 +53,9 @@ func (r *typedRunner[S]) run(t *turn) (*hostv1.TurnResult, error) {
 	}
 	ctx := &Context[S]{turn: t, State: state}
 	reply, err := action.invoke(ctx)
+	if err == nil {
+		err = t.closeWriters()
+	}
 	if err != nil {
 		return nil, err
 	}

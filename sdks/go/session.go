@@ -21,7 +21,9 @@ const (
 	// minorWithQueries added indexes, queries, projections and logs. Older nodes ignore them.
 	minorWithQueries   = 2
 	minorWithWorkflows = 3
-	handshakeTimeout   = 10 * time.Second
+	// minorWithStreams added resumable streams and call history. Tools do not need it, because older nodes ignore them.
+	minorWithStreams = 4
+	handshakeTimeout = 10 * time.Second
 )
 
 var (
@@ -164,6 +166,9 @@ func (s *session) register(ctx context.Context, welcome *hostv1.Welcome) error {
 			errRejected, s.host.registry.withQueries)
 	case welcome.ProtocolMinor < minorWithWorkflows && len(s.host.registry.workflows) > 0:
 		return fmt.Errorf("%w: it does not support the workflows %v; upgrade the node", errRejected, s.host.registry.workflows)
+	case welcome.ProtocolMinor < minorWithStreams && len(s.host.registry.withStreams) > 0:
+		return fmt.Errorf("%w: it does not support the resumable streams or call history of %v; upgrade the node",
+			errRejected, s.host.registry.withStreams)
 	case !s.host.opened(s, welcome):
 		return errDuplicate
 	}

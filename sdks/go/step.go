@@ -21,6 +21,8 @@ type StepContext struct {
 	context.Context
 	Attempt        int    // starts at 1
 	IdempotencyKey string // the same for all attempts; pass it to the services that the step calls
+
+	writers *writerSet
 }
 
 // StepOptions are the settings of a step with the result type T. Zero means the node's default.
@@ -65,6 +67,9 @@ func runAttempts[T any](x *execution, name string, response *hostv1.WorkflowResp
 	for response.GetAttempt() != nil {
 		report := x.attempt(name, response.GetAttempt(), func(ctx *StepContext) (*hostv1.StepReport, error) {
 			value, err := body(ctx)
+			if err == nil { // otherwise the end of the attempt drops the queued values
+				err = ctx.writers.close()
+			}
 			if err != nil {
 				return nil, err
 			}
@@ -90,7 +95,7 @@ func (x *execution) attempt(name string, attempt *hostv1.StepAttempt, body stepB
 	span.SetAttributes(attribute.Int("callboard.attempt", int(attempt.Number)))
 	ctx, abort := context.WithCancel(ctx)
 	defer abort()
-	step := &StepContext{ctx, int(attempt.Number), attempt.IdempotencyKey}
+	step := &StepContext{ctx, int(attempt.Number), attempt.IdempotencyKey, &writerSet{ctx: ctx, turn: x.turn, part: name, isStep: true}}
 	running := spawn(func() (*hostv1.StepReport, error) { return runStepBody(x, body, step) })
 	stop := make(chan *hostv1.WorkflowResponse, 1)
 	var graceEnded <-chan time.Time

@@ -65,9 +65,11 @@ type turn struct {
 	workflow            *hostv1.Workflow
 	piped               *Payload
 
-	calls     map[uint32]chan *hostv1.TurnCallResult
-	callCount uint32
-	readCount uint32
+	calls      map[uint32]chan *hostv1.TurnCallResult
+	callCount  uint32
+	readCount  uint32
+	writeCount uint32
+	writers    *writerSet // nil until the action opens a stream
 
 	window   int64
 	granted  chan struct{} // not nil while a message waits for the window

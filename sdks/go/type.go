@@ -57,10 +57,14 @@ type Type[S any] struct {
 	Indexes map[string]string
 	// Queries maps names to queries, such as "SELECT * WHERE status = :status". See [NewQuery].
 	Queries map[string]string
+	// QueryTools makes the queries with these names tools of the MCP endpoint. For an action, see [AsTool].
+	QueryTools map[string]Tool
 	// Sources make the type a projection.
 	Sources []Source
 	// Log configures the log of each actor. If it is nil, a log that an earlier version made internal stays internal.
 	Log *LogSettings
+	// CallHistory makes the node store a record of each turn of a durable type.
+	CallHistory *CallHistory
 
 	IdleTimeout      time.Duration // how long an actor stays in memory without a call
 	SnapshotInterval time.Duration // how often a Snapshot actor is saved
@@ -78,7 +82,7 @@ type Type[S any] struct {
 	Comments map[string]string
 }
 
-// AnyType is a *[Type] with any state type, or a *[WorkflowType].
+// AnyType is a *[Type] with any state type, a *[WorkflowType] or a [StreamType].
 type AnyType interface {
 	register(*registry) error
 }

@@ -61,6 +61,26 @@ func (s Signal[T]) WaitFor(wf *Workflow, timeout time.Duration) (value T, receiv
 	return value, err == nil && response.GetTimedOut() == nil, err
 }
 
+// Received is a signal's value together with its sender.
+type Received[T any] struct {
+	Value  T
+	Sender string // the authenticated principal, such as "jwt:ada"; empty if authentication is off
+}
+
+// Receive is like [Signal.Wait], but also returns the sender.
+func (s Signal[T]) Receive(wf *Workflow) (Received[T], error) {
+	response, err := s.wait(wf, nil)
+	value, err := s.value(response, err)
+	return Received[T]{value, response.GetSender()}, err
+}
+
+// ReceiveWithin is like [Signal.WaitFor], but also returns the sender.
+func (s Signal[T]) ReceiveWithin(wf *Workflow, timeout time.Duration) (signal Received[T], received bool, err error) {
+	response, err := s.wait(wf, new(millis(timeout)))
+	value, err := s.value(response, err)
+	return Received[T]{value, response.GetSender()}, err == nil && response.GetTimedOut() == nil, err
+}
+
 func (s Signal[T]) wait(wf *Workflow, timeoutMs *uint64) (*hostv1.WorkflowResponse, error) {
 	signal := &hostv1.SignalOperation{Signal: s.signal, TimeoutMs: timeoutMs}
 	return wf.request(s.signal, &hostv1.WorkflowRequest{Request: &hostv1.WorkflowRequest_Signal{Signal: signal}}, nil)

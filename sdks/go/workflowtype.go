@@ -108,7 +108,9 @@ func (s Signal[T]) define(r *registry) *typev1.SignalDefinition {
 
 // WorkflowType is a workflow that a host can run. [WorkflowRef.Define] creates one.
 type WorkflowType[In, Out any] struct {
-	Retention time.Duration // how long a finished run is kept; the default is 30 days
+	Retention   time.Duration // how long a finished run is kept; the default is 30 days
+	Tool        *Tool         // makes the workflow a tool of the MCP endpoint
+	CallHistory *CallHistory  // makes the node store a record of each action that changes a run
 
 	// Service and Comments describe the workflow's protobuf service. Generated code sets them.
 	Service  string
@@ -126,11 +128,12 @@ func (w WorkflowRef[In, Out]) Define(f func(*Workflow, In) (Out, error), signals
 }
 
 func (w *WorkflowType[In, Out]) register(r *registry) error {
-	if r.runners[w.name] != nil {
+	if r.has(w.name) {
 		return fmt.Errorf("workflow %q: it is passed to the host twice", w.name)
 	}
 	workflow := &typev1.WorkflowDefinition{
 		InputType: r.include(descriptorOf[In]()), OutputType: r.include(descriptorOf[Out]()), RetentionMs: millis(w.Retention),
+		Tool: w.Tool.proto(),
 	}
 	for _, signal := range w.signals {
 		workflow.Signals = append(workflow.Signals, signal.define(r))
@@ -139,9 +142,13 @@ func (w *WorkflowType[In, Out]) register(r *registry) error {
 	if w.Service != "" && err != nil {
 		return fmt.Errorf("workflow %q: service %s: %w", w.name, w.Service, err)
 	}
-	r.frame.Types = append(r.frame.Types, &typev1.ActorTypeDefinition{
-		Name: w.name, Service: r.include(service), Comments: maps.Clone(w.Comments), Workflow: workflow,
-	})
+	definition := &typev1.ActorTypeDefinition{
+		Name: w.name, Service: r.include(service), Comments: maps.Clone(w.Comments), Workflow: workflow, CallHistory: w.CallHistory.proto(),
+	}
+	r.frame.Types = append(r.frame.Types, definition)
+	if declared, _ := service.(protoreflect.ServiceDescriptor); hasCallHistory(definition, declared) {
+		r.withStreams = append(r.withStreams, w.name)
+	}
 	r.workflows = append(r.workflows, w.name)
 	put(&r.runners, w.name, func(*Payload) runner { return workflowRunner[In, Out](w.function) })
 	return nil

@@ -60,7 +60,13 @@ func main() {
 	}}
 	types := []callboard.AnyType{relay, values}
 	if scriptDirectory != "" {
-		types = []callboard.AnyType{script.Define(runScript)}
+		client, err := callboard.NewClient(callboard.Config{})
+		if err != nil {
+			log.Fatal(err)
+		}
+		workflow := script.Define(runScript)
+		workflow.Tool = &callboard.Tool{Description: "Runs a program."}
+		types = []callboard.AnyType{workflow, tokens, writerType(client)}
 	}
 	if err := callboard.Serve(callboard.Config{}, types...); err != nil {
 		log.Fatal(err)

@@ -46,6 +46,7 @@ type instruction struct {
 	Programs  map[string]program
 	Times     int
 	Reason    string
+	Error     *string
 }
 
 type limit struct {
@@ -99,6 +100,14 @@ func (it instruction) run(wf *callboard.Workflow, prefix string) (result any, er
 		return now.UnixMilli(), err
 	case "signal":
 		return it.signal(wf)
+	case "sender":
+		signal, err := callboard.NewSignal[any]("Script", it.Name).Receive(wf)
+		return map[string]any{"value": signal.Value, "sender": signal.Sender}, err
+	case "end_stream":
+		if it.Error != nil {
+			err = errors.New(*it.Error)
+		}
+		return nil, tokens.End(wf, it.Name, it.Key, err)
 	case "call":
 		call := it.invocation(it.Action)
 		if it.Undo != nil {
@@ -211,6 +220,7 @@ func runAll(wf *callboard.Workflow, prefix string, branches []program) ([]any, e
 }
 
 type body struct {
+	Write       *writeRequest
 	Until       string
 	Hang        bool
 	Throws      int
@@ -225,6 +235,11 @@ func (b body) apply(ctx *callboard.StepContext, wf *callboard.Workflow, name, ev
 	line := map[string]any{"run": wf.ID(), "name": name, "event": event, "attempt": ctx.Attempt, "key": ctx.IdempotencyKey, "value": value}
 	if err := record(line); err != nil {
 		return nil, err
+	}
+	if b.Write != nil {
+		if _, err := b.Write.apply(ctx); err != nil {
+			return nil, err
+		}
 	}
 	for b.Until != "" {
 		if _, err := os.Stat(filepath.Join(scriptDirectory, b.Until)); err == nil {

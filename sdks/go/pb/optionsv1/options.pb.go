@@ -219,7 +219,9 @@ type WorkflowOptions struct {
 	// How long a finished run is kept, in milliseconds. 0 means 30 days.
 	RetentionMs uint64 `protobuf:"varint,2,opt,name=retention_ms,json=retentionMs,proto3" json:"retention_ms,omitempty"`
 	// Makes the workflow a tool of the MCP endpoint.
-	Tool          *typev1.ToolOptions `protobuf:"bytes,3,opt,name=tool,proto3" json:"tool,omitempty"`
+	Tool *typev1.ToolOptions `protobuf:"bytes,3,opt,name=tool,proto3" json:"tool,omitempty"`
+	// Makes the node store a record of each action that changes a run.
+	CallHistory   *typev1.CallHistorySettings `protobuf:"bytes,4,opt,name=call_history,json=callHistory,proto3" json:"call_history,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -271,6 +273,13 @@ func (x *WorkflowOptions) GetRetentionMs() uint64 {
 func (x *WorkflowOptions) GetTool() *typev1.ToolOptions {
 	if x != nil {
 		return x.Tool
+	}
+	return nil
+}
+
+func (x *WorkflowOptions) GetCallHistory() *typev1.CallHistorySettings {
+	if x != nil {
+		return x.CallHistory
 	}
 	return nil
 }
@@ -512,11 +521,12 @@ const file_callboard_options_v1_options_proto_rawDesc = "" +
 	"\aindexes\x18\r \x03(\v2\".callboard.type.v1.IndexDefinition\x124\n" +
 	"\asources\x18\x0e \x03(\v2#.callboard.type.v1.SourceDefinition\x12+\n" +
 	"\x03log\x18\x0f \x01(\v2\x1e.callboard.type.v1.LogSettings\x12<\n" +
-	"\fcall_history\x18\x10 \x01(\v2&.callboard.type.v1.CallHistorySettings\"c\n" +
+	"\fcall_history\x18\x10 \x01(\v2&.callboard.type.v1.CallHistorySettings\"\xa1\x01\n" +
 	"\x0fWorkflowOptions\x12\f\n" +
 	"\x04name\x18\x01 \x01(\t\x12\x14\n" +
 	"\fretention_ms\x18\x02 \x01(\x04\x12,\n" +
-	"\x04tool\x18\x03 \x01(\v2\x1e.callboard.type.v1.ToolOptions\"p\n" +
+	"\x04tool\x18\x03 \x01(\v2\x1e.callboard.type.v1.ToolOptions\x12<\n" +
+	"\fcall_history\x18\x04 \x01(\v2&.callboard.type.v1.CallHistorySettings\"p\n" +
 	"\fQueryOptions\x12\v\n" +
 	"\x03sql\x18\x01 \x01(\t\x12\x12\n" +
 	"\n" +
@@ -571,22 +581,23 @@ var file_callboard_options_v1_options_proto_depIdxs = []int32{
 	8,  // 4: callboard.options.v1.ActorOptions.log:type_name -> callboard.type.v1.LogSettings
 	9,  // 5: callboard.options.v1.ActorOptions.call_history:type_name -> callboard.type.v1.CallHistorySettings
 	10, // 6: callboard.options.v1.WorkflowOptions.tool:type_name -> callboard.type.v1.ToolOptions
-	10, // 7: callboard.options.v1.QueryOptions.tool:type_name -> callboard.type.v1.ToolOptions
-	10, // 8: callboard.options.v1.ActionOptions.tool:type_name -> callboard.type.v1.ToolOptions
-	11, // 9: callboard.options.v1.actor:extendee -> google.protobuf.ServiceOptions
-	11, // 10: callboard.options.v1.workflow:extendee -> google.protobuf.ServiceOptions
-	12, // 11: callboard.options.v1.action:extendee -> google.protobuf.MethodOptions
-	12, // 12: callboard.options.v1.query:extendee -> google.protobuf.MethodOptions
-	13, // 13: callboard.options.v1.actor_id:extendee -> google.protobuf.FieldOptions
-	0,  // 14: callboard.options.v1.actor:type_name -> callboard.options.v1.ActorOptions
-	1,  // 15: callboard.options.v1.workflow:type_name -> callboard.options.v1.WorkflowOptions
-	3,  // 16: callboard.options.v1.action:type_name -> callboard.options.v1.ActionOptions
-	2,  // 17: callboard.options.v1.query:type_name -> callboard.options.v1.QueryOptions
-	18, // [18:18] is the sub-list for method output_type
-	18, // [18:18] is the sub-list for method input_type
-	14, // [14:18] is the sub-list for extension type_name
-	9,  // [9:14] is the sub-list for extension extendee
-	0,  // [0:9] is the sub-list for field type_name
+	9,  // 7: callboard.options.v1.WorkflowOptions.call_history:type_name -> callboard.type.v1.CallHistorySettings
+	10, // 8: callboard.options.v1.QueryOptions.tool:type_name -> callboard.type.v1.ToolOptions
+	10, // 9: callboard.options.v1.ActionOptions.tool:type_name -> callboard.type.v1.ToolOptions
+	11, // 10: callboard.options.v1.actor:extendee -> google.protobuf.ServiceOptions
+	11, // 11: callboard.options.v1.workflow:extendee -> google.protobuf.ServiceOptions
+	12, // 12: callboard.options.v1.action:extendee -> google.protobuf.MethodOptions
+	12, // 13: callboard.options.v1.query:extendee -> google.protobuf.MethodOptions
+	13, // 14: callboard.options.v1.actor_id:extendee -> google.protobuf.FieldOptions
+	0,  // 15: callboard.options.v1.actor:type_name -> callboard.options.v1.ActorOptions
+	1,  // 16: callboard.options.v1.workflow:type_name -> callboard.options.v1.WorkflowOptions
+	3,  // 17: callboard.options.v1.action:type_name -> callboard.options.v1.ActionOptions
+	2,  // 18: callboard.options.v1.query:type_name -> callboard.options.v1.QueryOptions
+	19, // [19:19] is the sub-list for method output_type
+	19, // [19:19] is the sub-list for method input_type
+	15, // [15:19] is the sub-list for extension type_name
+	10, // [10:15] is the sub-list for extension extendee
+	0,  // [0:10] is the sub-list for field type_name
 }
 
 func init() { file_callboard_options_v1_options_proto_init() }
