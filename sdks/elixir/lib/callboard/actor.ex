@@ -20,7 +20,8 @@ defmodule Callboard.Actor do
     * `:calls`, `:casts` - the actions of `c:handle_call/3` and `c:handle_cast/3`. An action can
       have the options `:argument` and `:reply` (each a `t:Callboard.Struct.type/0`),
       `:read_only`, `:internal`, `:turn_timeout`, `:speculation_off` and `:retry` (with
-      `:attempts_max`, `:pause`, `:pause_max` and `:reasons`).
+      `:attempts_max`, `:pause`, `:pause_max` and `:reasons`). `:tool` makes it an MCP tool, and is
+      a description, or a list with `:description`, `:name` and `:key`.
     * `:kind` - `:keyed` (default), `:named` or `:pooled`.
     * `:durability` - `:durable` (default), `:snapshot` or `:volatile`.
     * `:state_version` - see `c:migrate/2`.
@@ -30,10 +31,12 @@ defmodule Callboard.Actor do
     * `:timers` - interval timers, such as `[tick: 5_000]`.
     * `:subscriptions` - such as `[{"prices", action: :reprice, deliver: :every}]`.
     * `:indexes` - such as `[by_status: "status, ends_at timestamp"]`.
-    * `:queries` - such as `[open: "SELECT * WHERE status = 'open' ORDER BY ends_at"]`.
+    * `:queries` - such as `[open: "SELECT * WHERE status = 'open' ORDER BY ends_at"]`. Instead of
+      its text, a query can have the options `:sql` and `:tool`.
     * `:sources` - the sources of a projection, such as `[{Order, action: :on_order, key: :customer}]`.
       A source can also have `:fields`, `:source_actions` and `:state_only`.
     * `:log` - the settings `:max_entries`, `:max_age` and `:internal` of each actor's log.
+    * `:call_history` - `true`, or the settings `:max_age` and `:payloads`, to record each turn.
     * `:idle_timeout`, `:turn_timeout`, `:snapshot_interval`, `:outcomes`, `:history_age`,
       `:history_revisions`, `:mailbox_limit`, `:shards`, `:pool_min`, `:pool_max`,
       `:speculation_off` - the other settings of a type.

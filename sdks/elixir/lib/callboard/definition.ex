@@ -1,6 +1,6 @@
 defmodule Callboard.Definition do
   @moduledoc false
-  # The validated options of an actor or workflow module, and its entry in the manifest.
+  # The validated options of an actor, workflow or stream module, and its entry in the manifest.
 
   alias Callboard.{JSON, Milliseconds, State.HiddenFields}
 
@@ -9,9 +9,9 @@ defmodule Callboard.Definition do
   @type_settings ~w(name kind durability state_version timers subscriptions idle_timeout
                     turn_timeout snapshot_interval outcomes history_age history_revisions
                     mailbox_limit shards pool_min pool_max speculation_off indexes queries sources
-                    log)a
+                    log call_history)a
   @own_options ~w(state calls casts fill_missing unknown_fields)a
-  @action_settings ~w(name read_only internal turn_timeout speculation_off retry)a
+  @action_settings ~w(name read_only internal turn_timeout speculation_off retry tool)a
   @choices %{
     kind: [:keyed, :named, :pooled],
     durability: [:durable, :snapshot, :volatile],
@@ -25,7 +25,11 @@ defmodule Callboard.Definition do
 
   @spec new(module()) :: t()
   def new(module) do
-    if options(module)[:workflow], do: workflow(module), else: actor(module)
+    cond do
+      options(module)[:workflow] -> workflow(module)
+      options(module)[:stream] -> stream(module)
+      true -> actor(module)
+    end
   rescue
     error in [ArgumentError, Callboard.ValueError] ->
       reraise ArgumentError, "invalid actor #{inspect(module)}: #{error.message}", __STACKTRACE__
@@ -33,14 +37,25 @@ defmodule Callboard.Definition do
 
   defp workflow(module) do
     {own, settings} = Keyword.split(options(module), [:workflow, :name, :input, :result])
+    {type, settings} = Keyword.split(settings, [:call_history])
+    workflow = manifest(settings, [:retention, :signals, :tool])
 
     %__MODULE__{
       module: module,
       name: name(module),
       actions: %{},
       workflow: %{argument: own[:input] || :any, reply: own[:result]},
-      manifest: %{name: name(module), workflow: manifest(settings, [:retention, :signals])}
+      manifest:
+        Map.merge(manifest(type, [:call_history]), %{name: name(module), workflow: workflow})
     }
+  end
+
+  defp stream(module) do
+    {type, settings} =
+      module |> options() |> Keyword.drop([:stream, :values]) |> Keyword.split([:name, :shards])
+
+    manifest = Map.put(Map.new(type), :stream, manifest(settings, [:retention]))
+    %__MODULE__{module: module, name: name(module), actions: %{}, manifest: manifest}
   end
 
   defp actor(module) do
@@ -73,6 +88,11 @@ defmodule Callboard.Definition do
 
   @spec keyed?(module()) :: boolean()
   def keyed?(module), do: options(module)[:kind] in [nil, :keyed]
+
+  @doc "Returns the declared type of a stream's values."
+  @spec value_type(module() | String.t()) :: Callboard.Struct.type() | nil
+  def value_type(name) when is_binary(name), do: nil
+  def value_type(module), do: options(module)[:values]
 
   @spec reply_type(module() | String.t(), String.t()) :: Callboard.Struct.type() | nil
   def reply_type(name, _action) when is_binary(name), do: nil
@@ -157,8 +177,25 @@ defmodule Callboard.Definition do
   defp setting({:indexes, indexes}),
     do: {:indexes, Enum.map(indexes, fn {name, fields} -> %{name: name, fields: fields} end)}
 
-  defp setting({:queries, queries}),
-    do: {:queries, Enum.map(queries, fn {name, sql} -> %{name: name, sql: sql} end)}
+  defp setting({:queries, queries}), do: {:queries, Enum.map(queries, &query/1)}
+  defp setting({:tool, text}) when is_binary(text), do: {:tool, %{description: text}}
+
+  defp setting({:tool, opts}) when is_list(opts),
+    do: {:tool, manifest(opts, ~w(name description key)a)}
+
+  defp setting({:call_history, true}), do: {:call_history, %{}}
+
+  defp setting({:call_history, opts}) when is_list(opts),
+    do: {:call_history, manifest(opts, ~w(max_age payloads)a)}
+
+  defp setting({name, off}) when name in [:tool, :call_history] and off in [nil, false],
+    do: {name, nil}
+
+  defp setting({:tool, _other}),
+    do: raise(ArgumentError, ":tool must be a description or a keyword list")
+
+  defp setting({:call_history, _other}),
+    do: raise(ArgumentError, ":call_history must be a boolean or a keyword list")
 
   defp setting({:sources, sources}), do: {:sources, Enum.map(with_options(sources), &source/1)}
   defp setting({:log, opts}), do: {:log, manifest(opts, ~w(max_entries max_age internal)a)}
@@ -171,6 +208,11 @@ defmodule Callboard.Definition do
   end
 
   defp setting(other), do: other
+
+  defp query({name, opts}) when is_list(opts),
+    do: manifest([name: name] ++ opts, ~w(name sql tool)a)
+
+  defp query({name, sql}), do: %{name: name, sql: sql}
 
   defp source({type, opts}) do
     opts[:action] || raise ArgumentError, "the source #{name(type)} needs an :action"

@@ -15,7 +15,8 @@ defmodule Callboard.Handler do
   @doc """
   Validates the actors and builds a handler.
 
-    * `:actors` (required) - the modules that `use Callboard.Actor` or `Callboard.Workflow`.
+    * `:actors` (required) - the modules that `use Callboard.Actor`, `Callboard.Workflow` or
+      `Callboard.ResumableStream`.
     * `:secret` - by default `CALLBOARD_ENDPOINT_SECRET`. It is required. `:none` accepts unsigned
       requests, which is safe only on loopback.
     * `:version` - the version of your code for rollouts, by default `CALLBOARD_HOST_VERSION`.

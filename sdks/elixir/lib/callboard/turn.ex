@@ -3,7 +3,19 @@ defmodule Callboard.Turn do
   # Runs one turn in its own process, and converts every outcome to the protocol's result.
 
   require Logger
-  alias Callboard.{Context, Definition, Effects, Error, JSON, Scope, State, Workflow}
+
+  alias Callboard.{
+    Context,
+    Definition,
+    Effects,
+    Error,
+    JSON,
+    Scope,
+    State,
+    StreamWriter,
+    Workflow
+  }
+
   alias Callboard.Workflow.{Execution, Outcome}
 
   @text_limit 8_000
@@ -70,6 +82,7 @@ defmodule Callboard.Turn do
   defp execute(%{workflow: %{} = types} = type, %{"execution" => limits} = turn, {owner, tag}) do
     limit = limits["value_bytes_max"]
     wf = %Workflow{id: turn["actor"]["key"], execution: self(), value_bytes_max: limit}
+    wf = %{wf | callback_url: turn["callback_url"]}
     dump = &Outcome.dump!(Outcome.unwrap!(&1), "result", types.reply, limit)
 
     with {:ok, input} <- read_argument(types, turn),
@@ -125,7 +138,9 @@ defmodule Callboard.Turn do
   end
 
   defp invoke(module, %{callback: callback} = action, arguments) do
-    returned(apply(module, callback, arguments), action.reply)
+    with {:ok, reply, state, effects} <-
+           returned(apply(module, callback, arguments), action.reply),
+         do: {:ok, reply, state, effects ++ StreamWriter.close_all!()}
   rescue
     error in Error ->
       failure(error)

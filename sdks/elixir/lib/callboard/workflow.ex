@@ -12,12 +12,15 @@ defmodule Callboard.Workflow do
     * `:input`, `:result` - each a `t:Callboard.Struct.type/0`.
     * `:signals` - the names of the accepted signals. By default, a run accepts any signal.
     * `:retention` - how long a finished run is kept, by default 30 days.
+    * `:tool`, `:call_history` - as for an action and a type of `Callboard.Actor`.
   """
 
-  alias Callboard.{Definition, JSON, Milliseconds, Request}
+  alias Callboard.{Definition, JSON, Milliseconds, Request, ResumableStream, StreamWriter}
   alias Callboard.Workflow.{Execution, Outcome, Race}
 
-  defstruct [:id, :execution, :value_bytes_max, prefix: "", shielded: false]
+  # The callback URL is a credential.
+  @derive {Inspect, except: [:callback_url]}
+  defstruct [:id, :execution, :callback_url, :value_bytes_max, prefix: "", shielded: false]
 
   @type t :: %__MODULE__{id: String.t(), prefix: String.t()}
   @type name :: String.t() | atom()
@@ -56,7 +59,8 @@ defmodule Callboard.Workflow do
 
     run = fn attempt ->
       label = "#{label} (attempt #{attempt.number})"
-      Outcome.report(fn -> invoke(body, [attempt]) end, label, own[:as], wf.value_bytes_max)
+      StreamWriter.enter_step(wf.callback_url, "#{wf.prefix}#{name}")
+      Outcome.report(fn -> run_body(body, attempt) end, label, own[:as], wf.value_bytes_max)
     end
 
     wf |> request!(name, %{step: step}, body: run, undo: undo) |> value!(own[:as])
@@ -79,13 +83,20 @@ defmodule Callboard.Workflow do
   @doc "Waits for a signal, with the options `:timeout` and `:as`. Use a scope to wait again."
   @spec signal!(t(), name(), keyword()) :: {:ok, term()} | :timeout
   def signal!(wf, name, opts \\ []) do
+    with {:ok, value, _sender} <- signal_with_sender!(wf, name, opts), do: {:ok, value}
+  end
+
+  @doc "Like `signal!/3`, but also returns the sender's principal, or `nil` without authentication."
+  @spec signal_with_sender!(t(), name(), keyword()) :: {:ok, term(), String.t() | nil} | :timeout
+  def signal_with_sender!(wf, name, opts \\ []) do
     opts = Keyword.validate!(opts, [:timeout, :as])
     timeout = if opts[:timeout] not in [nil, :infinity], do: duration!(opts[:timeout])
     response = request!(wf, name, %{signal: %{signal: to_string(name), timeout_ms: timeout}})
+    sender = if response["sender"] != "", do: response["sender"]
 
     if response["timed_out"],
       do: :timeout,
-      else: {:ok, value!(response, opts[:as], "signal.#{name}")}
+      else: {:ok, value!(response, opts[:as], "signal.#{name}"), sender}
   end
 
   @doc """
@@ -106,6 +117,16 @@ defmodule Callboard.Workflow do
     opts = Keyword.validate!(opts, [:metadata, :system])
     send_call!(wf, name, :tell, Request.new(actor, request), opts)
     :ok
+  end
+
+  @doc """
+  Ends a stream after the last step that writes to it with `Callboard.StreamWriter`. The option
+  `:error` is a text, which marks the stream as failed.
+  """
+  @spec end_stream!(t(), name(), ResumableStream.stream(), keyword()) :: :ok
+  def end_stream!(wf, name, stream, opts \\ []) do
+    {argument, opts} = Request.take_fields(opts, [:error])
+    cast!(wf, name, stream, {:end, argument}, opts)
   end
 
   @doc "Starts a child run, and returns its result. It takes `:id` and the options of `call!/5`."
@@ -174,6 +195,12 @@ defmodule Callboard.Workflow do
       Outcome.unwrap!(invoke(opts[:undo], [result!(order, opts[:as]), attempt]))
       nil
     end)
+  end
+
+  defp run_body(body, attempt) do
+    value = Outcome.unwrap!(invoke(body, [attempt]))
+    StreamWriter.close_all!()
+    {:ok, value}
   end
 
   # Passes as many of the arguments as the function takes.

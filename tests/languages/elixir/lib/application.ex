@@ -4,7 +4,9 @@ defmodule Relay.Application do
 
   @impl true
   def start(_type, _args) do
-    actors = if System.get_env("SCRIPT_DIRECTORY"), do: [Script], else: [Relay, Values]
+    actors =
+      if System.get_env("SCRIPT_DIRECTORY"), do: [Script, Tokens, Writer], else: [Relay, Values]
+
     children = [{Callboard.Endpoint, actors: actors}]
     Supervisor.start_link(children, strategy: :one_for_one)
   end

@@ -1,6 +1,6 @@
 defmodule Script do
   @moduledoc "The workflow of tests/workflows/README.md."
-  use Callboard.Workflow, name: "Script"
+  use Callboard.Workflow, name: "Script", tool: "Runs a program."
   import Callboard.Workflow
   alias Callboard.Error
 
@@ -29,6 +29,14 @@ defmodule Script do
   defp run("signal", wf, name, it) do
     with {:ok, value} <- signal!(wf, name, timeout: it["timeout_ms"]), do: value
   end
+
+  defp run("sender", wf, name, _it) do
+    {:ok, value, sender} = signal_with_sender!(wf, name)
+    %{value: value, sender: sender || ""}
+  end
+
+  defp run("end_stream", wf, name, it),
+    do: none(end_stream!(wf, name, {Tokens, it["key"]}, error: it["error"]))
 
   defp run("call", wf, name, it) do
     actor = {it["type"], it["key"]}
@@ -97,6 +105,7 @@ defmodule Script do
     Process.flag(:trap_exit, true)
     event = Map.merge(event, %{attempt: attempt.number, key: attempt.idempotency_key})
     record(event)
+    if it["write"], do: Writer.write(wf, it["write"])
     if it["until"], do: await_file(it["until"], event)
     if it["hang"], do: Process.sleep(:timer.hours(1))
     if attempt.number <= (it["throws"] || 0), do: raise("boom")
