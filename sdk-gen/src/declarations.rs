@@ -80,7 +80,8 @@ pub fn check_queries(
         }
     };
     let errors = declared.queries.iter().cloned().filter_map(|query| {
-        let QueryDefinition { name, sql, input_type, output_type, rows_field, page_size } = query;
+        let QueryDefinition { name, sql, input_type, output_type, rows_field, page_size, .. } =
+            query;
         let query = DeclaredQuery { sql, input_type, output_type, rows_field, page_size };
         let error = table.declare(&name, &query).err()?;
         Some(InvalidOption::new(&error.message, advice(service, &name, &error)).at(&name))

@@ -12,6 +12,7 @@ from pathlib import Path
 from language_hosts import host_command
 from processes import Node, Server, eventually, kill_tree, request, run
 
+MCP = {}
 FINISHED = {"completed", "failed", "cancelled", "terminated"}
 #: How many seconds a run may take to reach an expected state.
 RUN_TIMEOUT = float(os.environ.get("RUN_TIMEOUT", 60))
@@ -21,7 +22,8 @@ class EphemeralNode(Node):
     """A node with a test clock."""
 
     def __init__(self):
-        Server.__init__(self, "dev", "--ephemeral", "--port=0", "--admin-port=0")
+        options = ["--ephemeral", "--port=0", "--admin-port=0"]
+        Server.__init__(self, "dev", *options, env=MCP)
 
     def advance(self, ms):
         """Returns the node's new time."""

@@ -37,6 +37,7 @@ pub(crate) struct Exchange {
     limit: Arc<Semaphore>,
     permit: Mutex<Option<OwnedSemaphorePermit>>,
     heartbeats: Notify,
+    attempt: Mutex<u64>,
 }
 
 impl Exchange {
@@ -45,7 +46,9 @@ impl Exchange {
         let timeout = Duration::from_millis(handle.turn().timeout_ms.into());
         let timeout = timeout - (timeout / 10).min(TIMEOUT_MARGIN_MAX);
         let (permit, heartbeats) = Default::default();
-        let exchange = Self { handle, timeout, limit: Arc::clone(limit), permit, heartbeats };
+        let attempt = Mutex::new(rand::random());
+        let exchange =
+            Self { handle, timeout, limit: Arc::clone(limit), permit, heartbeats, attempt };
         exchange.resume().await;
         exchange
     }
@@ -65,6 +68,11 @@ impl Exchange {
             }
         };
         *self.permit.lock() = Some(permit);
+    }
+
+    /// Returns a random number that changes each time the turn is sent again.
+    pub(crate) fn attempt(&self) -> u64 {
+        *self.attempt.lock()
     }
 
     /// Restarts the turn's timeout, here and in the node.
@@ -93,6 +101,7 @@ impl Exchange {
                     }
                     Err(Fault::Closed(_)) if sends < SENDS_MAX && on_close == OnClose::Resend => {
                         sends += 1;
+                        *self.attempt.lock() = rand::random();
                     }
                     response => return response,
                 }

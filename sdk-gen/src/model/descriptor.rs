@@ -213,7 +213,7 @@ fn translate_views(
         {
             let sql = query.sql.clone();
             let rows_field = query.rows_field.clone();
-            let option = QueryOptions { sql, rows_field, page_size: query.page_size };
+            let option = QueryOptions { sql, rows_field, page_size: query.page_size, tool: None };
             // Set the option by number, because the user's copy of options.proto may be too old to declare it.
             let mut bytes = Vec::new();
             prost::encoding::message::encode(QUERY_NUMBER, &option, &mut bytes);

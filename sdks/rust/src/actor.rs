@@ -5,8 +5,8 @@ mod dispatch;
 use std::{collections::BTreeMap, ops::RangeInclusive, sync::Arc, time::Duration};
 
 use callboard_proto::types::v1::{
-    ActionDefinition, ActorTypeDefinition, ChannelSubscription, IndexDefinition, Kind,
-    QueryDefinition, TimerDefinition,
+    ActionDefinition, ActorTypeDefinition, CallHistorySettings, ChannelSubscription,
+    IndexDefinition, Kind, QueryDefinition, TimerDefinition,
 };
 use futures::{FutureExt, TryFutureExt};
 use serde::{Serialize, de::DeserializeOwned};
@@ -17,7 +17,7 @@ use self::dispatch::Route;
 pub(crate) use self::dispatch::bad_argument;
 use crate::{
     ActionFn, ActionResult, Codec, Context, Deliver, Durability, Error, IntoAction, Json, Payload,
-    PayloadExt, Result, RetryPolicy, Source, StreamFn,
+    PayloadExt, Result, RetryPolicy, Source, StreamFn, Tool,
     action::Signature,
     codec::Encoder,
     descriptors::Descriptors,
@@ -238,6 +238,27 @@ impl<S: Default + Send + Sync + 'static> ActorType<S> {
     /// Lets only actors, and principals with the viewer role, read the logs.
     pub fn internal_log(self) -> Self {
         self.configure(|definition| definition.log.get_or_insert_default().internal = true)
+    }
+
+    /// Stores a record of each turn for this long, optionally with its argument and reply. Zero means 30 days.
+    pub fn keep_calls(self, age: Duration, payloads: bool) -> Self {
+        let settings = CallHistorySettings { max_age_ms: millis(age), payloads };
+        self.configure(|definition| definition.call_history = Some(settings))
+    }
+
+    /// Offers an action or a query that was already added to MCP clients.
+    pub fn tool(mut self, name: impl AsRef<str>, tool: Tool) -> Self {
+        if let Some(query) = self.definition.queries.iter_mut().find(|it| it.name == name.as_ref())
+        {
+            query.tool = Some(tool.options);
+            return self;
+        }
+        self.configure_action(name, |action| {
+            action.tool = Some(tool.options);
+            if !tool.input_schema.is_empty() {
+                action.input_json_schema = tool.input_schema;
+            }
+        })
     }
 
     /// Runs an action without an argument at a fixed interval, while the actor is in memory.

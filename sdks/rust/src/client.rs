@@ -20,6 +20,7 @@ use crate::{
     Payload, Query, Result,
     codec::{Decoder, Encoder, codec_error},
     raw::{self, BoxStream},
+    streams::{StreamPage, StreamType},
     telemetry,
 };
 
@@ -151,6 +152,16 @@ impl Client {
     ) -> Result<BoxStream<'static, Result<LogPage>>> {
         let [system, r#type, key] = [&self.system, actor_type, key].map(str::to_owned);
         self.raw.follow_log_pages(ActorId { system, r#type, key }, read).await
+    }
+
+    /// Follows a resumable stream, starting after a position, until it has ended. It resumes after lost connections.
+    pub async fn follow_stream(
+        &self,
+        streams: StreamType,
+        key: &str,
+        after: u64,
+    ) -> Result<BoxStream<'static, Result<StreamPage>>> {
+        self.raw.follow_stream(streams.actor(&self.system, key), after).await
     }
 
     pub(crate) async fn read<R>(&self, call: Call<R>) -> Result<R> {

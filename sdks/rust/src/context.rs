@@ -19,6 +19,7 @@ use crate::{
     call::check_side_effect,
     codec::{Encoder, Reader},
     raw::TurnHandle,
+    streams::{StreamType, StreamWriter, Writers},
     telemetry,
 };
 
@@ -37,13 +38,22 @@ pub struct Context<S> {
     /// The side effects, or the error of the first invalid one, which fails the turn.
     pub(crate) workflow: Result<Workflow>,
     reply_metadata: OnceLock<Arc<Mutex<Metadata>>>,
+    pub(crate) writers: Writers,
 }
 
 impl<S> Context<S> {
     pub(crate) fn new(state: S, tags: Metadata, handle: TurnHandle, with: Arc<Extensions>) -> Self {
         let workflow = Ok(Workflow::default());
         let reply_metadata = OnceLock::new();
-        Self { state, tags, handle, extensions: with, workflow, reply_metadata }
+        Self {
+            state,
+            tags,
+            handle,
+            extensions: with,
+            workflow,
+            reply_metadata,
+            writers: Writers::default(),
+        }
     }
 
     /// The actor's key.
@@ -136,6 +146,24 @@ impl<S> Context<S> {
         // An entry always has a value, so `()` is written as null.
         let data = encoder.write_checked("entry", entry, Reader::SameType);
         self.record(data, |workflow, data| workflow.log.push(encoder.payload(data)));
+    }
+
+    /// Opens a resumable stream, which ends when the turn commits. It replaces the values of an earlier attempt.
+    pub async fn write_stream(&mut self, streams: StreamType, key: &str) -> Result<StreamWriter> {
+        let writer = self.write_stream_part(streams, key).await?;
+        self.end_stream(streams, key, None);
+        Ok(writer)
+    }
+
+    /// Like [`write_stream`](Self::write_stream), but the stream stays open.
+    pub async fn write_stream_part(&self, streams: StreamType, key: &str) -> Result<StreamWriter> {
+        let stream = streams.actor(&self.handle.actor().system, key);
+        self.writers.open(&self.handle, stream, &self.handle.turn().request_id).await
+    }
+
+    /// Ends a stream when the turn commits. With an error, the stream fails.
+    pub fn end_stream(&mut self, streams: StreamType, key: &str, error: Option<&str>) {
+        self.tell(streams.end(key, error));
     }
 
     /// Makes a one-way call after the turn has committed.

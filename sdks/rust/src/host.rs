@@ -9,6 +9,7 @@ use crate::{
     ActorType, Code, Connection, Error, Host, HostOptions, Result,
     descriptors::Descriptors,
     raw::{BoxFuture, Handler, Registration, TurnInput, TurnOutput},
+    streams::StreamType,
     workflow::WorkflowType,
 };
 
@@ -34,7 +35,7 @@ impl HostBuilder {
     /// Adds an actor type.
     pub fn actor<S: Default + Send + Sync + 'static>(mut self, mut actor: ActorType<S>) -> Self {
         let definition = actor.prepare(&mut self.descriptors);
-        self.add(definition, Box::new(actor))
+        self.add(definition, Some(Box::new(actor)))
     }
 
     /// Adds a workflow.
@@ -43,17 +44,28 @@ impl HostBuilder {
         let added = self.descriptors.add(&workflow.files, &mut definition).map_err(|mistake| {
             Error::invalid(format!("workflow {:?} is invalid: {mistake}", definition.name))
         });
-        self.add(added.map(|_| definition), Box::new(workflow))
+        self.add(added.map(|_| definition), Some(Box::new(workflow)))
     }
 
-    fn add(mut self, definition: Result<ActorTypeDefinition>, handler: Box<dyn Handler>) -> Self {
+    /// Adds a stream type. The node runs its actions.
+    pub fn stream(self, streams: StreamType) -> Self {
+        self.add(Ok(streams.definition()), None)
+    }
+
+    fn add(
+        mut self,
+        definition: Result<ActorTypeDefinition>,
+        handler: Option<Box<dyn Handler>>,
+    ) -> Self {
         match definition {
-            Ok(definition) if self.router.0.contains_key(&definition.name) => {
+            Ok(definition)
+                if self.registration.types.iter().any(|it| it.name == definition.name) =>
+            {
                 let message = format!("actor type {:?} is added twice", definition.name);
                 self.mistake = Some(Error::invalid(message));
             }
             Ok(definition) => {
-                self.router.0.insert(definition.name.clone(), handler);
+                self.router.0.extend(handler.map(|it| (definition.name.clone(), it)));
                 self.registration.types.push(definition);
             }
             Err(mistake) => self.mistake = Some(mistake),
@@ -124,7 +136,10 @@ struct Router(BTreeMap<String, Box<dyn Handler>>);
 
 impl Handler for Router {
     fn run(&self, input: TurnInput) -> BoxFuture<'_, TurnOutput> {
-        // The raw layer passes on only the turns of registered types.
-        self.0[&input.handle.actor().r#type].run(input)
+        match self.0.get(&input.handle.actor().r#type) {
+            Some(handler) => handler.run(input),
+            // The raw layer passes on only the turns of registered types, so this is `$check` for a stream type.
+            None => Box::pin(std::future::ready(TurnOutput::reply(crate::Payload::default()))),
+        }
     }
 }

@@ -9,6 +9,8 @@
 //! | share times, bytes and decimals with other languages | [`formats`] |
 //! | test them | [`testing::TestNode`] |
 //! | write a long process as one function | [`workflow`] |
+//! | stream tokens to readers that can resume | [`streams`] |
+//! | offer actions to AI assistants | [`Tool`] |
 //! | work with types that are known only at run time | [`raw`] |
 //!
 //! ```no_run
@@ -41,10 +43,12 @@ mod projection;
 mod query;
 pub mod raw;
 mod state;
+pub mod streams;
 #[cfg(feature = "opentelemetry")]
 mod telemetry;
 pub mod testing;
 mod time;
+mod tool;
 mod tree;
 pub mod workflow;
 
@@ -67,6 +71,7 @@ pub use projection::{Change, ChangeSource, Source};
 pub use query::{Page, Query, Row};
 pub use raw::{ClientOptions, Health, Host, HostOptions, Mode, Transport};
 pub use tonic::Code;
+pub use tool::Tool;
 
 /// Name-value pairs that accompany a call, a reply or a message.
 pub type Metadata = std::collections::HashMap<String, String>;

@@ -45,6 +45,9 @@ pub const LOG_ACTION: &str = "$log";
 /// change the indexes, and so the request ids, of its other calls.
 pub const FIRST_READ_INDEX: u32 = 1_000_000;
 
+/// The `call_index` of a turn's first write to a resumable stream.
+const FIRST_WRITE_INDEX: u32 = 1 << 31;
+
 /// The largest gRPC message that the SDK accepts. Nodes enforce lower limits of their own.
 const MESSAGE_BYTES_MAX: usize = 256 << 20;
 

@@ -26,7 +26,7 @@ pub use self::{
     run::{PendingOperation, Run, RunStatus, Started},
     step::{Attempt, Step},
 };
-use crate::{Call, Error, Result, codec::Decoder, raw::BoxFuture, time};
+use crate::{Call, Error, Result, codec::Decoder, raw::BoxFuture, streams::StreamType, time};
 
 /// The operations of a run. Each needs a name that is unique within the run, and stops if its future is dropped.
 ///
@@ -98,11 +98,35 @@ impl<'a> Workflow<'a> {
         signal: Signal<'_, T>,
         timeout: Duration,
     ) -> Result<Option<T>> {
-        let timeout_ms = Some(time::millis(timeout));
-        let wait = SignalOperation { signal: signal.name.to_owned(), timeout_ms };
-        let response = self.request(signal.name, Request::Signal(wait)).await?;
+        Ok(self.signal_with_sender(signal, Some(timeout)).await?.map(|(value, _)| value))
+    }
+
+    /// Like [`signal_within`](Self::signal_within), with an optional timeout. Also returns the principal that sent the
+    /// signal, which is empty if authentication is off.
+    pub async fn signal_with_sender<T>(
+        &self,
+        signal: Signal<'_, T>,
+        timeout: Option<Duration>,
+    ) -> Result<Option<(T, String)>> {
+        let wait = SignalOperation {
+            signal: signal.name.to_owned(),
+            timeout_ms: timeout.map(time::millis),
+        };
+        let mut response = self.request(signal.name, Request::Signal(wait)).await?;
+        let sender = std::mem::take(&mut response.sender);
         let has_arrived = !matches!(response.response, Some(Response::TimedOut(_)));
-        has_arrived.then(|| decode(signal.codec.decoder, response)).transpose()
+        has_arrived.then(|| Ok((decode(signal.codec.decoder, response)?, sender))).transpose()
+    }
+
+    /// Ends a resumable stream. With an error, the stream fails.
+    pub async fn end_stream(
+        &self,
+        name: &str,
+        streams: StreamType,
+        key: &str,
+        error: Option<&str>,
+    ) -> Result<()> {
+        self.tell(name, streams.end(key, error)).await
     }
 
     /// Calls an actor, and waits for its reply. A durable actor applies the call exactly once.

@@ -13,7 +13,7 @@ mod stream;
 use std::sync::Arc;
 
 use callboard_data_plane::transcode;
-use callboard_types::{CallError, ErrorKind};
+use callboard_types::{CallError, ErrorKind, streams};
 use http::{
     HeaderMap, Method as HttpMethod, Request, Response, StatusCode, header::CONTENT_LENGTH,
 };
@@ -62,10 +62,13 @@ pub(crate) async fn serve(api: &Arc<Api>, request: Request<Body>) -> Response<Bo
     response
 }
 
-/// Returns true for the built-in paths of channels, declared queries and logs.
+/// Returns true for the built-in paths of channels, declared queries, logs and resumable streams.
 fn is_subscription(api: &Api, path: &str) -> bool {
     match path.split('/').collect::<Vec<_>>()[..] {
         ["", "v1", "channels", ..] | ["", "v1", _, _, .., queries::LOG] => true,
+        ["", "v1", system, name, _, streams::READ] => {
+            api.type_of(system, name).is_some_and(|it| it.definition.is_stream())
+        }
         // A user's HTTP rule with a custom verb has the same form.
         ["", "v1", system, last] => last.split_once(':').is_some_and(|(name, query)| {
             api.gateway.router().catalog().is_read([system, name, ""], query)

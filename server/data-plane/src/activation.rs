@@ -3,6 +3,7 @@
 //! [`machine::Activation`] is a pure state machine: it takes inputs and the current time, and produces effects. The
 //! shard worker that owns the activation executes the effects.
 
+pub(crate) mod call_history;
 pub mod changes;
 pub mod chosen_ids;
 pub mod delivery_markers;
@@ -15,4 +16,5 @@ pub mod order;
 pub mod outcome;
 pub mod outcome_cache;
 pub mod run;
+pub(crate) mod stream;
 pub mod workflow;

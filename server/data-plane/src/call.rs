@@ -158,6 +158,13 @@ pub struct Call {
 }
 
 impl Call {
+    /// Names the principal for which the node makes the call.
+    #[must_use]
+    pub(crate) fn made_by(mut self, principal: &str) -> Self {
+        set_principal(&mut self.metadata, principal);
+        self
+    }
+
     /// Creates a call to an action with default values: no waiter and no deadline. Every call is built from these
     /// defaults.
     #[must_use]

@@ -17,6 +17,7 @@ use arc_swap::ArcSwap;
 use callboard_types::{
     CallError, ClusterView, Durability, ErrorKind, Kind, TypeDefinition, TypeView,
     actor_id::check_name,
+    call_history::CALLS_ACTION,
     evolution::Evolution,
     queries::{LOG_ACTION, QUERY_ACTION, TypeQueries},
 };
@@ -277,7 +278,7 @@ impl Catalog {
             let found = self.type_of(system, actor_type);
             found.is_some_and(|found| found.queries.queries.contains_key(action))
         };
-        matches!(action, QUERY_ACTION | LOG_ACTION)
+        matches!(action, QUERY_ACTION | LOG_ACTION | CALLS_ACTION)
             || (key.is_empty() || key == actor_type) && is_declared()
     }
 
@@ -285,7 +286,7 @@ impl Catalog {
     pub(crate) fn check_queryable(&self, definition: &TypeDefinition) -> Result<(), CallError> {
         if definition.durability != Durability::Durable {
             let text = format!(
-                "type {} is not durable; only durable types have indexes, queries, projections and logs",
+                "type {} is not durable; only durable types have indexes, queries, projections, logs and call histories",
                 definition.name
             );
             return Err(CallError::new(ErrorKind::InvalidArgument, text));

@@ -1,5 +1,6 @@
-//! The indexes, queries, sources and log settings that a host declares for a type, and their validation.
+//! The indexes, queries, sources, tools and retention settings that a host declares for a type, and their validation.
 
+mod features;
 pub mod machine;
 pub(crate) mod preview;
 
@@ -15,7 +16,7 @@ use callboard_types::{
     actor_id::check_name,
     definition::DEFAULT_READS,
     limits,
-    queries::{DeclaredQuery, Index, LogSettings, Source, TypeQueries},
+    queries::{DeclaredQuery, Features, Index, LogSettings, Source, TypeQueries},
 };
 use prost_reflect::DescriptorPool;
 
@@ -32,14 +33,22 @@ pub struct Declarations {
     pub sources: Vec<Source>,
     /// The log settings, if the host has any.
     pub log: Option<LogSettings>,
+    /// The tools and the call history.
+    pub features: Features,
 }
 
 impl Declarations {
     /// Returns true if the host declares nothing.
     pub(crate) fn is_empty(&self) -> bool {
+        self.needs_no_store() && self.features.tools.is_empty()
+    }
+
+    /// Returns true if a type that is not durable may have these declarations.
+    fn needs_no_store(&self) -> bool {
         self.indexes.is_empty()
             && self.queries.is_empty()
             && self.sources.is_empty()
+            && self.features.call_history.is_none()
             && self.log.unwrap_or_default() == LogSettings::default()
     }
 
@@ -65,6 +74,7 @@ impl Declarations {
             log: from.log.map(|pb::LogSettings { max_entries, max_age_ms, internal }| {
                 LogSettings { max_entries, max_age_ms, internal }
             }),
+            features: features::read(from)?,
         };
         if from.indexes.is_empty() && from.queries.is_empty() {
             return Ok(declarations);
@@ -103,14 +113,24 @@ impl Declarations {
         definition: &TypeDefinition,
         pool: &DescriptorPool,
     ) -> Result<(), CallError> {
-        if self.is_empty() {
+        let is_public = |action: &&String| {
+            !definition.annotations.internal.contains(*action)
+                && definition.init_action() != Some(action)
+        };
+        if let Some(action) = self.features.tools.keys().find(|action| !is_public(action)) {
+            let text =
+                format!("the action {action} cannot be a tool, because clients may not call it");
+            return Err(CallError::new(ErrorKind::InvalidArgument, text));
+        }
+        if self.needs_no_store() {
             return Ok(());
         }
         catalog.check_queryable(definition)?;
         let has_new_syntax =
             |it: &DeclaredQuery| Query::parse(&it.sql).is_ok_and(|it| it.has_new_syntax());
         let is_new = self.indexes.iter().any(|it| is_new_layout(&it.layout))
-            || self.queries.values().any(has_new_syntax);
+            || self.queries.values().any(has_new_syntax)
+            || self.features.call_history.is_some();
         check_all_upgraded(catalog, is_new)?;
         if self.sources.len() > limits::SOURCES_MAX {
             return Err(invalid(format!(
@@ -173,7 +193,7 @@ fn check_all_upgraded(catalog: &Catalog, is_new: bool) -> Result<(), CallError> 
     if !is_new || !catalog.view.before_version_14 {
         return Ok(());
     }
-    let text = "an index, a query or a source uses a feature that some nodes of the cluster lack; upgrade all nodes first";
+    let text = "an index, a query, a source or the call history uses a feature that some nodes of the cluster lack; upgrade all nodes first";
     Err(CallError::new(ErrorKind::ProtocolVersion, text))
 }
 
@@ -202,13 +222,14 @@ fn invalid(text: String) -> CallError {
 }
 
 fn query_from_proto(from: pb::QueryDefinition) -> (String, DeclaredQuery) {
-    let pb::QueryDefinition { name, sql, input_type, output_type, rows_field, page_size } = from;
+    let pb::QueryDefinition { name, sql, input_type, output_type, rows_field, page_size, .. } =
+        from;
     (name, DeclaredQuery { sql, input_type, output_type, rows_field, page_size })
 }
 
 pub(crate) fn query_to_proto(name: String, from: DeclaredQuery) -> pb::QueryDefinition {
     let DeclaredQuery { sql, input_type, output_type, rows_field, page_size } = from;
-    pb::QueryDefinition { name, sql, input_type, output_type, rows_field, page_size }
+    pb::QueryDefinition { name, sql, input_type, output_type, rows_field, page_size, tool: None }
 }
 
 fn source_from_proto(from: pb::SourceDefinition) -> Source {

@@ -9,6 +9,7 @@ use callboard_query::{ChangeFormat, Document};
 use callboard_statestore::{ScanRow, StateBlob};
 use callboard_types::{
     CallError, Millis,
+    call_history::CallHistory,
     queries::{LogSettings, Projection, Source},
 };
 pub use times::Times;
@@ -24,6 +25,8 @@ pub struct Derivations {
     pub has_indexes: bool,
     /// The settings of each actor's log.
     pub log: LogSettings,
+    /// The settings of the call history, if turns are recorded.
+    pub call_history: Option<CallHistory>,
     /// The type's generation as a projection.
     pub generation: u64,
     /// The step that a rebuild of the type has reached.
@@ -60,6 +63,7 @@ impl Derivations {
     pub const NONE: &Self = &Self {
         has_indexes: false,
         log: LogSettings { max_entries: 0, max_age_ms: 0, internal: false },
+        call_history: None,
         generation: 0,
         rebuild: None,
         feeds: Vec::new(),

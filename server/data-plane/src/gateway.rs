@@ -6,6 +6,7 @@
 
 mod channels;
 pub(crate) mod delayed;
+mod following;
 mod identity;
 pub(crate) mod reads;
 mod runs;

@@ -2,6 +2,7 @@
 //! or an activation.
 
 mod access;
+mod calls;
 mod capacity;
 mod live;
 pub(crate) mod log;
@@ -122,6 +123,10 @@ impl Reads {
         admitted: &AdmittedRead,
         deadline: Tick,
     ) -> Result<BoxStream<'static, Result<Payload, CallError>>, CallError> {
+        if admitted.read.is_calls() {
+            let text = "a call history cannot be followed; read it page by page";
+            return Err(CallError::new(ErrorKind::InvalidArgument, text));
+        }
         within(
             deadline,
             subscription::open(

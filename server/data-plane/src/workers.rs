@@ -99,7 +99,7 @@ impl RoutedCall {
     /// Returns true if the call is for an action of the user's code, and not for one that the node runs itself.
     pub(crate) fn needs_host(&self) -> bool {
         let definition = &self.actor_type.definition;
-        definition.actions.contains_key(&self.call.action) && !definition.is_workflow()
+        definition.actions.contains_key(&self.call.action) && !definition.is_built_in()
     }
 
     /// Routes a call that this node makes, to the actor with this key or to an instance of a pool.

@@ -1,4 +1,4 @@
-//! Reads the options of users' services: internal actions, indexes, queries, sources and log settings.
+//! Reads the options of users' services: internal actions, indexes, queries, sources, tools and retention settings.
 
 pub mod spawn;
 mod view;
@@ -6,7 +6,7 @@ mod view;
 use std::{collections::HashSet, hash::Hash};
 
 use callboard_proto::{
-    options::v1::{ActorOptions, QueryOptions},
+    options::v1::{ActionOptions, ActorOptions, QueryOptions, WorkflowOptions},
     types::v1 as pb,
 };
 use callboard_types::{CallError, ErrorKind, workflows::action_of_method};
@@ -14,6 +14,8 @@ use prost_reflect::{
     DescriptorPool, DynamicMessage, MethodDescriptor, ReflectMessage as _, ServiceDescriptor,
 };
 
+/// The option that makes a service an actor type.
+const ACTOR: &str = "callboard.options.v1.actor";
 /// The option that describes an action.
 const ACTION: &str = "callboard.options.v1.action";
 /// The option that makes a method a query.
@@ -68,7 +70,7 @@ impl Declarations {
     }
 
     fn read_own(service: &ServiceDescriptor) -> Result<Self, InvalidOption> {
-        let actor = message_option(&service.options(), "callboard.options.v1.actor");
+        let actor = message_option(&service.options(), ACTOR);
         let actor = actor.map(|actor| actor.transcode_to()).transpose().map_err(|error| {
             let message = format!("(callboard.options.v1.actor) is malformed: {error}");
             InvalidOption::new(message, "compile it with Callboard's options.proto")
@@ -114,7 +116,27 @@ pub fn add_declarations(
     add_missing(&mut definition.queries, declared.queries, |query| query.name.clone());
     add_missing(&mut definition.sources, declared.sources, |source| source.r#type.clone());
     definition.log = definition.log.or(declared.log);
+    add_features(&service, definition);
     Ok(())
+}
+
+/// Adds the tools and the call history that the definition does not have itself.
+fn add_features(service: &ServiceDescriptor, definition: &mut pb::ActorTypeDefinition) {
+    fn option<T: prost::Message + Default>(options: &DynamicMessage, name: &str) -> T {
+        message_option(options, name).and_then(|it| it.transcode_to().ok()).unwrap_or_default()
+    }
+    let actor: ActorOptions = option(&service.options(), ACTOR);
+    let own: WorkflowOptions = option(&service.options(), WORKFLOW);
+    definition.call_history = definition.call_history.or(actor.call_history).or(own.call_history);
+    if let Some(workflow) = &mut definition.workflow {
+        workflow.tool = workflow.tool.take().or(own.tool);
+    }
+    for method in service.methods() {
+        let options: ActionOptions = option(&method.options(), ACTION);
+        if let Some(action) = definition.actions.iter_mut().find(|it| it.name == method.name()) {
+            action.tool = action.tool.take().or(options.tool);
+        }
+    }
 }
 
 fn add_missing<T, K: Eq + Hash>(list: &mut Vec<T>, more: Vec<T>, key: impl Fn(&T) -> K) {
@@ -141,7 +163,7 @@ fn query_option(method: &MethodDescriptor) -> Option<QueryOptions> {
 
 fn query(
     method: &MethodDescriptor,
-    QueryOptions { sql, rows_field, page_size }: QueryOptions,
+    QueryOptions { sql, rows_field, page_size, tool }: QueryOptions,
 ) -> Result<pb::QueryDefinition, InvalidOption> {
     let name = method.name();
     if method.is_client_streaming() {
@@ -160,6 +182,7 @@ fn query(
         output_type: method.output().full_name().to_owned(),
         rows_field,
         page_size,
+        tool,
     })
 }
 

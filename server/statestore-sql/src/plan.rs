@@ -109,7 +109,7 @@ impl<'a> CommitPlan<'a> {
         self.inbox_done.extend(item.inbox_done.iter().map(|sequence| (item, *sequence)));
         self.outbox.extend(item.outbox.iter().map(|row| (item, row)));
         self.history.add(item);
-        self.log.add(item);
+        item.log_changes().for_each(|change| self.log.add(change));
         self.dead_letters.extend(&item.dead_letters);
         for pack in &item.spill {
             let (slot, end) = ring.place(pack.until);

@@ -18,7 +18,7 @@ pub mod record;
 pub use index::{
     EntryPage, IndexBackfill, IndexChange, KeyRead, Scan, ScanPage, ScanRow, Snapshot,
 };
-pub use log::{LogEntry, LogRead};
+pub use log::{CallLog, LogChange, LogEntry, LogRead};
 pub use record::{
     ActorCommit, ActorRecord, ActorSummary, BroadcastChange, BroadcastRow, BroadcastStep,
     CommitBatch, CommitResult, DeadLetterRow, HistoryAt, HistoryCutoff, HistoryInsert, HistoryRow,

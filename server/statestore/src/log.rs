@@ -1,7 +1,9 @@
 //! The records of an actor's log.
 
+use std::ops::Range;
+
 use bytes::Bytes;
-use callboard_types::Millis;
+use callboard_types::{ActorId, Millis};
 
 /// One entry of an actor's log.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -12,6 +14,35 @@ pub struct LogEntry {
     pub at: Millis,
     /// The encoded entry.
     pub data: Bytes,
+}
+
+/// A commit's changes to the log that holds an actor's call history. Its positions have gaps.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct CallLog {
+    /// The id under which the log is stored and read.
+    pub id: ActorId,
+    /// The entries to append, oldest first.
+    pub entries: Vec<LogEntry>,
+    /// The positions to delete. The range is empty or begins at 0.
+    pub trim: Range<u64>,
+}
+
+/// The changes that one commit makes to one log.
+#[derive(Clone, Copy, Debug)]
+pub struct LogChange<'a> {
+    /// The log's id.
+    pub id: &'a ActorId,
+    /// The new entries, including any that `trim` deletes.
+    pub entries: &'a [LogEntry],
+    /// The positions to delete.
+    pub trim: &'a Range<u64>,
+}
+
+impl<'a> LogChange<'a> {
+    /// Returns the entries to store.
+    pub fn kept(self) -> impl Iterator<Item = &'a LogEntry> {
+        self.entries.iter().filter(move |entry| entry.position >= self.trim.end)
+    }
 }
 
 /// A request for a page of an actor's log.

@@ -6,7 +6,7 @@ use std::{ops::Range, sync::Arc};
 use bytes::Bytes;
 use callboard_types::{ActorId, Epoch, Millis, NodeId, Revision, ShardId};
 
-use crate::{IndexChange, LogEntry};
+use crate::{CallLog, IndexChange, LogChange, LogEntry};
 
 /// An actor's state as its host encoded it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -80,6 +80,8 @@ pub struct ActorCommit {
     pub log: Vec<LogEntry>,
     /// The log positions to delete. Earlier commits must have deleted all lower positions.
     pub log_trim: Range<u64>,
+    /// The changes to the actor's call history.
+    pub calls: Option<Box<CallLog>>,
 }
 
 impl ActorCommit {
@@ -107,12 +109,16 @@ impl ActorCommit {
             index: Vec::new(),
             log: Vec::new(),
             log_trim: 0..0,
+            calls: None,
         }
     }
 
-    /// Returns the log entries to store. Skips those that this commit also trims.
-    pub fn kept_log(&self) -> impl Iterator<Item = &LogEntry> {
-        self.log.iter().filter(|entry| entry.position >= self.log_trim.end)
+    /// Returns the changes to the actor's log, and to its call history if there are any.
+    pub fn log_changes(&self) -> impl Iterator<Item = LogChange<'_>> {
+        let own = LogChange { id: &self.id, entries: &self.log, trim: &self.log_trim };
+        let calls = self.calls.iter();
+        let calls = calls.map(|it| LogChange { id: &it.id, entries: &it.entries, trim: &it.trim });
+        [own].into_iter().chain(calls)
     }
 
     /// Returns the past states to store. Returns none for a deleted actor, and skips those that this commit's cutoff

@@ -27,6 +27,7 @@ use crate::{
 pub use claims::{Claim, Claims};
 pub use connectors::is_connector_type;
 pub use pattern::Pattern;
+pub(crate) use pattern::values as placeholder_values;
 pub use rule::{Effect, Permission, Role, Rule};
 pub use target::{OwnedTarget, Part, Target};
 

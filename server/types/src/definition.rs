@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     actor_id::check_name, annotations::Annotations, error::CallError, error::ErrorKind, limits,
-    settings::TypeSettings, workflows,
+    settings::TypeSettings, streams, workflows,
 };
 
 /// How the actors of a type are addressed and created.
@@ -128,6 +128,18 @@ impl TypeDefinition {
         self.actions.first_key_value().is_some_and(|(name, _)| name == workflows::EXECUTE)
     }
 
+    /// Returns true if the type's actors are resumable streams, whose actions the node executes.
+    #[must_use]
+    pub fn is_stream(&self) -> bool {
+        self.actions.first_key_value().is_some_and(|(name, _)| name == streams::MARKER)
+    }
+
+    /// Returns true if the node executes the type's actions itself.
+    #[must_use]
+    pub fn is_built_in(&self) -> bool {
+        self.actions.first_key_value().is_some_and(|(name, _)| is_marker(name))
+    }
+
     /// Returns the name of the action that initialises an actor, if the type has one.
     #[must_use]
     pub fn init_action(&self) -> Option<&str> {
@@ -138,7 +150,7 @@ impl TypeDefinition {
     #[must_use]
     pub fn is_default_read(&self, action: &str) -> bool {
         DEFAULT_READS.contains(&action)
-            && !self.is_workflow()
+            && !self.is_built_in()
             && !DEFAULT_READS.iter().any(|name| self.actions.contains_key(*name))
     }
 
@@ -166,7 +178,7 @@ impl TypeDefinition {
                 ));
             }
         }
-        let is_reserved = |name: &&String| name.starts_with('$') && *name != workflows::EXECUTE;
+        let is_reserved = |name: &&String| name.starts_with('$') && !is_marker(name);
         if let Some(action) = self.actions.keys().find(is_reserved) {
             return reject(format!(
                 "type {}: action {action:?} cannot be registered: names that begin with $ are reserved",
@@ -221,8 +233,12 @@ impl TypeDefinition {
                 self.name
             ))
         };
-        if self.is_workflow() != next.is_workflow() {
-            let label = |it: &Self| if it.is_workflow() { "a workflow" } else { "an actor" };
+        let label = |it: &Self| match it.is_built_in() {
+            false => "an actor",
+            true if it.is_stream() => "a stream",
+            true => "a workflow",
+        };
+        if label(self) != label(next) {
             return clash("the code of", label(self).into(), label(next).into());
         }
         if self.kind != next.kind {
@@ -254,6 +270,11 @@ impl TypeDefinition {
         }
         None
     }
+}
+
+/// Returns true for the actions that mark the types whose actions the node defines.
+fn is_marker(action: &str) -> bool {
+    matches!(action, workflows::EXECUTE | streams::MARKER)
 }
 
 #[cfg(test)]

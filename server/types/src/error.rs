@@ -142,7 +142,8 @@ kinds! {
     /// The system is currently at the limit of its quota.
     SystemOverQuota = "SYSTEM_OVER_QUOTA", 8, Safe;
     /// The stream of a streaming action was interrupted. A retry runs the action again and starts from the first
-    /// message, unless the interrupted turn has already committed.
+    /// message, unless the interrupted turn has already committed. For a write to a resumable stream, a later attempt has
+    /// replaced the writer.
     StreamInterrupted = "STREAM_INTERRUPTED", 10, SameId;
     /// An earlier call with the same request id already ran the streaming action. Messages are not stored, so they
     /// cannot be sent again.
@@ -178,6 +179,8 @@ kinds! {
     StepTimedOut = "STEP_TIMED_OUT", 4, Never;
     /// A step's result is too large or cannot be encoded. The step has taken effect, and is not retried.
     InvalidStepResult = "INVALID_STEP_RESULT", 9, Never;
+    /// The resumable stream has ended, so it takes no more values. Use a new key for each stream.
+    StreamEnded = "STREAM_ENDED", 9, Never;
 }
 
 /// The reason why a call failed. This is the only error type on the call path.

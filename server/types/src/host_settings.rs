@@ -11,7 +11,7 @@ use crate::limits;
 pub struct HostSettings {
     /// The newest state version that the host can read, or 0 if the state is unversioned.
     pub state_version: u32,
-    /// How long a workflow's finished runs are kept, in milliseconds, or 0 for the default.
+    /// How long finished runs or streams are kept, in milliseconds, or 0 for the default.
     pub retention_ms: u64,
     /// The settings of the actions that have any, by action name.
     pub actions: BTreeMap<String, ActionSettings>,

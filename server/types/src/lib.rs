@@ -7,6 +7,7 @@ pub mod access;
 pub mod actor_id;
 pub mod annotations;
 pub mod backup;
+pub mod call_history;
 pub mod cipher;
 pub mod clock;
 pub mod definition;
@@ -25,7 +26,9 @@ pub mod rollout;
 pub mod schedule;
 pub mod settings;
 pub mod shard;
+pub mod streams;
 pub mod text;
+pub mod tools;
 pub mod view;
 pub mod workflows;
 

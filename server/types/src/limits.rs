@@ -474,6 +474,29 @@ pub const LIMIT_CONCURRENCY_MAX: u32 = 2_048;
 /// The maximum number of requests that wait for one limit. Further requests wait at their runs.
 pub const LIMIT_QUEUE_MAX: u64 = 10_000_000;
 
+/// The maximum size of a resumable stream, including replaced values, in bytes.
+pub const STREAM_BYTES_MAX: u64 = 16 * 1_024 * 1_024;
+/// The maximum number of turns and steps that write to one resumable stream.
+pub const STREAM_PARTS_MAX: usize = 4_096;
+/// The maximum size of one value of a resumable stream, in bytes.
+pub const STREAM_VALUE_BYTES_MAX: usize = 128 * 1_024;
+/// How long a resumable stream is kept after its end by default, in milliseconds.
+pub const STREAM_RETENTION_DEFAULT_MS: u64 = 24 * 3_600 * 1_000;
+/// The shortest retention of a resumable stream, in milliseconds.
+pub const STREAM_RETENTION_MIN_MS: u64 = 60_000;
+/// How long an open resumable stream is kept without a write, in milliseconds, unless its retention is longer.
+pub const STREAM_IDLE_MAX_MS: u64 = 30 * 24 * 3_600 * 1_000;
+
+/// How long the records of a call history are kept by default, in milliseconds.
+pub const CALL_HISTORY_AGE_DEFAULT_MS: u64 = 30 * 24 * 3_600 * 1_000;
+/// The largest argument or reply that a call history stores, in bytes.
+pub const CALL_HISTORY_PAYLOAD_BYTES_MAX: usize = 64 * 1_024;
+
+/// The maximum length of an MCP tool's name, in bytes.
+pub const TOOL_NAME_BYTES_MAX: usize = 64;
+/// The maximum length of an MCP tool's description, in bytes.
+pub const TOOL_DESCRIPTION_BYTES_MAX: usize = 16 * 1_024;
+
 const _: () = assert!(STATE_BYTES_MAX + PAYLOAD_BYTES_MAX < MESSAGE_BYTES_MAX);
 const _: () = assert!(3 * STATE_BYTES_MAX < CHANGE_BYTES_MAX);
 const _: () = assert!(RUN_TURNS_MAX < SPECULATION_DEPTH_MAX);

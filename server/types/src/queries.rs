@@ -1,7 +1,7 @@
 //! The replicated metadata of a type's indexes, declared queries, projection and log.
 //!
 //! These types are part of a Raft command, so changing a field requires a new command. The fields that command version 14
-//! added are encoded separately, as [`Tracking`].
+//! added are encoded separately, as [`Tracking`] and [`Features`].
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -11,7 +11,7 @@ use std::{
 
 use serde::{Deserialize, Serialize};
 
-use crate::deployment::Deployment;
+use crate::{call_history::CallHistory, deployment::Deployment, tools::Tool};
 
 /// The built-in action that runs an ad-hoc query.
 pub const QUERY_ACTION: &str = "$query";
@@ -52,9 +52,21 @@ pub struct TypeQueries {
     /// The releases that the declarations come from.
     #[serde(skip)]
     pub deployment: Deployment,
+    /// The tools and the call history.
+    #[serde(skip)]
+    pub features: Features,
 }
 
-/// The parts of [`TypeQueries`] that its own encoding leaves out.
+/// The tools and the call history of one type.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Features {
+    /// The tools, by action or query. A workflow's tool has the action `start`.
+    pub tools: BTreeMap<String, Tool>,
+    /// The settings of the call history, or `None` if the type has never had one.
+    pub call_history: Option<CallHistory>,
+}
+
+/// The releases and the status of a projection, which the encoding of [`TypeQueries`] leaves out.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Tracking {
     deployment: Deployment,

@@ -1,4 +1,4 @@
-//! The routes through which a running turn makes nested calls and workflow requests, and sends heartbeats.
+//! The routes through which a running turn makes nested calls and workflow requests, writes streams, and sends heartbeats.
 //!
 //! Each turn gets a random token, which is valid only until the turn ends. The token is the only credential, and it
 //! allows only what the turn's actor may do.
@@ -20,7 +20,8 @@ use serde::{Deserialize, Serialize};
 use tokio::{sync::watch, time::timeout};
 
 use super::{
-    empty, execution::Execution, failure::Failure, redeploy::Names, result::target, value::Value,
+    empty, execution::Execution, failure::Failure, redeploy::Names, result::target,
+    stream_write::StreamWrite, value::Value,
 };
 use crate::{
     errors::{INTERNAL, invalid_request, rejection},
@@ -107,12 +108,12 @@ impl Callbacks {
     pub(super) async fn handle(&self, request: Request) -> Response {
         // A reverse proxy may leave the path of --callback-url in front.
         let route = request.uri().path().rsplit_once("/turns/").and_then(|it| it.1.split_once('/'));
-        let (Some((token, route @ ("call" | "heartbeat" | "workflow"))), &Method::POST) =
+        let (Some((token, route @ ("call" | "heartbeat" | "stream" | "workflow"))), &Method::POST) =
             (route, request.method())
         else {
             return refuse(
                 StatusCode::NOT_FOUND,
-                "expected a POST to CALLBACK_URL/call, CALLBACK_URL/heartbeat or CALLBACK_URL/workflow",
+                "expected a POST to CALLBACK_URL/call, CALLBACK_URL/heartbeat, CALLBACK_URL/stream or CALLBACK_URL/workflow",
             );
         };
         let token = u128::from_str_radix(token, 16).ok();
@@ -122,6 +123,9 @@ impl Callbacks {
         if route == "heartbeat" {
             turn.exchange.heartbeat();
             return listener::json(StatusCode::OK, &serde_json::json!({}));
+        }
+        if route == "stream" {
+            return turn.write_stream(request).await;
         }
         if (route == "workflow") != turn.execution.is_some() {
             let message =
@@ -164,6 +168,27 @@ impl Callbacks {
 impl RunningTurn {
     pub(super) fn has_called(&self) -> bool {
         self.calls.load(Ordering::Relaxed) > 0
+    }
+
+    async fn write_stream(&self, request: Request) -> Response {
+        let write = listener::read_body(request).await.and_then(|body| {
+            let write = super::parse::<StreamWrite>(crate::without_bom(&body));
+            write.map_err(|error| format!("the write is not valid: {error}"))
+        });
+        let outcome = match write {
+            Ok(write) if self.execution.is_some() && !write.names_writer() => {
+                return refuse(StatusCode::BAD_REQUEST, "a step's write needs `part` and `writer`");
+            }
+            Ok(write) => write.send(&self.exchange).await,
+            Err(cause) => return refuse(StatusCode::BAD_REQUEST, &cause),
+        };
+        let result = match outcome {
+            Ok(reply) => {
+                CallResult { reply: Value::read(Some(&reply)).ok().flatten(), error: None }
+            }
+            Err(error) => CallResult { reply: None, error: Some(error.into()) },
+        };
+        listener::json(StatusCode::OK, &result)
     }
 
     /// Handles a request of a workflow function.

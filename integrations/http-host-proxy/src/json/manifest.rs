@@ -1,8 +1,11 @@
 //! The manifest, in which an endpoint declares its actor types.
 
+mod features;
+
 use callboard_proto::types::v1 as proto;
 use serde::Deserialize;
 
+use self::features::{CallHistory, Stream, Tool};
 use super::{empty, value::Value};
 
 /// The endpoint's response to GET.
@@ -21,10 +24,14 @@ pub(super) struct Manifest {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(super) struct ActorType {
     name: String,
-    /// Required, except for a workflow.
+    /// Required, except for a workflow or a stream type.
     actions: Option<Vec<Action>>,
     #[serde(default, deserialize_with = "empty::object")]
     workflow: Option<Workflow>,
+    #[serde(default, deserialize_with = "empty::object")]
+    stream: Option<Stream>,
+    #[serde(default, deserialize_with = "empty::object")]
+    call_history: Option<CallHistory>,
     kind: Option<Kind>,
     durability: Option<Durability>,
     state_version: Option<u32>,
@@ -59,11 +66,12 @@ pub(super) struct ActorType {
 
 impl ActorType {
     pub(super) fn name_if_incomplete(&self) -> Option<&str> {
-        (self.actions.is_none() && self.workflow.is_none()).then_some(&self.name)
+        (self.actions.is_none() && self.workflow.is_none() && self.stream.is_none())
+            .then_some(&self.name)
     }
 }
 
-/// Makes a type a workflow. Such a type may also have only `name` and `shards`.
+/// Makes a type a workflow. Such a type may also have only `name`, `shards` and `call_history`.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
@@ -75,6 +83,8 @@ struct Workflow {
     /// If no signal is declared, a run accepts signals of any name.
     #[serde(default, deserialize_with = "empty::list")]
     signals: Option<Vec<Signal>>,
+    #[serde(default, deserialize_with = "empty::object")]
+    tool: Option<Tool>,
 }
 
 #[derive(Deserialize)]
@@ -121,6 +131,8 @@ struct Action {
     argument_schema: Option<Value>,
     /// The JSON Schema of the reply, for the OpenAPI document.
     reply_schema: Option<Value>,
+    #[serde(default, deserialize_with = "empty::object")]
+    tool: Option<Tool>,
 }
 
 /// How failed one-way calls or steps are retried.
@@ -181,6 +193,8 @@ struct Query {
     sql: String,
     /// The number of rows per page if the caller specifies none.
     page_size: Option<u32>,
+    #[serde(default, deserialize_with = "empty::object")]
+    tool: Option<Tool>,
 }
 
 /// A type whose changes this type receives, as a projection.
@@ -235,6 +249,8 @@ impl From<ActorType> for proto::ActorTypeDefinition {
             durability: durability.into(),
             actions: sorted(from.actions.unwrap_or_default(), |action| &action.name),
             workflow: from.workflow.map(Into::into),
+            stream: from.stream.map(Into::into),
+            call_history: from.call_history.map(Into::into),
             indexes: sorted(from.indexes.unwrap_or_default(), |index| &index.name),
             queries: sorted(from.queries.unwrap_or_default(), |query| &query.name),
             sources: sorted(from.sources.unwrap_or_default(), |source| &source.r#type),
@@ -270,6 +286,7 @@ impl From<Action> for proto::ActionDefinition {
             retry: from.retry.map(Into::into),
             input_json_schema: schema_text(from.argument_schema.as_ref()),
             output_json_schema: schema_text(from.reply_schema.as_ref()),
+            tool: from.tool.map(Into::into),
             ..Self::default()
         }
     }
@@ -293,6 +310,7 @@ impl From<Workflow> for proto::WorkflowDefinition {
             input_json_schema: schema_text(from.input_schema.as_ref()),
             output_json_schema: schema_text(from.result_schema.as_ref()),
             signals: sorted(from.signals.unwrap_or_default(), |signal| &signal.name),
+            tool: from.tool.map(Into::into),
             ..Self::default()
         }
     }
@@ -322,8 +340,14 @@ impl From<Index> for proto::IndexDefinition {
 }
 
 impl From<Query> for proto::QueryDefinition {
-    fn from(Query { name, sql, page_size }: Query) -> Self {
-        Self { name, sql, page_size: page_size.unwrap_or_default(), ..Self::default() }
+    fn from(Query { name, sql, page_size, tool }: Query) -> Self {
+        Self {
+            name,
+            sql,
+            tool: tool.map(Into::into),
+            page_size: page_size.unwrap_or_default(),
+            ..Self::default()
+        }
     }
 }
 

@@ -164,6 +164,9 @@ pub(super) struct WorkflowResponse {
     /// When the operation ended, in Unix milliseconds. Omitted with `repeat`.
     #[serde(skip_serializing_if = "Option::is_none")]
     ended_at_ms: Option<i64>,
+    /// The principal that sent a received signal. Omitted if authentication is off.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    sender: Option<String>,
     #[serde(flatten)]
     content: Option<Content>,
 }
@@ -219,7 +222,8 @@ impl WorkflowResponse {
             Some(Response::Winner(branch)) => Some(Content::Winner(branch)),
             Some(Response::Patched(is_new)) => Some(Content::Patched(is_new)),
         };
-        Ok(Self { sequence: Some(sequence), ended_at_ms: Some(from.ended_at_ms), content })
+        let sender = Some(from.sender).filter(|it| !it.is_empty());
+        Ok(Self { sequence: Some(sequence), ended_at_ms: Some(from.ended_at_ms), sender, content })
     }
 }
 

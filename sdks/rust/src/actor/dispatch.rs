@@ -75,7 +75,14 @@ impl<S: Default + Send + Sync + 'static> ActorType<S> {
         let tracks_state = has_state && (!read_only || route.checks_this_read());
         let baseline = tracks_state.then(|| self.state.baseline(&state, stored)).transpose()?;
         let mut ctx = Context::new(state, tags.clone(), handle, self.extensions.clone());
-        let result = (route.run)(&mut ctx).await;
+        let mut result = (route.run)(&mut ctx).await;
+        let has_succeeded = matches!(result, Ok(_) | Err(ActionError(Exit::Delegated(_))));
+        if has_succeeded
+            && !ctx.writers.is_empty()
+            && let Err(error) = Box::pin(ctx.writers.close_all()).await
+        {
+            result = Err(error.into());
+        }
         let reply_metadata = ctx.take_reply_metadata();
         let tags = (ctx.tags != tags).then(|| std::mem::take(&mut ctx.tags));
         let output = match read_only {

@@ -9,7 +9,7 @@ use tonic::Extensions;
 
 use super::{Started, Workflow, execution::Execution};
 use crate::{
-    ActionFn, ActionResult, Call, Codec, Payload, Result,
+    ActionFn, ActionResult, Call, Codec, Payload, Result, Tool,
     actor::bad_argument,
     codec::{Decoder, always_copy},
     raw::{BoxFuture, Handler, TurnInput, TurnOutput},
@@ -130,6 +130,16 @@ impl WorkflowType {
     /// Sets how long a finished run is kept.
     pub fn retention(mut self, retention: Duration) -> Self {
         self.definition.workflow.get_or_insert_default().retention_ms = time::millis(retention);
+        self
+    }
+
+    /// Offers the workflow to MCP clients.
+    pub fn tool(mut self, tool: Tool) -> Self {
+        let workflow = self.definition.workflow.get_or_insert_default();
+        workflow.tool = Some(tool.options);
+        if !tool.input_schema.is_empty() {
+            workflow.input_json_schema = tool.input_schema;
+        }
         self
     }
 

@@ -1,6 +1,6 @@
 //! Steps: their settings, and the attempts that the node asks for.
 
-use std::{future::pending, time::Duration};
+use std::{future::pending, sync::Arc, time::Duration};
 
 pub use callboard_proto::host::v1::StepAttempt as Attempt;
 use callboard_proto::host::v1::{
@@ -15,13 +15,24 @@ use super::{
     FlowLimit, Workflow,
     execution::{Abandon, Compensation, catch_panic, decode, exception, step_error},
 };
-use crate::{ActionResult, Codec, Result, RetryPolicy, raw::BoxFuture, telemetry, time};
+use crate::{
+    ActionResult, Codec, Error, Result, RetryPolicy,
+    raw::BoxFuture,
+    streams::{StreamType, StreamWriter, Writers},
+    telemetry, time,
+};
 
 /// Most attempts end sooner, and need no `watch` request.
 const WATCH_DELAY: Duration = Duration::from_millis(100);
 
 tokio::task_local! {
-    static IN_STEP: ();
+    static IN_STEP: Arc<RunningStep>;
+}
+
+/// An attempt whose body is running.
+struct RunningStep {
+    name: String,
+    writers: Writers,
 }
 
 /// A step, which starts when it is awaited. To abort an attempt, the host drops the future of its body.
@@ -43,6 +54,14 @@ impl<'a> Workflow<'a> {
         F: Future<Output = ActionResult<T>> + Send + 'a,
     {
         self.step_with(name, Codec::json(), body)
+    }
+
+    /// Opens a resumable stream inside the body of a step. It replaces the values of the step's earlier attempts.
+    pub async fn write_stream(&self, streams: StreamType, key: &str) -> Result<StreamWriter> {
+        let outside = |_| Error::invalid("only the body of a step may write to a stream");
+        let step = IN_STEP.try_with(Arc::clone).map_err(outside)?;
+        let turn = &self.execution.turn;
+        step.writers.open(turn, streams.actor(&turn.actor().system, key), &step.name).await
     }
 
     /// Like [`step`](Self::step), with any codec.
@@ -104,8 +123,15 @@ impl<T: Send + 'static> Step<'_, T> {
             let mut abandon = Abandon { execution, name: Some(&full_name), response: None };
             let number = attempt.number;
             let work = async {
+                let step =
+                    Arc::new(RunningStep { name: full_name.clone(), writers: Writers::default() });
+                let body = catch_panic(async {
+                    let value = body(attempt).await?;
+                    step.writers.close_all().await?;
+                    Ok(value)
+                });
                 tokio::select! {
-                    result = IN_STEP.scope((), catch_panic(async { body(attempt).await })) => report(codec, result),
+                    result = IN_STEP.scope(Arc::clone(&step), body) => report(codec, result),
                     () = stop_requested(&wf, &name) => aborted(),
                 }
             };
@@ -162,5 +188,5 @@ pub(super) fn aborted() -> StepReport {
 
 /// Returns true inside the body of a step.
 pub(super) fn is_running() -> bool {
-    IN_STEP.try_with(|()| ()).is_ok()
+    IN_STEP.try_with(|_| ()).is_ok()
 }

@@ -10,7 +10,7 @@ use callboard_proto::{
     },
     types::v1::ActorId,
 };
-use callboard_types::{CallError, ErrorKind, Kind, Permission, TypeView};
+use callboard_types::{CallError, ErrorKind, Kind, Permission, TypeView, streams};
 use http::{
     HeaderMap, HeaderValue, StatusCode,
     header::{ACCEPT, VARY},
@@ -57,6 +57,12 @@ pub(super) async fn serve(
     let Some(action) = action else { return Box::pin(state(req, actor())).await };
     if action == queries::LOG && !view.definition.actions.contains_key(action) {
         return Box::pin(queries::log(req, actor())).await;
+    }
+    if action == queries::CALLS && !view.definition.actions.contains_key(action) {
+        return Box::pin(queries::calls(req, actor())).await;
+    }
+    if action == streams::READ && view.definition.is_stream() {
+        return Box::pin(queries::stream(req, actor(), body)).await;
     }
     let lookup = |system: &System| system.types.get(&view.name)?.methods.get(action).cloned();
     let proto_method = match view.definition.service.as_str() {

@@ -1,4 +1,4 @@
-//! Queries and log reads over HTTP/JSON. They are live if the request accepts a stream.
+//! Queries, and reads of logs, call histories and resumable streams. They are live if the request accepts a stream.
 
 use std::sync::Arc;
 
@@ -9,7 +9,9 @@ use callboard_proto::{
 };
 use callboard_types::{
     CallError, ErrorKind,
+    call_history::CALLS_ACTION,
     queries::{LOG_ACTION, QUERY_ACTION},
+    streams,
 };
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
@@ -21,7 +23,7 @@ use super::{
     not_allowed,
     request::RestRequest,
     response::{Content, LAST_EVENT_ID},
-    stream::Source,
+    stream::{END_EVENT_ID, Source, no_content},
 };
 use crate::{
     error::{HttpError, invalid},
@@ -31,6 +33,8 @@ use crate::{
 
 /// The last segment of a log's path.
 pub(crate) const LOG: &str = ":log";
+/// The last segment of a call history's path.
+pub(crate) const CALLS: &str = ":calls";
 /// The suffix of the system's name in the path for ad-hoc queries.
 pub(crate) const AD_HOC: &str = ":query";
 
@@ -87,8 +91,38 @@ pub(super) async fn log(req: &RestRequest, actor: ActorId) -> HttpResult {
     if !req.matches_method("GET") {
         return Err(not_allowed(&["GET"]));
     }
-    let call = call(req, actor, LOG_ACTION, log_range(req)?)?;
-    call_result(req, call, None, Source::Log).await
+    let range = range(req, "a log", &["after", "before", "limit", "newestFirst", "deletions"])?;
+    call_result(req, call(req, actor, LOG_ACTION, range)?, None, Source::Log).await
+}
+
+/// Serves `/v1/SYSTEM/TYPE/KEY/:calls`.
+pub(super) async fn calls(req: &RestRequest, actor: ActorId) -> HttpResult {
+    if !req.matches_method("GET") {
+        return Err(not_allowed(&["GET"]));
+    }
+    let range = range(req, "a call history", &["before", "limit"])?;
+    call_result(req, call(req, actor, CALLS_ACTION, range)?, None, Source::Query).await
+}
+
+/// Serves the action `read` of a resumable stream.
+pub(super) async fn stream(req: &RestRequest, actor: ActorId, body: Body) -> HttpResult {
+    let argument = match req.matches_method("POST") {
+        true => json_body(req, body).await?,
+        false if !req.matches_method("GET") => return Err(not_allowed(&["GET", "POST"])),
+        false if req.header(LAST_EVENT_ID) == END_EVENT_ID => return Ok(no_content()),
+        false => range(req, "a stream", &["after", "wait"])?,
+    };
+    call_result(req, call(req, actor, streams::READ, argument)?, None, Source::Resumable).await
+}
+
+/// Returns the position at which the reader of a resumable stream continues after a page.
+pub(super) fn next_position(page: &Content) -> Option<String> {
+    #[derive(Deserialize)]
+    struct Page {
+        position: u64,
+    }
+    let Content::Json(text) = page else { return None };
+    Some(serde_json::from_slice::<Page>(text).ok()?.position.to_string())
 }
 
 /// Returns the position of the last entry in a page of a log.
@@ -143,7 +177,8 @@ fn text_parameters(req: &RestRequest) -> String {
     Value::Object(parameters).to_string()
 }
 
-fn log_range(req: &RestRequest) -> Result<String, CallError> {
+/// Converts the URL's parameters, which must be among `names`, to the argument of a read.
+fn range(req: &RestRequest, subject: &str, names: &[&str]) -> Result<String, CallError> {
     let number = |name: &str, text: &str| {
         let error = |_| invalid(format!("{name} must be a non-negative integer, but is {text:?}"));
         text.parse::<u64>().map(Value::from).map_err(error)
@@ -151,16 +186,16 @@ fn log_range(req: &RestRequest) -> Result<String, CallError> {
     let mut range = Map::new();
     for (name, text) in &req.query {
         let value = match (name.as_str(), text.parse::<bool>()) {
-            ("after" | "before" | "limit", _) => number(name, text)?,
-            ("newestFirst" | "deletions", Ok(flag)) => flag.into(),
-            ("newestFirst" | "deletions", Err(_)) => {
-                return Err(invalid(format!("{name} must be true or false")));
-            }
-            _ => {
+            (name, _) if !names.contains(&name) => {
+                let (last, others) = names.split_last().unwrap_or((&"", &[]));
+                let others = others.join(", ");
                 return Err(invalid(format!(
-                    "unknown parameter {name:?}; a log takes after, before, limit, newestFirst and deletions"
+                    "unknown parameter {name:?}; {subject} takes {others} and {last}"
                 )));
             }
+            ("after" | "before" | "limit", _) => number(name, text)?,
+            (_, Ok(flag)) => flag.into(),
+            (_, Err(_)) => return Err(invalid(format!("{name} must be true or false"))),
         };
         if range.insert(name.clone(), value).is_some() {
             return Err(invalid(format!("the parameter {name} appears more than once")));

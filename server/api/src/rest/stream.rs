@@ -26,6 +26,8 @@ const FIRST_MESSAGE_WAIT: Duration = Duration::from_secs(10);
 /// automatically. That lets the node recognize the reconnect and not run the action again. The stream cannot be
 /// resumed.
 const ACTION_EVENT_ID: &str = "once";
+/// The id of the last event of a resumable stream, for the same purpose.
+pub(super) const END_EVENT_ID: &str = "end";
 
 /// How the messages of a stream are delimited.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -45,6 +47,8 @@ pub(super) enum Source {
     Query,
     /// The stream resumes after the last position.
     Log,
+    /// The stream resumes after the last position, unless it has ended.
+    Resumable,
 }
 
 /// Turns the messages of one call into the frames of its response.
@@ -65,11 +69,8 @@ pub(super) async fn respond(
     framing: Framing,
     source: Source,
 ) -> Result<Response<Body>, CallError> {
-    // This is an automatic reconnect after the end of the stream. Status 204 makes `EventSource` stop reconnecting.
     if source == Source::Action && req.header(LAST_EVENT_ID) == ACTION_EVENT_ID {
-        let mut response = Response::default();
-        *response.status_mut() = StatusCode::NO_CONTENT;
-        return Ok(response);
+        return Ok(no_content());
     }
     let api = Arc::clone(&req.api);
     let auth = req.auth.clone();
@@ -113,6 +114,13 @@ pub(super) async fn respond(
         None => frames,
     };
     Ok(response::streamed(&req.api, &content_type, headers, frames))
+}
+
+/// Answers an automatic reconnect after the end of a stream. Status 204 makes `EventSource` stop reconnecting.
+pub(super) fn no_content() -> Response<Body> {
+    let mut response = Response::default();
+    *response.status_mut() = StatusCode::NO_CONTENT;
+    response
 }
 
 fn late_metadata(head: &InvokeResponse) -> Option<Content> {
@@ -178,6 +186,8 @@ impl Frames {
                     Source::Action => ACTION_EVENT_ID.to_owned(),
                     Source::Query => String::new(),
                     Source::Log => queries::last_position(&content).unwrap_or_default(),
+                    Source::Resumable if name == "end" => END_EVENT_ID.to_owned(),
+                    Source::Resumable => queries::next_position(&content).unwrap_or_default(),
                 };
                 let frame = event(name, &id, content);
                 match metadata {

@@ -99,7 +99,7 @@ impl Request {
         })
     }
 
-    /// Returns true for subscriptions, live queries and followed logs. A stopping node does not wait for them.
+    /// Returns true for subscriptions, live queries, followed logs and resumable streams. A stopping node does not wait for them.
     fn is_endless(&self, frame: &ClientFrame) -> bool {
         match frame.op {
             Some(Op::Subscribe) => true,
@@ -107,6 +107,7 @@ impl Request {
                 let catalog = self.context.api.gateway.router().catalog();
                 let actor_type = catalog.type_of(&self.context.system, &frame.r#type);
                 frame.action.starts_with('$')
+                    || actor_type.is_some_and(|it| it.definition.is_stream())
                     || actor_type.is_some_and(|it| it.queries.queries.contains_key(&frame.action))
             }
             _ => false,

@@ -154,6 +154,7 @@ pub fn encode_definition(definition: &TypeDefinition) -> ActorTypeDefinition {
         turn_timeout_ms: 0,
         streaming: false,
         internal: annotations.internal.contains(name),
+        tool: None,
         input_json_schema: schemas(name).argument.to_string(),
         output_json_schema: schemas(name).reply.to_string(),
     });

@@ -56,7 +56,7 @@ pub use remove_node::RemoveNode;
 pub use remove_type::RemoveType;
 pub use set_cluster_version::SetClusterVersion;
 pub use set_node_state::SetNodeState;
-pub use set_queries::{SetQueries, SetTrackedQueries};
+pub use set_queries::{SetFeatures, SetQueries, SetTrackedQueries};
 pub use types_annotated::TypesAnnotated;
 pub use types_evolved::TypesEvolved;
 pub use types_offered::TypesOffered;
@@ -160,6 +160,8 @@ pub enum Command {
     // The following variants need command version 14.
     /// Does the same as `SetQueries`, and also replaces the type's releases and the status of its projection.
     SetTrackedQueries(SetTrackedQueries),
+    /// Does the same as `SetTrackedQueries`, and also replaces the type's tools and the settings of its call history.
+    SetFeatures(SetFeatures),
 }
 
 impl Command {
@@ -191,6 +193,7 @@ impl Command {
             Self::TypesAnnotated(command) => command.run(machine),
             Self::SetQueries(command) => command.run(machine),
             Self::SetTrackedQueries(command) => command.run(machine),
+            Self::SetFeatures(command) => command.run(machine),
         }
     }
 
@@ -226,7 +229,7 @@ impl Command {
             Self::TypesEvolved(_) | Self::ChangeEvolution(_) => EVOLUTION_VERSION,
             Self::TypesAnnotated(_) => ANNOTATIONS_VERSION,
             Self::SetQueries(_) => QUERIES_VERSION,
-            Self::SetTrackedQueries(_) => TRACKING_VERSION,
+            Self::SetTrackedQueries(_) | Self::SetFeatures(_) => TRACKING_VERSION,
         }
     }
 
@@ -261,7 +264,9 @@ impl Command {
             Self::TypesEvolved(_) => "types_evolved",
             Self::ChangeEvolution(_) => "change_evolution",
             Self::TypesAnnotated(_) => "types_annotated",
-            Self::SetQueries(_) | Self::SetTrackedQueries(_) => "set_queries",
+            Self::SetQueries(_) | Self::SetTrackedQueries(_) | Self::SetFeatures(_) => {
+                "set_queries"
+            }
         }
     }
 }

@@ -16,7 +16,7 @@ use callboard_types::{
     access::{ApiKey, Rule},
     annotations::Annotations,
     evolution::Evolutions,
-    queries::{Queries, Tracking},
+    queries::{Features, Queries, Tracking},
 };
 use serde::{Deserialize, Serialize};
 
@@ -52,6 +52,7 @@ enum Section {
     Queries(Queries),
     /// The parts that the encoding of the previous section leaves out, by type id.
     Tracking(Vec<(u32, Tracking)>),
+    Features(Vec<(u32, Features)>),
 }
 
 /// Encodes a snapshot, with a checksum. If the cluster may still have a node of an earlier release, the snapshot uses
@@ -92,6 +93,8 @@ fn into_sections(machine: Stored) -> Vec<Section> {
         queries,
     } = machine;
     let tracking = queries.iter().filter_map(|(id, it)| Some((*id, it.tracking()?))).collect();
+    let features = queries.iter().map(|(id, it)| (*id, it.features.clone()));
+    let features = features.filter(|(_, it)| *it != Features::default()).collect();
     let sections = [
         Some(Section::Core(core)),
         unless_empty(settings, Section::TypeSettings),
@@ -104,6 +107,7 @@ fn into_sections(machine: Stored) -> Vec<Section> {
         unless_empty(annotations, Section::Annotations),
         unless_empty(queries, Section::Queries),
         unless_empty(tracking, Section::Tracking),
+        unless_empty(features, Section::Features),
     ];
     sections.into_iter().flatten().collect()
 }
@@ -126,6 +130,11 @@ fn from_sections(sections: Vec<Section>) -> Stored {
                 for (type_id, tracking) in part {
                     Arc::make_mut(machine.queries.entry(type_id).or_default())
                         .replace_tracking(tracking);
+                }
+            }
+            Section::Features(part) => {
+                for (type_id, features) in part {
+                    Arc::make_mut(machine.queries.entry(type_id).or_default()).features = features;
                 }
             }
         }

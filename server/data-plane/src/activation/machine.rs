@@ -9,7 +9,9 @@
 
 mod actor_state;
 mod admission;
+mod built_in;
 mod bulk;
+mod call_records;
 mod commit;
 mod completion;
 mod delivery_checks;
@@ -29,6 +31,7 @@ mod outputs;
 mod pending_work;
 mod queued_call;
 mod reply_extras;
+mod resumable;
 mod retries;
 mod runs;
 mod sizes;
@@ -43,13 +46,12 @@ mod turns;
 use callboard_types::{CallError, Durability, SessionId, Tick};
 use thin_vec::ThinVec;
 
-use super::{
-    order::CompletedCalls, outcome::Outcomes, outcome_cache::OutcomeCache, run::WorkflowActor,
-};
+use super::{order::CompletedCalls, outcome::Outcomes, outcome_cache::OutcomeCache};
 
 use actor_state::ActorState;
 pub use admission::Admission;
 use admission::{refuse, unknown_action};
+use built_in::BuiltIn;
 pub use commit::CommitUnit;
 pub use effect::{Effect, TurnCall, TurnOutputs};
 pub use env::Env;
@@ -103,8 +105,7 @@ pub struct Activation {
     avoided_session: SessionId,
     /// `None` while the actor is idle.
     busy: Option<Box<PendingWork>>,
-    /// `None` unless the actor's type is a workflow.
-    workflow: Option<Box<WorkflowActor>>,
+    built_in: BuiltIn,
 }
 
 impl Activation {
@@ -133,8 +134,14 @@ impl Activation {
             blocking_error: None,
             avoided_session: SessionId::default(),
             busy: None,
-            workflow: env.definition.is_workflow().then(Box::default),
+            built_in: BuiltIn::new(env.definition),
         }
+    }
+
+    /// Returns true if the node runs the actor's actions itself.
+    #[must_use]
+    pub fn is_built_in(&self) -> bool {
+        self.built_in.is_some()
     }
 
     /// Fails every waiting, running and settled call. The activation must be dropped afterwards.

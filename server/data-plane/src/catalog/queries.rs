@@ -73,6 +73,7 @@ impl CompiledQueries {
             derivations: Derivations {
                 has_indexes: !metadata.indexes.is_empty(),
                 log: metadata.log,
+                call_history: metadata.features.call_history.filter(|it| it.is_recording),
                 generation: metadata.projection.generation,
                 rebuild: RebuildStep::of(&metadata.projection),
                 feeds: Vec::new(),

@@ -1,4 +1,4 @@
-//! Decides which indexes, queries, sources and log settings of a type are in effect.
+//! Decides which indexes, queries, sources, tools and retention settings of a type are in effect.
 //!
 //! Declarations belong to a *release*: a host version with one set of declarations. The *active* release is the one with
 //! most of the traffic, and its declarations are in effect. A *canary* may only add indexes and queries. Nothing is
@@ -20,9 +20,10 @@ use std::collections::BTreeSet;
 
 use callboard_types::{
     CallError, ErrorKind, Millis, NodeId,
+    call_history::CallHistory,
     deployment::Origin,
     limits,
-    queries::{Build, Index, LogSettings, QUERY_ACTION, TypeQueries},
+    queries::{Build, Features, Index, LogSettings, QUERY_ACTION, TypeQueries},
     rollout::Rollout,
 };
 
@@ -91,6 +92,7 @@ impl<'a> Situation<'a> {
         }
         if let Some(active) = roles.active {
             activate_queries(to, active, traffic);
+            to.features.tools.clone_from(&active.declarations.features.tools);
             to.projection.declared.clone_from(&active.declarations.sources);
             if self.adds_sources {
                 projection::add_sources(&mut to.projection, self.now, new_id);
@@ -100,6 +102,7 @@ impl<'a> Situation<'a> {
             releases::make_active_newest(&mut to.deployment);
         }
         self.protect_logs(to, &roles);
+        to.features.call_history = roles.call_history(to.features.call_history);
         evict_indexes(to, &roles)
     }
 
@@ -177,6 +180,22 @@ impl Roles<'_> {
         declared.reduce(safest).unwrap_or(current)
     }
 
+    /// Records what the active release declares, and keeps the records as long as before or as any serving host wants.
+    fn call_history(&self, current: Option<CallHistory>) -> Option<CallHistory> {
+        let settings = match self.active.map(|active| active.declarations.features.call_history) {
+            Some(None) => current.map(|it| CallHistory { is_recording: false, ..it }),
+            declared => declared.flatten().or(current),
+        };
+        let max_age_ms = self.call_history_age().max(current.map(|it| it.max_age_ms))?;
+        settings.map(|it| CallHistory { max_age_ms, ..it })
+    }
+
+    /// Returns the longest retention of call records that a serving host declares.
+    fn call_history_age(&self) -> Option<u64> {
+        let declared = self.serving.iter().filter_map(|it| it.declarations.features.call_history);
+        declared.map(|it| it.max_age_ms).max()
+    }
+
     fn needs_index(&self, index: &Index) -> bool {
         self.serving.iter().any(|host| host.declarations.has_index(index))
     }
@@ -190,6 +209,7 @@ fn has_declarations(type_queries: &TypeQueries) -> bool {
         || !type_queries.projection.declared.is_empty()
         || !type_queries.projection.feeds.is_empty()
         || type_queries.log != LogSettings::default()
+        || type_queries.features != Features::default()
 }
 
 fn add_indexes(to: &mut TypeQueries, host: &HostRelease, new_id: &mut dyn FnMut() -> u64) {

@@ -3,7 +3,7 @@
 use callboard_proto::control::v1::DeployChange;
 use callboard_types::{
     Millis,
-    queries::{DeclaredQuery, LogSettings, Source, TypeQueries},
+    queries::{DeclaredQuery, Features, LogSettings, Source, TypeQueries},
 };
 
 use super::{Declarations, machine::projection::add_sources};
@@ -63,7 +63,34 @@ pub(crate) fn changes(name: &str, current: &TypeQueries, next: &Declarations) ->
     if log != current.log {
         add("log", name, "change", &describe_log(current.log), &describe_log(log));
     }
+    let [before, after] = [&current.features, &next.features].map(describe_call_history);
+    if before != after {
+        add("call history", name, "change", &before, &after);
+    }
+    let [before, after] = [&current.features, &next.features].map(tools_by_name);
+    for (name, action) in after.iter().filter(|(name, _)| !before.contains_key(*name)) {
+        add("tool", name, "add", "", action);
+    }
+    for (name, action) in before.iter().filter(|(name, _)| !after.contains_key(*name)) {
+        add("tool", name, "remove", action, "");
+    }
     changes
+}
+
+fn describe_call_history(features: &Features) -> String {
+    features.call_history.filter(|it| it.is_recording).map_or_else(
+        || "off".to_owned(),
+        |it| {
+            join_options([
+                ("max_age_ms", it.max_age_ms.to_string()),
+                ("payloads", unless_false(it.payloads)),
+            ])
+        },
+    )
+}
+
+fn tools_by_name(features: &Features) -> std::collections::BTreeMap<&str, &str> {
+    features.tools.iter().map(|(action, tool)| (tool.name.as_str(), action.as_str())).collect()
 }
 
 fn with_options(query: &DeclaredQuery) -> String {

@@ -10,7 +10,7 @@ use callboard_transport::auth::AuthContext;
 use callboard_types::{CallError, ErrorKind, Retry, limits};
 use tokio::sync::mpsc;
 
-use super::{CheckedCall, Gateway, Items, reads, respond, stopped};
+use super::{CheckedCall, Gateway, Items, following, reads, respond, stopped};
 use crate::{
     call::{
         ErrorRedaction, JsonConversion, Messages, Payload, Reply, ReplyTo, StreamOutcome,
@@ -42,9 +42,9 @@ impl Gateway {
         if let Some(actor) = &request.actor {
             auth.check_and_watch(&target_of(actor).action(&request.action))?;
         }
+        let is_following = following::is_following(&self.router.catalog(), &request);
         let checked = self.check(auth, &self.router.catalog(), request, self.now())?;
-        let CheckedCall { queue, worker, mut routed, json_for, due, concealed } = checked;
-        if due.is_some() || routed.call.asynchronous {
+        if checked.due.is_some() || checked.routed.call.asynchronous {
             let text = "an asynchronous or delayed call cannot return a stream of messages; the call was not run. Use \
                 Invoke instead";
             return Err(CallError::new(ErrorKind::InvalidArgument, text));
@@ -53,7 +53,11 @@ impl Gateway {
             return Err(shutting_down());
         }
         let mut permits = StreamPermits::default();
-        permits.enter(routed.actor_type.usage())?;
+        permits.enter(checked.routed.actor_type.usage())?;
+        if is_following {
+            return following::follow(self, checked, permits);
+        }
+        let CheckedCall { queue, worker, mut routed, json_for, concealed, .. } = checked;
         let id = self.sinks.fetch_add(1, Ordering::Relaxed);
         let memory = self.router.budget().clone();
         let (to, messages, end) = ReplyTo::reader(id, memory, self.router.readers_cut_off());

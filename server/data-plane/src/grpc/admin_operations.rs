@@ -11,6 +11,7 @@ use callboard_proto::{
     types::v1 as pb,
 };
 use callboard_statestore::{HistoryAt, HistoryRow};
+use callboard_transport::auth::AuthContext;
 use callboard_types::{CallError, ErrorKind, Millis, Revision, Tick};
 use tokio::sync::oneshot;
 
@@ -44,6 +45,7 @@ impl Actors {
     /// Runs an admin operation at the actor's owner.
     pub(super) async fn run_admin_operation(
         &self,
+        auth: &AuthContext,
         id: Option<pb::ActorId>,
         operation: AdminOperation,
         argument: Payload,
@@ -51,7 +53,7 @@ impl Actors {
         let route = self.one_actor(id)?;
         self.mark_if_projection(&route, operation).await?;
         call_internal(&self.router, route, |request_id, now, to| {
-            operation.call(argument, request_id, now, to)
+            operation.call(argument, request_id, now, to).made_by(auth.caller.name())
         })
         .await
     }
@@ -186,6 +188,7 @@ impl Actors {
 
     pub(super) async fn restore(
         &self,
+        auth: &AuthContext,
         request: RestoreActorRequest,
     ) -> Result<RestoreActorResponse, CallError> {
         let route = self.one_actor(request.actor.clone())?;
@@ -195,8 +198,9 @@ impl Actors {
             None => None,
         };
         let past = PastState::from(self.past(&route, at).await?);
-        let reply =
-            self.run_admin_operation(request.actor, AdminOperation::Restore, past.encode()).await?;
+        let reply = self
+            .run_admin_operation(auth, request.actor, AdminOperation::Restore, past.encode())
+            .await?;
         Ok(RestoreActorResponse { revision: reply.revision.0, restored: past.revision.0 })
     }
 

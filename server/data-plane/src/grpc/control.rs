@@ -142,9 +142,11 @@ impl ActorsService for Actors {
         request: Request<CheckpointActorRequest>,
     ) -> Result<Response<CheckpointActorResponse>, Status> {
         self.admit(&request, request.get_ref().actor.as_ref())?;
+        let auth = AuthContext::of(&request);
         let actor = request.into_inner().actor;
-        let reply =
-            self.run_admin_operation(actor, AdminOperation::Checkpoint, Payload::default()).await;
+        let reply = self
+            .run_admin_operation(&auth, actor, AdminOperation::Checkpoint, Payload::default())
+            .await;
         let revision = reply.map_err(|error| to_status(&error))?.revision.0;
         Ok(Response::new(CheckpointActorResponse { revision }))
     }
@@ -154,9 +156,11 @@ impl ActorsService for Actors {
         request: Request<DeactivateActorRequest>,
     ) -> Result<Response<DeactivateActorResponse>, Status> {
         self.admit(&request, request.get_ref().actor.as_ref())?;
+        let auth = AuthContext::of(&request);
         let actor = request.into_inner().actor;
-        let reply =
-            self.run_admin_operation(actor, AdminOperation::Deactivate, Payload::default()).await;
+        let reply = self
+            .run_admin_operation(&auth, actor, AdminOperation::Deactivate, Payload::default())
+            .await;
         reply.map_err(|error| to_status(&error))?;
         Ok(Response::new(DeactivateActorResponse {}))
     }
@@ -166,9 +170,11 @@ impl ActorsService for Actors {
         request: Request<DeleteActorRequest>,
     ) -> Result<Response<DeleteActorResponse>, Status> {
         self.admit(&request, request.get_ref().actor.as_ref())?;
+        let auth = AuthContext::of(&request);
         let actor = request.into_inner().actor;
-        let reply =
-            self.run_admin_operation(actor, AdminOperation::Delete, Payload::default()).await;
+        let reply = self
+            .run_admin_operation(&auth, actor, AdminOperation::Delete, Payload::default())
+            .await;
         let revision = reply.map_err(|error| to_status(&error))?.revision.0;
         Ok(Response::new(DeleteActorResponse { revision }))
     }
@@ -196,7 +202,7 @@ impl ActorsService for Actors {
         request: Request<RestoreActorRequest>,
     ) -> Result<Response<RestoreActorResponse>, Status> {
         self.admit(&request, request.get_ref().actor.as_ref())?;
-        let restored = self.restore(request.into_inner()).await;
+        let restored = self.restore(&AuthContext::of(&request), request.into_inner()).await;
         restored.map(Response::new).map_err(|error| to_status(&error))
     }
 

@@ -2,6 +2,7 @@
 //! services share.
 
 mod runs;
+mod streams;
 mod workflow;
 
 use std::collections::HashMap;
@@ -29,6 +30,7 @@ use crate::{
 };
 
 pub use runs::{called_by, expand_workflow, protect_starts};
+pub use streams::expand_stream;
 pub use workflow::check_action;
 
 pub use crate::convert::*;
@@ -252,7 +254,8 @@ fn annotations(from: &pb::ActorTypeDefinition) -> Result<Annotations, CallError>
 /// Returns `InvalidArgument` if an action's retry policy is out of range.
 pub fn host_settings(from: &pb::ActorTypeDefinition) -> Result<HostSettings, CallError> {
     let mut to = HostSettings { state_version: from.state_version, ..HostSettings::default() };
-    to.retention_ms = from.workflow.as_ref().map_or(0, |workflow| workflow.retention_ms);
+    let of_runs = from.workflow.as_ref().map(|workflow| workflow.retention_ms);
+    to.retention_ms = of_runs.or(from.stream.map(|stream| stream.retention_ms)).unwrap_or(0);
     for action in &from.actions {
         let policy = action.retry.as_ref();
         if policy.is_none() && action.turn_timeout_ms == 0 && !action.streaming {

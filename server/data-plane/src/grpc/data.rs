@@ -42,8 +42,9 @@ impl Actors {
         if request.validate_only {
             return Ok(ImportActorsResponse::default());
         }
-        let replies =
-            self.run_on_all(AdminOperation::Import { replace: request.replace }, calls).await?;
+        let replies = self
+            .run_on_all(auth, AdminOperation::Import { replace: request.replace }, calls)
+            .await?;
         let results =
             replies.iter().map(|reply| match ImportOutcome::decode(&reply.payload.data) {
                 Some(ImportOutcome::Created) => ImportResult::Created,
@@ -90,7 +91,7 @@ impl Actors {
 
     async fn purge(&self, auth: &AuthContext, actors: Vec<pb::ActorId>) -> Result<(), CallError> {
         let calls = try_each(actors, |id| Ok((self.admitted(auth, id)?, Payload::default())))?;
-        self.run_on_all(AdminOperation::Purge, calls).await.map(drop)
+        self.run_on_all(auth, AdminOperation::Purge, calls).await.map(drop)
     }
 
     fn admitted(&self, auth: &AuthContext, id: pb::ActorId) -> Result<Route, CallError> {
@@ -102,6 +103,7 @@ impl Actors {
     /// and commits.
     async fn run_on_all(
         &self,
+        auth: &AuthContext,
         operation: AdminOperation,
         calls: Vec<(Route, Payload)>,
     ) -> Result<Vec<Reply>, CallError> {
@@ -117,7 +119,8 @@ impl Actors {
             let (to, outcome) = oneshot::channel();
             argument.data = self.router.budget().hold(MemoryCategory::Calls, argument.data);
             let call = operation.call(argument, generate_id(now.1), now, ReplyTo::Unary(to));
-            queues[self.router.queue_of(&route)].push(route.with_call(call));
+            queues[self.router.queue_of(&route)]
+                .push(route.with_call(call.made_by(auth.caller.name())));
             outcomes.push(outcome);
         }
         for (queue, calls) in queues.into_iter().enumerate() {

@@ -52,7 +52,7 @@ use crate::{
 };
 
 /// The host protocol version of this node, as (major, minor).
-const PROTOCOL: (u32, u32) = (1, 3);
+const PROTOCOL: (u32, u32) = (1, 4);
 /// The timeout for a host to send its Hello frame.
 const HELLO_TIMEOUT: Duration = Duration::from_secs(5);
 /// The size in bytes after which no more frames are added to a stream message.

@@ -1,7 +1,10 @@
 //! Checks and cleans up the stored data of a type that is being removed.
 
 use callboard_statestore::{Error, OutboxRow};
-use callboard_types::{ActorId, CallError, Durability, ErrorKind, Millis, actor_id::check_name};
+use callboard_types::{
+    ActorId, CallError, Durability, ErrorKind, Millis, actor_id::check_name,
+    call_history::stored_type,
+};
 
 use super::control::Actors;
 use crate::{convert::DEFAULT_SYSTEM, deliveries::Item};
@@ -61,12 +64,17 @@ impl Actors {
         Ok(())
     }
 
-    /// Deletes the shard records of a removed type, so that outcomes are not retained for it.
+    /// Deletes the shard records of a removed type, so that outcomes are not retained for it. Also deletes its call history,
+    /// which nothing would expire any more.
     ///
     /// # Errors
     /// Returns `StoreUnavailable`, after which the call can be retried.
     pub async fn forget_type(&self, system: &str, name: &str) -> Result<(), CallError> {
-        self.store.forget_shards(system, name).await.map_err(|error| store_unavailable(&error))
+        let unavailable = |error| store_unavailable(&error);
+        self.store.forget_shards(system, name).await.map_err(unavailable)?;
+        let calls = stored_type(name);
+        while self.store.expire_log(system, &calls, Millis(i64::MAX)).await.map_err(unavailable)? {}
+        Ok(())
     }
 }
 

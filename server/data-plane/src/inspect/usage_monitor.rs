@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use callboard_statestore::{Error, StateStore};
+use callboard_types::call_history::stored_type;
 use tokio::time::{Instant, MissedTickBehavior};
 
 use super::Inspector;
@@ -75,7 +76,10 @@ async fn count(
     let mut bytes = 0;
     for of_system in catalog.types().iter().filter(|one| *one.view.system == *system) {
         let started = Instant::now();
-        let log_bytes = store.log_bytes(system, &of_system.view.name).await?;
+        let mut log_bytes = store.log_bytes(system, &of_system.view.name).await?;
+        if of_system.queries.features.call_history.is_some() {
+            log_bytes += store.log_bytes(system, &stored_type(&of_system.view.name)).await?;
+        }
         if log_bytes > 0 {
             bytes += log_bytes;
             tokio::time::sleep(started.elapsed() * (COUNT_SHARE - 1)).await;

@@ -1,8 +1,8 @@
-//! Deletes the entries of removed indexes, and expired or trimmed log entries.
+//! Deletes the entries of removed indexes, and expired or trimmed log entries and call records.
 
 use std::{sync::Arc, time::Duration};
 
-use callboard_types::{CallError, Tick};
+use callboard_types::{CallError, Tick, TypeView, call_history::stored_type, queries::TypeQueries};
 use tokio::time::{Instant, sleep};
 
 use super::{Maintenance, Pace};
@@ -76,37 +76,45 @@ async fn drop_round(node: &Maintenance, actor_type: &TypeRuntime) -> Result<(), 
     record.await
 }
 
+/// Returns the stored names of a type's logs that expire, each with its maximum age in milliseconds.
+fn expiring_logs(name: &str, queries: &TypeQueries) -> Vec<(String, u64)> {
+    let own = (queries.log.max_age_ms > 0).then(|| (name.to_owned(), queries.log.max_age_ms));
+    let calls = queries.features.call_history.map(|it| (stored_type(name), it.max_age_ms));
+    own.into_iter().chain(calls).collect()
+}
+
 pub(super) async fn expire_logs(node: &Maintenance) {
+    let logs_of = |it: &TypeRuntime| expiring_logs(&it.view.name, &it.queries);
     loop {
-        for actor_type in
-            coordinated(node, |actor_type| actor_type.queries.log.max_age_ms > 0).await
-        {
-            let started = Instant::now();
-            let mut pace = Pace::new(&node.hints);
-            let view = &actor_type.view;
-            // An outdated catalog could have a shorter retention than the current one.
-            let is_current = || {
-                let catalog = node.router.catalog();
-                node.router.lease().is_valid_for(Tick::now(), catalog.view.version)
-                    && catalog
-                        .view
-                        .queries
-                        .get(&view.id)
-                        .is_some_and(|now| now.log == actor_type.queries.log)
-            };
-            while started.elapsed() < EXPIRY_INTERVAL && is_current() {
-                let before =
-                    oldest_kept(actor_type.queries.log, node.router.clock().advanced_now());
-                let has_more = node.store.expire_log(&view.system, &view.name, before).await.inspect_err(|error| {
-                    tracing::warn!(system = %view.system, r#type = %view.name, %error, "failed to delete expired log entries");
-                });
-                if !has_more.unwrap_or(false) {
-                    break;
-                }
-                pace.pause().await;
+        for actor_type in coordinated(node, |it| !logs_of(it).is_empty()).await {
+            for log in logs_of(&actor_type) {
+                expire_log(node, &actor_type.view, log).await;
             }
         }
         sleep(EXPIRY_INTERVAL).await;
+    }
+}
+
+async fn expire_log(node: &Maintenance, view: &TypeView, log: (String, u64)) {
+    let started = Instant::now();
+    let mut pace = Pace::new(&node.hints);
+    // An outdated catalog could have a shorter retention than the current one.
+    let is_current = || {
+        let catalog = node.router.catalog();
+        let queries = catalog.view.queries.get(&view.id);
+        node.router.lease().is_valid_for(Tick::now(), catalog.view.version)
+            && queries.is_some_and(|now| expiring_logs(&view.name, now).contains(&log))
+    };
+    let (name, max_age_ms) = &log;
+    while started.elapsed() < EXPIRY_INTERVAL && is_current() {
+        let before = oldest_kept(*max_age_ms, node.router.clock().advanced_now());
+        let has_more = node.store.expire_log(&view.system, name, before).await.inspect_err(|error| {
+            tracing::warn!(system = %view.system, r#type = %name, %error, "failed to delete expired log entries");
+        });
+        if !has_more.unwrap_or(false) {
+            break;
+        }
+        pace.pause().await;
     }
 }
 

@@ -38,10 +38,11 @@ impl Audience {
         auth.check_rules_current(router.lease(), Tick::now())?;
         let ActorId { system, actor_type, key } = &read.target;
         let catalog = router.catalog();
-        if read.is_log() {
+        if read.is_log() || read.is_calls() {
             convert::check_not_run_as(read.run_as())?;
             let actor = Target::actor(system, actor_type, key);
-            if catalog.type_of(system, actor_type).is_some_and(|known| known.queries.log.internal) {
+            let known = catalog.type_of(system, actor_type);
+            if read.is_calls() || known.is_some_and(|known| known.queries.log.internal) {
                 auth.check_for(Permission::View, &actor)?;
             } else if !auth.may(Permission::View, &actor) {
                 auth.check_for(Permission::Call, &actor.action(&read.action))?;

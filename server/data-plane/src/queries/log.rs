@@ -105,7 +105,7 @@ impl LogRange {
         LogRead {
             after: self.after.unwrap_or(0),
             before: self.before.filter(|before| *before > 0).unwrap_or(u64::MAX),
-            not_before: oldest_kept(settings, now),
+            not_before: oldest_kept(settings.max_age_ms, now),
             newest_first: self.newest_first == Some(true),
             limit: limit.min(limits::QUERY_PAGE_ROWS_MAX),
         }
@@ -113,8 +113,8 @@ impl LogRange {
 }
 
 /// Returns the time before which entries have expired, or 0 if they never do.
-pub(crate) fn oldest_kept(settings: LogSettings, now: Millis) -> Millis {
-    match settings.max_age_ms {
+pub(crate) fn oldest_kept(max_age_ms: u64, now: Millis) -> Millis {
+    match max_age_ms {
         0 => Millis(0),
         age => Millis(now.0.saturating_sub_unsigned(age).max(0)),
     }

@@ -7,6 +7,7 @@ use callboard_proto::gateway::v1::{InvokeMode, InvokeRequest, invoke_request::Ar
 use callboard_query::Request;
 use callboard_types::{
     ActorId, CallError, ErrorKind,
+    call_history::CALLS_ACTION,
     queries::{EXPLAIN_ENTRY, LOG_ACTION, QUERY_ACTION, RUN_AS_ENTRY},
 };
 use serde_json::value::RawValue;
@@ -89,6 +90,10 @@ impl Read {
 
     pub(super) fn is_log(&self) -> bool {
         self.action == LOG_ACTION
+    }
+
+    pub(super) fn is_calls(&self) -> bool {
+        self.action == CALLS_ACTION
     }
 
     pub(super) fn wants_plan(&self) -> bool {

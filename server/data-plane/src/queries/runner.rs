@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use callboard_query::Page;
 use callboard_statestore::StateStore;
 use callboard_types::{
-    CallError, ErrorKind, Millis, Tick,
+    ActorId, CallError, ErrorKind, Millis, Tick,
     actor_id::check_key,
     queries::{LOG_ACTION, QUERY_ACTION},
 };
@@ -15,6 +15,7 @@ use tokio::time::{Instant, timeout_at};
 
 use super::{
     access::Audience,
+    calls,
     capacity::{Capacity, ReadPermit, Stage, is_shared},
     log::{self, LogBounds, LogRange},
     metadata::{MetadataWriter, ensure_secret},
@@ -127,6 +128,7 @@ impl Runner {
             let permit = OptionFuture::from(queue.map(|stage| self.permit(stage, read))).await;
             let result = match read.is_log() {
                 true => self.read_log(read, is_live, on_topics).await,
+                false if read.is_calls() => self.read_calls(read).await,
                 false => self.query((read, audience), may_scan, is_live.then_some(on_topics)).await,
             };
             drop(permit);
@@ -145,7 +147,7 @@ impl Runner {
                 result => break result,
             }
         };
-        let kind = if read.is_log() { "log" } else { "query" };
+        let kind = if read.is_log() || read.is_calls() { "log" } else { "query" };
         let outcome = result.as_ref().map_or_else(|error| error.kind.reason(), |_| "ok");
         counter!(READS_TOTAL, "kind" => kind, "outcome" => outcome).increment(1);
         histogram!(READ_SECONDS, "kind" => kind).record(started.elapsed());
@@ -156,18 +158,31 @@ impl Runner {
         Ok(result)
     }
 
-    async fn read_log(
-        &self,
-        read: &Read,
-        is_followed: bool,
-        on_topics: OnTopics<'_>,
-    ) -> Result<ReadResult, CallError> {
+    /// Returns the actor whose log or call history a read concerns.
+    fn actor_of(&self, read: &Read) -> Result<(Arc<TypeRuntime>, ActorId), CallError> {
         let actor_type = self.type_of(read)?;
         let mut id = read.target.clone();
         if id.key.is_empty() {
             id.key = actor_type.only_key()?;
         }
         check_key(&id.key)?;
+        Ok((actor_type, id))
+    }
+
+    async fn read_calls(&self, read: &Read) -> Result<ReadResult, CallError> {
+        let (actor_type, id) = self.actor_of(read)?;
+        let now = self.router.clock().advanced_now();
+        let payload = calls::read(&*self.store, (&actor_type, &id), &read.argument, now).await?;
+        Ok(ReadResult { payload, ..ReadResult::default() })
+    }
+
+    async fn read_log(
+        &self,
+        read: &Read,
+        is_followed: bool,
+        on_topics: OnTopics<'_>,
+    ) -> Result<ReadResult, CallError> {
+        let (actor_type, id) = self.actor_of(read)?;
         let asked = LogRange::parse(&read.argument)?;
         let now = self.router.clock().advanced_now();
         let range = asked.to_read(actor_type.queries.log, now);

@@ -78,7 +78,8 @@ pub(super) fn commit(executor: &mut Executor, slot: Slot) {
         for row in &mut unit.commit.outbox {
             row.item = cx.budget.hold(MemoryCategory::Commits, std::mem::take(&mut row.item));
         }
-        for entry in &mut unit.commit.log {
+        let packs = unit.commit.calls.iter_mut().flat_map(|calls| &mut calls.entries);
+        for entry in unit.commit.log.iter_mut().chain(packs) {
             entry.data = cx.budget.hold(MemoryCategory::Commits, std::mem::take(&mut entry.data));
         }
         let replaced = unit.replaced.as_deref();

@@ -426,8 +426,8 @@ impl DeliveryRunner {
 fn window_for(cx: &Context, target: &ActorId) -> usize {
     match cx.shards.catalog().type_of(&target.system, &target.actor_type).map(|it| &it.definition) {
         None => 0,
-        // Each call to a pool may reach another instance, and the node runs the actions of a workflow itself.
-        Some(definition) if definition.kind == Kind::Pooled || definition.is_workflow() => 0,
+        // Each call to a pool may reach another instance, and the node runs built-in actions itself.
+        Some(definition) if definition.kind == Kind::Pooled || definition.is_built_in() => 0,
         Some(definition) if definition.durability == Durability::Durable => {
             limits::DELIVERY_WINDOW_MAX
         }

@@ -22,7 +22,7 @@ pub(super) fn advance(executor: &mut Executor, admission: &mut Admission) -> boo
 fn release_waiting_calls(executor: &mut Executor, slot: Slot) {
     let Some(entry) = executor.table.get(slot) else { return };
     let actor = &entry.activation;
-    if !(actor.only_waits() || actor.is_workflow()) || actor.is_loading() {
+    if !(actor.only_waits() || actor.is_built_in()) || actor.is_loading() {
         return;
     }
     let has_host = executor.cx.shards.has_host(entry.type_id);

@@ -155,8 +155,8 @@ impl Statistics {
 
     /// Records the commit of the turns up to `up_to`. Call it before the activation handles the commit.
     pub(super) fn on_committed(&mut self, now: Tick, slot: Slot, entry: &Entry, up_to: u64) {
-        // Admin operations, whose names start with `$`, and the actions of workflows are not turns of a host.
-        let is_turn = |action: &str| !action.starts_with('$') && !entry.activation.is_workflow();
+        // Admin operations, whose names start with `$`, and built-in actions are not turns of a host.
+        let is_turn = |action: &str| !action.starts_with('$') && !entry.activation.is_built_in();
         let turns = entry.activation.committed_by(up_to).filter(|it| is_turn(it.0));
         for (action, ended) in turns {
             self.counts_of(entry.type_id, action).commit.record(now.micros_since(ended));

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use callboard_proto::host::v1::{
     StepOperation, WorkflowRequest, step_report::Outcome, workflow_request::Request,
 };
-use callboard_types::{ActorId, CallError, ErrorKind, Millis, SessionId, Tick, limits};
+use callboard_types::{ActorId, CallError, ErrorKind, Millis, SessionId, Tick, limits, streams};
 
 use super::{executor::Executor, round::Round, shards::Shards, table::Entry};
 use crate::{
@@ -39,6 +39,7 @@ pub(super) fn on_call(executor: &mut Executor, session: &Arc<SessionLink>, reque
             build_read(round, &caller, parent.call, request)
         } else {
             resolve(catalog, &caller, target)
+                .and_then(|()| check_write(catalog, &request))
                 .and_then(|()| build(round, caller, parent.call, request))
         };
         Some(built.map(|call| (slot, call)))
@@ -146,6 +147,20 @@ fn resolve(catalog: &Catalog, own: &ActorId, target: &mut ActorId) -> Result<(),
         };
     }
     Ok(())
+}
+
+/// Checks a call whose index says that it writes to a resumable stream.
+fn check_write(catalog: &Catalog, request: &SessionCall) -> Result<(), CallError> {
+    if request.call_index < streams::FIRST_WRITE_INDEX {
+        return Ok(());
+    }
+    let target = &request.target;
+    let found = catalog.require(&target.system, &target.actor_type)?;
+    if !found.definition.is_stream() || request.action != streams::WRITE {
+        let text = format!("cannot write to {target}, because its type is not a stream type");
+        return Err(CallError::new(ErrorKind::InvalidArgument, text));
+    }
+    found.usage().check_log_growth()
 }
 
 /// Builds a turn's call to another actor. Fails if it would deadlock or make the chain of waiting actors too long.

@@ -46,7 +46,8 @@ pub(super) fn read(
             InvalidOption::new(format!("view {} {message}", method.name()), help).at(method.name())
         })?;
     sql.truncate(sql.trim_end().len());
-    query(method, QueryOptions { sql, rows_field: text(&view, "map_to"), page_size }).map(Some)
+    query(method, QueryOptions { sql, rows_field: text(&view, "map_to"), page_size, tool: None })
+        .map(Some)
 }
 
 /// Returns the words outside of string literals and comments. A quoted name keeps its quotes.

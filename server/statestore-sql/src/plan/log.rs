@@ -1,6 +1,6 @@
 //! Plans the writes to actor logs.
 
-use callboard_statestore::{ActorCommit, Error, LogEntry};
+use callboard_statestore::{Error, LogChange, LogEntry};
 use callboard_types::ActorId;
 
 use crate::counter::signed;
@@ -24,14 +24,14 @@ pub(crate) struct LogChanges<'a> {
 }
 
 impl<'a> LogChanges<'a> {
-    pub(super) fn add(&mut self, item: &'a ActorCommit) {
-        self.append.extend(item.kept_log().map(|entry| (&item.id, entry)));
-        let trim = &item.log_trim;
+    pub(super) fn add(&mut self, change: LogChange<'a>) {
+        self.append.extend(change.kept().map(|entry| (change.id, entry)));
+        let trim = change.trim;
         if trim.is_empty() {
             return;
         }
-        let range = (&item.id, signed(trim.start), signed(trim.end));
-        let net = (trim.end - trim.start).saturating_sub(item.log.len() as u64);
+        let range = (change.id, signed(trim.start), signed(trim.end));
+        let net = (trim.end - trim.start).saturating_sub(change.entries.len() as u64);
         if net <= NET_TRIM_MAX - self.net_trimmed {
             self.net_trimmed += net;
             self.trim.push(range);

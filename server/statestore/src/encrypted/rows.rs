@@ -94,6 +94,11 @@ impl Keys {
         for entry in &mut item.log {
             self.seal(&log_entry(id, entry), &mut entry.data)?;
         }
+        if let Some(calls) = &mut item.calls {
+            for entry in &mut calls.entries {
+                self.seal(&log_entry(&calls.id, entry), &mut entry.data)?;
+            }
+        }
         item.dead_letters.iter_mut().try_for_each(|dead_letter| self.seal_dead_letter(dead_letter))
     }
 

@@ -133,12 +133,11 @@ impl Tables {
         batch: &CommitBatch,
         results: &[CommitResult],
     ) -> Result<(), Error> {
-        for (commit, _) in
-            batch.actors.iter().zip(results).filter(|(_, outcome)| is_written(outcome))
-        {
-            let stored = self.logs.get(&commit.id);
+        let written = batch.actors.iter().zip(results).filter(|(_, outcome)| is_written(outcome));
+        for change in written.flat_map(|(commit, _)| commit.log_changes()) {
+            let stored = self.logs.get(change.id);
             let mut new = HashSet::new();
-            for LogEntry { position, .. } in commit.kept_log() {
+            for LogEntry { position, .. } in change.kept() {
                 if !new.insert(position) || stored.is_some_and(|log| log.contains_key(position)) {
                     return Err(Error::Rejected(format!("log position {position} is used twice")));
                 }
@@ -156,10 +155,12 @@ impl Tables {
                 self.index.remove(&entry);
             }
         }
-        if !commit.log.is_empty() || !commit.log_trim.is_empty() {
-            let log = self.logs.entry(commit.id.clone()).or_default();
-            log.retain(|position, _| !commit.log_trim.contains(position));
-            log.extend(commit.kept_log().map(|entry| (entry.position, entry.clone())));
+        for change in
+            commit.log_changes().filter(|it| !it.entries.is_empty() || !it.trim.is_empty())
+        {
+            let log = self.logs.entry(change.id.clone()).or_default();
+            log.retain(|position, _| !change.trim.contains(position));
+            log.extend(change.kept().map(|entry| (entry.position, entry.clone())));
         }
     }
 

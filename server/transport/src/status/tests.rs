@@ -85,6 +85,7 @@ const TABLE: &[(ErrorKind, Code, &str, Retry)] = &[
     (ErrorKind::SystemOverQuota, Code::ResourceExhausted, "SYSTEM_OVER_QUOTA", Retry::Safe),
     (ErrorKind::StreamInterrupted, Code::Aborted, "STREAM_INTERRUPTED", Retry::SameId),
     (ErrorKind::MessagesNotKept, Code::FailedPrecondition, "MESSAGES_NOT_KEPT", Retry::Never),
+    (ErrorKind::StreamEnded, Code::FailedPrecondition, "STREAM_ENDED", Retry::Never),
 ];
 
 #[test]

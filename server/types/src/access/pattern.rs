@@ -214,7 +214,10 @@ impl fmt::Display for Pattern {
 }
 
 /// Returns the caller's values for a placeholder, or `None` if the caller lacks the claim.
-fn values<'a>(name: &str, caller: &'a Principal) -> Option<impl Iterator<Item = &'a str>> {
+pub(crate) fn values<'a>(
+    name: &str,
+    caller: &'a Principal,
+) -> Option<impl Iterator<Item = &'a str> + use<'a>> {
     let (subject, claimed) = match name.strip_prefix(CLAIM) {
         Some(claim) => (None, caller.claims.get(claim).and_then(Claim::values)?),
         None => (Some(caller.name.split_once(':')?.1), &[][..]),

@@ -87,8 +87,8 @@ impl HostLink {
             (Kind::Signal, ..) => Some(Response::TimedOut(WorkflowEmpty {})),
             _ => None,
         };
-        let ended_at_ms = entry.at;
-        self.send(cx, WorkflowResponse { index, response, ended_at_ms, ..Default::default() });
+        let outcome = WorkflowResponse { index, response, ..Default::default() };
+        self.send(cx, WorkflowResponse { ended_at_ms: entry.at, sender: entry.by, ..outcome });
     }
 
     fn send(&mut self, cx: &mut Context<'_>, response: WorkflowResponse) {

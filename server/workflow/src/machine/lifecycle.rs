@@ -98,9 +98,10 @@ pub(super) fn signal(
         let error = CallError::new(ErrorKind::QuotaExceeded, text);
         return Err(error.with("limit", limits::RUN_SIGNALS_MAX));
     }
+    let sender = entry.by.clone();
     cx.record(entry);
     if let Some(at) = wait {
-        state.waiting.end(cx, at, Outcome::Value(value));
+        state.waiting.end(cx, at, Outcome::Signal(value, sender));
         wake(cx, state);
     } else {
         state.unread_signals += 1;

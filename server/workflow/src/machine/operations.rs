@@ -27,6 +27,8 @@ const IMPORT_WAIT_MS: u64 = 10 * 60 * 1_000;
 #[derive(Debug)]
 pub(crate) enum Outcome {
     Value(Value),
+    /// A signal's value, and the principal that sent it.
+    Signal(Value, String),
     /// The end of a sleep, a tell or a wait for a permit, or the timeout of a wait for a signal.
     Empty,
     /// The operation has had no effect.
@@ -72,6 +74,7 @@ impl Operations {
         entry.undo &= !matches!(outcome, Outcome::Rejected(_));
         cx.record(match outcome {
             Outcome::Value(value) => Entry { value: Some(value), ..entry },
+            Outcome::Signal(value, by) => Entry { value: Some(value), by, ..entry },
             Outcome::Empty => entry,
             Outcome::Rejected(mut error) | Outcome::Uncertain(mut error) => {
                 error.metadata.insert("operation".into(), pending.name);

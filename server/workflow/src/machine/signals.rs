@@ -23,9 +23,10 @@ impl Signals {
         (key.0 == name).then_some(key)
     }
 
-    /// Returns the value of the oldest unread signal with this name.
-    pub(super) fn peek(&self, name: &str) -> Option<Value> {
-        self.unread.get(self.first_key(name)?)?.value.clone()
+    /// Returns the value and the sender of the oldest unread signal with this name.
+    pub(super) fn peek(&self, name: &str) -> Option<(Value, String)> {
+        let signal = self.unread.get(self.first_key(name)?)?;
+        Some((signal.value.clone()?, signal.by.clone()))
     }
 
     /// Returns the unread signals in the order of their arrival.

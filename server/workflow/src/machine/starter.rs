@@ -107,7 +107,7 @@ impl Starter {
                 return state.waiting.end(cx, at, Outcome::Value(is_new));
             }
             Request::Signal(wait) => match history.signals.peek(&wait.signal) {
-                Some(value) => return state.waiting.end(cx, at, Outcome::Value(value)),
+                Some((value, by)) => return state.waiting.end(cx, at, Outcome::Signal(value, by)),
                 None => wait.timeout_ms.map(|millis| after(cx, millis)),
             },
             Request::Sleep(sleep) if sleep.until_ms == 0 => Some(after(cx, sleep.duration_ms)),

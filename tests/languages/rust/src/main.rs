@@ -2,6 +2,7 @@
 
 mod script;
 mod values;
+mod writer;
 
 use callboard::{ActionResult, ActorType, Call, Context, Host};
 use serde::{Deserialize, Serialize};
@@ -50,7 +51,8 @@ async fn get(ctx: &Context<Relay>, (): ()) -> ActionResult<Relay> {
 async fn main() -> callboard::Result<()> {
     tracing_subscriber::fmt().with_writer(std::io::stderr).init();
     if std::env::var_os("SCRIPT_DIRECTORY").is_some() {
-        return Host::builder().workflow(script::workflow()).serve().await;
+        let host = Host::builder().workflow(script::workflow());
+        return host.stream(writer::TOKENS).actor(writer::actor()).serve().await;
     }
     let relay = ActorType::json("RelayRust")
         .action("pass", pass)

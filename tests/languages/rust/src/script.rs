@@ -9,13 +9,15 @@ use std::{
 };
 
 use callboard::{
-    ActionResult, Call, Code, Error, RetryPolicy,
+    ActionResult, Call, Code, Error, RetryPolicy, Tool,
     workflow::{Attempt, FlowLimit, Signal, Workflow, WorkflowRef, WorkflowType},
 };
 use futures::future::{BoxFuture, try_join_all};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use tokio::time::sleep;
+
+use crate::writer::{self, TOKENS};
 
 const SCRIPT: WorkflowRef<Value, Value> = WorkflowRef::json("Script");
 
@@ -42,7 +44,7 @@ pub(crate) fn workflow() -> WorkflowType {
     async fn script(wf: Workflow<'_>, program: Value) -> ActionResult<Value> {
         run(wf, &program).await
     }
-    WorkflowType::new(SCRIPT, script)
+    WorkflowType::new(SCRIPT, script).tool(Tool::new("Runs a program."))
 }
 
 fn run<'a>(wf: Workflow<'a>, program: &'a Value) -> BoxFuture<'a, ActionResult<Value>> {
@@ -71,6 +73,13 @@ async fn apply<'a>(wf: Workflow<'a>, it: &'a Value) -> ActionResult<Value> {
                 .unwrap_or_else(|| json!("timeout")),
             None => wf.signal(Signal::json(name)).await?,
         },
+        "sender" => {
+            let received = wf.signal_with_sender(Signal::<Value>::json(name), None).await?;
+            json!(received.map(|(value, sender)| json!({"value": value, "sender": sender})))
+        }
+        "end_stream" => {
+            json!(wf.end_stream(name, TOKENS, text(&it["key"]), it["error"].as_str()).await?)
+        }
         "call" if it["undo"].is_null() => wf.call(name, call(it, "action")).await?,
         "call" => {
             let undo = call(it, "undo");
@@ -156,6 +165,10 @@ async fn body(
     event["attempt"] = attempt.number.into();
     event["key"] = attempt.idempotency_key.into();
     record(&event)?;
+    if let Some((wf, write)) = wf.zip(it.get("write")) {
+        let write = writer::Write::deserialize(write)?;
+        write.run(wf.write_stream(TOKENS, &write.key).await?).await?;
+    }
     let mut recorder = AbortRecorder(Some(event));
     while it["until"].as_str().is_some_and(|name| !path(name).exists()) {
         sleep(Duration::from_millis(10)).await;
@@ -185,7 +198,7 @@ fn record(event: &Value) -> io::Result<()> {
     file.write_all(format!("{event}\n").as_bytes())
 }
 
-fn path(name: &str) -> PathBuf {
+pub(crate) fn path(name: &str) -> PathBuf {
     PathBuf::from(env::var_os("SCRIPT_DIRECTORY").unwrap_or_default()).join(name)
 }
 

@@ -1,4 +1,4 @@
-//! Queries and log reads. Any node serves them, so they are neither routed nor ordered with the calls to an actor.
+//! Queries, and reads of logs and resumable streams. Any node serves them, so they are neither routed nor ordered with the calls to an actor.
 
 use callboard_proto::gateway::v1::{
     InvokeRequest, InvokeResponse, StreamActionResponse, invoke_request::Argument,
@@ -6,7 +6,10 @@ use callboard_proto::gateway::v1::{
 };
 use futures::{StreamExt, TryStreamExt, stream};
 use serde::Deserialize;
-use serde_json::value::{RawValue, to_raw_value};
+use serde_json::{
+    json,
+    value::{RawValue, to_raw_value},
+};
 
 use super::{
     Client, StreamPin, check_size,
@@ -19,6 +22,7 @@ use crate::{
     codec::{Encoder, codec_error},
     query::Fields,
     raw::{BoxStream, LOG_ACTION, backoff::Backoff},
+    streams::StreamPage,
 };
 
 impl Client {
@@ -78,6 +82,33 @@ impl Client {
                 call.request.argument = Some(log_argument(read.after(last.position))?);
             }
             Ok(Some((page, call)))
+        });
+        Ok(pages.boxed())
+    }
+
+    /// Follows a resumable stream, starting after a position, until it has ended. It reconnects as in
+    /// [`watch`](Self::watch).
+    pub async fn follow_stream(
+        &self,
+        stream: ActorId,
+        after: u64,
+    ) -> Result<BoxStream<'static, Result<StreamPage>>> {
+        let argument = |after| {
+            Encoder::JSON.encode("argument", &json!({"after": after})).map(Argument::Payload)
+        };
+        let request = InvokeRequest {
+            actor: Some(stream),
+            action: "read".into(),
+            argument: Some(argument(after)?),
+            ..InvokeRequest::default()
+        };
+        let call = LiveCall::open(self.clone(), request).await?;
+        let pages = stream::try_unfold(Some(call), move |call| async move {
+            let Some(mut call) = call else { return Ok(None) };
+            let page: StreamPage = call.next().await?.json()?;
+            call.request.argument = Some(argument(page.position)?);
+            let goes_on = !page.is_last();
+            Ok(Some((page, goes_on.then_some(call))))
         });
         Ok(pages.boxed())
     }

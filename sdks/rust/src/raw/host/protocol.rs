@@ -7,18 +7,21 @@ use super::Registration;
 use crate::{Code, Error, Result};
 
 pub(super) const MAJOR: u32 = 1;
-pub(super) const MINOR: u32 = MINOR_WORKFLOWS;
+pub(super) const MINOR: u32 = MINOR_STREAMS;
 /// The minor version that added named timers and internal actions.
 pub(super) const MINOR_TIMERS: u32 = 1;
 /// The minor version that added indexes, queries, projections and logs.
 pub(super) const MINOR_QUERIES: u32 = 2;
 /// The minor version that added workflows.
 const MINOR_WORKFLOWS: u32 = 3;
+/// The minor version that added tools, resumable streams and call history.
+const MINOR_STREAMS: u32 = 4;
 
 /// Fails if the node would ignore a declaration.
 pub(super) fn check(registrations: &[Registration], welcome: &Welcome) -> Result<()> {
     let types = registrations.iter().flat_map(|system| &system.types);
     let workflow = types.clone().find(|definition| definition.workflow.is_some());
+    let recorded = types.clone().find(|it| it.stream.is_some() || it.call_history.is_some());
     let internal = types.flat_map(|definition| &definition.actions).find(|action| action.internal);
     let message = if welcome.protocol_major != MAJOR {
         format!(
@@ -41,6 +44,11 @@ pub(super) fn check(registrations: &[Registration], welcome: &Welcome) -> Result
         format!(
             "the node does not support workflows, such as {:?}; upgrade the node",
             workflow.name
+        )
+    } else if let Some(definition) = recorded.filter(|_| welcome.protocol_minor < MINOR_STREAMS) {
+        format!(
+            "the node does not support resumable streams or call history, which {:?} uses; upgrade the node",
+            definition.name
         )
     } else {
         return Ok(());

@@ -1,6 +1,7 @@
 //! One turn from its arrival to its end: the timeout, cancellation, nested calls and streamed messages.
 
 mod execution;
+mod stream_write;
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -28,7 +29,7 @@ pub use self::execution::ExecutionEvent;
 use super::{executor::Link, results::check_reply_metadata};
 use crate::{
     ActorId, Code, Error, Metadata, Payload,
-    raw::{FIRST_READ_INDEX, system_name},
+    raw::{FIRST_READ_INDEX, FIRST_WRITE_INDEX, system_name},
     time,
 };
 
@@ -82,6 +83,7 @@ struct Progress {
     last_heartbeat: Option<Instant>,
     next_call: u32,
     next_read: u32,
+    next_write: u32,
     calls: BTreeMap<u32, oneshot::Sender<Option<Outcome>>>,
     events: VecDeque<ExecutionEvent>,
     window: i64,
@@ -197,8 +199,11 @@ impl TurnHandle {
             if call.request_id.is_empty() {
                 call.request_id = self.saga_request_id(call.call_index).unwrap_or_default();
             }
-            let is_read = index >= FIRST_READ_INDEX;
-            let next = if is_read { &mut progress.next_read } else { &mut progress.next_call };
+            let next = match index {
+                ..FIRST_READ_INDEX => &mut progress.next_call,
+                FIRST_READ_INDEX..FIRST_WRITE_INDEX => &mut progress.next_read,
+                _ => &mut progress.next_write,
+            };
             *next = index.saturating_add(1).max(*next);
             progress.calls.insert(call.call_index, sender);
             link.outgoing.send(Frame::Call(call));
@@ -291,6 +296,7 @@ impl TurnHandle {
             last_heartbeat: None,
             next_call: 0,
             next_read: FIRST_READ_INDEX,
+            next_write: FIRST_WRITE_INDEX,
             calls: BTreeMap::new(),
             events: VecDeque::new(),
             window: turn.window_bytes.into(),

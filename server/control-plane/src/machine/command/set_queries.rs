@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use callboard_types::{
     CallError, ErrorKind, TypeView,
-    queries::{Build, Feed, Tracking, TypeQueries},
+    queries::{Build, Features, Feed, Tracking, TypeQueries},
 };
 use serde::{Deserialize, Serialize};
 
@@ -32,6 +32,20 @@ pub struct SetTrackedQueries {
     tracking: Tracking,
 }
 
+/// Replaces the metadata together with the parts that [`SetTrackedQueries`] does not encode.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SetFeatures {
+    tracked: SetTrackedQueries,
+    features: Features,
+}
+
+impl SetFeatures {
+    pub(super) fn run(mut self, machine: &mut Machine) -> Result<bool, CallError> {
+        Arc::make_mut(&mut self.tracked.base.queries).features = self.features;
+        self.tracked.run(machine)
+    }
+}
+
 impl SetTrackedQueries {
     pub(super) fn run(mut self, machine: &mut Machine) -> Result<bool, CallError> {
         Arc::make_mut(&mut self.base.queries).replace_tracking(self.tracking);
@@ -44,7 +58,12 @@ impl SetQueries {
     #[must_use]
     pub fn command(type_id: u32, mut queries: TypeQueries) -> Command {
         let tracking = queries.replace_tracking(Tracking::default());
+        let features = std::mem::take(&mut queries.features);
         let base = Self { type_id, queries: Arc::new(queries) };
+        if features != Features::default() {
+            let tracked = SetTrackedQueries { base, tracking };
+            return Command::SetFeatures(SetFeatures { tracked, features });
+        }
         if tracking == Tracking::default() {
             return Command::SetQueries(base);
         }
@@ -76,13 +95,13 @@ impl SetQueries {
         let size = |queries: &TypeQueries| {
             let tracking =
                 queries.tracking().map(|it| postcard::experimental::serialized_size(&it));
-            postcard::experimental::serialized_size(queries).unwrap_or(0)
+            postcard::experimental::serialized_size(&(queries, &queries.features)).unwrap_or(0)
                 + tracking.and_then(Result::ok).unwrap_or(0)
         };
         let type_bytes = size(&self.queries);
         if type_bytes > TYPE_BYTES_MAX {
             return Err(limit_reached(
-                "bytes for the indexes and queries of one type",
+                "bytes for the indexes, queries and tools of one type",
                 TYPE_BYTES_MAX,
             ));
         }

@@ -6,7 +6,7 @@ use callboard_types::{Durability, Millis, Revision};
 
 use super::{Env, Extension, generation::Generations};
 use crate::{
-    activation::{changes::Change, log::ActorLog},
+    activation::{call_history::RecentCalls, changes::Change, log::ActorLog},
     deliveries::Output,
     derived::{Times, Version, document},
 };
@@ -182,8 +182,21 @@ impl ActorState {
         self.extension.as_ref().map_or(1..1, |extension| extension.log.positions())
     }
 
-    pub(super) fn inline_log_bytes(&self) -> usize {
-        self.extension.iter().flat_map(|it| it.log.inline()).map(|entry| entry.data.len()).sum()
+    /// Returns the size of the log entries and call records that the actor's row holds.
+    pub(super) fn inline_bytes(&self) -> usize {
+        self.extension.as_ref().map_or(0, |it| {
+            it.log.inline().iter().map(|entry| entry.data.len()).sum::<usize>()
+                + it.calls.inline().len()
+        })
+    }
+
+    /// Returns the call history, unless the actor has certainly none.
+    pub(super) fn calls(&mut self) -> Option<&mut RecentCalls> {
+        self.extension.as_mut().map(|extension| &mut extension.calls)
+    }
+
+    pub(super) fn calls_mut(&mut self) -> &mut RecentCalls {
+        &mut self.extension.get_or_insert_default().calls
     }
 
     pub(super) fn log_mut(&mut self) -> &mut ActorLog {

@@ -7,7 +7,10 @@ use super::{
     retries::cancelled_by_operator,
 };
 use crate::{
-    activation::operate::{AdminOperation, ImportOutcome, PastState, octets},
+    activation::{
+        call_history::RecentCalls,
+        operate::{AdminOperation, ImportOutcome, PastState, octets},
+    },
     call::{Reply, ReplyTo},
     derived::{RebuildStep, Times},
 };
@@ -189,10 +192,12 @@ impl Activation {
         true
     }
 
-    /// Deletes the actor and its stored outcomes. An ordinary deletion leaves the outcomes in the row, where the
+    /// Deletes the actor, its call history and its stored outcomes. An ordinary deletion leaves the outcomes in the row, where the
     /// replies could reveal the deleted state.
     pub(super) fn purge(&mut self, env: Env<'_>, item: QueuedCall, fx: &mut Vec<Effect>) {
-        if self.outcomes.clear_row(env.low_water) {
+        let had_calls = self.state.calls().is_some_and(|calls| !calls.is_unused());
+        self.state.calls().into_iter().for_each(RecentCalls::clear);
+        if self.outcomes.clear_row(env.low_water) || had_calls {
             self.state.forget_deletion();
         }
         self.delete(env, item, fx);

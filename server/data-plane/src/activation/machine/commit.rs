@@ -97,6 +97,9 @@ impl Activation {
             self.snapshot.cancel();
         }
         let (history, history_cutoff) = self.state.take_history(env);
+        let may_stay =
+            !self.is_deleted() && env.derivations.call_history.is_some_and(|it| !it.payloads);
+        let calls = self.state.calls().and_then(|calls| calls.take_changes(&id, may_stay));
         let mut commit = ActorCommit {
             id,
             shard,
@@ -113,6 +116,7 @@ impl Activation {
             index: Vec::new(),
             log: Vec::new(),
             log_trim: 0..0,
+            calls,
         };
         let replaced = self.state.finish_commit(&mut commit);
         self.outcomes.on_row_submitted();
@@ -227,6 +231,7 @@ impl Activation {
             self.release_frames(up_to, fx);
             self.settle_workflow(env, fx);
         }
+        self.settle_stream(env, fx);
         self.release_if_idle(env, fx);
     }
 
@@ -291,7 +296,7 @@ impl Activation {
             }
             busy.reject_followers(fx);
         }
-        if let Some(actor) = &mut self.workflow {
+        if let Some(actor) = self.built_in.workflow_mut() {
             actor.load(env.key, None, 0);
             // The execution's row may not exist. If the stored run is active, it gets a new one.
             self.drop_execution();

@@ -10,6 +10,7 @@ use callboard_types::{
 use super::{
     Activation, Effect, Env, Phase, QueuedCall, SettledTurn, TurnCompletion, TurnOutputs, Work,
     accepted,
+    call_records::record_of,
     fingerprints::stored_fingerprint,
     outputs::{SideEffectPlan, plan},
     reply_extras::attach,
@@ -308,6 +309,12 @@ impl Activation {
     ) {
         if undurable {
             self.state.send_changes(env, &item.call.action, &mut outputs);
+            if let Some(settings) = env.derivations.call_history
+                && let Some(record) =
+                    record_of(env, settings, (&item, &outcome), self.state.revision())
+            {
+                self.state.calls_mut().add(record);
+            }
             if item.call.is_awaited() && env.definition.durability == Durability::Durable {
                 outputs.extend(awaited::reply_of_target(&item.call, &outcome));
             }
@@ -374,6 +381,9 @@ impl Activation {
     pub(super) fn settle_in_memory(&mut self, env: Env<'_>, fx: &mut Vec<Effect>) {
         if self.is_workflow() {
             return self.settle_workflow(env, fx);
+        }
+        if self.built_in.stream().is_some() {
+            return self.settle_stream(env, fx);
         }
         self.sort_postponed(env.now);
         self.cancel_if_reader_gone(env, fx);

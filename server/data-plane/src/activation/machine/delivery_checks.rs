@@ -44,7 +44,7 @@ fn join_earlier_attempt(actor: &mut Activation, call: Call, fx: &mut Vec<Effect>
         send_outcome(call.reply_to, call.deadline, ended.clone(), fx);
         return None;
     }
-    let is_tell = call.lineage.is_some() && !call.asynchronous && !actor.is_workflow();
+    let is_tell = call.lineage.is_some() && !call.asynchronous && !actor.is_built_in();
     let hash = id_hash(&call.request_id);
     let mut pending = actor.busy.iter_mut().filter(|_| is_tell).flat_map(|busy| busy.all_mut());
     let earlier = pending.find(|it| it.id_hash == hash && it.call.request_id == call.request_id);

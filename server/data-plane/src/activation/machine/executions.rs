@@ -43,7 +43,7 @@ pub(super) fn is_execution(item: &QueuedCall) -> bool {
 
 impl Activation {
     pub(super) fn workflow_run(&self) -> Option<&Run> {
-        self.workflow.as_ref()?.run()
+        self.built_in.workflow()?.run()
     }
 
     /// Returns true while a host runs a step that the actor's next owner could not repeat.
@@ -97,7 +97,7 @@ impl Activation {
     /// Returns the inbox row that must be written in the same transaction as the commit that was just taken, if any.
     /// The row then has the number `sequence`.
     pub fn take_execution_row(&mut self, sequence: u64) -> Option<Bytes> {
-        self.workflow.as_ref()?;
+        self.built_in.workflow()?;
         let item = self.execution_mut().filter(|item| !item.row_durable)?;
         item.sequence = Some(sequence);
         item.row_durable = true;
@@ -111,7 +111,7 @@ impl Activation {
         changes: &Changes,
         fx: &mut Vec<Effect>,
     ) -> bool {
-        let Some(actor) = self.workflow.as_mut() else { return false };
+        let Some(actor) = self.built_in.workflow_mut() else { return false };
         if let Some(host) = actor.host.as_ref().filter(|_| changes.avoid_host) {
             self.avoided_session = host.id;
         }
@@ -160,7 +160,7 @@ impl Activation {
 
     /// Completes the turn that [`take_run`](Self::take_run) has assigned to a session, if it executes a workflow function.
     pub fn start_execution(&mut self, env: Env<'_>, host: &Arc<SessionLink>, fx: &mut Vec<Effect>) {
-        let Some(actor) = self.workflow.as_mut() else { return };
+        let Some(actor) = self.built_in.workflow_mut() else { return };
         let Some(turn) = self.busy.as_mut().and_then(|busy| busy.run.front_mut()) else { return };
         actor.host = Some(Arc::clone(host));
         actor.last_turn = turn.turn_id;
@@ -231,14 +231,14 @@ impl Activation {
     /// Sends frames to the host once everything before them is durable.
     pub(super) fn queue_frames(&mut self, frames: Vec<Frame>, fx: &mut Vec<Effect>) {
         let awaited = self.awaited_commit().unwrap_or(0);
-        if let Some(actor) = &mut self.workflow {
+        if let Some(actor) = self.built_in.workflow_mut() {
             actor.frames.extend(frames.into_iter().map(|frame| (awaited, frame)));
         }
         self.release_frames(0, fx);
     }
 
     pub(super) fn release_frames(&mut self, durable: u64, fx: &mut Vec<Effect>) {
-        let Some(actor) = self.workflow.as_mut() else { return };
+        let Some(actor) = self.built_in.workflow_mut() else { return };
         let Some(session) = actor.host.as_ref().map(|host| host.id) else { return };
         while let Some((_, frame)) = actor.frames.pop_front_if(|(awaited, _)| *awaited <= durable) {
             fx.push(Effect::Frame { session, frame: Box::new(frame) });

@@ -1,4 +1,4 @@
-//! The part of an actor's data that only actors with a log, an index or a projection have.
+//! The part of an actor's data that only actors with a log, a call history, an index or a projection have.
 
 use callboard_statestore::ActorRecord;
 use serde::{Deserialize, Serialize};
@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 use super::generation::Generations;
 use crate::{
     activation::{
+        call_history::RecentCalls,
         log::{ActorLog, INLINE_BYTES_MAX},
         outcome::Outcomes,
     },
@@ -15,13 +16,16 @@ use crate::{
 /// Its encoding follows the named timers in the actor's row.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub struct Extension {
-    /// The actor's log. Its inline entries are encoded last, and only if it has any.
+    /// The actor's log. Its inline entries are encoded after the generations, and only if they are needed.
     pub log: ActorLog,
     /// The feeds that have received the actor's current state.
     pub(super) feeds: Vec<u64>,
     /// The actor's part in a rebuild. It is encoded after the other fields, and only if it is used.
     #[serde(skip)]
     pub(super) generations: Generations,
+    /// The newest records of the call history. They are encoded last, and only if the actor has a history.
+    #[serde(skip)]
+    pub(crate) calls: RecentCalls,
     /// The data of the last commit, if the type has indexes and the data has changed since.
     #[serde(skip)]
     pub(super) committed: Option<Box<Version>>,
@@ -46,7 +50,14 @@ impl Extension {
                 postcard::take_from_bytes(rest).map_err(|error| error.to_string())?;
         }
         if !rest.is_empty() {
-            extension.log.load_inline(postcard::from_bytes(rest).map_err(|it| it.to_string())?);
+            let inline: Vec<_>;
+            (inline, rest) = postcard::take_from_bytes(rest).map_err(|error| error.to_string())?;
+            if !inline.is_empty() {
+                extension.log.load_inline(inline);
+            }
+        }
+        if !rest.is_empty() {
+            extension.calls = RecentCalls::load(rest)?;
         }
         Ok(Some(extension))
     }
@@ -56,26 +67,35 @@ impl Extension {
     /// # Errors
     /// Returns the decoder's error message if the row is malformed.
     pub fn log_of(record: &ActorRecord) -> Result<ActorLog, String> {
+        Ok(Self::of(record)?.log)
+    }
+
+    pub(crate) fn of(record: &ActorRecord) -> Result<Box<Self>, String> {
         let (_, rest) = Outcomes::load_front(&record.outcomes, record.spilled_until)?;
-        Ok(Self::load(rest)?.map(|extension| extension.log).unwrap_or_default())
+        Ok(Self::load(rest)?.unwrap_or_default())
     }
 
     /// Returns true if the actor's row must contain this value.
     pub(super) fn is_stored(&self) -> bool {
-        !self.log.is_unused() || !self.feeds.is_empty() || !self.generations.is_unused()
+        !(self.log.is_unused()
+            && self.feeds.is_empty()
+            && self.generations.is_unused()
+            && self.calls.is_unused())
     }
 
     pub(super) fn encode(&self) -> Vec<u8> {
         let inline = Vec::from_iter(self.log.inline().iter().map(|it| (it.at, &it.data)));
+        let has_calls = !self.calls.is_unused();
         let encoded = match self.generations.is_unused() {
-            _ if !inline.is_empty() => postcard::to_extend(
+            _ if has_calls || !inline.is_empty() => postcard::to_extend(
                 &(self, &self.generations, inline),
                 Vec::with_capacity(INLINE_BYTES_MAX),
             ),
             true => postcard::to_stdvec(self),
             false => postcard::to_stdvec(&(self, &self.generations)),
         };
-        encoded.expect("plain data always encodes")
+        let encoded = encoded.expect("plain data always encodes");
+        if has_calls { self.calls.encode(encoded) } else { encoded }
     }
 }
 

@@ -19,7 +19,7 @@ use crate::{
 };
 
 /// A request for the outcome of a call that has not arrived yet, or whose outcome is being looked up in the store. In a
-/// workflow, it can also be a call that waits for the result of the run.
+/// workflow, it can also be a call that waits for the result of the run, and in a stream a reader.
 #[derive(Debug)]
 pub(super) struct OutcomeRequest {
     /// The `$outcome` call.
@@ -60,7 +60,7 @@ impl Activation {
             }
             STOP_ACTION => {
                 let id = String::from_utf8_lossy(&call.argument.data).into_owned();
-                let stopped = !self.is_workflow() && self.stop_call(env, &id, fx);
+                let stopped = !self.is_built_in() && self.stop_call(env, &id, fx);
                 let reply = cancel_reply(stopped);
                 fx.push(Effect::Reply { to: call.reply_to, outcome: Ok(reply) });
                 Admission::Taken
@@ -119,7 +119,7 @@ impl Activation {
     /// Looks up the requested outcome, or waits if the row is not loaded or the call has not arrived.
     pub(super) fn wait_for_outcome(&mut self, env: Env<'_>, call: Call, fx: &mut Vec<Effect>) {
         if call.action != OUTCOME_ACTION {
-            // The caller waits for the result of a run.
+            // The caller waits for the result of a run, or reads a stream.
             return self.keep_waiting(call, false, fx);
         }
         let id = &call.request_id;

@@ -66,17 +66,22 @@ impl Activation {
     /// Returns true if the actor is a run or a limiter of a workflow.
     #[must_use]
     pub fn is_workflow(&self) -> bool {
-        self.workflow.is_some()
+        self.built_in.workflow().is_some()
     }
 
     /// Passes on the result of an [`Effect::ReadLog`].
     pub fn on_log(&mut self, env: Env<'_>, log: LogResult, fx: &mut Vec<Effect>) {
+        if let Some(stream) = self.built_in.stream_mut() {
+            stream.on_log(log);
+            self.settle_stream(env, fx);
+            return self.release_if_idle(env, fx);
+        }
         self.step_workflow(env, fx, |actor, cx| actor.on_log(cx, log));
     }
 
     /// Decodes the run or limiter from the actor's data.
     pub(super) fn load_workflow(&mut self, env: Env<'_>, fx: &mut Vec<Effect>) {
-        let Some(actor) = self.workflow.as_mut() else { return };
+        let Some(actor) = self.built_in.workflow_mut() else { return };
         let log = self.state.log_positions();
         actor.load(env.key, self.state.blob(), log.end - log.start);
         self.step_workflow(env, fx, |_, _| ());
@@ -89,7 +94,8 @@ impl Activation {
         fx: &mut Vec<Effect>,
         input: impl FnOnce(&mut WorkflowActor, &mut Context<'_>),
     ) {
-        let Some(actor) = self.workflow.as_mut().filter(|_| self.phase == Phase::Active) else {
+        let Some(actor) = self.built_in.workflow_mut().filter(|_| self.phase == Phase::Active)
+        else {
             return;
         };
         let mut cx = context(env, actor);
@@ -113,7 +119,9 @@ impl Activation {
                 break;
             }
         }
-        let Some((actor, busy)) = self.workflow.as_mut().zip(self.busy.as_mut()) else { return };
+        let Some((actor, busy)) = self.built_in.workflow_mut().zip(self.busy.as_mut()) else {
+            return;
+        };
         if self.phase != Phase::Active || !busy.settled.is_empty() {
             return;
         }
@@ -177,7 +185,7 @@ impl Activation {
 
     /// Runs the call at the front of the mailbox. Returns false if it has to wait.
     fn run_workflow_action(&mut self, env: Env<'_>, fx: &mut Vec<Effect>) -> bool {
-        let Some((actor, busy)) = self.workflow.as_mut().zip(self.busy.as_mut()) else {
+        let Some((actor, busy)) = self.built_in.workflow_mut().zip(self.busy.as_mut()) else {
             return false;
         };
         let own_log = self.state.log_positions();
@@ -239,7 +247,7 @@ impl Activation {
         call: Option<(QueuedCall, Outcome, Vec<Output>)>,
         fx: &mut Vec<Effect>,
     ) {
-        let Some(actor) = self.workflow.as_mut() else { return };
+        let Some(actor) = self.built_in.workflow_mut() else { return };
         actor.run_mut().into_iter().for_each(|run| run.advance(&mut cx));
         let mut changes = cx.changes;
         if changes.delete {
@@ -290,14 +298,14 @@ impl Activation {
             self.outcomes.clear_row(env.wall.plus(-env.definition.outcomes_ms()));
         }
         self.last_used = env.now;
-        self.workflow.iter_mut().for_each(|actor| actor.is_state_stale = true);
+        self.built_in.workflow_mut().into_iter().for_each(|actor| actor.is_state_stale = true);
         if !env.derivations.feeds.is_empty() {
             self.encode_workflow(env);
         }
     }
 
     pub(super) fn encode_workflow(&mut self, env: Env<'_>) {
-        if let Some(state) = self.workflow.as_mut().and_then(|actor| actor.take_state()) {
+        if let Some(state) = self.built_in.workflow_mut().and_then(|actor| actor.take_state()) {
             self.state.update(env, Some(state), None);
         }
     }

@@ -91,8 +91,8 @@ impl Activation {
     /// Returns the number of turns at a host, and the number at the output gate.
     #[must_use]
     pub fn turns_in_progress(&self) -> (usize, usize) {
-        // The commits of a run are not turns that a backlog has caused.
-        let at_gate = |settled: usize| if self.is_workflow() { 0 } else { settled };
+        // The commits of a run or a stream are not turns that a backlog has caused.
+        let at_gate = |settled: usize| if self.is_built_in() { 0 } else { settled };
         self.busy.as_ref().map_or((0, 0), |busy| (busy.run.len(), at_gate(busy.settled.len())))
     }
 
@@ -238,7 +238,7 @@ impl Activation {
             Some(_) if !env.hosted || unserved => Condition::NoHost,
             Some(next) if pauses || next.not_before > env.now => Condition::Retrying,
             Some(_) => Condition::Queued,
-            None if !busy.waits.is_empty() && !self.is_workflow() => Condition::PassedOn,
+            None if !busy.waits.is_empty() && !self.is_built_in() => Condition::PassedOn,
             None => Condition::Idle,
         }
     }

@@ -118,7 +118,7 @@ impl Activation {
         let unserved =
             self.blocking_error.as_deref().filter(|error| error.kind == ErrorKind::NoHost);
         let not_run_error = match unserved {
-            _ if self.workflow.is_some() => deadline("before the call was run"),
+            _ if self.built_in.is_some() => deadline("before the call was run"),
             _ if !env.hosted => no_host(env),
             Some(unserved) => unserved.clone(),
             None => deadline("before the call was run"),
@@ -138,8 +138,9 @@ impl Activation {
                 fx.push(Effect::CancelTurn { session, turn_id: running.turn_id });
             }
         }
-        let chain_error = deadline(match self.workflow {
+        let chain_error = deadline(match self.built_in.workflow() {
             Some(_) => "before the run had finished; the run continues",
+            None if self.built_in.stream().is_some() => "before the stream had new values",
             None => {
                 "before the target of a pipe or forward had replied; the call may still be applied"
             }

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use callboard_proto::host::v1::WorkflowExecution;
 use callboard_statestore::StateBlob;
-use callboard_types::{CallError, ErrorKind, SessionId, Tick, limits};
+use callboard_types::{CallError, ErrorKind, SessionId, Tick, limits, streams::FIRST_WRITE_INDEX};
 
 use super::{
     Activation, Effect, Env, PendingWork, Phase, QueuedCall, RunningTurn, TurnCall, Work,
@@ -90,7 +90,7 @@ impl Activation {
         if self.phase != Phase::Active {
             return 0;
         }
-        if self.is_workflow() {
+        if self.is_built_in() {
             if self.busy.is_some() {
                 self.release_if_idle(env, fx);
             }
@@ -217,7 +217,7 @@ impl Activation {
             deadline: running.item.latest_deadline(),
             window_bytes: if is_read { limits::TURN_WINDOW_BYTES } else { 0 },
             is_conditional: running.is_conditional,
-            execution: self.workflow.as_ref().and_then(|actor| actor.execution.as_ref()),
+            execution: self.built_in.workflow().and_then(|actor| actor.execution.as_ref()),
         })
     }
 
@@ -251,11 +251,12 @@ impl Activation {
         next.map_or((None, &NO_TAGS), |next| (next.blob.as_ref(), &next.tags))
     }
 
-    /// Returns the size of the actor's state, of its inline log, and of the next state that a rebuild fills.
+    /// Returns the size of the actor's state, and of the other data that the activation holds.
     #[must_use]
     pub fn state_bytes(&self) -> usize {
         let next = self.state.generations().map_or(0, |it| it.next_bytes());
-        self.state.blob().map_or(0, |state| state.data.len()) + self.state.inline_log_bytes() + next
+        let next = next + self.built_in.stream().map_or(0, |stream| stream.cached_bytes());
+        self.state.blob().map_or(0, |state| state.data.len()) + self.state.inline_bytes() + next
     }
 
     /// Returns the actor's state and encoded tags after its most recent turn.
@@ -282,7 +283,7 @@ impl Activation {
             Some(0) => {}
             Some(_) => return ResultStatus::OutOfOrder,
         }
-        if self.workflow.is_some() {
+        if self.built_in.workflow().is_some() {
             self.end_execution(env, Some(end), true, fx);
             return ResultStatus::Accepted;
         }
@@ -336,7 +337,7 @@ impl Activation {
             return;
         };
         let Some(head) = busy.run.front_mut() else { return };
-        if self.workflow.is_some() {
+        if self.built_in.workflow().is_some() {
             return self.end_execution(env, None, true, fx);
         }
         let is_stopped = head.item.stopped;
@@ -386,7 +387,7 @@ impl Activation {
     ) {
         let Some(busy) = self.busy.as_mut().filter(|busy| busy.session == session) else { return };
         let Some(head) = busy.run.front().filter(|head| head.turn_id == turn_id) else { return };
-        if self.workflow.is_some() {
+        if self.built_in.workflow().is_some() {
             return self.end_execution(env, None, false, fx);
         }
         if head.item.stopped {
@@ -413,7 +414,7 @@ impl Activation {
             && busy.run.iter().any(|running| running.turn_id == turn_id)
         {
             busy.head_since = env.now;
-            if let Some(run) = self.workflow.as_mut().and_then(|actor| actor.run_mut()) {
+            if let Some(run) = self.built_in.workflow_mut().and_then(|actor| actor.run_mut()) {
                 run.on_heartbeat(env.now);
             }
         }
@@ -445,9 +446,11 @@ impl Activation {
     ) -> Result<(), Option<CallError>> {
         let busy = self.busy.as_mut().filter(|busy| busy.session == session).ok_or(None)?;
         let head = busy.run.front_mut().filter(|head| head.turn_id == turn_id).ok_or(None)?;
-        head.calls_made += 1;
-        // Queries and log reads have no request id, and no outcome to renew.
-        if !call.call.request_id.is_empty() {
+        // The size of a resumable stream limits its writes.
+        let is_write = matches!(call.call.reply_to, ReplyTo::Turn { call_index, .. } if call_index >= FIRST_WRITE_INDEX);
+        head.calls_made += u32::from(!is_write);
+        // Queries and log reads have no request id. Neither they nor writes have an outcome to renew.
+        if !is_write && !call.call.request_id.is_empty() {
             head.called.push((call.target.clone(), call.call.request_id.clone()));
         }
         if head.calls_made > limits::TURN_CALLS_MAX {

@@ -29,6 +29,8 @@ pub enum Delayed {
         /// The new access.
         internal: bool,
     },
+    /// Shorten the retention of the call history to this age.
+    CallHistory(u64),
 }
 
 impl Delayed {
@@ -60,6 +62,10 @@ impl Delayed {
             let LogSettings { max_entries, max_age_ms, .. } = declared;
             changes.push(Self::Log { max_entries, max_age_ms, internal });
         }
+        let kept_ms = type_queries.features.call_history.map(|it| it.max_age_ms);
+        let shorter =
+            roles.call_history_age().filter(|it| !roles.is_withdrawn && Some(*it) < kept_ms);
+        changes.extend(shorter.map(Self::CallHistory));
         changes
     }
 
@@ -98,6 +104,9 @@ impl Delayed {
             Self::Feed(id) => projection::remove_feeds(&mut to.projection, |feed| feed.id == id),
             Self::Log { max_entries, max_age_ms, internal } => {
                 to.log = LogSettings { max_entries, max_age_ms, internal };
+            }
+            Self::CallHistory(age_ms) => {
+                to.features.call_history.iter_mut().for_each(|it| it.max_age_ms = age_ms);
             }
         }
     }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use callboard_types::queries::Features;
 use serde::Serialize;
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -24,12 +25,15 @@ impl HostRelease {
     /// Identifies a host's release. The hashes are stored, so their input must never change.
     #[must_use]
     pub fn new(version: &str, declarations: Declarations, actions: BTreeSet<String>) -> Self {
-        let Declarations { indexes, queries, sources, log } = &declarations;
+        let Declarations { indexes, queries, sources, log, features } = &declarations;
         // Some SDKs list the declarations in a different order at each start.
         let texts: BTreeSet<_> = indexes.iter().map(|it| (&it.name, &it.fields)).collect();
         let layouts: BTreeSet<_> = indexes.iter().map(|it| &it.layout).collect();
         let sources: BTreeSet<_> = sources.iter().map(hash).collect();
-        let text_hash = hash(&(version, texts, queries, sources, log));
+        let mut text_hash = hash(&(version, texts, queries, sources, log));
+        if *features != Features::default() {
+            text_hash = hash(&(text_hash, features));
+        }
         let id = hash(&(text_hash, layouts));
         Self { id, text_hash, version: version.to_owned(), declarations, actions }
     }

@@ -50,6 +50,7 @@ pub fn expand_workflow(
         name: std::mem::take(&mut given.name),
         service: std::mem::take(&mut given.service),
         shards: given.shards,
+        call_history: given.call_history,
         actions: actions(&workflow),
         idle_timeout_ms: IDLE_TIMEOUT_MS,
         mailbox_limit: MAILBOX_LIMIT,
@@ -86,6 +87,7 @@ fn actions(workflow: &pb::WorkflowDefinition) -> Vec<pb::ActionDefinition> {
             name: name.into(),
             internal: name == EXECUTE,
             read_only: matches!(name, RESULT | STATUS),
+            tool: workflow.tool.clone().filter(|_| name == START),
             ..pb::ActionDefinition::default()
         };
         if matches!(name, EXECUTE | START | START_NEW | RUN) {

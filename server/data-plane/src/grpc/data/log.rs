@@ -78,7 +78,8 @@ pub(super) async fn import(
     let import =
         LogImport { after: request.after, first, entries: times.into_iter().zip(values).collect() };
     let argument = octets(postcard::to_stdvec(&import).expect("plain data always encodes"));
-    let replies = actors.run_on_all(AdminOperation::ImportLog, vec![(route, argument)]).await?;
+    let replies =
+        actors.run_on_all(auth, AdminOperation::ImportLog, vec![(route, argument)]).await?;
     let position = replies.first().and_then(|reply| reply.payload.data.first_chunk());
     Ok(ImportLogResponse { position: position.copied().map_or(0, u64::from_be_bytes) })
 }

@@ -8,7 +8,7 @@ use std::{
 
 use callboard_types::{
     CallError, ErrorKind, Millis, NodeState, SessionId, Tick, TypeView, limits,
-    queries::{Tracking, TypeQueries},
+    queries::{Features, Tracking, TypeQueries},
 };
 use tokio::{sync::Mutex, time::sleep};
 
@@ -105,6 +105,7 @@ impl Reconciler {
         if view.before_version_14 {
             // Without stored releases, the queries in effect stay for as long as a connected host declares them.
             queries.replace_tracking(Tracking::default());
+            queries.features = Features::default();
         }
         result
     }
@@ -160,6 +161,7 @@ impl Reconciler {
             || next.indexes != current.indexes
             || next.deployment.origins != current.deployment.origins
             || next.log != current.log
+            || next.features != current.features
             || next.projection.declared != current.projection.declared;
         is_tracked && applied.is_ok() && differs
     }

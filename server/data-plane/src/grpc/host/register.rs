@@ -277,6 +277,7 @@ fn check(
             )));
         }
         options::add_declarations(descriptors.pool(), &mut given)?;
+        convert::expand_stream(&catalog.view, &mut given)?;
         convert::expand_workflow(&catalog.view, &mut given)?;
         let stored = catalog
             .type_of(&system, &given.name)

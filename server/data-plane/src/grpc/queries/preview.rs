@@ -130,7 +130,7 @@ impl LogCounter<'_> {
         if settings.max_age_ms == 0 && self.current.max_age_ms == 0 {
             return Ok(stored.start);
         }
-        let not_before = oldest_kept(settings, self.now);
+        let not_before = oldest_kept(settings.max_age_ms, self.now);
         let range =
             LogRead { after: 0, before: u64::MAX, not_before, newest_first: false, limit: 1 };
         let (entries, _) = self.store.read_log(id, range).await?;

@@ -155,6 +155,14 @@ fn merge(earlier: &mut ActorCommit, later: ActorCommit) {
     } else if !later.log_trim.is_empty() {
         earlier.log_trim.end = later.log_trim.end;
     }
+    match (&mut earlier.calls, later.calls) {
+        (Some(calls), Some(later)) => {
+            calls.entries.extend(later.entries);
+            calls.trim.end = calls.trim.end.max(later.trim.end);
+        }
+        (calls @ None, later) => *calls = later,
+        (Some(_), None) => {}
+    }
     earlier.history.extend(later.history);
     earlier.history_cutoff = match (earlier.history_cutoff, later.history_cutoff) {
         (Some(one), Some(other)) => Some(HistoryCutoff {

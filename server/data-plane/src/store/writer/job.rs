@@ -127,7 +127,8 @@ impl WriteJob {
                 let state = record.state.as_ref().map_or(0, |state| state.data.len());
                 let index =
                     commit.index.iter().map(|entry| entry.value.len() + commit.id.key.len());
-                let log = commit.log.iter().map(|entry| entry.data.len());
+                let log =
+                    commit.log_changes().flat_map(|it| it.entries).map(|entry| entry.data.len());
                 let derived: usize = index.chain(log).map(|bytes| bytes + ROW_BYTES).sum();
                 state + record.outcomes.len() + outbox + derived
             }
