@@ -10,6 +10,8 @@ import type { AnyChannel, SayOn } from "./message-channel.js";
 import type { LogOptions, LogOwner, LogPage } from "./queries/log.js";
 import type { QueryOptions } from "./queries/query.js";
 import type { Page, Queried, QueryName, RowOf } from "./queries/rows.js";
+import type { StreamType } from "./streams/definition.js";
+import type { StreamWriter } from "./streams/writer.js";
 import type { BroadcastOptions, TellOptions } from "./turn/outputs.js";
 
 /** A value, or a promise of it. */
@@ -160,6 +162,11 @@ export interface Ctx<State> extends TurnFacts {
   appendLog<S extends DescMessage>(message: MessageInitShape<S>, schema: S): void;
   /** Appends a JSON value to this actor's log, in this turn's commit. Types such as `Date` need a codec. */
   appendLog<T>(value: T, codec?: ValueCodec<T>): void;
+  /**
+   * Opens this turn's part of a resumable stream, and drops the values of earlier attempts. Readers receive the values
+   * before the turn commits. The stream ends with the commit, unless `end` is false.
+   */
+  writeStream<Value>(type: StreamType<Value>, key: string, options?: { readonly end?: boolean }): Promise<StreamWriter<Value>>;
   /** Publishes a message to all subscribers of a channel after the turn commits. */
   broadcast<const C extends string | AnyChannel>(channel: C, message: SayOn<C>, options?: BroadcastOptions): void;
   /**

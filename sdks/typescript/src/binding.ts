@@ -14,6 +14,7 @@ import type {
   ActorDef,
   ActorSettings,
   AnyAction,
+  CallHistorySettings,
   Deliver as DeliverName,
   Durability as DurabilityName,
   Kind as KindName,
@@ -27,6 +28,7 @@ import { ActionDefinitionSchema, ActorTypeDefinitionSchema, Deliver, Durability,
 import type { JsonActor } from "./json-actor.js";
 import { JsonSchemas } from "./json-schema.js";
 import type { JsonSafe } from "./json/type-check.js";
+import { querySettingsOf } from "./queries/declarations.js";
 import type { StateFormat } from "./state.js";
 import { initialState, stateFormat } from "./state.js";
 
@@ -192,7 +194,7 @@ export function definitionOf(def: ActorDef): ActorTypeDefinition {
     outcomesMs: millis(settings.outcomes),
     comments: { ...def.comments },
     indexes: Object.entries(settings.indexes ?? {}).map(([name, fields]) => ({ name, fields })),
-    queries: Object.entries(settings.queries ?? {}).map(([name, sql]) => ({ name, sql })),
+    queries: Object.entries(settings.queries ?? {}).map(([name, query]) => ({ ...querySettingsOf(query), name })),
     sources: (settings.sources ?? []).map(({ action, fields = [], sourceActions = [], ...rest }) => ({
       ...rest,
       action: wireName(def, action),
@@ -200,7 +202,13 @@ export function definitionOf(def: ActorDef): ActorTypeDefinition {
       sourceActions: [...sourceActions],
     })),
     ...(log && { log: { maxEntries: BigInt(log.maxEntries ?? 0), maxAgeMs: millis(log.maxAge), internal: Boolean(log.internal) } }),
+    ...callHistoryOf(settings.callHistory),
   });
+}
+
+/** Returns the field of a type definition that turns the call history on, if the settings do. */
+export function callHistoryOf(settings: CallHistorySettings | undefined): { callHistory?: { maxAgeMs: bigint; payloads: boolean } } {
+  return settings ? { callHistory: { maxAgeMs: millis(settings.maxAge), payloads: Boolean(settings.payloads) } } : {};
 }
 
 /** Returns the merged settings of the action with the given TypeScript name. */
@@ -212,7 +220,7 @@ function settingsOf({ actions, settings, service }: ActorDef, name: string): Act
   return method !== undefined && getOption(method, actionOption).internal ? { ...merged, internal: true } : merged;
 }
 
-function actionOf(action: AnyAction, { internal, retry, turnTimeout }: ActionSettings): ActionDefinition {
+function actionOf(action: AnyAction, { internal, retry, turnTimeout, tool }: ActionSettings): ActionDefinition {
   return create(ActionDefinitionSchema, {
     name: action.name,
     inputType: action.input.typeName,
@@ -223,6 +231,7 @@ function actionOf(action: AnyAction, { internal, retry, turnTimeout }: ActionSet
     streaming: action.streaming ?? false,
     turnTimeoutMs: millis(turnTimeout),
     ...(retry && { retry: retryPolicyOf(retry) }),
+    ...(tool && { tool }),
   });
 }
 

@@ -20,6 +20,7 @@ export type {
   ActorDef,
   ActorSettings,
   AnyAction,
+  CallHistorySettings,
   ChannelSettings,
   Deliver,
   Durability,
@@ -30,11 +31,13 @@ export type {
   SettingsFor,
   StateOf,
   Streaming,
+  ToolSettings,
 } from "./definition.js";
 export { jsonAction, jsonStreamingAction } from "./definition.js";
 export type { Call, CallsTo, CallTo, Described, ForwardTo, Next } from "./describe.js";
 export { to } from "./describe.js";
 export type { Duration } from "./duration.js";
+export { toMillis } from "./duration.js";
 export type { ActorErrorFacts, ErrorFacts, RetryAdvice } from "./errors.js";
 export { ActorError, CallboardError, Code, isCallboardError } from "./errors.js";
 export type { ActorAddress, CallOptions, Invoked, Invoker, RefTo } from "./invoker.js";
@@ -48,7 +51,7 @@ export type { ActorLog, LogFields, Logger, LogLevel } from "./logger.js";
 export { silentLogger, stderrLogger } from "./logger.js";
 export type { AnyChannel, Channel, HeardOn, SayOn } from "./message-channel.js";
 export { defineChannel } from "./message-channel.js";
-export type { Change, LogSettings, SourceSettings } from "./queries/declarations.js";
+export type { Change, LogSettings, QuerySettings, SourceSettings } from "./queries/declarations.js";
 export type { FollowOptions, LogBounds, LogEntry, LogOptions, LogOwner, LogPage } from "./queries/log.js";
 export type { QueryOptions, ReadOptions, SqlOptions } from "./queries/query.js";
 export type { Page, Queried, QueryName, Row, RowOf, SqlPage } from "./queries/rows.js";
@@ -56,9 +59,14 @@ export type { BroadcastOptions, TellOptions } from "./turn/outputs.js";
 export type { SagaProgress, SagaSpec, SagaStatus, SagaStep, SagaTurn } from "./saga.js";
 export { defineSaga, Saga } from "./saga.js";
 export type { ActionSchemas, ActorSchemas, Schema } from "./schema.js";
+export type { StreamSpec, StreamType } from "./streams/definition.js";
+export { defineStream } from "./streams/definition.js";
+export type { FollowStreamOptions } from "./streams/follow.js";
+export type { StreamEvent, StreamState, StreamStatus } from "./streams/pages.js";
+export type { StreamWriter } from "./streams/writer.js";
 export { SDK_VERSION } from "./version.js";
 export type { CallsToRun, HostedWorkflow, ValueType, WorkflowDef, WorkflowSpec } from "./workflow/definition.js";
 export { declareWorkflow, defineWorkflow, jsonValue, toRun } from "./workflow/definition.js";
-export type { Limit, RaceResult, StepOptions, Workflow, WorkflowCallOptions } from "./workflow/handle.js";
+export type { Limit, RaceResult, ReceivedSignal, StepOptions, Workflow, WorkflowCallOptions } from "./workflow/handle.js";
 export type { RunStarted, RunStatus, WorkflowRun } from "./workflow/run.js";
 export type { StepContext } from "./workflow/step.js";

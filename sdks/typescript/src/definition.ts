@@ -79,8 +79,28 @@ export interface RetrySettings {
   readonly reasons?: readonly string[];
 }
 
+/** Offers an action, a declared query or a workflow as a tool of the MCP endpoint. */
+export interface ToolSettings {
+  /** The text from which a model learns when to use the tool. For a protobuf method, "" selects its comment. */
+  readonly description: string;
+  /** Up to 64 ASCII letters, digits, `_`, `-` or `.`. Default: "TYPE_ACTION", or the workflow's name. */
+  readonly name?: string;
+  /** The pattern of the actor's key or the run's id, such as "{subject}". Default "{key}", which the model supplies. */
+  readonly key?: string;
+}
+
+/** Makes the node store a record of each turn of a durable type. */
+export interface CallHistorySettings {
+  /** How long records are kept. Default 30 days. */
+  readonly maxAge?: Duration;
+  /** If true, records include the argument and the reply. */
+  readonly payloads?: boolean;
+}
+
 /** Settings of one action. */
 export interface ActionSettings {
+  /** Makes the action a tool of the MCP endpoint. */
+  readonly tool?: ToolSettings;
   /**
    * True if only actors, timers, schedules and channel subscriptions may call the action. Other callers get
    * PERMISSION_DENIED.
@@ -115,6 +135,8 @@ export interface ActorSettings<Names extends string = string> extends Declaratio
   readonly pooled?: PoolSettings;
   /** How much state history to retain. Default: none. */
   readonly history?: HistorySettings;
+  /** Stores a record of each turn: its action, caller, duration and error. Default: no records. */
+  readonly callHistory?: CallHistorySettings;
   /**
    * Whether the type has a single actor ("named") or one actor per key ("keyed"). The default is "keyed", which nodes
    * report as "unnamed". The kind cannot change once the type is registered.

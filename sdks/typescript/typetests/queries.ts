@@ -6,7 +6,7 @@ import { codecs, defineActor } from "@callboard/sdk";
 const lot = defineActor({
   type: "Lot",
   initial: () => ({ price: 0 }),
-  queries: { every: "\n  select  * ORDER BY _key", count: "SELECT COUNT(*)" },
+  queries: { every: "\n  select  * ORDER BY _key", count: "SELECT COUNT(*)", offered: { sql: "SELECT *", tool: { description: "Lists lots." } } },
   actions: {
     bid(ctx) {
       ctx.appendLog({ seconds: 1n }, TimestampSchema);
@@ -24,6 +24,7 @@ defineActor({ type: "Sum", sources: [{ type: "Lot", action: "ad" }], actions: { 
 export async function read(client: Client): Promise<Page<{ count: number }>> {
   const { rows } = await client.query(lot, "every");
   rows[0]?.state?.price satisfies number | undefined;
+  (await client.query(lot, "offered")).rows[0]?.state?.price satisfies number | undefined;
   // @ts-expect-error The state has no such field.
   rows[0]?.state?.prize;
   // @ts-expect-error The type has no such query.

@@ -1,4 +1,4 @@
-/** The client's methods for queries and logs. */
+/** The client's methods for queries, logs and resumable streams. */
 import type { AnyAction, ArgInitOf, ReplyOf } from "../definition.js";
 import type { ActorAddress, CallOptions, Invoked, Invoker } from "../invoker.js";
 import type { FollowOptions, LogBounds, LogEntry, LogOptions, LogOwner, LogPage } from "../queries/log.js";
@@ -6,10 +6,14 @@ import { followLog, followLogPages, readLog } from "../queries/log.js";
 import type { QueryOptions, SqlOptions } from "../queries/query.js";
 import { Query } from "../queries/query.js";
 import type { Page, Queried, QueryName, RowFor, RowOf, SqlPage } from "../queries/rows.js";
+import type { StreamType } from "../streams/definition.js";
+import type { FollowStreamOptions } from "../streams/follow.js";
+import { followStream, stopStream } from "../streams/follow.js";
+import type { StreamState } from "../streams/pages.js";
 
 /**
- * Runs queries and reads logs. These calls need no host, and activate no actor. A live result ends when you leave its loop
- * or abort its signal.
+ * Runs queries, and reads logs and streams. These calls need no host. A live result ends when you leave its loop or abort
+ * its signal.
  */
 export abstract class ClientQueries implements Invoker {
   abstract readonly system: string;
@@ -91,5 +95,24 @@ export abstract class ClientQueries implements Invoker {
   /** Like `followLog`, but yields pages with `firstPosition` and `exists`. A change of either yields a page, which may be empty. */
   followLogPages<T = unknown>(actor: LogOwner, options: FollowOptions<T> = {}): AsyncGenerator<LogPage<T> & LogBounds, void, undefined> {
     return followLogPages(this, actor, options);
+  }
+
+  /** Yields the contents of a resumable stream, and again after each change, until it ends. Resumes after a lost connection. */
+  followStream<Value>(type: StreamType<Value>, key: string, options: FollowStreamOptions = {}): AsyncGenerator<StreamState<Value>, void, undefined> {
+    return followStream(this, type, key, options);
+  }
+
+  /** Like `followStream`, but waits for the stream's end and returns only the last state. */
+  async readStream<Value>(type: StreamType<Value>, key: string, options: FollowStreamOptions = {}): Promise<StreamState<Value>> {
+    let last: StreamState<Value> | undefined;
+    for await (const state of followStream(this, type, key, options)) {
+      last = state;
+    }
+    return last as StreamState<Value>;
+  }
+
+  /** Ends a resumable stream, and keeps its values. The writer learns of it with its next batch. */
+  stopStream(type: StreamType, key: string, options: CallOptions = {}): Promise<void> {
+    return stopStream(this, type, key, options);
   }
 }

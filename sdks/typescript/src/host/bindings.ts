@@ -1,14 +1,27 @@
 /** Validates and binds the actor types of a host. */
 import type { AnyActor, Binding } from "../binding.js";
-import { bind } from "../binding.js";
+import { bind, definitionOf } from "../binding.js";
+import type { ActorDef } from "../definition.js";
 import { INIT_NAMES } from "../definition.js";
+import type { ActorTypeDefinition } from "../gen/callboard/type/v1/type_pb.js";
 import type { Logger } from "../logger.js";
+import type { StreamType } from "../streams/definition.js";
+import { streamDefinitionOf } from "../streams/definition.js";
 import type { HostedWorkflow } from "../workflow/definition.js";
+import { workflowDefinitionOf } from "../workflow/definition.js";
 
 /** The types of a host, by name. */
 export interface HostedTypes {
   readonly bindings: ReadonlyMap<string, Binding>;
   readonly workflows: ReadonlyMap<string, HostedWorkflow>;
+  readonly streams: ReadonlyMap<string, StreamType>;
+}
+
+/** The types as the user lists them. */
+interface ListedTypes {
+  readonly actors?: readonly AnyActor[];
+  readonly workflows?: readonly HostedWorkflow[];
+  readonly streams?: readonly StreamType[];
 }
 
 /**
@@ -16,8 +29,8 @@ export interface HostedTypes {
  *
  * @param entry The function that the user called, for error messages.
  */
-export function bindAll(entry: string, actors: readonly AnyActor[], defs: readonly HostedWorkflow[], logger: Logger): HostedTypes {
-  if (actors.length + defs.length === 0) {
+export function bindAll(entry: string, { actors = [], workflows: defs = [], streams: streamTypes = [] }: ListedTypes, logger: Logger): HostedTypes {
+  if (actors.length + defs.length + streamTypes.length === 0) {
     throw new TypeError(`A host needs at least one actor type: ${entry}({ actors: [counter] }).`);
   }
   const bindings = new Map<string, Binding>();
@@ -36,7 +49,22 @@ export function bindAll(entry: string, actors: readonly AnyActor[], defs: readon
     }
     workflows.set(def.type, def);
   }
-  return { bindings, workflows };
+  const streams = new Map<string, StreamType>();
+  for (const stream of streamTypes) {
+    if (bindings.has(stream.type) || workflows.has(stream.type) || streams.has(stream.type)) {
+      throw new TypeError(`The stream type "${stream.type}" has the name of another type; rename one of them.`);
+    }
+    streams.set(stream.type, stream);
+  }
+  return { bindings, workflows, streams };
+}
+
+/** Returns the actor types and the workflows of a host, and the definitions of all its types for the node. */
+export function definitionsOf(hosted: HostedTypes): { defs: ActorDef[]; workflows: HostedWorkflow[]; types: ActorTypeDefinition[] } {
+  const defs = [...hosted.bindings.values()].map(({ def }) => def);
+  const workflows = [...hosted.workflows.values()];
+  const streams = [...hosted.streams.values()].map(streamDefinitionOf);
+  return { defs, workflows, types: [...defs.map(definitionOf), ...workflows.map(workflowDefinitionOf), ...streams] };
 }
 
 /** Warns about an action named "setup". Its author may not know that it also runs automatically on each activation. */

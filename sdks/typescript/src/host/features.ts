@@ -6,7 +6,7 @@ import { getOption } from "@bufbuild/protobuf";
 
 import type { ActorDef } from "../definition.js";
 import { CallboardError, Code, errorToWire } from "../errors.js";
-import { actor as actorOption } from "../gen/callboard/options/v1/options_pb.js";
+import { actor as actorOption, workflow as workflowOption } from "../gen/callboard/options/v1/options_pb.js";
 import type { ActorTypeDefinition } from "../gen/callboard/type/v1/type_pb.js";
 import type { TurnCompletion } from "../turn/execution.js";
 
@@ -16,6 +16,32 @@ const MINOR_NEEDED = 1;
 const QUERIES_MINOR = 2;
 /** The minor version that added workflows. */
 const WORKFLOWS_MINOR = 3;
+/** The minor version that added stream types and call history. It also added tools, which an older node may ignore. */
+const STREAMS_MINOR = 4;
+
+/** Returns an error if the node lacks a feature that the types need. */
+export function unsupportedFeature(
+  types: readonly ActorTypeDefinition[],
+  defs: readonly ActorDef[],
+  workflows: readonly ActorDef[],
+  nodeMinor: number,
+): CallboardError | undefined {
+  return (
+    unsupportedTypes(types, nodeMinor) ??
+    unsupportedDeclarations(defs, nodeMinor) ??
+    unsupportedWorkflows(workflows, nodeMinor) ??
+    unsupportedStreamsOrHistory(types, [...defs, ...workflows], nodeMinor)
+  );
+}
+
+/** Returns an error if the node would take a stream type for an actor type, or would not record a call history. */
+function unsupportedStreamsOrHistory(types: readonly ActorTypeDefinition[], defs: readonly ActorDef[], nodeMinor: number): CallboardError | undefined {
+  const inProtos = defs
+    .filter(({ service }) => service && (getOption(service, actorOption).callHistory ?? getOption(service, workflowOption).callHistory))
+    .map(({ type }) => type);
+  const names = types.filter(({ name, stream, callHistory }) => stream || callHistory || inProtos.includes(name)).map(({ name }) => name);
+  return nodeMinor >= STREAMS_MINOR || names.length === 0 ? undefined : tooOld(`stream types or call history (${names.join(", ")}). Nothing was registered`);
+}
 
 /** Returns an error if there are workflows and the node would take them for actor types without actions. */
 export function unsupportedWorkflows(defs: readonly ActorDef[], nodeMinor: number): CallboardError | undefined {

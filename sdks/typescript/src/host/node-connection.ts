@@ -159,7 +159,7 @@ export class NodeConnection {
     this.#registered = true;
     this.#backoff.reset();
     this.#log("info", this.#everRegistered ? "host reconnected" : "host ready", {
-      types: [...this.#config.bindings.keys(), ...this.#config.workflows.keys()].join(","),
+      types: [...this.#config.bindings.keys(), ...this.#config.workflows.keys(), ...this.#config.streams.keys()].join(","),
     });
     this.#everRegistered = true;
     this.#failureLogged = false;

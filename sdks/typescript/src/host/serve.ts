@@ -7,6 +7,7 @@ import { toMillis } from "../duration.js";
 import { variable, wholeNumber } from "../environment.js";
 import type { Logger } from "../logger.js";
 import { guarded, stderrLogger } from "../logger.js";
+import type { StreamType } from "../streams/definition.js";
 import { handleUnawaitedErrors } from "../turn/unawaited-errors.js";
 import type { ServerOptions } from "../wire/channel-factory.js";
 import { ChannelFactory } from "../wire/channel-factory.js";
@@ -27,6 +28,8 @@ export interface ServeOptions extends ServerOptions {
   readonly actors?: readonly AnyActor[];
   /** The workflows to run. */
   readonly workflows?: readonly HostedWorkflow[];
+  /** The stream types to register. */
+  readonly streams?: readonly StreamType[];
   /** The system that the types belong to. Default "default". */
   readonly system?: string;
   /**
@@ -115,7 +118,7 @@ export async function serve(options: ServeOptions): Promise<Host> {
     options.drainTimeout ?? `${wholeNumber("CALLBOARD_HOST_DRAIN_SECONDS", 0, DRAIN_SECONDS_MAX) ?? DEFAULT_DRAIN_SECONDS}s`,
   );
   const logger = guarded(options.logger ?? stderrLogger());
-  const types = bindAll("serve", options.actors ?? [], options.workflows ?? [], logger);
+  const types = bindAll("serve", options, logger);
   const credits =
     options.maxConcurrentTurns ?? wholeNumber("CALLBOARD_HOST_CONCURRENCY", 1, CONCURRENCY_MAX) ?? DEFAULT_TURNS;
   const config: ConnectionManagerConfig = {

@@ -5,7 +5,7 @@
 import type { ClientDuplexStream, ServiceError } from "@grpc/grpc-js";
 
 import { addressText, idToAddress } from "../address.js";
-import { definitionOf, descriptorSetOf } from "../binding.js";
+import { descriptorSetOf } from "../binding.js";
 import { CallboardError, Code, errorFromWire, errorToWire } from "../errors.js";
 import type { Limits, NodeFrame, Topology, Turn, TurnRun, Welcome } from "../gen/callboard/host/v1/host_pb.js";
 import type { ActorAddress } from "../invoker.js";
@@ -15,15 +15,16 @@ import type { TurnCompletion, TurnEnvironment } from "../turn/execution.js";
 import { Execution } from "../turn/execution.js";
 import { BatchWriter } from "../wire/batch.js";
 import { MessageStream } from "../wire/message-stream.js";
-import { workflowDefinitionOf } from "../workflow/definition.js";
 import type { WorkflowEnvironment } from "../workflow/execution.js";
 import { WorkflowExecution } from "../workflow/execution.js";
 import type { HostedTypes } from "./bindings.js";
+import { definitionsOf } from "./bindings.js";
 import { watchDeadline } from "./deadline.js";
-import { supportedEnd, unsupportedDeclarations, unsupportedTypes, unsupportedWorkflows } from "./features.js";
+import { supportedEnd, unsupportedFeature } from "./features.js";
 import type { HostIdentity } from "./frames.js";
 import * as frames from "./frames.js";
 import { decodeFrames } from "./node-frames.js";
+import { FIRST_WRITE_INDEX, StreamWrites } from "./stream-writes.js";
 import type { StrictLimit } from "./strict-limit.js";
 import type { TurnQueueEvents } from "./turn-queue.js";
 import { TurnQueue } from "./turn-queue.js";
@@ -75,6 +76,7 @@ export class Session implements TurnQueueEvents {
   readonly #workflowEnvironment: WorkflowEnvironment;
   readonly #executions = new Map<bigint, WorkflowExecution>();
   readonly #seen = new RecentIds();
+  readonly #writes = new StreamWrites((frame) => this.#writer.push(frame));
   #unwatched: Execution[] = [];
   #limits: Limits | undefined;
   #nodeMinor = 0;
@@ -99,6 +101,7 @@ export class Session implements TurnQueueEvents {
       logger: config.logger,
       now: Date.now,
       call: (turn, request) => this.#sendCall(turn, request),
+      write: ({ spec }, write) => this.#writes.send(spec.turnId, write),
       alive: (turn) => this.#sendHeartbeat([turn]),
       message: (turn, message) => this.#writer.push(frames.message(turn.spec.turnId, message, this.#limits)),
     };
@@ -106,7 +109,9 @@ export class Session implements TurnQueueEvents {
       logger: config.logger,
       payloadBytesMax: () => this.#limits?.payloadBytesMax || Infinity,
       send: (value) => this.#writer.push(frames.encodeFrame({ case: "workflowRequest", value })),
+      write: ({ spec }, write) => this.#writes.send(spec.turnId, write),
       end: ({ spec }, end) => {
+        this.#writes.forget(spec.turnId);
         this.#writer.push(frames.result(spec.turnId, end));
         this.#executions.delete(spec.turnId);
         this.#closeIfDone();
@@ -124,11 +129,8 @@ export class Session implements TurnQueueEvents {
 
   /** Registers the types. The result is reported through the `registered` or `refused` event. */
   register(): void {
-    const defs = [...this.#config.bindings.values()].map(({ def }) => def);
-    const workflows = [...this.#config.workflows.values()];
-    const types = [...defs.map(definitionOf), ...workflows.map(workflowDefinitionOf)];
-    const minor = this.#nodeMinor;
-    const refusal = unsupportedTypes(types, minor) ?? unsupportedDeclarations(defs, minor) ?? unsupportedWorkflows(workflows, minor);
+    const { defs, workflows, types } = definitionsOf(this.#config);
+    const refusal = unsupportedFeature(types, defs, workflows, this.#nodeMinor);
     if (refusal !== undefined) {
       this.#events.refused(refusal);
       return;
@@ -265,11 +267,9 @@ export class Session implements TurnQueueEvents {
     }
   }
 
-  #callResult(value: Extract<NodeFrame["frame"], { case: "callResult" }>["value"]): void {
-    const { outcome } = value;
-    const end =
-      outcome.case === "error" ? outcome : ({ case: "reply", value: outcome.value } as const);
-    this.#turns.get(value.turnId)?.calls.settle(value.callIndex, end);
+  #callResult({ turnId, callIndex, outcome }: Extract<NodeFrame["frame"], { case: "callResult" }>["value"]): void {
+    const end = outcome.case === "error" ? outcome : ({ case: "reply", value: outcome.value } as const);
+    return callIndex >= FIRST_WRITE_INDEX ? this.#writes.settle(turnId, callIndex, end) : this.#turns.get(turnId)?.calls.settle(callIndex, end);
   }
 
   /** Queues the new turns of a run. Returns the activation's queue, or undefined if no turn was queued. */
@@ -356,6 +356,7 @@ export class Session implements TurnQueueEvents {
     turn.logIfDiscarded(end, sent);
     this.#writer.push(frame);
     this.#turns.delete(turnId);
+    this.#writes.forget(turnId);
     clearTimeout(turn.timer);
     return sent;
   }

@@ -6,6 +6,7 @@ import type { CallError, Payload } from "../gen/callboard/type/v1/type_pb.js";
 import { CallErrorSchema, Retry } from "../gen/callboard/type/v1/type_pb.js";
 import type { ActorAddress } from "../invoker.js";
 import { withVersion } from "../state.js";
+import type { StreamWrite } from "../streams/writer.js";
 import type { CallOutcome, CallRequest } from "../turn/calls.js";
 import type { ActorImage, Execution, TurnCompletion, TurnSpec } from "../turn/execution.js";
 import type { EffectOut, TurnWorkflow } from "../turn/outputs.js";
@@ -143,6 +144,11 @@ export function errorFields(error: CallError, stackTrace: string | undefined): o
 export function callText({ index, target, action, timeoutMs, metadata, requestId, payload: argument }: CallRequest): string {
   const fields = { index, ...targetFields(target), action: action.name, timeout_ms: timeoutMs, metadata, request_id: requestId };
   return objectText(fields, { argument: valueText(argument) });
+}
+
+/** Writes a batch for a resumable stream. */
+export function streamWriteText({ target: { type, key }, values, ...fields }: StreamWrite): string {
+  return objectText({ type, key, ...fields }, { values });
 }
 
 /** Parses the response to a nested call. Throws if the text is another document, such as the error of a load balancer. */

@@ -3,9 +3,10 @@ import type { AnyActor } from "../binding.js";
 import { variable } from "../environment.js";
 import { errorToWire, messageOf } from "../errors.js";
 import type { HostedTypes } from "../host/bindings.js";
-import { bindAll } from "../host/bindings.js";
+import { bindAll, definitionsOf } from "../host/bindings.js";
 import type { Logger } from "../logger.js";
 import { guarded, stderrLogger } from "../logger.js";
+import type { StreamType } from "../streams/definition.js";
 import { unknownAction } from "../turn/host-errors.js";
 import type { HostedWorkflow } from "../workflow/definition.js";
 import type { TurnRequest } from "./documents.js";
@@ -23,6 +24,8 @@ export interface EndpointOptions {
   readonly actors?: readonly AnyActor[];
   /** The workflows to run. They must use JSON. */
   readonly workflows?: readonly HostedWorkflow[];
+  /** The stream types to register. */
+  readonly streams?: readonly StreamType[];
   /** The proxy's signing secret, or several separated by commas. Default: the variable CALLBOARD_ENDPOINT_SECRET. */
   readonly secret?: string | undefined;
   /** Accepts unsigned requests if no secret is set. Use it only if nothing but the proxy can reach the endpoint. */
@@ -60,10 +63,8 @@ export class Endpoint {
       throw new TypeError(`maxBodyBytes must be a positive integer, not ${this.maxBodyBytes}.`);
     }
     this.logger = guarded(options.logger ?? stderrLogger());
-    const { actors = [], workflows = [] } = options;
-    this.#types = bindAll(entry, actors, workflows, this.logger);
-    const defs = [...this.#types.bindings.values()].map(({ def }) => def);
-    this.#manifest = manifestText(defs, workflows, options.version || variable("CALLBOARD_HOST_VERSION"));
+    this.#types = bindAll(entry, options, this.logger);
+    this.#manifest = manifestText(definitionsOf(this.#types).types, options.version || variable("CALLBOARD_HOST_VERSION"));
   }
 
   /**

@@ -3,11 +3,12 @@ import type { Binding } from "../binding.js";
 import { errorToWire, messageOf } from "../errors.js";
 import { watchDeadline } from "../host/deadline.js";
 import type { Logger } from "../logger.js";
-import type { CallRequest } from "../turn/calls.js";
+import type { StreamWrite } from "../streams/writer.js";
+import type { CallOutcome, CallRequest } from "../turn/calls.js";
 import type { TurnCompletion, TurnEnvironment } from "../turn/execution.js";
 import { Execution } from "../turn/execution.js";
 import type { TurnRequest } from "./documents.js";
-import { callText, errorText, parseCallResult, resultText } from "./documents.js";
+import { callText, errorText, parseCallResult, resultText, streamWriteText } from "./documents.js";
 
 /** Sends the response to a request. The body is JSON. */
 export type Respond = (status: number, body: string) => void;
@@ -73,6 +74,15 @@ export class HttpTurn implements TurnEnvironment {
     } catch (error) {
       calls.settle(request.index, { case: "error", value: errorToWire(error) });
     }
+  }
+
+  write(_execution: Execution, write: StreamWrite): Promise<CallOutcome> {
+    return this.#post("stream", streamWriteText(write))
+      .then(parseCallResult)
+      .catch((error: unknown) => {
+        this.#abandon(error);
+        throw this.#execution.endedError();
+      });
   }
 
   alive(execution: Execution): void {

@@ -4,12 +4,14 @@ import { setMaxListeners } from "node:events";
 import { addressText } from "../address.js";
 import type { WorkflowRequest, WorkflowResponse } from "../gen/callboard/host/v1/workflow_pb.js";
 import type { Logger } from "../logger.js";
+import type { StreamWrite } from "../streams/writer.js";
+import type { CallOutcome } from "../turn/calls.js";
 import type { TurnCompletion } from "../turn/execution.js";
 import type { HostedWorkflow } from "../workflow/definition.js";
 import type { WorkflowEnvironment } from "../workflow/execution.js";
 import { WorkflowExecution } from "../workflow/execution.js";
 import type { TurnRequest } from "./documents.js";
-import { errorText } from "./documents.js";
+import { errorText, parseCallResult, streamWriteText } from "./documents.js";
 import type { Respond } from "./http-turn.js";
 import { explainCallback, postCallback, refuse } from "./http-turn.js";
 import { objectText, valueText } from "./raw-json.js";
@@ -49,12 +51,19 @@ export class HttpWorkflow implements WorkflowEnvironment {
   }
 
   send(request: WorkflowRequest): void {
-    this.#post(request, requestText(request)).catch((error: unknown) => {
-      if (!this.#callbacks.signal.aborted) {
-        const fields = { run: addressText(this.#request.spec.actor), why: explainCallback(this.#request, error) };
-        this.logger.log("error", "an execution was abandoned, because an operation got no response", fields);
-        this.#execution.cancel();
-      }
+    this.#post(request, requestText(request)).catch((error: unknown) => this.#abandon(error));
+  }
+
+  write(_execution: WorkflowExecution, write: StreamWrite): Promise<CallOutcome> {
+    return new Promise((resolve) => {
+      postCallback(this.#request, "stream", streamWriteText(write), this.#callbacks.signal)
+        .then(({ status, text }) => {
+          if (status !== 200 && status !== 400 && status !== 410) {
+            throw new Error(`status ${status}`);
+          }
+          return status === 410 ? this.#execution.cancel() : resolve(parseCallResult(text));
+        })
+        .catch((error: unknown) => this.#abandon(error));
     });
   }
 
@@ -64,6 +73,14 @@ export class HttpWorkflow implements WorkflowEnvironment {
       return refuse(this.#respond, 503, "The execution was suspended, or lost its connection to the proxy.");
     }
     this.#respond(200, outcome.case === "reply" ? objectText({}, { reply: valueText(outcome.value) }) : errorText(outcome.value, stackTrace));
+  }
+
+  #abandon(error: unknown): void {
+    if (!this.#callbacks.signal.aborted) {
+      const fields = { run: addressText(this.#request.spec.actor), why: explainCallback(this.#request, error) };
+      this.logger.log("error", "an execution was abandoned, because an operation got no response", fields);
+      this.#execution.cancel();
+    }
   }
 
   async #post({ index, name, request }: WorkflowRequest, firstBody: string): Promise<void> {

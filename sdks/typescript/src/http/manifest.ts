@@ -1,10 +1,6 @@
 /** Writes the manifest, in which an endpoint declares its actor types. */
-import { definitionOf } from "../binding.js";
-import type { ActorDef } from "../definition.js";
-import type { ActionDefinition, ActorTypeDefinition, RetryPolicy, WorkflowDefinition } from "../gen/callboard/type/v1/type_pb.js";
+import type { ActionDefinition, ActorTypeDefinition, RetryPolicy, ToolOptions, WorkflowDefinition } from "../gen/callboard/type/v1/type_pb.js";
 import { Deliver, Durability, Kind } from "../gen/callboard/type/v1/type_pb.js";
-import type { WorkflowDef } from "../workflow/definition.js";
-import { workflowDefinitionOf } from "../workflow/definition.js";
 
 const KINDS: Record<number, string> = { [Kind.UNNAMED]: "keyed", [Kind.NAMED]: "named", [Kind.POOLED]: "pooled" };
 const DELIVERS: Record<number, string> = { [Deliver.ACTIVE]: "active", [Deliver.EVERY]: "every" };
@@ -19,12 +15,9 @@ const DURABILITIES: Record<number, string> = {
  *
  * @throws TypeError if a type uses protobuf or has a streaming action.
  */
-export function manifestText(defs: readonly ActorDef[], workflows: readonly WorkflowDef[], version: string | undefined): string {
-  const types = defs.map(definitionOf);
+export function manifestText(types: readonly ActorTypeDefinition[], version: string | undefined): string {
   types.forEach(checkSupported);
-  return JSON.stringify({ version, types: [...types.map(typeEntry), ...workflows.map(workflowEntry)] }, (_name, value: unknown) =>
-    typeof value === "bigint" ? Number(value) : value,
-  );
+  return JSON.stringify({ version, types: types.map(typeEntry) }, (_name, value: unknown) => (typeof value === "bigint" ? Number(value) : value));
 }
 
 function checkSupported({ name, stateType, actions }: ActorTypeDefinition): void {
@@ -39,8 +32,19 @@ function checkSupported({ name, stateType, actions }: ActorTypeDefinition): void
 }
 
 function typeEntry(type: ActorTypeDefinition): object {
+  const { name, stream, workflow, callHistory } = type;
+  if (stream !== undefined) {
+    return { name, shards: type.shards, stream: { retention_ms: stream.retentionMs } };
+  }
   return {
-    name: type.name,
+    name,
+    ...(workflow ? { workflow: workflowEntry(name, workflow) } : actorFields(type)),
+    call_history: callHistory && { max_age_ms: callHistory.maxAgeMs, payloads: callHistory.payloads },
+  };
+}
+
+function actorFields(type: ActorTypeDefinition): object {
+  return {
     kind: KINDS[type.kind],
     durability: DURABILITIES[type.durability],
     actions: type.actions.map(actionEntry),
@@ -68,7 +72,7 @@ function declarationFields({ indexes, queries, sources, log }: ActorTypeDefiniti
   const list = <T>(items: T[], entry: (item: T) => object): object[] | undefined => (items.length > 0 ? items.map(entry) : undefined);
   return {
     indexes: list(indexes, ({ name, fields }) => ({ name, fields })),
-    queries: list(queries, ({ name, sql }) => ({ name, sql })),
+    queries: list(queries, ({ name, sql, tool }) => ({ name, sql, tool: toolEntry(tool) })),
     sources: list(sources, ({ type, action, key, fields, sourceActions, stateOnly }) => ({
       type,
       action,
@@ -91,7 +95,12 @@ function actionEntry({ retry, ...action }: ActionDefinition): object {
     retry: retry && retryEntry(retry),
     argument_schema: parseSchema(action.inputJsonSchema),
     reply_schema: parseSchema(action.outputJsonSchema),
+    tool: toolEntry(action.tool),
   };
+}
+
+function toolEntry(tool: ToolOptions | undefined): object | undefined {
+  return tool && { name: tool.name, description: tool.description, key: tool.key };
 }
 
 /** Converts a retry policy to its document. */
@@ -99,18 +108,17 @@ export function retryEntry({ attemptsMax, pauseMs, pauseMaxMs, reasons }: RetryP
   return { attempts_max: attemptsMax, pause_ms: Number(pauseMs), pause_max_ms: Number(pauseMaxMs), reasons };
 }
 
-function workflowEntry(def: WorkflowDef): object {
-  const declared = workflowDefinitionOf(def).workflow as WorkflowDefinition;
+function workflowEntry(type: string, declared: WorkflowDefinition): object {
   if (declared.outputType || [declared, ...declared.signals].some(({ inputType }) => inputType)) {
-    throw new TypeError(`The workflow "${def.type}" uses protobuf, but an HTTP host supports only JSON. Run it with serve().`);
+    throw new TypeError(`The workflow "${type}" uses protobuf, but an HTTP host supports only JSON. Run it with serve().`);
   }
-  const workflow = {
+  return {
     retention_ms: declared.retentionMs,
     input_schema: parseSchema(declared.inputJsonSchema),
     result_schema: parseSchema(declared.outputJsonSchema),
     signals: declared.signals.map(({ name, inputJsonSchema }) => ({ name, schema: parseSchema(inputJsonSchema) })),
+    tool: toolEntry(declared.tool),
   };
-  return { name: def.type, workflow };
 }
 
 function parseSchema(text: string): unknown {

@@ -16,6 +16,7 @@ export interface ResponseDocument {
   readonly sequence: number;
   readonly ended_at_ms: number;
   readonly value?: unknown;
+  readonly sender?: string | null;
   readonly error?: ErrorDocument;
   readonly attempt?: { readonly number: number; readonly idempotency_key: string };
   readonly stop_within_ms?: number;
@@ -77,7 +78,7 @@ function limitFields({ key, concurrency, rate, periodMs, workflow }: FlowLimit):
 
 /** Converts a response. Values are taken from its text, so that numbers stay exact. */
 export function responseOf(index: number, text: string, parsed: ResponseDocument): WorkflowResponse {
-  return create(WorkflowResponseSchema, { index, endedAtMs: BigInt(parsed.ended_at_ms), response: contentOf(text, parsed) });
+  return create(WorkflowResponseSchema, { index, endedAtMs: BigInt(parsed.ended_at_ms), sender: parsed.sender ?? "", response: contentOf(text, parsed) });
 }
 
 function contentOf(text: string, parsed: ResponseDocument): NonNullable<MessageInitShape<typeof WorkflowResponseSchema>["response"]> {

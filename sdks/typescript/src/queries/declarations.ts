@@ -1,4 +1,5 @@
 /** The settings that declare indexes, queries, projections and logs. The node parses and validates them. */
+import type { ToolSettings } from "../definition.js";
 import type { Duration } from "../duration.js";
 
 /** A durable type whose committed changes a projection receives. */
@@ -27,12 +28,24 @@ export interface LogSettings {
   readonly internal?: boolean;
 }
 
+/** A declared query with options. */
+export interface QuerySettings {
+  readonly sql: string;
+  /** Makes the query a tool of the MCP endpoint. */
+  readonly tool?: ToolSettings;
+}
+
+/** Returns the long form of a declared query. @internal */
+export function querySettingsOf(query: string | QuerySettings): QuerySettings {
+  return typeof query === "string" ? { sql: query } : query;
+}
+
 /** The declarations of a durable type. `Names` is the union of its action names. */
 export interface Declarations<Names extends string = string> {
   /** The fields of each index, by name: `{ byStatus: "status, endsAt timestamp" }`. */
   readonly indexes?: Readonly<Record<string, string>>;
-  /** The text of each declared query, by name: `{ open: "SELECT * WHERE status = 'open'" }`. */
-  readonly queries?: Readonly<Record<string, string>>;
+  /** The text of each declared query, by name: `{ open: "SELECT * WHERE status = 'open'" }`. A tool needs `{ sql, tool }`. */
+  readonly queries?: Readonly<Record<string, string | QuerySettings>>;
   /** The types whose changes this type receives, which make it a projection. */
   readonly sources?: readonly SourceSettings<Names>[];
   /** The settings of each actor's log. By default, entries are kept until the actor is deleted. */

@@ -8,6 +8,7 @@ import { jsonAction } from "../definition.js";
 import type { CallOptions, Invoker } from "../invoker.js";
 import { ActorRef } from "../invoker.js";
 import { codecs } from "../json/codecs.js";
+import { querySettingsOf } from "./declarations.js";
 import type { Page, Queried } from "./rows.js";
 import { rowReader } from "./rows.js";
 
@@ -66,7 +67,7 @@ export class Query<P extends Page<unknown>> {
 
   /** Prepares a query that the type declares. */
   static declared<R>(invoker: Invoker, def: Queried, name: string, parameters: object = {}, options: QueryOptions = {}): Query<Page<R>> {
-    const sql = typeof def === "string" ? "" : (def.settings?.queries?.[name] ?? "");
+    const sql = typeof def === "string" ? "" : querySettingsOf(def.settings?.queries?.[name] ?? "").sql;
     return new Query(invoker, def, { name, sql, argument: encodeParameters(parameters) }, options);
   }
 

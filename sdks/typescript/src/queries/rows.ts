@@ -59,9 +59,11 @@ type Selected<Text> = Text extends `select${infer Rest}`
 export type RowFor<Def, Text> =
   Selected<Trimmed<Lowercase<Text & string>>> extends `*${string}` ? Row<StateOf<Def>> : Record<string, unknown>;
 
+type TextOf<Query> = Query extends { readonly sql: infer Text } ? Text : Query;
+
 /** The row type of a declared query. */
 export type RowOf<Def, Name> = Def extends { readonly queries: infer Queries }
-  ? RowFor<Def, Queries[Name & keyof Queries]>
+  ? RowFor<Def, TextOf<Queries[Name & keyof Queries]>>
   : Record<string, unknown>;
 
 const COMMENTS = /--[^\r\n]*|\/\*.*?\*\//gs;

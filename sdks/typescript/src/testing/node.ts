@@ -80,6 +80,7 @@ export class KitNode {
   readonly calls: CallMade[] = [];
   readonly outbox: KitOutbox;
   readonly log: KitLog;
+  readonly runner: KitRunner;
   readonly stubs = new StubRegistry();
 
   readonly #binding: Binding;
@@ -89,7 +90,6 @@ export class KitNode {
   readonly #idleMs: number;
   readonly #outcomesMs: number;
   readonly #timers: KitTimers;
-  readonly #runner: KitRunner;
   #epoch = 1n;
   #requests = 0;
   #lastCallMs: number;
@@ -100,7 +100,7 @@ export class KitNode {
     this.#binding = binding;
     this.outbox = new KitOutbox(self);
     this.log = new KitLog(binding.def, self, environment.now);
-    this.#runner = new KitRunner(binding, environment.logger, this.outbox.timers, (turn, request) => void this.#outgoing(turn, request));
+    this.runner = new KitRunner(binding, environment.logger, this.outbox.timers, (turn, request) => void this.#outgoing(turn, request));
     this.#self = self;
     this.#environment = environment;
     this.#lastCallMs = environment.now();
@@ -124,7 +124,7 @@ export class KitNode {
     const baseSpec = this.#spec(def, argument, requestId, { attempt, ...(caller && { caller }) });
     const spec = { ...baseSpec, actor: { ...this.#self, key }, createdAtMs: arrivedAtMs };
     const image = { state: turn.stateBefore, tags: {} };
-    const completion = this.#tail.then(() => this.#runner.run({ spec, image, now: () => arrivedAtMs, callTimeoutMs: Infinity }));
+    const completion = this.#tail.then(() => this.runner.run({ spec, image, now: () => arrivedAtMs, callTimeoutMs: Infinity }));
     this.#tail = completion.catch(() => undefined);
     return completion;
   }
@@ -148,11 +148,11 @@ export class KitNode {
   /** Advances the time, and runs the events that become due in order. */
   async pass(untilMs: number, setNow: (nowMs: number) => void): Promise<void> {
     const { kind } = this.#binding.def.settings ?? {};
-    if (kind === "named" && !this.#timers.none && !this.#runner.busy) {
+    if (kind === "named" && !this.#timers.none && !this.runner.busy) {
       // A named actor with timers is active as soon as its type is registered.
       await this.#activate();
     }
-    while (!this.#runner.busy) {
+    while (!this.runner.busy) {
       const timerMs = this.active ? this.#timers.dueMs : Infinity;
       const ownMs = this.outbox.dueMs ?? Infinity;
       const eventMs = Math.min(timerMs, ownMs, this.#idleAtMs);
@@ -168,7 +168,7 @@ export class KitNode {
         this.#deactivate();
       }
     }
-    await this.#runner.pass(untilMs, setNow);
+    await this.runner.pass(untilMs, setNow);
     setNow(untilMs);
   }
 
@@ -264,10 +264,10 @@ export class KitNode {
     const turn = { spec, image: this.image, now: this.#environment.now, callTimeoutMs, signal: options.signal };
     const lost = options.fault === "before-commit";
     if (lost) {
-      await this.#runner.run(turn);
+      await this.runner.run(turn);
     }
     const last = { ...spec, attempt: spec.attempt + (lost ? 1 : 0), windowBytes: reader ? 1 : 0 };
-    const end = await this.#runner.run({ ...turn, spec: last, reader });
+    const end = await this.runner.run({ ...turn, spec: last, reader });
     this.#commit(spec, action, end, told);
     if (end.workflow?.deactivate === true) {
       this.#deactivate();
@@ -309,7 +309,7 @@ export class KitNode {
     if (init !== undefined) {
       this.#requests += 1;
       const spec = this.#spec(init, undefined, `test-init-${this.#requests}`, {});
-      const end = await this.#runner.run({ spec, image: this.image, now: this.#environment.now, callTimeoutMs: Infinity });
+      const end = await this.runner.run({ spec, image: this.image, now: this.#environment.now, callTimeoutMs: Infinity });
       if (end.outcome.case === "error") {
         const cause = errorFromWire(end.outcome.value);
         throw new CallboardError(

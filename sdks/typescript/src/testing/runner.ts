@@ -14,6 +14,7 @@ import type { ActorImage, TurnCompletion, TurnSpec, TurnEnvironment } from "../t
 import { Execution } from "../turn/execution.js";
 import { checkedEnd, SIZES } from "./limits.js";
 import type { KitNamedTimers } from "./named-timers.js";
+import { KitStreams } from "./streams.js";
 
 /** The default call timeout and the default turn timeout. */
 export const DEFAULT_TIMEOUT_MS = 30_000;
@@ -45,6 +46,7 @@ export interface KitTurn {
 
 /** Runs one turn at a time. */
 export class KitRunner {
+  readonly streams = new KitStreams();
   readonly #binding: Binding;
   readonly #environment: Pick<TurnEnvironment, "call" | "logger">;
   readonly #timers: KitNamedTimers;
@@ -117,6 +119,7 @@ export class KitRunner {
     const execution = new Execution(this.#binding, spec, {
       ...this.#environment,
       now,
+      write: async (_turn, write) => this.streams.write(write),
       alive: () => undefined,
       active: () => void (activeMs = performance.now()),
       message: (turn, message) => reader?.(turn, message),

@@ -13,6 +13,8 @@ import type { ActorAddress, CallOptions, Invoked, Invoker, MessagesOf, ResultOf 
 import { refTo, reportReplyMetadata } from "../invoker.js";
 import type { Logger } from "../logger.js";
 import { guarded, silentLogger } from "../logger.js";
+import type { StreamType } from "../streams/definition.js";
+import { streamAddress } from "../streams/definition.js";
 import { VirtualClock } from "./clock.js";
 import { needsNode } from "./log.js";
 import type { PendingTimer } from "./named-timers.js";
@@ -147,6 +149,11 @@ export class TestKit<State, Actions extends ActionMap> implements Invoker {
   /** The values in the actor's log, oldest first. */
   get logValues(): readonly unknown[] {
     return this.#node.log.entries.map((entry) => entry.decode());
+  }
+
+  /** Returns the values that the actor has written to a resumable stream. To stop a stream or check its end, use `TestNode`. */
+  streamValues<Value>(type: StreamType<Value>, key: string): readonly Value[] {
+    return this.#node.runner.streams.valuesOf(streamAddress(type, key)) as readonly Value[];
   }
 
   /** How many turns are committed. */

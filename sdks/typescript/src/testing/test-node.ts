@@ -7,6 +7,7 @@ import type { Host } from "../host/serve.js";
 import { serve } from "../host/serve.js";
 import type { Logger } from "../logger.js";
 import { stderrLogger } from "../logger.js";
+import type { StreamType } from "../streams/definition.js";
 import type { ServerOptions } from "../wire/channel-factory.js";
 import type { HostedWorkflow } from "../workflow/definition.js";
 import { NodeProcess } from "./node-process.js";
@@ -17,6 +18,8 @@ export interface TestNodeOptions {
   readonly actors?: readonly AnyActor[];
   /** The workflows to run. */
   readonly workflows?: readonly HostedWorkflow[];
+  /** The stream types to register. */
+  readonly streams?: readonly StreamType[];
   /** The logger of the host. Default: standard error, at level "warn" and above. */
   readonly logger?: Logger;
 }
@@ -44,10 +47,10 @@ export class TestNode {
   }
 
   /** Starts a node and a host for the actors, and waits until they are ready. */
-  static async start({ actors = [], workflows = [], logger = stderrLogger("warn") }: TestNodeOptions = {}): Promise<TestNode> {
+  static async start({ actors = [], workflows = [], streams = [], logger = stderrLogger("warn") }: TestNodeOptions = {}): Promise<TestNode> {
     const node = new TestNode(await NodeProcess.start(), logger);
     try {
-      await node.deploy(actors, workflows);
+      await node.deploy(actors, workflows, streams);
     } catch (error) {
       await node.stop();
       throw error;
@@ -59,16 +62,16 @@ export class TestNode {
    * Replaces the host with one for these types. The actors keep their states, so a test can check a migration. Without
    * types, this only stops the host.
    */
-  async deploy(actors: readonly AnyActor[], workflows: readonly HostedWorkflow[] = []): Promise<void> {
+  async deploy(actors: readonly AnyActor[], workflows: readonly HostedWorkflow[] = [], streams: readonly StreamType[] = []): Promise<void> {
     if (!Array.isArray(actors)) {
       throw new TypeError("deploy takes two arrays: deploy(actors, workflows).");
     }
     await this.#host?.stop();
     this.#host = undefined;
-    if (actors.length + workflows.length > 0) {
+    if (actors.length + workflows.length + streams.length > 0) {
       const labels = { "callboard.types": "" };
       const lifecycle = { workers: 1, drainTimeout: DRAIN_TIMEOUT, handleSignals: false };
-      this.#host = await serve({ ...this.connection, ...lifecycle, actors, workflows, labels, logger: this.#logger });
+      this.#host = await serve({ ...this.connection, ...lifecycle, actors, workflows, streams, labels, logger: this.#logger });
     }
   }
 

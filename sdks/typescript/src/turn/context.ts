@@ -28,6 +28,9 @@ import type { CallIdScheme } from "./calls.js";
 import type { ActorImage, Execution } from "./execution.js";
 import type { ReadState, WrittenState } from "../state.js";
 import { changedAt } from "./mutation-check.js";
+import type { StreamType } from "../streams/definition.js";
+import { endCall, streamAddress } from "../streams/definition.js";
+import type { StreamWriter } from "../streams/writer.js";
 import { toStringValues } from "../string-values.js";
 import type { BroadcastOptions, NextOut, TellOptions, TurnWorkflow } from "./outputs.js";
 import { TurnOutputs } from "./outputs.js";
@@ -197,6 +200,17 @@ export class TurnContext implements Ctx<unknown> {
       throw new TypeError(`Actor type "${this.self.type}" is not durable, so it has no log.`);
     }
     outputs.appendLog(encodeEntry(value, how));
+  }
+
+  async writeStream<Value>(type: StreamType<Value>, key: string, { end = true } = {}): Promise<StreamWriter<Value>> {
+    const outputs = this.#sideEffects("write to a stream");
+    if (this.isOver) {
+      throw this.#execution.endedError();
+    }
+    if (end) {
+      outputs.tell(endCall(type, key), {});
+    }
+    return this.#execution.writers.open(streamAddress(type, key));
   }
 
   tell(call: Call, options: TellOptions = {}): void {

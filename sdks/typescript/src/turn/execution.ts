@@ -16,9 +16,11 @@ import { BrokenSchemaError } from "../schema.js";
 import { stackTrace } from "../stack.js";
 import type { ReadState } from "../state.js";
 import { checkState } from "../state-check.js";
+import type { StreamWrite } from "../streams/writer.js";
+import { StreamWriters } from "../streams/writers.js";
 import type { TurnSpan } from "../telemetry.js";
 import { beginSpan } from "../telemetry.js";
-import type { CallRequest } from "./calls.js";
+import type { CallOutcome, CallRequest } from "./calls.js";
 import { TurnCalls } from "./calls.js";
 import { TurnContext } from "./context.js";
 import { ADVICE, unreportedMissingFields, withMissingFields } from "./missing-fields.js";
@@ -69,6 +71,8 @@ export interface TurnEnvironment {
   now(): number;
   /** Sends a call. Its result is reported through `Execution.calls.settle`. */
   call(execution: Execution, request: CallRequest): void;
+  /** Sends a batch to a resumable stream. The promise need not settle once the turn has ended. */
+  write(execution: Execution, write: StreamWrite): Promise<CallOutcome>;
   /** Sends a heartbeat to the node, which restarts the turn's timeout. */
   alive(execution: Execution): void;
   /** Called on every heartbeat and timeout restart, even if `now` has not advanced. */
@@ -137,6 +141,7 @@ export class Execution {
   #context: TurnContext | undefined;
   #read: ReadState | undefined;
   #span: TurnSpan | undefined;
+  #writers: StreamWriters | undefined;
   /** The error that failed the turn, for its span. */
   #thrown: unknown;
   #startedMs = 0;
@@ -172,6 +177,15 @@ export class Execution {
       }
     }
     return this.#controller.signal;
+  }
+
+  /** The action's writers of resumable streams. */
+  get writers(): StreamWriters {
+    const send = (write: StreamWrite): Promise<CallOutcome> => {
+      this.heartbeat();
+      return this.environment.write(this, write);
+    };
+    return (this.#writers ??= new StreamWriters({ polls: false, send }, this.spec.requestId));
   }
 
   /** The trace context for the action's outgoing calls and side effects. */
@@ -237,13 +251,12 @@ export class Execution {
     } catch (error) {
       return this.#end(this.#failure(error));
     }
-    if (!isThenable(result)) {
+    if (!isThenable(result) && this.#writers === undefined) {
       return this.#end(this.#success(action, result));
     }
-    result.then(
-      (value) => this.#report(() => this.#success(action, value)),
-      (error: unknown) => this.#report(() => this.#failure(error)),
-    );
+    const succeed = (value: unknown): void => this.#report(() => this.#success(action, value));
+    const fail = (error: unknown): void => this.#report(() => this.#failure(error));
+    Promise.resolve(result).then((value) => (this.#writers ? this.#writers.close().then(() => succeed(value), fail) : succeed(value)), fail);
     return undefined;
   }
 
@@ -268,6 +281,7 @@ export class Execution {
       this.#span?.end(undefined);
     }
     this.calls.failAll(error);
+    this.#writers?.fail(error);
     this.#controller?.abort(error);
   }
 
@@ -337,6 +351,7 @@ export class Execution {
   #end(end: TurnCompletion): TurnCompletion {
     this.ended = true;
     this.#span?.end(end, this.#thrown);
+    this.#writers?.fail(this.endedError());
     if (this.aborted === undefined && this.environment.now() > this.deadlineMs) {
       // Log the timeout here, because the deadline timer cannot fire while an action blocks the thread.
       this.#logTimeout("timeout", "a turn exceeded its timeout while blocking the event loop: await regularly, or use worker threads");

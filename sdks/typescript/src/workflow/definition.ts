@@ -3,10 +3,10 @@ import type { DescMessage, DescService, MessageInitShape, MessageShape } from "@
 import { create } from "@bufbuild/protobuf";
 
 import { keyOf } from "../address.js";
-import { millis } from "../binding.js";
+import { callHistoryOf, millis } from "../binding.js";
 import type { Codec, ValueCodec } from "../codec.js";
 import { jsonCodec, protobufCodec } from "../codec.js";
-import type { ActionDef, ActorDef, AnyAction } from "../definition.js";
+import type { ActionDef, ActorDef, AnyAction, CallHistorySettings, ToolSettings } from "../definition.js";
 import type { Call, CallsTo } from "../describe.js";
 import { to } from "../describe.js";
 import type { Duration } from "../duration.js";
@@ -46,6 +46,10 @@ export interface WorkflowSpec<I = unknown, R = unknown, Signals = unknown> {
   readonly signals?: Signals & Readonly<Record<string, ValueType>>;
   /** How long a finished run is kept: at least 10 minutes. Default 30 days. */
   readonly retention?: Duration;
+  /** Makes the workflow a tool of the MCP endpoint. */
+  readonly tool?: ToolSettings;
+  /** Stores a record of each call to a run, such as a start or a signal. Default: no records. */
+  readonly callHistory?: CallHistorySettings;
   /** The protobuf service that declares the workflow. */
   readonly service?: DescService;
   /** The comments from the proto file, keyed by full name. */
@@ -141,6 +145,8 @@ export function workflowDefinitionOf({ spec, actions }: WorkflowDef): ActorTypeD
     outputJsonSchema: schemas.of(spec.result, "reply"),
     signals: Object.entries(spec.signals ?? {}).map(([name, type]) => ({ name, ...inputOf(type) })),
     retentionMs: millis(spec.retention),
+    ...(spec.tool && { tool: spec.tool }),
   };
-  return create(ActorTypeDefinitionSchema, { name: spec.name, service: spec.service?.typeName ?? "", comments: { ...spec.comments }, workflow });
+  const fields = { name: spec.name, service: spec.service?.typeName ?? "", comments: { ...spec.comments } };
+  return create(ActorTypeDefinitionSchema, { ...fields, ...callHistoryOf(spec.callHistory), workflow });
 }

@@ -11,6 +11,8 @@ import type { CallError, Payload } from "../gen/callboard/type/v1/type_pb.js";
 import type { Logger } from "../logger.js";
 import { BrokenSchemaError } from "../schema.js";
 import { stackTrace } from "../stack.js";
+import type { StreamWrite } from "../streams/writer.js";
+import type { CallOutcome } from "../turn/calls.js";
 import type { TurnCompletion, TurnSpec } from "../turn/execution.js";
 import { refused } from "../turn/host-errors.js";
 import { runAs } from "../turn/unawaited-errors.js";
@@ -23,6 +25,7 @@ export interface WorkflowEnvironment {
   readonly onlyJson?: boolean;
   payloadBytesMax(): number;
   send(request: WorkflowRequest): void;
+  write(execution: WorkflowExecution, write: StreamWrite): Promise<CallOutcome>;
   end(execution: WorkflowExecution, end: TurnCompletion): void;
 }
 
@@ -152,6 +155,14 @@ export class WorkflowExecution {
         reject(error);
       }
     });
+  }
+
+  /** Sends a step's write to a stream. After the execution has ended, the promise never settles. */
+  async write(write: StreamWrite): Promise<CallOutcome> {
+    // The node must know an eager step before its first write. `announce` is set once the body has yielded.
+    await Promise.resolve();
+    this.announce?.();
+    return this.#ended ? new Promise(() => {}) : this.#environment.write(this, write);
   }
 
   /** Encodes a value. A failure is an ordinary exception, so that it blocks the run instead of failing it. */

@@ -10,6 +10,8 @@ import type { Call } from "../describe.js";
 import type { Duration } from "../duration.js";
 import type { FlowLimit, StepOperation, WorkflowResponse } from "../gen/callboard/host/v1/workflow_pb.js";
 import { CallOperationSchema, FlowLimitSchema, SignalOperationSchema, SleepOperationSchema, StepOperationSchema } from "../gen/callboard/host/v1/workflow_pb.js";
+import type { StreamType } from "../streams/definition.js";
+import { endCall } from "../streams/definition.js";
 import { toStringValues } from "../string-values.js";
 import { unixMillis } from "../turn/outputs.js";
 import { currentOrigin } from "../turn/unawaited-errors.js";
@@ -52,6 +54,12 @@ export interface WorkflowCallOptions<T> {
 
 /** The branch that has won a race, and its result. */
 export type RaceResult<Results> = { [K in keyof Results]: { readonly winner: K; readonly value: Awaited<Results[K]> } }[keyof Results];
+
+/** A signal's value, and the principal that sent it. The sender is undefined if authentication is off. */
+export interface ReceivedSignal<Value> {
+  readonly value: Value;
+  readonly sender: string | undefined;
+}
 
 const DEFAULT_STEP = create(StepOperationSchema);
 const ignore = (): void => {};
@@ -106,14 +114,19 @@ export class Workflow<Signals = AnySignals, Input = unknown> {
   signal<K extends keyof Signals & string>(name: K): Promise<Decoded<Signals[K]>>;
   signal<K extends keyof Signals & string>(name: K, options: { readonly timeout: Duration }): Promise<{ readonly value: Decoded<Signals[K]> } | undefined>;
   signal(name: string, { timeout }: { readonly timeout?: Duration } = {}): Promise<unknown> {
-    const value = create(SignalOperationSchema, { signal: name, ...(timeout !== undefined && { timeoutMs: waitMs(timeout) }) });
-    return this.#request(this.#operation(name), { case: "signal", value }, (frame) => {
-      if (frame.response.case === "timedOut") {
-        return undefined;
-      }
-      const received = this.#valueOf(signalAction(this.#execution.def.spec, name).input, frame);
-      return timeout === undefined ? received : { value: received };
-    });
+    return this.#signal(name, timeout, (value) => (timeout === undefined ? value : { value }));
+  }
+
+  /** Like `signal`, but returns the value together with its sender. */
+  signalWithSender<K extends keyof Signals & string>(name: K): Promise<ReceivedSignal<Decoded<Signals[K]>>>;
+  signalWithSender<K extends keyof Signals & string>(name: K, options: { readonly timeout?: Duration }): Promise<ReceivedSignal<Decoded<Signals[K]>> | undefined>;
+  signalWithSender(name: string, { timeout }: { readonly timeout?: Duration } = {}): Promise<unknown> {
+    return this.#signal(name, timeout, (value, { sender }) => ({ value, sender: sender || undefined }));
+  }
+
+  /** Ends a stream that steps have written. With `error`, the stream's status becomes `failed`. */
+  endStream(name: string, type: StreamType, key: string, { error }: { readonly error?: string } = {}): Promise<void> {
+    return this.tell(name, endCall(type, key, error));
   }
 
   /** Calls an actor exactly once, and returns its reply: `wf.call("credit", to(wallet, id).add(10))`. */
@@ -193,6 +206,13 @@ export class Workflow<Signals = AnySignals, Input = unknown> {
 
   #step(step: Step): Promise<unknown> {
     return handled((resolve, reject) => runStep(this.#execution, step, resolve, reject));
+  }
+
+  #signal(name: string, timeout: Duration | undefined, read: (value: unknown, frame: WorkflowResponse) => unknown): Promise<unknown> {
+    const value = create(SignalOperationSchema, { signal: name, ...(timeout !== undefined && { timeoutMs: waitMs(timeout) }) });
+    return this.#request(this.#operation(name), { case: "signal", value }, (frame) =>
+      frame.response.case === "timedOut" ? undefined : read(this.#valueOf(signalAction(this.#execution.def.spec, name).input, frame), frame),
+    );
   }
 
   #request<T>(operation: Operation, request: Request, read: (frame: WorkflowResponse) => T): Promise<T> {

@@ -2,9 +2,13 @@
 import { createHash } from "node:crypto";
 
 import type { Codec } from "../codec.js";
-import { isCallboardError, isCrash, messageOf } from "../errors.js";
+import { CallboardError, Code, isCallboardError, isCrash, messageOf } from "../errors.js";
 import type { StepOperation, StepReport, WorkflowResponse } from "../gen/callboard/host/v1/workflow_pb.js";
 import { stackTrace } from "../stack.js";
+import type { StreamType } from "../streams/definition.js";
+import { streamAddress } from "../streams/definition.js";
+import type { StreamWriter } from "../streams/writer.js";
+import { StreamWriters } from "../streams/writers.js";
 import type { TurnSpan } from "../telemetry.js";
 import { beginSpan } from "../telemetry.js";
 import { isThenable } from "../turn/execution.js";
@@ -19,6 +23,8 @@ export interface StepContext {
   readonly idempotencyKey: string;
   /** Aborted when the attempt times out, its run is cancelled, or its branch loses a race. */
   readonly signal: AbortSignal;
+  /** Opens this step's part of a resumable stream, and drops the values of earlier attempts. End the stream with `wf.endStream`. */
+  readonly writeStream: <Value>(type: StreamType<Value>, key: string) => Promise<StreamWriter<Value>>;
 }
 
 export interface Step extends Operation {
@@ -81,6 +87,7 @@ class Attempt implements StepContext {
   #key: string | undefined;
   #controller: AbortController | undefined;
   #timer: NodeJS.Timeout | undefined;
+  #writers: StreamWriters | undefined;
 
   constructor(execution: WorkflowExecution, step: Step, number: number, key: string | undefined) {
     const span = beginSpan(execution.spec, step.name, number);
@@ -92,9 +99,9 @@ class Attempt implements StepContext {
     try {
       const run = (): unknown => step.body(this);
       const result = runAs({ actor: execution.spec.actor, action: step.name, isStep: true }, span === undefined ? run : () => span.around(run));
-      if (isThenable(result)) {
+      if (isThenable(result) || this.#writers !== undefined) {
         execution.attempts.add(this);
-        Promise.resolve(result).then((value) => this.#returned(value), (error: unknown) => this.#threw(error));
+        Promise.resolve(result).then((value) => this.#closeWriters(value), (error: unknown) => this.#threw(error));
       } else {
         this.#returned(result);
       }
@@ -109,6 +116,17 @@ class Attempt implements StepContext {
 
   get signal(): AbortSignal {
     return (this.#controller ??= new AbortController()).signal;
+  }
+
+  /** It is a getter, so that a body can destructure its argument. */
+  get writeStream(): StepContext["writeStream"] {
+    return async (type, key) => {
+      if (this.report !== undefined || this.#controller?.signal.aborted) {
+        throw this.#endedError();
+      }
+      this.#writers ??= new StreamWriters({ polls: true, send: (write) => this.#execution.write(write) }, this.#step.name);
+      return this.#writers.open(streamAddress(type, key));
+    };
   }
 
   /** Passes the outcome to `onReport`. Until then, lets the node stop the attempt. */
@@ -137,6 +155,18 @@ class Attempt implements StepContext {
 
   #abort(): void {
     (this.#controller ??= new AbortController()).abort();
+    this.#writers?.interrupt(this.#controller.signal.reason);
+  }
+
+  #endedError(): CallboardError {
+    return new CallboardError(Code.CANCELLED, "CANCELLED", `The attempt of the step "${this.#step.name}" has ended, and cannot write to a stream.`);
+  }
+
+  #closeWriters(result: unknown): void {
+    if (this.#writers === undefined) {
+      return this.#returned(result);
+    }
+    this.#writers.close().then(() => this.#returned(result), (error: unknown) => this.#threw(error));
   }
 
   #returned(result: unknown): void {
@@ -167,6 +197,7 @@ class Attempt implements StepContext {
   #end(outcome: StepReport["outcome"], trace = ""): void {
     clearTimeout(this.#timer);
     this.#execution.attempts.delete(this);
+    this.#writers?.fail(this.#endedError());
     this.report = { $typeName: "callboard.host.v1.StepReport", outcome, stackTrace: trace };
     this.onReport?.(this.report);
   }

@@ -6,6 +6,7 @@ import { endpointAddress, requestListener } from "@callboard/sdk/http";
 
 import { script } from "./script.js";
 import { values } from "./values.js";
+import { tokens, writer } from "./writer.js";
 
 interface Pass {
   amount: number;
@@ -31,7 +32,7 @@ const relay = defineActor({
   },
 });
 
-const types = process.env["SCRIPT_DIRECTORY"] ? { workflows: [script] } : { actors: [relay, values] };
+const types = process.env["SCRIPT_DIRECTORY"] ? { workflows: [script], actors: [writer], streams: [tokens] } : { actors: [relay, values] };
 // `callboard proxy` sets this variable for the program that it starts.
 if (process.env["CALLBOARD_ENDPOINT_SECRET"]) {
   createServer(requestListener(types)).listen(endpointAddress());

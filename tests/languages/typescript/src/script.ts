@@ -6,7 +6,11 @@ import { setTimeout } from "node:timers/promises";
 import type { Call, HostedWorkflow, Limit, StepContext, Workflow } from "@callboard/sdk";
 import { ActorError, Code, defineWorkflow, isCallboardError, jsonAction, to } from "@callboard/sdk";
 
+import type { Write } from "./writer.js";
+import { tokens, writeAll } from "./writer.js";
+
 interface Body {
+  write?: Write;
   until?: string;
   hang?: boolean;
   throws?: number;
@@ -22,7 +26,8 @@ type Program = Instruction[];
 type Instruction = { name: string } & (
   | ({ op: "step"; attempts?: number; pause_ms?: number; timeout_ms?: number; limit?: ScriptLimit; undo?: Body } & Body)
   | { op: "sleep"; ms: number; until_ms?: number }
-  | { op: "now" | "throw" }
+  | { op: "now" | "throw" | "sender" }
+  | { op: "end_stream"; key: string; error?: string }
   | { op: "signal"; timeout_ms?: number }
   | { op: "call" | "tell"; type: string; key: string; action: string; argument: unknown; undo?: string }
   | { op: "child"; id?: string; do: Program }
@@ -38,7 +43,11 @@ type Instruction = { name: string } & (
 
 const directory = process.env["SCRIPT_DIRECTORY"] ?? "";
 
-export const script: HostedWorkflow = defineWorkflow({ name: "Script", run: (wf, program: Program) => runProgram(wf, "", program) });
+export const script: HostedWorkflow = defineWorkflow({
+  name: "Script",
+  tool: { description: "Runs a program." },
+  run: (wf, program: Program) => runProgram(wf, "", program),
+});
 
 async function runProgram(wf: Workflow, scope: string, program: Program): Promise<unknown[]> {
   const results: unknown[] = [];
@@ -66,6 +75,12 @@ async function runInstruction(wf: Workflow, scope: string, it: Instruction): Pro
       return (await wf.now(name)).getTime();
     case "signal":
       return it.timeout_ms === undefined ? wf.signal(name) : ((await wf.signal(name, { timeout: it.timeout_ms })) ?? { value: "timeout" }).value;
+    case "sender": {
+      const { value = null, sender = "" } = await wf.signalWithSender(name);
+      return { value, sender };
+    }
+    case "end_stream":
+      return wf.endStream(name, tokens, it.key, it.error === undefined ? {} : { error: it.error });
     case "call":
     case "tell": {
       const { type, undo } = it;
@@ -116,6 +131,7 @@ async function runBody(wf: Workflow, body: Body, step: StepContext, line: { name
   const record = (event: string): void =>
     appendFileSync(join(directory, "events"), `${JSON.stringify({ ...line, event, run: wf.id, attempt: step.attempt, key: step.idempotencyKey })}\n`);
   record(line.event);
+  if (body.write) await writeAll(await step.writeStream(tokens, body.write.key), body.write);
   while (body.until !== undefined && !existsSync(join(directory, body.until))) {
     await setTimeout(10, undefined, { signal: step.signal }).catch((error: unknown) => {
       record("aborted");
