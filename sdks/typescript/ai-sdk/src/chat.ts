@@ -1,0 +1,165 @@
+/** Defines the types behind `CallboardChatTransport`: an actor with a chat's messages, and a run and a stream for each reply. */
+import type { AnyActor, Ctx, Duration, HostedWorkflow, StreamType } from "@callboard/sdk";
+import { ActorError, Code, defineActor, defineStream, defineWorkflow, isCallboardError, jsonAction, to, toRun } from "@callboard/sdk";
+import type { ToolSet, UIMessage, UIMessageChunk } from "ai";
+
+import { endStreamAfter, runAgent } from "./agent.js";
+import { agentSignals } from "./approvals.js";
+import type { AgentResult, AgentSettings, AgentWorkflow, StreamOptions } from "./options.js";
+
+/** The input of a reply's run. */
+export interface ChatRequest {
+  readonly chatId: string;
+  /** The principal that sent the last message, or null if authentication is off. */
+  readonly principal: string | null;
+  readonly messages: readonly UIMessage[];
+}
+
+/** The argument of `defineChat`. */
+export interface ChatSpec<Tools extends ToolSet> extends Pick<StreamOptions, "errorText"> {
+  /** The name of the actor type. The workflow is `NAMERun`, and the stream type is `NAMEStream`. */
+  readonly name: string;
+  /** Returns the agent for one reply. It runs in the workflow, and may use `wf` for operations of its own. */
+  readonly agent: (request: ChatRequest, wf: AgentWorkflow) => AgentSettings<Tools> | Promise<AgentSettings<Tools>>;
+  /** How long a finished run is kept. Default 30 days. The chat keeps its messages. */
+  readonly retention?: Duration;
+}
+
+/** The types of a chat, in the form that `serve` takes. */
+export interface ChatTypes {
+  readonly actors: readonly [AnyActor];
+  readonly workflows: readonly [HostedWorkflow<ChatRequest, Omit<AgentResult, "message" | "text">>];
+  readonly streams: readonly [StreamType<UIMessageChunk>];
+}
+
+/** The fields of a `UIMessage` that the actor reads. The full type is too deep for the compiler's check of JSON states. */
+interface StoredMessage {
+  readonly id: string;
+  readonly role: string;
+  readonly parts: readonly { readonly type: string }[];
+}
+
+interface ChatState {
+  /** An unfinished reply has no parts yet. */
+  messages: StoredMessage[];
+  /** The id of the unfinished reply's message, run and stream. */
+  reply: string | null;
+}
+
+/** The size of the messages up to which a chat accepts another one. A call's limit is 1 MiB, which includes the next reply. */
+const HISTORY_BYTES_MAX = 512 * 1_024;
+const STORED_BYTES_MAX = 1_000 * 1_024;
+const SAVE = jsonAction<UIMessage | { id: string }, void>("save");
+const STOP = jsonAction("stop");
+
+/** Defines a chat: `await serve(defineChat({ name: "Chat", agent: () => ({ model, tools }) }))`. */
+export function defineChat<Tools extends ToolSet>({ name, agent, retention, errorText }: ChatSpec<Tools>): ChatTypes {
+  const stream = defineStream<UIMessageChunk>({ type: `${name}Stream` });
+  const workflow = defineWorkflow({
+    name: `${name}Run`,
+    signals: agentSignals,
+    retention,
+    run: (wf, request: ChatRequest) =>
+      endStreamAfter(wf, { stream, errorText }, async () => {
+        const { save } = to({ type: name, actions: { save: SAVE } }, request.chatId);
+        try {
+          const settings = await agent(request, wf);
+          const { message, text: _, ...result } = await runAgent(wf, { ...settings, messages: request.messages, stream, end: false });
+          await wf.call("save", save(fitting(message, STORED_BYTES_MAX - bytesOf(request.messages))));
+          return result;
+        } catch (error) {
+          if (isCallboardError(error)) {
+            await wf.shielded().call("give-up", save({ id: wf.id }));
+          }
+          throw error;
+        }
+      }),
+  });
+  return { actors: [chatActor(name, workflow, stream)], workflows: [workflow], streams: [stream] };
+}
+
+function chatActor(type: string, workflow: HostedWorkflow<ChatRequest>, stream: StreamType): AnyActor {
+  const stop = async (ctx: Ctx<ChatState>): Promise<void> => {
+    const { reply } = ctx.state;
+    if (reply === null) {
+      return;
+    }
+    await ctx.invoke({ system: "", type: stream.type, key: reply }, STOP, undefined);
+    // A run that waits for an approval does not write, and so would not notice that its stream is stopped.
+    const { target, action } = toRun(workflow, reply).signal("stop");
+    await ctx.invoke(target, action, undefined).catch((error: unknown) => {
+      const reason = isCallboardError(error) ? error.reason : "";
+      if (reason === "RUN_FINISHED") {
+        ctx.state.reply = null;
+      } else if (reason !== "UNKNOWN_RUN") {
+        throw error;
+      }
+    });
+  };
+  const actor = defineActor({
+    type,
+    initial: (): ChatState => ({ messages: [], reply: null }),
+    perAction: { save: { internal: true } },
+    actions: {
+      stop,
+      /** Adds a message, or replaces the one with its id and drops all later ones. Returns the id of the reply. */
+      async send(ctx, argument: unknown) {
+        const message = userMessageOf(argument);
+        const index = ctx.state.messages.findIndex(({ id }) => id === message.id);
+        const messages = [...ctx.state.messages.slice(0, index < 0 ? undefined : index), message];
+        if (bytesOf(messages) > HISTORY_BYTES_MAX) {
+          throw new ActorError(Code.FAILED_PRECONDITION, "CHAT_FULL", `The messages would exceed ${HISTORY_BYTES_MAX} bytes. Start a new chat.`);
+        }
+        await stop(ctx);
+        // A counter would repeat the ids of runs that outlive a deleted chat.
+        const reply = `${ctx.self.key}:${crypto.randomUUID().replaceAll("-", "").slice(0, 16)}`;
+        ctx.state = { messages: [...messages, { id: reply, role: "assistant", parts: [] }], reply };
+        const request = { chatId: ctx.self.key, principal: ctx.principal ?? null, messages: messages.filter(hasParts) as UIMessage[] };
+        ctx.tell(toRun(workflow, reply).start(request));
+        return reply;
+      },
+      save({ state }, message: StoredMessage | { id: string }) {
+        const isFitting = bytesOf(state.messages) + bytesOf(message) <= STORED_BYTES_MAX;
+        state.messages = state.messages.map((stored) => (stored.id === message.id && isFitting ? { ...stored, ...message } : stored));
+        state.reply = state.reply === message.id ? null : state.reply;
+      },
+    },
+    reads: {
+      load: ({ state }) => ({ messages: state.messages.filter(hasParts), reply: state.reply }),
+      unfinished: ({ state }) => state.reply,
+    },
+  });
+  return actor;
+}
+
+/** Keeps only what a user may write, so that a page cannot forge a reply, a tool's result or instructions. */
+function userMessageOf(argument: unknown): UIMessage {
+  const { id, role, parts, metadata } = Object(argument) as Record<string, unknown>;
+  const checked = Array.isArray(parts) ? parts.map(userPartOf) : [];
+  if (typeof id !== "string" || role !== "user" || checked.length === 0 || checked.includes(undefined)) {
+    throw new ActorError(Code.INVALID_ARGUMENT, "INVALID_MESSAGE", 'A message needs an id, the role "user", and parts that are texts or files.');
+  }
+  return { id, role, parts: checked as UIMessage["parts"], ...(metadata !== undefined && { metadata }) };
+}
+
+function userPartOf(part: unknown): UIMessage["parts"][number] | undefined {
+  const { type, text, url, mediaType, filename } = Object(part) as Record<string, unknown>;
+  if (type === "file" && typeof url === "string" && URL.canParse(url) && typeof mediaType === "string") {
+    return { type, url, mediaType, ...(typeof filename === "string" && { filename }) };
+  }
+  return type === "text" && typeof text === "string" ? { type, text } : undefined;
+}
+
+/** Returns the message, or only its texts if its tool calls and files make it too large. */
+function fitting(message: UIMessage, bytesMax: number): UIMessage | { id: string } {
+  const texts = { ...message, parts: message.parts.filter(({ type }) => type === "text") };
+  return [message, texts].find((candidate) => bytesOf(candidate) <= bytesMax) ?? { id: message.id };
+}
+
+function hasParts({ parts }: StoredMessage): boolean {
+  return parts.length > 0;
+}
+
+function bytesOf(value: unknown): number {
+  return Buffer.byteLength(JSON.stringify(value));
+}

@@ -1,0 +1,85 @@
+/** The options and the result of an agent's run. */
+import type { CallboardError, Duration, StepOptions, StreamType, Workflow } from "@callboard/sdk";
+import type {
+  FinishReason,
+  Instructions,
+  LanguageModel,
+  LanguageModelCallOptions,
+  ModelMessage,
+  streamText,
+  ToolSet,
+  UIMessage,
+  UIMessageChunk,
+} from "ai";
+
+import type { Decision } from "./chunks.js";
+
+/** The handle of a workflow that accepts `agentSignals`. */
+export type AgentWorkflow = Workflow<any, any>;
+
+type StepSettings = Omit<StepOptions<never>, "undo">;
+
+/** The options of `streamText` that apply to each model call. */
+type ModelSettings<Tools extends ToolSet> = LanguageModelCallOptions &
+  Pick<
+    Parameters<typeof streamText<Tools>>[0],
+    | "activeTools"
+    | "allowSystemInMessages"
+    | "experimental_download"
+    | "experimental_transform"
+    | "headers"
+    | "providerOptions"
+    | "repairToolCall"
+    | "telemetry"
+    | "toolApproval"
+    | "toolChoice"
+  >;
+
+/** The model, the tools and the limits of an agent. */
+export type AgentSettings<Tools extends ToolSet = ToolSet> = ModelSettings<NoInfer<Tools>> & {
+  readonly model: LanguageModel;
+  readonly instructions?: Instructions;
+  readonly tools?: Tools;
+  /** The `context` of each tool, by the tool's name. */
+  readonly toolsContext?: { readonly [Name in keyof NoInfer<Tools>]?: unknown };
+  /** The number of model calls after which the loop ends. Default 20. */
+  readonly maxRounds?: number;
+  /** The time after which a request for approval is denied. Default: no limit. */
+  readonly approvalTimeout?: Duration;
+  /** The retry policy, the timeout and the limit of each model call. */
+  readonly modelStep?: StepSettings;
+  /** The same for the calls of each tool, by the tool's name. */
+  readonly toolSteps?: { readonly [Name in keyof NoInfer<Tools>]?: StepSettings };
+};
+
+/** Selects the stream of a reply. */
+export interface StreamOptions {
+  readonly stream: StreamType<UIMessageChunk>;
+  /** The stream's key, which is also the id of the message. Default: the run's id. */
+  readonly key?: string;
+  /** Returns the text that readers see after a failure. Default: only the reason, because a message may reveal secrets. */
+  readonly errorText?: (error: CallboardError) => string;
+}
+
+/** The options of `runAgent`. */
+export type AgentOptions<Tools extends ToolSet = ToolSet> = AgentSettings<Tools> &
+  StreamOptions & {
+    /** The conversation so far. Take it from the run's input or from an operation, so that it is the same in a replay. */
+    readonly messages: readonly (UIMessage | ModelMessage)[];
+    /** False leaves the stream open, for `endStreamAfter`. */
+    readonly end?: boolean;
+  };
+
+/** The result of `runAgent`. It is plain JSON. */
+export interface AgentResult {
+  /** The text of the last model call. */
+  readonly text: string;
+  /** The whole reply, with its tool calls and their results. */
+  readonly message: UIMessage;
+  /** The reason of the last model call, or `stopped` after a stop. */
+  readonly finishReason: FinishReason | "stopped";
+  /** The tokens of all completed model calls. */
+  readonly usage: { readonly inputTokens: number; readonly outputTokens: number };
+  /** The outcome of each request for a person's approval. */
+  readonly approvals: readonly Decision[];
+}
