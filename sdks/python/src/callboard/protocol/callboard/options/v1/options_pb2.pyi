@@ -111,6 +111,7 @@ class WorkflowOptions(_message.Message):
     NAME_FIELD_NUMBER: _typing.Literal[1]
     RETENTION_MS_FIELD_NUMBER: _typing.Literal[2]
     TOOL_FIELD_NUMBER: _typing.Literal[3]
+    CALL_HISTORY_FIELD_NUMBER: _typing.Literal[4]
     name: _builtins.str
     """The workflow's name. Empty means the service's own name without the package."""
     retention_ms: _builtins.int
@@ -119,14 +120,19 @@ class WorkflowOptions(_message.Message):
     def tool(self) -> _callboard_type_v1_type_pb2.ToolOptions:
         """Makes the workflow a tool of the MCP endpoint."""
         ...
+    @_builtins.property
+    def call_history(self) -> _callboard_type_v1_type_pb2.CallHistorySettings:
+        """Makes the node store a record of each action that changes a run."""
+        ...
     def __init__(
         self,
         *,
         name: _builtins.str | None = ...,
         retention_ms: _builtins.int | None = ...,
         tool: _callboard_type_v1_type_pb2.ToolOptions | None = ...,
+        call_history: _callboard_type_v1_type_pb2.CallHistorySettings | None = ...,
     ) -> None: ...
-    def HasField(self, field_name: _typing.Literal["tool"]) -> _builtins.bool: ...
+    def HasField(self, field_name: _typing.Literal["tool", "call_history"]) -> _builtins.bool: ...
 
 
 class QueryOptions(_message.Message):
