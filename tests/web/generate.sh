@@ -17,4 +17,4 @@ bundle=(esbuild --bundle --format=esm --log-level=warning)
 "${bundle[@]}" --outdir=build page.mjs
 "${bundle[@]}" --packages=external --outdir=build lots.mjs cards.mjs
 # The SDK is linked by path, so it needs an alias to find this folder's React.
-"${bundle[@]}" --alias:react=react --outdir=build react-page.jsx list-page.jsx
+"${bundle[@]}" --alias:react=react --outdir=build react-page.jsx list-page.jsx stream-page.jsx
