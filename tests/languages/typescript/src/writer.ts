@@ -42,9 +42,9 @@ export async function writeAll(out: StreamWriter, { key, values, endless, throws
       await setTimeout(10);
     }
   }
+  await out.close();
   const marker = join(process.env["SCRIPT_DIRECTORY"] ?? "", `${key}.thrown`);
   if (throws && !existsSync(marker)) {
-    await out.close();
     writeFileSync(marker, "");
     throw new Error("boom");
   }
