@@ -1,5 +1,6 @@
 import io.callboard.sdk.Action;
 import io.callboard.sdk.ActorId;
+import io.callboard.sdk.Client;
 import io.callboard.sdk.Host;
 import io.callboard.sdk.JsonActor;
 import java.util.List;
@@ -42,7 +43,12 @@ public final class Relay {
           .build();
 
   public static void main(String[] args) throws Exception {
-    Host.Builder host = Script.DIRECTORY == null ? Host.builder().actor(ACTOR).actor(Values.ACTOR) : Host.builder().workflow(Script.WORKFLOW);
+    Host.Builder host = Host.builder();
+    if (Script.DIRECTORY == null) {
+      host.actor(ACTOR).actor(Values.ACTOR);
+    } else {
+      host.workflow(Script.WORKFLOW).stream(Writer.TOKENS).actor(Writer.define(Client.builder().build()));
+    }
     host.start().awaitShutdown();
   }
 

@@ -13,6 +13,7 @@ import io.callboard.sdk.RetryPolicy;
 import io.callboard.sdk.Signal;
 import io.callboard.sdk.StepContext;
 import io.callboard.sdk.StepOptions;
+import io.callboard.sdk.Tool;
 import io.callboard.sdk.Workflow;
 import io.callboard.sdk.WorkflowDefinition;
 import io.callboard.sdk.WorkflowType;
@@ -34,7 +35,8 @@ import java.util.concurrent.TimeUnit;
 /** The workflow of tests/workflows/README.md, which interprets its input as a program. */
 record Script(Workflow<JsonNode> wf, String scope) {
   static final String DIRECTORY = System.getenv("SCRIPT_DIRECTORY");
-  static final WorkflowType<JsonNode, JsonNode> TYPE = WorkflowType.of("Script", JsonNode.class, JsonNode.class);
+  static final WorkflowType<JsonNode, JsonNode> TYPE =
+      WorkflowType.of("Script", JsonNode.class, JsonNode.class).withTool(Tool.of("Runs a program."));
   static final WorkflowDefinition<JsonNode, JsonNode> WORKFLOW = TYPE.define((wf, program) -> new Script(wf, "").run(program));
   private static final JsonNodeFactory JSON = JsonNodeFactory.instance;
 
@@ -54,6 +56,8 @@ record Script(Workflow<JsonNode> wf, String scope) {
           : nothing(() -> wf.sleep(name, duration(it, "ms")));
       case "now" -> JSON.numberNode(wf.now(name).toEpochMilli());
       case "signal" -> signal(it, Signal.of(name, JsonNode.class));
+      case "sender" -> sender(wf.receive(Signal.of(name, JsonNode.class)));
+      case "end_stream" -> nothing(() -> wf.endStream(name, Writer.TOKENS, it.get("key").asText(), it.path("error").textValue()));
       case "call" -> wf.call(name, call(it, "action"), it.has("undo") ? reply -> call(it, "undo") : null);
       case "tell" -> nothing(() -> wf.tell(name, call(it, "action")));
       case "child" -> wf.child(name, TYPE, it.get("do"), it.path("id").asText(), null);
@@ -83,6 +87,10 @@ record Script(Workflow<JsonNode> wf, String scope) {
     }
     var received = wf.signal(signal, duration(it, "timeout_ms"));
     return received.isPresent() ? received.get().value() : JSON.textNode("timeout");
+  }
+
+  private static JsonNode sender(Signal.Received<JsonNode> signal) {
+    return JSON.objectNode().put("sender", signal.sender()).set("value", signal.value());
   }
 
   private JsonNode all(JsonNode programs) {
@@ -141,6 +149,9 @@ record Script(Workflow<JsonNode> wf, String scope) {
 
   private JsonNode body(JsonNode body, StepContext step, ObjectNode event) throws Exception {
     append(event);
+    if (body.has("write")) {
+      Writer.write(body.get("write"), key -> step.writeStream(Writer.TOKENS, key));
+    }
     try {
       while (body.has("until") && !Files.exists(Path.of(DIRECTORY, body.get("until").asText()))) {
         Thread.sleep(10);

@@ -1,5 +1,6 @@
 package io.callboard.sdk;
 
+import io.callboard.sdk.internal.SettingsCheck;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.HashMap;
@@ -9,8 +10,8 @@ import java.util.Objects;
 
 /**
  * The optional settings of an actor type: timers, channel subscriptions, pool size, history, retry policies and
- * timeouts of actions, outcome retention, the state version, indexes, queries, sources and log settings. Immutable; each
- * {@code with} method returns a modified copy.
+ * timeouts of actions, outcome retention, the state version, indexes, queries, sources, log settings, tools and
+ * call history. Immutable; each {@code with} method returns a modified copy.
  *
  * @param timers the actions that run at a fixed interval
  * @param subscriptions the channels that the actors subscribe to
@@ -21,6 +22,8 @@ import java.util.Objects;
  * @param version the version of the state
  * @param queries the indexes, queries and projection sources
  * @param log the settings of the log; null for those of the proto, or the defaults
+ * @param tools the actions and declared queries that are tools, keyed by name
+ * @param callHistory the settings of the call history; null for those of the proto, or to record no calls
  */
 public record ActorSettings(
     List<Timer> timers,
@@ -31,7 +34,9 @@ public record ActorSettings(
     Duration outcomes,
     StateVersion version,
     QuerySettings queries,
-    LogSettings log) {
+    LogSettings log,
+    Map<String, Tool> tools,
+    CallHistory callHistory) {
   /** The default settings. */
   public static final ActorSettings NONE = new ActorSettings(List.of(), List.of(), null, null);
 
@@ -48,6 +53,14 @@ public record ActorSettings(
     Objects.requireNonNull(outcomes, "outcomes");
     Objects.requireNonNull(version, "version");
     Objects.requireNonNull(queries, "queries");
+    tools = Map.copyOf(tools);
+  }
+
+  /** Creates settings without tools or call history. */
+  public ActorSettings(
+      List<Timer> timers, List<Subscribed> subscriptions, Pool pool, History history, Map<String, ActionSettings> actions,
+      Duration outcomes, StateVersion version, QuerySettings queries, LogSettings log) {
+    this(timers, subscriptions, pool, history, actions, outcomes, version, queries, log, Map.of(), null);
   }
 
   /**
@@ -160,7 +173,8 @@ public record ActorSettings(
       throw new IllegalArgumentException("a timer interval must be at least 10 ms, got " + interval);
     }
     return new ActorSettings(
-        added(timers, new Timer(action.name(), interval)), subscriptions, pool, history, actions, outcomes, version, queries, log);
+        added(timers, new Timer(action.name(), interval)), subscriptions, pool, history, actions, outcomes, version, queries, log,
+        tools, callHistory);
   }
 
   /**
@@ -201,7 +215,8 @@ public record ActorSettings(
   private ActorSettings subscribed(String channel, String action, Deliver deliver) {
     Objects.requireNonNull(deliver, "deliver");
     return new ActorSettings(
-        timers, added(subscriptions, new Subscribed(channel, action, deliver)), pool, history, actions, outcomes, version, queries, log);
+        timers, added(subscriptions, new Subscribed(channel, action, deliver)), pool, history, actions, outcomes, version, queries, log,
+        tools, callHistory);
   }
 
   /**
@@ -216,7 +231,7 @@ public record ActorSettings(
     if (min < 0 || max < 0 || max > 0 && min > max) {
       throw new IllegalArgumentException("pool limits must satisfy 0 <= min <= max, got " + min + " to " + max);
     }
-    return new ActorSettings(timers, subscriptions, new Pool(min, max), history, actions, outcomes, version, queries, log);
+    return new ActorSettings(timers, subscriptions, new Pool(min, max), history, actions, outcomes, version, queries, log, tools, callHistory);
   }
 
   /**
@@ -231,7 +246,7 @@ public record ActorSettings(
       throw new IllegalArgumentException("a history needs a retention limit:"
           + " pass a positive number of revisions, an age, or both");
     }
-    return new ActorSettings(timers, subscriptions, pool, new History(revisions, age), actions, outcomes, version, queries, log);
+    return new ActorSettings(timers, subscriptions, pool, new History(revisions, age), actions, outcomes, version, queries, log, tools, callHistory);
   }
 
   /**
@@ -276,7 +291,7 @@ public record ActorSettings(
   private ActorSettings with(Action<?, ?> action, ActionSettings own) {
     Map<String, ActionSettings> more = new HashMap<>(actions);
     more.put(action.name(), own);
-    return new ActorSettings(timers, subscriptions, pool, history, more, outcomes, version, queries, log);
+    return new ActorSettings(timers, subscriptions, pool, history, more, outcomes, version, queries, log, tools, callHistory);
   }
 
   /**
@@ -290,7 +305,7 @@ public record ActorSettings(
     if (outcomes.compareTo(OUTCOMES_MIN) < 0 || outcomes.compareTo(OUTCOMES_MAX) > 0) {
       throw new IllegalArgumentException("outcome retention must be between 10 minutes and 7 days, got " + outcomes);
     }
-    return new ActorSettings(timers, subscriptions, pool, history, actions, outcomes, version, queries, log);
+    return new ActorSettings(timers, subscriptions, pool, history, actions, outcomes, version, queries, log, tools, callHistory);
   }
 
   /**
@@ -305,7 +320,7 @@ public record ActorSettings(
       throw new IllegalArgumentException("a state version must be at least 1, got " + number);
     }
     StateVersion next = new StateVersion(number, Objects.requireNonNull(migration, "migration"));
-    return new ActorSettings(timers, subscriptions, pool, history, actions, outcomes, next, queries, log);
+    return new ActorSettings(timers, subscriptions, pool, history, actions, outcomes, next, queries, log, tools, callHistory);
   }
 
   /**
@@ -352,8 +367,29 @@ public record ActorSettings(
     return with(queries, Objects.requireNonNull(log, "log"));
   }
 
+  /** Makes an action a tool of the node's MCP endpoint. */
+  public ActorSettings withTool(Action<?, ?> action, Tool tool) {
+    return withTool(action.name(), tool);
+  }
+
+  /** Makes a query that {@link #withQuery} declares a tool of the node's MCP endpoint. */
+  public ActorSettings withTool(Query<?, ?> query, Tool tool) {
+    return withTool(query.name(), tool);
+  }
+
+  private ActorSettings withTool(String name, Tool tool) {
+    Map<String, Tool> more = new HashMap<>(tools);
+    more.put(name, tool);
+    return new ActorSettings(timers, subscriptions, pool, history, actions, outcomes, version, queries, log, more, callHistory);
+  }
+
+  /** Makes the node store a record of each turn of a durable type. */
+  public ActorSettings withCallHistory(CallHistory calls) {
+    return new ActorSettings(timers, subscriptions, pool, history, actions, outcomes, version, queries, log, tools, Objects.requireNonNull(calls));
+  }
+
   private ActorSettings with(QuerySettings queries, LogSettings log) {
-    return new ActorSettings(timers, subscriptions, pool, history, actions, outcomes, version, queries, log);
+    return new ActorSettings(timers, subscriptions, pool, history, actions, outcomes, version, queries, log, tools, callHistory);
   }
 
   /**
@@ -363,32 +399,7 @@ public record ActorSettings(
    * @throws IllegalStateException if a setting names an action that the type does not have, or another type's query
    */
   public void check(ActorDefinition<?, ?> definition) {
-    for (Timer timer : timers) {
-      check(definition, "a timer", timer.action());
-    }
-    for (Subscribed subscribed : subscriptions) {
-      check(definition, "channel " + subscribed.channel(), subscribed.action());
-    }
-    for (Source source : queries.sources()) {
-      check(definition, "source " + source.type(), source.action());
-    }
-    for (QuerySettings.Declared declared : queries.queries()) {
-      Query<?, ?> query = declared.query();
-      if (!query.type().equals(definition.name())) {
-        throw new IllegalStateException("actor type " + definition.name() + " cannot declare query " + query.name() + " of " + query.type());
-      }
-    }
-    for (String action : actions.keySet()) {
-      check(definition, "a retry policy, turn timeout or internal setting", action);
-    }
-  }
-
-  private static void check(ActorDefinition<?, ?> definition, String who, String action) {
-    if (definition.binding(action) == null) {
-      throw new IllegalStateException(
-          "actor type " + definition.name() + " has no action \"" + action + "\" for " + who + "; its actions are "
-              + definition.bindings().stream().map(binding -> binding.action().name()).toList());
-    }
+    new SettingsCheck(definition).run(this);
   }
 
   private static <T> List<T> added(List<T> list, T one) {

@@ -125,6 +125,11 @@ public final class Client implements Caller, AutoCloseable {
     return new WorkflowRun<>(this, type, id, CallOptions.DEFAULT);
   }
 
+  /** Returns the handle for a resumable stream. The stream need not exist yet. */
+  public <V> ResumableStream<V> resumableStream(StreamType<V> type, String key) {
+    return new ResumableStream<>(this, type, key, CallOptions.DEFAULT);
+  }
+
   @Override
   public <I, O> O callQuery(ActorId target, Action<I, O> query, I argument, CallOptions options) {
     return queries.call(target, query, argument, options);

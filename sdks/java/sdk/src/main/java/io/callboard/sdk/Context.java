@@ -170,6 +170,16 @@ public interface Context<S> extends ReadContext<S> {
     throw new UnsupportedOperationException("this context does not support logs");
   }
 
+  /** Opens a writer for this turn's part of a resumable stream. The stream ends when the turn commits. */
+  default <V> StreamWriter<V> writeStream(StreamType<V> type, String key) {
+    return writeStream(type, key, true);
+  }
+
+  /** Opens a writer for this turn's part of a resumable stream. If {@code end} is false, the stream stays open. */
+  default <V> StreamWriter<V> writeStream(StreamType<V> type, String key, boolean end) {
+    throw new UnsupportedOperationException("this context does not support resumable streams");
+  }
+
   /** Saves the state of a snapshot actor with this turn, without waiting for the snapshot interval. */
   void checkpoint();
 

@@ -120,6 +120,7 @@ public final class Host implements AutoCloseable {
     private final Map<String, TurnEngine<?, ?>> engines = new LinkedHashMap<>();
     private final Map<String, Consumer<WorkflowExecution>> workflows = new LinkedHashMap<>();
     private final List<WorkflowType<?, ?>> workflowTypes = new ArrayList<>();
+    private final Map<String, StreamType<?>> streams = new LinkedHashMap<>();
     private List<String> servers = List.of();
     private String ca;
     private String cert;
@@ -146,8 +147,9 @@ public final class Host implements AutoCloseable {
      */
     public <S> Builder actor(Supplier<? extends Actor<S>> actors) {
       TurnEngine<?, S> engine = TurnEngine.of(actors);
-      if (workflows.containsKey(engine.definition().name()) || engines.put(engine.definition().name(), engine) != null) {
-        throw new IllegalArgumentException("actor type " + engine.definition().name() + " was added to the host twice");
+      String name = engine.definition().name();
+      if (workflows.containsKey(name) || streams.containsKey(name) || engines.put(name, engine) != null) {
+        throw new IllegalArgumentException("actor type " + name + " was added to the host twice");
       }
       return this;
     }
@@ -167,10 +169,18 @@ public final class Host implements AutoCloseable {
     /** Adds a workflow, whose name must differ from those of all other workflows and actor types. */
     public Builder workflow(WorkflowDefinition<?, ?> workflow) {
       String name = workflow.type().name();
-      if (engines.containsKey(name) || workflows.putIfAbsent(name, workflow::execute) != null) {
+      if (engines.containsKey(name) || streams.containsKey(name) || workflows.putIfAbsent(name, workflow::execute) != null) {
         throw new IllegalArgumentException("the host already has a workflow or actor type named " + name);
       }
       workflowTypes.add(workflow.type());
+      return this;
+    }
+
+    /** Adds a type of resumable streams, whose name must differ from those of all other types and workflows. */
+    public Builder stream(StreamType<?> type) {
+      if (engines.containsKey(type.name()) || workflows.containsKey(type.name()) || streams.putIfAbsent(type.name(), type) != null) {
+        throw new IllegalArgumentException("the host already has a workflow, actor type or stream type named " + type.name());
+      }
       return this;
     }
 
@@ -359,7 +369,7 @@ public final class Host implements AutoCloseable {
      *     over the network without TLS, or a CALLBOARD_HOST_* variable is invalid
      */
     public Host start() {
-      if (engines.isEmpty() && workflows.isEmpty()) {
+      if (engines.isEmpty() && workflows.isEmpty() && streams.isEmpty()) {
         throw new IllegalStateException("a host needs at least one actor type: call actor(...) or workflow(...)");
       }
       ConnectionSettings access = ConnectionSettings.of(new ConnectionSettings.Options(servers, ca, cert, certKey, token), System::getenv);
@@ -374,7 +384,7 @@ public final class Host implements AutoCloseable {
               Map.copyOf(engines),
               Map.copyOf(workflows),
               Thread.currentThread().getContextClassLoader(),
-              Registration.of(system, engines.values(), workflowTypes),
+              Registration.of(system, engines.values(), workflowTypes, streams.values()),
               HostEnvironment.labels(labels, version),
               UUID.randomUUID().toString(),
               Objects.requireNonNullElseGet(credits, HostEnvironment::credits),

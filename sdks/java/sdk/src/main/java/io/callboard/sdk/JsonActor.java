@@ -466,6 +466,24 @@ public final class JsonActor<S> implements Actor<S> {
       return this;
     }
 
+    /** Makes an action a tool of the node's MCP endpoint. */
+    public Builder<S> tool(Action<?, ?> action, Tool tool) {
+      settings = settings.withTool(action, tool);
+      return this;
+    }
+
+    /** Makes a declared query a tool of the node's MCP endpoint. */
+    public Builder<S> tool(Query<?, ?> query, Tool tool) {
+      settings = settings.withTool(query, tool);
+      return this;
+    }
+
+    /** Makes the node store a record of each turn of a durable type. */
+    public Builder<S> callHistory(CallHistory calls) {
+      settings = settings.withCallHistory(calls);
+      return this;
+    }
+
     /**
      * Builds the actor type.
      *

@@ -44,6 +44,7 @@ public final class Workflow<I> {
   public record Winner<T>(String name, T value) {}
 
   private static final StepOptions<Void> NO_RESULT = StepOptions.of(WorkflowType.NOTHING);
+  private static final Action<Object, Void> END_STREAM = Action.json("end", Object.class, Void.class);
 
   private final WorkflowExecution execution;
   private final Codec<I> input;
@@ -101,7 +102,12 @@ public final class Workflow<I> {
 
   /** Waits for a signal. The operation has the signal's name, so use a scope to wait for the same signal again. */
   public <T> T signal(Signal<T> signal) {
-    return receive(signal, SignalOperation.newBuilder()).orElseThrow().value();
+    return receive(signal).value();
+  }
+
+  /** Waits for a signal, and returns its value together with its sender. */
+  public <T> Signal.Received<T> receive(Signal<T> signal) {
+    return receive(signal, SignalOperation.newBuilder()).orElseThrow();
   }
 
   /** Waits for a signal. The result is empty if none arrives in time. */
@@ -122,6 +128,16 @@ public final class Workflow<I> {
   /** Calls an actor exactly once, without waiting for its reply. */
   public void tell(String name, ActorCall<?, ?> call) {
     execution.request(operation(name).setTell(message(call)));
+  }
+
+  /** Ends a resumable stream, after the last step that writes to it. */
+  public void endStream(String name, StreamType<?> type, String key) {
+    endStream(name, type, key, null);
+  }
+
+  /** Ends a resumable stream. An error that is not null marks the stream as failed, and readers receive it. */
+  public void endStream(String name, StreamType<?> type, String key, String error) {
+    tell(name, ActorId.of(type.name(), key).action(END_STREAM).with(error == null ? Map.of() : Map.of("error", error)));
   }
 
   /** Starts another run, whose id the node chooses, and returns its result. */
@@ -207,7 +223,10 @@ public final class Workflow<I> {
 
   private <T> Optional<Signal.Received<T>> receive(Signal<T> signal, SignalOperation.Builder wait) {
     WorkflowResponse response = execution.request(operation(signal.name()).setSignal(wait.setSignal(signal.name())));
-    return response.hasTimedOut() ? Optional.empty() : Optional.of(new Signal.Received<>(signal.codec().decode(response.getValue())));
+    if (response.hasTimedOut()) {
+      return Optional.empty();
+    }
+    return Optional.of(new Signal.Received<>(signal.codec().decode(response.getValue()), response.getSender()));
   }
 
   private <O> O reply(WorkflowRequest.Builder request, Codec<O> codec, Function<O, ActorCall<?, ?>> undo) {

@@ -13,10 +13,12 @@ import java.util.Map;
  * @param retention how long a finished run is kept: at least 10 minutes, or zero for 30 days
  * @param service the protobuf service that declares the workflow, or null
  * @param comments the comments of the proto file, keyed by full name
+ * @param tool the tool that starts a run, or null
+ * @param callHistory the settings of the call history, or null to record no calls
  */
 public record WorkflowType<I, O>(
     String name, Codec<I> input, Codec<O> result, List<Signal<?>> signals, Duration retention, ServiceDescriptor service,
-    Map<String, String> comments) {
+    Map<String, String> comments, Tool tool, CallHistory callHistory) {
   static final Codec<Void> NOTHING = Codecs.json(Void.class);
   private static final Codec<WorkflowRun.Started> STARTED = Codecs.json(WorkflowRun.Started.class);
 
@@ -27,22 +29,32 @@ public record WorkflowType<I, O>(
 
   /** Describes a workflow with these codecs. */
   public static <I, O> WorkflowType<I, O> of(String name, Codec<I> input, Codec<O> result) {
-    return new WorkflowType<>(name, input, result, List.of(), Duration.ZERO, null, Map.of());
+    return new WorkflowType<>(name, input, result, List.of(), Duration.ZERO, null, Map.of(), null, null);
   }
 
   /** Declares the signals. A run then rejects all others. */
   public WorkflowType<I, O> withSignals(Signal<?>... declared) {
-    return new WorkflowType<>(name, input, result, List.of(declared), retention, service, comments);
+    return new WorkflowType<>(name, input, result, List.of(declared), retention, service, comments, tool, callHistory);
   }
 
   /** Sets how long a finished run is kept. */
   public WorkflowType<I, O> withRetention(Duration duration) {
-    return new WorkflowType<>(name, input, result, signals, duration, service, comments);
+    return new WorkflowType<>(name, input, result, signals, duration, service, comments, tool, callHistory);
+  }
+
+  /** Makes the workflow a tool of the node's MCP endpoint. */
+  public WorkflowType<I, O> withTool(Tool offered) {
+    return new WorkflowType<>(name, input, result, signals, retention, service, comments, offered, callHistory);
+  }
+
+  /** Makes the node store a record of each action that changes a run. */
+  public WorkflowType<I, O> withCallHistory(CallHistory calls) {
+    return new WorkflowType<>(name, input, result, signals, retention, service, comments, tool, calls);
   }
 
   /** Sets the protobuf service that declares the workflow. */
   public WorkflowType<I, O> withService(ServiceDescriptor descriptor) {
-    return new WorkflowType<>(name, input, result, signals, retention, descriptor, comments);
+    return new WorkflowType<>(name, input, result, signals, retention, descriptor, comments, tool, callHistory);
   }
 
   /** Sets the comments of the proto file, as pairs of a full name and a text. */
@@ -51,7 +63,7 @@ public record WorkflowType<I, O>(
     for (int i = 0; i < pairs.length; i += 2) {
       texts.put(pairs[i], pairs[i + 1]);
     }
-    return new WorkflowType<>(name, input, result, signals, retention, service, Map.copyOf(texts));
+    return new WorkflowType<>(name, input, result, signals, retention, service, Map.copyOf(texts), tool, callHistory);
   }
 
   /** Adds the function. Pass the definition to {@link Host.Builder#workflow}. */

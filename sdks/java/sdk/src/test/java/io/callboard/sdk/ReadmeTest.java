@@ -37,7 +37,7 @@ class ReadmeTest {
       String snippet = blocks.group(2);
       assertTrue(sources.stream().anyMatch(source -> source.contains(snippet)), "in no file:\n" + snippet);
     }
-    assertEquals(32, count, "snippets in README.md");
+    assertEquals(34, count, "snippets in README.md");
   }
 
   @Test

@@ -2,6 +2,7 @@ package io.callboard.spring;
 
 import io.callboard.sdk.Actor;
 import io.callboard.sdk.Host;
+import io.callboard.sdk.StreamType;
 import io.callboard.sdk.WorkflowDefinition;
 import java.util.function.Supplier;
 import org.springframework.aop.framework.autoproxy.AutoProxyUtils;
@@ -17,7 +18,7 @@ import org.springframework.context.annotation.Bean;
 import org.springframework.context.annotation.Conditional;
 import org.springframework.context.annotation.Configuration;
 
-/** Hosts the actor and workflow beans, unless the application has its own {@link Host} bean. */
+/** Hosts the actor, workflow and stream type beans, unless the application has its own {@link Host} bean. */
 @Configuration(proxyBeanMethods = false)
 @Conditional(HostConfiguration.HasHostedBeans.class)
 @ConditionalOnMissingBean(Host.class)
@@ -33,6 +34,9 @@ class HostConfiguration {
 
     @ConditionalOnBean(WorkflowDefinition.class)
     static class Workflows {}
+
+    @ConditionalOnBean(StreamType.class)
+    static class Streams {}
   }
 
   @Bean
@@ -46,6 +50,7 @@ class HostConfiguration {
         }
       }
       beans.getBeansOfType(WorkflowDefinition.class).values().forEach(builder::workflow);
+      beans.getBeansOfType(StreamType.class).values().forEach(builder::stream);
       customizers.orderedStream().forEach(customizer -> customizer.customize(builder));
       return builder;
     };

@@ -415,7 +415,10 @@ final class HostSession {
 
   private void callResult(TurnCallResult result) {
     RunningTurn turn = turns.get(result.getTurnId());
-    CompletableFuture<Payload> waiting = turn == null ? null : turn.removePendingCall(result.getCallIndex());
+    CompletableFuture<Payload> waiting =
+        turn != null
+            ? turn.removePendingCall(result.getCallIndex())
+            : execution(result.getTurnId()).map(found -> found.removePendingWrite(result.getCallIndex())).orElse(null);
     if (waiting == null) {
       return;
     }
@@ -510,21 +513,25 @@ final class HostSession {
   CompletableFuture<Payload> call(RunningTurn turn, TurnCallSender.TurnCallOut out) {
     CompletableFuture<Payload> reply = turn.addPendingCall(out.index());
     if (!reply.isDone()) {
-      TurnCall.Builder message =
-          TurnCall.newBuilder()
-              .setTurnId(turn.turn().getTurnId())
-              .setCallIndex(out.index())
-              .setTarget(Wire.actorId(out.target(), settings.system()))
-              .setAction(out.action())
-              .setTimeoutMs((int) Math.min(out.timeout().toMillis(), 0xFFFF_FFFFL))
-              .putAllMetadata(out.metadata())
-              .setRequestId(out.requestId());
-      if (!out.argument().getContentType().isEmpty()) {
-        message.setPayload(out.argument());
-      }
-      sendBuffer.add(HostFrame.newBuilder().setCall(message).build());
+      send(turn.turn(), out);
     }
     return reply;
+  }
+
+  void send(Turn turn, TurnCallSender.TurnCallOut out) {
+    TurnCall.Builder message =
+        TurnCall.newBuilder()
+            .setTurnId(turn.getTurnId())
+            .setCallIndex(out.index())
+            .setTarget(Wire.actorId(out.target(), settings.system()))
+            .setAction(out.action())
+            .setTimeoutMs((int) Math.min(out.timeout().toMillis(), 0xFFFF_FFFFL))
+            .putAllMetadata(out.metadata())
+            .setRequestId(out.requestId());
+    if (!out.argument().getContentType().isEmpty()) {
+      message.setPayload(out.argument());
+    }
+    sendBuffer.add(HostFrame.newBuilder().setCall(message).build());
   }
 
   private final class Listener extends ClientCall.Listener<ConnectResponse> {

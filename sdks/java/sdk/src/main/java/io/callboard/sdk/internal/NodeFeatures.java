@@ -1,6 +1,7 @@
 package io.callboard.sdk.internal;
 
 import io.callboard.host.v1.Register;
+import io.callboard.options.v1.Options;
 import io.callboard.sdk.ErrorCode;
 import io.callboard.type.v1.ActionDefinition;
 import io.callboard.type.v1.ActorTypeDefinition;
@@ -19,6 +20,8 @@ record NodeFeatures(int protocolMinor) {
   /** The version that added indexes, queries, projections and logs. */
   private static final int MINOR_WITH_QUERIES = 2;
   private static final int MINOR_WITH_WORKFLOWS = 3;
+  /** The version that added resumable streams and call history. Tools do not need it, because older nodes ignore them. */
+  private static final int MINOR_WITH_STREAMS = 4;
 
   /** Returns why these types cannot be registered with the node, or empty if they can. */
   Optional<String> unsupported(Register register) {
@@ -30,6 +33,12 @@ record NodeFeatures(int protocolMinor) {
     if (!declaring.isEmpty()) {
       return Optional.of(
           "the node does not support the indexes, queries, sources or log settings of " + String.join(", ", declaring)
+              + ". Nothing was registered; upgrade the node");
+    }
+    List<String> recording = protocolMinor < MINOR_WITH_STREAMS ? typesWithStreamsOrHistory(register) : List.of();
+    if (!recording.isEmpty()) {
+      return Optional.of(
+          "the node does not support the resumable streams or call history of " + String.join(", ", recording)
               + ". Nothing was registered; upgrade the node");
     }
     List<String> internal = new ArrayList<>();
@@ -46,6 +55,16 @@ record NodeFeatures(int protocolMinor) {
     return Optional.of(
         "the node does not support internal actions, and would let any caller run " + String.join(", ", internal)
             + ". Nothing was registered; upgrade the node");
+  }
+
+  private static List<String> typesWithStreamsOrHistory(Register register) {
+    List<String> services =
+        QueryDeclarations.services(register.getDescriptorSet(), service ->
+            service.getOptions().getExtension(Options.actor).hasCallHistory() || service.getOptions().getExtension(Options.workflow).hasCallHistory());
+    return register.getTypesList().stream()
+        .filter(type -> type.hasStream() || type.hasCallHistory() || services.contains(type.getService()))
+        .map(ActorTypeDefinition::getName)
+        .toList();
   }
 
   /** Returns the outcome, or a failure if it has timers or log entries that the node would ignore. */

@@ -47,7 +47,7 @@ final class QueryDeclarations {
 
   /** Returns the names of the types that have declarations, in their definitions or in their proto options. */
   static List<String> declaringTypes(Register register) {
-    List<String> services = declaringServices(register.getDescriptorSet());
+    List<String> services = services(register.getDescriptorSet(), QueryDeclarations::hasDeclarations);
     return register.getTypesList().stream()
         .filter(type -> type.getIndexesCount() + type.getQueriesCount() + type.getSourcesCount() > 0
             || type.hasLog()
@@ -56,14 +56,20 @@ final class QueryDeclarations {
         .toList();
   }
 
-  private static List<String> declaringServices(ByteString descriptors) {
+  /** A condition on a service's options. */
+  interface ServiceTest {
+    boolean test(ServiceDescriptorProto service) throws InvalidProtocolBufferException;
+  }
+
+  /** Returns the full names of the services that meet a condition. */
+  static List<String> services(ByteString descriptors, ServiceTest condition) {
     ExtensionRegistry extensions = ExtensionRegistry.newInstance();
     Options.registerAllExtensions(extensions);
     List<String> names = new ArrayList<>();
     try {
       for (var file : FileDescriptorSet.parseFrom(descriptors, extensions).getFileList()) {
         for (ServiceDescriptorProto service : file.getServiceList()) {
-          if (hasDeclarations(service)) {
+          if (condition.test(service)) {
             names.add(file.getPackage().isEmpty() ? service.getName() : file.getPackage() + "." + service.getName());
           }
         }

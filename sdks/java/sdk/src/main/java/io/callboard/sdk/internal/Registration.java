@@ -3,17 +3,23 @@ package io.callboard.sdk.internal;
 import com.google.protobuf.Descriptors.FileDescriptor;
 import io.callboard.host.v1.Register;
 import io.callboard.sdk.ActorDefinition;
+import io.callboard.sdk.CallHistory;
 import io.callboard.sdk.Codec;
 import io.callboard.sdk.Signal;
+import io.callboard.sdk.StreamType;
+import io.callboard.sdk.Tool;
 import io.callboard.sdk.WorkflowType;
 import io.callboard.sdk.internal.json.JsonCodec;
 import io.callboard.sdk.internal.json.JsonSchemas.Use;
 import io.callboard.type.v1.ActionDefinition;
 import io.callboard.type.v1.ActorTypeDefinition;
+import io.callboard.type.v1.ToolOptions;
 import java.nio.charset.StandardCharsets;
 import java.util.ArrayList;
 import java.util.Collection;
 import java.util.List;
+import java.util.Map;
+import java.util.Optional;
 
 /** Builds the message with which a host registers its types, including proto descriptors and JSON schemas. */
 public final class Registration {
@@ -34,13 +40,16 @@ public final class Registration {
    * @param system the system that the types belong to
    * @param engines the actor types
    * @param workflows the workflows
+   * @param streams the stream types
    * @return the message, without a register id
    */
-  public static Register of(String system, Collection<TurnEngine<?, ?>> engines, Collection<WorkflowType<?, ?>> workflows) {
+  public static Register of(
+      String system, Collection<TurnEngine<?, ?>> engines, Collection<WorkflowType<?, ?>> workflows, Collection<StreamType<?>> streams) {
     Registration registration = new Registration();
     Register.Builder register = Register.newBuilder().setSystem(system);
     engines.forEach(engine -> register.addTypes(registration.type(engine)));
     workflows.forEach(workflow -> register.addTypes(registration.type(workflow)));
+    streams.forEach(stream -> register.addTypesBuilder().setName(stream.name()).getStreamBuilder().setRetentionMs(stream.retention().toMillis()));
     return register.setDescriptorSet(Descriptors.set(registration.files)).build();
   }
 
@@ -50,13 +59,17 @@ public final class Registration {
     type.file().ifPresent(files::add);
     addFile(type.state());
     out.setStateJsonSchema(schema(type.state(), Use.STATE));
+    Map<String, Tool> tools = engine.settings().tools();
     for (ActionDefinition.Builder sent : out.getActionsBuilderList()) {
       var action = type.binding(sent.getName()).action();
       addFile(action.input());
       addFile(action.output());
       sent.setInputJsonSchema(schema(action.input(), Use.ARGUMENT));
       sent.setOutputJsonSchema(schema(action.output(), Use.REPLY));
+      tool(tools.get(sent.getName())).ifPresent(sent::setTool);
     }
+    out.getQueriesBuilderList().forEach(query -> tool(tools.get(query.getName())).ifPresent(query::setTool));
+    addCallHistory(out, engine.settings().callHistory());
     return out;
   }
 
@@ -76,7 +89,19 @@ public final class Registration {
       addFile(codec);
       workflow.addSignalsBuilder().setName(signal.name()).setInputType(codec.typeName()).setInputJsonSchema(schema(codec, Use.ARGUMENT));
     }
+    tool(type.tool()).ifPresent(workflow::setTool);
+    addCallHistory(out, type.callHistory());
     return out;
+  }
+
+  private static Optional<ToolOptions> tool(Tool tool) {
+    return Optional.ofNullable(tool).map(it -> ToolOptions.newBuilder().setName(it.name()).setDescription(it.description()).setKey(it.key()).build());
+  }
+
+  private static void addCallHistory(ActorTypeDefinition.Builder out, CallHistory calls) {
+    if (calls != null) {
+      out.getCallHistoryBuilder().setMaxAgeMs(calls.maxAge().toMillis()).setPayloads(calls.payloads());
+    }
   }
 
   /** Adds the codec's proto file. The node rejects a type that refers to a message without its descriptor. */

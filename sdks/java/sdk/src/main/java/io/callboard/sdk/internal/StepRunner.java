@@ -24,9 +24,11 @@ record StepRunner<T>(WorkflowExecution execution, String name, Codec<T> codec, W
 
   StepReport run(StepAttempt attempt) {
     TurnToken token = new TurnToken(execution::submit);
-    StepContext context = new StepContext(attempt.getNumber(), attempt.getIdempotencyKey(), token);
+    StreamWriters writers = new StreamWriters(name, execution::writeStream, execution::submit);
+    token.onCancel(writers::abandon);
+    StepContext context = new StepContext(attempt.getNumber(), attempt.getIdempotencyKey(), token, writers);
     CompletableFuture<StepReport> report = new CompletableFuture<>();
-    Future<?> task = execution.submit(() -> WorkflowExecution.complete(report, () -> traced(context)));
+    Future<?> task = execution.submit(() -> WorkflowExecution.complete(report, () -> traced(context, writers)));
     if (report.copy().completeOnTimeout(null, WATCH_AFTER_MS, TimeUnit.MILLISECONDS).join() == null) {
       // The end of the execution completes the watch too, and leaves the body no time to stop.
       var watch = execution.send(WorkflowRequest.newBuilder().setName(name).setWatch(WorkflowEmpty.newBuilder()));
@@ -40,12 +42,18 @@ record StepRunner<T>(WorkflowExecution execution, String name, Codec<T> codec, W
     return report.join();
   }
 
-  private StepReport traced(StepContext context) {
+  private StepReport traced(StepContext context, StreamWriters writers) {
     Telemetry.TurnSpan span = Telemetry.begin(execution.self(), execution.turn().toBuilder().setAction(name).setAttempt(context.attempt()).build());
     CompletableFuture<T> result = new CompletableFuture<>();
     Runnable run = () -> WorkflowExecution.complete(result, () -> {
       execution.checkRunning();
-      return body.run(context);
+      try {
+        T value = body.run(context);
+        writers.close();
+        return value;
+      } finally {
+        writers.abandon();
+      }
     });
     CURRENT.set(name);
     if (span == null) {

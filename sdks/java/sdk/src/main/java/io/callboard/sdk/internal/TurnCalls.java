@@ -9,6 +9,7 @@ import io.callboard.type.v1.Payload;
 import java.time.Duration;
 import java.util.HashMap;
 import java.util.Map;
+import java.util.Optional;
 import java.util.concurrent.CancellationException;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionException;
@@ -27,6 +28,8 @@ public final class TurnCalls {
   private final TurnOutputs outputs;
   private final AtomicInteger callIndex = new AtomicInteger();
   private final AtomicInteger readIndex = new AtomicInteger(READ_INDEX_FIRST);
+  private final AtomicInteger writeIndex = new AtomicInteger(StreamWriters.WRITE_INDEX_FIRST);
+  private StreamWriters writers;
 
   TurnCalls(TurnInput input, TurnOutputs outputs) {
     this.input = input;
@@ -104,6 +107,25 @@ public final class TurnCalls {
     TurnCallSender.TurnCallOut call =
         new TurnCallSender.TurnCallOut(index, full, action.name(), payload, timeout, metadata, id);
     return new Sent(input.calls().call(call), names, number);
+  }
+
+  /** Returns the turn's stream writers. They are created lazily, because most turns have none. */
+  synchronized StreamWriters writers() {
+    if (writers == null) {
+      Map<String, String> metadata = outputs.traced(Map.of());
+      StreamWriters.Transport transport = (stream, batch) -> {
+        input.alive().run();
+        return input.calls().call(StreamWriters.call(writeIndex.getAndIncrement(), stream, batch, metadata));
+      };
+      writers = new StreamWriters(input.turn().getRequestId(), transport, input.executor());
+      input.token().onCancel(writers::abandon);
+    }
+    return writers;
+  }
+
+  /** Returns the turn's stream writers, if it has opened a stream. */
+  synchronized Optional<StreamWriters> openedWriters() {
+    return Optional.ofNullable(writers);
   }
 
   private static RuntimeException unwrapped(Throwable cause) {

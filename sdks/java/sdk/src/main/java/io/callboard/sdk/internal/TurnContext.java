@@ -12,6 +12,8 @@ import io.callboard.sdk.Codec;
 import io.callboard.sdk.Context;
 import io.callboard.sdk.FencingToken;
 import io.callboard.sdk.Reply;
+import io.callboard.sdk.StreamType;
+import io.callboard.sdk.StreamWriter;
 import io.callboard.sdk.internal.json.InvalidValueException;
 import io.callboard.type.v1.Payload;
 import java.time.Duration;
@@ -25,6 +27,8 @@ import java.util.concurrent.CompletableFuture;
 
 /** The context of one turn. Using it after the turn has ended throws, because the changes would be lost. */
 public final class TurnContext<S> implements Context<S> {
+  private static final Action<Void, Void> END_STREAM = Action.json("end", Void.class, Void.class);
+
   private final TurnInput input;
   /** Detects state changes in a read-only action; null for other actions. */
   private final ReadOnlyChangeDetector reads;
@@ -79,8 +83,14 @@ public final class TurnContext<S> implements Context<S> {
     return changedTags == null || changedTags.equals(input.tags()) ? null : changedTags;
   }
 
+  /** Waits until the values of the turn's stream writers are stored. */
+  void closeWriters() {
+    calls.openedWriters().ifPresent(StreamWriters::close);
+  }
+
   void end() {
     ended = true;
+    calls.openedWriters().ifPresent(StreamWriters::abandon);
   }
 
   TurnOutputs outputs() {
@@ -306,6 +316,16 @@ public final class TurnContext<S> implements Context<S> {
   public <T> void appendLog(Codec<T> entries, T entry) {
     checkWritable();
     outputs.appendLog(InvalidValueException.encode(entries, entry, "entry"));
+  }
+
+  @Override
+  public <V> StreamWriter<V> writeStream(StreamType<V> type, String key, boolean end) {
+    checkWritable();
+    StreamWriter<V> writer = calls.writers().open(type, key);
+    if (end) {
+      tell(ActorId.of(type.name(), key).action(END_STREAM).with(null));
+    }
+    return writer;
   }
 
   @Override

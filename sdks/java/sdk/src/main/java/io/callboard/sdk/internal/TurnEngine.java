@@ -232,6 +232,7 @@ public final class TurnEngine<A, S> {
   private <O> TurnOutcome replied(
       Binding<A, S, ?, O> binding, TurnInput input, TurnContext<S> context, StateCell<S> cell, Reply<O> answer) {
     try {
+      context.closeWriters();
       context.end();
       Payload reply = payload(binding, input, context, answer);
       if (binding.readOnly() || input.turn().getReadOnly()) {

@@ -32,6 +32,7 @@ import java.util.concurrent.Future;
 import java.util.concurrent.SynchronousQueue;
 import java.util.concurrent.ThreadPoolExecutor;
 import java.util.concurrent.TimeUnit;
+import java.util.concurrent.atomic.AtomicInteger;
 import java.util.function.BiConsumer;
 import java.util.function.Consumer;
 import java.util.function.Function;
@@ -67,6 +68,8 @@ public final class WorkflowExecution {
   /** The errors of operations. An uncaught one fails the run in its original form. */
   private final Map<Throwable, CallError> received = Collections.synchronizedMap(new WeakHashMap<>());
   private final Set<Thread> branches = ConcurrentHashMap.newKeySet();
+  private final Map<Integer, CompletableFuture<Payload>> writes = new ConcurrentHashMap<>();
+  private final AtomicInteger writeIndex = new AtomicInteger(StreamWriters.WRITE_INDEX_FIRST);
   private int nextIndex;
   private volatile boolean ended;
 
@@ -114,6 +117,11 @@ public final class WorkflowExecution {
     if (waiting != null) {
       waiting.complete(response);
     }
+  }
+
+  /** Removes a pending write to a stream and returns its future, or null if there is no such write. */
+  CompletableFuture<Payload> removePendingWrite(int index) {
+    return writes.remove(index);
   }
 
   /** Answers when no branch has been running at two consecutive timers. In a new JVM, class loading can take longer. */
@@ -222,6 +230,17 @@ public final class WorkflowExecution {
     }
     session.send(request.setTurnId(turn.getTurnId()).setIndex(nextIndex++).build());
     return response;
+  }
+
+  /** Sends a step's write to a stream. If the execution ends first, the step's cancellation releases the writer. */
+  CompletableFuture<Payload> writeStream(ActorId stream, Payload batch) {
+    CompletableFuture<Payload> reply = new CompletableFuture<>();
+    if (!ended) {
+      int index = writeIndex.getAndIncrement();
+      writes.put(index, reply);
+      session.send(turn, StreamWriters.call(index, stream, batch, Map.of()));
+    }
+    return reply;
   }
 
   /** Converts an exception of the function or a step. Logs it, unless it is a CallException. */

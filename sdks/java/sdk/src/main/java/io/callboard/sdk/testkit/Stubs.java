@@ -24,6 +24,11 @@ final class Stubs {
     return answers.containsKey(call.target().type() + " " + call.action());
   }
 
+  AssertionError needsNode(Effect write) {
+    missing = new AssertionError("the actor wrote to " + write.target() + ", but resumable streams need a real node; use TestNode");
+    return missing;
+  }
+
   Payload answerQuery(Effect call) throws Exception {
     if (!has(call)) {
       missing =

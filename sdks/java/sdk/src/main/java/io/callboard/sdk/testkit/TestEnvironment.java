@@ -13,6 +13,7 @@ import io.callboard.sdk.RetryPolicy;
 import io.callboard.sdk.internal.JsonMessages;
 import io.callboard.sdk.internal.Principals;
 import io.callboard.sdk.internal.RequestIds;
+import io.callboard.sdk.internal.StreamWriters;
 import io.callboard.sdk.internal.TimerRules;
 import io.callboard.sdk.internal.TurnCallSender;
 import io.callboard.sdk.internal.TurnCalls;
@@ -108,6 +109,9 @@ final class TestEnvironment {
     waitingTurns++;
     try {
       NodeLimits.ensure(earlierCalls < NodeLimits.TURN_CALLS_MAX, "a turn may make at most " + NodeLimits.TURN_CALLS_MAX + " calls; split the work");
+      if (StreamWriters.isWrite(call)) {
+        throw stubs.needsNode(effect);
+      }
       if (call.action().equals(JsonMessages.LOG)) {
         return CompletableFuture.completedFuture(readLog(call.target(), call.argument()));
       }

@@ -21,6 +21,8 @@ import io.callboard.sdk.Client;
 import io.callboard.sdk.Context;
 import io.callboard.sdk.ReadContext;
 import io.callboard.sdk.Reply;
+import io.callboard.sdk.StreamPage;
+import io.callboard.sdk.StreamType;
 import io.callboard.sdk.WorkflowDefinition;
 import io.callboard.sdk.WorkflowType;
 import io.callboard.spring.CallboardHost;
@@ -115,6 +117,18 @@ class ActorBeansTest {
       node.context()
           .withBean(WorkflowDefinition.class, () -> type.define((wf, number) -> wf.step("double", Integer.class, step -> 2 * number)))
           .run(app -> assertThat(app.getBean(Client.class).workflow(type, "a").run(21)).isEqualTo(42));
+    }
+  }
+
+  @Test
+  void aStreamTypeBeanIsHosted() throws Exception {
+    StreamType<String> type = StreamType.of("Reply", String.class);
+    try (Node node = new Node()) {
+      node.context().withBean(StreamType.class, () -> type).run(app -> {
+        var stream = app.getBean(Client.class).resumableStream(type, "a");
+        stream.stop();
+        assertThat(stream.result().status()).isEqualTo(StreamPage.Status.STOPPED);
+      });
     }
   }
 
