@@ -43,7 +43,7 @@ step_format() { dotnet format "$dotnet_sdk/Callboard.slnx" --verify-no-changes; 
 # Builds the guide's test and its host as one program, because each build takes several seconds.
 step_guide() {
   use_package
-  for file in nuget.config install.sh Stock.cs Cart.cs Order.cs Inventory.cs Onboard.cs; do guide $file >$file; done
+  for file in nuget.config install.sh Stock.cs Cart.cs Order.cs Inventory.cs Onboard.cs Poet.cs; do guide $file >$file; done
   bash -eu install.sh
   { guide Test.txt; guide Program.cs; } >Program.cs
   dotnet build --verbosity quiet -warnaserror -p:RunAnalyzers=false

@@ -25,6 +25,7 @@ internal static partial class ActorHostFactory
             Log = message => LogServer(logger, message),
             LogTurn = (turn, problem, error) => Report(logger, turn, problem, error),
         };
+        host = services.GetServices<StreamDefinition>().Aggregate(host, (all, type) => all.Add(type));
         return services.GetServices<ActorType>().Aggregate(host, (all, type) => all.Add(type));
     }
 

@@ -22,7 +22,7 @@ internal sealed partial class ActorService(ActorHost host, IServiceProvider serv
     public Task StartAsync(CancellationToken cancellationToken)
     {
         _testNode = services.GetService<TestNode>();
-        if (_testNode is null && !_isDisabled && host.Types.Count > 0)
+        if (_testNode is null && !_isDisabled && host.Types.Count + host.Streams.Count > 0)
         {
             _server = host.Start();
             LogListening(logger, _server.Url);

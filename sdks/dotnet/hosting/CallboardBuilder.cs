@@ -16,4 +16,11 @@ public sealed class CallboardBuilder
         Services.AddSingleton(new ActorType(typeof(T), services => factory is null ? ActivatorUtilities.CreateInstance<T>(services!) : factory(services!)));
         return this;
     }
+
+    /// <summary>Adds a type of resumable streams.</summary>
+    public CallboardBuilder AddStream<T>(StreamType<T> type)
+    {
+        Services.AddSingleton(type.Describe());
+        return this;
+    }
 }

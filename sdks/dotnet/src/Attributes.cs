@@ -50,6 +50,17 @@ public sealed class ActorAttribute : Attribute
     public bool SpeculationOff { get; set; }
 }
 
+/// <summary>Makes the node store a record of each turn of a durable actor type or a workflow.</summary>
+[AttributeUsage(AttributeTargets.Class)]
+public sealed class CallHistoryAttribute : Attribute
+{
+    /// <summary>How long records are kept. The default is 30 days.</summary>
+    public long MaxAgeMs { get; set; }
+
+    /// <summary>Whether the argument and the reply are stored too.</summary>
+    public bool Payloads { get; set; }
+}
+
 /// <summary>Marks a method as an action. It takes at most one argument, and optionally a cancellation token.</summary>
 [AttributeUsage(AttributeTargets.Method)]
 public sealed class ActionAttribute : Attribute

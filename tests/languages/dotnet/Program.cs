@@ -1,6 +1,8 @@
 using Callboard;
 
-var host = Script.Folder is null ? new ActorHost().Add<RelayDotnet>().Add<ValuesDotnet>() : new ActorHost().Add<Script>();
+var host = Script.Folder is null
+    ? new ActorHost().Add<RelayDotnet>().Add<ValuesDotnet>()
+    : new ActorHost().Add<Script>().Add<Writer>().AddStream(Writer.Tokens);
 await host.RunAsync();
 
 internal sealed record Totals(long Total = 0, long Told = 0);

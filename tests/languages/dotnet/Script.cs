@@ -3,6 +3,7 @@ using System.Text.Json.Nodes;
 using Callboard;
 
 /// <summary>The workflow of tests/workflows/README.md.</summary>
+[Tool("Runs a program.")]
 internal sealed class Script : Workflow<JsonNode, JsonNode>
 {
     public static readonly string? Folder = Environment.GetEnvironmentVariable("SCRIPT_DIRECTORY");
@@ -27,6 +28,8 @@ internal sealed class Script : Workflow<JsonNode, JsonNode>
         "now" => (await wf.NowAsync(name)).ToUnixTimeMilliseconds(),
         "signal" when Time(it["timeout_ms"]) is { } timeout => await wf.SignalAsync<JsonNode?>(name, timeout) is (true, var value) ? value : "timeout",
         "signal" => await wf.SignalAsync<JsonNode?>(name),
+        "sender" => Describe(await wf.ReceiveAsync<JsonNode?>(name)),
+        "end_stream" => await NoValue(wf.EndStreamAsync(name, Writer.Tokens, (string)it["key"]!, (string?)it["error"])),
         "call" => await wf.CallAsync(name, Call(wf, it, "action"), it["undo"] is null ? null : _ => Call(wf, it, "undo")),
         "tell" => await NoValue(wf.TellAsync(name, Call(wf, it, "action"))),
         "child" => await wf.ChildAsync(name, Ref, it["do"]!, (string?)it["id"]),
@@ -43,6 +46,8 @@ internal sealed class Script : Workflow<JsonNode, JsonNode>
         "fail" => throw new ActorException((string)it["reason"]!, "The script failed."),
         _ => throw new InvalidOperationException("boom"),
     };
+
+    private static JsonObject Describe(ReceivedSignal<JsonNode?> signal) => new() { ["value"] = signal.Value, ["sender"] = signal.Sender ?? "" };
 
     private static async Task<JsonNode> AllAsync(Task<JsonNode>[] branches)
     {
@@ -93,6 +98,10 @@ internal sealed class Script : Workflow<JsonNode, JsonNode>
         void Record(string @event) =>
             Append(new { run = wf.Id, name = wf.Prefix + name, @event, attempt = attempt.Number, key = attempt.IdempotencyKey, value });
         Record(kind);
+        if (it["write"] is { } request)
+        {
+            await Writer.ApplyAsync(request, key => attempt.WriteStreamAsync(Writer.Tokens, key));
+        }
         while (it["until"] is { } until && !File.Exists($"{Folder}/{until}"))
         {
             if (attempt.CancellationToken.IsCancellationRequested)

@@ -30,6 +30,9 @@ public sealed class CallboardClient(ClientOptions options) : IDisposable
     /// <summary>Returns a handle for the run with this id.</summary>
     public WorkflowRun<TInput, TResult> Workflow<TInput, TResult>(WorkflowRef<TInput, TResult> workflow, string id) => new(Actor(workflow.Name, id));
 
+    /// <summary>Returns a handle for the resumable stream with this key.</summary>
+    public StreamRef<T> Stream<T>(StreamType<T> type, string key) => new(this, Actor(type.Name, key));
+
     /// <summary>Returns a declared query. The parameters are an object, such as <c>new { maxPrice = 10 }</c>.</summary>
     public ClientQuery<TRow> Query<TRow>(string type, string name, object? parameters = null) =>
         new(this, $"{PathOf(_system, type)}:{Escape(name)}", QueryOptions.Encode(parameters));

@@ -4,7 +4,7 @@ using System.Runtime.CompilerServices;
 
 namespace Callboard;
 
-/// <summary>Reads the messages of a live query or a log, and reconnects to the current path after each retryable error.</summary>
+/// <summary>Reads the messages of a live query, a log or a resumable stream, and reconnects to the current path after each retryable error.</summary>
 internal sealed class LiveStream(Gateway gateway, Func<string> path, byte[]? body, TimeSpan timeout, CancellationToken disposed)
 {
     private const int PauseMsMin = 100;

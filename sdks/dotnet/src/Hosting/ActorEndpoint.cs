@@ -22,7 +22,7 @@ public sealed class ActorEndpoint
     {
         (_host, _types) = (host, new(host.Types));
         _signatures = Settings.Split(secret) is [_, ..] secrets ? new(secrets) : null;
-        _manifest = Protocol.Encode(new { host.Version, Types = _types.Values.Select(type => type.Describe()) });
+        _manifest = Protocol.Encode(new { host.Version, Types = _types.Values.Select(type => type.Describe()).Concat<object>(host.Streams.Values) });
     }
 
     internal bool IsSigned => _signatures is not null;

@@ -32,12 +32,23 @@ public sealed class ActorHost
 
     internal Dictionary<string, ActorType> Types { get; } = [];
 
+    internal Dictionary<string, StreamDefinition> Streams { get; } = [];
+
     /// <summary>Adds an actor or workflow class. Without a factory, its constructor's arguments come from <see cref="Services"/>.</summary>
     public ActorHost Add<T>(Func<T>? factory = null) where T : Actor =>
         Add(new ActorType(typeof(T), factory is null ? ActorType.Injector(typeof(T)) : _ => factory()));
 
-    internal ActorHost Add(ActorType type) =>
-        Types.TryAdd(type.Name, type) ? this : throw new ArgumentException($"The host already has a type named {type.Name}.");
+    /// <summary>Adds a type of resumable streams.</summary>
+    public ActorHost AddStream<T>(StreamType<T> type) => Add(type.Describe());
+
+    internal ActorHost Add(ActorType type) => Add(Types, type.Name, type);
+
+    internal ActorHost Add(StreamDefinition type) => Add(Streams, type.Name, type);
+
+    private ActorHost Add<T>(Dictionary<string, T> types, string name, T type) =>
+        !Types.ContainsKey(name) && !Streams.ContainsKey(name) && types.TryAdd(name, type)
+            ? this
+            : throw new ArgumentException($"The host already has a type named {name}.");
 
     /// <summary>Returns a handler for a web framework or a function runtime. It requires a <see cref="Secret"/>.</summary>
     public ActorEndpoint CreateEndpoint() => new ActorEndpoint(this, Secret) is { IsSigned: true } endpoint

@@ -16,7 +16,7 @@ internal sealed class ActorType
         (_type, Name, Create) = (type, NameOf(type), create);
         Settings = type.GetCustomAttribute<ActorAttribute>() ?? new();
         var methods = type.GetMethods(AllMethods).Where(method => method.GetCustomAttributes().Any(it =>
-            it is ActionAttribute or IntervalAttribute or SubscribeAttribute or RetryAttribute or ProjectionSourceAttribute));
+            it is ActionAttribute or IntervalAttribute or SubscribeAttribute or RetryAttribute or ProjectionSourceAttribute or ToolAttribute));
         foreach (var action in methods.Select(ActionMethod.Of))
         {
             if (!Actions.TryAdd(action.Name, action))
@@ -28,6 +28,10 @@ internal sealed class ActorType
         if (Actions.Count == 0 && Workflow is null)
         {
             throw new ArgumentException($"{Name} has no actions. Mark its methods with [Action].");
+        }
+        if (Workflow is null && type.IsDefined(typeof(ToolAttribute)))
+        {
+            throw new ArgumentException($"{Name} has the attribute [Tool], but is not a workflow. Move the attribute to an action.");
         }
     }
 
@@ -57,20 +61,27 @@ internal sealed class ActorType
     public JsonObject Describe() => Merge(Settings, new
     {
         Name,
-        Workflow = Workflow is null ? null : new { Workflow.RetentionMs, Signals = Workflow.Signals?.Select(name => new { name }) },
+        Workflow = Workflow is null ? null : new
+        {
+            Workflow.RetentionMs,
+            Signals = Workflow.Signals?.Select(name => new { name }),
+            Tool = _type.GetCustomAttribute<ToolAttribute>()?.Describe(),
+        },
         Actions = Actions.Values.Select(action => Merge(action.Settings, new
         {
             action.Name,
             Retry = action.Method.GetCustomAttribute<RetryAttribute>() is { } retry ? Merge(retry, new { }) : null,
+            Tool = action.Method.GetCustomAttribute<ToolAttribute>()?.Describe(),
         })),
         Timers = Each<IntervalAttribute>((action, it) => new { action, IntervalMs = Positive(it.Milliseconds, $"The interval of {action}") }),
         Subscriptions = Each<SubscribeAttribute>((action, it) =>
             new { Action = action == DefaultReceiver ? null : action, it.Channel, Deliver = it.EveryActor ? "every" : null }),
         Indexes = UnlessEmpty(_type.GetCustomAttributes<ActorIndexAttribute>().Select(it => new { it.Name, it.Fields })),
-        Queries = UnlessEmpty(_type.GetCustomAttributes<ActorQueryAttribute>().Select(it => new { it.Name, it.Sql, it.PageSize })),
+        Queries = UnlessEmpty(_type.GetCustomAttributes<ActorQueryAttribute>().Select(it => new { it.Name, it.Sql, it.PageSize, Tool = it.DescribeTool() })),
         Sources = UnlessEmpty(Each<ProjectionSourceAttribute>((action, it) =>
             new { it.Type, action, it.Key, it.Fields, it.SourceActions, it.StateOnly })),
         Log = _type.GetCustomAttribute<ActorLogAttribute>() is { } log ? Merge(log, new { }) : null,
+        CallHistory = _type.GetCustomAttribute<CallHistoryAttribute>() is { } calls ? Merge(calls, new { }) : null,
     });
 
     /// <summary>An older proxy rejects the fields that it does not know, even if they are empty.</summary>

@@ -1,6 +1,6 @@
 namespace Callboard;
 
-/// <summary>Sends a turn's nested calls, workflow requests and heartbeats to the proxy, and tracks its timeout.</summary>
+/// <summary>Sends a turn's nested calls, workflow requests, stream writes and heartbeats to the proxy, and tracks its timeout.</summary>
 internal sealed class Callbacks : IDisposable
 {
     /// <summary>Lets the proxy's timeout expire first, so that the proxy reports it.</summary>
@@ -60,6 +60,14 @@ internal sealed class Callbacks : IDisposable
     {
         await PostAsync("heartbeat", new { }).ConfigureAwait(false);
         RestartTimeout();
+    }
+
+    /// <summary>Returns whether the stream was stopped. The proxy restarts the turn's timeout with each write.</summary>
+    public async Task<bool> WriteStreamAsync(object batch)
+    {
+        var reply = await PostAsync("stream", batch).ConfigureAwait(false);
+        RestartTimeout();
+        return reply.GetProperty("stopped").GetBoolean();
     }
 
     /// <summary>Sends a request of a workflow function. The response to an invalid request has an error, but no sequence number.</summary>

@@ -9,6 +9,7 @@ public sealed class TurnContext
     private readonly TurnResult _result = new();
     private readonly Lock _lock = new();
     private bool _ended;
+    private PartWriters? _writers;
 
     internal TurnContext(Turn turn, Callbacks callbacks) => (_turn, Callbacks, Tags) = (turn, callbacks, turn.Tags.ToDictionary());
 
@@ -87,6 +88,18 @@ public sealed class TurnContext
     /// <summary>Appends an entry to this actor's log. A case of a [JsonDerivedType] union keeps its discriminator.</summary>
     public void AppendLog(object? entry) => Record(result => (result.Log ??= []).Add(JsonCodec.Write(entry, typeof(object), "entry")));
 
+    /// <summary>Opens a writer for this turn's part of a resumable stream. Unless <paramref name="end"/> is false, the stream ends when the turn commits.</summary>
+    public async Task<PartWriter<T>> WriteStreamAsync<T>(StreamType<T> type, string key, bool end = true)
+    {
+        Record(_ => _writers ??= new(Callbacks, RequestId, CancellationToken));
+        var writer = await _writers!.OpenAsync(type, key).ConfigureAwait(false);
+        if (end)
+        {
+            Actor(type.Name, key).Tell("end");
+        }
+        return writer;
+    }
+
     /// <summary>Publishes a message to a channel.</summary>
     public void Broadcast<T>(string channel, T message, Metadata? metadata = null) => Record(result =>
         (result.Broadcasts ??= []).Add(new
@@ -143,11 +156,14 @@ public sealed class TurnContext
         }
     }
 
+    internal Task CloseWritersAsync() => _writers?.CloseAsync() ?? Task.CompletedTask;
+
     internal TurnResult End()
     {
         lock (_lock)
         {
             _ended = true;
+            _writers?.Abandon();
             return _result;
         }
     }

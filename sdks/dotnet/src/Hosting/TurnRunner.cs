@@ -79,6 +79,7 @@ internal sealed class TurnRunner(Turn turn, ActorHost host, IServiceProvider? re
         }
         var argument = Decode("INVALID_ARGUMENT_PAYLOAD", ErrorCode.InvalidArgument, () => action.ReadArgument(turn));
         var reply = await action.InvokeAsync(actor, argument, context.CancellationToken).ConfigureAwait(false);
+        await context.CloseWritersAsync().ConfigureAwait(false);
         // An action that stopped early because of the token must not commit half of its work.
         context.CancellationToken.ThrowIfCancellationRequested();
         var result = context.End();

@@ -23,6 +23,14 @@ public sealed class ActorQueryAttribute(string name, string sql) : Attribute
 
     /// <summary>The number of rows per page if the caller specifies none.</summary>
     public int PageSize { get; set; }
+
+    /// <summary>Makes the query a tool of the node's MCP endpoint, with this description.</summary>
+    public string? Tool { get; set; }
+
+    /// <summary>The name of the <see cref="Tool"/>. The default is TYPE_QUERY.</summary>
+    public string? ToolName { get; set; }
+
+    internal object? DescribeTool() => (Tool ?? ToolName) is null ? null : new { Name = ToolName, Description = Tool };
 }
 
 /// <summary>The settings of each actor's log. By default, entries are kept until the actor is deleted.</summary>

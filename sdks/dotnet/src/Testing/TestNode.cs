@@ -86,8 +86,9 @@ public sealed class TestNode : IAsyncDisposable
         Client = new(new() { Server = Address, Token = null, CaFile = null, CertFile = null, CertKeyFile = null });
         // A host's types are registered together, so one route is enough. Internal actions have no routes.
         var type = host.Types.Values.FirstOrDefault(it => it.Workflow is not null || it.Actions.Values.Any(action =>
-            !action.Settings.Internal && !Attribute.IsDefined(action.Method, typeof(ProjectionSourceAttribute))));
-        while (type is not null && !(await _http.GetStringAsync($"http://{Address}/openapi.json", timeout)).Contains($"/v1/default/{type.Name}/"))
+            !action.Settings.Internal && !Attribute.IsDefined(action.Method, typeof(ProjectionSourceAttribute))))?.Name
+            ?? host.Streams.Keys.FirstOrDefault();
+        while (type is not null && !(await _http.GetStringAsync($"http://{Address}/openapi.json", timeout)).Contains($"/v1/default/{type}/"))
         {
             await Task.Delay(PollInterval, timeout);
         }

@@ -15,7 +15,10 @@ internal sealed record UndoOrder(string Of, string Name, bool Completed, JsonEle
 
 internal sealed record WorkflowResponse(
     bool Repeat, long? Sequence, long EndedAtMs, JsonElement Value, Failure? Error, AttemptOrder? Attempt, int StopWithinMs, UndoOrder? Undo,
-    bool TimedOut, string? Winner, bool Patched);
+    bool TimedOut, string? Winner, bool Patched, string? Sender)
+{
+    public ReceivedSignal<T> ToSignal<T>() => new(JsonCodec.Read<T>(Value, "signal"), Sender is "" ? null : Sender);
+}
 
 /// <summary>One call of a workflow function. After a suspension its tasks never complete, so the garbage collector removes them.</summary>
 internal sealed class Execution(Turn turn, Callbacks callbacks, Action<string, Exception?> log)
@@ -76,7 +79,7 @@ internal sealed class Execution(Turn turn, Callbacks callbacks, Action<string, E
     public async Task<object> AttemptAsync<T>(string name, AttemptOrder order, Func<StepAttempt, Task<T>> body)
     {
         using var abort = CancellationTokenSource.CreateLinkedTokenSource(callbacks.Token);
-        var attempt = new StepAttempt(order.Number, order.IdempotencyKey, abort.Token);
+        var attempt = new StepAttempt(order.Number, order.IdempotencyKey, abort.Token) { Writers = new(callbacks, name, abort.Token) };
         var report = Task.Run(() => ReportAsync(name, body, attempt));
         await ObserveAsync(report.WaitAsync(WatchDelay));
         if (!report.IsCompleted && RequestAsync(name, "watch", new { }) is var watch && await Task.WhenAny(report, watch) == watch)
@@ -126,11 +129,13 @@ internal sealed class Execution(Turn turn, Callbacks callbacks, Action<string, E
         try
         {
             var value = await body(attempt);
+            await attempt.Writers!.CloseAsync();
             hasReturned = true;
             return new { Value = Checked(JsonCodec.Write(value, typeof(T), "result")) };
         }
         catch (Exception error)
         {
+            attempt.Writers!.Abandon();
             if (error is not CallboardException && !attempt.CancellationToken.IsCancellationRequested)
             {
                 log($"The step {JsonSerializer.Serialize(name)} threw an exception.", error);

@@ -46,11 +46,23 @@ public sealed record WorkflowRef<TInput, TResult>(string Name)
 /// <summary>A value that is absent if a signal did not arrive, or if a compensated operation has no result.</summary>
 public readonly record struct Maybe<T>(bool HasValue, T? Value);
 
+/// <summary>A signal's value together with its sender.</summary>
+/// <param name="Value">The signal's value.</param>
+/// <param name="Sender">The principal that sent it, such as "jwt:ada". It is null if authentication is off.</param>
+public sealed record ReceivedSignal<T>(T Value, string? Sender);
+
 /// <summary>One attempt of a step.</summary>
 /// <param name="Number">The number of the attempt, from 1.</param>
 /// <param name="IdempotencyKey">The key to pass to external services. It is the same in all attempts.</param>
 /// <param name="CancellationToken">Signals that the attempt was stopped or has timed out.</param>
-public sealed record StepAttempt(int Number, string IdempotencyKey, CancellationToken CancellationToken);
+public sealed record StepAttempt(int Number, string IdempotencyKey, CancellationToken CancellationToken)
+{
+    internal PartWriters? Writers { get; init; }
+
+    /// <summary>Opens a writer for this step's part of a resumable stream. End the stream with <see cref="WorkflowContext.EndStreamAsync"/>.</summary>
+    public Task<PartWriter<T>> WriteStreamAsync<T>(StreamType<T> type, string key) =>
+        Writers?.OpenAsync(type, key) ?? throw new InvalidOperationException("Resumable streams need a real node. Run the workflow on a TestNode.");
+}
 
 /// <summary>The settings of a step.</summary>
 /// <param name="Retry">How failed attempts are retried.</param>

@@ -68,13 +68,20 @@ public sealed class WorkflowContext
     public async Task<DateTimeOffset> NowAsync(string name) => DateTimeOffset.FromUnixTimeMilliseconds((await RequestAsync(name, "sleep", new { })).EndedAtMs);
 
     /// <summary>Waits for a signal. Use a scope to wait for the same signal again.</summary>
-    public async Task<T> SignalAsync<T>(string name) => JsonCodec.Read<T>((await RequestAsync(name, "signal", new { Signal = name })).Value, "signal");
+    public async Task<T> SignalAsync<T>(string name) => (await ReceiveAsync<T>(name)).Value;
 
     /// <summary>Waits for a signal until the timeout.</summary>
-    public async Task<Maybe<T>> SignalAsync<T>(string name, TimeSpan timeout)
+    public async Task<Maybe<T>> SignalAsync<T>(string name, TimeSpan timeout) =>
+        await ReceiveAsync<T>(name, timeout) is { } signal ? new(true, signal.Value) : default;
+
+    /// <summary>Waits for a signal, and returns its value together with its sender.</summary>
+    public async Task<ReceivedSignal<T>> ReceiveAsync<T>(string name) => (await RequestAsync(name, "signal", new { Signal = name })).ToSignal<T>();
+
+    /// <summary>Waits for a signal and its sender. Returns null after the timeout.</summary>
+    public async Task<ReceivedSignal<T>?> ReceiveAsync<T>(string name, TimeSpan timeout)
     {
         var response = await RequestAsync(name, "signal", new { Signal = name, TimeoutMs = (long?)Times.DelayMs(timeout) });
-        return response.TimedOut ? default : new(true, JsonCodec.Read<T>(response.Value, "signal"));
+        return response.TimedOut ? null : response.ToSignal<T>();
     }
 
     /// <summary>Calls an actor, and returns its reply. A durable actor applies the call exactly once.</summary>
@@ -82,6 +89,10 @@ public sealed class WorkflowContext
 
     /// <summary>Calls an actor without waiting for its reply.</summary>
     public Task TellAsync(string name, ActorCall call) => RequestAsync(name, "tell", Describe(call));
+
+    /// <summary>Ends a resumable stream after the last step that writes to it. An error marks the stream as failed, and readers receive it.</summary>
+    public Task EndStreamAsync<T>(string name, StreamType<T> type, string key, string? error = null) =>
+        TellAsync(name, Actor(type.Name, key).Call<object?>("end", error is null ? null : new { error }));
 
     /// <summary>Starts a child run, and returns its result. By default, the node chooses its id.</summary>
     public Task<TResult> ChildAsync<TInput, TResult>(
