@@ -185,7 +185,8 @@ func (s *streamSender) send(values []jsontext.Value) error {
 			return nil
 		}
 		failure, _ := errors.AsType[*Error](err)
-		if failure == nil || failure.Retry == RetryNever || retries == streamWriteRetryMax {
+		// STREAM_INTERRUPTED means that a later attempt has taken over the part.
+		if failure == nil || failure.Retry == RetryNever || failure.Reason == "STREAM_INTERRUPTED" || retries == streamWriteRetryMax {
 			return err
 		}
 		if !backoff.Sleep(s.ctx, max(delays.Next(backoff.RejectedMax), failure.RetryAfter)) {
