@@ -60,6 +60,13 @@ part_npm() {
   (
     cd "$source/sdks/typescript"
     npm run --silent prepack
+    (
+      cd ai-sdk
+      npm ci --silent --ignore-scripts --include=dev
+      npm run --silent build
+      npm pkg delete private scripts devDependencies
+      npm pack --silent --pack-destination "$made" >/dev/null
+    )
     # The package is prebuilt. Remove its scripts so that users are not asked to allow them.
     npm pkg delete private scripts devDependencies imports
     npm pack --silent --pack-destination "$made" >/dev/null

@@ -169,6 +169,15 @@ check_npm_forms() {
   both_forms
 }
 
+check_npm_ai_sdk() {
+  echo '{"type": "module"}' >package.json
+  npm install --prefer-offline "$PACKAGES/callboard-"{sdk,ai-sdk}"-$version.tgz" ai@7 "${COMPILER[@]}"
+  cp "$root/packaging/checks/ai-sdk.ts" .
+  node_modules/.bin/tsc --strict --skipLibCheck --module nodenext --target es2022 --types node ai-sdk.ts
+  use_program "$target/debug"
+  node --experimental-websocket ai-sdk.js
+}
+
 check_pypi() {
   local tools sdk=$PACKAGES/callboard-$version-py3-none-any.whl node uvx
   node=$(echo "$PACKAGES/callboard_node-$version-"*.whl)
@@ -307,7 +316,7 @@ run() (
 )
 
 checks=("$@")
-[ $# -gt 0 ] || checks=(npm npm_forms pypi maven deb npm_from_git pip_from_git)
+[ $# -gt 0 ] || checks=(npm npm_forms npm_ai_sdk pypi maven deb npm_from_git pip_from_git)
 [ -n "${CALLBOARD_PACKAGES:-}" ] || checks=(build "${checks[@]}")
 passed=0
 failed=0
