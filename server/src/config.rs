@@ -10,6 +10,7 @@ mod cluster;
 mod cluster_secret;
 mod env_file;
 mod layers;
+mod mcp;
 mod memory;
 mod otel_env;
 mod otlp;
@@ -28,6 +29,7 @@ pub use cluster::ClusterConfig;
 pub(crate) use cluster::is_host_and_port;
 pub use env_file::clean as clean_env_value;
 pub use layers::{ENV_PREFIX, Error, Loaded, Origin, load};
+pub use mcp::McpConfig;
 pub use memory::{Memory, size};
 pub use otel_env::otlp_endpoint_ignored;
 pub(crate) use otlp::{Destination, Signal};
@@ -47,6 +49,8 @@ pub struct Config {
     pub listen: ListenConfig,
     /// Authentication of callers and hosts.
     pub access: AccessConfig,
+    /// The endpoint through which AI assistants call tools.
+    pub mcp: McpConfig,
     /// Cluster membership, security and timing. All nodes of a cluster must use the same secret and timing settings.
     pub cluster: ClusterConfig,
     /// The database that stores actor state.
@@ -239,6 +243,7 @@ impl Config {
         }
         self.access.check()?;
         self.origins()?;
+        self.mcp.settings(&self.access)?;
         self.otlp.check()?;
         self.backup.check(self)?;
         self.store.read_encryption_keys()?;

@@ -215,7 +215,8 @@ impl Node {
         let authenticator = auth::build_authenticator(config, &control_handle, background).await?;
         let (health, routes) = gateway::routes(&data, &control_handle, &storage, process).await;
         let origins = config.origins().map_err(|error| config_error(&error))?;
-        let router = HttpRouter::new(data.gateway.clone(), authenticator, routes, origins);
+        let mcp = config.mcp.settings(&config.access).map_err(|error| config_error(&error))?;
+        let router = HttpRouter::new(data.gateway.clone(), authenticator, routes, origins, mcp);
         let closing = stop.child_token();
         let ends = gateway::ShutdownSignals { closing: closing.clone(), stop: stop.clone() };
         let workers = (plane.workers, listeners.gateway.1);

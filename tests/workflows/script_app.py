@@ -12,7 +12,6 @@ from pathlib import Path
 from language_hosts import host_command
 from processes import Node, Server, eventually, kill_tree, request, run
 
-MCP = {}
 FINISHED = {"completed", "failed", "cancelled", "terminated"}
 #: How many seconds a run may take to reach an expected state.
 RUN_TIMEOUT = float(os.environ.get("RUN_TIMEOUT", 60))
@@ -23,7 +22,7 @@ class EphemeralNode(Node):
 
     def __init__(self):
         options = ["--ephemeral", "--port=0", "--admin-port=0"]
-        Server.__init__(self, "dev", *options, env=MCP)
+        Server.__init__(self, "dev", *options, env={"CALLBOARD__MCP__ENABLED": "true"})
 
     def advance(self, ms):
         """Returns the node's new time."""

@@ -1,6 +1,7 @@
 //! `callboard actors …`.
 
 mod actor;
+mod calls;
 mod get;
 mod history;
 mod list;
@@ -27,6 +28,8 @@ pub(crate) enum ActorsCommand {
     Cancel(manage::CancelArgs),
     /// Delete an actor's state, tags, history and log
     Delete(manage::ActorArgs),
+    /// Show who called an actor, newest first, if its type keeps a call history
+    Calls(calls::CallsArgs),
     /// Print or follow the entries that an actor has appended to its log
     Log(log::LogArgs),
     /// List the stored revisions of an actor
@@ -49,6 +52,7 @@ impl ActorsCommand {
             Self::Deactivate(args) => args.deactivate(global).await,
             Self::Cancel(args) => args.run(global).await,
             Self::Delete(args) => args.delete(global).await,
+            Self::Calls(args) => args.run(global).await,
             Self::Log(args) => args.run(global).await,
             Self::History(args) => args.run(global).await,
             Self::StateAt(args) => args.run(global).await,

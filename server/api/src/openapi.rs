@@ -6,6 +6,8 @@ mod path;
 mod queries;
 mod scalars;
 mod schemas;
+mod streams;
+pub(crate) mod tools;
 mod workflows;
 
 use std::{
@@ -151,12 +153,17 @@ impl Document<'_> {
         skipped_actions.extend(definition.init_action());
         if definition.is_workflow() {
             self.add_run_actions(view, service, &actor, &skipped_actions);
+        } else if definition.is_stream() {
+            self.add_stream_actions(name, &actor);
         } else {
             self.add_actions(view, service, &actor, &skipped_actions);
         }
         if definition.kind != Kind::Pooled {
             let operation = Operation::new("get", "The committed state.", &content(JSON, &state));
             self.add(actor.clone(), (name, "state"), operation);
+        }
+        if queries.features.call_history.is_some() {
+            self.add_call_history(name, actor.clone());
         }
         self.add_log(view, actor);
     }

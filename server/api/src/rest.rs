@@ -199,6 +199,10 @@ async fn no_route_error(
     if !allowed.is_empty() {
         return not_allowed(&allowed);
     }
+    if path == ["mcp"] {
+        let text = "the MCP endpoint is off; turn it on with the setting mcp.enabled";
+        return CallError::new(ErrorKind::UnknownAction, text).into();
+    }
     if path == ["v1", "socket"] {
         let text = "this path needs a WebSocket upgrade over HTTP/1.1; a proxy must forward the Upgrade header";
         return CallError::new(ErrorKind::UnknownAction, text).into();

@@ -25,7 +25,9 @@ use crate::{
     console,
     drain_body::drain_on_drop,
     error::HttpError,
-    headers, reflection, rest,
+    headers,
+    mcp::{Mcp, McpSettings},
+    reflection, rest,
     rpc::Rpc,
     services::Services,
     socket::{self, Sockets},
@@ -47,6 +49,7 @@ struct Adapters {
     rpc: Rpc,
     sockets: Sockets,
     origins: Origins,
+    mcp: Option<Arc<Mcp>>,
 }
 
 impl HttpRouter {
@@ -58,6 +61,7 @@ impl HttpRouter {
         authenticator: Authenticator,
         own: Routes,
         origins: Origins,
+        mcp: Option<McpSettings>,
     ) -> Self {
         let services = Services::new(gateway.router().catalog_reader());
         let api = Arc::new(Api { gateway, authenticator, services });
@@ -66,6 +70,7 @@ impl HttpRouter {
             own,
             rpc: Rpc::new(&api),
             sockets: Sockets::new(&api),
+            mcp: mcp.map(|settings| Arc::new(Mcp::new(&api, settings))),
             api,
             origins,
         }))
@@ -103,6 +108,10 @@ impl HttpRouter {
     }
 
     fn route(&self, request: Request<Body>) -> ResponseFuture {
+        if let Some(mcp) = self.0.mcp.as_ref().filter(|mcp| mcp.serves(request.uri().path())) {
+            let mcp = Arc::clone(mcp);
+            return Box::pin(async move { Ok(mcp.serve(request).await) });
+        }
         let adapters = Arc::clone(&self.0);
         let detected = Protocol::detect(request.headers());
         match detected {

@@ -31,7 +31,7 @@ pub(super) async fn build_authenticator(
              access.admin_key_file"
         );
     }
-    let issuer = jwks_fetch::of(&config.access)?;
+    let issuer = jwks_fetch::of(&config.access, config.mcp.accepted_audience())?;
     let tokens = issuer.as_ref().map(|issuer| Arc::clone(&issuer.tokens));
     if let Some(issuer) = issuer {
         // Fetch the JWT issuer's public keys before serving, because callers do not retry a call whose token was

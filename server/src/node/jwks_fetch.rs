@@ -40,7 +40,7 @@ enum Source {
 }
 
 /// Returns the configured issuer, if there is one.
-pub(super) fn of(config: &AccessConfig) -> Result<Option<Issuer>, Error> {
+pub(super) fn of(config: &AccessConfig, mcp_audience: &str) -> Result<Option<Issuer>, Error> {
     let name = config.jwt_issuer.clone();
     if name.is_empty() {
         return Ok(None);
@@ -61,6 +61,7 @@ pub(super) fn of(config: &AccessConfig) -> Result<Option<Issuer>, Error> {
     let trusted = Trusted {
         name: name.clone(),
         audience: config.jwt_audience.clone(),
+        mcp_audience: mcp_audience.to_owned(),
         subject: or_default(&config.jwt_subject, "sub"),
         groups: or_default(&config.jwt_groups, "groups"),
     };

@@ -35,6 +35,9 @@ pub use rules::{AccessRules, RuleChanges};
 
 /// The log target of audit records, which cover denied requests and administrative changes.
 pub const AUDIT: &str = "callboard::audit";
+
+/// The name of the protocol that also accepts the tokens of [`Issuer::mcp_audience`](jwt::Issuer::mcp_audience).
+pub const MCP: &str = "mcp";
 /// The prefix of the principal name of a caller that authenticates with a certificate.
 const CERT: &str = "cert:";
 /// The principal name of a caller that uses the node's admin key.
@@ -154,7 +157,7 @@ impl Authenticator {
         // Check that the access rules are current before looking up the credentials. In the other order, the lookup
         // could use stale rules that are replaced just before the check.
         let is_current = self.is_current();
-        let caller = self.caller(request.headers(), certificate);
+        let caller = self.caller(request.headers(), certificate, method.path == MCP);
         let needs_rules = caller.as_ref().ok().is_none_or(Caller::is_subject_to_rules);
         if !is_current && needs_rules {
             // Only health checks are served to a caller who depends on stale rules.
@@ -190,6 +193,7 @@ impl Authenticator {
         &self,
         headers: &HeaderMap,
         certificate: Option<&PeerCertificate>,
+        is_for_mcp: bool,
     ) -> Result<Caller, CallError> {
         if !self.0.is_required {
             return Ok(Caller::Trusted);
@@ -221,7 +225,9 @@ impl Authenticator {
             return Ok(Caller::Known(holder));
         }
         match &self.0.keys.tokens {
-            Some(tokens) if !api_key::is_key(token) => Ok(Caller::Known(tokens.read(token, hash)?)),
+            Some(tokens) if !api_key::is_key(token) => {
+                Ok(Caller::Known(tokens.read(token, hash, is_for_mcp)?))
+            }
             _ => Err(refused("the API key is unknown or was revoked")),
         }
     }

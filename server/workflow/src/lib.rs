@@ -16,7 +16,7 @@ pub use check::ReplayCheck;
 pub use context::{Changes, Context, Count, Now};
 pub use journal::{Entry, Event, Kind};
 pub use machine::{
-    Run, Start, fork,
+    ENDS_STREAM_ENTRY, Run, Start, fork,
     limiter::{LIMITER_PREFIX, Limiter},
     retry_policy,
 };

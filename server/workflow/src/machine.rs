@@ -34,7 +34,7 @@ use callboard_types::{CallError, Tick};
 use self::{
     deferred::Asked, ending::End, execution::Execution, history::History, setbacks::Setbacks,
 };
-pub use self::{fork::fork, request::retry_policy};
+pub use self::{fork::fork, request::retry_policy, sending::ENDS_STREAM_ENTRY};
 use crate::{
     context::{Context, Count},
     journal::{Entry, Event},

@@ -4,7 +4,7 @@ use callboard_proto::{
     control::v1 as control,
     types::v1::{ActionDefinition, Durability, Kind},
 };
-use callboard_types::workflows::EXECUTE;
+use callboard_types::{streams, workflows::EXECUTE};
 use serde::Serialize;
 
 use crate::{commands::workflows::is_workflow, output::Printable};
@@ -47,7 +47,11 @@ impl From<control::ActorType> for ActorType {
         let definition = item.definition.unwrap_or_default();
         Self {
             system: item.system,
-            actor_kind: if is_workflow(&definition) { "workflow" } else { kind(definition.kind()) },
+            actor_kind: match definition.actions.iter().any(|it| it.name == streams::MARKER) {
+                true => "stream",
+                false if is_workflow(&definition) => "workflow",
+                false => kind(definition.kind()),
+            },
             durability: durability(definition.durability()),
             name: definition.name,
             service: definition.service,
@@ -64,7 +68,7 @@ impl From<control::ActorType> for ActorType {
             actions: definition
                 .actions
                 .into_iter()
-                .filter(|it| it.name != EXECUTE)
+                .filter(|it| it.name != EXECUTE && it.name != streams::MARKER)
                 .map(Action::from)
                 .collect(),
         }

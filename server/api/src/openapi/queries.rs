@@ -103,13 +103,11 @@ impl Document<'_> {
             "firstPosition": { "type": "integer", "format": "int64", "description": "With `deletions`: all earlier entries are gone." },
             "exists": { "type": "boolean", "description": "With `deletions`: false if the actor does not exist." },
         } });
-        let position =
-            json!({ "type": "integer", "format": "int64", "minimum": 0, "maximum": POSITION_MAX });
         let mut operation = Operation::of_query("GET", &content(JSON, &reply));
         operation.json["description"] = "Reads or follows the actor's log.".into();
         operation.parameters.extend([
-            parameter("query", "after", false, position.clone()),
-            parameter("query", "before", false, position),
+            parameter("query", "after", false, position()),
+            parameter("query", "before", false, position()),
             parameter("query", "limit", false, page_size()),
             parameter("query", "newestFirst", false, json!({ "type": "boolean" })),
             parameter("query", "deletions", false, json!({ "type": "boolean" })),
@@ -139,9 +137,7 @@ impl Operation {
 
 fn json_query(http_method: &str, names: &[String], reply: &Value) -> Operation {
     let mut operation = Operation::of_query(http_method, &content(JSON, reply));
-    let parameters = names.iter().map(|name| (name.as_str(), json!({})));
-    let fields: Map<_, _> =
-        paging().into_iter().chain(parameters).map(|(name, it)| (name.to_owned(), it)).collect();
+    let fields = parameter_fields(names);
     if http_method == "POST" {
         operation.json["requestBody"] = body(&fields.into(), names);
     } else {
@@ -152,9 +148,26 @@ fn json_query(http_method: &str, names: &[String], reply: &Value) -> Operation {
     operation
 }
 
+fn parameter_fields(names: &[String]) -> Map<String, Value> {
+    let parameters = names.iter().map(|name| (name.as_str(), json!({})));
+    paging().into_iter().chain(parameters).map(|(name, it)| (name.to_owned(), it)).collect()
+}
+
+/// Returns the schema of the argument of a JSON query with these parameters.
+pub(super) fn parameters_schema(names: &[String]) -> Value {
+    closed_object(&parameter_fields(names).into(), names)
+}
+
+fn closed_object(fields: &Value, required: &[String]) -> Value {
+    json!({ "type": "object", "properties": fields, "required": required, "additionalProperties": false })
+}
+
 fn body(fields: &Value, required: &[String]) -> Value {
-    let schema = json!({ "type": "object", "properties": fields, "required": required, "additionalProperties": false });
-    json!({ "required": !required.is_empty(), "content": content(JSON, &schema) })
+    json!({ "required": !required.is_empty(), "content": content(JSON, &closed_object(fields, required)) })
+}
+
+pub(super) fn position() -> Value {
+    json!({ "type": "integer", "format": "int64", "minimum": 0, "maximum": POSITION_MAX })
 }
 
 fn paging() -> [(&'static str, Value); 3] {
@@ -167,11 +180,11 @@ fn paging() -> [(&'static str, Value); 3] {
     [("cursor", cursor), ("pageSize", page_size()), ("listSize", list_size)]
 }
 
-fn page_size() -> Value {
+pub(super) fn page_size() -> Value {
     json!({ "type": "integer", "minimum": 1, "maximum": limits::QUERY_PAGE_ROWS_MAX })
 }
 
-fn page(row: &Value) -> Value {
+pub(super) fn page(row: &Value) -> Value {
     json!({ "type": "object", "required": ["rows", "nextCursor", "partial"], "properties": {
         "rows": { "type": "array", "items": row },
         "nextCursor": { "type": ["string", "null"] },
@@ -180,7 +193,7 @@ fn page(row: &Value) -> Value {
     } })
 }
 
-fn row(query: &Query, state: &Value) -> Value {
+pub(super) fn row(query: &Query, state: &Value) -> Value {
     let columns = query.columns();
     let properties = if columns == ["key", "state", "tags"] {
         json!({

@@ -80,7 +80,8 @@ pub(super) fn on_workflow_requests(
     }
 }
 
-/// Counts a request's value against the memory budget, and makes a call continue the execution's span.
+/// Counts a request's value against the memory budget, makes a call continue the execution's span, and marks the end of a
+/// stream.
 fn prepare_request(executor: &Executor, slot: Slot, request: &mut WorkflowRequest) {
     if let Some(Request::Call(call) | Request::Tell(call) | Request::Child(call)) =
         &mut request.request
@@ -88,6 +89,14 @@ fn prepare_request(executor: &Executor, slot: Slot, request: &mut WorkflowReques
         && let Some((.., turn)) = entry.activation.running()
     {
         continue_span(executor, &own, &turn, &mut call.metadata);
+    }
+    if let Some(Request::Tell(call)) = &mut request.request
+        && let Some(target) = call.target.as_ref().filter(|_| call.action == streams::END)
+        && let Some(own) = executor.actor_id(slot)
+        && let Some(found) = executor.cx.shards.catalog().type_of(&own.system, &target.r#type)
+        && found.definition.is_stream()
+    {
+        call.metadata.insert(callboard_workflow::ENDS_STREAM_ENTRY.to_owned(), String::new());
     }
     if let Some(request) = &mut request.request {
         count_value(&executor.cx.budget, request);

@@ -35,7 +35,8 @@ const CACHED_TOKENS_MAX: usize = 1_024;
 pub struct JwtVerifier {
     issuer: Issuer,
     keys: ArcSwap<Vec<Key>>,
-    known: ArcSwap<HashMap<KeyHash, Arc<Principal>>>,
+    /// The verified tokens, by their hash and by whether they were verified for the MCP endpoint.
+    known: ArcSwap<HashMap<(KeyHash, bool), Arc<Principal>>>,
     missing: Notify,
 }
 
@@ -66,19 +67,25 @@ impl JwtVerifier {
     }
 
     /// Verifies a token and returns its principal.
-    pub(super) fn read(&self, token: &str, hash: KeyHash) -> Result<Arc<Principal>, CallError> {
-        if let Some(known) = self.known.load().get(&hash) {
+    pub(super) fn read(
+        &self,
+        token: &str,
+        hash: KeyHash,
+        is_for_mcp: bool,
+    ) -> Result<Arc<Principal>, CallError> {
+        if let Some(known) = self.known.load().get(&(hash, is_for_mcp)) {
             return Ok(Arc::clone(known));
         }
         let claims = self.verify(token)?;
-        let principal = Arc::new(self.issuer.principal(&claims).map_err(|why| refused(&why))?);
+        let principal =
+            Arc::new(self.issuer.principal(&claims, is_for_mcp).map_err(|why| refused(&why))?);
         self.known.rcu(|known| {
             let mut cache = if known.len() < CACHED_TOKENS_MAX {
                 HashMap::clone(known)
             } else {
                 HashMap::new()
             };
-            cache.insert(hash, Arc::clone(&principal));
+            cache.insert((hash, is_for_mcp), Arc::clone(&principal));
             cache
         });
         Ok(principal)

@@ -30,7 +30,7 @@ fn admit(authenticator: &Authenticator, path: &str, tokens: &[&str]) -> Result<S
     for token in tokens {
         headers.append(AUTHORIZATION, HeaderValue::from_str(token).expect("a header"));
     }
-    let caller = authenticator.caller(&headers, None).map_err(|error| error.kind)?;
+    let caller = authenticator.caller(&headers, None, false).map_err(|error| error.kind)?;
     authenticator
         .admit(&authenticator.0.rules.get(), &caller, method_permissions::of(path))
         .map_err(|error| error.kind)?;
@@ -79,7 +79,7 @@ fn a_certificate_names_its_holder_unless_a_token_does() {
     let shown = PeerCertificate { name: "spiffe://shop/cart".into(), expires_at: Millis(0) };
     let mut headers = HeaderMap::new();
     let name = |headers: &HeaderMap| {
-        authenticator.caller(headers, Some(&shown)).map(|caller| caller.name().to_owned())
+        authenticator.caller(headers, Some(&shown), false).map(|caller| caller.name().to_owned())
     };
     assert_eq!(name(&headers).as_deref(), Ok("cert:spiffe://shop/cart"));
     headers.insert(AUTHORIZATION, format!("Bearer {secret}").parse().expect("a header"));

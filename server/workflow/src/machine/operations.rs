@@ -31,6 +31,8 @@ pub(crate) enum Outcome {
     Signal(Value, String),
     /// The end of a sleep, a tell or a wait for a permit, or the timeout of a wait for a signal.
     Empty,
+    /// The end of a tell that ends a stream.
+    StreamEnded,
     /// The operation has had no effect.
     Rejected(Failure),
     /// The operation has failed, but may have had an effect.
@@ -76,6 +78,7 @@ impl Operations {
             Outcome::Value(value) => Entry { value: Some(value), ..entry },
             Outcome::Signal(value, by) => Entry { value: Some(value), by, ..entry },
             Outcome::Empty => entry,
+            Outcome::StreamEnded => Entry { repeatable: true, ..entry },
             Outcome::Rejected(mut error) | Outcome::Uncertain(mut error) => {
                 error.metadata.insert("operation".into(), pending.name);
                 entry.with_error(error)

@@ -20,6 +20,8 @@ use crate::{
     value::{Address, Failure, Metadata, Value, digest},
 };
 
+/// The metadata entry with which the node marks a tell that ends a resumable stream.
+pub const ENDS_STREAM_ENTRY: &str = "callboard-ends-stream";
 /// The entries of a run's metadata that its calls and children inherit.
 const INHERITED: [&str; 4] = [PRINCIPAL_ENTRY, "traceparent", "tracestate", "baggage"];
 
@@ -87,6 +89,7 @@ pub(super) fn send(
     }
     let mut metadata: Metadata = call.metadata.clone().into_iter().collect();
     metadata.remove(PRINCIPAL_ENTRY);
+    let ends_stream = metadata.remove(ENDS_STREAM_ENTRY).is_some();
     for (name, value) in INHERITED.iter().filter_map(|name| history.metadata.get_key_value(*name)) {
         metadata.entry(name.clone()).or_insert_with(|| value.clone());
     }
@@ -108,7 +111,7 @@ pub(super) fn send(
     };
     cx.changes.calls.push(outgoing);
     if pending.kind == Kind::Tell {
-        state.waiting.end(cx, at, Outcome::Empty);
+        state.waiting.end(cx, at, if ends_stream { Outcome::StreamEnded } else { Outcome::Empty });
     }
 }
 

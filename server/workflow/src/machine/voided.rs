@@ -49,7 +49,7 @@ struct Failures {
 }
 
 impl Failures {
-    /// Returns true if the next entry is an error, or a race that an error has decided.
+    /// Returns true if the next entry is an error, a race that an error has decided, or the end of a stream.
     fn include(&mut self, entry: &Entry) -> bool {
         match entry.event {
             Event::Retried => *self = Self::default(),
@@ -64,6 +64,6 @@ impl Failures {
             }
             _ => {}
         }
-        entry.error.is_some()
+        entry.error.is_some() || entry.repeatable
     }
 }

@@ -147,13 +147,14 @@ impl ActorState {
         }
     }
 
-    /// Turns the newest revision into a deletion, which also deletes the state history and the log.
+    /// Turns the newest revision into a deletion, which also deletes the state history, the log and the call history.
     pub(super) fn delete(&mut self) {
         self.blob = None;
         self.tags = Bytes::new();
         self.times.created = DELETED;
         if let Some(extension) = &mut self.extension {
             extension.log.clear();
+            extension.calls.clear();
             extension.generations.delete_next();
         }
         self.history =

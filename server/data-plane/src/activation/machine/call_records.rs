@@ -1,8 +1,8 @@
 //! Turns a settled call into a record of the actor's call history.
 
-use callboard_types::{Revision, access::PRINCIPAL_ENTRY, call_history::CallHistory};
+use callboard_types::{access::PRINCIPAL_ENTRY, call_history::CallHistory};
 
-use super::{Env, QueuedCall, Work};
+use super::{ActorState, Env, QueuedCall, Work};
 use crate::{
     activation::{
         call_history::{Record, RecordedPayload},
@@ -19,14 +19,15 @@ pub(super) fn record_of<'a>(
     env: Env<'_>,
     settings: CallHistory,
     (item, outcome): (&'a QueuedCall, &'a Outcome),
-    revision: Revision,
+    state: &ActorState,
 ) -> Option<Record<'a>> {
     use AdminOperation::{Delete, Import, ImportLog, Restore};
     let call = &*item.call;
     let has_payloads = match item.work {
         Work::Admin(Delete | Restore | Import { .. } | ImportLog) => false,
         _ if call.action.starts_with('$') => return None,
-        _ => settings.payloads,
+        // A purge finds only existing actors, so no payloads may outlive them.
+        _ => settings.payloads && state.exists(),
     };
     let recorded = |payload: Option<_>| {
         payload.filter(|_| has_payloads).map_or(RecordedPayload::Absent, RecordedPayload::of)
@@ -34,7 +35,7 @@ pub(super) fn record_of<'a>(
     let caller = call.lineage.as_ref().and_then(|lineage| lineage.caller.as_ref());
     let error = outcome.as_ref().err();
     Some(Record {
-        revision: revision.0,
+        revision: state.revision().0,
         at: env.advanced_wall(),
         action: &call.action,
         principal: call.metadata.get(PRINCIPAL_ENTRY).map_or("", String::as_str),

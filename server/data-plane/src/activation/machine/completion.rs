@@ -310,8 +310,7 @@ impl Activation {
         if undurable {
             self.state.send_changes(env, &item.call.action, &mut outputs);
             if let Some(settings) = env.derivations.call_history
-                && let Some(record) =
-                    record_of(env, settings, (&item, &outcome), self.state.revision())
+                && let Some(record) = record_of(env, settings, (&item, &outcome), &self.state)
             {
                 self.state.calls_mut().add(record);
             }

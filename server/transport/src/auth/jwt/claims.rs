@@ -27,6 +27,8 @@ pub struct Issuer {
     pub name: String,
     /// The audience that `aud` must contain.
     pub audience: String,
+    /// A further audience, whose tokens are valid only at the MCP endpoint. Empty if there is none.
+    pub mcp_audience: String,
     /// The claim with the caller's name.
     pub subject: String,
     /// The claim with the caller's groups.
@@ -35,9 +37,13 @@ pub struct Issuer {
 
 impl Issuer {
     /// Returns the principal that the claims describe, or the reason for rejecting them.
-    pub(super) fn principal(&self, token: &Map<String, Value>) -> Result<Principal, String> {
+    pub(super) fn principal(
+        &self,
+        token: &Map<String, Value>,
+        is_for_mcp: bool,
+    ) -> Result<Principal, String> {
         self.check_issuer(token)?;
-        self.check_audience(token)?;
+        self.check_audience(token, is_for_mcp)?;
         self.check_groups_included(token)?;
         let claims = convert(token);
         let seconds = token.get("exp").and_then(Value::as_f64).unwrap_or_default();
@@ -62,7 +68,7 @@ impl Issuer {
         }
     }
 
-    fn check_audience(&self, token: &Map<String, Value>) -> Result<(), String> {
+    fn check_audience(&self, token: &Map<String, Value>, is_for_mcp: bool) -> Result<(), String> {
         // Access tokens of Amazon Cognito have no audience, and name the application in `client_id`.
         let is_cognito = token.get("token_use").is_some_and(|purpose| purpose == "access");
         let client = || token.get("client_id").filter(|_| is_cognito);
@@ -71,10 +77,18 @@ impl Issuer {
         if audiences.iter().any(|one| *one == *self.audience) {
             return Ok(());
         }
-        Err(format!(
-            "the token's audience is {audience}, but access.jwt_audience is {:?}",
-            self.audience
-        ))
+        let has_mcp = !self.mcp_audience.is_empty();
+        let names_mcp = has_mcp && audiences.iter().any(|one| *one == *self.mcp_audience);
+        let expected = format!("access.jwt_audience is {:?}", self.audience);
+        let problem = match (names_mcp, is_for_mcp) {
+            (true, true) => return Ok(()),
+            (true, false) => "such tokens are valid only at the MCP endpoint".to_owned(),
+            (false, true) if has_mcp => {
+                format!("{expected}, and that of MCP is {:?}", self.mcp_audience)
+            }
+            (false, _) => expected,
+        };
+        Err(format!("the token's audience is {audience}, but {problem}"))
     }
 
     /// Rejects a token whose groups were omitted. Entra ID replaces a long list of groups with a marker, and rules that

@@ -26,6 +26,7 @@ impl Fixture {
         let issuer = Issuer {
             name: "https://id.example".into(),
             audience: "shop".into(),
+            mcp_audience: String::new(),
             subject: "sub".into(),
             groups: claim.into(),
         };
@@ -49,7 +50,7 @@ impl Fixture {
     }
 
     fn read(&self, token: &str) -> Result<Arc<Principal>, ErrorKind> {
-        self.tokens.read(token, hash_of(token)).map_err(|error| {
+        self.tokens.read(token, hash_of(token), false).map_err(|error| {
             let tells = !token.is_empty() && error.message.contains(token);
             assert!(!tells, "a token is a secret: {error}");
             error.kind
@@ -134,7 +135,8 @@ fn groups(claim: &str, more: &Value) -> Result<Vec<String>, String> {
     let mut claims = claims();
     claims.as_object_mut().expect("an object").extend(more.as_object().expect("an object").clone());
     let token = fixture.signed(&header(), &claims);
-    let principal = fixture.tokens.read(&token, hash_of(&token)).map_err(|error| error.message)?;
+    let principal =
+        fixture.tokens.read(&token, hash_of(&token), false).map_err(|error| error.message)?;
     Ok(principal.groups.iter().map(|group| group.replace("group:", "")).collect())
 }
 
@@ -188,7 +190,7 @@ fn a_token_that_cannot_be_read_completely_is_refused_with_the_reason() {
     }
     let fixture = Fixture::new();
     let token = fixture.signed(&json!({"alg": "ES512"}), &claims());
-    let refusal = fixture.tokens.read(&token, hash_of(&token)).expect_err("not supported");
+    let refusal = fixture.tokens.read(&token, hash_of(&token), false).expect_err("not supported");
     assert!(refusal.message.contains("\"ES512\" is not supported"), "{refusal}");
 }
 
