@@ -39,10 +39,11 @@ export class OpenParts {
         return void this.#endings.set(`tool ${toolCallId}`, (errorText) => ({ type: "tool-output-error", toolCallId, providerExecuted, errorText }));
       }
       case "tool-output-available":
+        return chunk.preliminary ? undefined : void this.#endings.delete(`tool ${chunk.toolCallId}`);
       case "tool-input-error":
       case "tool-output-error":
       case "tool-output-denied":
-        return void ("preliminary" in chunk && chunk.preliminary ? false : this.#endings.delete(`tool ${chunk.toolCallId}`));
+        return void this.#endings.delete(`tool ${chunk.toolCallId}`);
       case "reset-step":
         return this.#endings.clear();
       default:

@@ -73,11 +73,13 @@ test("a failed run continues after a retry, without repeating its tools", async 
   let executions = 0;
   const { run, calls, streamed } = await startAgent({ tools: { count: plain(() => ++executions) }, modelStep: { retry: { attempts: 2, pause: 10 } } });
   (await calls.next()).tool("a", "count").finish();
-  (await calls.next()).fail(apiError(503));
-  (await calls.next()).fail(apiError(503));
-  await assert.rejects(run.result(), { reason: "MODEL_UNAVAILABLE" });
-  assert.equal((await streamed()).status, "failed");
-  await node.client.invoke({ system: "default", type: "Agent", key: run.id }, jsonAction("retry"), undefined);
+  for (let failures = 0; failures < 2; failures += 1) {
+    (await calls.next()).fail(apiError(503));
+    (await calls.next()).fail(apiError(503));
+    await assert.rejects(run.result(), { reason: "MODEL_UNAVAILABLE" });
+    assert.equal((await streamed()).status, "failed");
+    await node.client.invoke({ system: "default", type: "Agent", key: run.id }, jsonAction("retry"), undefined);
+  }
   (await calls.next()).text("Done").finish();
   await run.result();
   await node.settle();
