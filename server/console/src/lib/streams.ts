@@ -6,7 +6,7 @@ import { api } from "./api";
 import { replyText } from "./queries";
 import type { Address } from "./workflows";
 
-/** The action that marks a stream type. It cannot be called. */
+/** The action that marks a stream type. Only the node calls it, when a stream may have expired. */
 export const STREAM_MARKER = "$stream";
 
 export const isStream = (definition?: ActorTypeDefinition): boolean => !!definition?.actions.some(({ name }) => name === STREAM_MARKER);

@@ -126,7 +126,7 @@
 </Panel>
 {#if it}<Pending actor={it} source={described} {cancel} />{/if}
 {#if hasLog}
-  <CallHistory {actor} newest={it?.revision} declared={!!definition?.callHistory} />
+  <CallHistory {actor} newest={it?.revision} />
   <Log {actor} newest={it?.revision} />
 {/if}
 <History {actor} newest={it?.revision} />

@@ -31,7 +31,7 @@
     texts: Map<string, string>;
   }
 
-  const { actor, newest, declared }: { actor: Address; newest?: bigint; declared: boolean } = $props();
+  const { actor, newest }: { actor: Address; newest?: bigint } = $props();
   const SIZE = 50;
   const catalog = getCatalog();
   const pages = new Pages();
@@ -50,12 +50,13 @@
   let chosen = $state.raw<Call>();
 </script>
 
-{#if declared || listed.data?.recording || !isBlank}
+<!-- Only the reply says whether the type records calls. The other panels already show a denial. -->
+{#if listed.data?.recording || !isBlank || (listed.problem && !listed.problem.refused)}
   <Panel
     title="Call history"
     class="capped"
     note={listed.data?.recording === false ? "The type no longer records calls" : "Newest first"}
-    empty={isBlank && !listed.problem && (rows ? "No recorded calls." : "Not loaded")}
+    empty={isBlank && !listed.problem && "No recorded calls."}
   >
     {#snippet tools()}<Pager {pages} next={listed.data?.next} loading={listed.loading} />{/snippet}
     <Table

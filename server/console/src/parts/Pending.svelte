@@ -4,6 +4,7 @@
   import { Durability } from "../gen/callboard/type/v1/type_pb";
   import { moment } from "../lib/format";
   import { getCatalog, type Polled } from "../lib/live.svelte";
+  import { STREAM_MARKER } from "../lib/streams";
   import ActorLink from "./ActorLink.svelte";
   import Confirm from "./Confirm.svelte";
   import Panel from "./Panel.svelte";
@@ -32,13 +33,14 @@
     empty=""
   >
     {#snippet cells({ timer, target, action, channel, requestId, dueAtMs, createdAtMs })}
-      <td><span class="badge">{timer ? "timer" : target ? "tell" : "broadcast"}</span> <Text text={timer} /></td>
+      {const isExpiry = $derived(action === STREAM_MARKER)}
+      <td><span class="badge">{isExpiry ? "expiry" : timer ? "timer" : target ? "tell" : "broadcast"}</span> <Text text={timer} /></td>
       <td>{#if target}<ActorLink actor={target} />{:else}#<Text text={channel} />{/if}</td>
-      <td><Text text={action} /></td>
+      <td><Text text={isExpiry ? "" : action} /></td>
       <td class="num">{dueAtMs ? moment(dueAtMs) : "now"}</td>
       <td class="num dim">{moment(createdAtMs)}</td>
       <!-- Only a delayed call can be cancelled. A call without a delay is already being delivered. -->
-      <td class="do">{#if dueAtMs}<Confirm label="Cancel" run={() => cancel(requestId)} />{/if}</td>
+      <td class="do">{#if dueAtMs && !isExpiry}<Confirm label="Cancel" run={() => cancel(requestId)} />{/if}</td>
     {/snippet}
   </Table>
 </Panel>
