@@ -10,9 +10,10 @@ import subprocess
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from contextlib import asynccontextmanager, contextmanager
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import TypeVar
 
-from callboard import Actor, Client, Host, WorkflowDef
+from callboard import Client, Host
+from callboard.host import Servable
 
 T = TypeVar("T")
 
@@ -53,9 +54,7 @@ def real_node() -> Iterator[str]:
 
 
 @asynccontextmanager
-async def served(
-    server: str, *actors: type[Actor[Any, Any]] | WorkflowDef[Any, Any]
-) -> AsyncIterator[Client]:
+async def served(server: str, *actors: Servable) -> AsyncIterator[Client]:
     """Runs a host with these actors, and yields a client."""
     async with Host(*actors, server=server, version="v7") as host:
         await host.ready()
