@@ -50,19 +50,23 @@ interface ChatState {
 const HISTORY_BYTES_MAX = 512 * 1_024;
 const STORED_BYTES_MAX = 1_000 * 1_024;
 const SAVE = jsonAction<UIMessage | { id: string }, void>("save");
+const POLL_MIN_MS = 50;
+const POLL_MAX_MS = 2_000;
+const FIND = jsonAction<string, UIMessage | null>("find");
 const STOP = jsonAction("stop");
 
 /** Defines a chat: `await serve(defineChat({ name: "Chat", agent: () => ({ model, tools }) }))`. */
 export function defineChat<Tools extends ToolSet>({ name, agent, retention, errorText }: ChatSpec<Tools>): ChatTypes {
   const stream = defineStream<UIMessageChunk>({ type: `${name}Stream` });
-  const workflow = defineWorkflow({
+  const workflow: ChatTypes["workflows"][0] = defineWorkflow({
     name: `${name}Run`,
     signals: agentSignals,
     retention,
-    run: (wf, request: ChatRequest) =>
+    run: (wf, input: ChatRequest) =>
       endStreamAfter(wf, { stream, errorText }, async () => {
-        const { save } = to({ type: name, actions: { save: SAVE } }, request.chatId);
+        const { save } = to({ type: name, actions: { save: SAVE } }, input.chatId);
         try {
+          const request = { ...input, messages: await withStoppedReplies(wf, name, workflow, input) };
           const settings = await agent(request, wf);
           const { message, text: _, ...result } = await runAgent(wf, { ...settings, messages: request.messages, stream, end: false });
           await wf.call("save", save(fitting(message, STORED_BYTES_MAX - bytesOf(request.messages))));
@@ -76,6 +80,44 @@ export function defineChat<Tools extends ToolSet>({ name, agent, retention, erro
       }),
   });
   return { actors: [chatActor(name, workflow, stream)], workflows: [workflow], streams: [stream] };
+}
+
+/**
+ * Returns the messages, after waiting for the replies that were unfinished when the last one arrived. Without their tool
+ * calls, the model would make them again.
+ */
+async function withStoppedReplies(wf: AgentWorkflow, type: string, workflow: HostedWorkflow, { chatId, messages }: ChatRequest): Promise<UIMessage[]> {
+  const { find } = to({ type, actions: { find: FIND } }, chatId);
+  const complete = async (message: UIMessage, index: number): Promise<UIMessage> => {
+    if (hasParts(message)) {
+      return message;
+    }
+    const scope = wf.scope(`earlier-${index}`);
+    await waitForEnd(scope, workflow, message.id);
+    return (await scope.call("find", find(message.id))) ?? message;
+  };
+  return (await Promise.all(messages.map(complete))).filter(hasParts);
+}
+
+/** Polls, because a workflow cannot call `result`, and a terminated run would send no message. */
+async function waitForEnd(wf: AgentWorkflow, workflow: HostedWorkflow, id: string): Promise<void> {
+  for (let count = 0; ; count += 1) {
+    const { status } = await wf.call(`status-${count}`, toRun(workflow, id).status()).catch((error: unknown) => {
+      // The run was deleted, or has yet to start and will find its stream stopped.
+      if (isCallboardError(error) && error.reason === "UNKNOWN_RUN") {
+        return { status: "unknown" };
+      }
+      throw error;
+    });
+    if (status === "blocked") {
+      const message = `The run ${id} of an earlier reply is blocked, so its tool calls are unknown. Repair or terminate that run.`;
+      throw new ActorError(Code.FAILED_PRECONDITION, "EARLIER_REPLY_BLOCKED", message);
+    }
+    if (status !== "running" && status !== "compensating") {
+      return;
+    }
+    await wf.sleep(`pause-${count}`, Math.min(POLL_MIN_MS * (count + 1), POLL_MAX_MS));
+  }
 }
 
 function chatActor(type: string, workflow: HostedWorkflow<ChatRequest>, stream: StreamType): AnyActor {
@@ -99,7 +141,7 @@ function chatActor(type: string, workflow: HostedWorkflow<ChatRequest>, stream: 
   const actor = defineActor({
     type,
     initial: (): ChatState => ({ messages: [], reply: null }),
-    perAction: { save: { internal: true } },
+    perAction: { save: { internal: true }, find: { internal: true } },
     actions: {
       stop,
       /** Adds a message, or replaces the one with its id and drops all later ones. Returns the id of the reply. */
@@ -114,15 +156,18 @@ function chatActor(type: string, workflow: HostedWorkflow<ChatRequest>, stream: 
         // A counter would repeat the ids of runs that outlive a deleted chat.
         const reply = `${ctx.self.key}:${crypto.randomUUID().replaceAll("-", "").slice(0, 16)}`;
         ctx.state = { messages: [...messages, { id: reply, role: "assistant", parts: [] }], reply };
-        const request = { chatId: ctx.self.key, principal: ctx.principal ?? null, messages: messages.filter(hasParts) as UIMessage[] };
+        const request = { chatId: ctx.self.key, principal: ctx.principal ?? null, messages: messages as UIMessage[] };
         ctx.tell(toRun(workflow, reply).start(request));
         return reply;
       },
       save({ state }, message: StoredMessage | { id: string }) {
         const isFitting = bytesOf(state.messages) + bytesOf(message) <= STORED_BYTES_MAX;
         state.messages = state.messages.map((stored) => (stored.id === message.id && isFitting ? { ...stored, ...message } : stored));
+        // Later runs would wait for a reply without parts again.
+        state.messages = state.messages.filter((stored) => stored.id !== message.id || hasParts(stored));
         state.reply = state.reply === message.id ? null : state.reply;
       },
+      find: ({ state }, id: string) => state.messages.find((message) => message.id === id) ?? null,
     },
     reads: {
       load: ({ state }) => ({ messages: state.messages.filter(hasParts), reply: state.reply }),

@@ -1,0 +1,70 @@
+/** Tests what a chat stores, and what its model and its tabs see of it. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { setTimeout } from "node:timers/promises";
+
+import { jsonAction } from "@callboard/sdk";
+import { tool } from "ai";
+import { z } from "zod";
+
+import { client, node, startChat, textsOf, toolsOf, until } from "./support/chat.js";
+import { Queue } from "./support/model.js";
+
+const plain = (execute: () => unknown) => tool({ inputSchema: z.object({}), execute });
+const operate = (run: string, action: string) => node.client.invoke({ system: "default", type: "ChatRun", key: run }, jsonAction(action), undefined);
+
+test("a message during a wait for approval sees the calls that the stopped reply has made", async () => {
+  const { tab, calls, transport, answer } = await startChat({ tools: { book: plain(() => "booked") }, toolApproval: { book: "user-approval" } });
+  void tab.sendMessage({ text: "Book both" });
+  (await calls.next()).tool("a", "book").tool("b", "book").finish();
+  await until(() => toolsOf(tab.lastMessage).includes("b approval-requested"));
+  await transport.respondToApproval(String(tab.lastMessage?.id), { id: "a", approved: true });
+  await until(() => toolsOf(tab.lastMessage).includes("a output-available"));
+  const { results } = await answer(tab.sendMessage({ text: "Did you?" }));
+  assert.deepEqual(results, { a: "booked", b: "The reply was stopped before this call had a result." });
+});
+
+test("later messages wait for a tool that ignores the stop", async () => {
+  const started = new Queue<() => void>();
+  const { id, tab, calls, transport, answer } = await startChat({ tools: { book: plain(() => new Promise((resolve) => started.push(() => resolve("booked")))) } });
+  void tab.sendMessage({ text: "One" });
+  (await calls.next()).tool("a", "book").finish();
+  const finish = await started.next();
+  await transport.stop(id);
+  void tab.sendMessage({ text: "Two" });
+  await setTimeout(200);
+  const third = tab.sendMessage({ text: "Three" });
+  await setTimeout(500);
+  finish();
+  const { prompt, results } = await answer(third);
+  assert.deepEqual([prompt.map(({ role }) => role), results], [["user", "assistant", "tool", "user", "user"], { a: "booked" }]);
+});
+
+test("a terminated reply does not hold up the next one", async () => {
+  const { id, tab, calls, transport, answer } = await startChat();
+  void tab.sendMessage({ text: "One" });
+  (await calls.next()).text("Lost");
+  await until(() => textsOf(tab.messages).includes("Lost"));
+  await operate(String(tab.lastMessage?.id), "terminate");
+  await answer(tab.sendMessage({ text: "Two" }));
+  assert.deepEqual(textsOf(await transport.loadMessages(id)), ["One", "Two", "Done"]);
+});
+
+test("a blocked reply fails the next one, until it is terminated", async () => {
+  let isBroken = true;
+  const { id, tab, requests, answer } = await startChat({
+    get maxRounds() {
+      assert.ok(!isBroken);
+      return 1;
+    },
+  });
+  void tab.sendMessage({ text: "One" });
+  await until(() => requests.length > 0);
+  const blocked = await client.call<string>({ type: "Chat", key: id }, "unfinished");
+  await assert.rejects(client.workflow("ChatRun", blocked).result(), { reason: "RUN_BLOCKED" });
+  await tab.sendMessage({ text: "Two" });
+  assert.equal(tab.error?.message, "The reply failed with EARLIER_REPLY_BLOCKED.");
+  await operate(blocked, "terminate");
+  isBroken = false;
+  await answer(tab.sendMessage({ text: "Three" }));
+});
