@@ -1,16 +1,17 @@
 /** The agent loop: a model call, then its tool calls, until the model needs no tool. */
 import type { CallboardError } from "@callboard/sdk";
 import { isCallboardError } from "@callboard/sdk";
-import type { ToolSet, UIMessageChunk } from "ai";
+import type { ToolSet } from "ai";
 
 import type { Decision } from "./chunks.js";
-import { OpenParts, STOPPED_TEXT } from "./chunks.js";
-import { messageOf, promptOf } from "./messages.js";
+import { STOPPED_TEXT } from "./chunks.js";
+import { promptOf } from "./messages.js";
 import type { ModelReply } from "./model-step.js";
 import { callModel } from "./model-step.js";
 import type { AgentOptions, AgentResult, AgentWorkflow, StreamOptions } from "./options.js";
 import { ReplyStream } from "./output.js";
 import { ToolRound } from "./tool-round.js";
+import { Transcript } from "./transcript.js";
 
 const ROUNDS_DEFAULT = 20;
 const CUT_OFF_TEXT = "The call did not run, because the model's response was cut off.";
@@ -21,20 +22,20 @@ const NOT_CALLED: ModelReply = { chunks: [], calls: [], finishReason: "stopped" 
  * the reply so far. To run several agents in one run, give each a `wf.scope` and a `key`.
  */
 export function runAgent<Tools extends ToolSet = ToolSet>(wf: AgentWorkflow, options: AgentOptions<Tools>): Promise<AgentResult> {
-  const run = (): Promise<AgentResult> => loop(wf, options as unknown as AgentOptions);
+  const run = (): Promise<AgentResult> => runRounds(wf, options as unknown as AgentOptions, new Transcript());
   return options.end === false ? run() : endStreamAfter(wf, options, run);
 }
 
 /** Runs `body`, and then ends the stream. If `body` fails or the run is cancelled, marks the stream as failed. */
 export async function endStreamAfter<T>(wf: AgentWorkflow, options: StreamOptions, body: () => Promise<T>): Promise<T> {
-  const { stream, key = wf.id, errorText = defaultErrorText } = options;
+  const { stream, key = wf.id, errorText } = options;
   let result: T;
   try {
     result = await body();
   } catch (error) {
     // Any other exception blocks the run, which continues after a deploy.
     if (isCallboardError(error)) {
-      await wf.shielded().endStream("fail-stream", stream, key, { error: errorText(error) || defaultErrorText(error) });
+      await wf.shielded().endStream("fail-stream", stream, key, { error: failureText(error, errorText) });
     }
     throw error;
   }
@@ -42,25 +43,26 @@ export async function endStreamAfter<T>(wf: AgentWorkflow, options: StreamOption
   return result;
 }
 
-function defaultErrorText({ reason }: CallboardError): string {
-  return `The reply failed with ${reason}.`;
+/** Returns the text that readers see after a failure. */
+export function failureText(error: CallboardError, errorText: StreamOptions["errorText"]): string {
+  return errorText?.(error) || `The reply failed with ${error.reason}.`;
 }
 
-async function loop(wf: AgentWorkflow, options: AgentOptions): Promise<AgentResult> {
+/** Runs the agent without ending its stream. After a failure, `transcript` has the completed calls. */
+export async function runRounds(wf: AgentWorkflow, options: AgentOptions, transcript: Transcript): Promise<AgentResult> {
   const { maxRounds = ROUNDS_DEFAULT } = options;
   const stream = new ReplyStream(options.stream, options.key ?? wf.id);
-  const chunks: UIMessageChunk[] = [];
   const approvals: Decision[] = [];
   const usage = { inputTokens: 0, outputTokens: 0 };
   for (let number = 1; ; number += 1) {
     const scope = wf.scope(`round-${number}`);
-    const earlier = [...chunks];
+    const earlier = [...transcript.chunks];
     const call = scope.step("model", (step) => stream.within(step, (out) => callModel(options, stream.key, earlier, out)), options.modelStep);
     const reply = (await call) ?? NOT_CALLED;
-    const tools = new ToolRound({ wf: scope, options, stream, prompt: () => promptOf(options.messages, earlier, options.tools) });
+    const tools = new ToolRound({ wf: scope, options, stream, transcript, prompt: () => promptOf(options.messages, earlier, options.tools) });
     const isWhole = reply.finishReason === "stop" || reply.finishReason === "tool-calls";
+    transcript.chunks.push(...reply.chunks);
     await tools.run(isWhole ? reply.calls : []);
-    chunks.push(...reply.chunks, ...tools.chunks);
     approvals.push(...tools.approvals);
     usage.inputTokens += reply.usage?.inputTokens ?? 0;
     usage.outputTokens += reply.usage?.outputTokens ?? 0;
@@ -68,12 +70,12 @@ async function loop(wf: AgentWorkflow, options: AgentOptions): Promise<AgentResu
       continue;
     }
     const finishReason = tools.stopped ? "stopped" : reply.finishReason;
-    const endings = finishReason === "stopped" ? endingsOf(chunks, STOPPED_TEXT) : isWhole ? [] : endingsOf(chunks, CUT_OFF_TEXT);
+    const endings = finishReason === "stopped" ? transcript.end(STOPPED_TEXT) : isWhole ? [] : transcript.end(CUT_OFF_TEXT);
     if (finishReason !== "stopped") {
       await stream.publish(wf, "finish", [...endings, { type: "finish", finishReason }]);
     }
     const text = reply.chunks.map((chunk) => (chunk.type === "text-delta" ? chunk.delta : "")).join("");
-    return { text, message: await messageOf(stream.key, [...chunks, ...endings]), finishReason, usage, approvals };
+    return { text, message: await transcript.message(stream.key), finishReason, usage, approvals };
   }
 }
 
@@ -81,10 +83,4 @@ async function loop(wf: AgentWorkflow, options: AgentOptions): Promise<AgentResu
 function hasAllResults({ calls, chunks }: ModelReply): boolean {
   const hasInvalidCall = chunks.some((chunk) => chunk.type === "tool-input-error" && !chunk.providerExecuted);
   return (calls.length > 0 || hasInvalidCall) && calls.every(({ isExecutable }) => isExecutable);
-}
-
-function endingsOf(chunks: readonly UIMessageChunk[], errorText: string): UIMessageChunk[] {
-  const open = new OpenParts();
-  chunks.forEach((chunk) => open.add(chunk));
-  return open.endings(errorText);
 }

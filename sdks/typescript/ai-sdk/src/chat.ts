@@ -3,9 +3,10 @@ import type { AnyActor, Ctx, Duration, HostedWorkflow, StreamType } from "@callb
 import { ActorError, Code, defineActor, defineStream, defineWorkflow, isCallboardError, jsonAction, to, toRun } from "@callboard/sdk";
 import type { ToolSet, UIMessage, UIMessageChunk } from "ai";
 
-import { endStreamAfter, runAgent } from "./agent.js";
+import { endStreamAfter, failureText, runRounds } from "./agent.js";
 import { agentSignals } from "./approvals.js";
-import type { AgentResult, AgentSettings, AgentWorkflow, StreamOptions } from "./options.js";
+import type { AgentOptions, AgentResult, AgentSettings, AgentWorkflow, StreamOptions } from "./options.js";
+import { Transcript } from "./transcript.js";
 
 /** The input of a reply's run. */
 export interface ChatRequest {
@@ -65,15 +66,20 @@ export function defineChat<Tools extends ToolSet>({ name, agent, retention, erro
     run: (wf, input: ChatRequest) =>
       endStreamAfter(wf, { stream, errorText }, async () => {
         const { save } = to({ type: name, actions: { save: SAVE } }, input.chatId);
+        const transcript = new Transcript();
+        const bytesMax = STORED_BYTES_MAX - bytesOf(input.messages);
         try {
           const request = { ...input, messages: await withStoppedReplies(wf, name, workflow, input) };
-          const settings = await agent(request, wf);
-          const { message, text: _, ...result } = await runAgent(wf, { ...settings, messages: request.messages, stream, end: false });
-          await wf.call("save", save(fitting(message, STORED_BYTES_MAX - bytesOf(request.messages))));
+          const options = { ...(await agent(request, wf)), messages: request.messages, stream };
+          const { message, text: _, ...result } = await runRounds(wf, options as unknown as AgentOptions, transcript);
+          await wf.call("save", save(fitting(message, bytesMax)));
           return result;
         } catch (error) {
           if (isCallboardError(error)) {
-            await wf.shielded().call("give-up", save({ id: wf.id }));
+            transcript.fail(failureText(error, errorText));
+            // A run that is retried and fails later needs a new operation, because the journal already has the first.
+            const operation = `give-up-${transcript.chunks.length}`;
+            await wf.shielded().call(operation, save(fitting(await transcript.message(wf.id), bytesMax)));
           }
           throw error;
         }

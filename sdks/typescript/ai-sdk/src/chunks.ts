@@ -15,6 +15,8 @@ export interface Decision extends Approval {
   readonly approver: string | null;
 }
 
+/** The type of the last part of a stored reply that has failed. Its data is the text for readers. */
+export const FAILURE_PART = "data-error";
 export const STOPPED_TEXT = "The reply was stopped before this call had a result.";
 
 /** Tracks the parts of a message that lack their last chunk. */

@@ -13,7 +13,6 @@ import { runTool } from "./tool-step.js";
 const PLAIN_ID = /^[\w.:-]{1,64}$/;
 
 export class ToolRound {
-  readonly chunks: UIMessageChunk[] = [];
   readonly approvals: Decision[] = [];
   stopped = false;
   readonly #round: Round;
@@ -90,7 +89,7 @@ export class ToolRound {
 
   /** Returns false after a stop. */
   async #publish(name: string, chunks: readonly UIMessageChunk[]): Promise<boolean> {
-    this.chunks.push(...chunks);
+    this.#round.transcript.chunks.push(...chunks);
     const isOpen = await this.#round.stream.publish(this.#round.wf, name, chunks);
     this.stopped ||= !isOpen;
     return isOpen;

@@ -10,12 +10,14 @@ import type { AgentOptions, AgentWorkflow } from "./options.js";
 import type { ReplyStream } from "./output.js";
 import { writeChunks } from "./output.js";
 import type { ToolCall } from "./tool-calls.js";
+import type { Transcript } from "./transcript.js";
 
 /** What the tool calls of one round share. */
 export interface Round {
   readonly wf: AgentWorkflow;
   readonly options: AgentOptions;
   readonly stream: ReplyStream;
+  readonly transcript: Transcript;
   /** Returns the messages that the model received. */
   readonly prompt: () => Promise<ModelMessage[]>;
 }

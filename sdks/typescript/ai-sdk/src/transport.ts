@@ -3,7 +3,7 @@ import type { Client, StreamEvent } from "@callboard/sdk/browser";
 import type { ChatTransport, UIMessage, UIMessageChunk } from "ai";
 
 import type { Approval } from "./chunks.js";
-import { OpenParts, STOPPED_TEXT } from "./chunks.js";
+import { FAILURE_PART, OpenParts, STOPPED_TEXT } from "./chunks.js";
 
 export type { Approval, Decision } from "./chunks.js";
 
@@ -16,6 +16,8 @@ export class CallboardChatTransport<Message extends UIMessage = UIMessage> imple
   readonly #name: string;
   /** The reply of each chat that this page has not read to its end. It may finish between `loadMessages` and the resumption. */
   readonly #unread = new Map<string, string>();
+  /** The error of each loaded chat whose last reply has failed. `useChat` accepts an error only from a stream. */
+  readonly #failures = new Map<string, string>();
 
   /** @param name The `name` that was passed to `defineChat`. */
   constructor(client: Client, name: string) {
@@ -29,6 +31,11 @@ export class CallboardChatTransport<Message extends UIMessage = UIMessage> imple
     if (reply !== null) {
       this.#unread.set(chatId, reply);
     }
+    const last = messages.at(-1)?.parts.at(-1);
+    this.#failures.delete(chatId);
+    if (last?.type === FAILURE_PART && "data" in last) {
+      this.#failures.set(chatId, String(last.data));
+    }
     return messages;
   }
 
@@ -39,7 +46,11 @@ export class CallboardChatTransport<Message extends UIMessage = UIMessage> imple
 
   async reconnectToStream({ chatId, abortSignal }: Parameters<Transport["reconnectToStream"]>[0]): Promise<ReadableStream<UIMessageChunk> | null> {
     const reply = (await this.#call<string | null>(chatId, "unfinished")) ?? this.#unread.get(chatId);
-    return reply === undefined ? null : this.#read(chatId, reply, abortSignal);
+    if (reply !== undefined) {
+      return this.#read(chatId, reply, abortSignal);
+    }
+    const errorText = this.#failures.get(chatId);
+    return errorText === undefined ? null : streamOf({ type: "error", errorText });
   }
 
   /** Stops the unfinished reply for all readers, and aborts its model call. The chat keeps the text so far. */
@@ -60,6 +71,7 @@ export class CallboardChatTransport<Message extends UIMessage = UIMessage> imple
     const translator = new ChunkTranslator();
     let release = (): void => {};
     this.#unread.set(chatId, reply);
+    this.#failures.delete(chatId);
     return new ReadableStream({
       start: (controller) => {
         const close = (): void => {
@@ -96,6 +108,15 @@ export class CallboardChatTransport<Message extends UIMessage = UIMessage> imple
       cancel: () => release(),
     });
   }
+}
+
+function streamOf(chunk: UIMessageChunk): ReadableStream<UIMessageChunk> {
+  return new ReadableStream({
+    start(controller) {
+      controller.enqueue(chunk);
+      controller.close();
+    },
+  });
 }
 
 /** Converts the events of a stream to the chunks that `useChat` expects. */

@@ -156,7 +156,7 @@ test("a stop reaches a second tab and a run that waits for approval, and the cha
   call.fail({ message: "A secret.", isRetryable: false });
   await shows(page, "One", "Endless", "Two", "Three", "The reply failed with MODEL_REJECTED.");
   await page.reload();
-  await shows(page, "One", "Endless", "Two", "Three", "ready");
+  await shows(page, "One", "Endless", "Two", "Three", "The reply failed with MODEL_REJECTED.");
   assert.ok(!requests.items.some((line) => line.includes("o2")));
 });
 

@@ -68,3 +68,49 @@ test("a blocked reply fails the next one, until it is terminated", async () => {
   isBroken = false;
   await answer(tab.sendMessage({ text: "Three" }));
 });
+
+test("a failed reply keeps its completed calls, and a reloaded tab shows them and the error", async () => {
+  const { tab, calls, open, answer } = await startChat({ tools: { book: plain(() => "booked") } });
+  const first = tab.sendMessage({ text: "One" });
+  (await calls.next()).text("Booking").tool("a", "book").finish();
+  (await calls.next()).fail({ isRetryable: false });
+  await first;
+  const reloaded = await open();
+  await reloaded.resumeStream();
+  assert.deepEqual([textsOf(reloaded.messages), toolsOf(reloaded.lastMessage)], [["One", "Booking"], ["a output-available"]]);
+  assert.equal(reloaded.error?.message, "The reply failed with MODEL_REJECTED.");
+  assert.deepEqual((await answer(reloaded.sendMessage({ text: "Two" }))).results, { a: "booked" });
+  await reloaded.resumeStream();
+  assert.equal(reloaded.status, "ready");
+});
+
+test("the retry of a failed reply replaces its stored failure", async () => {
+  const { id, tab, calls, transport } = await startChat({ tools: { book: plain(() => "booked") } });
+  const first = tab.sendMessage({ text: "One" });
+  (await calls.next()).tool("a", "book").finish();
+  (await calls.next()).fail({ isRetryable: false });
+  await first;
+  const run = client.workflow("ChatRun", String(tab.lastMessage?.id));
+  await assert.rejects(run.result());
+  await operate(run.id, "retry");
+  (await calls.next()).tool("b", "book").finish();
+  (await calls.next()).fail({ isRetryable: false });
+  await assert.rejects(run.result(), { reason: "MODEL_REJECTED" });
+  assert.deepEqual(toolsOf((await transport.loadMessages(id)).at(-1)), ["a output-available", "b output-available"]);
+  await operate(run.id, "retry");
+  (await calls.next()).finish();
+  await run.result();
+  assert.ok(!JSON.stringify(await transport.loadMessages(id)).includes("data-error"));
+});
+
+test("a cancelled reply keeps the completed calls of its unfinished round", async () => {
+  const tools = { find: plain(() => "found"), book: plain(() => assert.fail()) };
+  const { tab, calls, answer } = await startChat({ tools, toolApproval: { book: "user-approval" } });
+  const first = tab.sendMessage({ text: "One" });
+  (await calls.next()).tool("a", "find").tool("b", "book").finish();
+  await until(() => toolsOf(tab.lastMessage).join() === "a output-available,b approval-requested");
+  await operate(String(tab.lastMessage?.id), "cancel");
+  await first;
+  const { results } = await answer(tab.sendMessage({ text: "Two" }));
+  assert.deepEqual(results, { a: "found", b: "The reply failed before this call had a result." });
+});
