@@ -26,7 +26,7 @@ pub(crate) enum ActorsCommand {
     Deactivate(manage::ActorArgs),
     /// Cancel a running or queued call, a named timer or a delayed one-way call. A cancelled call is not retried
     Cancel(manage::CancelArgs),
-    /// Delete an actor's state, tags, history and log
+    /// Delete an actor's state, tags, history, log and call history
     Delete(manage::ActorArgs),
     /// Show who called an actor, newest first, if its type keeps a call history
     Calls(calls::CallsArgs),

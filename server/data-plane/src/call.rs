@@ -158,6 +158,11 @@ pub struct Call {
 }
 
 impl Call {
+    /// Returns the calling actor.
+    pub(crate) fn caller(&self) -> Option<&ActorId> {
+        self.lineage.as_ref()?.caller.as_ref()
+    }
+
     /// Names the principal for which the node makes the call.
     #[must_use]
     pub(crate) fn made_by(mut self, principal: &str) -> Self {

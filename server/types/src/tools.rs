@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 use crate::{
     CallError, ErrorKind,
     access::{Principal, placeholder_values},
+    annotations::JsonSchemas,
 };
 
 /// The suffix of the tool that reads the status of a workflow's run.
@@ -23,6 +24,22 @@ pub struct Tool {
     pub description: String,
     /// The text of a [`KeyPattern`].
     pub key: String,
+    /// The action as this release defines it, or `None` for a query. The type's own definition is that of the latest
+    /// registration, which may be a canary's or an old host's.
+    pub action: Option<ToolAction>,
+}
+
+/// The signature of a tool's action. For a workflow, it is that of the action `run`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ToolAction {
+    /// The full name of the argument's protobuf message, or empty.
+    pub input_type: String,
+    /// The full name of the reply's protobuf message, or empty.
+    pub output_type: String,
+    /// The schemas of a JSON action.
+    pub schemas: JsonSchemas,
+    /// True if the action changes nothing.
+    pub read_only: bool,
 }
 
 /// The pattern from which a tool's caller gets an actor's key, such as `{subject}:{key}`.

@@ -110,7 +110,7 @@ impl CallsArgs {
         }
         if !page.recording {
             global.reporter().note(&format!(
-                "type {} records no calls; set its option call_history",
+                "type {} records no calls; an actor type or a workflow can set the option call_history",
                 actor.r#type
             ));
         } else if records.is_empty() && self.before.is_none() {

@@ -35,7 +35,7 @@ enum Layout {
 
 impl Input {
     /// `key` is the description of the key, if the caller supplies one.
-    pub(super) fn new(argument: Standalone, key: Option<&str>) -> Self {
+    pub(super) fn new(argument: &Standalone, key: Option<&str>) -> Self {
         let is_free = |name: &&str| argument.root["properties"].get(name).is_none();
         let free_name = ["key", "actorKey"].into_iter().find(is_free);
         let layout = match free_name {

@@ -2,7 +2,7 @@
 
 use callboard_proto::gateway::v1::{InvokeResponse, invoke_response::Reply};
 use callboard_types::{CallError, ErrorKind};
-use serde_json::{Value, json, value::RawValue};
+use serde_json::{Map, Value, json, value::RawValue};
 
 use crate::openapi::tools::Standalone;
 
@@ -16,19 +16,48 @@ pub(super) struct Output {
 }
 
 impl Output {
-    pub(super) fn new(reply: Standalone) -> Self {
+    pub(super) fn new(reply: &Standalone) -> Self {
         if reply.is_any() || reply.is_null() {
             return Self { schema: Value::Null, wraps_objects: false };
         }
         let wraps_objects = reply.root["type"] != "object";
         let schema = match wraps_objects {
             true => {
-                json!({ "type": "object", "properties": { "result": reply.root }, "required": ["result"] })
+                json!({ "type": "object", "properties": { "result": reply.root } })
             }
             false => reply.root.clone(),
         };
-        Self { schema: reply.around(schema), wraps_objects }
+        Self { schema: lenient(&reply.around(schema)), wraps_objects }
     }
+}
+
+/// Keeps only the structure, the types and the descriptions of a schema.
+///
+/// A client discards a result that does not match, although the call has been committed, and the model then repeats the
+/// call. A canary's reply may have other fields, and ProtoJSON writes NaN as a string and an unknown enum as a number.
+fn lenient(schema: &Value) -> Value {
+    let mut kept = Map::new();
+    for (keyword, value) in schema.as_object().into_iter().flatten() {
+        let value = match (keyword.as_str(), value) {
+            ("type", _) if schema.get("enum").is_some() => continue,
+            ("type", _) if matches!(schema["format"].as_str(), Some("double" | "float")) => {
+                continue;
+            }
+            ("type" | "title" | "description" | "$ref", _) => value.clone(),
+            ("items", Value::Object(_)) if schema.get("prefixItems").is_none() => lenient(value),
+            ("additionalProperties", Value::Object(_)) if schema.get("properties").is_none() => {
+                lenient(value)
+            }
+            ("properties" | "$defs", Value::Object(named)) => {
+                named.iter().map(|(name, it)| (name, lenient(it))).collect()
+            }
+            ("anyOf" | "oneOf", Value::Array(choices)) => choices.iter().map(lenient).collect(),
+            _ => continue,
+        };
+        // Lenient choices can overlap.
+        kept.insert(keyword.replace("oneOf", "anyOf"), value);
+    }
+    kept.into()
 }
 
 /// Returns a reply as JSON text.

@@ -39,9 +39,7 @@ pub(super) fn schema(result: &Standalone) -> Standalone {
     let text = json!({ "type": "string" });
     let waiting = json!({ "type": "array", "items": { "type": "object" } });
     let properties = json!({ "id": text, "status": text, "waiting": waiting, "result": result.root, "error": text });
-    result.with_root(
-        json!({ "type": "object", "properties": properties, "required": ["id", "status"] }),
-    )
+    result.with_root(json!({ "type": "object", "properties": properties }))
 }
 
 pub(super) async fn call(
@@ -60,7 +58,8 @@ pub(super) async fn call(
         argument: Some(Argument::JsonText(argument.to_owned())),
         ..options.clone()
     };
-    let status = || async { Ok(parse(&cx.call(request(workflows::STATUS, "null")).await?)) };
+    let status =
+        || async { cx.call(request(workflows::STATUS, "null")).await.map(|it| parse(&it)) };
     let mut run = match tool.operation {
         Operation::StartRun => parse(&cx.call(request(workflows::START, &argument)).await?),
         Operation::CancelRun => {
@@ -81,7 +80,7 @@ pub(super) async fn call(
             };
         }
         Err(error) => {
-            run = status().await.unwrap_or_else(|_: CallError| run);
+            run = status().await.unwrap_or(run);
             // The run may have ended after the wait.
             let is_of_wait =
                 error.kind == ErrorKind::DeadlineExceeded && error.from_actor.is_none();
@@ -98,7 +97,7 @@ pub(super) async fn call(
     }
     run.id = id;
     let json = serde_json::to_string(&run).expect("plain data always encodes");
-    Ok(if run.status == "failed" {
+    Ok(if matches!(&*run.status, "failed" | "blocked") {
         result::of_failure(&json)
     } else {
         result::of_reply(&json, output)

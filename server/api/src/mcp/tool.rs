@@ -24,6 +24,9 @@ use super::{
 };
 use crate::openapi::tools::Signature;
 
+/// Stands for the id that the node would choose for a run.
+const ANY_ID: &str = "00000000-0000-7000-8000-000000000000";
+
 /// What a call of the tool does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Operation {
@@ -51,7 +54,7 @@ pub(super) struct Tool {
 }
 
 impl Tool {
-    /// Returns the tools of a type. A tool whose action is internal, or missing during a deploy, is left out.
+    /// Returns the tools of a type. A tool is left out if the latest registration has made its action internal.
     pub(super) fn all_of(source: &TypeRuntime) -> Vec<Arc<Self>> {
         let declared = source.queries.features.tools.iter();
         let tools = declared.filter_map(|(action, tool)| Self::of(source, action, tool)).flatten();
@@ -61,9 +64,10 @@ impl Tool {
 
     fn of(source: &TypeRuntime, action: &str, declared: &tools::Tool) -> Option<Vec<Self>> {
         let definition = &source.definition;
-        let is_query = source.queries.queries.contains_key(action);
+        let is_query = declared.action.is_none();
         let is_workflow = definition.is_workflow() && !is_query;
-        let signature = Signature::of(source, if is_workflow { workflows::RUN } else { action })?;
+        let method = if is_workflow { workflows::RUN } else { action };
+        let signature = Signature::of(source, method, declared.action.as_ref())?;
         let description = if declared.description.is_empty() {
             &signature.comment
         } else {
@@ -76,8 +80,8 @@ impl Tool {
                     operation,
                     (input, output): (Input, Output),
                     description: &str| {
-            let is_read_only =
-                is_query || definition.actions.get(action).is_some_and(|it| it.read_only);
+            let is_read_only = operation == Operation::ReadRun
+                || declared.action.as_ref().is_none_or(|it| it.read_only);
             Self {
                 listing: listing(&name, description, (&input, &output), is_read_only),
                 name,
@@ -96,7 +100,7 @@ impl Tool {
             let key_description =
                 key.as_ref().filter(|it| it.takes_key()).map(|_| key_description.as_str());
             let forms =
-                (Input::new(signature.argument, key_description), Output::new(signature.reply));
+                (Input::new(&signature.argument, key_description), Output::new(&signature.reply));
             return Some(vec![tool(name.clone(), action, Operation::Call, forms, description)]);
         }
         let [status, cancel] =
@@ -107,8 +111,8 @@ impl Tool {
         let status_text =
             format!("Returns the status of a run of {name}, and its result once it has completed.");
         let cancel_text = format!("Cancels a run of {name}.");
-        let output = || Output::new(runs::schema(&signature.reply));
-        let start_forms = (Input::new(signature.argument.clone(), None), output());
+        let output = || Output::new(&runs::schema(&signature.reply));
+        let start_forms = (Input::new(&signature.argument, None), output());
         Some(vec![
             tool(
                 name.clone(),
@@ -137,12 +141,17 @@ impl Tool {
     /// Returns true if the caller's rules allow some call of the tool.
     pub(super) fn is_listed(&self, auth: &AuthContext) -> bool {
         let of_type = Target::of_type(&self.system, &self.actor_type).action(&self.action);
+        let may_call = |key: &str| {
+            let actor = Target::actor(&self.system, &self.actor_type, key);
+            auth.may(Permission::Call, &actor.action(&self.action))
+        };
         match self.key.as_ref().map(|pattern| (pattern, pattern.around_key(principal(auth)))) {
             Some((_, Err(_))) => false,
-            Some((pattern, Ok((key, _)))) if !pattern.takes_key() => auth.may(
-                Permission::Call,
-                &Target::actor(&self.system, &self.actor_type, &key).action(&self.action),
-            ),
+            Some((pattern, Ok((key, _)))) if !pattern.takes_key() => may_call(&key),
+            // The node chooses the id of a new run, so a rule must allow every id.
+            Some((_, Ok((before, after)))) if self.operation == Operation::StartRun => {
+                may_call(&[&before, ANY_ID, after].concat())
+            }
             _ => {
                 auth.may(Permission::Call, &of_type) || auth.may_in_part(Permission::Call, &of_type)
             }

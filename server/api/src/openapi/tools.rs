@@ -2,7 +2,7 @@
 
 use callboard_data_plane::catalog::TypeRuntime;
 use callboard_query::Query;
-use callboard_types::queries::DeclaredQuery;
+use callboard_types::{queries::DeclaredQuery, tools::ToolAction};
 use prost_reflect::{DescriptorPool, MessageDescriptor};
 use serde_json::{Map, Value, json};
 
@@ -33,13 +33,17 @@ pub(crate) struct Standalone {
 }
 
 impl Signature {
-    /// Returns `None` if the type has no such action or query.
-    pub(crate) fn of(source: &TypeRuntime, name: &str) -> Option<Self> {
+    /// Describes the action with this name, or else the query. Returns `None` if the type has no such query.
+    pub(crate) fn of(
+        source: &TypeRuntime,
+        name: &str,
+        action: Option<&ToolAction>,
+    ) -> Option<Self> {
         let definition = &source.definition;
         let pool = source.descriptors().cloned().unwrap_or_default();
-        let mut signature = match source.queries.queries.get(name) {
-            Some(query) => Self::of_query(&pool, query)?,
-            None => Self::of_action(source, &pool, name)?,
+        let mut signature = match action {
+            Some(action) => Self::of_action(source, &pool, name, action),
+            None => Self::of_query(&pool, source.queries.queries.get(name)?)?,
         };
         let service = pool.get_service_by_name(definition.service.trim_start_matches('.'));
         let method_name = if definition.is_workflow() { "Run" } else { name };
@@ -54,9 +58,13 @@ impl Signature {
         Some(signature)
     }
 
-    fn of_action(source: &TypeRuntime, pool: &DescriptorPool, name: &str) -> Option<Self> {
-        let action = source.definition.actions.get(name)?;
-        let declared = source.definition.annotations.schemas.get(name).cloned().unwrap_or_default();
+    fn of_action(
+        source: &TypeRuntime,
+        pool: &DescriptorPool,
+        name: &str,
+        action: &ToolAction,
+    ) -> Self {
+        let declared = &action.schemas;
         let input = pool.get_message_by_name(&action.input_type);
         let mut argument = Standalone::of_value(input.as_ref(), &declared.argument, Side::Request);
         // The node fills in the key field.
@@ -69,7 +77,7 @@ impl Signature {
         }
         let output = pool.get_message_by_name(&action.output_type);
         let reply = Standalone::of_value(output.as_ref(), &declared.reply, Side::Reply);
-        Some(Self { argument, reply, comment: String::new() })
+        Self { argument, reply, comment: String::new() }
     }
 
     fn of_query(pool: &DescriptorPool, query: &DeclaredQuery) -> Option<Self> {
@@ -186,7 +194,7 @@ fn short_name(name: &str) -> &str {
 fn for_each_reference(value: &mut Value, visit: &mut impl FnMut(&mut String)) {
     match value {
         Value::String(text) if text.starts_with(COMPONENTS) || text.starts_with(DEFINITIONS) => {
-            visit(text)
+            visit(text);
         }
         Value::Array(items) => items.iter_mut().for_each(|it| for_each_reference(it, visit)),
         Value::Object(object) => object.values_mut().for_each(|it| for_each_reference(it, visit)),

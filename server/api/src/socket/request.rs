@@ -99,7 +99,8 @@ impl Request {
         })
     }
 
-    /// Returns true for subscriptions, live queries, followed logs and resumable streams. A stopping node does not wait for them.
+    /// Returns true for subscriptions, live queries, followed logs and resumable streams. A stopping node does not
+    /// wait for them.
     fn is_endless(&self, frame: &ClientFrame) -> bool {
         match frame.op {
             Some(Op::Subscribe) => true,

@@ -141,3 +141,43 @@ fn from_sections(sections: Vec<Section>) -> Stored {
     }
     machine
 }
+
+#[cfg(test)]
+mod tests {
+    use callboard_types::{
+        annotations::JsonSchemas,
+        call_history::CallHistory,
+        queries::TypeQueries,
+        tools::{Tool, ToolAction},
+    };
+
+    use super::*;
+    use crate::{machine::command::SetQueries, raft::types::Proposal};
+
+    #[test]
+    fn the_encoding_of_features_is_frozen_in_snapshots_and_commands() {
+        let schemas = JsonSchemas { argument: "s".into(), reply: "r".into() };
+        let action = Some(ToolAction {
+            input_type: "i".into(),
+            output_type: "o".into(),
+            schemas,
+            read_only: true,
+        });
+        let tool = Tool { name: "n".into(), description: "d".into(), key: "k".into(), action };
+        let call_history = Some(CallHistory { is_recording: true, payloads: false, max_age_ms: 9 });
+        let features = Features { tools: [("a".to_owned(), tool)].into(), call_history };
+        let encoded = b"\x01\x01a\x01n\x01d\x01k\x01\x01i\x01o\x01s\x01r\x01\x01\x01\x00\x09";
+
+        let stored = [&[11, 1, 7][..], encoded].concat();
+        let machine = from_sections(vec![postcard::from_bytes(&stored).unwrap()]);
+        assert_eq!(machine.queries[&7].features, features);
+        assert_eq!(postcard::to_stdvec(&into_sections(machine).pop().unwrap()).unwrap(), stored);
+
+        let command = SetQueries::command(7, TypeQueries { features, ..TypeQueries::default() });
+        let proposal = Proposal::new(&command);
+        assert_eq!(proposal.as_bytes()[..3], [1, 29, 7]);
+        assert!(proposal.as_bytes().ends_with(encoded));
+        assert_eq!(command.needs_version(), 14);
+        assert_eq!(proposal.command(), Ok(command));
+    }
+}

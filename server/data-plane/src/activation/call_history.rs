@@ -1,12 +1,13 @@
 //! The records of an actor's turns, and their storage format.
 //!
-//! A row of its own for each record would make a call about half as expensive again. The newest records therefore stay in
+//! A row of its own for each record would make a call about twice as expensive. The newest records therefore stay in
 //! the actor's row, which the commit writes anyway. They move to the log table as one *pack*, whose position is the
 //! revision of its first record.
 
 use callboard_statestore::{CallLog, LogEntry};
 use callboard_types::{ActorId, Millis, call_history::stored_id, limits};
 use serde::{Deserialize, Serialize};
+use uuid::Uuid;
 
 use crate::call::Payload;
 
@@ -27,7 +28,8 @@ pub(crate) struct Record<'a> {
     pub(crate) principal: &'a str,
     /// The system, type and key of the calling actor.
     pub(crate) caller: Option<[&'a str; 3]>,
-    pub(crate) request_id: &'a str,
+    #[serde(borrow)]
+    pub(crate) request_id: RecordedId<'a>,
     pub(crate) attempts: u32,
     pub(crate) micros: u64,
     /// The reason and the message.
@@ -42,12 +44,37 @@ enum Versioned<'a> {
     First(Record<'a>),
 }
 
+/// A request id. Most are UUIDs, whose text would take more than half of a record.
+#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum RecordedId<'a> {
+    Text(&'a str),
+    Uuid([u8; 16]),
+}
+
+impl<'a> RecordedId<'a> {
+    pub(crate) fn of(text: &'a str) -> Self {
+        let mut buffer = Uuid::encode_buffer();
+        let uuid = Uuid::try_parse(text)
+            .ok()
+            .filter(|it| it.hyphenated().encode_lower(&mut buffer) == text);
+        uuid.map_or(Self::Text(text), |uuid| Self::Uuid(uuid.into_bytes()))
+    }
+
+    pub(crate) fn text(&self) -> String {
+        match *self {
+            Self::Text(text) => text.to_owned(),
+            Self::Uuid(bytes) => Uuid::from_bytes(bytes).to_string(),
+        }
+    }
+}
+
 /// An argument or a reply in a record.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum RecordedPayload {
     /// There was no value, or the type stores no payloads.
     Absent,
-    TooLarge,
+    /// The value is too large, or the actor does not exist.
+    Omitted,
     /// The content type, the type URL and the data.
     Stored(String, String, bytes::Bytes),
 }
@@ -59,7 +86,7 @@ impl RecordedPayload {
         if content_type.is_empty() {
             Self::Absent
         } else if bytes > limits::CALL_HISTORY_PAYLOAD_BYTES_MAX {
-            Self::TooLarge
+            Self::Omitted
         } else {
             Self::Stored(content_type.clone(), type_url.clone(), data.clone())
         }
@@ -189,23 +216,34 @@ mod tests {
             action: "a",
             principal: "p",
             caller: Some(["s", "t", "k"]),
-            request_id: "r",
+            request_id: RecordedId::of("r"),
             attempts: 1,
             micros: 9,
             error: Some(["E", "m"]),
             argument: RecordedPayload::Stored("c".into(), "u".into(), "7".into()),
-            reply: RecordedPayload::TooLarge,
+            reply: RecordedPayload::Omitted,
         }
     }
 
     #[test]
     fn the_stored_format_is_frozen() {
-        let row = b"\x00\x03\x08\x03\x08\x1f\x00\x03\x08\x01a\x01p\x01\x01s\x01t\x01k\x01r\x01\x09\
+        let row =
+            b"\x00\x03\x08\x03\x08\x20\x00\x03\x08\x01a\x01p\x01\x01s\x01t\x01k\x00\x01r\x01\x09\
             \x01\x01E\x01m\x02\x01c\x01u\x017\x01";
         let mut calls = RecentCalls::default();
         calls.add(record(3, 4));
         assert_eq!(calls.encode(Vec::new()), row);
         assert_eq!(decode(RecentCalls::load(row).unwrap().inline()), Ok(vec![record(3, 4)]));
+    }
+
+    #[test]
+    fn a_request_id_keeps_its_exact_text() {
+        let uuid = "0000000a-0000-0000-0000-000000000001";
+        for text in [uuid, &uuid.to_uppercase(), &uuid.replace('-', ""), "order-7", ""] {
+            assert_eq!(RecordedId::of(text).text(), text);
+        }
+        let stored = [1, 0, 0, 0, 10, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1];
+        assert_eq!(postcard::to_stdvec(&RecordedId::of(uuid)).unwrap(), stored);
     }
 
     #[test]

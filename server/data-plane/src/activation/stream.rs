@@ -10,7 +10,7 @@ mod tests;
 use std::ops::Range;
 
 use bytes::Bytes;
-use callboard_types::{CallError, ErrorKind, streams};
+use callboard_types::{ActorId, CallError, ErrorKind, streams};
 use serde::Deserialize;
 
 use self::{
@@ -96,11 +96,18 @@ impl StreamActor {
     }
 
     /// Runs `write`, `end` or `stop`. All of them are idempotent, so they store no outcome.
-    pub(super) fn change(&mut self, action: &str, argument: &[u8]) -> Result<Change, CallError> {
+    pub(super) fn change(
+        &mut self,
+        action: &str,
+        argument: &[u8],
+        caller: Option<&ActorId>,
+    ) -> Result<Change, CallError> {
         self.check_usable()?;
         let change = match action {
             streams::WRITE => {
-                let write = serde_json::from_slice(argument).map_err(|it| invalid(action, &it))?;
+                let mut write =
+                    serde_json::from_slice(argument).map_err(|it| invalid(action, &it))?;
+                self.state.name_part(&mut write, caller)?;
                 self.write(&write)?
             }
             _ => {

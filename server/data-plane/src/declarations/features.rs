@@ -5,10 +5,12 @@ use std::collections::BTreeSet;
 use callboard_proto::types::v1 as pb;
 use callboard_types::{
     CallError, ErrorKind,
+    annotations::JsonSchemas,
     call_history::CallHistory,
     limits,
     queries::Features,
-    tools::{CANCEL_SUFFIX, KeyPattern, STATUS_SUFFIX, Tool},
+    tools::{CANCEL_SUFFIX, KeyPattern, STATUS_SUFFIX, Tool, ToolAction},
+    workflows::RUN,
 };
 
 pub(super) fn read(from: &pb::ActorTypeDefinition) -> Result<Features, CallError> {
@@ -31,6 +33,7 @@ pub(super) fn read(from: &pb::ActorTypeDefinition) -> Result<Features, CallError
             name: options.name.clone(),
             description: options.description.clone(),
             key: options.key.clone(),
+            action: action_of(from, action),
         };
         if tool.name.is_empty() {
             let name = if from.workflow.is_some() {
@@ -52,6 +55,21 @@ pub(super) fn read(from: &pb::ActorTypeDefinition) -> Result<Features, CallError
         features.tools.insert(action.clone(), tool);
     }
     Ok(features)
+}
+
+fn action_of(from: &pb::ActorTypeDefinition, name: &str) -> Option<ToolAction> {
+    let is_query = from.queries.iter().any(|query| query.name == name);
+    let name = if from.workflow.is_some() { RUN } else { name };
+    let action = from.actions.iter().find(|action| action.name == name && !is_query)?;
+    Some(ToolAction {
+        input_type: action.input_type.trim_start_matches('.').to_owned(),
+        output_type: action.output_type.trim_start_matches('.').to_owned(),
+        schemas: JsonSchemas {
+            argument: action.input_json_schema.as_str().into(),
+            reply: action.output_json_schema.as_str().into(),
+        },
+        read_only: action.read_only,
+    })
 }
 
 fn check(tool: &Tool, is_keyed: bool, is_workflow: bool) -> Result<(), String> {

@@ -36,7 +36,7 @@ struct Row<'a> {
     action: &'a str,
     principal: Option<&'a str>,
     caller: Option<String>,
-    request_id: &'a str,
+    request_id: String,
     attempts: u32,
     duration_ms: f64,
     error: Option<serde_json::Value>,
@@ -157,7 +157,7 @@ impl Page<'_> {
                 let is_own_system = parts[0] == &*self.actor_type.view.system;
                 parts[usize::from(is_own_system)..].join("/")
             }),
-            request_id: record.request_id,
+            request_id: record.request_id.text(),
             attempts: record.attempts,
             duration_ms: record.micros as f64 / 1_000.0,
             error: record

@@ -2,10 +2,12 @@
 
 use std::{ops::Range, sync::Arc};
 
-use callboard_types::Millis;
+use callboard_types::{Millis, call_history::stored_id};
 
 use super::{Fixture, claimed, commit, id, load, turn};
-use crate::{ActorCommit, CommitBatch, CommitResult, Error, LogEntry, LogRead, StateStore};
+use crate::{
+    ActorCommit, CallLog, CommitBatch, CommitResult, Error, LogEntry, LogRead, StateStore,
+};
 
 const ALL: LogRead =
     LogRead { after: 0, before: u64::MAX, not_before: Millis(0), newest_first: false, limit: 100 };
@@ -121,4 +123,25 @@ pub async fn actor_logs_expire_by_age(fixture: &mut impl Fixture) {
     while store.expire_log("default", "Counter", Millis(12_000)).await.expect("expire") {}
     assert_eq!(positions(&store, "a", ALL).await, (vec![1_200, 1_201], false));
     assert_eq!(positions(&store, "b", ALL).await, (vec![], false));
+}
+
+/// The call history is a second log of a commit, whose positions have gaps. It is written only if the actor is.
+pub async fn a_commit_also_writes_the_call_history(fixture: &mut impl Fixture) {
+    let store = claimed(fixture).await;
+    let calls_id = stored_id(&id("a"));
+    let recording = |previous, positions: &[u64], trim| {
+        let entries = positions.iter().copied().map(entry).collect();
+        let calls = Some(Box::new(CallLog { id: calls_id.clone(), entries, trim }));
+        ActorCommit { calls, ..logging("a", previous, previous + 1..previous + 2, 0..0) }
+    };
+    commit(&store, vec![recording(0, &[1, 40], 0..0)]).await;
+    let stale = CommitBatch { actors: vec![recording(0, &[50], 0..45)], ..CommitBatch::default() };
+    store.commit(stale).await.expect("commit");
+    let read = store.read_log(&calls_id, ALL).await.expect("read");
+    assert_eq!(read, (vec![entry(1), entry(40)], false));
+
+    commit(&store, vec![recording(1, &[1 << 30], 0..1 << 30)]).await;
+    let read = store.read_log(&calls_id, ALL).await.expect("read");
+    assert_eq!(read, (vec![entry(1 << 30)], false));
+    assert_eq!(positions(&store, "a", ALL).await, (vec![1, 2], false));
 }

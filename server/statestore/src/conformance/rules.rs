@@ -62,6 +62,7 @@ macro_rules! with_store_rules {
             actor_log_entries_are_never_overwritten
             actor_logs_are_trimmed
             actor_logs_expire_by_age
+            a_commit_also_writes_the_call_history
         }
     };
 }

@@ -112,8 +112,8 @@ fn lot_declarations(number: usize, max_entries: u64, rng: &mut Rng) -> Declarati
     Declarations {
         indexes: named.into_iter().zip(layouts).map(index).collect(),
         queries: queries.into(),
-        sources: Vec::new(),
         log: Some(LogSettings { max_entries, ..LogSettings::default() }),
+        ..Declarations::default()
     }
 }
 

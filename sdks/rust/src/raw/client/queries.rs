@@ -1,4 +1,5 @@
-//! Queries, and reads of logs and resumable streams. Any node serves them, so they are neither routed nor ordered with the calls to an actor.
+//! Queries, and reads of logs and resumable streams. Any node serves them, so they are neither routed nor
+//! ordered with the calls to an actor.
 
 use callboard_proto::gateway::v1::{
     InvokeRequest, InvokeResponse, StreamActionResponse, invoke_request::Argument,

@@ -277,6 +277,7 @@ mod tests {
             },
             log: LogSettings { max_entries: 4, max_age_ms: 5, internal: true },
             deployment: Deployment::default(),
+            features: Features::default(),
         };
         let parts: [&[u8]; 6] = [
             &[27, 7, 1],

@@ -8,7 +8,7 @@ use super::{
     Activation, Effect, Env, Extension, Phase, QueuedCall, Work, accepted, delivery_checks,
     duplicates::{check_age, find_outcome, reply_from_marker, reply_from_outcome},
     fingerprints::{fingerprint_of, is_outcome_of},
-    operate, reply_to_all, resumable, runs, send_outcome, streams,
+    operate, reply_to_all, send_outcome, streams,
 };
 use crate::{
     activation::{
@@ -45,10 +45,7 @@ impl Activation {
             self.on_execution_row(env, sequence, fx);
             return Admission::Taken;
         }
-        let built_in = match self.built_in.stream() {
-            Some(_) => resumable::work_of(env, &mut call),
-            None => self.built_in.workflow().and_then(|_| runs::work_of(env, &mut call)),
-        };
+        let built_in = self.built_in.work_of(env, &mut call);
         let is_reserved = call.action.starts_with('$') && built_in.is_none();
         if is_reserved && AdminOperation::from_action(&call.action).is_none() {
             return self.on_internal(env, call, fx);

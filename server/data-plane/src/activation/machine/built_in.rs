@@ -2,7 +2,11 @@
 
 use callboard_types::TypeDefinition;
 
-use crate::activation::{run::WorkflowActor, stream::StreamActor};
+use super::{Env, Work, resumable, runs};
+use crate::{
+    activation::{run::WorkflowActor, stream::StreamActor},
+    call::Call,
+};
 
 #[derive(Debug)]
 pub(super) struct BuiltIn(Option<Box<Actor>>);
@@ -23,6 +27,14 @@ impl BuiltIn {
 
     pub(super) fn is_some(&self) -> bool {
         self.0.is_some()
+    }
+
+    /// Returns the work for a call whose action the node runs.
+    pub(super) fn work_of(&self, env: Env<'_>, call: &mut Call) -> Option<Work> {
+        match self.0.as_deref()? {
+            Actor::Workflow(_) => runs::work_of(env, call),
+            Actor::Stream(_) => resumable::work_of(env, call),
+        }
     }
 
     pub(super) fn workflow(&self) -> Option<&WorkflowActor> {

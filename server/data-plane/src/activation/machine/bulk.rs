@@ -192,8 +192,8 @@ impl Activation {
         true
     }
 
-    /// Deletes the actor, its call history and its stored outcomes. An ordinary deletion leaves the outcomes in the row, where the
-    /// replies could reveal the deleted state.
+    /// Deletes the actor, its call history and its stored outcomes. An ordinary deletion leaves the outcomes in the
+    /// row, where the replies could reveal the deleted state.
     pub(super) fn purge(&mut self, env: Env<'_>, item: QueuedCall, fx: &mut Vec<Effect>) {
         let had_calls = self.state.calls().is_some_and(|calls| !calls.is_unused());
         self.state.calls().into_iter().for_each(RecentCalls::clear);

@@ -92,10 +92,13 @@ impl Activation {
         let has_run = self.run_admin_operation(env, operation, fx);
         if self.state.revision() != before {
             self.load_stream();
+            let item = QueuedCall::new(Call::of(MARKER), BUILT_IN, env.now);
             if self.state.blob().is_some() {
                 // An import brings no timer.
-                let item = QueuedCall::new(Call::of(MARKER), BUILT_IN, env.now);
                 self.commit_stream(env, item, Change::default(), fx);
+            } else if !self.state.log_positions().is_empty() {
+                // An imported stream has expired before its values arrived.
+                self.expire_stream(env, item, fx);
             }
         }
         has_run
@@ -118,7 +121,7 @@ impl Activation {
                 Ok(Reading::Page(page)) => Ok(page),
                 Err(error) => Err(error),
             },
-            action => match stream.change(action, argument) {
+            action => match stream.change(action, argument, item.call.caller()) {
                 Ok(change) if change.is_changed => {
                     stream.state.renew(env.advanced_wall(), env.settings.retention_ms);
                     return self.commit_stream(env, item, change, fx);
@@ -152,6 +155,10 @@ impl Activation {
         if self.built_in.stream().is_some_and(|it| it.state.expires_at > env.advanced_wall()) {
             return self.commit_stream(env, item, Change::default(), fx);
         }
+        self.expire_stream(env, item, fx);
+    }
+
+    fn expire_stream(&mut self, env: Env<'_>, item: QueuedCall, fx: &mut Vec<Effect>) {
         self.state.advance(env, true);
         self.reset_to_deleted(env);
         self.load_stream();

@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use callboard_types::{CallError, ErrorKind, Millis, limits};
+use callboard_types::{ActorId, CallError, ErrorKind, Millis, limits};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
+use xxhash_rust::xxh3::xxh3_64;
 
 /// The maximum length of a part's name, of a writer's id and of an error, in bytes.
 const PART_BYTES_MAX: usize = 512;
@@ -43,6 +44,9 @@ pub(in crate::activation) struct StreamState {
     /// The retention that the hosts last declared. No host may be connected when the stream ends.
     retention_ms: u64,
     pub(in crate::activation) expires_at: Millis,
+    /// The [`Write::author`] of the first write.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    first_author: String,
     pub(super) parts: BTreeMap<String, Part>,
 }
 
@@ -68,6 +72,9 @@ pub(super) struct Write<'a> {
     sequence: u64,
     #[serde(default, borrow)]
     values: Vec<&'a RawValue>,
+    /// A hash of the writing actor's id. Readers may see it, but not the id.
+    #[serde(skip)]
+    author: String,
 }
 
 /// An entry of the log, as JSON.
@@ -88,6 +95,23 @@ pub(super) struct Written {
 }
 
 impl StreamState {
+    /// Checks a write, and makes the name of its part unique. Step names and request ids are unique only within an
+    /// actor, so the parts of all but the first writing actor get a suffix.
+    pub(super) fn name_part(
+        &self,
+        write: &mut Write<'_>,
+        actor: Option<&ActorId>,
+    ) -> Result<(), CallError> {
+        write.check()?;
+        let Some(ActorId { system, actor_type, key }) = actor else { return Ok(()) };
+        write.author =
+            format!("{:016x}", xxh3_64(format!("{system}/{actor_type}/{key}").as_bytes()));
+        if !self.parts.is_empty() && self.first_author != write.author {
+            write.part = format!("{}@{}", write.part, write.author);
+        }
+        Ok(())
+    }
+
     /// Applies a write whose first entry gets `position`. Returns `None` if the write is a duplicate or the stream was
     /// stopped. After an error, the state is unchanged.
     pub(super) fn write(
@@ -95,7 +119,6 @@ impl StreamState {
         write: &Write<'_>,
         position: u64,
     ) -> Result<Option<Written>, CallError> {
-        write.check()?;
         let known = self.parts.get(&write.part);
         let next = known.filter(|part| part.writer == write.writer).map(|part| part.next);
         if self.status == Status::Stopped || next > Some(write.sequence) {
@@ -133,6 +156,9 @@ impl StreamState {
             from: known.filter(|_| !is_new_attempt).map_or(position, |part| part.from),
             first: if first == 0 && written.values.is_some() { position } else { first },
         };
+        if self.parts.is_empty() {
+            self.first_author.clone_from(&write.author);
+        }
         self.parts.insert(write.part.clone(), part);
         self.bytes += added as u64;
         self.status = Status::Open;
@@ -170,7 +196,7 @@ impl Write<'_> {
     }
 }
 
-fn check_limit<T: PartialOrd + std::fmt::Display>(
+fn check_limit<T: Copy + PartialOrd + std::fmt::Display>(
     what: &str,
     amount: T,
     limit: T,

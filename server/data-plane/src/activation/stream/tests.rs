@@ -17,7 +17,7 @@ fn write(
     values: &[&str],
 ) -> Result<Change, ErrorKind> {
     let argument = json!({"part": part, "writer": writer, "sequence": sequence, "values": values});
-    stream.change(streams::WRITE, argument.to_string().as_bytes()).map_err(|error| error.kind)
+    stream.change(streams::WRITE, argument.to_string().as_bytes(), None).map_err(|error| error.kind)
 }
 
 fn page(stream: &StreamActor, after: u64) -> Value {
@@ -48,6 +48,20 @@ fn a_new_attempt_replaces_only_its_part_and_fences_the_old_attempt() {
     let new = json!({"position": 4, "part": "b", "values": ["new"]});
     assert_eq!(page(&stream, 0)["events"], json!([kept, new]));
     assert_eq!(page(&stream, 2)["events"], json!([reset, new]));
+}
+
+#[test]
+fn two_actors_that_use_the_same_name_have_their_own_parts() {
+    let mut stream = stream();
+    for (key, value) in [("1", "a"), ("2", "lost"), ("2", "b")] {
+        let run = ActorId { system: "s".into(), actor_type: "Run".into(), key: key.into() };
+        let write = json!({"part": "model", "writer": value, "sequence": 0, "values": [value]});
+        stream.change(streams::WRITE, write.to_string().as_bytes(), Some(&run)).unwrap();
+    }
+    let first = json!({"position": 1, "part": "model", "values": ["a"]});
+    let second = json!({"position": 4, "part": "model@596798823c2f9bd5", "values": ["b"]});
+    assert_eq!(page(&stream, 0)["events"], json!([first, second]));
+    assert_eq!(serde_json::to_value(&stream.state).unwrap()["firstAuthor"], "9c479269d1f18292");
 }
 
 #[test]
@@ -105,7 +119,7 @@ fn only_a_failed_stream_opens_again() {
         (streams::STOP, b"", Ok("stopped")),
     ] {
         let mut stream = stream();
-        stream.change(action, argument).unwrap();
+        stream.change(action, argument, None).unwrap();
         let status =
             write(&mut stream, ("a", "1", 0), &["x"]).map(|_| page(&stream, 0)["status"].clone());
         assert_eq!(status, expected.map(Value::from));

@@ -24,7 +24,7 @@ fn declarations(number: u8) -> Declarations {
         indexes: vec![index],
         queries: [("q".to_owned(), query.clone()), (format!("only{number}"), query)].into(),
         sources: vec![Source { actor_type: "Order".into(), key: text, ..Source::default() }],
-        log: None,
+        ..Declarations::default()
     }
 }
 
@@ -190,6 +190,27 @@ fn the_first_retention_waits_for_the_old_hosts_and_then_for_a_minute() {
     assert_eq!(chat.queries.log.max_entries, 3);
     chat.run(&[&new, &old], 0);
     assert_eq!(chat.queries.log.max_entries, 0, "a rollback stops the deletion at once");
+}
+
+#[test]
+fn a_canary_neither_records_payloads_nor_shortens_the_call_history() {
+    let settings = |payloads, max_age_ms| CallHistory { is_recording: true, payloads, max_age_ms };
+    let release = |version, call_history| {
+        let features = Features { call_history, ..Features::default() };
+        host(version, Declarations { features, ..Declarations::default() })
+    };
+    let old = release("1", Some(settings(false, 900)));
+    let new = release("2", Some(settings(true, 100)));
+    let mut account = Type::default();
+    account.run(&[&old], 0);
+    account.weigh(&[("1", 90), ("2", 10)]);
+    account.run(&[&old, &new], MINUTE);
+    assert_eq!(account.queries.features.call_history, Some(settings(false, 900)));
+    account.weigh(&[("2", 100)]);
+    account.run(&[&new], MINUTE - 1);
+    assert_eq!(account.queries.features.call_history, Some(settings(true, 900)));
+    account.run(&[&new], 1);
+    assert_eq!(account.queries.features.call_history, Some(settings(true, 100)));
 }
 
 #[test]

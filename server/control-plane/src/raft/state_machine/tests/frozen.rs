@@ -301,7 +301,7 @@ fn the_sections_of_format_9_are_frozen_and_an_unknown_one_is_rejected() {
     assert_eq!(machine.queries()[&1].projection.rebuild_cause(), Some("d"));
     check_frozen(&State { machine, ..state }, &tracked, 9);
 
-    let newer = with_checksum(&[&[9, 7, 9, 10], &sections, &[11, 0]]);
+    let newer = with_checksum(&[&[9, 7, 9, 10], &sections, &[12, 0]]);
     assert!(matches!(read(&newer), Err(CodecError::Malformed(_))));
 }
 
