@@ -6,7 +6,17 @@ import sys
 from datetime import timedelta
 from pathlib import Path
 
-from callboard import Change, Context, History, JsonActor, LogSettings, Source, action, serve
+from callboard import (
+    CallHistory,
+    Change,
+    Context,
+    History,
+    JsonActor,
+    LogSettings,
+    Source,
+    action,
+    serve,
+)
 
 
 def summary(state):
@@ -14,15 +24,19 @@ def summary(state):
     return state and state | {"text": len(state.get("text", ""))}
 
 
+def with_age(settings):
+    """Converts `max_age` from seconds."""
+    return {k: timedelta(seconds=v) if k == "max_age" else v for k, v in settings.items()}
+
+
 def actor_type(name, sources=(), log=None, broken=False, gate=None, initial=None, **keywords):
-    log = dict(log or {})
-    if "max_age" in log:
-        log["max_age"] = timedelta(seconds=log["max_age"])
+    if "call_history" in keywords:
+        keywords["call_history"] = CallHistory(**with_age(keywords["call_history"]))
 
     class Declared(
         JsonActor[dict],
         sources=[Source(action="count", **source) for source in sources],
-        log=LogSettings(**log),
+        log=LogSettings(**with_age(log or {})),
         history=History(revisions=3),
         **keywords,
     ):

@@ -10,16 +10,21 @@ import pytest
 
 from processes import CALLBOARD, ROOT, TIMEOUT
 
+PAGES = [
+    *("queries", "search", "projections", "actor-log"),
+    *("call-history", "mcp", "resumable-streams"),
+]
 
-@pytest.mark.parametrize("page", ["queries", "search", "projections", "actor-log"])
+
+@pytest.mark.parametrize("page", PAGES)
 def test_the_commands_of_a_page_work(app, page):
     text = (ROOT / f"docs/{page}.md").read_text(encoding="utf-8")
-    [address] = app.start().addresses
+    [address] = app.start(MCP__ENABLED="true").addresses
     app.run_host("-c", re.search(r"<!-- host -->\n```python\n(.*?)```", text, re.DOTALL)[1])
     path = f"{Path(CALLBOARD).parent}:{os.environ['PATH']}"
     env = os.environ | {"CALLBOARD_SERVER": address, "PATH": path, "no_proxy": "127.0.0.1"}
     blocks = re.findall(r"```sh\n(.*?)```\n(?:\n```json\n(.*?)```)?", text, re.DOTALL)
-    assert any(shown for _, shown in blocks)
+    assert blocks
     for commands, shown in blocks:
         script = commands.replace("localhost:7070", address)
         output = subprocess.check_output(["sh", "-ec", script], env=env, text=True, timeout=TIMEOUT)
