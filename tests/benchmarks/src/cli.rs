@@ -129,6 +129,8 @@ pub(crate) enum Mode {
     Stream,
     /// HTTP/JSON to random keys, with one HTTP/1.1 connection for each call in flight.
     Http,
+    /// Like `http`, but as calls of the MCP tool `TYPE_ACTION`.
+    Mcp,
     /// GatewayService.Invoke, once per client. All clients connect at the same time, each on its own connection.
     Returning,
 }

@@ -52,7 +52,7 @@ pub(crate) async fn run(args: &LoadArgs) -> Result<Report, Error> {
     match args.mode {
         Mode::Echo | Mode::Unary => unary::run(args, &channel, &shared).await?,
         Mode::Stream => streaming::run(args, &shared).await?,
-        Mode::Http => http_json::run(args, &shared).await?,
+        Mode::Http | Mode::Mcp => http_json::run(args, &shared).await?,
         Mode::Returning => returning::run(args, &shared).await?,
     }
     let mut report = shared.recorder().report();

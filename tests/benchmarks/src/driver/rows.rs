@@ -1,5 +1,6 @@
 //! The rows of the table, in groups that share processes. Each row's target is defined next to its measurement.
 
+mod agents;
 mod backup;
 mod cluster;
 mod compared;
@@ -61,6 +62,9 @@ enum Kind {
     QueryLive,
     HelpDesk { on_postgres: bool },
     LogAppend,
+    Mcp,
+    CallHistory,
+    Tokens,
     HotKey,
     Resting,
     Start,
@@ -121,6 +125,9 @@ pub(crate) const GROUPS: &[Group] = &[
     Group { rows: &["query-desk-sqlite"], kind: Kind::HelpDesk { on_postgres: false } },
     Group { rows: &["query-desk-postgres"], kind: Kind::HelpDesk { on_postgres: true } },
     Group { rows: &["log-append"], kind: Kind::LogAppend },
+    Group { rows: &["mcp"], kind: Kind::Mcp },
+    Group { rows: &["call-history"], kind: Kind::CallHistory },
+    Group { rows: &["streams"], kind: Kind::Tokens },
     Group { rows: &["durable-sustained-256"], kind: Kind::Sustained },
     Group { rows: &["effects"], kind: Kind::Effects },
     Group { rows: &["pipe"], kind: Kind::Pipe },
@@ -175,6 +182,9 @@ impl Group {
             Kind::QueryLive => queries::reads::live(bench).await,
             Kind::HelpDesk { on_postgres } => help_desk::measure(bench, on_postgres).await,
             Kind::LogAppend => queries::writes::log_append(bench).await,
+            Kind::Mcp => agents::mcp(bench).await,
+            Kind::CallHistory => agents::call_history(bench).await,
+            Kind::Tokens => agents::tokens::measure(bench).await,
             Kind::HotKey => durable::measure_hot_key(bench).await,
             Kind::Resting => idle::measure(bench).await,
             Kind::Sdk => sdk::measure(bench).await,

@@ -33,7 +33,7 @@ pub(crate) const ECHO: &str = "Echo";
 pub(crate) const ADD: &str = "Add";
 
 /// The action that increments the counter and returns its argument, so that a JSON call has a JSON reply.
-const ADD_ECHO: &str = "AddEcho";
+pub(crate) const ADD_ECHO: &str = "AddEcho";
 
 /// The read-only action that returns the state.
 pub(crate) const PEEK: &str = "Peek";

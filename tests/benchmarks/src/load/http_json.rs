@@ -1,5 +1,5 @@
-//! HTTP/JSON callers, each on its own HTTP/1.1 connection. They use the socket directly, because an HTTP library would
-//! take much of the CPU time that the generator shares with the node.
+//! HTTP/JSON and MCP callers, each on its own HTTP/1.1 connection. They use the socket directly, because an HTTP library
+//! would take much of the CPU time that the generator shares with the node.
 
 use std::io::Write as _;
 
@@ -11,7 +11,7 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    cli::LoadArgs,
+    cli::{LoadArgs, Mode},
     error::Error,
     load::{DRAIN, Shared, mark_time},
     measure,
@@ -58,14 +58,11 @@ async fn call_until(
     shared: &Shared,
     stop: &CancellationToken,
 ) -> Result<(), Error> {
-    let (prefix, suffix) = path_around_key(args)?;
     let body = args.json.clone().unwrap_or_else(|| format!("{:?}", "x".repeat(PAYLOAD_BYTES - 2)));
-    let before_key = format!("POST {prefix}");
-    let after_key = format!(
-        "{suffix} HTTP/1.1\r\nhost: {}\r\ncontent-type: application/json\r\ncontent-length: {}\r\n\r\n{body}",
-        args.server,
-        body.len()
-    );
+    let (before_key, after_key) = match args.mode {
+        Mode::Mcp => tool_call_around_key(args, &body)?,
+        _ => call_around_key(args, &body)?,
+    };
     let mut ids = Ids::new(args.seed);
     let mut request = Vec::new();
     let mut response = vec![0; RESPONSE_BYTES_MAX];
@@ -82,9 +79,51 @@ async fn call_until(
                 bytes => received += bytes,
             }
         }
+        // MCP reports the failure of a call with status 200.
+        if args.mode == Mode::Mcp
+            && !str::from_utf8(&response[..received])
+                .is_ok_and(|text| text.contains("structuredContent"))
+        {
+            return Err(Error::failed(format!(
+                "a tool failed: {}",
+                response[..received].escape_ascii()
+            )));
+        }
         shared.recorder().success(started, measure::now());
     }
     Ok(())
+}
+
+/// Returns the parts of an HTTP/JSON request before and after the key.
+fn call_around_key(args: &LoadArgs, body: &str) -> Result<(String, String), Error> {
+    let (prefix, suffix) = path_around_key(args)?;
+    let after_key = format!("{suffix} HTTP/1.1\r\n{}\r\n{body}", headers(args, body.len()));
+    Ok((format!("POST {prefix}"), after_key))
+}
+
+/// Returns the parts of a `tools/call` of MCP's revision 2026-07-28 before and after the key.
+fn tool_call_around_key(args: &LoadArgs, argument: &str) -> Result<(String, String), Error> {
+    let tool = format!("{}_{}", args.actor_type, args.action);
+    let fields = argument.strip_prefix('{');
+    let fields = fields.ok_or_else(|| Error::failed("--mode mcp needs an object in --json"))?;
+    let before = format!(
+        r#"{{"jsonrpc":"2.0","id":1,"method":"tools/call","params":{{"name":"{tool}","arguments":{{"key":""#
+    );
+    let meta = r#""io.modelcontextprotocol/protocolVersion":"2026-07-28","io.modelcontextprotocol/clientCapabilities":{}"#;
+    let after = format!(r#"",{fields},"_meta":{{{meta}}}}}}}"#);
+    let headers = headers(args, before.len() + payload::key(0).len() + after.len());
+    let head = format!(
+        "POST /mcp HTTP/1.1\r\n{headers}accept: application/json, text/event-stream\r\n\
+         mcp-protocol-version: 2026-07-28\r\nmcp-method: tools/call\r\nmcp-name: {tool}\r\n\r\n"
+    );
+    Ok((head + &before, after))
+}
+
+fn headers(args: &LoadArgs, body_bytes: usize) -> String {
+    format!(
+        "host: {}\r\ncontent-type: application/json\r\ncontent-length: {body_bytes}\r\n",
+        args.server
+    )
 }
 
 /// Returns the parts of a request's path before and after the key.

@@ -30,7 +30,7 @@ pub(crate) async fn run(args: &LoadArgs, channel: &Channel, shared: &Shared) -> 
         let args = args.of(caller);
         match args.mode {
             Mode::Echo => callers.spawn(async move { echo(&channel, &shared, &stop).await }),
-            Mode::Unary | Mode::Stream | Mode::Http | Mode::Returning => {
+            Mode::Unary | Mode::Stream | Mode::Http | Mode::Mcp | Mode::Returning => {
                 callers.spawn(async move { invoke(&args, &channel, &shared, &stop).await })
             }
         };

@@ -107,11 +107,11 @@ pub(crate) async fn log_append(bench: &Bench) -> Result<Vec<Row>, Error> {
     ])
 }
 
-fn node_us(sample: &LoadResult) -> f64 {
+pub(crate) fn node_us(sample: &LoadResult) -> f64 {
     sample.node_us.unwrap_or(f64::NAN)
 }
 
-fn medians(name: &str, samples: &[LoadResult]) -> Row {
+pub(crate) fn medians(name: &str, samples: &[LoadResult]) -> Row {
     let median = |figure: fn(&LoadResult) -> f64| Series::of(samples, figure).median();
     Row {
         p50_us: Some(median(|it| it.report.p50_us)),
