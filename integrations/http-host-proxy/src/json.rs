@@ -210,11 +210,13 @@ mod tests {
     fn the_examples_of_the_manual_are_accepted() {
         let blocks = include_str!("../../../docs/http-hosts.md").split("```json").skip(1);
         let blocks: Vec<_> = blocks.map(|block| block.split("```").next().unwrap()).collect();
-        let [manifest, _turn, result, error, call, projection, append, workflow, step] = blocks[..]
+        let [manifest, _turn, result, error, call, projection, append, tools, workflow, step] =
+            blocks[..]
         else {
             panic!("{blocks:?}")
         };
         serde_json::from_str::<Manifest>(projection).unwrap();
+        serde_json::from_str::<Manifest>(tools).unwrap();
         serde_json::from_str::<Manifest>(workflow).unwrap();
         serde_json::from_str::<operation::WorkflowRequest>(step).unwrap();
         serde_json::from_str::<Manifest>(manifest).unwrap();
