@@ -19,7 +19,7 @@ const NOT_CALLED: ModelReply = { chunks: [], calls: [], finishReason: "stopped" 
 
 /**
  * Runs an agent inside a workflow, and streams its reply as UI message chunks. A stop is not an error: the result then has
- * the reply so far. To run several agents in one run, give each a `wf.scope` and a `key`.
+ * the reply so far. To run several agents in one run, give each a `wf.scope`, a `key` and, for approvals, `signals`.
  */
 export function runAgent<Tools extends ToolSet = ToolSet>(wf: AgentWorkflow, options: AgentOptions<Tools>): Promise<AgentResult> {
   const run = (): Promise<AgentResult> => runRounds(wf, options as unknown as AgentOptions, new Transcript());

@@ -4,5 +4,5 @@ export { agentSignals } from "./approvals.js";
 export type { ChatRequest, ChatSpec, ChatTypes } from "./chat.js";
 export { defineChat } from "./chat.js";
 export type { Approval, Decision } from "./chunks.js";
-export type { AgentOptions, AgentResult, AgentSettings, StreamOptions } from "./options.js";
+export type { AgentOptions, AgentResult, AgentSettings, SignalNames, StreamOptions } from "./options.js";
 export { stepOf } from "./tool-step.js";

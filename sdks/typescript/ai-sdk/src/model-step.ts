@@ -61,7 +61,7 @@ export async function callModel(
 
 /** Yields the parts of one call until it ends or is aborted. */
 async function* partsOf(options: AgentOptions, earlier: readonly UIMessageChunk[], calls: ToolCalls, signal: AbortSignal) {
-  const { messages, tools, stream: _, key: _key, errorText: _text, end: _end, ...agent } = options;
+  const { messages, tools, stream: _, key: _key, errorText: _text, end: _end, signals: _signals, ...agent } = options;
   const { maxRounds: _rounds, approvalTimeout: _timeout, modelStep: _model, toolSteps: _tools, ...settings } = agent;
   const finished = new AbortController();
   try {

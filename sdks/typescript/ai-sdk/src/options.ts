@@ -68,7 +68,14 @@ export type AgentOptions<Tools extends ToolSet = ToolSet> = AgentSettings<Tools>
     readonly messages: readonly (UIMessage | ModelMessage)[];
     /** False leaves the stream open, for `endStreamAfter`. */
     readonly end?: boolean;
+    /** The names of this agent's signals. An agent with a `key` needs them for approvals, and parallel agents need different ones. */
+    readonly signals?: SignalNames;
   };
+
+export interface SignalNames {
+  readonly approval: string;
+  readonly stop: string;
+}
 
 /** The result of `runAgent`. It is plain JSON. */
 export interface AgentResult {

@@ -3,7 +3,7 @@ import { createHash } from "node:crypto";
 
 import type { UIMessageChunk } from "ai";
 
-import { decisions, discardEarlyApprovals } from "./approvals.js";
+import { decisions, discardEarlyApprovals, signalNamesOf } from "./approvals.js";
 import type { Decision } from "./chunks.js";
 import type { ToolCall } from "./tool-calls.js";
 import type { Round } from "./tool-step.js";
@@ -44,14 +44,15 @@ export class ToolRound {
       return;
     }
     const { wf, options } = this.#round;
+    const signals = signalNamesOf(wf, options);
     const pending = new Map(calls.map((call) => [call.id, call]));
     const running: Promise<void>[] = [];
-    await discardEarlyApprovals(wf.scope("approvals"));
+    await discardEarlyApprovals(wf.scope("approvals"), signals);
     const requests = calls.map(({ id, approval }) => ({ type: "tool-approval-request", approvalId: id, toolCallId: id, reason: approval?.reason }) as const);
     if (!(await this.#publish("approvals/request", requests))) {
       return;
     }
-    for await (const decision of decisions(wf.scope("approvals"), [...pending.keys()], options.approvalTimeout)) {
+    for await (const decision of decisions(wf.scope("approvals"), signals, [...pending.keys()], options.approvalTimeout)) {
       const { id, approved, reason } = decision;
       this.approvals.push(decision);
       const task = this.#apply(pending.get(id) as ToolCall, approved, [

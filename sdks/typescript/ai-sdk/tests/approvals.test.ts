@@ -4,12 +4,14 @@ import { test } from "node:test";
 
 import { StringValueSchema } from "@bufbuild/protobuf/wkt";
 import type { AgentSettings } from "@callboard/ai-sdk";
+import { agentSignals, runAgent } from "@callboard/ai-sdk";
+import { defineWorkflow } from "@callboard/sdk";
 import { protobufAction } from "@callboard/sdk/codegenv1";
 import { tool } from "ai";
 import { z } from "zod";
 
-import { node, startAgent, toolStates } from "./support/agent.js";
-import { Queue } from "./support/model.js";
+import { node, replies, startAgent, toolStates } from "./support/agent.js";
+import { ModelCall, Queue, relayModel } from "./support/model.js";
 
 /** Starts an agent whose tool `pay` is free below 10, needs an approval below 1,000, and is denied above. */
 async function startPayer(settings: Partial<AgentSettings> = {}) {
@@ -91,4 +93,34 @@ test("a cancellation during the wait fails the stream", async () => {
   await node.settle();
   await run.cancel();
   assert.equal((await streamed()).status, "failed");
+});
+
+test("parallel agents receive their own decisions and stops, and are refused without signals of their own", async () => {
+  const pay = tool({ inputSchema: z.object({}), needsApproval: true, execute: () => "paid" });
+  const model = relayModel(({ prompt }, send) => {
+    const call = new ModelCall(prompt, send);
+    (prompt.length === 1 ? call.tool("same", "pay") : call).finish();
+  });
+  const names = ["a", "b", "c"];
+  const team = defineWorkflow({
+    name: "Team",
+    signals: Object.fromEntries(names.flatMap((name) => [[`approval_${name}`, agentSignals.approval], [`stop_${name}`, agentSignals.stop]])),
+    run(wf, hasSignals: boolean) {
+      const agents = names.map((name) => {
+        const signals = hasSignals ? { signals: { approval: `approval_${name}`, stop: `stop_${name}` } } : {};
+        return runAgent(wf.scope(name), { stream: replies, key: wf.id + name, messages: [{ role: "user", content: "Pay" }], model, tools: { pay }, ...signals });
+      });
+      return Promise.all(agents);
+    },
+  });
+  await node.deploy([], [team], [replies]);
+  await assert.rejects(node.client.workflow(team, "shared").run(false, { timeout: "10s" }), { reason: "RUN_BLOCKED", message: /option "signals"/ });
+
+  const run = node.client.workflow(team, "own");
+  await run.start(true);
+  await node.settle();
+  await run.signal("stop_c", undefined);
+  await run.signal("approval_b", { id: "same", approved: false });
+  await run.signal("approval_a", { id: "same", approved: true });
+  assert.deepEqual((await run.result()).flatMap(toolStates), ["same output-available", "same output-denied", "same output-error"]);
 });
