@@ -11,7 +11,7 @@ import { callModel } from "./model-step.js";
 import type { AgentOptions, AgentResult, AgentWorkflow, StreamOptions } from "./options.js";
 import { ReplyStream } from "./output.js";
 import { ToolRound } from "./tool-round.js";
-import { Transcript } from "./transcript.js";
+import { publicMessageOf, Transcript } from "./transcript.js";
 
 const ROUNDS_DEFAULT = 20;
 const CUT_OFF_TEXT = "The call did not run, because the model's response was cut off.";
@@ -22,7 +22,10 @@ const NOT_CALLED: ModelReply = { chunks: [], calls: [], finishReason: "stopped" 
  * the reply so far. To run several agents in one run, give each a `wf.scope`, a `key` and, for approvals, `signals`.
  */
 export function runAgent<Tools extends ToolSet = ToolSet>(wf: AgentWorkflow, options: AgentOptions<Tools>): Promise<AgentResult> {
-  const run = (): Promise<AgentResult> => runRounds(wf, options as unknown as AgentOptions, new Transcript());
+  const run = async (): Promise<AgentResult> => {
+    const result = await runRounds(wf, options as unknown as AgentOptions, new Transcript());
+    return { ...result, message: publicMessageOf(result.message) };
+  };
   return options.end === false ? run() : endStreamAfter(wf, options, run);
 }
 
@@ -48,7 +51,7 @@ export function failureText(error: CallboardError, errorText: StreamOptions["err
   return errorText?.(error) || `The reply failed with ${error.reason}.`;
 }
 
-/** Runs the agent without ending its stream. After a failure, `transcript` has the completed calls. */
+/** Runs the agent without ending its stream, and returns a `PrivateMessage`. After a failure, `transcript` has the completed calls. */
 export async function runRounds(wf: AgentWorkflow, options: AgentOptions, transcript: Transcript): Promise<AgentResult> {
   const { maxRounds = ROUNDS_DEFAULT } = options;
   const stream = new ReplyStream(options.stream, options.key ?? wf.id);

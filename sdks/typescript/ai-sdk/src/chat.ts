@@ -6,7 +6,7 @@ import type { ToolSet, UIMessage, UIMessageChunk } from "ai";
 import { endStreamAfter, failureText, runRounds } from "./agent.js";
 import { agentSignals } from "./approvals.js";
 import type { AgentOptions, AgentResult, AgentSettings, AgentWorkflow, StreamOptions } from "./options.js";
-import { Transcript } from "./transcript.js";
+import { publicMessageOf, Transcript } from "./transcript.js";
 
 /** The input of a reply's run. */
 export interface ChatRequest {
@@ -176,7 +176,7 @@ function chatActor(type: string, workflow: HostedWorkflow<ChatRequest>, stream: 
       find: ({ state }, id: string) => state.messages.find((message) => message.id === id) ?? null,
     },
     reads: {
-      load: ({ state }) => ({ messages: state.messages.filter(hasParts), reply: state.reply }),
+      load: ({ state }) => ({ messages: (state.messages.filter(hasParts) as UIMessage[]).map(publicMessageOf) as StoredMessage[], reply: state.reply }),
       unfinished: ({ state }) => state.reply,
     },
   });

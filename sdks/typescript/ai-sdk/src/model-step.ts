@@ -33,7 +33,7 @@ export async function callModel(
   const chunks: UIMessageChunk[] = [];
   const unsent: UIMessageChunk[] = earlier.length === 0 ? [{ type: "start", messageId }] : [];
   let end: Pick<ModelReply, "finishReason" | "usage"> | undefined;
-  for await (const received of partsOf(options, earlier, calls, out.signal)) {
+  for await (const received of partsOf(options, messageId, earlier, calls, out.signal)) {
     if (received.type === "finish") {
       const { inputTokens = 0, outputTokens = 0 } = received.totalUsage;
       end = { finishReason: received.finishReason, usage: { inputTokens, outputTokens } };
@@ -54,15 +54,15 @@ export async function callModel(
   }
   if (end === undefined || end.finishReason === "error") {
     out.signal.throwIfAborted();
-    throw modelError(new Error("the provider did not finish its response"));
+    throw modelError(new Error("the provider did not finish its response"), messageId, options.logger);
   }
   return asJson({ ...end, chunks, calls: calls.list });
 }
 
 /** Yields the parts of one call until it ends or is aborted. */
-async function* partsOf(options: AgentOptions, earlier: readonly UIMessageChunk[], calls: ToolCalls, signal: AbortSignal) {
+async function* partsOf(options: AgentOptions, messageId: string, earlier: readonly UIMessageChunk[], calls: ToolCalls, signal: AbortSignal) {
   const { messages, tools, stream: _, key: _key, errorText: _text, end: _end, signals: _signals, ...agent } = options;
-  const { maxRounds: _rounds, approvalTimeout: _timeout, modelStep: _model, toolSteps: _tools, ...settings } = agent;
+  const { maxRounds: _rounds, approvalTimeout: _timeout, modelStep: _model, toolSteps: _tools, showToolErrors: _show, logger, ...settings } = agent;
   const finished = new AbortController();
   try {
     const result = streamText<ToolSet>({
@@ -85,7 +85,7 @@ async function* partsOf(options: AgentOptions, earlier: readonly UIMessageChunk[
     }
   } catch (error) {
     if (!signal.aborted) {
-      throw modelError(error);
+      throw modelError(error, messageId, logger);
     }
   } finally {
     // Leaving the loop does not close the provider's connection, which would go on generating paid tokens.

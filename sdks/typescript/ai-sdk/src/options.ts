@@ -1,5 +1,5 @@
 /** The options and the result of an agent's run. */
-import type { CallboardError, Duration, StepOptions, StreamType, Workflow } from "@callboard/sdk";
+import type { CallboardError, Duration, Logger, StepOptions, StreamType, Workflow } from "@callboard/sdk";
 import type {
   FinishReason,
   Instructions,
@@ -46,6 +46,10 @@ export type AgentSettings<Tools extends ToolSet = ToolSet> = ModelSettings<NoInf
   readonly maxRounds?: number;
   /** The time after which a request for approval is denied. Default: no limit. */
   readonly approvalTimeout?: Duration;
+  /** True lets readers see the messages of the tools' exceptions, which may reveal secrets. The model always sees them. */
+  readonly showToolErrors?: boolean;
+  /** Receives the errors of the provider. Default: standard error. */
+  readonly logger?: Logger;
   /** The retry policy, the timeout and the limit of each model call. */
   readonly modelStep?: StepSettings;
   /** The same for the calls of each tool, by the tool's name. */

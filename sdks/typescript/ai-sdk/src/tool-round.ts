@@ -84,13 +84,18 @@ export class ToolRound {
     if (result === null) {
       this.stopped = true;
     } else {
-      await this.#publish(`result/${nameOf(call)}`, [result]);
+      const { transcript, options } = this.#round;
+      await this.#write(`result/${nameOf(call)}`, [transcript.addResult(result, options.showToolErrors === true)]);
     }
   }
 
   /** Returns false after a stop. */
-  async #publish(name: string, chunks: readonly UIMessageChunk[]): Promise<boolean> {
+  #publish(name: string, chunks: readonly UIMessageChunk[]): Promise<boolean> {
     this.#round.transcript.chunks.push(...chunks);
+    return this.#write(name, chunks);
+  }
+
+  async #write(name: string, chunks: readonly UIMessageChunk[]): Promise<boolean> {
     const isOpen = await this.#round.stream.publish(this.#round.wf, name, chunks);
     this.stopped ||= !isOpen;
     return isOpen;

@@ -61,10 +61,12 @@ test("a model call that breaks off is repeated, and its text is replaced", async
   assert.equal(model.doStreamCalls[0]?.abortSignal?.aborted, true);
 });
 
-test("an error that is not retryable costs one call, and readers do not see its message", async () => {
+test("an error that is not retryable costs one call, and only the host's log has its message", async () => {
   const model = new MockLanguageModelV4({ doStream: () => Promise.reject(apiError(401)) });
-  const { run, streamed } = await startAgent({ model });
-  await assert.rejects(run.result(), { reason: "MODEL_REJECTED", message: /sk-secret/ });
+  const logged: unknown[] = [];
+  const { run, streamed } = await startAgent({ model, logger: { log: (_level, _message, { error }) => logged.push(error) } });
+  await assert.rejects(run.result(), { reason: "MODEL_REJECTED", message: "The model call failed with status 401. The host's log has the provider's error." });
+  assert.match(logged.join(), /sk-secret/);
   const { status, failure } = await streamed();
   assert.deepEqual([status, failure, model.doStreamCalls.length], ["failed", "The reply failed with MODEL_REJECTED.", 1]);
 });
@@ -107,6 +109,7 @@ test("the model receives the errors of tools, and only a retryable error repeats
   const { a, b, c, d } = second.results;
   assert.match([a, b, c, d].join("|"), /^broken tool\|Busy.*\|.*Invalid input[^]*\|.*unavailable tool/);
   assert.deepEqual([keys.length, new Set(keys).size], [3, 2]);
+  assert.doesNotMatch(JSON.stringify(await run.result()), /broken tool/);
   assert.deepEqual(toolStates(await run.result()), [..."abcd"].map((id) => `${id} output-error`));
 });
 

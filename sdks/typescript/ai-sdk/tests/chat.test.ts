@@ -114,3 +114,17 @@ test("a cancelled reply keeps the completed calls of its unfinished round", asyn
   const { results } = await answer(tab.sendMessage({ text: "Two" }));
   assert.deepEqual(results, { a: "found", b: "The reply failed before this call had a result." });
 });
+
+test("the model sees a tool's exception in all turns, and a page only if the agent allows it", async () => {
+  const secret = "postgres://user:secret@db";
+  const tools = { find: plain(() => Promise.reject(new Error(secret))) };
+  for (const showToolErrors of [undefined, true]) {
+    const { id, tab, calls, transport, answer } = await startChat({ tools, showToolErrors });
+    const first = tab.sendMessage({ text: "One" });
+    (await calls.next()).tool("a", "find").finish();
+    const prompts = [await answer(first), await answer(tab.sendMessage({ text: "Two" }))];
+    assert.deepEqual(prompts.map(({ results }) => results["a"]), [secret, secret]);
+    const shown = [tab.messages, await transport.loadMessages(id)].map((messages) => Object(messages[1]?.parts[1]).errorText);
+    assert.deepEqual(shown, Array(2).fill(showToolErrors ? secret : "The tool failed."));
+  }
+});

@@ -38,7 +38,7 @@ export async function startAgent(settings: Partial<AgentSettings> = {}): Promise
   const calls = new Queue<ModelCall>();
   const model = relayModel(({ prompt }, send) => calls.push(new ModelCall(prompt, send)));
   const run = node.client.workflow(workflow, id);
-  agents.set(id, { model, modelStep: { retry: { pause: 10 } }, ...settings });
+  agents.set(id, { model, logger: silentLogger, modelStep: { retry: { pause: 10 } }, ...settings });
   await run.start();
   return {
     run,

@@ -32,7 +32,7 @@ export async function startChat(settings: Partial<AgentSettings> = {}) {
   const model = relayModel(({ prompt }, send) => calls.push(new ModelCall(prompt, send)));
   agents.set(id, (request) => {
     requests.push(request);
-    return { model, ...settings };
+    return { model, logger: silentLogger, ...settings };
   });
   const transport = new CallboardChatTransport(client, "Chat");
   const open = async (): Promise<Chat<UIMessage>> => {
