@@ -6,6 +6,7 @@ import type { ToolSet, UIMessage, UIMessageChunk } from "ai";
 import { endStreamAfter, failureText, runRounds } from "./agent.js";
 import { agentSignals } from "./approvals.js";
 import type { AgentOptions, AgentResult, AgentSettings, AgentWorkflow, StreamOptions } from "./options.js";
+import { bytesOf, fitting } from "./sizes.js";
 import { publicMessageOf, Transcript } from "./transcript.js";
 
 /** The input of a reply's run. */
@@ -50,7 +51,7 @@ interface ChatState {
 /** The size of the messages up to which a chat accepts another one. A call's limit is 1 MiB, which includes the next reply. */
 const HISTORY_BYTES_MAX = 512 * 1_024;
 const STORED_BYTES_MAX = 1_000 * 1_024;
-const SAVE = jsonAction<UIMessage | { id: string }, void>("save");
+const SAVE = jsonAction<UIMessage, void>("save");
 const POLL_MIN_MS = 50;
 const POLL_MAX_MS = 2_000;
 const FIND = jsonAction<string, UIMessage | null>("find");
@@ -153,10 +154,14 @@ function chatActor(type: string, workflow: HostedWorkflow<ChatRequest>, stream: 
       /** Adds a message, or replaces the one with its id and drops all later ones. Returns the id of the reply. */
       async send(ctx, argument: unknown) {
         const message = userMessageOf(argument);
+        if (bytesOf([message]) > HISTORY_BYTES_MAX) {
+          const text = `The message is too large: it has ${bytesOf([message])} bytes, and the limit is ${HISTORY_BYTES_MAX}. Shorten it, or attach files by URL.`;
+          throw new ActorError(Code.INVALID_ARGUMENT, "MESSAGE_TOO_LARGE", text);
+        }
         const index = ctx.state.messages.findIndex(({ id }) => id === message.id);
         const messages = [...ctx.state.messages.slice(0, index < 0 ? undefined : index), message];
         if (bytesOf(messages) > HISTORY_BYTES_MAX) {
-          throw new ActorError(Code.FAILED_PRECONDITION, "CHAT_FULL", `The messages would exceed ${HISTORY_BYTES_MAX} bytes. Start a new chat.`);
+          throw new ActorError(Code.FAILED_PRECONDITION, "CHAT_FULL", `The messages would exceed ${HISTORY_BYTES_MAX} bytes. Send a smaller message, or start a new chat.`);
         }
         await stop(ctx);
         // A counter would repeat the ids of runs that outlive a deleted chat.
@@ -166,11 +171,11 @@ function chatActor(type: string, workflow: HostedWorkflow<ChatRequest>, stream: 
         ctx.tell(toRun(workflow, reply).start(request));
         return reply;
       },
-      save({ state }, message: StoredMessage | { id: string }) {
-        const isFitting = bytesOf(state.messages) + bytesOf(message) <= STORED_BYTES_MAX;
-        state.messages = state.messages.map((stored) => (stored.id === message.id && isFitting ? { ...stored, ...message } : stored));
-        // Later runs would wait for a reply without parts again.
-        state.messages = state.messages.filter((stored) => stored.id !== message.id || hasParts(stored));
+      save({ state }, message: StoredMessage) {
+        // The chat may have grown since the run has fitted its reply.
+        const reply = fitting(message as UIMessage, STORED_BYTES_MAX - bytesOf(state.messages.filter(({ id }) => id !== message.id)));
+        // Later runs would wait again for a reply without parts, so drop it.
+        state.messages = state.messages.flatMap((stored) => (stored.id !== message.id ? [stored] : hasParts(reply) ? [reply] : []));
         state.reply = state.reply === message.id ? null : state.reply;
       },
       find: ({ state }, id: string) => state.messages.find((message) => message.id === id) ?? null,
@@ -201,16 +206,6 @@ function userPartOf(part: unknown): UIMessage["parts"][number] | undefined {
   return type === "text" && typeof text === "string" ? { type, text } : undefined;
 }
 
-/** Returns the message, or only its texts if its tool calls and files make it too large. */
-function fitting(message: UIMessage, bytesMax: number): UIMessage | { id: string } {
-  const texts = { ...message, parts: message.parts.filter(({ type }) => type === "text") };
-  return [message, texts].find((candidate) => bytesOf(candidate) <= bytesMax) ?? { id: message.id };
-}
-
 function hasParts({ parts }: StoredMessage): boolean {
   return parts.length > 0;
-}
-
-function bytesOf(value: unknown): number {
-  return Buffer.byteLength(JSON.stringify(value));
 }

@@ -128,3 +128,41 @@ test("the model sees a tool's exception in all turns, and a page only if the age
     assert.deepEqual(shown, Array(2).fill(showToolErrors ? secret : "The tool failed."));
   }
 });
+
+test("a stored reply omits only its large values, and the chat goes on", async () => {
+  const sized = tool({
+    inputSchema: z.object({ bytes: z.number() }),
+    execute: ({ bytes }) => ({ data: "x".repeat(bytes) }),
+    toModelOutput: ({ output }) => ({ type: "json", value: output.data.length }),
+  });
+  for (const sizes of [[600_000], [700_000, 700_000], Array<number>(6).fill(100_000)]) {
+    const { tab, calls, answer } = await startChat({ tools: { sized } });
+    const first = tab.sendMessage({ text: "One" });
+    sizes.reduce((call, bytes, index) => call.tool(`big${index}`, "sized", { bytes }), await calls.next()).tool("small", "sized", { bytes: 5_000 }).finish();
+    await answer(first);
+    const second = tab.sendMessage({ text: "Two" });
+    await until(() => tab.error ?? calls.items.length === 3);
+    assert.ifError(tab.error);
+    const omitted = sizes.map((bytes, index) => [`big${index}`, { omittedBytes: bytes + '{"data":""}'.length }]);
+    assert.deepEqual((await answer(second)).results, { ...Object.fromEntries(omitted), small: 5_000 });
+  }
+});
+
+test("a reply whose text is too large for the chat keeps its calls and the text's beginning", async () => {
+  const { id, tab, calls, transport, answer } = await startChat({ tools: { book: plain(() => "booked") } });
+  const first = tab.sendMessage({ text: "One" });
+  (await calls.next()).text("x".repeat(600_000)).tool("a", "book").finish();
+  await answer(first, "y".repeat(600_000));
+  const messages = await transport.loadMessages(id);
+  assert.deepEqual([toolsOf(messages[1]), textsOf(messages).map((text) => text.at(0))], [["a output-available"], ["O", "x", "y"]]);
+});
+
+test("a message that is too large differs from a chat that is full", async () => {
+  const { tab, answer } = await startChat();
+  const photo = (bytes: number) => ({ files: [{ type: "file" as const, mediaType: "image/png", url: `data:image/png;base64,${Buffer.alloc(bytes).toString("base64")}` }] });
+  await tab.sendMessage(photo(400_000));
+  assert.equal(Object(tab.error).reason, "MESSAGE_TOO_LARGE");
+  await answer(tab.sendMessage(photo(200_000)));
+  await tab.sendMessage(photo(200_000));
+  assert.equal(Object(tab.error).reason, "CHAT_FULL");
+});
