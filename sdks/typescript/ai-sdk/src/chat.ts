@@ -51,6 +51,7 @@ interface ChatState {
 /** The size of the messages up to which a chat accepts another one. A call's limit is 1 MiB, which includes the next reply. */
 const HISTORY_BYTES_MAX = 512 * 1_024;
 const STORED_BYTES_MAX = 1_000 * 1_024;
+const FILE_URL = /^(data:[^,]*,|https?:)/;
 const SAVE = jsonAction<UIMessage, void>("save");
 const POLL_MIN_MS = 50;
 const POLL_MAX_MS = 2_000;
@@ -200,7 +201,11 @@ function userMessageOf(argument: unknown): UIMessage {
 
 function userPartOf(part: unknown): UIMessage["parts"][number] | undefined {
   const { type, text, url, mediaType, filename } = Object(part) as Record<string, unknown>;
-  if (type === "file" && typeof url === "string" && URL.canParse(url) && typeof mediaType === "string") {
+  if (type === "file" && typeof url === "string" && typeof mediaType === "string") {
+    // Each later model call of the chat would fail on a file that only the browser can read.
+    if (!FILE_URL.test(url) || !URL.canParse(url)) {
+      throw new ActorError(Code.INVALID_ARGUMENT, "INVALID_MESSAGE", `A file's URL must be a data:, https: or http: URL. This one begins with "${url.slice(0, 20)}".`);
+    }
     return { type, url, mediaType, ...(typeof filename === "string" && { filename }) };
   }
   return type === "text" && typeof text === "string" ? { type, text } : undefined;

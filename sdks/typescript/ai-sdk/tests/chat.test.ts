@@ -166,3 +166,12 @@ test("a message that is too large differs from a chat that is full", async () =>
   await tab.sendMessage(photo(200_000));
   assert.equal(Object(tab.error).reason, "CHAT_FULL");
 });
+
+test("a file that the host cannot read is refused, and does not break later messages", async () => {
+  const { tab, answer } = await startChat();
+  for (const url of ["blob:null/1234", "data:image/png", "not a URL"]) {
+    await tab.sendMessage({ text: "See", files: [{ type: "file", mediaType: "image/png", url }] });
+    assert.match(String(tab.error?.message), /must be a data:, https: or http: URL/);
+  }
+  assert.equal((await answer(tab.sendMessage({ text: "Hello" }))).prompt.length, 1);
+});
