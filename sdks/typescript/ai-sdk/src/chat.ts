@@ -7,6 +7,7 @@ import { endStreamAfter, failureText, runRounds } from "./agent.js";
 import { agentSignals } from "./approvals.js";
 import type { AgentOptions, AgentResult, AgentSettings, AgentWorkflow, StreamOptions } from "./options.js";
 import { bytesOf, fitting } from "./sizes.js";
+import { messagesBefore, submissionOf } from "./submission.js";
 import { publicMessageOf, Transcript } from "./transcript.js";
 
 /** The input of a reply's run. */
@@ -15,6 +16,8 @@ export interface ChatRequest {
   /** The principal that sent the last message, or null if authentication is off. */
   readonly principal: string | null;
   readonly messages: readonly UIMessage[];
+  /** The option `body` of `sendMessage` or `regenerate`. It comes from the page, so validate it. */
+  readonly body?: unknown;
 }
 
 /** The argument of `defineChat`. */
@@ -51,7 +54,6 @@ interface ChatState {
 /** The size of the messages up to which a chat accepts another one. A call's limit is 1 MiB, which includes the next reply. */
 const HISTORY_BYTES_MAX = 512 * 1_024;
 const STORED_BYTES_MAX = 1_000 * 1_024;
-const FILE_URL = /^(data:[^,]*,|https?:)/;
 const SAVE = jsonAction<UIMessage, void>("save");
 const POLL_MIN_MS = 50;
 const POLL_MAX_MS = 2_000;
@@ -154,21 +156,22 @@ function chatActor(type: string, workflow: HostedWorkflow<ChatRequest>, stream: 
       stop,
       /** Adds a message, or replaces the one with its id and drops all later ones. Returns the id of the reply. */
       async send(ctx, argument: unknown) {
-        const message = userMessageOf(argument);
-        if (bytesOf([message]) > HISTORY_BYTES_MAX) {
-          const text = `The message is too large: it has ${bytesOf([message])} bytes, and the limit is ${HISTORY_BYTES_MAX}. Shorten it, or attach files by URL.`;
+        const submission = submissionOf(argument);
+        const { message, body } = submission;
+        const bytes = bytesOf([message]) + bytesOf(body);
+        if (bytes > HISTORY_BYTES_MAX) {
+          const text = `The message is too large: it has ${bytes} bytes, and the limit is ${HISTORY_BYTES_MAX}. Shorten it, or attach files by URL.`;
           throw new ActorError(Code.INVALID_ARGUMENT, "MESSAGE_TOO_LARGE", text);
         }
-        const index = ctx.state.messages.findIndex(({ id }) => id === message.id);
-        const messages = [...ctx.state.messages.slice(0, index < 0 ? undefined : index), message];
-        if (bytesOf(messages) > HISTORY_BYTES_MAX) {
+        const messages = [...messagesBefore(ctx.state.messages as UIMessage[], submission), message];
+        if (bytesOf(messages) + bytesOf(body) > HISTORY_BYTES_MAX) {
           throw new ActorError(Code.FAILED_PRECONDITION, "CHAT_FULL", `The messages would exceed ${HISTORY_BYTES_MAX} bytes. Send a smaller message, or start a new chat.`);
         }
         await stop(ctx);
         // A counter would repeat the ids of runs that outlive a deleted chat.
         const reply = `${ctx.self.key}:${crypto.randomUUID().replaceAll("-", "").slice(0, 16)}`;
         ctx.state = { messages: [...messages, { id: reply, role: "assistant", parts: [] }], reply };
-        const request = { chatId: ctx.self.key, principal: ctx.principal ?? null, messages: messages as UIMessage[] };
+        const request = { chatId: ctx.self.key, principal: ctx.principal ?? null, messages, ...(body !== undefined && { body }) };
         ctx.tell(toRun(workflow, reply).start(request));
         return reply;
       },
@@ -187,28 +190,6 @@ function chatActor(type: string, workflow: HostedWorkflow<ChatRequest>, stream: 
     },
   });
   return actor;
-}
-
-/** Keeps only what a user may write, so that a page cannot forge a reply, a tool's result or instructions. */
-function userMessageOf(argument: unknown): UIMessage {
-  const { id, role, parts, metadata } = Object(argument) as Record<string, unknown>;
-  const checked = Array.isArray(parts) ? parts.map(userPartOf) : [];
-  if (typeof id !== "string" || role !== "user" || checked.length === 0 || checked.includes(undefined)) {
-    throw new ActorError(Code.INVALID_ARGUMENT, "INVALID_MESSAGE", 'A message needs an id, the role "user", and parts that are texts or files.');
-  }
-  return { id, role, parts: checked as UIMessage["parts"], ...(metadata !== undefined && { metadata }) };
-}
-
-function userPartOf(part: unknown): UIMessage["parts"][number] | undefined {
-  const { type, text, url, mediaType, filename } = Object(part) as Record<string, unknown>;
-  if (type === "file" && typeof url === "string" && typeof mediaType === "string") {
-    // Each later model call of the chat would fail on a file that only the browser can read.
-    if (!FILE_URL.test(url) || !URL.canParse(url)) {
-      throw new ActorError(Code.INVALID_ARGUMENT, "INVALID_MESSAGE", `A file's URL must be a data:, https: or http: URL. This one begins with "${url.slice(0, 20)}".`);
-    }
-    return { type, url, mediaType, ...(typeof filename === "string" && { filename }) };
-  }
-  return type === "text" && typeof text === "string" ? { type, text } : undefined;
 }
 
 function hasParts({ parts }: StoredMessage): boolean {

@@ -4,6 +4,7 @@ import type { ChatTransport, UIMessage, UIMessageChunk } from "ai";
 
 import type { Approval } from "./chunks.js";
 import { FAILURE_PART, OpenParts, STOPPED_TEXT } from "./chunks.js";
+import type { Submission } from "./submission.js";
 
 export type { Approval, Decision } from "./chunks.js";
 
@@ -18,6 +19,8 @@ export class CallboardChatTransport<Message extends UIMessage = UIMessage> imple
   readonly #unread = new Map<string, string>();
   /** The error of each loaded chat whose last reply has failed. `useChat` accepts an error only from a stream. */
   readonly #failures = new Map<string, string>();
+  /** The ids of each chat's user messages that this page has had. `useChat` drops the later ones before it sends a replacement. */
+  readonly #seen = new Map<string, Set<string>>();
 
   /** @param name The `name` that was passed to `defineChat`. */
   constructor(client: Client, name: string) {
@@ -31,6 +34,7 @@ export class CallboardChatTransport<Message extends UIMessage = UIMessage> imple
     if (reply !== null) {
       this.#unread.set(chatId, reply);
     }
+    this.#see(chatId, messages);
     const last = messages.at(-1)?.parts.at(-1);
     this.#failures.delete(chatId);
     if (last?.type === FAILURE_PART && "data" in last) {
@@ -40,8 +44,13 @@ export class CallboardChatTransport<Message extends UIMessage = UIMessage> imple
   }
 
   /** Sends only the last message, because the chat has the earlier ones. */
-  async sendMessages({ chatId, messages, abortSignal }: Parameters<Transport["sendMessages"]>[0]): Promise<ReadableStream<UIMessageChunk>> {
-    return this.#read(chatId, await this.#call<string>(chatId, "send", messages.at(-1)), abortSignal);
+  async sendMessages(request: Parameters<Transport["sendMessages"]>[0]): Promise<ReadableStream<UIMessageChunk>> {
+    const { chatId, messages, body, trigger, messageId, abortSignal } = request;
+    const seen = this.#see(chatId, messages);
+    const isRepeated = trigger === "regenerate-message";
+    const isReplacement = isRepeated || messageId !== undefined;
+    const submission: Submission = { message: messages.at(-1) as UIMessage, body, ...(isReplacement && { seen: [...seen], isRepeated }) };
+    return this.#read(chatId, await this.#call<string>(chatId, "send", submission), abortSignal);
   }
 
   async reconnectToStream({ chatId, abortSignal }: Parameters<Transport["reconnectToStream"]>[0]): Promise<ReadableStream<UIMessageChunk> | null> {
@@ -61,6 +70,13 @@ export class CallboardChatTransport<Message extends UIMessage = UIMessage> imple
   /** Decides about a tool call of the message with the id `messageId`. The decision comes back through the message. */
   respondToApproval(messageId: string, approval: Approval): Promise<void> {
     return this.#client.workflow(`${this.#name}Run`, messageId).signal("approval", approval);
+  }
+
+  #see(chatId: string, messages: readonly UIMessage[]): Set<string> {
+    const seen = this.#seen.get(chatId) ?? new Set();
+    messages.filter(({ role }) => role === "user").forEach(({ id }) => seen.add(id));
+    this.#seen.set(chatId, seen);
+    return seen;
   }
 
   #call<Reply>(chatId: string, action: string, argument?: unknown): Promise<Reply> {

@@ -175,3 +175,33 @@ test("a file that the host cannot read is refused, and does not break later mess
   }
   assert.equal((await answer(tab.sendMessage({ text: "Hello" }))).prompt.length, 1);
 });
+
+test("a stale tab cannot delete or overwrite the messages of another tab", async () => {
+  const { id, tab, calls, transport, open, answer } = await startChat();
+  const refused = async (request: Promise<void>): Promise<void> => {
+    const count = calls.items.length;
+    let isOver = false;
+    void request.then(() => (isOver = true));
+    await until(() => isOver || calls.items.length > count);
+    assert.equal(Object(tab.error).reason, "CHAT_CONFLICT");
+  };
+  await answer(tab.sendMessage({ text: "One" }), "1");
+  const messageId = String(tab.messages[0]?.id);
+  const other = await open();
+  await answer(other.sendMessage({ text: "Two" }), "2");
+  await refused(tab.regenerate());
+  await refused(tab.sendMessage({ text: "Edited", messageId }));
+  assert.deepEqual(textsOf(await transport.loadMessages(id)), ["One", "1", "Two", "2"]);
+
+  await answer(other.sendMessage({ text: "First", messageId }), "3");
+  await refused(tab.regenerate());
+  await answer(other.sendMessage({ text: "Second" }), "4");
+  await answer((await open()).regenerate({ messageId }), "5");
+  assert.deepEqual(textsOf(await transport.loadMessages(id)), ["First", "5"]);
+});
+
+test("the agent receives the option body", async () => {
+  const { tab, requests, answer } = await startChat();
+  await answer(tab.sendMessage({ text: "One" }, { body: { model: "large" } }));
+  assert.deepEqual(Object(requests[0]).body, { model: "large" });
+});
