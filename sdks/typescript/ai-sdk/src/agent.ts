@@ -9,6 +9,7 @@ import { promptOf } from "./messages.js";
 import type { ModelReply } from "./model-step.js";
 import { callModel } from "./model-step.js";
 import type { AgentOptions, AgentResult, AgentWorkflow, StreamOptions } from "./options.js";
+import { checkOptions } from "./options.js";
 import { ReplyStream } from "./output.js";
 import { ToolRound } from "./tool-round.js";
 import { publicMessageOf, Transcript } from "./transcript.js";
@@ -53,6 +54,7 @@ export function failureText(error: CallboardError, errorText: StreamOptions["err
 
 /** Runs the agent without ending its stream, and returns a `PrivateMessage`. After a failure, `transcript` has the completed calls. */
 export async function runRounds(wf: AgentWorkflow, options: AgentOptions, transcript: Transcript): Promise<AgentResult> {
+  checkOptions(options);
   const { maxRounds = ROUNDS_DEFAULT } = options;
   const stream = new ReplyStream(options.stream, options.key ?? wf.id);
   const approvals: Decision[] = [];

@@ -94,3 +94,21 @@ export interface AgentResult {
   /** The outcome of each request for a person's approval. */
   readonly approvals: readonly Decision[];
 }
+
+/** The options of `streamText` that would apply to each model call instead of the whole reply, with their alternatives. */
+const UNSUPPORTED: readonly (readonly [RegExp, string])[] = [
+  [/^stopWhen$/, "Use maxRounds, or a tool without execute, whose call ends the loop."],
+  [/^(experimental_)?prepareStep$/, "Call runAgent once for each group of settings."],
+  [/^(experimental_)?output$/, "For structured output, pass the schema as the inputSchema of a tool without execute, and read that call's input from the message."],
+  [/^(experimental_)?on[A-Z]/, "A callback would run again in each attempt. Use the result of runAgent, or read the stream."],
+];
+
+/** Rejects the options that the compiler rejects only in TypeScript, and only in a literal. */
+export function checkOptions(options: AgentOptions): void {
+  for (const [name, value] of Object.entries(options)) {
+    const advice = UNSUPPORTED.find(([pattern]) => pattern.test(name))?.[1];
+    if (advice !== undefined && value !== undefined) {
+      throw new TypeError(`The option "${name}" is not supported. ${advice}`);
+    }
+  }
+}

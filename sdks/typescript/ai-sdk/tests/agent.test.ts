@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import { once } from "node:events";
 import { test } from "node:test";
 
+import type { AgentSettings } from "@callboard/ai-sdk";
 import { stepOf } from "@callboard/ai-sdk";
 import { ActorError, Code, jsonAction } from "@callboard/sdk";
 import type { ToolExecutionOptions, UIMessage, UIMessageChunk } from "ai";
@@ -198,4 +199,12 @@ test("a cancellation aborts the model call and fails the stream", async () => {
   const { status, failure } = await streamed();
   assert.deepEqual([status, failure], ["failed", "The reply failed with RUN_CANCELLED."]);
   assert.deepEqual(model.doStreamCalls.map(({ abortSignal }) => abortSignal?.aborted), [true]);
+});
+
+test("an unsupported option blocks the run before any model call", async () => {
+  for (const name of ["stopWhen", "prepareStep", "output", "onFinish", "experimental_onStepStart"]) {
+    const { run, calls } = await startAgent({ [name]: () => {} } as Partial<AgentSettings>);
+    await assert.rejects(run.result({ timeout: "10s" }), { reason: "RUN_BLOCKED", message: new RegExp(`option "${name}" is not supported`) });
+    assert.equal(calls.items.length, 0);
+  }
 });
