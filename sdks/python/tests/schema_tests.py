@@ -15,7 +15,7 @@ import pytest
 from pydantic import BaseModel, ConfigDict, Field, field_serializer
 from pydantic_core import MISSING
 
-from callboard import Context, JsonActor, JsonCodec, Pipe, action
+from callboard import Context, JsonActor, JsonCodec, Pipe, Workflow, action, workflow
 from callboard.jsonschemas import JsonSchemas, Use
 from callboard.protocol.callboard.control.v1.control_pb2 import ListActorTypesRequest
 from callboard.protocol.callboard.control.v1.control_rpc import ActorTypesService
@@ -102,7 +102,7 @@ def a_reply_has_all_its_fields_and_an_argument_may_leave_out_defaults() -> None:
 def a_model_is_described_as_the_host_reads_and_writes_it() -> None:
     argument, reply = schema(Model), schema(Model, "reply")
     assert "userName" in argument["properties"] and "additionalProperties" not in argument
-    assert argument["required"] == ["inner", "code"]
+    assert argument["required"] == ["userName", "inner", "code"]
     assert "user_name" in reply["required"] and "user_name" in schema(Model, "state")["required"]
     assert "type" not in reply["properties"]["code"]
     name = argument["properties"]["inner"]["$ref"].removeprefix("#/$defs/")
@@ -144,6 +144,42 @@ class Huge(BaseModel):
 
 class Endless(BaseModel):
     limit: float = Field(json_schema_extra={"maximum": math.inf})
+
+
+class Optionals(JsonActor[dict[str, Any]]):
+    @action
+    async def nothing(self, ctx: Context[Any]) -> None: ...
+
+    @action
+    async def limited(self, ctx: Context[Any], limit: int = 5) -> None: ...
+
+    @action
+    async def needed(self, ctx: Context[Any], limit: int) -> None: ...
+
+    @action
+    async def untyped(self, ctx: Context[Any], limit=5) -> None: ...  # type: ignore[no-untyped-def]
+
+
+async def an_argument_that_can_be_omitted_admits_null(server: str) -> None:
+    async with served(server, Optionals) as client:
+        page = await client._unary(
+            ActorTypesService.LIST_ACTOR_TYPES, ListActorTypesRequest(), None
+        )
+    found = next(one.definition for one in page.types if one.definition.name == "Optionals")
+    assert {one.name: json.loads(one.input_json_schema or "{}") for one in found.actions} == {
+        "nothing": {"type": "null"},
+        "limited": {"anyOf": [WHOLE, {"type": "null"}]},
+        "needed": WHOLE,
+        "untyped": {},
+    }
+
+
+def a_workflow_without_an_input_declares_null() -> None:
+    @workflow
+    async def nightly(wf: Workflow, _: None) -> None: ...
+
+    declared = nightly.to_proto().workflow
+    assert (declared.input_json_schema, declared.output_json_schema) == ('{"type":"null"}', "")
 
 
 class Described(JsonActor[list[Size]]):

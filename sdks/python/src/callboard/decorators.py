@@ -212,6 +212,7 @@ def actions(cls: type[Any]) -> tuple[ActionDef[Any, Any], ...]:
                 streaming=_streams(function),
                 internal=mark.internal,
                 tool=mark.tool,
+                has_default=bool(argument) and _has_default(function, argument),
             )
         )
     return tuple(definitions)
@@ -238,8 +239,11 @@ def _argument(name: str, static: Any, function: Any) -> str:
 
 def _is_optional(function: Any, argument: str, annotated: Any) -> bool:
     """Returns whether the argument has a default or accepts None."""
-    has_default = inspect.signature(function).parameters[argument].default is not inspect._empty
-    return has_default or type(None) in typing.get_args(annotated)
+    return _has_default(function, argument) or type(None) in typing.get_args(annotated)
+
+
+def _has_default(function: Any, argument: str) -> bool:
+    return inspect.signature(function).parameters[argument].default is not inspect.Parameter.empty
 
 
 def _annotation(cls: type[Any], function: Any, parameter: str) -> Any:

@@ -15,7 +15,7 @@ from google.protobuf.message import Message
 
 from .codec import Codec, ProtoCodec
 from .declarations import QueryDef, Tool
-from .jsonschemas import JsonSchemas
+from .jsonschemas import NO_ARGUMENT, JsonSchemas
 from .protocol.callboard.type.v1 import type_pb2
 from .settings import Channel as Channel
 from .settings import Deliver as Deliver
@@ -66,6 +66,8 @@ class ActionDef(Generic[Req, Rep]):
     query: bool = False
     #: False for a long wait, which must not hold back a client's later calls to the same actor.
     ordered: bool = True
+    #: True if the method's argument has a default, which a caller selects with null.
+    has_default: bool = False
     #: Offers the action as a tool of the MCP endpoint.
     tool: Tool | None = None
 
@@ -250,10 +252,16 @@ def _action_to_proto(
         turn_timeout_ms=_millis(action.turn_timeout),
         streaming=action.streaming,
         internal=action.internal,
-        input_json_schema=schemas.of(action.argument, "argument"),
+        input_json_schema=_input_schema(action, schemas),
         output_json_schema=schemas.of(action.reply, "reply"),
         tool=None if action.tool is None else action.tool.to_proto(),
     )
+
+
+def _input_schema(action: ActionDef[Any, Any], schemas: JsonSchemas) -> str:
+    if not action.takes_argument and not action.argument.type_url:
+        return NO_ARGUMENT
+    return schemas.of(action.argument, "argument", is_optional=action.has_default)
 
 
 def _millis(value: timedelta | None) -> int:

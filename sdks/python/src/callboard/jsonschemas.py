@@ -32,6 +32,9 @@ Use = Literal["argument", "reply", "state"]
 #: because all types of a host must fit into one message.
 TYPE_BYTES_MAX = 256 * 1024
 
+#: The input schema of an action without an argument.
+NO_ARGUMENT = '{"type":"null"}'
+
 _TEXT = {"type": "string"}
 _SCALARS: dict[Any, Schema] = {
     type(None): {"type": "null"},
@@ -58,13 +61,18 @@ class JsonSchemas:
     def __init__(self) -> None:
         self._bytes_left = TYPE_BYTES_MAX
 
-    def of(self, codec: Codec[Any], use: Use) -> str:
-        """Returns the schema as JSON text, or an empty string if the codec has no usable type."""
+    def of(self, codec: Codec[Any], use: Use, *, is_optional: bool = False) -> str:
+        """Returns the schema as JSON text, or an empty string if the codec has no usable type.
+
+        With `is_optional`, the schema admits null, which the node passes for an omitted argument.
+        """
         # The encoding of a custom codec is unknown, even if it subclasses a built-in one.
         kind = getattr(codec, "value_type", None)
-        if type(codec) not in (JsonCodec, ReplyCodec) or kind is type(None):
+        if type(codec) not in (JsonCodec, ReplyCodec) or (kind is type(None) and use != "argument"):
             return ""
         try:
+            if is_optional and kind is not None:
+                kind = Union[kind, None]
             schema = _Document(use).whole(kind)
             text = json.dumps(schema, separators=(",", ":"), ensure_ascii=False, allow_nan=False)
             size = len(text.encode())

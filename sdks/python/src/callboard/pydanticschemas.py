@@ -16,11 +16,6 @@ class _Generator(GenerateJsonSchema):
     def handle_invalid_for_json_schema(self, schema: Any, error_info: str) -> dict[str, Any]:
         return {}
 
-    def field_is_required(self, field: Any, total: bool) -> bool:
-        if self.mode == "validation" and self.by_alias and "validation_alias" in field:
-            return False  # the caller may use the field's name instead of its alias
-        return super().field_is_required(field, total)
-
     def model_schema(self, schema: Any) -> dict[str, Any]:
         if self.mode == "serialization" and schema["cls"].model_config.get("serialize_by_alias"):
             return {}
