@@ -25,7 +25,7 @@ from callboard import (
     serve,
     workflow,
 )
-from callboard.pydantic_ai import AgentReply, ApprovalRequest, approval, run_agent
+from callboard.pydantic_ai import AgentReply, ApprovalRequest, approval, run_agent, stop
 
 #: The number of earlier messages that the model sees.
 CONTEXT_MESSAGES = 20
@@ -107,14 +107,15 @@ class Conversation(
         if ctx.state.reply and not ctx.state.is_stopping:
             ctx.state.is_stopping = True
             await replies.ref(ctx, ctx.state.reply).stop()
-            deny_pending(ctx)
+            if ctx.state.pending:
+                end_wait(ctx)
 
     @action(internal=True)
     async def on_request(self, ctx: Context[Thread], request: ApprovalRequest) -> None:
         ctx.state.pending.append(request)
         ctx.state.is_waiting = True
         if ctx.state.is_stopping:
-            deny_pending(ctx)
+            end_wait(ctx)
 
     @action(internal=True)
     async def on_decision(self, ctx: Context[Thread], request_id: str) -> None:
@@ -128,15 +129,13 @@ class Conversation(
             ctx.state = Thread()
 
 
-def deny_pending(ctx: Context[Thread]) -> None:
-    """Wakes a run that waits for approval, so that it notices the stop."""
+def end_wait(ctx: Context[Thread]) -> None:
+    """A run that waits for approval does not write, so it does not notice its stopped stream."""
     assert ctx.state.reply
-    for request in ctx.state.pending:
-        denial = {"id": request.id, "approved": False, "reason": "The reply was stopped."}
-        ctx.tell(answer.ref(ctx, ctx.state.reply).signal(approval, denial))
+    ctx.tell(answer.ref(ctx, ctx.state.reply).signal(stop, None))
 
 
-@workflow(name="Answer", signals=[approval])
+@workflow(name="Answer", signals=[approval, stop])
 async def answer(wf: Workflow, task: Task) -> None:
     conversation = wf.ref("Conversation", task.customer)
     try:
@@ -168,7 +167,7 @@ def to_model(message: Message) -> ModelMessage:
 
 def to_message(reply_id: str, reply: AgentReply[str]) -> Message:
     events = [{"type": "approval", **asdict(decision)} for decision in reply.approvals]
-    for message in reply.result.new_messages() if reply.result else []:
+    for message in reply.messages:
         for part in message.parts:
             if isinstance(part, ToolReturnPart) and part.outcome == "success":
                 events.append(

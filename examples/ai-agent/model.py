@@ -38,7 +38,7 @@ async def scripted(
     last = parts[-1]
     tool = None
     if isinstance(last, ToolReturnPart) and last.tool_name == "look_up_order":
-        text = "A colleague must approve the refund. "
+        text = "A colleague must approve the refund."
         tool = "refund"
     elif isinstance(last, ToolReturnPart):
         text = f"Thanks for waiting. {last.content}"
@@ -49,7 +49,7 @@ async def scripted(
     elif not orders:
         text = "Which order should I refund?"
     else:
-        text = "Let me look at that order. "
+        text = "Let me look at that order."
         tool = "look_up_order"
     for word in re.findall(r"\S+\s*", text):
         await asyncio.sleep(TOKEN_SECONDS)

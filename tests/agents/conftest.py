@@ -9,7 +9,7 @@ import pytest
 from pydantic_ai import Agent
 
 from callboard import Workflow, workflow
-from callboard.pydantic_ai import approval, run_agent
+from callboard.pydantic_ai import approval, run_agent, stop
 from callboard.testing import TestNode
 from support import PROMPT, Run, Start, replies
 
@@ -33,7 +33,7 @@ def start(node: TestNode) -> Start:
     """Returns a function that deploys an agent, and starts a run of it."""
 
     async def deploy_and_start(agent: Agent[None, Any], **options: Any) -> Run:
-        @workflow(name="Answer", signals=[approval])
+        @workflow(name="Answer", signals=[approval, stop])
         async def answer(wf: Workflow, _: None) -> dict[str, Any]:
             reply = await run_agent(wf, agent, PROMPT, stream=replies, **options)
             decisions = [asdict(one) for one in reply.approvals]

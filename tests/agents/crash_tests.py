@@ -13,6 +13,8 @@ from support import TIMEOUT, events, final, replies
 
 pytestmark = pytest.mark.anyio
 
+TEXT = "One two\n\n three four"
+
 
 async def test_a_crash_repeats_only_the_call_in_flight(node: TestNode, tmp_path: Path) -> None:
     calls = tmp_path / "calls"
@@ -36,7 +38,7 @@ async def test_a_crash_repeats_only_the_call_in_flight(node: TestNode, tmp_path:
             hosts.append(await asyncio.create_subprocess_exec(*command))
             assert await asyncio.wait_for(hosts[-1].wait(), TIMEOUT) == -signal.SIGKILL
         hosts.append(await asyncio.create_subprocess_exec(*command))
-        assert await run.result(timeout=TIMEOUT) == "One two three four"
+        assert await run.result(timeout=TIMEOUT) == TEXT
     finally:
         if hosts[-1].returncode is None:
             hosts[-1].kill()
@@ -44,5 +46,5 @@ async def test_a_crash_repeats_only_the_call_in_flight(node: TestNode, tmp_path:
     pay = calls.read_text().splitlines()[2]
     assert calls.read_text().splitlines() == ["model 1", "model 1", pay, pay, "model 2", "model 2"]
     for content in [await reader, await final(replies.ref(node.client, "crash"))]:
-        assert (content.text, content.status) == ("One two three four", "ended")
+        assert (content.text, content.status) == (TEXT, "ended")
         assert len(events(content, "tool_call")) == len(events(content, "tool_result")) == 1

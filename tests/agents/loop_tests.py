@@ -7,7 +7,12 @@ from typing import Any
 import pytest
 from pydantic_ai import Agent, ModelRetry, Tool, ToolReturn, UsageLimits
 from pydantic_ai.capabilities import Hooks, ModelFallback
-from pydantic_ai.exceptions import ModelHTTPError, ModelQuotaExceededError
+from pydantic_ai.exceptions import (
+    ModelAPIError,
+    ModelHTTPError,
+    ModelQuotaExceededError,
+    UnexpectedModelBehavior,
+)
 from pydantic_ai.models.test import TestModel
 
 from callboard import ActorError, CallError, Code, RetryPolicy, StepOptions
@@ -64,11 +69,11 @@ async def test_tools_run_in_parallel_and_only_replies_are_stored(
 
     odd_id = "é/\n" * 200
     calls = [("c1", "weather", {"city": "Oslo"}), (odd_id, "weather", {"city": "Rome"})]
-    script = Script(["Let me", " look. ", *calls], ["Sunny", "."])
+    script = Script(["Let me", " look.", *calls], ["Sunny", "."])
     run = await start(agent_of(script, weather))
-    assert (await run.result())["text"] == "Let me look. Sunny."
+    assert (await run.result())["text"] == "Let me look.\n\nSunny."
     content = await final(run.stream)
-    assert (content.text, content.status) == ("Let me look. Sunny.", "ended")
+    assert (content.text, content.status) == ("Let me look.\n\nSunny.", "ended")
     assert events(content, "tool_call") == [
         {"type": "tool_call", "id": key, "name": name, "arguments": arguments}
         for key, name, arguments in calls
@@ -76,7 +81,7 @@ async def test_tools_run_in_parallel_and_only_replies_are_stored(
     results = {one["id"]: one["result"] for one in events(content, "tool_result")}
     assert results == {"c1": "sun in Oslo", odd_id: "sun in Rome"}
     steps = await finished_steps(node.client, "Answer", run.id)
-    assert len(steps) == 4
+    assert len(steps) == 5
     assert {"a/1/model", "a/1/tool:weather:c1", "a/2/model"} < steps.keys()
     assert PROMPT not in json.dumps(await journal(node.client, "Answer", run.id))
 
@@ -109,7 +114,7 @@ async def test_a_retried_tool_keeps_its_idempotency_key(start: Start) -> None:
     assert script.tool_results[-1] == "x" * 200_000
     assert events(await final(run.stream), "tool_result") == [
         {"type": "tool_result", "id": "c", "name": "pay", "error": "try another card"},
-        {"type": "tool_result", "id": "c", "name": "pay", "truncated": True},
+        {"type": "tool_result", "id": "c#2", "name": "pay", "truncated": True},
     ]
 
 
@@ -126,15 +131,35 @@ async def test_only_a_temporary_error_of_the_provider_is_retried(
 ) -> None:
     script = Script([Fail(error)])
     run = await start(agent_of(script))
-    with pytest.raises(CallError, match=r"MODEL_FAILED: status_code: 4"):
+    with pytest.raises(CallError, match=r"MODEL_FAILED: .* status 4"):
         await run.result()
     content = await final(run.stream)
     assert (content.status, content.error, len(script.calls)) == ("failed", "MODEL_FAILED", calls)
 
 
+@pytest.mark.parametrize(
+    "error",
+    [
+        ModelHTTPError(401, "m", {"error": "Incorrect API key sk-SECRET"}),
+        ModelAPIError("m", "sk-SECRET"),
+        UnexpectedModelBehavior("odd", "sk-SECRET"),
+        ValueError("Illegal header value sk-SECRET"),
+    ],
+)
+async def test_only_the_log_has_the_message_of_the_provider(
+    node: TestNode, start: Start, error: Exception, caplog: pytest.LogCaptureFixture
+) -> None:
+    run = await start(agent_of(Script([Fail(error)])))
+    with pytest.raises(CallError, match="_FAILED") as raised:
+        await run.result()
+    stored = await journal(node.client, "Answer", run.id)
+    assert "SECRET" not in f"{raised.value} {raised.value.metadata} {stored}"
+    assert "sk-SECRET" in caplog.text
+
+
 async def test_a_retried_run_continues_its_stream(node: TestNode, start: Start) -> None:
     outage = Fail(ModelHTTPError(401, "m"), times=2)
-    script = Script(["One", ("c", "noop", {})], [outage, " two"])
+    script = Script(["One", ("c", "noop", {})], [outage, "two"])
 
     def noop() -> None:
         pass
@@ -149,7 +174,7 @@ async def test_a_retried_run_continues_its_stream(node: TestNode, start: Start) 
     await run.result()
     await node.settle()
     content = await final(run.stream)
-    assert (content.text, content.status, script.calls) == ("One two", "ended", [0, 1, 1, 1])
+    assert (content.text, content.status, script.calls) == ("One\n\ntwo", "ended", [0, 1, 1, 1])
 
 
 @pytest.mark.parametrize(("tokens", "status"), [([], "ended"), (["Half"], "failed")])

@@ -7,10 +7,12 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import aclosing
 from typing import Any
 
+from pydantic_ai import Agent
 from pydantic_ai.messages import ModelMessage, ModelResponse, ToolReturnPart
 from pydantic_ai.models.function import AgentInfo, DeltaToolCall, DeltaToolCalls, FunctionModel
 
-from callboard import Client, StreamContent, StreamRef, StreamType, WorkflowDef
+from callboard import Client, StreamContent, StreamRef, StreamType, Workflow, WorkflowDef, workflow
+from callboard.pydantic_ai import CallboardDurability
 from callboard.testing import TestNode
 
 TIMEOUT = 60
@@ -70,6 +72,24 @@ class Run:
 Start = Callable[..., Awaitable[Run]]
 
 
+def durable(script: Script, *tools: Any, **options: Any) -> Agent[None, Any]:
+    capabilities = [*options.pop("capabilities", []), CallboardDurability[None]()]
+    return Agent(script.model, name="a", tools=tools, capabilities=capabilities, **options)
+
+
+async def start_workflow(node: TestNode, body: Callable[[Workflow], Awaitable[Any]]) -> Run:
+    """Deploys a workflow that accepts all signals, and starts a run of it."""
+
+    @workflow(name="Custom")
+    async def custom(wf: Workflow, _: None) -> Any:
+        return await body(wf)
+
+    await node.deploy(custom, replies)
+    run = Run(node, custom)
+    await run.ref.start()
+    return run
+
+
 async def journal(client: Client, workflow: str, run_id: str) -> list[dict[str, Any]]:
     page = await client.read_log(workflow, run_id, limit=1000)
     return [entry.value for entry in page.entries]
@@ -94,6 +114,12 @@ async def until(stream: StreamRef, is_reached: Callable[[StreamContent], object]
             if is_reached(content):
                 return content
     raise AssertionError(f"the stream has ended with {content}")
+
+
+async def requested(stream: StreamRef, count: int = 1) -> list[str]:
+    """Waits for a number of approval requests, and returns their ids."""
+    content = await until(stream, lambda it: len(events(it, "approval_request")) == count)
+    return [request["id"] for request in events(content, "approval_request")]
 
 
 async def final(stream: StreamRef) -> StreamContent:

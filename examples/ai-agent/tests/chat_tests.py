@@ -61,7 +61,7 @@ def test_a_reply_survives_a_reload_and_crashes_and_waits_for_approval(
     ask(ada, "Please refund order 7")
     first = endpoint.next()
     assert (first.request["model"], first.authorization) == ("local", "Bearer test-key")
-    first.say("Let me ", "look. ")
+    first.say("Let me ", "look.")
     first.finish("look_up_order", order="7")
 
     interrupted = endpoint.next()
@@ -78,7 +78,7 @@ def test_a_reply_survives_a_reload_and_crashes_and_waits_for_approval(
     start_host()
     repeated = endpoint.next()
     assert repeated.request == interrupted.request
-    repeated.say("A colleague ", "must approve. ")
+    repeated.say("A colleague ", "must approve.")
     expect(live_text(ada)).to_have_text("Let me look. A colleague must approve.")
     repeated.finish("refund", order="7")
 
@@ -101,7 +101,7 @@ def test_a_reply_survives_a_reload_and_crashes_and_waits_for_approval(
     assert last.request["messages"][-1]["content"] == "Order 7 was refunded."
     last.say("It is ", "refunded.")
     last.finish()
-    text = "Let me look. A colleague must approve. It is refunded."
+    text = "Let me look.\n\nA colleague must approve.\n\nIt is refunded."
     assert stored_replies(ada).locator("p").text_content() == text
     expect(stored_replies(ada)).to_contain_text("Approved by jwt:bob: refund")
     expect(bob.locator("#waiting li")).to_have_count(0)
@@ -130,14 +130,15 @@ def test_tokens_and_tool_results_are_text_and_stop_aborts_the_model(
     bob.get_by_role("button", name="Approve").click()
     second = endpoint.next()
     second.say("<b>", "!")
-    expect(live_text(ada)).to_have_text(f"{MARKUP}<b>!")
+    expect(live_text(ada)).to_have_text(f"{MARKUP} <b>!")
     expect(ada.locator("#live")).to_contain_text(f"refund: Order {MARKUP} was refunded.")
     assert ada.locator("img, b").count() == 0
 
     ada.get_by_role("button", name="Stop").click()
     second.wait_for_disconnection()
     expect(stored_replies(ada)).to_contain_text("Stopped.")
-    expect(stored_replies(ada).locator("p")).to_have_text(f"{MARKUP}<b>!")
+    expect(stored_replies(ada).locator("p")).to_have_text(f"{MARKUP} <b>!")
+    expect(stored_replies(ada)).to_contain_text(f"refund: Order {MARKUP} was refunded.")
     assert ada.locator("img, b").count() == 0
     assert endpoint.requests.empty()
 

@@ -4,7 +4,7 @@ Give the agent the capability `CallboardDurability`, and call `run_agent` in a w
 """
 
 from .agentrun import AgentReply, run_agent
-from .approvals import ApprovalDecision, ApprovalRequest, approval
+from .approvals import ApprovalDecision, ApprovalRequest, approval, stop
 from .durability import CallboardDurability, idempotency_key
 
 __all__ = [
@@ -15,4 +15,5 @@ __all__ = [
     "approval",
     "idempotency_key",
     "run_agent",
+    "stop",
 ]

@@ -4,14 +4,24 @@ from __future__ import annotations
 
 from pydantic_ai import exceptions
 from pydantic_ai.durable_exec import is_non_retryable, model_error_retry_after
-from pydantic_ai.exceptions import FallbackExceptionGroup, ModelAPIError, ModelHTTPError
+from pydantic_ai.exceptions import (
+    FallbackExceptionGroup,
+    ModelAPIError,
+    ModelHTTPError,
+    UsageLimitExceeded,
+    UserError,
+)
 
+from .. import logs
 from ..errors import ActorError, CallError, Code
+
+LOG = logs.logger("callboard.host")
 
 MODEL_FAILED = "MODEL_FAILED"
 AGENT_FAILED = "AGENT_FAILED"
 
 _MESSAGE_LENGTH_MAX = 1000
+_SEE_LOG = "the host's log has the details"
 #: The longest `Retry-After` that is honored, in seconds.
 _RETRY_AFTER_MAX = 600
 _RETRYABLE_CLIENT_STATUSES = (408, 409, 425, 429)
@@ -33,7 +43,7 @@ _CATEGORIES: tuple[type[ModelAPIError], ...] = (
 )
 
 
-def step_error(error: Exception) -> Exception:
+def step_error(error: Exception, *, is_model: bool = False) -> Exception:
     """Returns the error that a step reports. The node retries any that it leaves unchanged."""
     if isinstance(error, (ModelAPIError, FallbackExceptionGroup)):
         return model_error(error, is_recoverable=True)
@@ -41,19 +51,29 @@ def step_error(error: Exception) -> Exception:
         return agent_failed(error)
     if isinstance(error, CallError) and error.reason in _PERMANENT_STREAM_REASONS:
         return ActorError(error.code, error.reason, error.message)
+    if is_model and not isinstance(error, CallError):
+        # Pydantic AI passes some errors of a provider's client on as they are.
+        return model_error(error, is_recoverable=False)
     return error
 
 
 def model_error(error: Exception, *, is_recoverable: bool) -> ActorError:
-    """Describes a failed model call. With `is_recoverable`, `agent_error` can rebuild the error."""
+    """Describes a failed model call. With `is_recoverable`, `agent_error` can rebuild the error.
+
+    End users can read a run's error, and a provider's message can contain an API key. The message
+    therefore goes only to the host's log.
+    """
+    LOG.warning("a model call has failed: %s", error, exc_info=error)
     metadata = {}
     if is_recoverable and isinstance(error, ModelAPIError):
         category = next((one for one in _CATEGORIES if isinstance(error, one)), ModelAPIError)
         metadata = {"category": category.__name__, "model": error.model_name}
         if isinstance(error, ModelHTTPError):
             metadata["status"] = str(error.status_code)
-            metadata["body"] = str(error.body)[:_MESSAGE_LENGTH_MAX]
-    message = str(error)[:_MESSAGE_LENGTH_MAX]
+    cause = type(error).__name__
+    if isinstance(error, ModelHTTPError):
+        cause = f"status {error.status_code}"
+    message = f"the model call has failed with {cause}; {_SEE_LOG}"
     if _is_permanent(error):
         return ActorError(Code.FAILED_PRECONDITION, MODEL_FAILED, message, metadata=metadata)
     delay = model_error_retry_after(error, maximum=_RETRY_AFTER_MAX) or True
@@ -62,7 +82,12 @@ def model_error(error: Exception, *, is_recoverable: bool) -> ActorError:
 
 def agent_failed(error: BaseException) -> ActorError:
     """Describes an error of Pydantic AI that another attempt would raise again."""
-    message = f"{type(error).__name__}: {error}"[:_MESSAGE_LENGTH_MAX]
+    detail = str(error)
+    # Other errors can quote the provider's response.
+    if isinstance(error, ModelAPIError) or not isinstance(error, (UsageLimitExceeded, UserError)):
+        LOG.warning("an agent has failed: %s", error, exc_info=error)
+        detail = _SEE_LOG
+    message = f"{type(error).__name__}: {detail}"[:_MESSAGE_LENGTH_MAX]
     return ActorError(Code.FAILED_PRECONDITION, AGENT_FAILED, message)
 
 
@@ -80,7 +105,6 @@ def agent_error(error: Exception) -> Exception:
         category,  # type: ignore[arg-type]  # An error with a status has an HTTP category.
         status_code=int(fields["status"]),
         model_name=fields["model"],
-        body=fields["body"],
     )
 
 

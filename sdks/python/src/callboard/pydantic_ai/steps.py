@@ -12,19 +12,22 @@ from typing import Any
 
 from pydantic_ai.durable_exec import record_durable_unit
 
-from ..streams import StreamType
-from ..streamwriter import StreamWriter
 from ..workflows import StepOptions, Workflow
 from .errors import agent_error, step_error
+from .replystream import ReplyStream
+from .transcript import Transcript
 
 Json = dict[str, Any]
+
+#: What the model of a later turn learns about a tool call that a stop has prevented.
+STOPPED_TEXT = "The call did not run, because the reply was stopped."
 
 #: A longer segment could exceed the 256 bytes of an operation's name.
 _PLAIN_SEGMENT = re.compile(r"[\w.:<>-]{1,120}", re.ASCII)
 
 
 class Stopped(Exception):
-    """Ends the agent's loop, because a caller has stopped its stream."""
+    """Ends the agent's loop, because a caller has stopped the reply."""
 
 
 def segment(text: str) -> str:
@@ -39,11 +42,10 @@ class Steps:
     """The operations of one agent run. A replay builds the same state again."""
 
     wf: Workflow
-    stream: StreamType | str | None
-    key: str
-    #: The text of the model calls so far.
-    text: str = ""
+    stream: ReplyStream | None
+    transcript: Transcript = field(default_factory=Transcript)
     stopped: bool = False
+    _is_marked: bool = False
     _uses: Counter[str] = field(default_factory=Counter)
     _tasks: set[asyncio.Task[Any]] = field(default_factory=set)
 
@@ -52,16 +54,43 @@ class Steps:
         self._uses[name] += 1
         return name if self._uses[name] == 1 else f"{name}#{self._uses[name]}"
 
-    def writer(self) -> StreamWriter | None:
-        """Returns the running step's writer, or None if the run has no stream."""
-        return None if self.stream is None else self.wf.write_stream(self.stream, self.key)
+    async def run_unless_stopped(
+        self,
+        name: str,
+        body: Callable[[], Awaitable[Json]],
+        options: StepOptions,
+        *,
+        is_model: bool = False,
+    ) -> Json:
+        """Like `run`, but a stop skips the body. Sets `stopped` if the result has that field."""
+        stream = self.stream
+
+        async def guarded() -> Json:
+            # This check is inside the step, because the moment at which a parallel step sets the
+            # flag can differ in a replay.
+            if self.stopped:
+                return {"stopped": True}
+            if stream is None:
+                return await body()
+            if await (stream.is_stopped() if self._is_marked else stream.mark()):
+                return {"stopped": True}
+            return await body() | ({} if self._is_marked else {"marked": stream.key})
+
+        result = await self.run(name, guarded, options, is_model=is_model)
+        # A fork replays this result, but has another stream.
+        self._is_marked |= stream is not None and result.get("marked") == stream.key
+        self.stopped |= bool(result.get("stopped"))
+        return result
 
     async def run(
-        self, name: str, body: Callable[[], Awaitable[Json]], options: StepOptions
+        self,
+        name: str,
+        body: Callable[[], Awaitable[Json]],
+        options: StepOptions,
+        *,
+        is_model: bool = False,
     ) -> Json:
-        """Runs a step. Raises `Stopped` if its result has the field `stopped`."""
-        if self.stopped:
-            raise Stopped
+        """Runs a step, whose name must come from `unique`."""
         has_run = False
 
         async def attempt() -> Json:
@@ -70,13 +99,13 @@ class Steps:
             try:
                 return await body()
             except Exception as error:
-                if (converted := step_error(error)) is error:
+                if (converted := step_error(error, is_model=is_model)) is error:
                     raise
                 raise converted from error
 
         # When a tool fails, Pydantic AI cancels the parallel ones, at a moment that a replay cannot
         # repeat. Their steps therefore run to their end.
-        task = asyncio.create_task(self.wf.step(self.unique(name), attempt, **options))
+        task = asyncio.create_task(self.wf.step(name, attempt, **options))
         self._tasks.add(task)
         task.add_done_callback(self._forget)
         try:
@@ -87,10 +116,6 @@ class Steps:
             raise original from error
         finally:
             record_durable_unit(executed=has_run)
-        if result.get("stopped"):
-            self.stopped = True
-            self.text += result.get("text", "")
-            raise Stopped
         return result
 
     async def finish(self) -> None:
