@@ -37,11 +37,9 @@ await processes.startHost();
 const keyFor = (name: string): Promise<string> => processes.callboard("keys", "create", name, "--role", "caller", "--on", "Nothing");
 const tokens = { ann: await keyFor("ann"), boss: await keyFor("boss") };
 // The README's rules are for users' tokens. API keys stand in for them here.
-for (const [, rule = ""] of readme.matchAll(/^callboard (access allow .*)$/gm)) {
+for (const [, rule = ""] of readme.matchAll(/^callboard (access .*)$/gm)) {
   await processes.callboard(...rule.replaceAll("'", "").replace("jwt:*", "key:*").replace("group:managers", "key:boss").split(" "));
 }
-await processes.callboard("access", "allow", "key:boss", "caller", "Chat");
-await processes.callboard("access", "allow", "key:boss", "caller", "ChatStream", "--action", "read");
 const args = ["--disable-quic", "--no-proxy-server", "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"];
 const browser = await chromium.launch({ executablePath: execFileSync("which", ["chromium"]).toString().trim(), args });
 after(async () => {
@@ -59,7 +57,7 @@ async function visit(t: TestContext, user: keyof typeof tokens, chat: string): P
     await page.close();
     assert.deepEqual(errors, []);
   });
-  await page.goto(`${origin}/?${new URLSearchParams({ server: `http://${processes.address}`, token: tokens[user], chat })}`);
+  await page.goto(`${origin}/?${new URLSearchParams({ server: `http://${processes.address}`, token: tokens[user], user, chat })}`);
   return page;
 }
 
@@ -102,7 +100,7 @@ test("a reply survives a reload and the death of its host and node, and no compl
   await processes.startNode();
   await processes.startHost();
   (await calls.next()).text("It cost ", "<b>5</b>.").tool("c2", "refund", { order: "o1" }).finish();
-  await page.getByText('Approve {"order":"o1"}').waitFor();
+  await page.getByText("Waiting for a manager").waitFor();
   await shows(page, ...begun, "It cost <b>5</b>.", "streaming");
 
   await processes.kill("host");
@@ -113,7 +111,9 @@ test("a reply survives a reload and the death of its host and node, and no compl
   });
   assert.equal(await own, "PERMISSION_DENIED");
   const manager = await visit(t, "boss", "ann:refund");
-  await manager.getByText("Approve").click();
+  const { rows } = await manager.evaluate(() => client.query<{ id: string }>("ChatRun", "runs", { status: "running" }));
+  assert.match(rows.map(({ id }) => id).join(), /^ann:refund:\w+$/);
+  await manager.getByText('Approve {"order":"o1"}').click();
   const last = await calls.next();
   assert.deepEqual(last.results, { c1: { cents: 500 }, c2: "refunded" });
   last.text("Refunded.").finish();
@@ -144,9 +144,9 @@ test("a stop reaches a second tab and a run that waits for approval, and the cha
 
   await send(page, "Two");
   (await calls.next()).tool("c1", "refund", { order: "o2" }).finish();
-  await page.getByText("Approve").waitFor();
+  await page.getByText("Waiting for a manager").waitFor();
   await page.getByText("Stop").click();
-  await page.getByText("Approve").waitFor({ state: "detached" });
+  await page.getByText("Waiting for a manager").waitFor({ state: "detached" });
   await saved();
 
   await send(page, "Three");
@@ -180,4 +180,19 @@ test("a page can replace its own message, but cannot forge a reply or use anothe
   call.text("Current").finish();
   assert.equal(call.prompt.length, 2);
   await shows(page, "New", "Current", "ready");
+});
+
+test("a manager cannot approve in the manager's own chat, and the README's commands delete a chat", async (t) => {
+  const page = await visit(t, "boss", "boss:own");
+  await send(page, "Refund o3");
+  (await calls.next()).tool("c1", "refund", { order: "o3" }).finish();
+  await page.getByText("Approve").click();
+  await page.getByRole("alert").getByText(/signal\.approval/).waitFor();
+
+  for (const [, command = ""] of readme.matchAll(/^callboard (purge .*)$/gm)) {
+    await processes.callboard(...command.replace("ann:trip", "boss:own").split(" "));
+  }
+  await page.reload();
+  await shows(page, "ready");
+  assert.doesNotMatch(await processes.callboard("workflows", "list"), /boss:own/);
 });

@@ -6,7 +6,7 @@ import { createRoot } from "react-dom/client";
 
 import { loadChat } from "../../samples/page.js";
 
-const { server = "", token, chat = "" } = Object.fromEntries(new URLSearchParams(location.search));
+const { server = "", token, chat = "", user } = Object.fromEntries(new URLSearchParams(location.search));
 const client = connect({ server, token });
 Object.assign(globalThis, { client, transport: new CallboardChatTransport(client, "Chat") });
-createRoot(document.querySelector("main") as HTMLElement).render(<StrictMode>{await loadChat(client, chat)}</StrictMode>);
+createRoot(document.querySelector("main") as HTMLElement).render(<StrictMode>{await loadChat(client, chat, user === "boss")}</StrictMode>);
