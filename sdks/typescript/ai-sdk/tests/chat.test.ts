@@ -40,7 +40,7 @@ test("later messages wait for a tool that ignores the stop", async () => {
   assert.deepEqual([prompt.map(({ role }) => role), results], [["user", "assistant", "tool", "user", "user"], { a: "booked" }]);
 });
 
-test("a terminated reply does not hold up the next one", async () => {
+test("a terminated reply does not hold up later ones, also after its run has expired", async () => {
   const { id, tab, calls, transport, answer } = await startChat();
   void tab.sendMessage({ text: "One" });
   (await calls.next()).text("Lost");
@@ -48,6 +48,9 @@ test("a terminated reply does not hold up the next one", async () => {
   await operate(String(tab.lastMessage?.id), "terminate");
   await answer(tab.sendMessage({ text: "Two" }));
   assert.deepEqual(textsOf(await transport.loadMessages(id)), ["One", "Two", "Done"]);
+  await node.advance("31d");
+  await assert.rejects(client.workflow("ChatRun", String(tab.messages[1]?.id)).status(), { reason: "UNKNOWN_RUN" });
+  await answer(tab.sendMessage({ text: "Three" }));
 });
 
 test("a blocked reply fails the next one, until it is terminated", async () => {
