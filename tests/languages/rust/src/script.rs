@@ -167,7 +167,9 @@ async fn body(
     record(&event)?;
     if let Some((wf, write)) = wf.zip(it.get("write")) {
         let write = writer::Write::deserialize(write)?;
-        write.run(wf.write_stream(TOKENS, &write.key).await?).await?;
+        let out = wf.write_stream(TOKENS, &write.key).await?;
+        write.run(out.clone()).await?;
+        out.close().await?;
     }
     let mut recorder = AbortRecorder(Some(event));
     while it["until"].as_str().is_some_and(|name| !path(name).exists()) {
