@@ -1394,12 +1394,12 @@ spec:
               app.kubernetes.io/name: callboard-operator
       containers:
         - name: operator
-          image: "callboard:0.2.0"
+          image: "callboard:0.3.0"
           imagePullPolicy: IfNotPresent
           command: [callboard-operator]
           args:
             - --identity=$(POD_NAME)
-            - "--image=callboard:0.2.0"
+            - "--image=callboard:0.3.0"
             - "--cluster-domain=cluster.local"
             - "--log=callboard_operator=info"
             - "--log-format=text"

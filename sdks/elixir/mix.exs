@@ -4,7 +4,7 @@ defmodule Callboard.MixProject do
   def project do
     [
       app: :callboard,
-      version: "0.2.0",
+      version: "0.3.0",
       description: "Durable virtual actors",
       elixir: "~> 1.18",
       elixirc_paths: paths(Mix.env())

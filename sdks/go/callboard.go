@@ -18,7 +18,7 @@ import (
 )
 
 // Version is the version of this SDK.
-const Version = "0.2.0"
+const Version = "0.3.0"
 
 // ActorID identifies an actor.
 type ActorID struct {

@@ -6,7 +6,7 @@
 
   <groupId>io.callboard</groupId>
   <artifactId>callboard-java</artifactId>
-  <version>0.2.0</version>
+  <version>0.3.0</version>
   <packaging>pom</packaging>
   <name>Callboard for Java</name>
   <description>Builds the SDK, its conformance host and the Java examples in one go.</description>

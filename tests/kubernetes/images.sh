@@ -30,7 +30,7 @@ image_callboard() {
   done
   cp /bin/{mv,rm,sh,sleep,tar,test} "$tree/usr/local/bin/"
   install -D {,"$tree"}/etc/ssl/certs/ca-certificates.crt
-  IMAGE_USER=65532:65532 import local.test/callboard:0.2.0,local.test/callboard:next,local.test/callboard:later '["callboard"]'
+  IMAGE_USER=65532:65532 import local.test/callboard:0.3.0,local.test/callboard:next,local.test/callboard:later '["callboard"]'
 }
 
 # This machine's Python, the Python SDK, the programs in app/, and the HTTP host of the manual.

@@ -60,7 +60,7 @@ def test_the_manifest_file_installs_the_same_operator(ns):
     run(ROOT / "operator/gen.sh", "manifest", "--check")
     run("kubectl", "delete", "-f", CHART / "files/crds.yaml")
     manifest = (
-        (ROOT / "operator/install.yaml").read_text().replace("callboard:0.2.0", f"{IMAGE}:0.2.0")
+        (ROOT / "operator/install.yaml").read_text().replace("callboard:0.3.0", f"{IMAGE}:0.3.0")
     )
     run("kubectl", "apply", "-f", "-", stdin=manifest)
     run("kubectl", "wait", "--for=condition=Established", "-f", CHART / "files/crds.yaml")

@@ -6,12 +6,12 @@
 
   <groupId>io.callboard.examples</groupId>
   <artifactId>order-saga-payment</artifactId>
-  <version>0.2.0</version>
+  <version>0.3.0</version>
 
   <properties>
     <maven.compiler.release>17</maven.compiler.release>
     <project.build.sourceEncoding>UTF-8</project.build.sourceEncoding>
-    <callboard.version>0.2.0</callboard.version>
+    <callboard.version>0.3.0</callboard.version>
   </properties>
 
   <dependencies>

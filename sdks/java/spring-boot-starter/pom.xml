@@ -7,7 +7,7 @@
   <parent>
     <groupId>io.callboard</groupId>
     <artifactId>callboard-java</artifactId>
-    <version>0.2.0</version>
+    <version>0.3.0</version>
   </parent>
 
   <artifactId>callboard-spring-boot-starter</artifactId>

@@ -3,6 +3,6 @@
 /** The SDK's name in Hello. */
 export const SDK_NAME = "callboard-typescript";
 /** The SDK's version, the same as in package.json. */
-export const SDK_VERSION = "0.2.0";
+export const SDK_VERSION = "0.3.0";
 /** The host protocol version that the SDK announces. */
 export const PROTOCOL = { major: 1, minor: 0 } as const;

@@ -6,7 +6,7 @@
 
   <groupId>io.callboard.tests</groupId>
   <artifactId>monitoring-ledger</artifactId>
-  <version>0.2.0</version>
+  <version>0.3.0</version>
   <packaging>pom</packaging>
   <description>The jars of OpenTelemetry that Ledger.java runs with, beside those of the SDK.</description>
 
