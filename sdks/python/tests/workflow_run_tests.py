@@ -171,13 +171,13 @@ async def a_deadline_in_the_past_ends_a_wait_at_once(server: str) -> None:
         assert await overdue.ref(client, "r").run()
 
 
-async def none_is_an_invalid_result_of_a_step_with_another_type(server: str) -> None:
+async def a_step_with_another_type_cannot_return_none(server: str) -> None:
     @workflow
     async def forgetful(wf: Workflow, _: None) -> None:
         await wf.step("price", lambda: None, returns=Price)
 
     async with served(server, forgetful) as client:
-        with pytest.raises(CallError, match="cannot be stored"):
+        with pytest.raises(CallError, match=r"RUN_BLOCKED.*expected an object for Price"):
             await forgetful.ref(client, "r").run()
 
 
@@ -207,7 +207,7 @@ if sys.version_info >= (3, 11):
         assert undone == [None]
 
 
-async def a_result_keeps_its_type_or_is_rejected() -> None:
+async def a_result_keeps_its_declared_type() -> None:
     price = Price(Decimal("0.10"))
 
     def quote() -> Price:
@@ -217,8 +217,6 @@ async def a_result_keeps_its_type_or_is_rejected() -> None:
     async def typed(wf: Workflow, _: None) -> list[Price]:
         first = await wf.step("annotated", quote)
         second = await wf.step("declared", lambda: asyncio.sleep(0, price), returns=Price)
-        with pytest.raises(CallError, match=r"INVALID_STEP_RESULT.*returns="):
-            await wf.step("untyped", lambda: price)
         await wf.signal("go")
         return [Price(first.amount + second.amount)]
 

@@ -4,6 +4,10 @@ import asyncio
 import contextlib
 import json
 import os
+import time
+import uuid
+from contextvars import ContextVar
+from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from functools import partial
 from pathlib import Path
@@ -16,9 +20,27 @@ Fields = dict[str, Any]
 DIRECTORY = Path(os.getenv("SCRIPT_DIRECTORY", ""))
 
 
+@dataclass
+class Execution:
+    """The state that all branches of one call of the function share."""
+
+    id: str = field(default_factory=lambda: uuid.uuid4().hex)
+    notes: list[Any] = field(default_factory=list)
+
+
+EXECUTION: ContextVar[Execution] = ContextVar("execution")
+
+
+class Declined(ActorError):
+    def __init__(self, amount: int) -> None:
+        super().__init__(Code.FAILED_PRECONDITION, "DECLINED")
+        self.amount = amount
+
+
 @workflow(name="Script", tool=Tool())
 async def script(wf: Workflow, program: list[Fields]) -> list[Any]:
     """Runs a program."""
+    EXECUTION.set(Execution())
     return await run(program, "", wf)
 
 
@@ -29,12 +51,16 @@ async def run(program: list[Fields], prefix: str, wf: Workflow) -> list[Any]:
 async def perform(it: Fields, prefix: str, wf: Workflow) -> Any:
     name = it.get("name", "")
     path = prefix + name
+    notes = EXECUTION.get().notes
     match it["op"]:
         case "step":
+            line = {"name": path, "seen": len(notes)}
+            arguments = [it["argument"]] if "argument" in it else []
             return await wf.step(
                 name,
-                partial(body, wf, it, path, "step", None),
-                undo=partial(body, wf, it["undo"], path, "undo") if "undo" in it else None,
+                partial(body, wf, it, line, "step", None),
+                *([notes] if it.get("observe") else arguments),
+                undo=partial(body, wf, it["undo"], line, "undo") if "undo" in it else None,
                 retry=RetryPolicy(it.get("attempts", 0), it.get("pause_ms", 0) / 1000),
                 timeout=it.get("timeout_ms", 0) / 1000,
                 limit=limit(**it["limit"]) if "limit" in it else None,
@@ -57,7 +83,7 @@ async def perform(it: Fields, prefix: str, wf: Workflow) -> Any:
             await wf.end_stream(name, tokens, it["key"], it.get("error"))
         case "call":
             call = partial(wf.ref(it["type"], it["key"]).call, argument=it["argument"])
-            undo = (lambda _: call(it["undo"])) if "undo" in it else None
+            undo = (lambda _: call(it["undo"]) if it["undo"] else None) if "undo" in it else None
             return await wf.call(name, call(it["action"]), undo=undo)
         case "tell":
             await wf.tell(name, wf.ref(it["type"], it["key"]).call(it["action"], it["argument"]))
@@ -65,6 +91,22 @@ async def perform(it: Fields, prefix: str, wf: Workflow) -> Any:
             return await wf.child(name, script, it["do"], id=it.get("id", ""))
         case "all":
             return await asyncio.gather(*(run(one, prefix, wf) for one in it["branches"]))
+        case "first":
+            return await first([run(one, prefix, wf) for one in it["branches"]])
+        case "note":
+            noted = await run(it["do"], prefix, wf)
+            notes.append([path, noted])
+            record(wf, {"name": path, "value": noted}, "note")
+            return noted
+        case "release":
+            wf.release(name)
+        case "status":
+            wf.set_status(it["value"])
+        case "catch_own":
+            try:
+                return await run(it["do"], prefix, wf)
+            except Declined as declined:
+                return {"declined": declined.amount}
         case "race":
             programs = it["branches"].items()
             branches = {key: partial(run, program, f"{path}/{key}/") for key, program in programs}
@@ -100,19 +142,48 @@ async def perform(it: Fields, prefix: str, wf: Workflow) -> Any:
             raise ValueError(f"unknown instruction {other}")
 
 
+async def first(branches: list[Any]) -> Fields:
+    tasks = [asyncio.create_task(branch) for branch in branches]
+    try:
+        done, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
+    finally:
+        for task in tasks:
+            task.cancel()
+    index = min(map(tasks.index, done))
+    return {"index": index, "value": tasks[index].result()}
+
+
 def limit(period_ms: int = 0, **fields: Any) -> Limit:
     return Limit(period=period_ms / 1000, **fields)
 
 
-async def body(wf: Workflow, it: Fields, name: str, event: str, value: Any) -> Any:
-    record(wf, name, event, value)
+async def body(wf: Workflow, it: Fields, line: Fields, event: str, value: Any, *_: Any) -> Any:
+    attempt = wf.attempt
+    line = line | {"value": value, "attempt": attempt.number, "key": attempt.idempotency_key}
+    if event == "step":
+        line["checkpoint"] = attempt.checkpoint
+    else:
+        line["step_key"] = attempt.step_key
+    record(wf, line, event)
     if "write" in it:
         await write_values(wf.write_stream(tokens, it["write"]["key"]), it["write"])
+    if "checkpoint" in it:
+        attempt.heartbeat(it["checkpoint"])
+    if attempt.number <= it.get("exit", 0):
+        os._exit(1)
+    if "ms" in it:
+        end = time.monotonic() + it["ms"] / 1000
+        while time.monotonic() < end:
+            with contextlib.suppress(asyncio.CancelledError):
+                await asyncio.sleep(end - time.monotonic())
+        record(wf, line, "ended" if event == "step" else "undone")
     try:
-        while "until" in it and not (DIRECTORY / it["until"]).exists():  # noqa: ASYNC110
+        while "until" in it and not (DIRECTORY / it["until"]).exists():
+            if attempt.aborted.is_set():
+                raise asyncio.CancelledError
             await asyncio.sleep(0.01)
     except asyncio.CancelledError:
-        record(wf, name, "aborted", value)
+        record(wf, line, "aborted")
         raise
     if it.get("hang"):
         with contextlib.suppress(asyncio.CancelledError):
@@ -122,6 +193,8 @@ async def body(wf: Workflow, it: Fields, name: str, event: str, value: Any) -> A
         raise RuntimeError("boom")
     if "fail" in it:
         raise ActorError(Code.ABORTED, it["fail"])
+    if "decline" in it:
+        raise Declined(it["decline"])
     if it.get("nested"):
         await wf.sleep("nested", 0.001)
     if "bytes" in it:
@@ -129,8 +202,7 @@ async def body(wf: Workflow, it: Fields, name: str, event: str, value: Any) -> A
     return object() if it.get("unencodable") else it.get("value")
 
 
-def record(wf: Workflow, name: str, event: str, value: Any) -> None:
-    line = {"run": wf.id, "name": name, "event": event, "value": value}
-    line |= {"attempt": wf.attempt.number, "key": wf.attempt.idempotency_key}
+def record(wf: Workflow, fields: Fields, event: str) -> None:
+    line = fields | {"run": wf.id, "event": event, "execution": EXECUTION.get().id}
     with (DIRECTORY / "events").open("ab", buffering=0) as events:
         events.write(f"{json.dumps(line)}\n".encode())

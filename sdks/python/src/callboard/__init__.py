@@ -65,7 +65,7 @@ from .streams import StreamContent, StreamEvent, StreamPage, StreamRef, StreamTy
 from .streamwriter import StreamWriter
 from .subscription import Message, Missed, Published, Subscription
 from .version import VERSION as __version__
-from .workflowdef import RunRef, RunStarted, RunStatus, Signal, WorkflowDef
+from .workflowdef import RunRef, RunStarted, RunStatus, RunUpdate, Signal, WorkflowDef
 from .workflows import Limit, Received, StepOptions, Workflow, workflow
 from .workflowstep import Attempt
 
@@ -153,6 +153,7 @@ __all__ = [
     "RunRef",
     "RunStarted",
     "RunStatus",
+    "RunUpdate",
     "Saga",
     "SagaError",
     "SagaTurn",

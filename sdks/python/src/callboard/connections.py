@@ -11,6 +11,7 @@ import random
 from collections.abc import Callable, Sequence
 
 from . import logs
+from .attempts import UPDATE_SECONDS
 from .backoff import RECONNECT_SECONDS_MAX, Backoff
 from .discovery import Discovery
 from .errors import HostError
@@ -19,8 +20,11 @@ from .health import HostHealth
 from .nodesearch import TICK_SECONDS, address_of
 from .protocol.callboard.host.v1.host_pb2 import Topology, Welcome
 from .session import HostConfig, Session, SessionEnded
+from .workflowdef import WorkflowDef
 
 LOG = logs.logger("callboard.host")
+#: How often a draining host checks whether its steps have ended.
+DRAIN_POLL_SECONDS = 0.01
 
 
 class Connector:
@@ -45,6 +49,11 @@ class Connector:
         """True after the node's Welcome, until the host or the node starts to shut down."""
         session = self._session
         return session is not None and session.welcomed and not self._stopping
+
+    @property
+    def sessions(self) -> list[Session]:
+        """The current session, and those that still finish their turns."""
+        return list(self._sessions)
 
     def set_credits(self, credits: int) -> None:
         """Sets how many turns the node may send at a time."""
@@ -71,7 +80,7 @@ class Connector:
         except asyncio.TimeoutError:
             LOG.warning(
                 "drain timed out after %.0f s; unfinished turns from %s will run on another host",
-                timeout,
+                self._connections.config.drain_timeout,
                 self.address,
             )
         finally:
@@ -110,6 +119,8 @@ class Connector:
                 self,
                 self._connections.credits(),
             )
+            if self._connections.drains is not None:
+                session.begin_drain(self._connections.drains)
             run = asyncio.create_task(session.run())
             self._sessions[session] = run
             self._session = session
@@ -139,7 +150,9 @@ class Connector:
                 reconnecting.reset()
                 after_refusal.reset()
             self._lost()
-            await asyncio.sleep(backoff.next())
+            delay = backoff.next()
+            has_attempts = bool(self._connections.executor.attempts.unconfirmed)
+            await asyncio.sleep(min(delay, UPDATE_SECONDS) if has_attempts else delay)
 
     async def _watch(self, session: Session, run: asyncio.Task[None]) -> None:
         """Returns when the node announces its shutdown. If the session ends first, raises its
@@ -206,16 +219,43 @@ class Connections:
         self._connectors: dict[str, Connector] = {}
         self._leaving: set[asyncio.Task[None]] = set()
         self._stopping = False
+        #: Once the host drains, whether it leaves permanently.
+        self.drains: bool | None = None
         self._next_tick: asyncio.TimerHandle | None = None
         self._adjust()
 
     async def leave(self, permanent: bool) -> None:
         """Drains and closes all sessions."""
-        self._stopping = True
+        self.drains = permanent
         self.ready.clear()
+        timeout = self.config.drain_timeout
+        try:
+            if any(isinstance(one, WorkflowDef) for one in self.config.definitions):
+                timeout = await self._finish_steps(permanent)
+        except asyncio.CancelledError:
+            timeout = 0
+            raise
+        finally:
+            await self._disconnect(permanent, timeout)
+
+    async def _finish_steps(self, permanent: bool) -> float:
+        """Stays connected while steps run or may start. Returns the rest of the drain timeout."""
+        now = asyncio.get_running_loop().time
+        deadline = now() + self.config.drain_timeout
+        while now() < deadline:
+            sessions = [one for node in self._connectors.values() for one in node.sessions]
+            for session in sessions:
+                session.begin_drain(permanent)
+            has_turns = any(session.may_have_turns for session in sessions)
+            if not has_turns and not self.executor.attempts.delay_drain():
+                break
+            await asyncio.sleep(DRAIN_POLL_SECONDS)
+        return max(0, deadline - now())
+
+    async def _disconnect(self, permanent: bool, timeout: float) -> None:
+        self._stopping = True
         if self._next_tick is not None:
             self._next_tick.cancel()
-        timeout = self.config.drain_timeout
         connectors = [
             connector.leave(permanent, timeout) for connector in self._connectors.values()
         ]
@@ -226,7 +266,7 @@ class Connections:
     def health(self) -> HostHealth:
         """Returns the current state of the sessions."""
         connectors = list(self._connectors.values())
-        if self._stopping:
+        if self.drains is not None:
             return HostHealth(False, reason="the host is shutting down")
         nodes = tuple(connector.address for connector in connectors if connector.problem is None)
         if nodes:
@@ -263,7 +303,7 @@ class Connections:
         types = ", ".join(one.name for one in self.config.definitions)
         LOG.info("registered actor types %s at %s", types, connector.address)
         self._ever_registered = True
-        if not self._stopping:
+        if self.drains is None:
             self.ready.set()
         self._report_health()
 

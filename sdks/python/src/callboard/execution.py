@@ -5,27 +5,29 @@ from __future__ import annotations
 import asyncio
 import builtins
 import contextvars
-from collections.abc import Awaitable, Callable, Coroutine
+import functools
+from collections.abc import Callable, Coroutine
 from dataclasses import dataclass, field
 from typing import Any, TypeVar
 
-from . import turnresults
+from . import errorclasses, foreignwaits, turnresults
+from .attempts import Attempts, HostedAttempt
+from .branches import OWNER, RACED, Branches, outside
 from .codec import Codec, fill_payload
 from .errors import CallError, PayloadError
+from .features import ATTEMPTS_MINOR
 from .protocol.callboard.host.v1 import workflow_pb2 as pb
 from .protocol.callboard.host.v1.host_pb2 import Cancelled, Turn, TurnResult
-from .protocol.callboard.type.v1.type_pb2 import ActorId, Payload
+from .protocol.callboard.type.v1.type_pb2 import ActorId, Payload, RetryPolicy
 from .stacktraces import stack_trace
 from .streamcalls import StreamCalls
-from .threads import Threads
 from .turnprotocols import Link
 from .workflowdef import WorkflowDef
-from .workfloworder import OutcomeQueue
-from .workflowstep import ATTEMPT, Attempt, RunningStep, StepBody, describe_exception
+from .workflowstep import ATTEMPT, StepBody, describe_exception
 
 T = TypeVar("T")
-#: Takes the name of the compensation, and a function that decodes the operation's result.
-_Compensate = Callable[[str, Callable[[], Any]], Awaitable[object]]
+#: Returns the request of a compensation, and its body if it is a step.
+_Compensate = Callable[[pb.UndoOperation], tuple[pb.WorkflowRequest, StepBody | None]]
 
 WATCH_AFTER_SECONDS = 0.1
 IDLE_SECONDS = 0.002
@@ -43,7 +45,10 @@ class _Operation:
     request: pb.WorkflowRequest
     body: StepBody | None = None
     outcome: asyncio.Future[pb.WorkflowResponse] = field(default_factory=asyncio.Future)
-    context: contextvars.Context = field(default_factory=contextvars.copy_context)
+    context: contextvars.Context = field(default_factory=outside)
+    retry: RetryPolicy | None = None
+    #: The attempt whose end the request reports.
+    reported: HostedAttempt | None = None
 
 
 def decode(codec: Codec[T], payload: Payload) -> T:
@@ -60,17 +65,25 @@ class Execution:
         actor: ActorId,
         turn: Turn,
         link: Link,
-        threads: Threads,
+        attempts: Attempts,
     ) -> None:
         self.definition = definition
         self.actor = actor
-        self.compensations: dict[str, tuple[Codec[Any], _Compensate]] = {}
+        self.compensations: dict[str, _Compensate] = {}
         self.stream_calls = StreamCalls(link, turn.turn_id, asyncio.get_running_loop())
         self._turn = turn
         self._link = link
-        self._threads = threads
+        self._attempts = attempts
+        self._own_attempts: set[HostedAttempt] = set()
+        #: 0 if the cluster has a node without updates and notices.
+        self._number = turn.execution.number
         self._ended = asyncio.Event()
-        self._outcomes = OutcomeQueue()
+        self._branches = Branches(self)
+        self._context = outside()
+        self._warnings: set[str] = set()
+        self._is_blocked = False
+        self._awaited: set[asyncio.Future[pb.WorkflowResponse]] = set()
+        self._patches: dict[str, asyncio.Future[pb.WorkflowResponse]] = {}
         self._index = 0
         self._late_operations = 0
         self._pending: dict[int, _Operation] = {}
@@ -78,7 +91,9 @@ class Execution:
 
     async def run(self, handle: object) -> None:
         """Calls the function with its handle. Returns as soon as the turn has been answered."""
-        self.spawn(self._execute(handle))
+        context = contextvars.copy_context()
+        context.run(OWNER.set, self._branches)
+        self._branches.put(lambda: context.run(self.spawn, self._execute(handle)))
         await self._ended.wait()
 
     def cancel(self) -> None:
@@ -94,14 +109,17 @@ class Execution:
         payload = Payload()
         if value is not None:
             fill_payload(payload, codec, value)
+        return self.check_size(payload)
+
+    def check_size(self, payload: Payload) -> Payload:
+        """Returns the payload. Raises ValueError if it is too large to send."""
         if 0 < (limit := self._link.payload_bytes_max) < (size := len(payload.data)):
             raise ValueError(f"the value has {size} bytes, the limit is {limit}; pass a reference")
         return payload
 
     async def check_usable(self, name: str) -> None:
         """Raises an exception unless the current task may start an operation."""
-        if ATTEMPT.get() is not None:
-            raise RuntimeError(f"operation {name!r} is inside a step, which a replay does not run")
+        _check_outside_step(name)
         if self._ended.is_set():
             self._late_operations += 1
             if self._late_operations > LATE_OPERATIONS_MAX:
@@ -113,49 +131,107 @@ class Execution:
     ) -> pb.WorkflowResponse:
         """Returns the final response to a request."""
         await self.check_usable(request.name)
+        self._check_branch(request)
+        if request.HasField("patch"):
+            if request.name not in self._patches:
+                self._patches[request.name] = self._start(_Operation(request))
+            outcome = asyncio.shield(self._patches[request.name])
+        else:
+            outcome = self._start(_Operation(request, body))
+        self._awaited.add(outcome)
         try:
-            response = await self._start(_Operation(request, body))
+            response = await outcome
         except asyncio.CancelledError:
-            if request.name and not self._ended.is_set():
+            if request.name and not request.HasField("patch") and not self._ended.is_set():
                 self._abandon(request.name)
             raise
+        finally:
+            self._awaited.discard(outcome)
         await self.check_usable(request.name)
         return response
+
+    def notify(self, feature: str, request: pb.WorkflowRequest) -> None:
+        """Sends a request whose response the function does not wait for."""
+        _check_outside_step(feature)
+        if self._link.protocol_minor < ATTEMPTS_MINOR:
+            raise RuntimeError(f"the node does not support {feature}; upgrade the node")
+        self._send(request)
 
     def answer(self, response: pb.WorkflowResponse) -> None:
         """Handles a response of the node."""
         operation = self._pending.pop(response.index, None)
         if operation is None:
             return
+        if (reported := operation.reported) is not None:
+            operation.reported = None
+            self._own_attempts.discard(reported)
+            reported.remove()
+        run = operation.context.run
         if response.HasField("attempt"):
-            operation.context.run(self.spawn, self._attempt(operation, response.attempt))
+            run(self._begin_attempt, operation, response.attempt)
         elif response.HasField("undo"):
-            operation.context.run(self.spawn, self._compensate(operation, response.undo))
-        elif not operation.request.HasField("watch"):
-            self._outcomes.put(operation.outcome, response)
-        elif not operation.outcome.done():
-            operation.outcome.set_result(response)
+            self._branches.put(lambda: run(self.spawn, self._compensate(operation, response.undo)))
+        elif operation.request.HasField("watch"):
+            _complete(operation.outcome, response)
+        else:
+            self._branches.put(functools.partial(_complete, operation.outcome, response))
 
-    async def report_idle(self, number: int) -> None:
-        """Answers an idle check after the function's runnable code has run."""
-        await self._outcomes.settled.wait()
-        await asyncio.sleep(IDLE_SECONDS)
-        await asyncio.sleep(IDLE_SECONDS)
-        self._send(pb.WorkflowRequest(idle=number))
+    def check_idle(self, check: pb.WorkflowIdleCheck) -> None:
+        """Answers an idle check when the function has reacted to all earlier responses."""
+
+        def answer() -> None:
+            request = pb.WorkflowRequest(idle=check.number)
+            if self._number and not check.quick and (wait := self._branches.foreign_wait()):
+                request.foreign_wait.description = wait.description
+                request.foreign_wait.uncertain = wait.is_uncertain
+            self._send(request)
+
+        later = asyncio.get_running_loop().call_later
+        if check.quick:
+            self._branches.put(answer)
+        else:
+            self._branches.put(
+                lambda: later(IDLE_SECONDS, lambda: later(IDLE_SECONDS, self._branches.put, answer))
+            )
+
+    def has_pending_operations(self) -> bool:
+        """Returns whether the function waits for an outcome."""
+        return bool(self._awaited)
+
+    def warn_of_wait(self, description: str) -> None:
+        """Reports a foreign wait whose end has not changed a request."""
+        self._warn("FOREIGN_WAIT", f"the function waits for {description}; {foreignwaits.ADVICE}")
+
+    def _warn(self, reason: str, message: str) -> None:
+        if self._number and reason not in self._warnings:
+            self._warnings.add(reason)
+            self._send(pb.WorkflowRequest(notice=pb.WorkflowNotice(reason=reason, message=message)))
+
+    def _check_branch(self, request: pb.WorkflowRequest) -> None:
+        """Reports a request that a replay may not repeat, before it is sent."""
+        if not self._branches.is_running:
+            self._warn(
+                "NATIVE_CONCURRENCY",
+                f"{foreignwaits.of_caller().description} runs in a task that the function has not "
+                "created, so a replay may change its order; create the task in the function",
+            )
+        if not (wait := RACED.get()):
+            return
+        message = f"{wait} has ended while operations were pending; {foreignwaits.ADVICE}"
+        if self._number:
+            notice = pb.WorkflowNotice(reason="FOREIGN_WAIT", message=message, blocks=True)
+            self._send(pb.WorkflowRequest(notice=notice))
+            self._is_blocked = True
+        elif request.HasField("abandon"):
+            finish, result = _describe_failure(RuntimeError(message))
+            response = self._start(_Operation(pb.WorkflowRequest(finish=finish)))
+            response.add_done_callback(lambda _: self._end(result))
+            self._is_blocked = True
 
     def _abandon(self, name: str) -> None:
-        # A replay repeats a cancellation only if an outcome has caused it.
-        if not self._outcomes.settled.is_set():
-            self._send(pb.WorkflowRequest(name=name, abandon=pb.WorkflowEmpty()))
-            return
-        error = RuntimeError(
-            f"operation {name!r} was cancelled by a timer or another event that a replay cannot "
-            "repeat; instead of asyncio.wait_for or asyncio.timeout, use timeout= or wf.race"
-        )
-        finish, result = _describe_failure(error)
-        # The request must leave before the function can start another operation.
-        response = self._start(_Operation(pb.WorkflowRequest(finish=finish)))
-        response.add_done_callback(lambda _: self._end(result))
+        request = pb.WorkflowRequest(name=name, abandon=pb.WorkflowEmpty())
+        self._check_branch(request)
+        self._send(request)
 
     async def _execute(self, handle: object) -> None:
         try:
@@ -182,53 +258,65 @@ class Execution:
         await self.request(pb.WorkflowRequest(finish=finish))
         return result
 
-    async def _attempt(self, operation: _Operation, attempt: pb.StepAttempt) -> None:
+    def _begin_attempt(self, operation: _Operation, granted: pb.StepAttempt) -> None:
         assert operation.body is not None, "only steps have attempts"
-        name = operation.request.name
-        key = attempt.idempotency_key
-        info = Attempt(attempt.number, key)
-        step = RunningStep(name, operation.body, info, self._threads, self.stream_calls)
-        traced = Turn(action=name, request_id=key, attempt=attempt.number)
-        traced.metadata.update(self._turn.metadata)
-        task = self.spawn(step.run(self.actor, traced))
-        try:
-            await asyncio.wait([task], timeout=WATCH_AFTER_SECONDS)
+        identity = pb.StepUpdate(
+            run=self.actor,
+            token=self._turn.execution.token,
+            execution=self._number,
+            name=operation.request.name,
+            attempt=granted.number,
+            retry=operation.retry,
+        )
+        attempt = HostedAttempt(
+            self._attempts, identity, granted, operation.body, self._turn, self.stream_calls
+        )
+        self._own_attempts.add(attempt)
+        self.spawn(self._report_attempt(operation, attempt))
+
+    async def _report_attempt(self, operation: _Operation, attempt: HostedAttempt) -> None:
+        name, task = operation.request.name, attempt.task
+        await asyncio.wait([task], timeout=WATCH_AFTER_SECONDS)
+        if not task.done():
+            stop = self._start(_Operation(pb.WorkflowRequest(name=name, watch=pb.WorkflowEmpty())))
+            either: list[asyncio.Future[Any]] = [task, stop]
+            await asyncio.wait(either, return_when=asyncio.FIRST_COMPLETED)
             if not task.done():
-                watch = pb.WorkflowRequest(name=name, watch=pb.WorkflowEmpty())
-                stop = self._start(_Operation(watch))
-                either: list[asyncio.Future[Any]] = [task, stop]
-                await asyncio.wait(either, return_when=asyncio.FIRST_COMPLETED)
-                if not task.done():
-                    step.abort()
-                    await asyncio.wait([task], timeout=stop.result().stop_within_ms / 1000)
-        except asyncio.CancelledError:
-            step.attempt.aborted.set()
-            raise
+                attempt.abort()
+                await asyncio.wait([task], timeout=stop.result().stop_within_ms / 1000)
         report = task.result() if task.done() else pb.StepReport()
         operation.request = pb.WorkflowRequest(name=name, report=report)
         self._send(operation.request, operation)
+        if task.done():
+            operation.reported = attempt
+        else:
+            self._own_attempts.discard(attempt)
+            attempt.detach()
 
     async def _compensate(self, operation: _Operation, undo: pb.UndoOperation) -> None:
         try:
-            codec, compensate = self.compensations[undo.of]
-            value = undo.value
-            await compensate(undo.name, lambda: codec.decode(value) if value.content_type else None)
+            await self._start(_Operation(*self.compensations[undo.of](undo)))
         except Exception as error:
             self._crash(error)
         self._send(operation.request, operation)
 
     def _start(self, operation: _Operation) -> asyncio.Future[pb.WorkflowResponse]:
+        if operation.request.HasField("step"):
+            operation.request.step.sends_updates = self._number > 0
+            operation.retry = operation.request.step.retry
         self._send(operation.request, operation)
         return self._track(operation.outcome)
 
     def _track(self, future: asyncio.Future[T]) -> asyncio.Future[T]:
         self._unfinished.add(future)
-        future.add_done_callback(self._unfinished.discard)
+        future.add_done_callback(self._unfinished.discard, context=self._context)
         if self._ended.is_set():
             future.cancel()
         return future
 
     def _send(self, request: pb.WorkflowRequest, operation: _Operation | None = None) -> None:
+        if self._is_blocked and request.WhichOneof("request") not in ("report", "watch", "idle"):
+            return
         self._index += 1
         request.turn_id = self._turn.turn_id
         request.index = self._index
@@ -251,8 +339,22 @@ class Execution:
             frame.result.CopyFrom(result)
         self._pending.clear()
         self.compensations.clear()
+        self._branches.close()
+        while self._own_attempts:
+            self._own_attempts.pop().detach()
+        self.stream_calls.interrupt()
         for future in self._unfinished:
             future.cancel()
+
+
+def _complete(outcome: asyncio.Future[pb.WorkflowResponse], response: pb.WorkflowResponse) -> None:
+    if not outcome.done():
+        outcome.set_result(response)
+
+
+def _check_outside_step(name: str) -> None:
+    if ATTEMPT.get() is not None:
+        raise RuntimeError(f"operation {name!r} is inside a step, which a replay does not run")
 
 
 def _describe_failure(error: BaseException) -> tuple[pb.WorkflowFinish, TurnResult]:
@@ -260,6 +362,7 @@ def _describe_failure(error: BaseException) -> tuple[pb.WorkflowFinish, TurnResu
     cause = _main_cause(error)
     if isinstance(cause, CallError):
         cause.fill(finish.failure)
+        finish.error_class = errorclasses.describe(cause)
         return finish, TurnResult(error=finish.failure)
     describe_exception(cause).fill(finish.exception)
     finish.stack_trace = stack_trace(error)

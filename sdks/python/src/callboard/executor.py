@@ -21,6 +21,7 @@ from typing import Any
 
 from . import logs, turnframes, turnlog, turnresults
 from .actor import BoundAction, BoundActor
+from .attempts import Attempts
 from .context import Context, ReadContext
 from .currentturn import TURN
 from .definition import ActorDef
@@ -100,6 +101,7 @@ class Executor:
         #: The thread pool for plain (not async) actions. Their turns must acquire a permit from the
         #: pool before they start.
         self.threads = Threads(threads)
+        self.attempts = Attempts(self.threads)
         #: The last run in the queue of each activation.
         self._queues: dict[_ActivationKey, _Run] = {}
         self._caches = {name: StateCache() for name in actors}
@@ -157,6 +159,7 @@ class Executor:
                 queue.task.cancel()
         if self._timer is not None:
             self._timer.cancel()
+        self.attempts.close()
         self.threads.close()
 
     async def _drive(self, key: _ActivationKey, run: _Run | None) -> None:
@@ -189,7 +192,7 @@ class Executor:
 
     async def _execute(self, run: TurnRun, turn: Turn, turns: TurnTracker) -> None:
         definition = self._workflows[run.actor.type]
-        execution = Execution(definition, run.actor, turn, turns.link, self.threads)
+        execution = Execution(definition, run.actor, turn, turns.link, self.attempts)
         turns.begins(turn.turn_id, self.loop.time())
         turns.executions[turn.turn_id] = execution
         try:

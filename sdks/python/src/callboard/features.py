@@ -21,6 +21,8 @@ QUERIES_MINOR = 2
 WORKFLOWS_MINOR = 3
 #: The minor version that added resumable streams and call history.
 STREAMS_MINOR = 4
+#: The minor version that added steps that outlive their turn.
+ATTEMPTS_MINOR = 5
 #: The error reason of a turn that uses a feature that its node is too old to support.
 TOO_OLD = "PROTOCOL_VERSION"
 

@@ -18,8 +18,9 @@ from uuid import uuid4
 
 import grpc
 
-from . import environment, logs
+from . import environment, logs, loophooks
 from .actor import Actor, bind
+from .buildlabel import build_label
 from .connectionconfig import ConnectionConfig, Token
 from .connections import Connections
 from .definition import INIT_ACTIONS
@@ -63,7 +64,7 @@ class Host:
     - `workers`: the number of processes that run turns, or "auto" for one per usable core. Default:
       CALLBOARD_HOST_WORKERS, or 1. With more than one, this process supervises the workers, which
       share the credits. Each worker runs the program again, up to the start of this host.
-    - `drain_timeout`: how many seconds running turns get to finish at shutdown. Default:
+    - `drain_timeout`: how many seconds running turns and steps get to finish at shutdown. Default:
       CALLBOARD_HOST_DRAIN_SECONDS, or 25.
     - `labels`: labels that describe the host. "name" and "callboard.types" default to
       CALLBOARD_HOST_NAME and CALLBOARD_HOST_TYPES.
@@ -116,6 +117,9 @@ class Host:
         access = ConnectionConfig(
             server, credentials=credentials, ca=ca, cert=cert, cert_key=cert_key, token=token
         )
+        if self._workflows:
+            functions = [one.function for one in self._workflows.values()]
+            labels = {**build_label(functions), **(labels or {})}
         self._config = HostConfig(
             system=system,
             definitions=(
@@ -172,6 +176,8 @@ class Host:
         return self
 
     def _connect(self, on_health: Callable[[HostHealth], None] | None = None) -> None:
+        if self._workflows:
+            loophooks.install(asyncio.get_running_loop())
         self._executor = Executor(self._actors, time.time, self._threads, self._workflows)
         self._connections = Connections(
             self._config, self._executor, self._servers, self._discovers, on_health

@@ -110,7 +110,7 @@ class RunningTurn:
         #: The output stream of a streaming action.
         self.stream: StreamWindow | None = None
         #: The writers to resumable streams. Created lazily.
-        self.writers: StreamWriters | None = None
+        self.writers: StreamWriters[StreamCalls] | None = None
         #: The turn's span, if tracing is enabled.
         self.span: TurnSpan | None = None
         self._next_call = 0

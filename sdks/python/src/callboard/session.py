@@ -37,7 +37,7 @@ from .workflowdef import WorkflowDef
 
 LOG = logs.logger("callboard.host")
 PROTOCOL_MAJOR = 1
-PROTOCOL_MINOR = 0
+PROTOCOL_MINOR = 5
 HANDSHAKE_SECONDS = 10.0
 
 #: The error reasons with which a node rejects a host. Reconnecting alone does not fix them.
@@ -119,6 +119,8 @@ class Session:
         self._broken = False
         self._is_strict = False
         self._drained = asyncio.Event()
+        #: Once the host drains, whether it leaves permanently.
+        self._drains: bool | None = None
         self.payload_bytes_max = 0
         self.state_bytes_max = 0
         self.message_bytes_max = 0
@@ -180,6 +182,7 @@ class Session:
             raise SessionEnded(str(error)) from error
         finally:
             self._broken = True
+            self._executor.attempts.updates.detach(self)
             self._executor.detach(self._turns)
             self._config.strict_limit.sessions.discard(self._turns)
             if pump is not None:
@@ -209,12 +212,26 @@ class Session:
         await self._send_buffer.pump(call.write, self._coalescer.hold)
         await call.done_writing()
 
+    @property
+    def may_have_turns(self) -> bool:
+        """True from the node's Welcome until the session has drained."""
+        return self.welcomed and (not self._drained.is_set() or self._turns.count() > 0)
+
+    def begin_drain(self, permanent: bool) -> None:
+        """Asks the node to stop sending turns, now or together with the registration."""
+        if self._drains is None:
+            self._drains = permanent
+            self._send_drain()
+
+    def _send_drain(self) -> None:
+        if self.welcomed and self._drains is not None and (frame := self.frame(8)) is not None:
+            frame.drain.permanent = self._drains
+
     async def drain(self, permanent: bool) -> None:
         """Asks the node to stop sending turns, and waits until all turns have completed."""
-        frame = self.frame(8)
-        if frame is None:
+        if self._broken:
             return
-        frame.drain.permanent = permanent
+        self.begin_drain(permanent)
         await self._drained.wait()
         await self._turns.idle()
 
@@ -222,6 +239,7 @@ class Session:
         """Flushes the remaining frames and half-closes the stream. `run` returns when the node
         closes its side.
         """
+        self._executor.attempts.updates.detach(self)
         self._send_buffer.close()
 
     async def _handshake(
@@ -242,6 +260,7 @@ class Session:
         register = self._config.register()
         features.check_types(register, self.protocol_minor)
         self._send_buffer.batch(register.ByteSize()).frames.add().register.CopyFrom(register)
+        self._send_drain()
         for frame in frames[1:]:
             self._handle_frame(frame)
 
@@ -290,7 +309,9 @@ class Session:
                 execution.answer(frame.workflow_response)
         elif kind == "idle_check":
             if execution := self._turns.executions.get(frame.idle_check.turn_id):
-                execution.spawn(execution.report_idle(frame.idle_check.number))
+                execution.check_idle(frame.idle_check)
+        elif kind == "step_update_result":
+            self._executor.attempts.updates.answer(frame.step_update_result)
         elif kind == "ping":
             self._send_buffer.batch(8).frames.add().pong.nonce = frame.ping.nonce
         elif kind == "registered":
@@ -300,6 +321,8 @@ class Session:
                     raise SessionEnded(f"the node cannot register the actor types yet: {error}")
                 raise HostError(f"the node refused the actor types: {error}")
             self.registered.set()
+            if self.protocol_minor >= features.ATTEMPTS_MINOR:
+                self._executor.attempts.attach(self)
         elif kind == "drained":
             self._drained.set()
         elif kind == "draining":

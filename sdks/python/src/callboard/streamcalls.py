@@ -7,11 +7,12 @@ import functools
 import hashlib
 from collections import Counter
 from collections.abc import Callable
+from typing import Generic, Protocol, TypeVar
 
 from . import jsonvalue
 from .callids import FIRST_WRITE_INDEX
 from .codec import JSON
-from .errors import CallError
+from .errors import CallError, Code
 from .ids import ActorId
 from .protocol.callboard.host.v1.host_pb2 import TurnCallResult
 from .sideeffects import fill_target
@@ -20,6 +21,18 @@ from .turnprotocols import Link
 
 #: The longest name that is used as a part. The rest of the node's 512 bytes is for a suffix.
 NAME_BYTES_MAX = 500
+
+
+class StreamSink(Protocol):
+    """Carries writes to the node."""
+
+    loop: asyncio.AbstractEventLoop
+
+    async def write(self, stream: ActorId, argument: bytes) -> bool:
+        """Calls the stream's action `write`, and returns whether the stream is stopped."""
+
+
+Sink = TypeVar("Sink", bound=StreamSink)
 
 
 class StreamCalls:
@@ -69,11 +82,17 @@ class StreamCalls:
         if future is not None and not future.done():
             future.set_result(result)
 
+    def interrupt(self) -> None:
+        """Fails the pending writes, because the turn has ended."""
+        error = CallError(Code.CANCELLED, "CANCELLED", "the turn has ended").to_proto()
+        for index in self._pending:
+            self.answer(TurnCallResult(call_index=index, error=error))
 
-class StreamWriters:
+
+class StreamWriters(Generic[Sink]):
     """The writers of one attempt of a turn or a step. None of them outlives the attempt."""
 
-    def __init__(self, calls: StreamCalls) -> None:
+    def __init__(self, calls: Sink) -> None:
         self.calls = calls
         self._writers: list[StreamWriter] = []
         self._counts: Counter[tuple[ActorId, str]] = Counter()

@@ -4,23 +4,34 @@ from __future__ import annotations
 
 import asyncio
 import math
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping, Sequence
+from contextlib import aclosing
 from dataclasses import dataclass, field, replace
 from datetime import timedelta
 from typing import TYPE_CHECKING, Any, Generic, TypedDict, TypeVar
 
+from google.protobuf import json_format
+
+from . import jsonvalue
 from .actor import default_codec
-from .codec import Codec, JsonCodec
+from .codec import Codec, JsonCodec, ProtoCodec, any_value, fill_payload
 from .declarations import CallHistory, Tool
 from .definition import ActionDef, Rep, Req
 from .errors import CallError
 from .jsonschemas import JsonSchemas
-from .protocol.callboard.type.v1.type_pb2 import ActorTypeDefinition, WorkflowDefinition
+from .protocol.callboard.type.v1.type_pb2 import (
+    ActorTypeDefinition,
+    Payload,
+    SignalWithStart,
+    WorkflowDefinition,
+)
 from .ref import ActorRef, Call, Caller, CallOptions
 from .times import millis
 
 if TYPE_CHECKING:
     from typing_extensions import NotRequired, Unpack
+
+    from .queries import Value
 
 T = TypeVar("T")
 #: A timedelta, or a number of seconds.
@@ -28,6 +39,7 @@ Duration = timedelta | float
 #: The timeout of each request in a wait for a result.
 POLL_SECONDS = 30.0
 _ANY: Codec[Any] = JsonCodec()
+_FINISHED = ("completed", "failed", "cancelled", "terminated")
 
 
 class Signal(Generic[Req]):
@@ -115,6 +127,40 @@ class RunStatus(TypedDict):
     finishedAt: NotRequired[int | None]
     waiting: list[dict[str, Any]]
     reason: NotRequired[str | None]
+    #: The value of `wf.set_status`, as JSON.
+    customStatus: NotRequired[Any]
+    #: Code that a replay may not repeat. Each entry has a `reason` and a `message`.
+    warnings: NotRequired[list[dict[str, str]]]
+    #: The number of signals of each name that the function has not received.
+    unreadSignals: NotRequired[dict[str, int]]
+    #: True while a step keeps failing.
+    failing: NotRequired[bool]
+
+
+@dataclass(frozen=True)
+class RunUpdate(Generic[T]):
+    """The status and the custom status of a watched run."""
+
+    status: str
+    custom_status: T | None
+
+
+class _StatusCodec(JsonCodec[Any]):
+    """Decodes a custom status, which may be unset."""
+
+    def __init__(self, kind: Any) -> None:
+        super().__init__()
+        self._kind = kind
+
+    def decode(self, payload: Payload) -> Any:
+        return default_codec(self._kind).decode(payload) if self._kind else any_value(payload)
+
+    def from_json(self, value: Any) -> Any:
+        if value is None:
+            return None
+        if isinstance(default_codec(self._kind), ProtoCodec):
+            return json_format.ParseDict(value, self._kind(), ignore_unknown_fields=True)
+        return jsonvalue.reader(self._kind)(value)
 
 
 class RunRef(ActorRef, Generic[Req, Rep]):
@@ -146,6 +192,46 @@ class RunRef(ActorRef, Generic[Req, Rep]):
         """Sends a signal, which the run keeps until it waits for it."""
         declared = self._definition.find_signal(signal)
         return self._call(f"signal.{declared.name}", declared.codec, value, options)
+
+    def signal_with_start(
+        self,
+        signal: Signal[T] | str,
+        value: T | None = None,
+        *,
+        input: Req | None = None,
+        **options: Unpack[CallOptions],
+    ) -> Call[RunStarted]:
+        """Starts the run with `input` unless it exists, and sends it a signal, in one call."""
+        declared = self._definition.find_signal(signal)
+        argument = SignalWithStart(signal=declared.name)
+        if value is not None:
+            fill_payload(argument.value, declared.codec, value)
+        if input is not None:
+            fill_payload(argument.input, self._definition.input, input)
+        return self._call("signalWithStart", ProtoCodec(SignalWithStart), argument, options)
+
+    def custom_status(
+        self, kind: type[Value] | None = None, **options: Unpack[CallOptions]
+    ) -> Call[Value | None]:
+        """Reads the value of `wf.set_status` as `kind`. Returns None if there is none."""
+        action = ActionDef("customStatus", "customStatus", _ANY, _StatusCodec(kind))
+        return Call(self._caller, self._id, action, None, options)
+
+    async def watch(
+        self, kind: type[Value] | None = None
+    ) -> AsyncGenerator[RunUpdate[Value], None]:
+        """Yields the status and the custom status, and again after changes, until the run has
+        finished. It can skip values that change quickly.
+        """
+        if (watch := getattr(self._caller, "watch", None)) is None:
+            raise TypeError("only a Client can watch a run; use custom_status() here")
+        codec = _StatusCodec(kind)
+        async with aclosing(watch(self._id.type, "runStatus", {"id": self._id.key})) as pages:
+            async for page in pages:
+                for row in page.rows:
+                    yield RunUpdate(row["status"], codec.from_json(row.get("customStatus")))
+                    if row["status"] in _FINISHED:
+                        return
 
     def cancel(self, reason: str = "", **options: Unpack[CallOptions]) -> Call[None]:
         """Cancels the run, which then compensates its operations."""

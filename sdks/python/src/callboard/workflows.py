@@ -4,15 +4,17 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import copy
 import functools
 import inspect
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, field, replace
 from datetime import datetime, timedelta, timezone
-from typing import TYPE_CHECKING, Any, Generic, NoReturn, TypedDict, TypeVar, overload
+from typing import TYPE_CHECKING, Any, NoReturn, TypeVar, overload
 
+from . import errorclasses
 from .actor import default_codec
-from .codec import Codec, ExactCodec, ReplyCodec
+from .codec import Codec, ReplyCodec, any_payload
 from .declarations import CallHistory, Tool
 from .decorators import annotation
 from .definition import ActionDef, Rep, Req, RetryPolicy
@@ -23,62 +25,31 @@ from .protocol.callboard.host.v1 import workflow_pb2 as pb
 from .protocol.callboard.type.v1.type_pb2 import Payload
 from .ref import Call, CallOptions, JsonRef
 from .sideeffects import fill_target
+from .stepvalues import StepCodec, fingerprint
 from .streams import StreamType, stream_name
 from .streamwriter import StreamWriter
 from .times import millis, to_millis
 from .workflowdef import Duration, Signal, WorkflowDef
+from .workflowoptions import Limit, Received, StepOptions
 from .workflowstep import ATTEMPT, STEP, Attempt, StepBody
 
 if TYPE_CHECKING:
-    from typing_extensions import Unpack
+    from typing_extensions import TypeVarTuple, Unpack
+
+    Arguments = TypeVarTuple("Arguments")
+
+__all__ = ["Limit", "Received", "StepOptions", "Workflow", "workflow"]
 
 T = TypeVar("T")
-UndoCall = Callable[[T | None], Call[Any]]
-
-
-@dataclass(frozen=True, slots=True)
-class Limit:
-    """A concurrency, a rate per period (default 1 s), or both. Runs share it by its key."""
-
-    key: str
-    concurrency: int = 0
-    rate: int = 0
-    period: Duration = 0
-    #: The workflow whose limit to share. Default: the run's own workflow.
-    workflow: str = ""
-
-    def to_proto(self) -> pb.FlowLimit:
-        """Converts the limit to protobuf."""
-        limit = pb.FlowLimit(key=self.key, concurrency=self.concurrency, rate=self.rate)
-        limit.period_ms = millis(self.period)
-        limit.workflow = self.workflow
-        return limit
-
-
-@dataclass(frozen=True)
-class Received(Generic[T]):
-    """A signal that has arrived. Unlike its value, it is never None or false."""
-
-    value: T
-    #: The principal that sent the signal, such as `jwt:ada`. None if authentication is off.
-    sender: str | None = field(default=None, compare=False)
-
-
-class StepOptions(TypedDict, total=False):
-    """A step's retry policy, and the timeout (default 5 min) and the limit of each attempt."""
-
-    retry: RetryPolicy
-    timeout: Duration
-    limit: Limit | None
-    #: The type of the result. Default: the body's return annotation, or else plain JSON.
-    returns: Any
+UndoCall = Callable[[T | None], Call[Any] | None]
+STATUS_BYTES_MAX = 16 * 1024
 
 
 @dataclass(frozen=True, slots=True)
 class Workflow:
     """The operations of a run. Each needs a name that is unique within the run."""
 
-    _execution: Execution
+    _execution: Execution = field(repr=False)
     _prefix: str = ""
     _shielded: bool = False
 
@@ -120,8 +91,8 @@ class Workflow:
     async def step(
         self,
         name: str,
-        body: Callable[[], Awaitable[T]],
-        *,
+        body: Callable[[Unpack[Arguments]], Awaitable[T]],
+        *arguments: Unpack[Arguments],
         undo: Callable[[T | None], object] | None = None,
         **options: Unpack[StepOptions],
     ) -> T: ...
@@ -130,46 +101,53 @@ class Workflow:
     async def step(
         self,
         name: str,
-        body: Callable[[], T],
-        *,
+        body: Callable[[Unpack[Arguments]], T],
+        *arguments: Unpack[Arguments],
         undo: Callable[[T | None], object] | None = None,
         **options: Unpack[StepOptions],
     ) -> T: ...
 
     async def step(
-        self, name: str, body: Any, *, undo: Any = None, **options: Unpack[StepOptions]
+        self,
+        name: str,
+        body: Any,
+        *arguments: Any,
+        undo: Any = None,
+        **options: Unpack[StepOptions],
     ) -> Any:
-        """Runs `body` and stores its result. A plain function runs in a thread, and may return an
-        awaitable. `undo` receives the result, or None if a failed step may have taken effect.
+        """Runs `body` with a copy of the arguments, and stores its result. Other arguments in a
+        replay block the run. A plain function runs in a thread, and may return an awaitable.
+        `undo` receives the result, or None if a failed step may have taken effect.
         """
         if unknown := options.keys() - StepOptions.__optional_keys__:
             raise TypeError(f"step {name!r} has the unknown option {unknown.pop()!r}")
         if not callable(body):
             raise TypeError(f"step {name!r} needs a function; write `lambda:` before the call")
         execution = self._execution
-        annotated = body.func if isinstance(body, functools.partial) else body
-        kind = options.get("returns") or annotation(annotated, "return")
-        codec = default_codec(kind, ExactCodec)
+        codec = StepCodec(options.get("returns") or _result_type(body))
         step = pb.StepOperation(
             retry=options.get("retry", RetryPolicy()).to_proto(),
             timeout_ms=millis(options.get("timeout", 0)),
             limit=limit.to_proto() if (limit := options.get("limit")) else None,
         )
+        if arguments:
+            step.arguments.CopyFrom(fingerprint(name, arguments))
 
-        def compensate(undo_name: str, result: Callable[[], Any]) -> Awaitable[object]:
-            request = pb.WorkflowRequest(name=undo_name, step=pb.StepOperation())
-            return execution.request(request, StepBody(lambda: undo(result()), lambda _: Payload()))
-
-        def encode(value: object) -> Payload:
-            if value is None:
-                codec.missing()  # Raises if the step's type does not allow None.
-            return execution.encode(codec, value)
+        def compensate(order: pb.UndoOperation) -> tuple[pb.WorkflowRequest, StepBody]:
+            value = order.value
+            return _undo_step(
+                order, lambda: undo(codec.decode(value) if value.content_type else None)
+            )
 
         if undo is not None:
-            execution.compensations[self._prefix + name] = (codec, compensate)
-        code = StepBody(body, encode)
+            execution.compensations[self._prefix + name] = compensate
+        code = StepBody(
+            body,
+            lambda value: execution.check_size(codec.encode(value)),
+            arguments=copy.deepcopy(arguments),
+        )
         response = await self._request(name, code, step=step, has_undo=undo is not None)
-        return decode(codec, response.value)
+        return codec.decode(response.value)
 
     async def sleep(self, name: str, duration: Duration) -> None:
         """Waits for a timedelta or a number of seconds."""
@@ -220,7 +198,7 @@ class Workflow:
         await self.tell(name, stream.call("end", None if error is None else {"error": error}))
 
     async def call(self, name: str, call: Call[T], *, undo: UndoCall[T] | None = None) -> T:
-        """Calls an actor and returns its reply. `undo` returns the compensating call."""
+        """Calls an actor and returns its reply. `undo` returns the compensating call, or None."""
         return await self._call(name, "call", call, undo)
 
     async def tell(self, name: str, call: Call[Any]) -> None:
@@ -272,8 +250,19 @@ class Workflow:
         return winner, await tasks[winner]
 
     async def limit(self, name: str, limit: Limit) -> None:
-        """Waits for a permit, which the run holds until it ends or restarts."""
+        """Waits for a permit, which the run holds until it releases it, ends or restarts."""
         await self._request(name, permit=limit.to_proto())
+
+    def release(self, name: str) -> None:
+        """Returns the permit of the `limit` with this name. It does not wait."""
+        self._execution.notify("release", self._message(name, release=pb.WorkflowEmpty()))
+
+    def set_status(self, value: object) -> None:
+        """Sets the custom status to JSON or a message, or clears it with None. It does not wait."""
+        payload = any_payload(value)
+        if (size := len(payload.data)) > STATUS_BYTES_MAX:
+            raise ValueError(f"the status has {size} bytes, the limit is {STATUS_BYTES_MAX}")
+        self._execution.notify("set_status", pb.WorkflowRequest(custom_status=payload))
 
     async def patched(self, name: str) -> bool:
         """Returns False for a run that passed this point before the condition was added."""
@@ -286,14 +275,16 @@ class Workflow:
         raise AssertionError("the node ends the execution instead of accepting a restart")
 
     async def _call(self, name: str, kind: str, call: Call[T], undo: UndoCall[T] | None) -> T:
-        def compensate(undo_name: str, result: Callable[[], Any]) -> Awaitable[object]:
+        def compensate(order: pb.UndoOperation) -> tuple[pb.WorkflowRequest, StepBody | None]:
             assert undo is not None
-            request = pb.WorkflowRequest(name=undo_name, call=self._encode_call(undo(result())))
-            return self._execution.request(request)
+            inverse = undo(codec.decode(order.value) if order.value.content_type else None)
+            if inverse is None:
+                return _undo_step(order, lambda: None)
+            return pb.WorkflowRequest(name=order.name, call=self._encode_call(inverse)), None
 
         codec: Codec[T] = call.action.reply
         if undo is not None:
-            self._execution.compensations[self._prefix + name] = (codec, compensate)
+            self._execution.compensations[self._prefix + name] = compensate
         fields = {kind: self._encode_call(call), "has_undo": undo is not None}
         return decode(codec, (await self._request(name, None, **fields)).value)
 
@@ -314,6 +305,20 @@ class Workflow:
         return _checked(await self._execution.request(self._message(name, **fields), body))
 
 
+def _result_type(body: Any) -> Any:
+    try:
+        return annotation(body.func if isinstance(body, functools.partial) else body, "return")
+    except NameError:  # a local class, or one that only the type checker imports
+        return None
+
+
+def _undo_step(
+    order: pb.UndoOperation, undo: Callable[[], object]
+) -> tuple[pb.WorkflowRequest, StepBody]:
+    request = pb.WorkflowRequest(name=order.name, step=pb.StepOperation())
+    return request, StepBody(undo, lambda _: Payload(), order.idempotency_key)
+
+
 def _wait_ms(duration: Duration) -> int:
     """The time until a deadline is negative once the deadline has passed."""
     seconds = duration.total_seconds() if isinstance(duration, timedelta) else duration
@@ -321,7 +326,7 @@ def _wait_ms(duration: Duration) -> int:
 
 
 class _Stopped(CallError, asyncio.TimeoutError):
-    """A timer that expires together with an outcome goes unnoticed, and stops its operation."""
+    """A stopped operation. In older journals, a timer of asyncio may have stopped it."""
 
 
 def _checked(response: pb.WorkflowResponse) -> pb.WorkflowResponse:
@@ -329,7 +334,7 @@ def _checked(response: pb.WorkflowResponse) -> pb.WorkflowResponse:
     if error.reason == "OPERATION_STOPPED":
         raise _Stopped(error.code, error.reason, error.message, metadata=error.metadata)
     if response.HasField("error"):
-        raise CallError.from_proto(error)
+        raise errorclasses.restore(CallError.from_proto(error), response.error_class)
     return response
 
 

@@ -3,22 +3,28 @@
 from __future__ import annotations
 
 import asyncio
+import copy
 import inspect
 import threading
 from collections.abc import Callable
+from concurrent.futures import Future
 from contextvars import ContextVar
 from dataclasses import dataclass, field
+from typing import Any
 
-from . import ids, turnresults
+from . import errorclasses, ids, turnresults
 from .errors import CallError
 from .protocol.callboard.host.v1.host_pb2 import Turn
 from .protocol.callboard.host.v1.workflow_pb2 import StepReport
 from .protocol.callboard.type.v1.type_pb2 import ActorId, Payload
 from .stacktraces import TRACE_BYTES_MAX, stack_trace
-from .streamcalls import StreamCalls, StreamWriters
+from .stepvalues import StepCodec
+from .streamcalls import StreamSink, StreamWriters
 from .streamwriter import StreamWriter
 from .telemetry import TurnSpan
 from .threads import Threads
+
+CHECKPOINT_BYTES_MAX = 16 * 1024
 
 
 @dataclass(frozen=True, slots=True)
@@ -31,6 +37,26 @@ class Attempt:
     idempotency_key: str
     #: Set when a blocking body should stop. An async body is also cancelled.
     aborted: threading.Event = field(default_factory=threading.Event)
+    #: In a compensation, the idempotency key of its step. In a step, its own key.
+    step_key: str = ""
+    _checkpoint: Payload = field(default_factory=Payload, repr=False, compare=False)
+    _save: Callable[[Payload], object] | None = field(default=None, repr=False, compare=False)
+
+    @property
+    def checkpoint(self) -> Any:
+        """The last checkpoint of an earlier attempt, or None."""
+        return StepCodec().decode(self._checkpoint)
+
+    def heartbeat(self, checkpoint: object = None) -> None:
+        """Records the step's progress for its next attempt. It does not wait, and is thread-safe.
+        Raises ValueError for more than 16 KiB.
+        """
+        payload = StepCodec().encode(checkpoint)
+        if (size := len(payload.data)) > CHECKPOINT_BYTES_MAX:
+            limit = CHECKPOINT_BYTES_MAX
+            raise ValueError(f"the checkpoint has {size} bytes, the limit is {limit}; store less")
+        if checkpoint is not None and self._save is not None:
+            self._save(payload)
 
 
 ATTEMPT: ContextVar[Attempt | None] = ContextVar("callboard_attempt", default=None)
@@ -41,8 +67,11 @@ STEP: ContextVar[RunningStep | None] = ContextVar("callboard_step", default=None
 class StepBody:
     """A step's code, and the encoder of its result."""
 
-    function: Callable[[], object]
+    function: Callable[..., object]
     encode: Callable[[object], Payload]
+    #: For a compensation, the idempotency key of its step.
+    step_key: str = ""
+    arguments: tuple[object, ...] = ()
 
 
 def describe_exception(error: BaseException) -> CallError:
@@ -56,7 +85,7 @@ class RunningStep:
     """One attempt, which can be aborted."""
 
     def __init__(
-        self, name: str, body: StepBody, attempt: Attempt, threads: Threads, calls: StreamCalls
+        self, name: str, body: StepBody, attempt: Attempt, threads: Threads, calls: StreamSink
     ) -> None:
         self._name = name
         self._writers = StreamWriters(calls)
@@ -65,6 +94,7 @@ class RunningStep:
         self._threads = threads
         #: Unset while the body runs in a thread, which cannot be cancelled.
         self._task: asyncio.Task[object] | None = None
+        self._busy_threads: set[Future[None]] = set()
 
     def abort(self) -> None:
         """Asks the body to stop."""
@@ -72,6 +102,17 @@ class RunningStep:
         self._writers.cancel()
         if self._task is not None:
             self._task.cancel()
+
+    def run_in_thread(self, function: Callable[..., object], *arguments: object) -> object:
+        """Runs a function that the body has passed to a thread pool."""
+        ended: Future[None] = Future()
+        ended.set_running_or_notify_cancel()
+        self._busy_threads.add(ended)
+        try:
+            return function(*arguments)
+        finally:
+            self._busy_threads.discard(ended)
+            ended.set_result(None)
 
     def write_stream(self, stream: ids.ActorId) -> StreamWriter:
         """Returns a writer whose part has the step's name."""
@@ -94,7 +135,8 @@ class RunningStep:
                 error, stack = describe_exception(cause), stack_trace(cause)
             if span is not None:
                 span.failed(error, cause, stack)
-            return StepReport(error=error.to_proto(), stack_trace=stack)
+            kind = errorclasses.describe(cause)
+            return StepReport(error=error.to_proto(), stack_trace=stack, error_class=kind)
         finally:
             self._writers.cancel()
             if span is not None:
@@ -106,12 +148,20 @@ class RunningStep:
 
     async def _invoke(self) -> object:
         function = self._body.function
+        arguments = copy.deepcopy(self._body.arguments)
         # A step takes no permit of the pool, because long steps would hold back plain actions.
         is_async = inspect.iscoroutinefunction(function)
-        value = function() if is_async else await self._threads.run(function, ())
+        value = function(*arguments) if is_async else await self._threads.run(function, arguments)
         if not inspect.isawaitable(value):
             return value
         self._task = asyncio.current_task()
         if self.attempt.aborted.is_set():
             self.abort()
-        return await value
+        try:
+            return await value
+        finally:
+            self._task = None
+            # An abort cancels `asyncio.to_thread`, but its thread can still take effect.
+            if self.attempt.aborted.is_set():
+                for thread in self._busy_threads.copy():
+                    await asyncio.wrap_future(thread)

@@ -20,6 +20,7 @@ from pydantic_ai.messages import (
 )
 
 from ..errors import ActorError, CallError, Code
+from ..foreignwaits import TOLERATED
 from ..streams import StreamType, stream_name
 from ..workflowdef import Duration, Signal
 from ..workflows import Workflow
@@ -134,6 +135,8 @@ async def _run_loop(
     # A repeated attempt of the first model call must know that the stream has existed.
     await publish(steps, f"{name}/open-stream", [])
     token = RUN.set(run)
+    # Pydantic AI runs plain callbacks in threads. The names of steps do not depend on their order.
+    tolerated = TOLERATED.set(True)
     try:
         with replay_scope():
             result: AgentRunResult[Output] = await agent.run(prompt, **options)
@@ -148,6 +151,7 @@ async def _run_loop(
         )
         raise ActorError(Code.FAILED_PRECONDITION, AGENT_FAILED, message) from error
     finally:
+        TOLERATED.reset(tolerated)
         RUN.reset(token)
     if steps.stopped:
         return None

@@ -12,6 +12,9 @@ from typing import Any
 
 from pydantic_ai.durable_exec import record_durable_unit
 
+from ..errorclasses import plain_error
+from ..errors import ActorError, Code
+from ..stepvalues import StepCodec
 from ..workflows import StepOptions, Workflow
 from .errors import agent_error, step_error
 from .replystream import ReplyStream
@@ -97,7 +100,7 @@ class Steps:
             nonlocal has_run
             has_run = True
             try:
-                return await body()
+                return self._storable(await body())
             except Exception as error:
                 if (converted := step_error(error, is_model=is_model)) is error:
                     raise
@@ -111,7 +114,8 @@ class Steps:
         try:
             result: Json = await asyncio.shield(task)
         except Exception as error:
-            if (original := agent_error(error)) is error:
+            # Pydantic AI would react to classes such as TimeoutError, but this failure is final.
+            if (original := agent_error(plain_error(error))) is error:
                 raise
             raise original from error
         finally:
@@ -122,6 +126,15 @@ class Steps:
         """Waits for the steps whose callers were cancelled."""
         if self._tasks:
             await asyncio.wait(self._tasks)
+
+    def _storable(self, result: Json) -> Json:
+        """Fails the step for a huge result. That would block the run, and leave its stream open."""
+        try:
+            self.wf._execution.check_size(StepCodec().encode(result))
+        except (TypeError, ValueError) as error:
+            message = f"the result cannot be stored: {error}"
+            raise ActorError(Code.FAILED_PRECONDITION, "INVALID_STEP_RESULT", message) from error
+        return result
 
     def _forget(self, task: asyncio.Task[Any]) -> None:
         self._tasks.discard(task)

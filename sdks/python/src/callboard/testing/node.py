@@ -26,11 +26,13 @@ _ADVANCE_SECONDS = 300
 class _NodeProcess:
     """Runs `callboard dev` as a child process. Its methods block."""
 
-    def __init__(self) -> None:
+    def __init__(self, always_replay: bool) -> None:
         self._program = environment.variable("CALLBOARD") or "callboard"
         variables = {
             name: value for name, value in os.environ.items() if not name.startswith("CALLBOARD_")
         }
+        if always_replay:
+            variables["CALLBOARD__WORKFLOWS__ALWAYS_REPLAY"] = "true"
         try:
             self._process = subprocess.Popen(
                 [self._program, *_ARGUMENTS],
@@ -78,7 +80,8 @@ class TestNode:
     """A node without persistent data, with a host for the actors and a client.
 
     Example: `async with TestNode(Cart, Stock) as node: await node.client.call(...)`. The node is
-    the program in the variable CALLBOARD, or else `callboard` on the PATH.
+    the program in the variable CALLBOARD, or else `callboard` on the PATH. With `always_replay`,
+    it replays each workflow after every operation, which reveals code that a replay cannot repeat.
     """
 
     __test__ = False  # keeps pytest from collecting this class
@@ -89,14 +92,15 @@ class TestNode:
     server: str
     _process: _NodeProcess
 
-    def __init__(self, *actors: Servable) -> None:
+    def __init__(self, *actors: Servable, always_replay: bool = False) -> None:
+        self._always_replay = always_replay
         self._actors = actors
         self._host = contextlib.AsyncExitStack()
         self._cleanup = contextlib.AsyncExitStack()
 
     async def __aenter__(self) -> TestNode:
         async with contextlib.AsyncExitStack() as cleanup:
-            self._process = _NodeProcess()
+            self._process = _NodeProcess(self._always_replay)
             cleanup.push_async_callback(asyncio.to_thread, self._process.stop)
             ready = asyncio.to_thread(self._process.wait_until_ready)
             # The scheme overrides the TLS variables, which are meant for another cluster.

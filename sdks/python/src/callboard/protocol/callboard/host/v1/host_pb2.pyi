@@ -63,6 +63,7 @@ class HostFrame(_message.Message):
     MESSAGE_FIELD_NUMBER: _typing.Literal[10]
     DECLINE_FIELD_NUMBER: _typing.Literal[11]
     WORKFLOW_REQUEST_FIELD_NUMBER: _typing.Literal[12]
+    STEP_UPDATE_FIELD_NUMBER: _typing.Literal[13]
     @_builtins.property
     def hello(self) -> Hello:
         """Identifies the host. Must be the first frame, and is sent only once."""
@@ -111,6 +112,10 @@ class HostFrame(_message.Message):
     def workflow_request(self) -> _callboard_host_v1_workflow_pb2.WorkflowRequest:
         """A request of a workflow function."""
         ...
+    @_builtins.property
+    def step_update(self) -> _callboard_host_v1_workflow_pb2.StepUpdate:
+        """The state of a step's attempt."""
+        ...
     def __init__(
         self,
         *,
@@ -126,9 +131,10 @@ class HostFrame(_message.Message):
         message: TurnMessage | None = ...,
         decline: Decline | None = ...,
         workflow_request: _callboard_host_v1_workflow_pb2.WorkflowRequest | None = ...,
+        step_update: _callboard_host_v1_workflow_pb2.StepUpdate | None = ...,
     ) -> None: ...
-    def HasField(self, field_name: _typing.Literal["hello", "register", "result", "call", "credit", "drain", "pong", "state_missing", "alive", "message", "decline", "workflow_request", "frame"]) -> _builtins.bool: ...
-    def WhichOneof(self, oneof_group: _typing.Literal["frame"]) -> _typing.Literal["hello", "register", "result", "call", "credit", "drain", "pong", "state_missing", "alive", "message", "decline", "workflow_request"] | None: ...
+    def HasField(self, field_name: _typing.Literal["hello", "register", "result", "call", "credit", "drain", "pong", "state_missing", "alive", "message", "decline", "workflow_request", "step_update", "frame"]) -> _builtins.bool: ...
+    def WhichOneof(self, oneof_group: _typing.Literal["frame"]) -> _typing.Literal["hello", "register", "result", "call", "credit", "drain", "pong", "state_missing", "alive", "message", "decline", "workflow_request", "step_update"] | None: ...
 
 
 class NodeFrame(_message.Message):
@@ -147,6 +153,7 @@ class NodeFrame(_message.Message):
     WINDOW_FIELD_NUMBER: _typing.Literal[11]
     WORKFLOW_RESPONSE_FIELD_NUMBER: _typing.Literal[12]
     IDLE_CHECK_FIELD_NUMBER: _typing.Literal[13]
+    STEP_UPDATE_RESULT_FIELD_NUMBER: _typing.Literal[14]
     @_builtins.property
     def welcome(self) -> Welcome:
         """The answer to Hello."""
@@ -199,6 +206,10 @@ class NodeFrame(_message.Message):
     def idle_check(self) -> _callboard_host_v1_workflow_pb2.WorkflowIdleCheck:
         """Asks whether a workflow function only waits for the node."""
         ...
+    @_builtins.property
+    def step_update_result(self) -> _callboard_host_v1_workflow_pb2.StepUpdateResult:
+        """The answer to a StepUpdate."""
+        ...
     def __init__(
         self,
         *,
@@ -215,9 +226,10 @@ class NodeFrame(_message.Message):
         window: TurnWindow | None = ...,
         workflow_response: _callboard_host_v1_workflow_pb2.WorkflowResponse | None = ...,
         idle_check: _callboard_host_v1_workflow_pb2.WorkflowIdleCheck | None = ...,
+        step_update_result: _callboard_host_v1_workflow_pb2.StepUpdateResult | None = ...,
     ) -> None: ...
-    def HasField(self, field_name: _typing.Literal["welcome", "registered", "run", "cancel", "call_result", "deactivated", "ping", "drained", "draining", "topology", "window", "workflow_response", "idle_check", "frame"]) -> _builtins.bool: ...
-    def WhichOneof(self, oneof_group: _typing.Literal["frame"]) -> _typing.Literal["welcome", "registered", "run", "cancel", "call_result", "deactivated", "ping", "drained", "draining", "topology", "window", "workflow_response", "idle_check"] | None: ...
+    def HasField(self, field_name: _typing.Literal["welcome", "registered", "run", "cancel", "call_result", "deactivated", "ping", "drained", "draining", "topology", "window", "workflow_response", "idle_check", "step_update_result", "frame"]) -> _builtins.bool: ...
+    def WhichOneof(self, oneof_group: _typing.Literal["frame"]) -> _typing.Literal["welcome", "registered", "run", "cancel", "call_result", "deactivated", "ping", "drained", "draining", "topology", "window", "workflow_response", "idle_check", "step_update_result"] | None: ...
 
 
 class Hello(_message.Message):
@@ -251,6 +263,7 @@ class Hello(_message.Message):
 
         - "version" is the version of the host's code, which rollouts refer to.
         - "name" identifies the host to operators and deployment tools, for example by its Pod's name.
+        - "callboard.build" is a hash of the host's workflow code. It reveals a deploy of a host that has no version.
         - "callboard.types" selects the types that the host runs, separated by commas. `Render,Encode` runs only these,
           and `!Render,!Encode` runs all others. An empty list runs all types. Excluded types are still registered, so calls
           to them wait for another host. The node refuses the session if an entry is not a valid type name.
@@ -298,7 +311,7 @@ class Welcome(_message.Message):
     protocol_minor: _builtins.int
     """The highest minor version that the node knows. Version 1 adds internal actions and named timers. Version 2 adds
     indexes, queries, projections and logs. Version 3 adds workflows. Version 4 adds tools, resumable streams and call
-    history.
+    history. Version 5 adds steps that outlive their turn.
     """
     server_version: _builtins.str
     """The server's version, for display."""

@@ -24,15 +24,21 @@ class WorkflowExecution(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
     TOKEN_FIELD_NUMBER: _typing.Literal[1]
     EAGER_FIELD_NUMBER: _typing.Literal[2]
+    NUMBER_FIELD_NUMBER: _typing.Literal[3]
     token: _builtins.str
     """A text that is unique to the run, from which the idempotency keys of steps are derived."""
     eager: _builtins.bool
     """See WorkflowResponse.eager."""
+    number: _builtins.int
+    """The execution's number within the run, from 1. It is 0 if a node of the cluster lacks protocol version 1.5. The
+    host must then send no StepUpdate and no notice, and must abort the execution's attempts when the turn ends.
+    """
     def __init__(
         self,
         *,
         token: _builtins.str | None = ...,
         eager: _builtins.bool | None = ...,
+        number: _builtins.int | None = ...,
     ) -> None: ...
 
 
@@ -44,6 +50,7 @@ class WorkflowRequest(_message.Message):
     NAME_FIELD_NUMBER: _typing.Literal[3]
     HAS_UNDO_FIELD_NUMBER: _typing.Literal[4]
     SHIELDED_FIELD_NUMBER: _typing.Literal[5]
+    FOREIGN_WAIT_FIELD_NUMBER: _typing.Literal[21]
     STEP_FIELD_NUMBER: _typing.Literal[6]
     SLEEP_FIELD_NUMBER: _typing.Literal[7]
     SIGNAL_FIELD_NUMBER: _typing.Literal[8]
@@ -59,18 +66,26 @@ class WorkflowRequest(_message.Message):
     WATCH_FIELD_NUMBER: _typing.Literal[18]
     ABANDON_FIELD_NUMBER: _typing.Literal[19]
     IDLE_FIELD_NUMBER: _typing.Literal[20]
+    RELEASE_FIELD_NUMBER: _typing.Literal[22]
+    CUSTOM_STATUS_FIELD_NUMBER: _typing.Literal[23]
+    NOTICE_FIELD_NUMBER: _typing.Literal[24]
+    PAUSE_FIELD_NUMBER: _typing.Literal[25]
     turn_id: _builtins.int
     """The execution's turn."""
     index: _builtins.int
     """A number that is unique among the turn's requests. The response repeats it."""
     name: _builtins.str
     """The operation's name, including its scopes: 1 to 256 bytes without control characters, and unique within the run.
-    Empty for restart, finish and idle.
+    Empty for restart, finish, idle, notice and custom_status.
     """
     has_undo: _builtins.bool
     """True if the host has a compensation for this step, call or child."""
     shielded: _builtins.bool
     """True if the operation runs even though the run was cancelled."""
+    @_builtins.property
+    def foreign_wait(self) -> ForeignWait:
+        """Only with idle: a wait of the function that is not an operation. The node does not suspend the execution."""
+        ...
     @_builtins.property
     def step(self) -> StepOperation:
         """Asks whether to run a step. The response is an attempt or the step's outcome."""
@@ -97,7 +112,7 @@ class WorkflowRequest(_message.Message):
         ...
     @_builtins.property
     def permit(self) -> FlowLimit:
-        """Waits for a permit, which the run holds until it ends or restarts."""
+        """Waits for a permit, which the run holds until it releases it, ends or restarts."""
         ...
     @_builtins.property
     def patch(self) -> WorkflowEmpty:
@@ -127,6 +142,22 @@ class WorkflowRequest(_message.Message):
         ...
     idle: _builtins.int
     """Answers the WorkflowIdleCheck with this number. There is no response."""
+    @_builtins.property
+    def release(self) -> WorkflowEmpty:
+        """Returns the permit of the operation with this name. The response is empty."""
+        ...
+    @_builtins.property
+    def custom_status(self) -> _callboard_type_v1_type_pb2.Payload:
+        """Sets the run's custom status, of at most 16 KiB. "No value" clears it. The response is empty."""
+        ...
+    @_builtins.property
+    def notice(self) -> WorkflowNotice:
+        """Reports code that a replay may not repeat. The response is empty."""
+        ...
+    pause: _builtins.bool
+    """True if nothing reads the outcome of this wait for a signal, so that it must not receive one. False if the
+    function reads it again. The response is empty.
+    """
     def __init__(
         self,
         *,
@@ -135,6 +166,7 @@ class WorkflowRequest(_message.Message):
         name: _builtins.str | None = ...,
         has_undo: _builtins.bool | None = ...,
         shielded: _builtins.bool | None = ...,
+        foreign_wait: ForeignWait | None = ...,
         step: StepOperation | None = ...,
         sleep: SleepOperation | None = ...,
         signal: SignalOperation | None = ...,
@@ -150,9 +182,53 @@ class WorkflowRequest(_message.Message):
         watch: WorkflowEmpty | None = ...,
         abandon: WorkflowEmpty | None = ...,
         idle: _builtins.int | None = ...,
+        release: WorkflowEmpty | None = ...,
+        custom_status: _callboard_type_v1_type_pb2.Payload | None = ...,
+        notice: WorkflowNotice | None = ...,
+        pause: _builtins.bool | None = ...,
     ) -> None: ...
-    def HasField(self, field_name: _typing.Literal["step", "sleep", "signal", "call", "tell", "child", "permit", "patch", "race_branch", "restart", "finish", "report", "watch", "abandon", "idle", "request"]) -> _builtins.bool: ...
-    def WhichOneof(self, oneof_group: _typing.Literal["request"]) -> _typing.Literal["step", "sleep", "signal", "call", "tell", "child", "permit", "patch", "race_branch", "restart", "finish", "report", "watch", "abandon", "idle"] | None: ...
+    def HasField(self, field_name: _typing.Literal["foreign_wait", "step", "sleep", "signal", "call", "tell", "child", "permit", "patch", "race_branch", "restart", "finish", "report", "watch", "abandon", "idle", "release", "custom_status", "notice", "pause", "request"]) -> _builtins.bool: ...
+    def WhichOneof(self, oneof_group: _typing.Literal["request"]) -> _typing.Literal["step", "sleep", "signal", "call", "tell", "child", "permit", "patch", "race_branch", "restart", "finish", "report", "watch", "abandon", "idle", "release", "custom_status", "notice", "pause"] | None: ...
+
+
+class ForeignWait(_message.Message):
+    """A wait that a replay cannot repeat, such as a timer of the language."""
+    DESCRIPTOR: _descriptor.Descriptor
+    DESCRIPTION_FIELD_NUMBER: _typing.Literal[1]
+    UNCERTAIN_FIELD_NUMBER: _typing.Literal[2]
+    description: _builtins.str
+    """What the function waits for, and where, such as "asyncio.wait_for at shop.py:12"."""
+    uncertain: _builtins.bool
+    """True if the wait may depend only on operations, like a select over channels. After 30 seconds, the node suspends
+    such an execution with a warning. It blocks the run otherwise.
+    """
+    def __init__(
+        self,
+        *,
+        description: _builtins.str | None = ...,
+        uncertain: _builtins.bool | None = ...,
+    ) -> None: ...
+
+
+class WorkflowNotice(_message.Message):
+    """A report of code that a replay may not repeat."""
+    DESCRIPTOR: _descriptor.Descriptor
+    REASON_FIELD_NUMBER: _typing.Literal[1]
+    MESSAGE_FIELD_NUMBER: _typing.Literal[2]
+    BLOCKS_FIELD_NUMBER: _typing.Literal[3]
+    reason: _builtins.str
+    """The kind of problem: FOREIGN_WAIT or NATIVE_CONCURRENCY. A run keeps one warning of each kind."""
+    message: _builtins.str
+    """The construct, its place in the code, and the remedy. The node keeps 1 KiB."""
+    blocks: _builtins.bool
+    """True to block the run, and false for a warning."""
+    def __init__(
+        self,
+        *,
+        reason: _builtins.str | None = ...,
+        message: _builtins.str | None = ...,
+        blocks: _builtins.bool | None = ...,
+    ) -> None: ...
 
 
 class WorkflowEmpty(_message.Message):
@@ -169,6 +245,9 @@ class StepOperation(_message.Message):
     LIMIT_FIELD_NUMBER: _typing.Literal[3]
     STARTED_FIELD_NUMBER: _typing.Literal[4]
     REPORT_FIELD_NUMBER: _typing.Literal[5]
+    ARGUMENTS_FIELD_NUMBER: _typing.Literal[6]
+    SENDS_UPDATES_FIELD_NUMBER: _typing.Literal[7]
+    MAY_BE_EAGER_FIELD_NUMBER: _typing.Literal[8]
     @_builtins.property
     def retry(self) -> _callboard_type_v1_type_pb2.RetryPolicy:
         """The retry policy for uncaught exceptions, retryable errors, timeouts and lost hosts."""
@@ -187,6 +266,16 @@ class StepOperation(_message.Message):
     def report(self) -> StepReport:
         """The outcome of that attempt, if it has already ended."""
         ...
+    @_builtins.property
+    def arguments(self) -> _callboard_type_v1_type_pb2.Payload:
+        """The step's arguments, or any digest of them. The journal keeps a fingerprint, which ignores the formatting of JSON.
+        A replay with another fingerprint blocks the run.
+        """
+        ...
+    sends_updates: _builtins.bool
+    """True if the step's attempts outlive the turn, and the host sends StepUpdate for them."""
+    may_be_eager: _builtins.bool
+    """True if the host starts this step before asking whenever WorkflowResponse.eager allows that."""
     def __init__(
         self,
         *,
@@ -195,8 +284,11 @@ class StepOperation(_message.Message):
         limit: FlowLimit | None = ...,
         started: _builtins.bool | None = ...,
         report: StepReport | None = ...,
+        arguments: _callboard_type_v1_type_pb2.Payload | None = ...,
+        sends_updates: _builtins.bool | None = ...,
+        may_be_eager: _builtins.bool | None = ...,
     ) -> None: ...
-    def HasField(self, field_name: _typing.Literal["retry", "limit", "report"]) -> _builtins.bool: ...
+    def HasField(self, field_name: _typing.Literal["retry", "limit", "report", "arguments"]) -> _builtins.bool: ...
 
 
 class StepReport(_message.Message):
@@ -206,6 +298,7 @@ class StepReport(_message.Message):
     ERROR_FIELD_NUMBER: _typing.Literal[2]
     INVALID_RESULT_FIELD_NUMBER: _typing.Literal[3]
     STACK_TRACE_FIELD_NUMBER: _typing.Literal[4]
+    ERROR_CLASS_FIELD_NUMBER: _typing.Literal[5]
     @_builtins.property
     def value(self) -> _callboard_type_v1_type_pb2.Payload:
         """The step's result. A Payload without content type is "no value"."""
@@ -215,9 +308,11 @@ class StepReport(_message.Message):
         """The step's error, in the same form as TurnResult.error."""
         ...
     invalid_result: _builtins.str
-    """The reason why the step's result cannot be encoded or sent. The step fails without a retry."""
+    """The reason why the step's result cannot be encoded or sent. It blocks the run."""
     stack_trace: _builtins.str
     """The stack trace of an uncaught exception."""
+    error_class: _builtins.str
+    """What the SDK needs to raise the error again with its own class and fields, in at most 16 KiB. Callers never see it."""
     def __init__(
         self,
         *,
@@ -225,9 +320,112 @@ class StepReport(_message.Message):
         error: _callboard_type_v1_type_pb2.CallError | None = ...,
         invalid_result: _builtins.str | None = ...,
         stack_trace: _builtins.str | None = ...,
+        error_class: _builtins.str | None = ...,
     ) -> None: ...
     def HasField(self, field_name: _typing.Literal["value", "error", "invalid_result", "outcome"]) -> _builtins.bool: ...
     def WhichOneof(self, oneof_group: _typing.Literal["outcome"]) -> _typing.Literal["value", "error", "invalid_result"] | None: ...
+
+
+class StepUpdate(_message.Message):
+    """The state of an attempt. It belongs to no turn, so the host can send it to any node, which passes it to the run's
+    owner. It needs protocol version 1.5, and repeating it is harmless.
+    """
+    DESCRIPTOR: _descriptor.Descriptor
+    ID_FIELD_NUMBER: _typing.Literal[1]
+    RUN_FIELD_NUMBER: _typing.Literal[2]
+    TOKEN_FIELD_NUMBER: _typing.Literal[3]
+    EXECUTION_FIELD_NUMBER: _typing.Literal[4]
+    NAME_FIELD_NUMBER: _typing.Literal[5]
+    ATTEMPT_FIELD_NUMBER: _typing.Literal[6]
+    RETRY_FIELD_NUMBER: _typing.Literal[7]
+    CHECKPOINT_FIELD_NUMBER: _typing.Literal[8]
+    REPORT_FIELD_NUMBER: _typing.Literal[9]
+    WRITE_FIELD_NUMBER: _typing.Literal[10]
+    MISSED_FIELD_NUMBER: _typing.Literal[11]
+    id: _builtins.int
+    """A number that the StepUpdateResult repeats."""
+    @_builtins.property
+    def run(self) -> _callboard_type_v1_type_pb2.ActorId:
+        """The run, as in TurnRun.actor."""
+        ...
+    token: _builtins.str
+    """The WorkflowExecution.token of the execution that started the attempt."""
+    execution: _builtins.int
+    """The WorkflowExecution.number of that execution."""
+    name: _builtins.str
+    """The step's name, including its scopes."""
+    attempt: _builtins.int
+    """The attempt's number."""
+    @_builtins.property
+    def retry(self) -> _callboard_type_v1_type_pb2.RetryPolicy:
+        """The step's retry policy."""
+        ...
+    @_builtins.property
+    def checkpoint(self) -> _callboard_type_v1_type_pb2.Payload:
+        """A new checkpoint, of at most 16 KiB. The next attempt receives it."""
+        ...
+    @_builtins.property
+    def report(self) -> StepReport:
+        """The outcome, once the body has ended. It has no field if the body has ended because it was aborted."""
+        ...
+    @_builtins.property
+    def write(self) -> CallOperation:
+        """A write of the attempt to a resumable stream in the run's system. If it is set, only id and run are read."""
+        ...
+    missed: _builtins.bool
+    """True if there is no attempt: a thread that the SDK did not know has requested the operation `name` after its
+    execution had been suspended. The node calls the function again, and waits longer for its threads.
+    """
+    def __init__(
+        self,
+        *,
+        id: _builtins.int | None = ...,
+        run: _callboard_type_v1_type_pb2.ActorId | None = ...,
+        token: _builtins.str | None = ...,
+        execution: _builtins.int | None = ...,
+        name: _builtins.str | None = ...,
+        attempt: _builtins.int | None = ...,
+        retry: _callboard_type_v1_type_pb2.RetryPolicy | None = ...,
+        checkpoint: _callboard_type_v1_type_pb2.Payload | None = ...,
+        report: StepReport | None = ...,
+        write: CallOperation | None = ...,
+        missed: _builtins.bool | None = ...,
+    ) -> None: ...
+    def HasField(self, field_name: _typing.Literal["run", "retry", "checkpoint", "report", "write"]) -> _builtins.bool: ...
+
+
+class StepUpdateResult(_message.Message):
+    """The answer to a StepUpdate."""
+    DESCRIPTOR: _descriptor.Descriptor
+    ID_FIELD_NUMBER: _typing.Literal[1]
+    ERROR_FIELD_NUMBER: _typing.Literal[2]
+    STOP_FIELD_NUMBER: _typing.Literal[3]
+    DONE_FIELD_NUMBER: _typing.Literal[4]
+    REPLY_FIELD_NUMBER: _typing.Literal[5]
+    id: _builtins.int
+    """The update's id."""
+    @_builtins.property
+    def error(self) -> _callboard_type_v1_type_pb2.CallError:
+        """Set if the update has not reached the run, or the write has failed."""
+        ...
+    stop: _builtins.bool
+    """True if the host must abort the body. It keeps sending updates until the body has ended."""
+    done: _builtins.bool
+    """True if the node needs no further update of this attempt."""
+    @_builtins.property
+    def reply(self) -> _callboard_type_v1_type_pb2.Payload:
+        """The reply to a write."""
+        ...
+    def __init__(
+        self,
+        *,
+        id: _builtins.int | None = ...,
+        error: _callboard_type_v1_type_pb2.CallError | None = ...,
+        stop: _builtins.bool | None = ...,
+        done: _builtins.bool | None = ...,
+        reply: _callboard_type_v1_type_pb2.Payload | None = ...,
+    ) -> None: ...
+    def HasField(self, field_name: _typing.Literal["error", "reply"]) -> _builtins.bool: ...
 
 
 class SleepOperation(_message.Message):
@@ -332,6 +530,7 @@ class WorkflowFinish(_message.Message):
     FAILURE_FIELD_NUMBER: _typing.Literal[1]
     EXCEPTION_FIELD_NUMBER: _typing.Literal[2]
     STACK_TRACE_FIELD_NUMBER: _typing.Literal[3]
+    ERROR_CLASS_FIELD_NUMBER: _typing.Literal[4]
     @_builtins.property
     def failure(self) -> _callboard_type_v1_type_pb2.CallError:
         """An error that the function raised deliberately, or the error of an operation. It fails the run."""
@@ -342,12 +541,15 @@ class WorkflowFinish(_message.Message):
         ...
     stack_trace: _builtins.str
     """The stack trace of the exception."""
+    error_class: _builtins.str
+    """The class of the failure, for the run's parents; see StepReport.error_class."""
     def __init__(
         self,
         *,
         failure: _callboard_type_v1_type_pb2.CallError | None = ...,
         exception: _callboard_type_v1_type_pb2.CallError | None = ...,
         stack_trace: _builtins.str | None = ...,
+        error_class: _builtins.str | None = ...,
     ) -> None: ...
     def HasField(self, field_name: _typing.Literal["failure", "exception", "outcome"]) -> _builtins.bool: ...
     def WhichOneof(self, oneof_group: _typing.Literal["outcome"]) -> _typing.Literal["failure", "exception"] | None: ...
@@ -361,6 +563,7 @@ class WorkflowResponse(_message.Message):
     EAGER_FIELD_NUMBER: _typing.Literal[3]
     ENDED_AT_MS_FIELD_NUMBER: _typing.Literal[4]
     SENDER_FIELD_NUMBER: _typing.Literal[13]
+    ERROR_CLASS_FIELD_NUMBER: _typing.Literal[14]
     VALUE_FIELD_NUMBER: _typing.Literal[5]
     ERROR_FIELD_NUMBER: _typing.Literal[6]
     ATTEMPT_FIELD_NUMBER: _typing.Literal[7]
@@ -375,12 +578,15 @@ class WorkflowResponse(_message.Message):
     """The request's index."""
     eager: _builtins.bool
     """True if the host may start a step before asking, and may return a value without a finish request, until its next
-    request. It does not apply to a step that has a compensation, a limit, a single attempt or a name that was used.
+    request. It does not apply to a step that has a compensation, a limit, its own number of attempts or a name
+    that was used.
     """
     ended_at_ms: _builtins.int
     """When the operation ended, in Unix milliseconds. It is the same in every replay."""
     sender: _builtins.str
     """For a received signal, the principal that sent it. Empty if authentication is off."""
+    error_class: _builtins.str
+    """For an error, the error_class with which a step or a child has reported it."""
     @_builtins.property
     def value(self) -> _callboard_type_v1_type_pb2.Payload:
         """The operation's result."""
@@ -415,6 +621,7 @@ class WorkflowResponse(_message.Message):
         eager: _builtins.bool | None = ...,
         ended_at_ms: _builtins.int | None = ...,
         sender: _builtins.str | None = ...,
+        error_class: _builtins.str | None = ...,
         value: _callboard_type_v1_type_pb2.Payload | None = ...,
         error: _callboard_type_v1_type_pb2.CallError | None = ...,
         attempt: StepAttempt | None = ...,
@@ -433,18 +640,25 @@ class StepAttempt(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
     NUMBER_FIELD_NUMBER: _typing.Literal[1]
     IDEMPOTENCY_KEY_FIELD_NUMBER: _typing.Literal[2]
+    CHECKPOINT_FIELD_NUMBER: _typing.Literal[3]
     number: _builtins.int
     """The attempt's number, starting at 1."""
     idempotency_key: _builtins.str
     """A key that is the same for all attempts of the step: the first 32 hexadecimal digits of the SHA-256 hash of
     WorkflowExecution.token, a line feed and the step's name.
     """
+    @_builtins.property
+    def checkpoint(self) -> _callboard_type_v1_type_pb2.Payload:
+        """The last checkpoint of an earlier attempt."""
+        ...
     def __init__(
         self,
         *,
         number: _builtins.int | None = ...,
         idempotency_key: _builtins.str | None = ...,
+        checkpoint: _callboard_type_v1_type_pb2.Payload | None = ...,
     ) -> None: ...
+    def HasField(self, field_name: _typing.Literal["checkpoint"]) -> _builtins.bool: ...
 
 
 class UndoOperation(_message.Message):
@@ -453,6 +667,7 @@ class UndoOperation(_message.Message):
     OF_FIELD_NUMBER: _typing.Literal[1]
     NAME_FIELD_NUMBER: _typing.Literal[2]
     VALUE_FIELD_NUMBER: _typing.Literal[3]
+    IDEMPOTENCY_KEY_FIELD_NUMBER: _typing.Literal[4]
     of: _builtins.str
     """The name of the operation to compensate."""
     name: _builtins.str
@@ -461,12 +676,15 @@ class UndoOperation(_message.Message):
     def value(self) -> _callboard_type_v1_type_pb2.Payload:
         """The operation's result. Unset if the operation failed, but may have taken effect."""
         ...
+    idempotency_key: _builtins.str
+    """The idempotency key of the step to compensate."""
     def __init__(
         self,
         *,
         of: _builtins.str | None = ...,
         name: _builtins.str | None = ...,
         value: _callboard_type_v1_type_pb2.Payload | None = ...,
+        idempotency_key: _builtins.str | None = ...,
     ) -> None: ...
     def HasField(self, field_name: _typing.Literal["value"]) -> _builtins.bool: ...
 
@@ -478,13 +696,19 @@ class WorkflowIdleCheck(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
     TURN_ID_FIELD_NUMBER: _typing.Literal[1]
     NUMBER_FIELD_NUMBER: _typing.Literal[2]
+    QUICK_FIELD_NUMBER: _typing.Literal[3]
     turn_id: _builtins.int
     """The execution's turn."""
     number: _builtins.int
     """The number that the answer repeats."""
+    quick: _builtins.bool
+    """True if the node only needs to know that the function has reacted to all earlier responses. The host then answers
+    as soon as that is so, even while steps run. This answer never leads to a suspension.
+    """
     def __init__(
         self,
         *,
         turn_id: _builtins.int | None = ...,
         number: _builtins.int | None = ...,
+        quick: _builtins.bool | None = ...,
     ) -> None: ...

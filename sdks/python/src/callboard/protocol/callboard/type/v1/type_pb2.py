@@ -69,29 +69,32 @@ try:
         b"\x0cretention_ms\x18\x06 \x01(\x04\x12,\x0a\x04tool\x18\x07 \x01(\x0b2\x1e.callboard.typ"
         b"e.v1.ToolOptions\"O\x0a\x10SignalDefinition\x12\x0c\x0a\x04name\x18\x01 \x01(\x09\x12"
         b"\x12\x0a\x0ainput_type\x18\x02 \x01(\x09\x12\x19\x0a\x11input_json_schema\x18\x03 \x01("
-        b"\x09\"/\x0a\x0fIndexDefinition\x12\x0c\x0a\x04name\x18\x01 \x01(\x09\x12\x0e\x0a\x06fiel"
-        b"ds\x18\x02 \x01(\x09\"\xaa\x01\x0a\x0fQueryDefinition\x12\x0c\x0a\x04name\x18\x01 \x01("
-        b"\x09\x12\x0b\x0a\x03sql\x18\x02 \x01(\x09\x12\x12\x0a\x0ainput_type\x18\x03 \x01(\x09"
-        b"\x12\x13\x0a\x0boutput_type\x18\x04 \x01(\x09\x12\x12\x0a\x0arows_field\x18\x05 \x01("
-        b"\x09\x12\x11\x0a\x09page_size\x18\x06 \x01(\x0d\x12,\x0a\x04tool\x18\x07 \x01(\x0b2\x1e."
-        b"callboard.type.v1.ToolOptions\"y\x0a\x10SourceDefinition\x12\x0c\x0a\x04type\x18\x01 "
-        b"\x01(\x09\x12\x0e\x0a\x06action\x18\x02 \x01(\x09\x12\x0b\x0a\x03key\x18\x03 \x01(\x09"
-        b"\x12\x0e\x0a\x06fields\x18\x04 \x03(\x09\x12\x16\x0a\x0esource_actions\x18\x05 \x03(\x09"
-        b"\x12\x12\x0a\x0astate_only\x18\x06 \x01(\x08\"H\x0a\x0bLogSettings\x12\x13\x0a\x0bmax_en"
-        b"tries\x18\x01 \x01(\x04\x12\x12\x0a\x0amax_age_ms\x18\x02 \x01(\x04\x12\x10\x0a\x08inter"
-        b"nal\x18\x03 \x01(\x08\"6\x0a\x0fTimerDefinition\x12\x0e\x0a\x06action\x18\x01 \x01(\x09"
-        b"\x12\x13\x0a\x0binterval_ms\x18\x02 \x01(\x04\"c\x0a\x13ChannelSubscription\x12\x0f\x0a"
-        b"\x07channel\x18\x01 \x01(\x09\x12\x0e\x0a\x06action\x18\x02 \x01(\x09\x12+\x0a\x07delive"
-        b"r\x18\x03 \x01(\x0e2\x1a.callboard.type.v1.Deliver\"/\x0a\x0bNodeAddress\x12\x0f\x0a\x07"
-        b"node_id\x18\x01 \x01(\x04\x12\x0f\x0a\x07address\x18\x02 \x01(\x09*R\x0a\x05Retry\x12"
-        b"\x15\x0a\x11RETRY_UNSPECIFIED\x10\x00\x12\x0f\x0a\x0bRETRY_NEVER\x10\x01\x12\x0e\x0a\x0a"
-        b"RETRY_SAFE\x10\x02\x12\x11\x0a\x0dRETRY_SAME_ID\x10\x03*O\x0a\x04Kind\x12\x14\x0a\x10KIN"
-        b"D_UNSPECIFIED\x10\x00\x12\x0e\x0a\x0aKIND_NAMED\x10\x01\x12\x10\x0a\x0cKIND_UNNAMED\x10"
-        b"\x02\x12\x0f\x0a\x0bKIND_POOLED\x10\x03*r\x0a\x0aDurability\x12\x1a\x0a\x16DURABILITY_UN"
-        b"SPECIFIED\x10\x00\x12\x16\x0a\x12DURABILITY_DURABLE\x10\x01\x12\x17\x0a\x13DURABILITY_SN"
-        b"APSHOT\x10\x02\x12\x17\x0a\x13DURABILITY_VOLATILE\x10\x03*I\x0a\x07Deliver\x12\x17\x0a"
-        b"\x13DELIVER_UNSPECIFIED\x10\x00\x12\x12\x0a\x0eDELIVER_ACTIVE\x10\x01\x12\x11\x0a\x0dDEL"
-        b"IVER_EVERY\x10\x02B\x18\x0a\x14io.callboard.type.v1P\x01b\x06proto3"
+        b"\x09\"w\x0a\x0fSignalWithStart\x12\x0e\x0a\x06signal\x18\x01 \x01(\x09\x12)\x0a\x05value"
+        b"\x18\x02 \x01(\x0b2\x1a.callboard.type.v1.Payload\x12)\x0a\x05input\x18\x03 \x01(\x0b2"
+        b"\x1a.callboard.type.v1.Payload\"/\x0a\x0fIndexDefinition\x12\x0c\x0a\x04name\x18\x01 "
+        b"\x01(\x09\x12\x0e\x0a\x06fields\x18\x02 \x01(\x09\"\xaa\x01\x0a\x0fQueryDefinition\x12"
+        b"\x0c\x0a\x04name\x18\x01 \x01(\x09\x12\x0b\x0a\x03sql\x18\x02 \x01(\x09\x12\x12\x0a\x0ai"
+        b"nput_type\x18\x03 \x01(\x09\x12\x13\x0a\x0boutput_type\x18\x04 \x01(\x09\x12\x12\x0a\x0a"
+        b"rows_field\x18\x05 \x01(\x09\x12\x11\x0a\x09page_size\x18\x06 \x01(\x0d\x12,\x0a\x04tool"
+        b"\x18\x07 \x01(\x0b2\x1e.callboard.type.v1.ToolOptions\"y\x0a\x10SourceDefinition\x12\x0c"
+        b"\x0a\x04type\x18\x01 \x01(\x09\x12\x0e\x0a\x06action\x18\x02 \x01(\x09\x12\x0b\x0a\x03ke"
+        b"y\x18\x03 \x01(\x09\x12\x0e\x0a\x06fields\x18\x04 \x03(\x09\x12\x16\x0a\x0esource_action"
+        b"s\x18\x05 \x03(\x09\x12\x12\x0a\x0astate_only\x18\x06 \x01(\x08\"H\x0a\x0bLogSettings"
+        b"\x12\x13\x0a\x0bmax_entries\x18\x01 \x01(\x04\x12\x12\x0a\x0amax_age_ms\x18\x02 \x01("
+        b"\x04\x12\x10\x0a\x08internal\x18\x03 \x01(\x08\"6\x0a\x0fTimerDefinition\x12\x0e\x0a\x06"
+        b"action\x18\x01 \x01(\x09\x12\x13\x0a\x0binterval_ms\x18\x02 \x01(\x04\"c\x0a\x13ChannelS"
+        b"ubscription\x12\x0f\x0a\x07channel\x18\x01 \x01(\x09\x12\x0e\x0a\x06action\x18\x02 \x01("
+        b"\x09\x12+\x0a\x07deliver\x18\x03 \x01(\x0e2\x1a.callboard.type.v1.Deliver\"/\x0a\x0bNode"
+        b"Address\x12\x0f\x0a\x07node_id\x18\x01 \x01(\x04\x12\x0f\x0a\x07address\x18\x02 \x01("
+        b"\x09*R\x0a\x05Retry\x12\x15\x0a\x11RETRY_UNSPECIFIED\x10\x00\x12\x0f\x0a\x0bRETRY_NEVER"
+        b"\x10\x01\x12\x0e\x0a\x0aRETRY_SAFE\x10\x02\x12\x11\x0a\x0dRETRY_SAME_ID\x10\x03*O\x0a"
+        b"\x04Kind\x12\x14\x0a\x10KIND_UNSPECIFIED\x10\x00\x12\x0e\x0a\x0aKIND_NAMED\x10\x01\x12"
+        b"\x10\x0a\x0cKIND_UNNAMED\x10\x02\x12\x0f\x0a\x0bKIND_POOLED\x10\x03*r\x0a\x0aDurability"
+        b"\x12\x1a\x0a\x16DURABILITY_UNSPECIFIED\x10\x00\x12\x16\x0a\x12DURABILITY_DURABLE\x10\x01"
+        b"\x12\x17\x0a\x13DURABILITY_SNAPSHOT\x10\x02\x12\x17\x0a\x13DURABILITY_VOLATILE\x10\x03*I"
+        b"\x0a\x07Deliver\x12\x17\x0a\x13DELIVER_UNSPECIFIED\x10\x00\x12\x12\x0a\x0eDELIVER_ACTIVE"
+        b"\x10\x01\x12\x11\x0a\x0dDELIVER_EVERY\x10\x02B\x18\x0a\x14io.callboard.type.v1P\x01b\x06"
+        b"proto3"
     )
 except TypeError as _refused:
     # Another module may have registered a different version of this file. Use it if it has the same types.
@@ -100,7 +103,7 @@ except TypeError as _refused:
     except KeyError:
         raise _refused from None
     _types = {*_known.message_types_by_name, *_known.enum_types_by_name}
-    if _known.package != "callboard.type.v1" or not _types.issuperset(["ActorId", "Payload", "CallError", "ActionDefinition", "ToolOptions", "RetryPolicy", "ActorTypeDefinition", "CallHistorySettings", "StreamDefinition", "WorkflowDefinition", "SignalDefinition", "IndexDefinition", "QueryDefinition", "SourceDefinition", "LogSettings", "TimerDefinition", "ChannelSubscription", "NodeAddress", "Retry", "Kind", "Durability", "Deliver"]):
+    if _known.package != "callboard.type.v1" or not _types.issuperset(["ActorId", "Payload", "CallError", "ActionDefinition", "ToolOptions", "RetryPolicy", "ActorTypeDefinition", "CallHistorySettings", "StreamDefinition", "WorkflowDefinition", "SignalDefinition", "SignalWithStart", "IndexDefinition", "QueryDefinition", "SourceDefinition", "LogSettings", "TimerDefinition", "ChannelSubscription", "NodeAddress", "Retry", "Kind", "Durability", "Deliver"]):
         raise
 DESCRIPTOR = _pool.FindFileByName("callboard/type/v1/type.proto")
 
@@ -135,6 +138,8 @@ WorkflowDefinition = _message_factory.GetMessageClass(DESCRIPTOR.message_types_b
 WorkflowDefinition.__module__ = __name__
 SignalDefinition = _message_factory.GetMessageClass(DESCRIPTOR.message_types_by_name["SignalDefinition"])
 SignalDefinition.__module__ = __name__
+SignalWithStart = _message_factory.GetMessageClass(DESCRIPTOR.message_types_by_name["SignalWithStart"])
+SignalWithStart.__module__ = __name__
 IndexDefinition = _message_factory.GetMessageClass(DESCRIPTOR.message_types_by_name["IndexDefinition"])
 IndexDefinition.__module__ = __name__
 QueryDefinition = _message_factory.GetMessageClass(DESCRIPTOR.message_types_by_name["QueryDefinition"])

@@ -597,6 +597,32 @@ class SignalDefinition(_message.Message):
     ) -> None: ...
 
 
+class SignalWithStart(_message.Message):
+    """The argument of a workflow's action "signalWithStart", which starts the run unless it exists, and sends it a signal."""
+    DESCRIPTOR: _descriptor.Descriptor
+    SIGNAL_FIELD_NUMBER: _typing.Literal[1]
+    VALUE_FIELD_NUMBER: _typing.Literal[2]
+    INPUT_FIELD_NUMBER: _typing.Literal[3]
+    signal: _builtins.str
+    """The signal's name."""
+    @_builtins.property
+    def value(self) -> Payload:
+        """The signal's value."""
+        ...
+    @_builtins.property
+    def input(self) -> Payload:
+        """The input of a new run. An existing run ignores it."""
+        ...
+    def __init__(
+        self,
+        *,
+        signal: _builtins.str | None = ...,
+        value: Payload | None = ...,
+        input: Payload | None = ...,
+    ) -> None: ...
+    def HasField(self, field_name: _typing.Literal["value", "input"]) -> _builtins.bool: ...
+
+
 class IndexDefinition(_message.Message):
     """An index on fields of the state, or on tags."""
     DESCRIPTOR: _descriptor.Descriptor

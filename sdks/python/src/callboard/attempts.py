@@ -1,0 +1,195 @@
+"""The attempts that a host runs. They outlive their turn and their session."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import functools
+import math
+
+from . import jsonvalue
+from .backoff import Backoff
+from .codec import JSON
+from .errors import CallError, Retry
+from .ids import ActorId
+from .protocol.callboard.host.v1 import workflow_pb2 as pb
+from .protocol.callboard.host.v1.host_pb2 import Turn
+from .protocol.callboard.type.v1.type_pb2 import Payload
+from .sideeffects import fill_target
+from .stepupdates import StepUpdates
+from .streamcalls import StreamCalls
+from .threads import Threads
+from .turnprotocols import Link
+from .workflowstep import Attempt, RunningStep, StepBody
+
+UPDATE_SECONDS = 1.0
+#: How long a failed attempt waits for the node to confirm its last checkpoint.
+CHECKPOINT_SECONDS_MAX = 2.0
+#: An attempt is given up after this time without contact with its run.
+UNREACHABLE_SECONDS_MAX = 3600.0
+#: How long a draining host waits for a body that ignores its abort.
+ABORTED_SECONDS_MAX = 30.0
+
+
+class Attempts:
+    """The attempts whose end the node has not confirmed yet."""
+
+    def __init__(self, threads: Threads) -> None:
+        self.threads = threads
+        self.updates = StepUpdates()
+        self.unconfirmed: set[HostedAttempt] = set()
+        #: The event loop keeps only weak references to tasks.
+        self.tasks: set[asyncio.Task[pb.StepReport]] = set()
+
+    def attach(self, link: Link) -> None:
+        """Adds a session that has registered, and reports all attempts."""
+        self.updates.attach(link)
+        for attempt in list(self.unconfirmed):
+            attempt.update()
+
+    def delay_drain(self) -> bool:
+        """Returns whether a draining host must keep its sessions."""
+        since = asyncio.get_running_loop().time() - ABORTED_SECONDS_MAX
+        return any(attempt.aborted_at > since for attempt in self.unconfirmed)
+
+    def close(self) -> None:
+        """Aborts all attempts, because the host stops."""
+        for attempt in list(self.unconfirmed):
+            attempt.remove()
+        for task in self.tasks:
+            task.cancel()
+
+
+class HostedAttempt:
+    """Runs one attempt, and keeps the node informed. `identity` has the fields of every update."""
+
+    def __init__(
+        self,
+        attempts: Attempts,
+        identity: pb.StepUpdate,
+        granted: pb.StepAttempt,
+        body: StepBody,
+        turn: Turn,
+        calls: StreamCalls,
+    ) -> None:
+        self.loop = asyncio.get_running_loop()
+        self.aborted_at = math.inf
+        self._attempts = attempts
+        self._update = identity
+        self._calls = calls
+        self._is_detached = False
+        self._reached_at = self.loop.time()
+        self._sent_at = -math.inf
+        self._checkpoints = 0
+        self._confirmed = asyncio.Event()
+        self._timer = self.loop.call_later(UPDATE_SECONDS, self.update)
+        key = granted.idempotency_key
+        info = Attempt(
+            granted.number,
+            key,
+            step_key=body.step_key or key,
+            _checkpoint=granted.checkpoint,
+            _save=functools.partial(self.loop.call_soon_threadsafe, self._save),
+        )
+        self._step = RunningStep(identity.name, body, info, attempts.threads, self)
+        traced = Turn(action=identity.name, request_id=key, attempt=granted.number)
+        traced.metadata.update(turn.metadata)
+        if identity.execution:
+            attempts.unconfirmed.add(self)
+        self.task = self.loop.create_task(self._run(traced))
+        attempts.tasks.add(self.task)
+        self.task.add_done_callback(attempts.tasks.discard)
+
+    def abort(self) -> None:
+        """Asks the body to stop, once."""
+        if self.aborted_at == math.inf and not self._update.HasField("report"):
+            self.aborted_at = self.loop.time()
+            self._step.abort()
+
+    def detach(self) -> None:
+        """Continues with updates alone, because the turn will not report the body's end."""
+        self._is_detached = True
+        if self._update.execution:
+            self.update()
+        else:
+            self.remove()
+
+    def remove(self) -> None:
+        """Ends the updates, and aborts a body that still runs."""
+        self._attempts.unconfirmed.discard(self)
+        self._timer.cancel()
+        self.abort()
+
+    def update(self) -> None:
+        """Sends an update now, and schedules the next one."""
+        if self not in self._attempts.unconfirmed:
+            return
+        self._sent_at = self.loop.time()
+        self._timer.cancel()
+        self._timer = self.loop.call_later(UPDATE_SECONDS, self.update)
+        result = self._attempts.updates.send(self._update)
+        result.add_done_callback(functools.partial(self._on_result, self._checkpoints))
+
+    async def write(self, stream: ActorId, argument: bytes) -> bool:
+        """Calls the stream's action `write`, and returns whether the stream is stopped."""
+        if not self._is_detached:
+            try:
+                return await self._calls.write(stream, argument)
+            except CallError:
+                # The cause may be the end of the turn. Any other error occurs again below.
+                if not self._update.execution:
+                    raise
+        call = pb.CallOperation(action="write", payload=Payload(content_type=JSON, data=argument))
+        fill_target(call.target, stream)
+        update = pb.StepUpdate(run=self._update.run, write=call)
+        backoff = Backoff(most=UPDATE_SECONDS)
+        while (result := await self._attempts.updates.send(update)).HasField("error"):
+            error = CallError.from_proto(result.error)
+            if error.retry not in (Retry.SAFE, Retry.SAME_ID):
+                raise error
+            if error.reason == "STREAM_INTERRUPTED":
+                raise error
+            await asyncio.sleep(max(backoff.next(), error.retry_after))
+        return bool(jsonvalue.loads(result.reply.data)["stopped"])
+
+    async def _run(self, traced: Turn) -> pb.StepReport:
+        report = await self._step.run(self._update.run, traced)
+        if report.HasField("error"):
+            await self._flush_checkpoint()
+        was_aborted = self.aborted_at < math.inf and report.error.crashed
+        self._update.report.SetInParent()
+        if not was_aborted:
+            self._update.report.CopyFrom(report)
+        if self._is_detached:
+            self.update()
+        return report
+
+    async def _flush_checkpoint(self) -> None:
+        # An abort may have cancelled this task just as its body ended.
+        with contextlib.suppress(asyncio.TimeoutError, asyncio.CancelledError):
+            await asyncio.sleep(0)  # Runs a `_save` that is still queued.
+            if self._update.HasField("checkpoint") and self in self._attempts.unconfirmed:
+                self.update()
+                await asyncio.wait_for(self._confirmed.wait(), CHECKPOINT_SECONDS_MAX)
+
+    def _save(self, checkpoint: Payload) -> None:
+        self._checkpoints += 1
+        self._confirmed.clear()
+        self._update.checkpoint.CopyFrom(checkpoint)
+        if self.loop.time() - self._sent_at >= UPDATE_SECONDS:
+            self.update()
+
+    def _on_result(self, checkpoints: int, future: asyncio.Future[pb.StepUpdateResult]) -> None:
+        result = future.result()
+        if result.HasField("error"):
+            if self.loop.time() - self._reached_at > UNREACHABLE_SECONDS_MAX:
+                self.remove()
+            return
+        self._reached_at = self.loop.time()
+        if checkpoints == self._checkpoints:
+            self._update.ClearField("checkpoint")
+            self._confirmed.set()
+        if result.stop:
+            self.abort()
+        if result.done:
+            self.remove()

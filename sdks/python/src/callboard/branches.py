@@ -1,0 +1,231 @@
+"""Schedules the tasks of a workflow function, so that a replay runs them in the same order.
+
+A replay receives in one batch what the first execution received hours apart. The scheduler
+therefore hands over one event, and runs the function's callbacks until none is left.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextvars
+import functools
+from collections import deque
+from collections.abc import Callable
+from typing import Any, Protocol
+
+from . import foreignwaits
+from .foreignwaits import TOLERATED, ForeignWait
+from .stablesets import NumberedFuture, NumberedTask
+
+#: The scheduler of the current task. It is unset in the body of a step.
+OWNER: contextvars.ContextVar[Branches | None] = contextvars.ContextVar(
+    "callboard_branches", default=None
+)
+#: The foreign wait that woke this task, or its creator, while operations were pending.
+RACED: contextvars.ContextVar[str] = contextvars.ContextVar("callboard_raced", default="")
+
+#: How many rounds of callbacks run before the host's other work gets a turn.
+ROUNDS_PER_SLICE = 64
+#: After this many rounds without an event, a task counts as polling, and holds back no outcome.
+ROUNDS_MAX = 10_000
+#: How long outcomes wait for the function's threads. A thread that ends within this time precedes
+#: the next outcome in every execution.
+THREAD_SECONDS_MAX = 1.0
+
+_Callback = tuple[asyncio.Handle, contextvars.Context]
+
+
+class Observer(Protocol):
+    """The execution, as its scheduler sees it."""
+
+    def has_pending_operations(self) -> bool:
+        """Returns whether the function waits for an outcome."""
+
+    def warn_of_wait(self, description: str) -> None:
+        """Reports a foreign wait that has ended."""
+
+
+class Branches:
+    """The tasks of one execution. `loophooks` passes their calls of the event loop to it."""
+
+    def __init__(self, observer: Observer) -> None:
+        #: True while a callback of the function runs, or an event is handed over.
+        self.is_running = False
+        self._observer: Observer | None = observer
+        self._loop = asyncio.get_running_loop()
+        self._context = contextvars.Context()
+        self._ready: deque[_Callback] = deque()
+        self._events: deque[Callable[[], object]] = deque()
+        self._tasks: dict[asyncio.Future[Any], None] = {}
+        self._timers: dict[object, tuple[asyncio.TimerHandle, ForeignWait]] = {}
+        self._threads: dict[asyncio.Future[Any], ForeignWait] = {}
+        #: The threads that hold back outcomes, each with the future that the function awaits.
+        self._holding: deque[tuple[asyncio.Future[Any], asyncio.Future[Any]]] = deque()
+        self._hold_until: float | None = None
+        self._futures = 0
+        self._rounds = 0
+        self._raced = ""
+        self._is_scheduled = False
+
+    @property
+    def is_open(self) -> bool:
+        """False once the execution has ended."""
+        return self._observer is not None
+
+    def put(self, event: Callable[[], object]) -> None:
+        """Calls `event` when the function has reacted to all earlier events."""
+        self._events.append(event)
+        self._schedule()
+
+    def close(self) -> None:
+        """Leaves the remaining tasks to the event loop. Queued callbacks still run."""
+        self._observer = None
+        self._tasks.clear()
+        self._schedule()
+
+    def foreign_wait(self) -> ForeignWait | None:
+        """Returns a pending wait that is not an operation, preferably a certain one."""
+        waits = [wait for timer, wait in self._timers.values() if not timer.cancelled()]
+        waits += self._threads.values()
+        waits += filter(None, map(foreignwaits.external_wait, self._tasks))
+        if not waits and self._observer and not self._observer.has_pending_operations():
+            waits = [ForeignWait(foreignwaits.of_task(task)) for task in reversed(self._tasks)]
+        return min(waits, key=lambda wait: wait.is_uncertain, default=None)
+
+    def create_future(self) -> asyncio.Future[Any]:
+        """Replaces the loop's method."""
+        self._futures += 1
+        return NumberedFuture(self._futures, self._loop)
+
+    def create_task(self, work: Any, **options: Any) -> asyncio.Task[Any]:
+        """Replaces the loop's method."""
+        self._futures += 1
+        task = NumberedTask(self._futures, work, loop=self._loop, **options)
+        self._tasks[task] = None
+        task.add_done_callback(self._forget, context=self._context)
+        return task
+
+    def call_soon(self, callback: Any, args: Any, context: contextvars.Context) -> asyncio.Handle:
+        """Replaces the loop's method."""
+        handle = asyncio.Handle(callback, args, self._loop, context)
+        if self.is_running:
+            self._ready.append((handle, context))
+            return handle
+        description = foreignwaits.of_task(getattr(callback, "__self__", None))
+        # A task that a thread starts, or a lock that another run releases, only gets a warning.
+        may_block = bool(args) and OWNER.get() in (None, self)
+        self.put(functools.partial(self._wake, (handle, context), description, may_block))
+        return handle
+
+    def start_timer(
+        self, start: Any, callback: Any, args: Any, context: contextvars.Context
+    ) -> asyncio.TimerHandle:
+        """Starts a timer with `start`, which is `call_at` or `call_later` with its time."""
+        key = object()
+        handle = asyncio.Handle(callback, args, self._loop, context)
+
+        def expire() -> None:
+            timer, wait = self._timers.pop(key)
+            if not timer.cancelled():
+                self._wake((handle, context), wait.description)
+
+        started: asyncio.TimerHandle = start(self.put, expire, context=self._context)
+        self._timers[key] = (started, foreignwaits.of_caller())
+        return started
+
+    def await_thread(self, thread: asyncio.Future[Any]) -> asyncio.Future[Any]:
+        """Returns the future through which the function receives the result of a thread."""
+        result = self.create_future()
+        wait = self._threads[thread] = foreignwaits.of_caller()
+        context = contextvars.copy_context()
+        self._holding.append((thread, result))
+        if self._hold_until is None:
+            self._hold_until = self._loop.time() + THREAD_SECONDS_MAX
+        if self._observer is not None and not TOLERATED.get():
+            self._observer.warn_of_wait(wait.description)
+
+        def ended(_: object) -> None:
+            del self._threads[thread]
+            if (thread, result) not in self._holding:
+                handle = asyncio.Handle(_copy_outcome, (thread, result), self._loop, context)
+                self.put(functools.partial(self._wake, (handle, context), wait.description))
+            self._schedule()
+
+        thread.add_done_callback(ended, context=self._context)
+        result.add_done_callback(lambda _: thread.cancel(), context=self._context)
+        self._loop.call_later(THREAD_SECONDS_MAX * 1.1, self._schedule, context=self._context)
+        return result
+
+    def _forget(self, task: asyncio.Future[Any]) -> None:
+        self._tasks.pop(task, None)
+
+    def _wake(self, callback: _Callback, description: str, may_block: bool = True) -> None:
+        self._ready.append(callback)
+        if self._observer is not None and not callback[1].get(TOLERATED):
+            self._observer.warn_of_wait(description)
+            if may_block and self._observer.has_pending_operations():
+                self._raced = description
+
+    def _schedule(self) -> None:
+        if not self._is_scheduled:
+            self._is_scheduled = True
+            self._loop.call_soon(self._run, context=self._context)
+
+    def _run(self) -> None:
+        self._is_scheduled = False
+        self.is_running = True
+        try:
+            for _ in range(ROUNDS_PER_SLICE):
+                if self._rounds == ROUNDS_MAX and self._observer is not None:
+                    self._observer.warn_of_wait("a loop that polls with asyncio.sleep(0)")
+                is_settled = not self._ready or self._rounds >= ROUNDS_MAX
+                if is_settled and self._hand_over():
+                    self._rounds = 0
+                elif not self._ready:
+                    return
+                self._run_round()
+            self._schedule()
+        finally:
+            self.is_running = False
+
+    def _run_round(self) -> None:
+        self._rounds += 1
+        for _ in range(len(self._ready)):
+            handle, context = self._ready.popleft()
+            if handle.cancelled():
+                continue
+            if self._raced:
+                context.run(RACED.set, self._raced)
+            handle._run()
+
+    def _hand_over(self) -> bool:
+        """Hands over the next event. Returns False if there is none yet."""
+        self._raced = ""
+        while self._holding:
+            if self._holding[0][0] not in self._threads:
+                _copy_outcome(*self._holding.popleft())
+                return True
+            if self.is_open and self._loop.time() < (self._hold_until or 0):
+                return False
+            self._holding.popleft()
+        if not self._events:
+            return False
+        self._hold_until = None
+        self._events.popleft()()
+        return True
+
+
+def _copy_outcome(source: asyncio.Future[Any], target: asyncio.Future[Any]) -> None:
+    if source.cancelled() or target.done():
+        target.cancel()
+    elif (error := source.exception()) is not None:
+        target.set_exception(error)
+    else:
+        target.set_result(source.result())
+
+
+def outside() -> contextvars.Context:
+    """Returns a copy of the current context whose tasks belong to no workflow function."""
+    context = contextvars.copy_context()
+    context.run(OWNER.set, None)
+    return context

@@ -1,0 +1,82 @@
+"""Passes the calls that workflow functions make to the event loop on to their schedulers.
+
+A separate loop for each execution could not share locks and clients with the rest of the program.
+Only a host with workflows installs these hooks.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import functools
+from concurrent.futures import ThreadPoolExecutor
+from contextvars import Context, copy_context
+from typing import Any
+
+from . import stablesets
+from .branches import OWNER, Branches, outside
+from .workflowstep import STEP
+
+_MARKER = "_callboard_hooks"
+
+
+def install(loop: asyncio.AbstractEventLoop) -> None:
+    """Wraps the methods of this loop, once."""
+    if hasattr(loop, _MARKER):
+        return
+    hooks = _Hooks(loop)
+    setattr(loop, _MARKER, hooks)
+    for name in vars(_Hooks):
+        if not name.startswith("_"):
+            setattr(loop, name, getattr(hooks, name))
+    stablesets.install(lambda: _owner(None) is not None)
+
+
+def _owner(context: Context | None) -> Branches | None:
+    owner = OWNER.get() if context is None else context.get(OWNER)
+    return owner if owner is not None and owner.is_open else None
+
+
+class _Hooks:
+    def __init__(self, loop: Any) -> None:
+        self._call_soon = loop.call_soon
+        self._call_at = loop.call_at
+        self._call_later = loop.call_later
+        self._create_future = loop.create_future
+        self._create_task = loop.create_task
+        self._run_in_executor = loop.run_in_executor
+
+    def call_soon(self, callback: Any, *args: Any, context: Context | None = None) -> Any:
+        if (owner := _owner(context)) is None:
+            return self._call_soon(callback, *args, context=context)
+        return owner.call_soon(callback, args, context or copy_context())
+
+    def call_at(self, when: float, callback: Any, *args: Any, context: Any = None) -> Any:
+        if (owner := _owner(context)) is None:
+            return self._call_at(when, callback, *args, context=context)
+        start = functools.partial(self._call_at, when)
+        return owner.start_timer(start, callback, args, context or copy_context())
+
+    def call_later(self, delay: float, callback: Any, *args: Any, context: Any = None) -> Any:
+        if (owner := _owner(context)) is None:
+            return self._call_later(delay, callback, *args, context=context)
+        if delay <= 0:
+            return self.call_soon(callback, *args, context=context)
+        start = functools.partial(self._call_later, delay)
+        return owner.start_timer(start, callback, args, context or copy_context())
+
+    def create_future(self) -> Any:
+        owner = _owner(None)
+        return self._create_future() if owner is None else owner.create_future()
+
+    def create_task(self, coro: Any, **options: Any) -> Any:
+        if (owner := _owner(options.get("context"))) is None:
+            return self._create_task(coro, **options)
+        return owner.create_task(coro, **options)
+
+    def run_in_executor(self, executor: Any, func: Any, *args: Any) -> Any:
+        if (owner := _owner(None)) is not None:
+            return owner.await_thread(outside().run(self._run_in_executor, executor, func, *args))
+        step = STEP.get()
+        if step is not None and (executor is None or isinstance(executor, ThreadPoolExecutor)):
+            func = functools.partial(step.run_in_thread, func)
+        return self._run_in_executor(executor, func, *args)

@@ -1,0 +1,95 @@
+"""Encodes the results, checkpoints and arguments of steps."""
+
+from __future__ import annotations
+
+import hashlib
+from typing import Any
+
+from google.protobuf.message import Message
+
+from . import jsontext, typedvalues
+from .actor import default_codec
+from .codec import JSON, PROTOBUF, ExactCodec, any_payload, fill_payload, media_type
+from .errors import PayloadError
+from .protocol.callboard.type.v1.type_pb2 import Payload
+
+#: Larger arguments are sent as a hash.
+ARGUMENT_BYTES_MAX = 4096
+#: A value that its declared type cannot restore is stored as `{"$pythonTypes": ..., "value": ...}`.
+_TYPES = "$pythonTypes"
+
+
+class StepCodec:
+    """The encoding of a value whose declared type is `kind`, or None."""
+
+    def __init__(self, kind: Any = None) -> None:
+        self._is_declared = kind not in (None, Any, object)
+        self._codec = default_codec(kind, ExactCodec)
+
+    def encode(self, value: object) -> Payload:
+        """Raises TypeError or ValueError if the value could not be decoded again."""
+        if value is None:
+            # An empty payload would decode to an empty message. `missing` rejects other types.
+            return Payload() if self._codec.missing() is None else _json(None)
+        if isinstance(value, Message) and self._codec.content_type == JSON:
+            return any_payload(value)
+        try:
+            payload = Payload()
+            fill_payload(payload, self._codec, value)
+            if not _has_types(value):
+                return payload
+            plain, types = typedvalues.split(value)
+        except (TypeError, NameError):  # the latter for an annotation that cannot be resolved
+            plain, types = typedvalues.split(value)
+            if self._is_declared and (types is None or self._codec.content_type != JSON):
+                raise
+        payload = _json({_TYPES: types, "value": plain})
+        self.decode(payload)
+        return payload
+
+    def decode(self, payload: Payload) -> Any:
+        """Raises `PayloadError`."""
+        codec = self._codec
+        if not payload.content_type:
+            return codec.missing()
+        if media_type(payload.content_type) == PROTOBUF:
+            if codec.content_type == JSON:
+                return typedvalues.read_message(payload)
+            typedvalues.check_field_types(message := codec.decode(payload))
+            return message
+        if codec.content_type == PROTOBUF and payload.data == b"null":
+            return None
+        stored: Any = jsontext.loads(payload.data) if _TYPES.encode() in payload.data else None
+        if not _has_types(stored):
+            return codec.decode(payload)
+        try:
+            return typedvalues.join(stored["value"], stored[_TYPES])
+        except PayloadError:
+            # A type such as `dict` would accept the JSON, and return other values than before.
+            if not self._is_declared or _is_plain(value := codec.decode(_json(stored["value"]))):
+                raise
+            return value
+
+
+def fingerprint(name: str, arguments: tuple[object, ...]) -> Payload:
+    """Encodes a step's arguments in the same way in every process."""
+    try:
+        payload = _json(typedvalues.split(arguments, sort=True)[0])
+    except TypeError as error:
+        advice = "to pass a value that is not data, use a lambda"
+        raise TypeError(f"step {name!r} cannot take the argument {error}; {advice}") from error
+    if len(payload.data) > ARGUMENT_BYTES_MAX:
+        return _json(hashlib.sha256(payload.data).hexdigest())
+    return payload
+
+
+def _json(plain: object) -> Payload:
+    return Payload(content_type=JSON, data=jsontext.text(plain))
+
+
+def _is_plain(value: object) -> bool:
+    return typedvalues.split(value)[1] is None
+
+
+def _has_types(value: object) -> bool:
+    return isinstance(value, dict) and value.keys() == {_TYPES, "value"}

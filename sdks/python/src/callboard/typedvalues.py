@@ -1,0 +1,169 @@
+"""Splits a value into JSON and a description of its types, from which it can be rebuilt.
+
+A description is None for plain JSON, the name of a class that has its own encoding, or
+`[CLASS, PARTS]`. PARTS describes the fields by name, or the items by position. A single entry
+applies to all items. Journals store descriptions, so their form must not change.
+"""
+
+from __future__ import annotations
+
+import base64
+import dataclasses
+import enum
+import functools
+import itertools
+from collections import Counter, OrderedDict, deque
+from collections.abc import Callable, Mapping
+from typing import Any
+
+from google.protobuf import unknown_fields
+from google.protobuf.message import Message
+
+from . import jsonrecords, jsontext, jsonvalue, loadedclasses
+from .codec import PROTOBUF, any_value
+from .errors import PayloadError, UnfitError
+from .jsonconverters import SCALARS, is_registered
+from .loadedclasses import name_of
+from .protocol.callboard.type.v1.type_pb2 import Payload
+
+_MESSAGE = "message "
+_SEQUENCES = (list, tuple, set, frozenset, deque)
+_MAPPINGS = (Counter, OrderedDict, dict)
+
+
+def split(value: Any, *, sort: bool = False) -> tuple[Any, Any]:
+    """Returns the JSON value and the description. `sort` sorts mappings. Raises `UnfitError`."""
+    kind = type(value)
+    if isinstance(value, Message):
+        data = base64.b64encode(value.SerializeToString(deterministic=True))
+        return data.decode(), _MESSAGE + value.DESCRIPTOR.full_name
+    if _has_own_encoding(kind):
+        return jsonvalue.converter_for(kind).write(value), name_of(kind)
+    if dataclasses.is_dataclass(kind):
+        return _split_fields(kind, jsonrecords.fields_to_send(value), sort)
+    if isinstance(value, Mapping):
+        kind = kind if kind in _MAPPINGS else dict
+        if all(type(key) is str for key in value):
+            return _split_fields(kind, value, sort)
+        return _split_items(kind, [list(pair) for pair in value.items()], sort, is_sorted=sort)
+    if isinstance(value, _SEQUENCES):
+        if not _is_named_tuple(kind):
+            kind = next(one for one in _SEQUENCES if isinstance(value, one))
+        return _split_items(kind, value, sort, is_sorted=kind in (set, frozenset))
+    if not isinstance(value, jsontext.JsonNumber):
+        for base in kind.__mro__:
+            if base in SCALARS and _has_own_encoding(base):
+                return SCALARS[base].write(value), name_of(base)
+    jsontext.check(value)
+    return value, None
+
+
+def join(plain: Any, types: Any) -> Any:
+    """The inverse of `split`. Raises `PayloadError`."""
+    try:
+        return _join(plain, types, functools.cache(_find))
+    except PayloadError:
+        raise
+    except Exception as error:
+        raise PayloadError(f"the stored value does not fit its class: {error}") from error
+
+
+def read_message(payload: Payload) -> Message:
+    """Decodes a message of any loaded type. Raises `PayloadError`."""
+    message = any_value(payload)
+    if not isinstance(message, Message):
+        raise PayloadError(f"the message type {payload.type_url} is not loaded; import it")
+    check_field_types(message)
+    return message
+
+
+def check_field_types(message: Message) -> None:
+    """Rejects a field whose type has changed since it was stored. It would read as zero."""
+    declared = message.DESCRIPTOR.fields_by_number
+    for unknown in unknown_fields.UnknownFieldSet(message):
+        if unknown.field_number in declared:
+            name = declared[unknown.field_number].full_name
+            raise PayloadError(f"{name} was stored with another type; restore that type")
+    for field, value in message.ListFields():
+        if field.message_type is None:
+            continue
+        items = [value] if isinstance(value, Message) else value
+        for item in items.values() if isinstance(items, Mapping) else items:
+            if isinstance(item, Message):
+                check_field_types(item)
+
+
+def _has_own_encoding(kind: type[Any]) -> bool:
+    if kind in SCALARS:
+        return kind not in (str, int, float, bool)
+    is_model = hasattr(kind, "__get_pydantic_core_schema__") or hasattr(kind, "model_validate")
+    return is_model or is_registered(kind) or issubclass(kind, enum.Enum)
+
+
+def _is_named_tuple(kind: type[Any]) -> bool:
+    return issubclass(kind, tuple) and hasattr(kind, "_fields")
+
+
+def _split_part(path: str, value: Any, sort: bool) -> tuple[Any, Any]:
+    try:
+        return split(value, sort=sort)
+    except UnfitError as error:
+        error.within(path)
+        raise
+
+
+def _split_fields(kind: type[Any], fields: Mapping[str, Any], sort: bool) -> tuple[Any, Any]:
+    plain, parts = {}, {}
+    for name in sorted(fields) if sort else fields:
+        plain[name], types = _split_part(jsontext.member(name), fields[name], sort)
+        if types is not None:
+            parts[name] = types
+    return plain, None if kind is dict and not parts else [name_of(kind), parts]
+
+
+def _split_items(kind: type[Any], items: Any, sort: bool, *, is_sorted: bool) -> tuple[Any, Any]:
+    pairs = [_split_part(f"[{index}]", item, sort) for index, item in enumerate(items)]
+    if is_sorted:
+        pairs.sort(key=lambda pair: jsontext.text(pair[0]))
+    parts = [types for _, types in pairs]
+    if all(types == parts[0] for types in parts):
+        parts = parts[:1]
+    is_plain = kind is list and not any(parts)
+    return [plain for plain, _ in pairs], None if is_plain else [name_of(kind), parts]
+
+
+def _find(name: str) -> Any:
+    if (kind := loadedclasses.find(name)) is None:
+        raise PayloadError(f"the class {name} is not loaded; import it, or set the step's returns=")
+    return kind
+
+
+def _join(plain: Any, types: Any, find: Callable[[str], Any]) -> Any:
+    if types is None:
+        return plain
+    name, parts = (types, None) if isinstance(types, str) else types
+    if name.startswith(_MESSAGE):
+        name, data = name.removeprefix(_MESSAGE), base64.b64decode(plain)
+        return read_message(Payload(content_type=PROTOBUF, type_url=name, data=data))
+    kind = find(name)
+    if _has_own_encoding(kind) or (parts is None and dataclasses.is_dataclass(kind)):
+        return jsonvalue.reader(kind)(plain)
+    content: Any
+    if isinstance(parts, dict):
+        content = {key: _join(item, parts.get(key), find) for key, item in plain.items()}
+    else:
+        content = [_join(item, part, find) for item, part in zip(plain, itertools.cycle(parts))]
+    if kind in _SEQUENCES:
+        return kind(content)
+    if kind in _MAPPINGS:
+        return kind(dict(content))
+    return kind(*content) if _is_named_tuple(kind) else _dataclass(kind, content)
+
+
+def _dataclass(kind: Any, stored: dict[str, Any]) -> Any:
+    fields = [field for field in dataclasses.fields(kind) if field.name in stored]
+    record = kind(**{field.name: stored[field.name] for field in fields if field.init})
+    # The stored values have already passed through `__post_init__`.
+    for field in fields:
+        object.__setattr__(record, field.name, stored[field.name])
+    return record

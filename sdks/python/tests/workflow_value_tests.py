@@ -1,0 +1,199 @@
+"""The results, arguments, errors, checkpoints and statuses of workflows keep their Python types."""
+
+from __future__ import annotations
+
+import enum
+import itertools
+from dataclasses import dataclass
+from datetime import datetime, timezone
+from decimal import Decimal
+from typing import Any, NamedTuple
+from uuid import UUID
+
+import pytest
+from google.protobuf.duration_pb2 import Duration
+from google.protobuf.wrappers_pb2 import DoubleValue, Int64Value
+from pydantic import BaseModel
+
+from callboard import (
+    ActorError,
+    CallError,
+    Code,
+    PayloadError,
+    RetryPolicy,
+    Signal,
+    Workflow,
+    workflow,
+)
+from callboard.stepvalues import StepCodec, fingerprint
+from callboard.testing import TestNode
+from real_node import binary, served
+
+
+@pytest.fixture(autouse=True)
+def node_binary(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("CALLBOARD", str(binary()))
+
+
+class Color(str, enum.Enum):
+    RED = "red"
+
+
+class Point(NamedTuple):
+    x: int
+    y: Decimal
+
+
+class User(BaseModel):
+    id: UUID
+
+
+@dataclass(frozen=True)
+class Receipt:
+    amount: Decimal
+    term: Duration | None = None
+
+
+class Declined(ActorError):
+    def __init__(self, receipt: Receipt) -> None:
+        super().__init__(Code.ABORTED, "DECLINED")
+        self.receipt = receipt
+
+
+class GatewayError(ConnectionError):
+    def __init__(self, *, code: str) -> None:
+        super().__init__(111, "refused")
+        self.code = code
+
+
+RECEIPT = Receipt(Decimal("0.10"), Duration(seconds=3))
+VALUES: list[Any] = [
+    *(RECEIPT, User(id=UUID(int=1)), datetime(2030, 1, 2, tzinfo=timezone.utc), UUID(int=2)),
+    *(Color.RED, Point(1, Decimal(2)), (1, "a"), (), {1, 2}, {3: b"x"}, {"a": [Color.RED, None]}),
+    *(Duration(), [Duration(seconds=1)], None, {"$pythonTypes": "os:system", "value": "x"}),
+]
+
+
+@pytest.mark.parametrize("value", VALUES, ids=lambda value: type(value).__name__)
+def a_value_without_a_declared_type_keeps_its_type(value: object) -> None:
+    assert repr(StepCodec().decode(StepCodec().encode(value))) == repr(value)
+
+
+def a_declared_type_can_hold_messages_or_none() -> None:
+    cases: list[Any] = [(Duration, None), (Duration | None, Duration()), (list[Receipt], [RECEIPT])]
+    for kind, value in cases:
+        assert StepCodec(kind).decode(StepCodec(kind).encode(value)) == value
+
+
+def a_declared_type_reads_the_result_of_a_renamed_class() -> None:
+    stored = StepCodec().encode(Receipt(Decimal(1)))
+    stored.data = stored.data.replace(b"Receipt", b"OldReceipt")
+    with pytest.raises(PayloadError, match="OldReceipt is not loaded"):
+        StepCodec().decode(stored)
+    assert StepCodec(Receipt).decode(stored) == Receipt(Decimal(1))
+
+
+def a_field_with_a_changed_type_does_not_read_as_zero() -> None:
+    stored = StepCodec().encode(Int64Value(value=4200))
+    stored.type_url = DoubleValue.DESCRIPTOR.full_name
+    with pytest.raises(PayloadError, match="another type"):
+        StepCodec(DoubleValue).decode(stored)
+
+
+def a_fingerprint_ignores_the_order_of_sets_and_keys() -> None:
+    one = fingerprint("s", ({0, 8}, {"a": 1, "b": 2}, "x" * 5000))
+    assert one == fingerprint("s", ({8, 0}, {"b": 2, "a": 1}, "x" * 5000))
+    assert len(one.data) < 100
+
+
+async def a_replay_and_an_undo_receive_the_types_of_a_lambda() -> None:
+    seen: list[object] = []
+
+    @workflow
+    async def order(wf: Workflow, _: None) -> None:
+        @dataclass
+        class Local:
+            number: int
+
+        seen.append(await wf.step("all", lambda: VALUES, undo=seen.append))
+        assert await wf.step("local", lambda: Local(1)) == Local(1)
+        raise ActorError(Code.ABORTED, "DONE")
+
+    async with TestNode(order, always_replay=True) as node:
+        with pytest.raises(ActorError, match="DONE"):
+            await order.ref(node.client, "r").run()
+    assert len(seen) > 2 and {repr(one) for one in seen} == {repr(VALUES)}
+
+
+async def an_argument_that_changes_blocks_the_run() -> None:
+    numbers = itertools.count()
+
+    @workflow
+    async def drifting(wf: Workflow, _: None) -> None:
+        await wf.step("charge", lambda cents: cents, next(numbers))
+        await wf.now("end")
+
+    async with TestNode(drifting, always_replay=True) as node:
+        with pytest.raises(CallError, match=r"RUN_BLOCKED.*argument"):
+            await drifting.ref(node.client, "r").run()
+
+
+async def an_error_keeps_its_class_and_fields() -> None:
+    def connect() -> None:
+        raise GatewayError(code="down")
+
+    @workflow
+    async def declining(wf: Workflow, _: None) -> None:
+        raise Declined(RECEIPT)
+
+    @workflow
+    async def renew(wf: Workflow, _: None) -> None:
+        with pytest.raises(Declined) as declined:
+            await wf.child("child", declining)
+        assert declined.value.receipt == RECEIPT
+        with pytest.raises(GatewayError) as failed:
+            await wf.step("connect", connect, retry=RetryPolicy(1))
+        assert (failed.value.code, failed.value.errno) == ("down", 111)
+        await wf.now("replayed")
+        raise failed.value
+
+    async with TestNode(renew, declining, always_replay=True) as node:
+        with pytest.raises(ActorError, match=r"^ACTION_ERROR.*GatewayError"):
+            await renew.ref(node.client, "r").run()
+
+
+async def a_checkpoint_reaches_the_next_attempt(server: str) -> None:
+    @workflow
+    async def copying(wf: Workflow, _: None) -> bool:
+        def copy() -> bool:
+            if wf.attempt.number > 1:
+                return bool(wf.attempt.checkpoint == RECEIPT)
+            with pytest.raises(ValueError, match="16384"):
+                wf.attempt.heartbeat("x" * 16384)
+            wf.attempt.heartbeat(1)
+            wf.attempt.heartbeat(RECEIPT)
+            raise InterruptedError
+
+        return await wf.step("copy", copy, retry=RetryPolicy(pause=0.001))
+
+    async with served(server, copying) as client:
+        assert await copying.ref(client, "r").run()
+
+
+async def a_caller_starts_with_a_signal_and_watches_the_status(server: str) -> None:
+    extend = Signal("extend", Duration)
+
+    @workflow(signals=[extend])
+    async def rental(wf: Workflow, seconds: int) -> None:
+        wf.set_status(Duration(seconds=seconds + (await wf.signal(extend)).value.seconds))
+        await wf.scope("last").signal(extend)
+
+    async with served(server, rental) as client:
+        run = rental.ref(client, "r")
+        assert (await run.signal_with_start(extend, Duration(seconds=2), input=1))["created"]
+        updates = run.watch(Duration)
+        while (await anext(updates)).custom_status != Duration(seconds=3):
+            pass
+        assert await run.custom_status() == Duration(seconds=3)
+        assert not (await run.signal_with_start(extend, Duration(), input=9))["created"]
+        assert [update.status async for update in updates][-1] == "completed"
