@@ -13,7 +13,7 @@ const FULL_STOCK = { available: 10, reserved: [] };
 
 async function startShop(t: TestContext, { payments = new Payments(), mail = new Mail() } = {}) {
   const { order, notify } = defineWorkflows(payments, mail);
-  const node = await TestNode.start({ actors: [stock], workflows: [order, notify] });
+  const node = await TestNode.start({ actors: [stock], workflows: [order, notify], alwaysReplay: true });
   t.after(() => node.stop());
   await node.client.ref(stock, "lamp").add(10);
   return {

@@ -68,5 +68,5 @@ export { SDK_VERSION } from "./version.js";
 export type { CallsToRun, HostedWorkflow, ValueType, WorkflowDef, WorkflowSpec } from "./workflow/definition.js";
 export { declareWorkflow, defineWorkflow, jsonValue, toRun } from "./workflow/definition.js";
 export type { Limit, RaceResult, ReceivedSignal, StepOptions, Workflow, WorkflowCallOptions } from "./workflow/handle.js";
-export type { RunStarted, RunStatus, WorkflowRun } from "./workflow/run.js";
+export type { RunStarted, RunStatus, RunUpdate, WorkflowRun } from "./workflow/run.js";
 export type { StepContext } from "./workflow/step.js";

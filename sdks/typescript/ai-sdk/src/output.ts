@@ -5,6 +5,7 @@ import type { UIMessageChunk } from "ai";
 
 import { asJson } from "./chunks.js";
 import type { AgentWorkflow } from "./options.js";
+import { storable } from "./sizes.js";
 
 /** A stream's limit for one value. */
 const CHUNK_BYTES_MAX = 128 * 1_024;
@@ -27,7 +28,7 @@ export class ReplyStream {
   async within<T>(step: StepContext, body: (out: StreamWriter<UIMessageChunk>) => Promise<T>): Promise<T | null> {
     try {
       const out = await step.writeStream(this.#type, this.key);
-      return out.stopped ? null : await body(out);
+      return out.stopped ? null : storable(await body(out), step);
     } catch (error) {
       throw isCallboardError(error) && FINAL_REASONS.has(error.reason) ? new ActorError(Code.FAILED_PRECONDITION, error.reason, error.message) : error;
     }

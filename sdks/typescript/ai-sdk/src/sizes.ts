@@ -1,4 +1,6 @@
 /** Shrinks a reply for storage, so that large values do not fill its chat. */
+import type { StepContext } from "@callboard/sdk";
+import { ActorError, Code } from "@callboard/sdk";
 import type { UIMessage } from "ai";
 
 type Part = UIMessage["parts"][number];
@@ -14,6 +16,15 @@ export function fitting(message: UIMessage, bytesMax: number): UIMessage {
   const lean = shrink(message, withoutLargeValues, Math.min(bytesMax, REPLY_BYTES_MAX));
   const short = bytesOf(lean) <= bytesMax ? lean : shrink(lean, withShortText, bytesMax);
   return bytesOf(short) <= bytesMax ? short : { id: message.id, role: message.role, parts: [] };
+}
+
+/** Fails a step whose result is too large. That result would block the run, and leave its stream open. */
+export function storable<T>(result: T, { resultBytesMax }: StepContext): T {
+  const bytes = bytesOf(result);
+  if (bytes > resultBytesMax) {
+    throw new ActorError(Code.FAILED_PRECONDITION, "INVALID_STEP_RESULT", `The result has ${bytes} bytes, the limit is ${resultBytesMax}. Return a reference.`);
+  }
+  return result;
 }
 
 export function bytesOf(value: unknown): number {

@@ -6,6 +6,7 @@ import { WorkflowRun } from "../workflow/run.js";
 import type { Frame } from "./connection.js";
 import { CallboardError, localError, notify } from "./errors.js";
 import { parse, randomId, stringify } from "./json.js";
+import { latest } from "./latest.js";
 import { type ListReply, ListWatcher } from "./live-list.js";
 import { type Request, Requests } from "./requests.js";
 import type * as T from "./types.js";
@@ -68,7 +69,7 @@ export class Client {
       // A signal must not queue behind a wait for the result that depends on it.
       const { orderKey: _, ...unordered } = target;
       return this.#once(action === "run" || action === "result" ? unordered : target, argument, options);
-    });
+    }, ({ signal }) => latest((onRow, onError) => this.watch<any>(type, "runStatus", { id }, ({ rows }) => rows.forEach(onRow), { onError }), signal));
   }
 
   /** Calls an action and returns its reply. Calls to one actor run in order. */

@@ -2,7 +2,7 @@
 export type { Duration } from "../duration.js";
 export { ExactNumber } from "../json/exact-number.js";
 export type { StreamEvent, StreamState, StreamStatus } from "../streams/pages.js";
-export type { RunStarted, RunStatus } from "../workflow/run.js";
+export type { RunStarted, RunStatus, RunUpdate } from "../workflow/run.js";
 export { Client, connect } from "./client.js";
 export { CallboardError } from "./errors.js";
 export type * from "./types.js";

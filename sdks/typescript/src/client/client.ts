@@ -33,8 +33,7 @@ import { unixMillis } from "../turn/outputs.js";
 import type { ServerOptions } from "../wire/channel-factory.js";
 import { ChannelFactory } from "../wire/channel-factory.js";
 import type { WorkflowDef } from "../workflow/definition.js";
-import { signalAction } from "../workflow/definition.js";
-import { WorkflowRun } from "../workflow/run.js";
+import type { WorkflowRun } from "../workflow/run.js";
 import { readAction } from "./action-stream.js";
 import { ActorTools } from "./actors.js";
 import { CallOrder } from "./call-order.js";
@@ -55,6 +54,7 @@ import type { Transport } from "./transport.js";
 import type { TraceOptions } from "./turns.js";
 import { Trace } from "./turns.js";
 import { UnaryTransport } from "./unary.js";
+import { runOf } from "./workflow-runs.js";
 
 /** Settings of a client. */
 export interface ClientOptions extends ServerOptions {
@@ -174,10 +174,9 @@ export class Client extends ClientQueries implements Invoker {
   }
 
   /** Returns the handle for a run of a workflow. The run need not exist yet. */
-  workflow<Input, Result, Signals>(def: WorkflowDef<Input, Result, Signals>, id: string): WorkflowRun<Input, Result, Signals, CallOptions> {
+  workflow<Input, Result, Signals, Status = unknown>(def: WorkflowDef<Input, Result, Signals, Status>, id: string): WorkflowRun<Input, Result, Signals, CallOptions, Status> {
     const ref = new ActorRef(this, { system: this.system, type: def.type, key: keyOf(def, id, true) });
-    const actionOf = (name: string): AnyAction => (def.actions as ActionMap)[name] ?? signalAction(def.spec, name.slice("signal.".length));
-    return new WorkflowRun(id, (name, argument, options) => ref.$call(actionOf(name), argument, options));
+    return runOf(this, def, id, (action, argument, options) => ref.$call(action, argument, options));
   }
 
   /** Calls an action and waits for its reply. The methods of an actor reference call this method. */

@@ -9,6 +9,7 @@ import type { StreamType } from "../streams/definition.js";
 import { streamDefinitionOf } from "../streams/definition.js";
 import type { HostedWorkflow } from "../workflow/definition.js";
 import { workflowDefinitionOf } from "../workflow/definition.js";
+import { watchForeignWaits } from "../workflow/foreign-waits.js";
 
 /** The types of a host, by name. */
 export interface HostedTypes {
@@ -48,6 +49,7 @@ export function bindAll(entry: string, { actors = [], workflows: defs = [], stre
       throw new TypeError(`The workflow "${def.type}" has the name of another workflow or actor type; rename one of them.`);
     }
     workflows.set(def.type, def);
+    watchForeignWaits();
   }
   const streams = new Map<string, StreamType>();
   for (const stream of streamTypes) {

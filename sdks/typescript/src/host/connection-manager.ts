@@ -4,12 +4,16 @@
  */
 import type { CallboardError } from "../errors.js";
 import type { Topology, Welcome } from "../gen/callboard/host/v1/host_pb.js";
+import { pause } from "../wire/backoff.js";
 import type { ChannelFactory } from "../wire/channel-factory.js";
 import type { ConnectionEvents } from "./node-connection.js";
 import { NodeConnection } from "./node-connection.js";
 import { NodeDirectory } from "./node-directory.js";
 import { TICK_MS } from "./node-search.js";
 import type { SessionConfig } from "./session.js";
+
+/** How often a draining host checks whether its steps have ended. */
+const DRAIN_POLL_MS = 10;
 
 /** Which nodes a host serves: all nodes of the cluster, or only the configured one. */
 export type HostMode = "cluster" | "sidecar";
@@ -51,6 +55,8 @@ export class ConnectionManager implements ConnectionEvents {
   readonly #draining = new Set<NodeConnection>();
   #nextTick: NodeJS.Timeout | undefined;
   #everRegistered = false;
+  /** Set once the host drains. It reconnects until `#stopping`. */
+  #drain: { readonly permanent: boolean } | undefined;
   #stopping = false;
   #becomeReady!: () => void;
   #failReady!: (error: Error) => void;
@@ -76,30 +82,41 @@ export class ConnectionManager implements ConnectionEvents {
 
   /** True while at least one node can send turns. */
   get connected(): boolean {
-    return [...this.#connections.values()].some((link) => link.connected);
+    return this.#drain === undefined && [...this.#connections.values()].some((link) => link.connected);
   }
 
   /** Returns the current connection status. */
   health(): HostHealth {
-    const links = [...this.#connections.values()];
+    const links = this.#drain ? [] : [...this.#connections.values()];
     const nodes = links.filter((link) => link.connected).map(({ address }) => address);
     const problems = links.map(({ address, problem }) => `no session with ${address}: ${problem}`).join("; ");
-    const reason = this.#stopping ? "the host is shutting down" : nodes.length === 0 ? problems : undefined;
+    const reason = this.#drain ? "the host is shutting down" : nodes.length === 0 ? problems : undefined;
     return { connected: nodes.length > 0, nodes, reason };
   }
 
-  /** Stops gracefully: accepts no new turns, and waits up to the drain timeout for running turns. */
+  /** Stops gracefully: accepts no new turns, and waits up to the drain timeout for running turns and steps. */
   async stop(permanent: boolean): Promise<void> {
-    if (!this.#stopping) {
+    if (this.#drain === undefined) {
+      this.#drain = { permanent };
+      const deadline = performance.now() + this.#config.drainMs;
+      while (this.#config.workflows.size > 0 && !this.#drainSteps(permanent) && performance.now() < deadline) {
+        await pause(DRAIN_POLL_MS, undefined);
+      }
       this.#stopping = true;
       clearTimeout(this.#nextTick);
       const links = [...this.#connections.values()];
       this.#connections.clear();
       links.forEach((link) => this.#draining.add(link));
-      links.forEach((link) => link.stop(this.#config.drainMs, permanent));
+      links.forEach((link) => link.stop(Math.max(0, deadline - performance.now()), permanent));
       this.#closeIfDone();
     }
     return this.closed;
+  }
+
+  /** Asks all nodes to stop sending turns. Returns true if no step runs, and none can start. */
+  #drainSteps(permanent: boolean): boolean {
+    const busy = [...this.#connections.values()].filter((link) => !link.requestDrain(permanent));
+    return busy.length === 0 && !this.#config.attempts.delaysDrain;
   }
 
   // === connection events ===
@@ -171,6 +188,9 @@ export class ConnectionManager implements ConnectionEvents {
       return;
     }
     this.#config.changed?.();
+    if (this.#drain !== undefined) {
+      this.#drainSteps(this.#drain.permanent);
+    }
     const routes = this.#directory.wanted();
     for (const [route, link] of this.#connections) {
       if (!routes.has(route)) {
@@ -215,6 +235,7 @@ export class ConnectionManager implements ConnectionEvents {
   #closeIfDone(): void {
     if (this.#stopping && this.#draining.size === 0) {
       this.#failReady(new Error("The host was stopped before its actor types were registered."));
+      this.#config.attempts.close();
       this.#becomeClosed();
     }
   }

@@ -11,6 +11,7 @@ import type { Topology, Welcome } from "../gen/callboard/host/v1/host_pb.js";
 import { HostService } from "../gen/callboard/host/v1/host_pb.js";
 import type { ChannelFactory } from "../wire/channel-factory.js";
 import { Backoff, RECONNECT_MAX_MS, REFUSED_MAX_MS } from "../wire/backoff.js";
+import { UPDATE_MS } from "./attempt-registry.js";
 import { addressOf } from "./node-search.js";
 import type { SessionConfig } from "./session.js";
 import { Session } from "./session.js";
@@ -98,6 +99,13 @@ export class NodeConnection {
     this.#session?.setCredits(credits);
   }
 
+  /** Accepts no new turns, but stays connected. Returns true if no turn is left. */
+  requestDrain(permanent: boolean): boolean {
+    const session = this.#welcomed ? this.#session : undefined;
+    session?.requestDrain(permanent);
+    return session === undefined || !this.#registered || session.isDrained;
+  }
+
   /** Stops gracefully: accepts no new turns, and waits up to `timeoutMs` for running turns. */
   stop(timeoutMs: number, permanent: boolean): void {
     if (this.#stopping) {
@@ -172,7 +180,7 @@ export class NodeConnection {
     if (error.retry === "never" && this.#events.refused(error)) {
       return;
     }
-    const delay = Math.max(error.retryAfterMs, this.#backoff.next(error.retry === "never" ? Infinity : RECONNECT_MAX_MS));
+    const delay = Math.max(error.retryAfterMs, this.#backoff.next(error.retry === "never" ? this.#refusedMaxMs() : RECONNECT_MAX_MS));
     this.#logFailure(error.retry === "never" ? "error" : "warn", "the node rejected the actor types", {
       reason: error.reason,
       why: error.message,
@@ -209,7 +217,12 @@ export class NodeConnection {
       this.#logFailure("warn", "no session with the node; retrying", { reason: error.message });
     }
     const wasRefused = error !== undefined && this.#isRefusal(error);
-    this.#timer = setTimeout(() => this.#open(), this.#backoff.next(wasRefused ? Infinity : RECONNECT_MAX_MS));
+    this.#timer = setTimeout(() => this.#open(), this.#backoff.next(wasRefused ? this.#refusedMaxMs() : RECONNECT_MAX_MS));
+  }
+
+  /** A node counts an attempt as lost if its updates stop for long. */
+  #refusedMaxMs(): number {
+    return this.#config.attempts.isEmpty ? Infinity : UPDATE_MS;
   }
 
   /** Converts a gRPC status error to a `CallboardError` with the server's reason and message. */

@@ -11,7 +11,9 @@ import type { StreamType } from "../streams/definition.js";
 import { handleUnawaitedErrors } from "../turn/unawaited-errors.js";
 import type { ServerOptions } from "../wire/channel-factory.js";
 import { ChannelFactory } from "../wire/channel-factory.js";
+import { buildLabel } from "../workflow/build-label.js";
 import type { HostedWorkflow } from "../workflow/definition.js";
+import { AttemptRegistry } from "./attempt-registry.js";
 import { bindAll } from "./bindings.js";
 import type { ConnectionManagerConfig, HostHealth, HostMode } from "./connection-manager.js";
 import { ConnectionManager } from "./connection-manager.js";
@@ -57,7 +59,7 @@ export interface ServeOptions extends ServerOptions {
    * CALLBOARD_HOST_VERSION.
    */
   readonly version?: string;
-  /** How long running turns may take once the host is asked to stop. Default: CALLBOARD_HOST_DRAIN_SECONDS, or 25 s. */
+  /** How long running turns and steps may take once the host is asked to stop. Default: CALLBOARD_HOST_DRAIN_SECONDS, or 25 s. */
   readonly drainTimeout?: Duration;
   /**
    * Whether SIGTERM and SIGINT stop the host gracefully and then exit the process with code 0. A second signal exits
@@ -130,6 +132,7 @@ export async function serve(options: ServeOptions): Promise<Host> {
     mode: options.mode ?? "cluster",
     credits,
     strictLimit: new StrictLimit(credits),
+    attempts: new AttemptRegistry(),
     drainMs,
   };
   const workers = Math.min(workerCount(options.workers), Math.floor(credits));
@@ -166,6 +169,7 @@ export async function serve(options: ServeOptions): Promise<Host> {
 function labelsOf(options: ServeOptions): Record<string, string> {
   const [name, types] = [variable("CALLBOARD_HOST_NAME"), variable("CALLBOARD_HOST_TYPES")];
   const version = options.version || options.labels?.["version"] || variable("CALLBOARD_HOST_VERSION");
-  const defaults = { ...(name && { name }), ...(types && { "callboard.types": types }) };
+  const build = buildLabel(options.workflows);
+  const defaults = { ...(build && { "callboard.build": build }), ...(name && { name }), ...(types && { "callboard.types": types }) };
   return { ...defaults, ...options.labels, ...(version && { version }) };
 }

@@ -15,8 +15,7 @@ import type { TurnCompletion, TurnEnvironment } from "../turn/execution.js";
 import { Execution } from "../turn/execution.js";
 import { BatchWriter } from "../wire/batch.js";
 import { MessageStream } from "../wire/message-stream.js";
-import type { WorkflowEnvironment } from "../workflow/execution.js";
-import { WorkflowExecution } from "../workflow/execution.js";
+import type { AttemptRegistry } from "./attempt-registry.js";
 import type { HostedTypes } from "./bindings.js";
 import { definitionsOf } from "./bindings.js";
 import { watchDeadline } from "./deadline.js";
@@ -24,6 +23,7 @@ import { supportedEnd, unsupportedFeature } from "./features.js";
 import type { HostIdentity } from "./frames.js";
 import * as frames from "./frames.js";
 import { decodeFrames } from "./node-frames.js";
+import { SessionWorkflows } from "./session-workflows.js";
 import { FIRST_WRITE_INDEX, StreamWrites } from "./stream-writes.js";
 import type { StrictLimit } from "./strict-limit.js";
 import type { TurnQueueEvents } from "./turn-queue.js";
@@ -40,6 +40,7 @@ export interface SessionConfig extends HostedTypes {
   readonly system: string;
   readonly logger: Logger;
   readonly strictLimit: StrictLimit;
+  readonly attempts: AttemptRegistry;
 }
 
 /** The events that a session reports to its `NodeConnection`. */
@@ -73,8 +74,7 @@ export class Session implements TurnQueueEvents {
   readonly #queues = new Map<string, TurnQueue>();
   readonly #scheduler: TurnScheduler;
   readonly #turns = new Map<bigint, Execution>();
-  readonly #workflowEnvironment: WorkflowEnvironment;
-  readonly #executions = new Map<bigint, WorkflowExecution>();
+  readonly #workflows: SessionWorkflows;
   readonly #seen = new RecentIds();
   readonly #writes = new StreamWrites((frame) => this.#writer.push(frame));
   #unwatched: Execution[] = [];
@@ -85,6 +85,7 @@ export class Session implements TurnQueueEvents {
   #strictLimit: StrictLimit | undefined;
   #welcomed = false;
   #timeout: NodeJS.Timeout | undefined;
+  #drainRequested = false;
   #closing = false;
   #drained = false;
   #nodeDraining = false;
@@ -105,18 +106,7 @@ export class Session implements TurnQueueEvents {
       alive: (turn) => this.#sendHeartbeat([turn]),
       message: (turn, message) => this.#writer.push(frames.message(turn.spec.turnId, message, this.#limits)),
     };
-    this.#workflowEnvironment = {
-      logger: config.logger,
-      payloadBytesMax: () => this.#limits?.payloadBytesMax || Infinity,
-      send: (value) => this.#writer.push(frames.encodeFrame({ case: "workflowRequest", value })),
-      write: ({ spec }, write) => this.#writes.send(spec.turnId, write),
-      end: ({ spec }, end) => {
-        this.#writes.forget(spec.turnId);
-        this.#writer.push(frames.result(spec.turnId, end));
-        this.#executions.delete(spec.turnId);
-        this.#closeIfDone();
-      },
-    };
+    this.#workflows = new SessionWorkflows(config, (frame) => this.#writer.push(frame), this.#writes, () => this.#closeIfDone());
     this.#scheduler = new TurnScheduler((waiting) => this.#sendHeartbeat(waiting));
     stream.on("error", (error: ServiceError) => this.#close(error));
     stream.on("end", () => this.#close(undefined));
@@ -148,14 +138,24 @@ export class Session implements TurnQueueEvents {
     }
   }
 
+  /** True once the node sends no more turns, and all turns have finished. */
+  get isDrained(): boolean {
+    return this.#drained && this.#turns.size + this.#workflows.executions.size === 0;
+  }
+
+  /** Asks the node to stop sending turns, but keeps the stream for the updates of attempts. */
+  requestDrain(permanent: boolean): void {
+    if (!this.#drainRequested && !this.#nodeDraining) {
+      this.#drainRequested = true;
+      this.#writer.push(frames.drain(permanent));
+    }
+  }
+
   /** Asks the node to stop sending turns. The stream is closed when the last turn has finished. */
   drain(permanent: boolean): void {
     this.#closing = true;
-    if (this.#nodeDraining) {
-      this.#closeIfDone();
-    } else {
-      this.#writer.push(frames.drain(permanent));
-    }
+    this.requestDrain(permanent);
+    this.#closeIfDone();
   }
 
   /** Closes the session immediately. The results of running turns are dropped. */
@@ -203,12 +203,8 @@ export class Session implements TurnQueueEvents {
           this.#registered(frame.value.error && errorFromWire(frame.value.error));
         }
         return;
-      case "workflowResponse":
-        return this.#executions.get(frame.value.turnId)?.receive(frame.value);
-      case "idleCheck":
-        return this.#executions.get(frame.value.turnId)?.answerIdleCheck(frame.value.number);
       case "cancel":
-        this.#executions.get(frame.value.turnId)?.cancel();
+        this.#workflows.receive(frame);
         return this.#turns.get(frame.value.turnId)?.abort("cancelled");
       case "window":
         return this.#turns.get(frame.value.turnId)?.stream?.grant(frame.value.bytes);
@@ -218,7 +214,7 @@ export class Session implements TurnQueueEvents {
         return this.#writer.push(frames.pong(frame.value.nonce));
       case "drained":
         // This frame counts only if the host has asked to drain.
-        this.#drained = this.#closing;
+        this.#drained ||= this.#drainRequested;
         return this.#closeIfDone();
       case "draining":
         this.#config.logger.log("info", "the node is draining; finishing running turns, then reconnecting", {});
@@ -228,9 +224,8 @@ export class Session implements TurnQueueEvents {
       case "topology":
         return this.#events.topology(frame.value);
       default:
-        // Ignore all other frames. "deactivated" needs no handling, because this host caches no state. Unknown frames
-        // come from a later minor version of the protocol.
-        return;
+        // "deactivated" needs no handling, because this host caches no state. Frames of later versions are ignored too.
+        return this.#workflows.receive(frame);
     }
   }
 
@@ -240,10 +235,11 @@ export class Session implements TurnQueueEvents {
     }
     this.#welcomed = true;
     clearTimeout(this.#timeout);
+    this.#workflows.welcome = welcome;
     this.#limits = welcome.limits;
     this.#nodeMinor = welcome.protocolMinor;
     this.#strictLimit = welcome.strictLimit ? this.#config.strictLimit : undefined;
-    this.#strictLimit?.sessions.add(this.#turns).add(this.#executions);
+    this.#strictLimit?.sessions.add(this.#turns).add(this.#workflows.executions);
     if (welcome.limits !== undefined && welcome.limits.messageBytesMax > 0) {
       this.#writer.maxBytes = welcome.limits.messageBytesMax;
     }
@@ -261,6 +257,7 @@ export class Session implements TurnQueueEvents {
 
   #registered(error: CallboardError | undefined): void {
     if (error === undefined) {
+      this.#workflows.attach();
       this.#events.registered();
     } else {
       this.#events.refused(error);
@@ -314,15 +311,13 @@ export class Session implements TurnQueueEvents {
     return queue;
   }
 
-  /** Starts the execution of a workflow. It has no state, and so needs no queue. */
+  /** Starts the execution of a workflow. */
   #execute(run: TurnRun, actor: ActorAddress, turn: Turn): void {
     const def = this.#config.workflows.get(actor.type);
     if (def === undefined || turn.execution === undefined) {
       return this.#writer.push(frames.result(turn.turnId, this.#unknownType(actor, turn)));
     }
-    const execution = new WorkflowExecution(def, frames.specOf(run, actor, turn), turn.execution.token, this.#workflowEnvironment);
-    this.#executions.set(turn.turnId, execution);
-    execution.start(turn.execution.eager);
+    this.#workflows.start(def, frames.specOf(run, actor, turn), turn.execution);
   }
 
   #unknownType(actor: ActorAddress, { action, attempt, requestId }: Turn): TurnCompletion {
@@ -397,8 +392,9 @@ export class Session implements TurnQueueEvents {
   // === shutdown ===
 
   #closeIfDone(): void {
-    if (this.#drained && this.#turns.size + this.#executions.size === 0 && !this.#closed && !this.#halfClosed) {
+    if (this.isDrained && (this.#closing || this.#nodeDraining) && !this.#closed && !this.#halfClosed) {
       this.#halfClosed = true;
+      this.#workflows.close();
       this.#writer.flushAll();
       this.#stream.end();
       clearTimeout(this.#timeout);
@@ -422,8 +418,8 @@ export class Session implements TurnQueueEvents {
     }
     this.#turns.clear();
     this.#strictLimit?.sessions.delete(this.#turns);
-    this.#executions.forEach((execution) => execution.cancel());
-    this.#strictLimit?.sessions.delete(this.#executions);
+    this.#workflows.close();
+    this.#strictLimit?.sessions.delete(this.#workflows.executions);
     this.#queues.clear();
     this.#scheduler.clear();
     this.#events.closed(error);

@@ -1,6 +1,7 @@
 /** Sends the stream writes of a session's turns as nested calls, and matches their results. */
 import { JSON_TYPE, payload } from "../codec.js";
 import { jsonAction } from "../definition.js";
+import type { Payload } from "../gen/callboard/type/v1/type_pb.js";
 import type { StreamWrite } from "../streams/writer.js";
 import type { CallOutcome } from "../turn/calls.js";
 import * as frames from "./frames.js";
@@ -8,6 +9,11 @@ import * as frames from "./frames.js";
 /** Writes are numbered separately, because their number differs between attempts. */
 export const FIRST_WRITE_INDEX = 2 ** 31;
 const WRITE = jsonAction("write");
+
+/** Encodes the argument of a stream's action `write`. */
+export function writePayload({ target: _, values, ...fields }: StreamWrite): Payload {
+  return payload(JSON_TYPE, "", Buffer.from(`${JSON.stringify(fields).slice(0, -1)},"values":${values}}`));
+}
 
 export class StreamWrites {
   readonly #push: (frame: Uint8Array) => void;
@@ -18,12 +24,11 @@ export class StreamWrites {
   }
 
   /** The promise never settles if the turn ends first. */
-  send(turnId: bigint, { target, values, ...fields }: StreamWrite): Promise<CallOutcome> {
+  send(turnId: bigint, write: StreamWrite): Promise<CallOutcome> {
     const turn = this.#turns.get(turnId) ?? { next: FIRST_WRITE_INDEX, pending: new Map() };
     const index = turn.next++;
-    const body = payload(JSON_TYPE, "", Buffer.from(`${JSON.stringify(fields).slice(0, -1)},"values":${values}}`));
     this.#turns.set(turnId, turn);
-    this.#push(frames.turnCall(turnId, { index, target, action: WRITE, argument: undefined, payload: body, timeoutMs: 0, metadata: {}, requestId: "" }));
+    this.#push(frames.turnCall(turnId, { index, target: write.target, action: WRITE, argument: undefined, payload: writePayload(write), timeoutMs: 0, metadata: {}, requestId: "" }));
     return new Promise((resolve) => turn.pending.set(index, resolve));
   }
 

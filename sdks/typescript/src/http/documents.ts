@@ -31,7 +31,7 @@ interface TurnDocument {
   readonly epoch: number;
   readonly revision: number;
   readonly callback_url: string;
-  readonly execution?: { readonly value_bytes_max: number };
+  readonly execution?: { readonly value_bytes_max: number; readonly protocol_minor?: number };
 }
 
 export interface ErrorDocument extends Pick<CallError, "code" | "reason" | "message" | "metadata"> {
@@ -46,6 +46,8 @@ export interface TurnRequest {
   readonly spec: TurnSpec;
   readonly image: ActorImage;
   readonly callbackUrl: string;
+  /** The proxy's version of the workflow protocol. */
+  readonly protocolMinor: number;
   /** The size limit of a value, if the turn executes a workflow. */
   readonly valueBytesMax: number | undefined;
 }
@@ -77,7 +79,8 @@ export function parseTurn(text: string): TurnRequest {
     clockOffsetMs: turn.clock_offset_ms,
   };
   const state = fieldPayload(text, turn, "state", turn.state_version);
-  return { spec, image: { state, tags: turn.tags }, callbackUrl: turn.callback_url, valueBytesMax: turn.execution?.value_bytes_max };
+  const protocolMinor = turn.execution?.protocol_minor ?? 0;
+  return { spec, protocolMinor, image: { state, tags: turn.tags }, callbackUrl: turn.callback_url, valueBytesMax: turn.execution?.value_bytes_max };
 }
 
 /** Returns a field of a document as a payload, or undefined if it is absent. */

@@ -8,6 +8,7 @@ import type { Logger } from "../logger.js";
 import { guarded, stderrLogger } from "../logger.js";
 import type { StreamType } from "../streams/definition.js";
 import { unknownAction } from "../turn/host-errors.js";
+import { buildLabel } from "../workflow/build-label.js";
 import type { HostedWorkflow } from "../workflow/definition.js";
 import type { TurnRequest } from "./documents.js";
 import { errorText, parseTurn } from "./documents.js";
@@ -46,6 +47,7 @@ export class Endpoint {
   readonly maxBodyBytes: number;
   readonly #types: HostedTypes;
   readonly #manifest: string;
+  readonly #build: string | undefined;
   readonly #keys: readonly Buffer[] | undefined;
 
   /** @param entry The function that the user called, for error messages. */
@@ -64,6 +66,7 @@ export class Endpoint {
     }
     this.logger = guarded(options.logger ?? stderrLogger());
     this.#types = bindAll(entry, options, this.logger);
+    this.#build = buildLabel(options.workflows);
     this.#manifest = manifestText(definitionsOf(this.#types).types, options.version || variable("CALLBOARD_HOST_VERSION"));
   }
 
@@ -84,7 +87,7 @@ export class Endpoint {
       return refuse(respond, 403, "The endpoint does not accept unsigned requests from web pages.");
     }
     if (method === "GET") {
-      respond(200, this.#manifest);
+      respond(200, this.#manifest, this.#build ? { "callboard-build": this.#build } : {});
       return undefined;
     }
     return method === "POST" ? this.#run(body, respond) : refuse(respond, 405, "The endpoint accepts only GET and POST.");

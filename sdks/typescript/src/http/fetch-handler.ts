@@ -13,8 +13,8 @@ export function fetchHandler(options: EndpointOptions): (request: Request) => Pr
     const body = await readBody(request, endpoint.maxBodyBytes);
     const header = (name: string): string | undefined => request.headers.get(name) ?? undefined;
     return new Promise((resolve) => {
-      const cancel = endpoint.handle(request.method, header, body, (status, text) =>
-        resolve(new Response(text, { status, headers: { "content-type": "application/json", "cache-control": "no-store" } })),
+      const cancel = endpoint.handle(request.method, header, body, (status, text, more) =>
+        resolve(new Response(text, { status, headers: { "content-type": "application/json", "cache-control": "no-store", ...more } })),
       );
       if (request.signal.aborted) {
         cancel?.();

@@ -11,7 +11,7 @@ import type { TurnRequest } from "./documents.js";
 import { callText, errorText, parseCallResult, resultText, streamWriteText } from "./documents.js";
 
 /** Sends the response to a request. The body is JSON. */
-export type Respond = (status: number, body: string) => void;
+export type Respond = (status: number, body: string, headers?: Readonly<Record<string, string>>) => void;
 
 /** Responds with an HTTP error. */
 export function refuse(respond: Respond, status: number, message: string): undefined {

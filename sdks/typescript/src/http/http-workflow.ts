@@ -2,16 +2,17 @@
 import { setMaxListeners } from "node:events";
 
 import { addressText } from "../address.js";
-import type { WorkflowRequest, WorkflowResponse } from "../gen/callboard/host/v1/workflow_pb.js";
+import type { WorkflowRequest } from "../gen/callboard/host/v1/workflow_pb.js";
 import type { Logger } from "../logger.js";
 import type { StreamWrite } from "../streams/writer.js";
 import type { CallOutcome } from "../turn/calls.js";
 import type { TurnCompletion } from "../turn/execution.js";
 import type { HostedWorkflow } from "../workflow/definition.js";
 import type { WorkflowEnvironment } from "../workflow/execution.js";
-import { WorkflowExecution } from "../workflow/execution.js";
+import { ATTEMPTS_MINOR, WorkflowExecution } from "../workflow/execution.js";
 import type { TurnRequest } from "./documents.js";
 import { errorText, parseCallResult, streamWriteText } from "./documents.js";
+import { HttpAttempts } from "./http-attempts.js";
 import type { Respond } from "./http-turn.js";
 import { explainCallback, postCallback, refuse } from "./http-turn.js";
 import { objectText, valueText } from "./raw-json.js";
@@ -22,19 +23,23 @@ import { requestText, responseOf } from "./workflow-documents.js";
 export class HttpWorkflow implements WorkflowEnvironment {
   readonly logger: Logger;
   readonly onlyJson = true;
+  readonly protocolMinor: number;
+  readonly attempts: HttpAttempts;
   readonly #request: TurnRequest;
   readonly #execution: WorkflowExecution;
   readonly #respond: Respond;
   readonly #callbacks = new AbortController();
   /** The responses that have overtaken an earlier one, by sequence number. */
-  readonly #early = new Map<number, WorkflowResponse>();
+  readonly #early = new Map<number, () => void>();
   #sequence = 0;
 
   constructor(def: HostedWorkflow, request: TurnRequest, logger: Logger, respond: Respond) {
     this.logger = logger;
     this.#request = request;
-    // Only eager steps need the token, and an HTTP host has none.
-    this.#execution = new WorkflowExecution(def, request.spec, "", this);
+    this.protocolMinor = request.protocolMinor;
+    this.attempts = new HttpAttempts(request);
+    // The proxy adds the real token and number to the updates of attempts.
+    this.#execution = new WorkflowExecution(def, request.spec, { token: "", number: this.protocolMinor >= ATTEMPTS_MINOR ? 1 : 0 }, this);
     this.#respond = respond;
     // `fetch` leaves a listener for each request until the garbage collector runs.
     setMaxListeners(Infinity, this.#callbacks.signal);
@@ -42,6 +47,9 @@ export class HttpWorkflow implements WorkflowEnvironment {
 
   /** Starts the execution, and returns a function that cancels it. */
   start(): () => void {
+    if (this.protocolMinor >= ATTEMPTS_MINOR) {
+      this.#execution.send({ name: "" }, { case: "idle", value: 0 });
+    }
     this.#execution.start(false);
     return () => this.#execution.cancel();
   }
@@ -51,7 +59,7 @@ export class HttpWorkflow implements WorkflowEnvironment {
   }
 
   send(request: WorkflowRequest): void {
-    this.#post(request, requestText(request)).catch((error: unknown) => this.#abandon(error));
+    this.#post(request, requestText(request, this.protocolMinor < ATTEMPTS_MINOR)).catch((error: unknown) => this.#abandon(error));
   }
 
   write(_execution: WorkflowExecution, write: StreamWrite): Promise<CallOutcome> {
@@ -97,16 +105,17 @@ export class HttpWorkflow implements WorkflowEnvironment {
         return this.#execution.fail(new TypeError(`The proxy rejected the operation "${name}": ${parsed.error?.message}`));
       }
       if (!parsed.repeat) {
-        return this.#receive(parsed.sequence, responseOf(index, text, parsed));
+        const { sequence, idle_check: check } = parsed;
+        return this.#receive(sequence, () => (check ? this.#execution.answerIdleCheck(check) : this.#execution.receive(responseOf(index, text, parsed))));
       }
     }
   }
 
-  #receive(sequence: number, response: WorkflowResponse): void {
-    this.#early.set(sequence, response);
+  #receive(sequence: number, handle: () => void): void {
+    this.#early.set(sequence, handle);
     for (let next = this.#early.get(this.#sequence); next !== undefined; next = this.#early.get(this.#sequence)) {
       this.#early.delete(this.#sequence++);
-      this.#execution.receive(next);
+      next();
     }
   }
 }

@@ -18,8 +18,8 @@ export function requestListener(options: EndpointOptions): RequestListener {
   const endpoint = new Endpoint("requestListener", options);
   handleUnawaitedErrors(endpoint.logger);
   return (request, response) => {
-    const respond: Respond = (status, text) => {
-      const headers = { "content-type": "application/json", "content-length": Buffer.byteLength(text), "cache-control": "no-store" };
+    const respond: Respond = (status, text, more) => {
+      const headers = { "content-type": "application/json", "content-length": Buffer.byteLength(text), "cache-control": "no-store", ...more };
       response.writeHead(status, headers).end(text);
     };
     if (request.readableEnded) {

@@ -31,9 +31,12 @@ export class NodeProcess {
   }
 
   /** Starts the program in the variable CALLBOARD, or else `callboard` on the PATH. */
-  static async start(): Promise<NodeProcess> {
+  static async start(alwaysReplay = false): Promise<NodeProcess> {
     const program = variable("CALLBOARD") ?? "callboard";
     const env = Object.fromEntries(Object.entries(process.env).filter(([name]) => !name.startsWith("CALLBOARD_")));
+    if (alwaysReplay) {
+      env["CALLBOARD__WORKFLOWS__ALWAYS_REPLAY"] = "true";
+    }
     const child = spawn(program, ARGUMENTS, { env, stdio: ["pipe", "pipe", "inherit"] });
     const exited = new Promise<string>((resolve) => {
       child.on("error", (error) => resolve(`${error.message}. Put callboard on the PATH, or set CALLBOARD to its path`));

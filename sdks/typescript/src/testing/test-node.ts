@@ -20,6 +20,8 @@ export interface TestNodeOptions {
   readonly workflows?: readonly HostedWorkflow[];
   /** The stream types to register. */
   readonly streams?: readonly StreamType[];
+  /** Replays each workflow after every operation, which reveals code that a replay cannot repeat. Default false. */
+  readonly alwaysReplay?: boolean;
   /** The logger of the host. Default: standard error, at level "warn" and above. */
   readonly logger?: Logger;
 }
@@ -47,8 +49,8 @@ export class TestNode {
   }
 
   /** Starts a node and a host for the actors, and waits until they are ready. */
-  static async start({ actors = [], workflows = [], streams = [], logger = stderrLogger("warn") }: TestNodeOptions = {}): Promise<TestNode> {
-    const node = new TestNode(await NodeProcess.start(), logger);
+  static async start({ actors = [], workflows = [], streams = [], alwaysReplay, logger = stderrLogger("warn") }: TestNodeOptions = {}): Promise<TestNode> {
+    const node = new TestNode(await NodeProcess.start(alwaysReplay), logger);
     try {
       await node.deploy(actors, workflows, streams);
     } catch (error) {

@@ -8,6 +8,7 @@ import { AsyncLocalStorage } from "node:async_hooks";
 import { addressText } from "../address.js";
 import type { ActorAddress } from "../invoker.js";
 import type { Logger } from "../logger.js";
+import type { Branches } from "../workflow/branches.js";
 
 /** The actor and action that started some work. */
 export interface ActionOrigin {
@@ -15,11 +16,13 @@ export interface ActionOrigin {
   readonly action: string;
   /** True if `action` names the step of a workflow. */
   readonly isStep?: boolean;
+  /** Set in the code of a workflow function, outside its steps. */
+  readonly branches?: Branches;
 }
 
 const callers = new WeakMap<object, ActionOrigin>();
 const loggers = new Set<Logger>();
-const running = new AsyncLocalStorage<ActionOrigin>();
+const running = new AsyncLocalStorage<ActionOrigin | undefined>();
 
 /** Associates an error with its action, because the error may surface after the turn. Returns the error. */
 export function attributeError<E extends object>(caller: ActionOrigin, error: E): E {
@@ -30,6 +33,11 @@ export function attributeError<E extends object>(caller: ActionOrigin, error: E)
 /** Runs an action in an async context, so that its unawaited work can be attributed to it. */
 export function runAs<T>(caller: ActionOrigin, action: () => T): T {
   return running.run(caller, action);
+}
+
+/** Runs the SDK's own work, whose timers and requests must not count as waits of a workflow function. */
+export function runOutside<T>(work: () => T): T {
+  return running.run(undefined, work);
 }
 
 /** Returns the origin of the running code. */

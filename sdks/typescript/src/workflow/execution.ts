@@ -5,8 +5,8 @@
 import { addressText } from "../address.js";
 import type { Codec } from "../codec.js";
 import { NO_VALUE } from "../codec.js";
-import { badArgument, errorFromWire, errorToWire, isCallboardError, messageOf } from "../errors.js";
-import type { WorkflowFinish, WorkflowRequest, WorkflowResponse } from "../gen/callboard/host/v1/workflow_pb.js";
+import { badArgument, CallboardError, Code, errorToWire, isCallboardError, messageOf } from "../errors.js";
+import type { ForeignWait, UndoOperation, WorkflowFinish, WorkflowRequest, WorkflowResponse } from "../gen/callboard/host/v1/workflow_pb.js";
 import type { CallError, Payload } from "../gen/callboard/type/v1/type_pb.js";
 import type { Logger } from "../logger.js";
 import { BrokenSchemaError } from "../schema.js";
@@ -15,47 +15,56 @@ import type { StreamWrite } from "../streams/writer.js";
 import type { CallOutcome } from "../turn/calls.js";
 import type { TurnCompletion, TurnSpec } from "../turn/execution.js";
 import { refused } from "../turn/host-errors.js";
-import { runAs } from "../turn/unawaited-errors.js";
+import { runAs, runOutside } from "../turn/unawaited-errors.js";
+import type { Attempt, AttemptReporter } from "./attempt.js";
+import type { BranchObserver } from "./branches.js";
+import { Branches } from "./branches.js";
 import type { HostedWorkflow } from "./definition.js";
+import { describeError, restoreError, wireErrorOf } from "./error-classes.js";
 import { Workflow } from "./handle.js";
 
 /** The connection of executions to their node: a host session or an HTTP request. */
 export interface WorkflowEnvironment {
   readonly logger: Logger;
   readonly onlyJson?: boolean;
+  readonly protocolMinor: number;
+  readonly attempts: AttemptReporter;
   payloadBytesMax(): number;
   send(request: WorkflowRequest): void;
   write(execution: WorkflowExecution, write: StreamWrite): Promise<CallOutcome>;
   end(execution: WorkflowExecution, end: TurnCompletion): void;
 }
 
-/** Runs a compensation as the operation `name`. `value` is the result of the compensated operation, if it has one. */
-export type Compensation = (name: string, value: Payload | undefined) => Promise<unknown>;
+export type Compensation = (undo: UndoOperation) => Promise<unknown>;
 
 /** The fields that all requests of one operation share. */
 export interface Operation {
   readonly name: string;
   readonly shielded?: boolean;
   readonly undo?: Compensation | undefined;
+  readonly foreignWait?: ForeignWait | undefined;
 }
 
 export type Request = WorkflowRequest["request"];
 type Listener = (response: WorkflowResponse) => void;
 
+/** The minor version that added steps that outlive their turn. */
+export const ATTEMPTS_MINOR = 5;
 const NAMELESS: Operation = { name: "" };
 const IDLE_TIMER_MS = 2;
 const MESSAGE_LENGTH_MAX = 4_096;
 
-/** The errors of operations. An uncaught one fails the run in its original form. */
-const received = new WeakMap<object, CallError>();
-
-export class WorkflowExecution {
+export class WorkflowExecution implements BranchObserver {
   readonly def: HostedWorkflow;
   readonly spec: TurnSpec;
   /** The text from which idempotency keys are derived. */
   readonly token: string;
-  /** The attempts whose bodies are running. */
-  readonly attempts = new Set<{ abandon(): void }>();
+  /** The execution's number within the run, or 0 if a node supports no updates and notices. */
+  readonly number: number;
+  readonly reporter: AttemptReporter | undefined;
+  /** The attempts whose end the turn has not confirmed. */
+  readonly attempts = new Set<Attempt>();
+  patches: Map<string, Promise<boolean>> | undefined;
   /** Sends the request of an eager step that the node does not know yet. */
   announce: (() => void) | undefined;
   readonly #environment: WorkflowEnvironment;
@@ -63,15 +72,27 @@ export class WorkflowExecution {
   /** The operation names that were used, with their compensations. */
   readonly #names = new Map<string, Compensation | undefined>();
   #index = 0;
-  #deferred = 0;
+  /** The index of the last request whose response nothing waits for. */
+  #unawaitedIndex = -1;
+  readonly #branches = new Branches(this);
+  #writes: Set<(outcome: CallOutcome) => void> | undefined;
+  /** True from the answer that allows a suspension until the function continues. */
+  #isIdle = false;
+  #isBlocked = false;
   #eager = false;
   #ended = false;
 
-  constructor(def: HostedWorkflow, spec: TurnSpec, token: string, environment: WorkflowEnvironment) {
+  constructor(def: HostedWorkflow, spec: TurnSpec, { token, number }: { token: string; number: number }, environment: WorkflowEnvironment) {
     this.def = def;
     this.spec = spec;
     this.token = token;
+    this.number = number;
+    this.reporter = number > 0 ? environment.attempts : undefined;
     this.#environment = environment;
+  }
+
+  get payloadBytesMax(): number {
+    return this.#environment.payloadBytesMax();
   }
 
   /** Calls the function. */
@@ -83,48 +104,76 @@ export class WorkflowExecution {
       return error instanceof BrokenSchemaError ? this.fail(error) : this.#end(refused(badArgument(this.def.type, messageOf(error))));
     }
     this.#eager = eager;
-    void runAs({ actor: this.spec.actor, action: this.spec.action }, () => this.#run(input));
+    this.#branches.begin();
+    void runAs({ actor: this.spec.actor, action: this.spec.action, branches: this.#branches }, () => this.#run(input));
   }
 
-  /** Suspends the execution, and aborts its running steps. */
+  /** Suspends the execution. */
   cancel(): void {
     this.#end({ outcome: { case: "cancelled" } });
   }
 
   receive(response: WorkflowResponse): void {
-    if (this.#pending.size === 1 && this.#deferred === 0) {
+    if (this.#pending.size === 1 && this.#branches.isSettled) {
       return this.#deliver(response);
     }
-    // Let each branch run until it waits again. Otherwise, the order of parallel branches would depend on how the
-    // responses were batched, and could differ in a replay.
-    this.#deferred += 1;
-    setImmediate(() => {
-      this.#deferred -= 1;
-      this.#deliver(response);
-    });
+    this.#branches.put(() => this.#deliver(response));
   }
 
-  answerIdleCheck(number: number): void {
-    setTimeout(() => setTimeout(() => this.send(NAMELESS, { case: "idle", value: number }), IDLE_TIMER_MS), IDLE_TIMER_MS);
+  answerIdleCheck({ number, quick }: { number: number; quick?: boolean }): void {
+    const answer = (): void => {
+      this.#isIdle = !quick;
+      this.send({ name: "", foreignWait: quick || this.number === 0 ? undefined : this.#branches.foreignWait() }, { case: "idle", value: number });
+    };
+    this.#branches.put(quick ? answer : () => setTimeout(() => setTimeout(() => this.#branches.put(answer), IDLE_TIMER_MS), IDLE_TIMER_MS));
+  }
+
+  hasPendingOperations(): boolean {
+    return this.#pending.size + this.attempts.size > 0;
+  }
+
+  notice(message: string, blocks: boolean): void {
+    if (this.number > 0) {
+      this.send(NAMELESS, { case: "notice", value: { $typeName: "callboard.host.v1.WorkflowNotice", reason: "FOREIGN_WAIT", message, blocks } });
+      this.#isBlocked ||= blocks;
+    }
+  }
+
+  /** Reports a foreign event that has led the function to this operation. */
+  checkBranch(name: string): void {
+    if (this.#ended && this.#isIdle) {
+      this.reporter?.missed(this, name);
+    }
+    this.#isIdle = false;
+    this.#branches.checkRequest();
+  }
+
+  /** Sends a request of protocol 1.5 whose response the function does not wait for. */
+  notify(feature: string, operation: Operation, request: Request): void {
+    if (this.#environment.protocolMinor < ATTEMPTS_MINOR) {
+      throw new Error(`The node or the proxy does not support ${feature}. Upgrade it.`);
+    }
+    this.send(operation, request);
   }
 
   /** Returns true if a step with this name may start before the node is asked. */
   takeEager(name: string): boolean {
-    const allowed = this.#eager && !this.#names.has(name);
+    const allowed = this.#eager && this.attempts.size === 0 && !this.#names.has(name);
     this.#eager = false;
     return allowed;
   }
 
   /** Sends a request. After the execution has ended, the listener is never called. */
-  send({ name, shielded = false, undo }: Operation, request: Request, listener?: Listener): void {
-    if (this.#ended) {
+  send({ name, shielded = false, undo, foreignWait }: Operation, request: Request, listener?: Listener): void {
+    if (this.#ended || (this.#isBlocked && !["report", "watch", "idle"].includes(String(request.case)))) {
       return;
     }
     this.announce?.();
     this.#eager = false;
     const index = this.#index;
     const { turnId } = this.spec;
-    this.#environment.send({ $typeName: "callboard.host.v1.WorkflowRequest", turnId, index, name, hasUndo: undo !== undefined, shielded, request });
+    const hasUndo = undo !== undefined;
+    runOutside(() => this.#environment.send({ $typeName: "callboard.host.v1.WorkflowRequest", turnId, index, name, hasUndo, shielded, foreignWait, request }));
     // Count only now, because `send` may throw and an HTTP host's indexes must have no gaps.
     this.#index += 1;
     if (!this.#names.has(name)) {
@@ -132,6 +181,8 @@ export class WorkflowExecution {
     }
     if (listener !== undefined) {
       this.#pending.set(index, listener);
+    } else if (request.case !== "idle") {
+      this.#unawaitedIndex = index;
     }
   }
 
@@ -141,13 +192,10 @@ export class WorkflowExecution {
       const { response } = frame;
       try {
         if (response.case === "undo") {
-          const { of, name, value } = response.value;
-          const compensate = this.#names.get(of) as Compensation;
-          compensate(name, value).then(() => this.request(operation, request, listener, reject), reject);
+          const compensate = this.#names.get(response.value.of) as Compensation;
+          compensate(response.value).then(() => this.request(operation, request, listener, reject), reject);
         } else if (response.case === "error") {
-          const error = errorFromWire(response.value);
-          received.set(error, response.value);
-          reject(error);
+          reject(restoreError(response.value, frame.errorClass));
         } else {
           listener(frame);
         }
@@ -157,21 +205,30 @@ export class WorkflowExecution {
     });
   }
 
-  /** Sends a step's write to a stream. After the execution has ended, the promise never settles. */
-  async write(write: StreamWrite): Promise<CallOutcome> {
-    // The node must know an eager step before its first write. `announce` is set once the body has yielded.
+  /** Makes an eager step known to the node. `announce` is set once its body has yielded. */
+  async announced(): Promise<void> {
     await Promise.resolve();
     this.announce?.();
-    return this.#ended ? new Promise(() => {}) : this.#environment.write(this, write);
+  }
+
+  /** Sends a step's write to a stream. The end of the execution fails it. */
+  async write(write: StreamWrite): Promise<CallOutcome> {
+    await this.announced();
+    if (this.#ended) {
+      return interrupted();
+    }
+    return new Promise((resolve) => {
+      const writes = (this.#writes ??= new Set()).add(resolve);
+      void this.#environment.write(this, write).then(resolve).then(() => writes.delete(resolve));
+    });
   }
 
   /** Encodes a value. A failure is an ordinary exception, so that it blocks the run instead of failing it. */
-  encode(codec: Codec<any>, value: unknown): Payload {
+  encode(codec: Codec<any>, value: unknown, limit = this.payloadBytesMax): Payload {
     if (this.#environment.onlyJson && codec.typeName !== "") {
       throw new TypeError(`An HTTP host cannot send the protobuf message ${codec.typeName}. Send JSON, or run this workflow with serve().`);
     }
     const encoded = converting("encoded", () => codec.encode(value)) ?? NO_VALUE;
-    const limit = this.#environment.payloadBytesMax();
     if (encoded.data.length > limit) {
       throw new RangeError(`The value has ${encoded.data.length} bytes, the limit is ${limit}. Store it elsewhere, and pass a reference.`);
     }
@@ -186,7 +243,7 @@ export class WorkflowExecution {
   /** Converts an exception of the function or a step. Logs it, unless it is a Callboard error. */
   errorOf(thrown: unknown, step?: string): CallError {
     if (isCallboardError(thrown)) {
-      return received.get(thrown) ?? errorToWire(thrown);
+      return wireErrorOf(thrown) ?? errorToWire(thrown);
     }
     const message = step === undefined ? "a workflow function failed unexpectedly" : "a step failed unexpectedly";
     this.#environment.logger.log("error", message, { run: addressText(this.spec.actor), ...(step && { step }), error: thrown });
@@ -197,7 +254,9 @@ export class WorkflowExecution {
     const listener = this.#pending.get(response.index);
     if (this.#pending.delete(response.index)) {
       // With another request under way, the node may have set the flag before it saw that request.
-      this.#eager = response.eager && this.#pending.size === 0 && this.attempts.size === 0;
+      this.#eager = response.eager && this.#pending.size === 0 && response.index > this.#unawaitedIndex;
+      this.#isIdle = false;
+      this.#branches.begin();
       listener?.(response);
     }
   }
@@ -206,9 +265,11 @@ export class WorkflowExecution {
     try {
       const result = await this.def.run(new Workflow(this, "", false), input);
       const end = { outcome: { case: "reply", value: this.encode(this.def.actions.run.output, result) } } as const;
-      return this.#eager ? this.#end(end) : this.#finish({ case: undefined }, end);
+      this.checkBranch("return");
+      return this.#eager && this.attempts.size === 0 ? this.#end(end) : this.#finish({ case: undefined }, end);
     } catch (error) {
-      this.fail(mainCause(error));
+      this.checkBranch("throw");
+      runOutside(() => this.fail(mainCause(error)));
     }
   }
 
@@ -217,14 +278,14 @@ export class WorkflowExecution {
     const value = this.errorOf(thrown);
     const outcome = { case: "error", value } as const;
     if (isCallboardError(thrown)) {
-      this.#finish({ case: "failure", value }, { outcome });
+      this.#finish({ case: "failure", value }, { outcome }, describeError(thrown));
     } else {
       this.#finish({ case: "exception", value }, { outcome, stackTrace: stackTrace(thrown) });
     }
   }
 
-  #finish(outcome: WorkflowFinish["outcome"], end: TurnCompletion): void {
-    const value = { $typeName: "callboard.host.v1.WorkflowFinish", outcome, stackTrace: end.stackTrace ?? "" } as const;
+  #finish(outcome: WorkflowFinish["outcome"], end: TurnCompletion, errorClass = ""): void {
+    const value = { $typeName: "callboard.host.v1.WorkflowFinish", outcome, stackTrace: end.stackTrace ?? "", errorClass } as const;
     // A compensation's own code can throw, which must block the run like any other exception.
     const reject = (error: unknown): void => (outcome.case === "exception" ? this.#end(end) : this.fail(new Error(messageOf(error), { cause: error })));
     this.request(NAMELESS, { case: "finish", value }, () => this.#end(end), reject);
@@ -235,15 +296,21 @@ export class WorkflowExecution {
       this.#ended = true;
       this.#eager = false;
       this.#pending.clear();
-      this.attempts.forEach((attempt) => attempt.abandon());
+      this.#branches.close();
+      this.attempts.forEach((attempt) => attempt.detach());
+      this.#writes?.forEach((resolve) => resolve(interrupted()));
       this.#environment.end(this, end);
     }
   }
 }
 
+function interrupted(): CallOutcome {
+  return { case: "error", value: errorToWire(new CallboardError(Code.CANCELLED, "CANCELLED", "The execution has ended."), false) };
+}
+
 /** Unwraps the errors of `Promise.any`. A bug takes precedence, so that it blocks the run. */
 function mainCause(thrown: unknown): unknown {
-  const causes = thrown instanceof AggregateError ? thrown.errors.map(mainCause) : [];
+  const causes = !isCallboardError(thrown) && thrown instanceof AggregateError ? thrown.errors.map(mainCause) : [];
   return causes.find((cause) => !isCallboardError(cause)) ?? causes[0] ?? thrown;
 }
 

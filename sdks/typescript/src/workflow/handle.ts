@@ -1,25 +1,29 @@
 /** The handle with which a workflow function performs its operations. */
-import { create, toBinary } from "@bufbuild/protobuf";
+import { create, isMessage, toBinary } from "@bufbuild/protobuf";
 
 import type { Awaitable } from "../actor.js";
 import { addressToId } from "../address.js";
 import { millis, retryPolicyOf } from "../binding.js";
 import type { Codec } from "../codec.js";
+import { NO_VALUE } from "../codec.js";
 import type { RetrySettings } from "../definition.js";
 import type { Call } from "../describe.js";
 import type { Duration } from "../duration.js";
-import type { FlowLimit, StepOperation, WorkflowResponse } from "../gen/callboard/host/v1/workflow_pb.js";
+import type { FlowLimit, StepOperation, UndoOperation, WorkflowResponse } from "../gen/callboard/host/v1/workflow_pb.js";
 import { CallOperationSchema, FlowLimitSchema, SignalOperationSchema, SleepOperationSchema, StepOperationSchema } from "../gen/callboard/host/v1/workflow_pb.js";
 import type { StreamType } from "../streams/definition.js";
 import { endCall } from "../streams/definition.js";
 import { toStringValues } from "../string-values.js";
 import { unixMillis } from "../turn/outputs.js";
-import { currentOrigin } from "../turn/unawaited-errors.js";
+import { currentOrigin, runOutside } from "../turn/unawaited-errors.js";
+import { EMPTY } from "./attempt.js";
 import type { AnySignals, Decoded, Encodable, ValueType, WorkflowDef } from "./definition.js";
 import { codecOf, signalAction } from "./definition.js";
 import type { Compensation, Operation, Request, WorkflowExecution } from "./execution.js";
+import { pausable } from "./signal-wait.js";
 import type { Step, StepContext } from "./step.js";
-import { EMPTY, runStep } from "./step.js";
+import { runStep } from "./step.js";
+import { ANY_VALUE, declaredResult, fingerprint } from "./values.js";
 
 /** A limit on concurrency, on rate, or on both. All runs that use the same workflow and key share it. */
 export interface Limit {
@@ -48,8 +52,8 @@ export interface StepOptions<T> {
 /** The options of a call or a child whose result is a `T`. */
 export interface WorkflowCallOptions<T> {
   readonly metadata?: Readonly<Record<string, string>>;
-  /** Returns the compensating call. It gets no result if the operation failed, but may have taken effect. */
-  readonly undo?: (result: T | undefined) => Call;
+  /** Returns the compensating call, if one is needed. It gets no result if the operation failed, but may have taken effect. */
+  readonly undo?: (result: T | undefined) => Call | null | undefined | void;
 }
 
 /** The branch that has won a race, and its result. */
@@ -61,6 +65,10 @@ export interface ReceivedSignal<Value> {
   readonly sender: string | undefined;
 }
 
+/** Like `NoInfer`, but lets a body declare fewer parameters than there are arguments. */
+type Given<Args extends unknown[]> = [Args][Args extends unknown ? 0 : never];
+
+const STATUS_BYTES_MAX = 16 * 1_024;
 const DEFAULT_STEP = create(StepOperationSchema);
 const ignore = (): void => {};
 
@@ -80,16 +88,30 @@ export class Workflow<Signals = AnySignals, Input = unknown> {
     this.#shielded = shielded;
   }
 
-  /** Runs `body` and stores its result. A result that is not plain JSON needs its type in the option `result`. */
+  /**
+   * Runs `body` and stores its result. An object of your own class needs a codec in the option `result`. The body receives
+   * a copy of `args` after its context. Other arguments in a replay block the run.
+   */
+  step<V extends ValueType, Args extends unknown[]>(
+    name: string,
+    body: (step: StepContext, ...args: Given<Args>) => Awaitable<NoInfer<Encodable<V>>>,
+    options: StepOptions<NoInfer<Decoded<V>>> & { readonly result: V; readonly args: readonly [...Args] },
+  ): Promise<Decoded<V>>;
+  step<T, Args extends unknown[]>(
+    name: string,
+    body: (step: StepContext, ...args: Given<Args>) => T,
+    options: StepOptions<NoInfer<Awaited<T>>> & { readonly args: readonly [...Args] },
+  ): Promise<Awaited<T>>;
   step<V extends ValueType>(name: string, body: (step: StepContext) => Awaitable<NoInfer<Encodable<V>>>, options: StepOptions<NoInfer<Decoded<V>>> & { readonly result: V }): Promise<Decoded<V>>;
   step<T>(name: string, body: (step: StepContext) => T, options?: StepOptions<NoInfer<Awaited<T>>>): Promise<Awaited<T>>;
-  step(name: string, body: (step: StepContext) => unknown, options: StepOptions<any> & { readonly result?: ValueType } = {}): Promise<unknown> {
-    const { undo } = options;
-    const codec = codecOf(options.result);
-    const compensation = undo && this.#compensation(codec, (undoName, result) =>
-      this.#step({ name: undoName, settings: DEFAULT_STEP, codec: codecOf(undefined), body: async (step) => void (await undo(result, step)) }),
-    );
-    return this.#step({ name: this.#fullName(name), shielded: this.#shielded, undo: compensation, settings: settingsOf(options), codec, body });
+  step(name: string, run: (step: StepContext, ...args: any[]) => unknown, options: StepOptions<any> & { result?: ValueType; args?: readonly unknown[] } = {}): Promise<unknown> {
+    const { undo, args } = options;
+    const codec = options.result === undefined ? ANY_VALUE : declaredResult(codecOf(options.result));
+    const compensation = undo && this.#compensation(codec, (order, result) => this.#undoStep(order, (step) => undo(result, step)));
+    const copy = args && this.#execution.encode(ANY_VALUE, args, Infinity);
+    const body = copy ? (step: StepContext) => run(step, ...ANY_VALUE.decode(copy)) : run;
+    const settings = args?.length ? { ...settingsOf(options), arguments: fingerprint(args) } : settingsOf(options);
+    return this.#step({ name: this.#fullName(name), shielded: this.#shielded, undo: compensation, settings, codec, body });
   }
 
   /** Waits for a duration. */
@@ -156,7 +178,10 @@ export class Workflow<Signals = AnySignals, Input = unknown> {
       };
       for (const [branch, run] of Object.entries<(wf: Workflow<Signals, Input>) => unknown>(branches)) {
         const outcome = (async () => ({ winner: branch, value: await run(this.scope(`${name}/${branch}`)) }))();
-        const report = (): void => this.#execution.request(operation, { case: "raceBranch", value: branch }, decide, reject);
+        const report = (): void => {
+          this.#execution.checkBranch(operation.name);
+          this.#execution.request(operation, { case: "raceBranch", value: branch }, decide, reject);
+        };
         outcomes.set(branch, outcome);
         outcome.then(report, report);
       }
@@ -166,14 +191,33 @@ export class Workflow<Signals = AnySignals, Input = unknown> {
     });
   }
 
-  /** Waits for a permit, which the run holds until it ends. */
+  /** Waits for a permit, which the run holds until it releases it or ends. */
   limit(name: string, limit: Limit): Promise<void> {
     return this.#request(this.#operation(name), { case: "permit", value: flowLimitOf(limit) }, ignore);
   }
 
+  /** Returns the permit of the `limit` with this name. It does not wait. */
+  release(name: string): void {
+    this.#execution.notify("release", this.#operation(name), { case: "release", value: EMPTY });
+  }
+
+  /** Sets the custom status, or clears it with `undefined`. It does not wait. The default type is the workflow's `status`. */
+  setStatus(status: unknown, type: ValueType | undefined = this.#execution.def.spec.status): void {
+    this.#checkOutsideStep("setStatus");
+    if (type === undefined && isMessage(status)) {
+      throw new TypeError(`The status is a ${status.$typeName}. Pass its schema as the second argument, or as the workflow's option "status".`);
+    }
+    const value = status === undefined ? NO_VALUE : this.#execution.encode(codecOf(type), status, STATUS_BYTES_MAX);
+    this.#execution.notify("setStatus", { name: "" }, { case: "customStatus", value });
+  }
+
   /** Returns false for a run that passed this point before the code had this operation. */
   patched(name: string): Promise<boolean> {
-    return this.#request(this.#operation(name), { case: "patch", value: EMPTY }, ({ response }) => response.value === true);
+    const operation = this.#operation(name);
+    const patches = (this.#execution.patches ??= new Map());
+    const outcome = patches.get(operation.name) ?? this.#request(operation, { case: "patch", value: EMPTY }, ({ response }) => response.value === true);
+    patches.set(operation.name, outcome);
+    return outcome;
   }
 
   /** Starts the function again with a new input and an empty journal. Write `return wf.restart(input)`. */
@@ -192,12 +236,18 @@ export class Workflow<Signals = AnySignals, Input = unknown> {
     return new Workflow(this.#execution, this.#prefix, true);
   }
 
-  #fullName(name: string): string {
+  #checkOutsideStep(name: string): void {
     const origin = currentOrigin();
     if (origin?.isStep && origin.actor === this.#execution.spec.actor) {
       throw new Error(`The operation "${name}" is inside the step "${origin.action}", whose body a replay does not run. Move it out of the step.`);
     }
-    return this.#prefix + name;
+  }
+
+  #fullName(name: string): string {
+    const fullName = this.#prefix + name;
+    this.#checkOutsideStep(name);
+    this.#execution.checkBranch(fullName);
+    return fullName;
   }
 
   #operation(name: string): Operation {
@@ -205,14 +255,20 @@ export class Workflow<Signals = AnySignals, Input = unknown> {
   }
 
   #step(step: Step): Promise<unknown> {
-    return handled((resolve, reject) => runStep(this.#execution, step, resolve, reject));
+    return handled((resolve, reject) => runOutside(() => runStep(this.#execution, step, resolve, reject)));
+  }
+
+  #undoStep({ name, idempotencyKey }: UndoOperation, undo: (step: StepContext) => unknown): Promise<unknown> {
+    return this.#step({ name, stepKey: idempotencyKey, settings: DEFAULT_STEP, codec: ANY_VALUE, body: async (step) => void (await undo(step)) });
   }
 
   #signal(name: string, timeout: Duration | undefined, read: (value: unknown, frame: WorkflowResponse) => unknown): Promise<unknown> {
     const value = create(SignalOperationSchema, { signal: name, ...(timeout !== undefined && { timeoutMs: waitMs(timeout) }) });
-    return this.#request(this.#operation(name), { case: "signal", value }, (frame) =>
+    const operation = this.#operation(name);
+    const outcome = this.#request(operation, { case: "signal", value }, (frame) =>
       frame.response.case === "timedOut" ? undefined : read(this.#valueOf(signalAction(this.#execution.def.spec, name).input, frame), frame),
     );
+    return pausable(outcome, (isPaused) => this.#execution.number > 0 && this.#execution.send(operation, { case: "pause", value: isPaused }));
   }
 
   #request<T>(operation: Operation, request: Request, read: (frame: WorkflowResponse) => T): Promise<T> {
@@ -221,7 +277,10 @@ export class Workflow<Signals = AnySignals, Input = unknown> {
 
   #call<T>(kind: "call" | "child", operation: Operation, call: Call, { undo, metadata }: WorkflowCallOptions<T>): Promise<T> {
     const { output } = call.action;
-    const compensation = undo && this.#compensation(output, (name, result) => this.#request({ name }, this.#callRequest("call", undo(result), metadata), ignore));
+    const compensation = undo && this.#compensation(output, (order, result) => {
+      const inverse = undo(result);
+      return inverse ? this.#request({ name: order.name }, this.#callRequest("call", inverse, metadata), ignore) : this.#undoStep(order, ignore);
+    });
     return this.#request({ ...operation, undo: compensation }, this.#callRequest(kind, call, metadata), (frame) => this.#valueOf(output, frame));
   }
 
@@ -231,8 +290,8 @@ export class Workflow<Signals = AnySignals, Input = unknown> {
     return { case: kind, value: create(CallOperationSchema, fields) };
   }
 
-  #compensation<T>(codec: Codec<T>, run: (name: string, result: T | undefined) => Promise<unknown>): Compensation {
-    return (name, value) => run(name, value && this.#execution.decode(codec, value));
+  #compensation<T>(codec: Codec<T>, run: (order: UndoOperation, result: T | undefined) => Promise<unknown>): Compensation {
+    return (order) => run(order, order.value && this.#execution.decode(codec, order.value));
   }
 
   #valueOf<T>(codec: Codec<T>, { response }: WorkflowResponse): T {

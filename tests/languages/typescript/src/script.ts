@@ -1,4 +1,5 @@
 // The workflow of tests/workflows/README.md, which interprets its input as a program.
+import { randomUUID } from "node:crypto";
 import { appendFileSync, existsSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout } from "node:timers/promises";
@@ -11,6 +12,10 @@ import { tokens, writeAll } from "./writer.js";
 
 interface Body {
   write?: Write;
+  checkpoint?: unknown;
+  exit?: number;
+  ms?: number;
+  decline?: number;
   until?: string;
   hang?: boolean;
   throws?: number;
@@ -24,32 +29,49 @@ interface Body {
 type ScriptLimit = Limit & { period_ms?: number };
 type Program = Instruction[];
 type Instruction = { name: string } & (
-  | ({ op: "step"; attempts?: number; pause_ms?: number; timeout_ms?: number; limit?: ScriptLimit; undo?: Body } & Body)
+  | ({ op: "step"; attempts?: number; pause_ms?: number; timeout_ms?: number; limit?: ScriptLimit; undo?: Body; argument?: unknown; observe?: boolean } & Body)
   | { op: "sleep"; ms: number; until_ms?: number }
-  | { op: "now" | "throw" | "sender" }
+  | { op: "now" | "throw" | "sender" | "release" }
+  | { op: "status"; value: unknown }
   | { op: "end_stream"; key: string; error?: string }
   | { op: "signal"; timeout_ms?: number }
   | { op: "call" | "tell"; type: string; key: string; action: string; argument: unknown; undo?: string }
   | { op: "child"; id?: string; do: Program }
-  | { op: "all"; branches: Program[] }
+  | { op: "all" | "first"; branches: Program[] }
   | { op: "race"; branches: Record<string, Program> }
   | { op: "limit"; limit: ScriptLimit }
   | { op: "patched"; new: Program; old: Program }
   | { op: "version"; programs: Record<string, Program> }
-  | { op: "scope" | "shielded" | "catch" | "restart"; do: Program }
+  | { op: "scope" | "shielded" | "catch" | "catch_own" | "note" | "restart"; do: Program }
   | { op: "repeat"; times: number; do: Program }
   | { op: "fail"; reason: string }
 );
+
+/** The prefix of names, and the state that all branches of one execution share. */
+interface Scope {
+  readonly prefix: string;
+  readonly execution: string;
+  readonly notes: unknown[];
+}
+
+class Declined extends ActorError {
+  readonly amount: number;
+
+  constructor(amount: number) {
+    super(Code.FAILED_PRECONDITION, "DECLINED", "The step was declined.");
+    this.amount = amount;
+  }
+}
 
 const directory = process.env["SCRIPT_DIRECTORY"] ?? "";
 
 export const script: HostedWorkflow = defineWorkflow({
   name: "Script",
   tool: { description: "Runs a program." },
-  run: (wf, program: Program) => runProgram(wf, "", program),
+  run: (wf, program: Program) => runProgram(wf, { prefix: "", execution: randomUUID(), notes: [] }, program),
 });
 
-async function runProgram(wf: Workflow, scope: string, program: Program): Promise<unknown[]> {
+async function runProgram(wf: Workflow, scope: Scope, program: Program): Promise<unknown[]> {
   const results: unknown[] = [];
   for (const instruction of program) {
     results.push((await runInstruction(wf, scope, instruction)) ?? null);
@@ -57,16 +79,20 @@ async function runProgram(wf: Workflow, scope: string, program: Program): Promis
   return results;
 }
 
-async function runInstruction(wf: Workflow, scope: string, it: Instruction): Promise<unknown> {
+async function runInstruction(wf: Workflow, scope: Scope, it: Instruction): Promise<unknown> {
   const { name } = it;
+  const { prefix, execution, notes } = scope;
+  const line = { run: wf.id, name: prefix + name, execution };
   switch (it.op) {
     case "step": {
       const { undo, limit } = it;
-      return wf.step(name, (step) => runBody(wf, it, step, { name: scope + name, event: "step", value: null }), {
+      const seen = notes.length;
+      return wf.step(name, (step) => runBody(wf, it, step, { ...line, seen, event: "step", value: null, checkpoint: step.checkpoint ?? null }), {
+        args: (it.observe ? [notes] : "argument" in it ? [it.argument] : []) as unknown[],
         retry: { attempts: it.attempts ?? 0, pause: it.pause_ms ?? 0 },
         timeout: it.timeout_ms ?? 0,
         ...(limit && { limit: limitOf(limit) }),
-        ...(undo && { undo: (value: unknown, step: StepContext) => runBody(wf, undo, step, { name: scope + name, event: "undo", value: value ?? null }) }),
+        ...(undo && { undo: (value: unknown, step: StepContext) => runBody(wf, undo, step, { ...line, seen, event: "undo", value: value ?? null, step_key: step.stepKey }) }),
       });
     }
     case "sleep":
@@ -85,14 +111,28 @@ async function runInstruction(wf: Workflow, scope: string, it: Instruction): Pro
     case "tell": {
       const { type, undo } = it;
       const callOf = (action: string): Call => to({ type, actions: { call: jsonAction<unknown, unknown>(action) } }, it.key).call(it.argument);
-      return wf[it.op](name, callOf(it.action), undo ? { undo: () => callOf(undo) } : {});
+      return wf[it.op](name, callOf(it.action), undo === undefined ? {} : { undo: () => (undo ? callOf(undo) : undefined) });
     }
     case "child":
       return wf.child(name, script, it.do, it.id ? { id: it.id } : {});
     case "all":
       return Promise.all(it.branches.map((branch) => runProgram(wf, scope, branch)));
+    case "first":
+      return Promise.race(it.branches.map(async (branch, index) => ({ index, value: await runProgram(wf, scope, branch) })));
+    case "note": {
+      const value = await runProgram(wf, scope, it.do);
+      notes.push([line.name, value]);
+      append({ ...line, event: "note", value });
+      return value;
+    }
+    case "release":
+      return wf.release(name);
+    case "status":
+      return wf.setStatus(it.value ?? undefined);
+    case "catch_own":
+      return runProgram(wf, scope, it.do).catch((error: unknown) => (error instanceof Declined ? { declined: error.amount } : Promise.reject(error)));
     case "race": {
-      const branches = Object.entries(it.branches).map(([key, program]) => [key, (inner: Workflow) => runProgram(inner, `${scope}${name}/${key}/`, program)]);
+      const branches = Object.entries(it.branches).map(([key, program]) => [key, (inner: Workflow) => runProgram(inner, { ...scope, prefix: `${line.name}/${key}/` }, program)]);
       return wf.race(name, Object.fromEntries(branches));
     }
     case "limit":
@@ -102,7 +142,7 @@ async function runInstruction(wf: Workflow, scope: string, it: Instruction): Pro
     case "version":
       return runProgram(wf, scope, it.programs[process.env["CALLBOARD_HOST_VERSION"] ?? ""] as Program);
     case "scope":
-      return runProgram(wf.scope(name), `${scope}${name}/`, it.do);
+      return runProgram(wf.scope(name), { ...scope, prefix: `${line.name}/` }, it.do);
     case "shielded":
       return runProgram(wf.shielded(), scope, it.do);
     case "repeat": {
@@ -127,11 +167,20 @@ function limitOf({ period_ms: period = 0, ...limit }: ScriptLimit): Limit {
   return { ...limit, period };
 }
 
-async function runBody(wf: Workflow, body: Body, step: StepContext, line: { name: string; event: string; value: unknown }): Promise<unknown> {
-  const record = (event: string): void =>
-    appendFileSync(join(directory, "events"), `${JSON.stringify({ ...line, event, run: wf.id, attempt: step.attempt, key: step.idempotencyKey })}\n`);
+function append(line: object): void {
+  appendFileSync(join(directory, "events"), `${JSON.stringify(line)}\n`);
+}
+
+async function runBody(wf: Workflow, body: Body, step: StepContext, line: { event: string } & Record<string, unknown>): Promise<unknown> {
+  const record = (event: string): void => append({ ...line, event, attempt: step.attempt, key: step.idempotencyKey });
   record(line.event);
   if (body.write) await writeAll(await step.writeStream(tokens, body.write.key), body.write);
+  step.heartbeat(body.checkpoint);
+  if (step.attempt <= (body.exit ?? 0)) process.kill(process.pid, "SIGKILL");
+  if (body.ms !== undefined) {
+    await setTimeout(body.ms);
+    record(line.event === "step" ? "ended" : "undone");
+  }
   while (body.until !== undefined && !existsSync(join(directory, body.until))) {
     await setTimeout(10, undefined, { signal: step.signal }).catch((error: unknown) => {
       record("aborted");
@@ -141,7 +190,8 @@ async function runBody(wf: Workflow, body: Body, step: StepContext, line: { name
   if (body.hang) await setTimeout(3_600_000);
   if (step.attempt <= (body.throws ?? 0)) throw new Error("boom");
   if (body.fail) throw new ActorError(Code.ABORTED, body.fail, "The step failed.");
+  if (body.decline !== undefined) throw new Declined(body.decline);
   if (body.nested) await wf.sleep("nested", 1);
   if (body.bytes !== undefined) return "x".repeat(body.bytes);
-  return body.unencodable ? new Map() : (body.value ?? null);
+  return body.unencodable ? new WeakMap() : (body.value ?? null);
 }

@@ -9,7 +9,7 @@ import { fileDesc, messageDesc } from "@bufbuild/protobuf/codegenv2";
 
 /** Describes the file callboard/host/v1/workflow.proto. */
 export const file_callboard_host_v1_workflow: GenFile = /*@__PURE__*/ fileDesc(
-  "CiBjYWxsYm9hcmQvaG9zdC92MS93b3JrZmxvdy5wcm90bxIRY2FsbGJvYXJkLmhvc3QudjEaHGNhbGxib2FyZC90eXBlL3YxL3R5cGUucHJvdG8iMQoRV29ya2Zsb3dFeGVjdXRpb24SDQoFdG9rZW4YASABKAkSDQoFZWFnZXIYAiABKAgiqAYKD1dvcmtmbG93UmVxdWVzdBIPCgd0dXJuX2lkGAEgASgEEg0KBWluZGV4GAIgASgNEgwKBG5hbWUYAyABKAkSEAoIaGFzX3VuZG8YBCABKAgSEAoIc2hpZWxkZWQYBSABKAgSMAoEc3RlcBgGIAEoCzIgLmNhbGxib2FyZC5ob3N0LnYxLlN0ZXBPcGVyYXRpb25IABIyCgVzbGVlcBgHIAEoCzIhLmNhbGxib2FyZC5ob3N0LnYxLlNsZWVwT3BlcmF0aW9uSAASNAoGc2lnbmFsGAggASgLMiIuY2FsbGJvYXJkLmhvc3QudjEuU2lnbmFsT3BlcmF0aW9uSAASMAoEY2FsbBgJIAEoCzIgLmNhbGxib2FyZC5ob3N0LnYxLkNhbGxPcGVyYXRpb25IABIwCgR0ZWxsGAogASgLMiAuY2FsbGJvYXJkLmhvc3QudjEuQ2FsbE9wZXJhdGlvbkgAEjEKBWNoaWxkGAsgASgLMiAuY2FsbGJvYXJkLmhvc3QudjEuQ2FsbE9wZXJhdGlvbkgAEi4KBnBlcm1pdBgMIAEoCzIcLmNhbGxib2FyZC5ob3N0LnYxLkZsb3dMaW1pdEgAEjEKBXBhdGNoGA0gASgLMiAuY2FsbGJvYXJkLmhvc3QudjEuV29ya2Zsb3dFbXB0eUgAEhUKC3JhY2VfYnJhbmNoGA4gASgJSAASLQoHcmVzdGFydBgPIAEoCzIaLmNhbGxib2FyZC50eXBlLnYxLlBheWxvYWRIABIzCgZmaW5pc2gYECABKAsyIS5jYWxsYm9hcmQuaG9zdC52MS5Xb3JrZmxvd0ZpbmlzaEgAEi8KBnJlcG9ydBgRIAEoCzIdLmNhbGxib2FyZC5ob3N0LnYxLlN0ZXBSZXBvcnRIABIxCgV3YXRjaBgSIAEoCzIgLmNhbGxib2FyZC5ob3N0LnYxLldvcmtmbG93RW1wdHlIABIzCgdhYmFuZG9uGBMgASgLMiAuY2FsbGJvYXJkLmhvc3QudjEuV29ya2Zsb3dFbXB0eUgAEg4KBGlkbGUYFCABKA1IAEIJCgdyZXF1ZXN0Ig8KDVdvcmtmbG93RW1wdHkivwEKDVN0ZXBPcGVyYXRpb24SLQoFcmV0cnkYASABKAsyHi5jYWxsYm9hcmQudHlwZS52MS5SZXRyeVBvbGljeRISCgp0aW1lb3V0X21zGAIgASgEEisKBWxpbWl0GAMgASgLMhwuY2FsbGJvYXJkLmhvc3QudjEuRmxvd0xpbWl0Eg8KB3N0YXJ0ZWQYBCABKAgSLQoGcmVwb3J0GAUgASgLMh0uY2FsbGJvYXJkLmhvc3QudjEuU3RlcFJlcG9ydCKiAQoKU3RlcFJlcG9ydBIrCgV2YWx1ZRgBIAEoCzIaLmNhbGxib2FyZC50eXBlLnYxLlBheWxvYWRIABItCgVlcnJvchgCIAEoCzIcLmNhbGxib2FyZC50eXBlLnYxLkNhbGxFcnJvckgAEhgKDmludmFsaWRfcmVzdWx0GAMgASgJSAASEwoLc3RhY2tfdHJhY2UYBCABKAlCCQoHb3V0Y29tZSI3Cg5TbGVlcE9wZXJhdGlvbhITCgtkdXJhdGlvbl9tcxgBIAEoBBIQCgh1bnRpbF9tcxgCIAEoAyJJCg9TaWduYWxPcGVyYXRpb24SDgoGc2lnbmFsGAEgASgJEhcKCnRpbWVvdXRfbXMYAiABKARIAIgBAUINCgtfdGltZW91dF9tcyLrAQoNQ2FsbE9wZXJhdGlvbhIqCgZ0YXJnZXQYASABKAsyGi5jYWxsYm9hcmQudHlwZS52MS5BY3RvcklkEg4KBmFjdGlvbhgCIAEoCRIrCgdwYXlsb2FkGAMgASgLMhouY2FsbGJvYXJkLnR5cGUudjEuUGF5bG9hZBJACghtZXRhZGF0YRgEIAMoCzIuLmNhbGxib2FyZC5ob3N0LnYxLkNhbGxPcGVyYXRpb24uTWV0YWRhdGFFbnRyeRovCg1NZXRhZGF0YUVudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAEiYAoJRmxvd0xpbWl0EgsKA2tleRgBIAEoCRITCgtjb25jdXJyZW5jeRgCIAEoDRIMCgRyYXRlGAMgASgNEhEKCXBlcmlvZF9tcxgEIAEoBBIQCgh3b3JrZmxvdxgFIAEoCSKUAQoOV29ya2Zsb3dGaW5pc2gSLwoHZmFpbHVyZRgBIAEoCzIcLmNhbGxib2FyZC50eXBlLnYxLkNhbGxFcnJvckgAEjEKCWV4Y2VwdGlvbhgCIAEoCzIcLmNhbGxib2FyZC50eXBlLnYxLkNhbGxFcnJvckgAEhMKC3N0YWNrX3RyYWNlGAMgASgJQgkKB291dGNvbWUiqQMKEFdvcmtmbG93UmVzcG9uc2USDwoHdHVybl9pZBgBIAEoBBINCgVpbmRleBgCIAEoDRINCgVlYWdlchgDIAEoCBITCgtlbmRlZF9hdF9tcxgEIAEoAxIOCgZzZW5kZXIYDSABKAkSKwoFdmFsdWUYBSABKAsyGi5jYWxsYm9hcmQudHlwZS52MS5QYXlsb2FkSAASLQoFZXJyb3IYBiABKAsyHC5jYWxsYm9hcmQudHlwZS52MS5DYWxsRXJyb3JIABIxCgdhdHRlbXB0GAcgASgLMh4uY2FsbGJvYXJkLmhvc3QudjEuU3RlcEF0dGVtcHRIABIYCg5zdG9wX3dpdGhpbl9tcxgIIAEoDUgAEjAKBHVuZG8YCSABKAsyIC5jYWxsYm9hcmQuaG9zdC52MS5VbmRvT3BlcmF0aW9uSAASNQoJdGltZWRfb3V0GAogASgLMiAuY2FsbGJvYXJkLmhvc3QudjEuV29ya2Zsb3dFbXB0eUgAEhAKBndpbm5lchgLIAEoCUgAEhEKB3BhdGNoZWQYDCABKAhIAEIKCghyZXNwb25zZSI2CgtTdGVwQXR0ZW1wdBIOCgZudW1iZXIYASABKA0SFwoPaWRlbXBvdGVuY3lfa2V5GAIgASgJIlQKDVVuZG9PcGVyYXRpb24SCgoCb2YYASABKAkSDAoEbmFtZRgCIAEoCRIpCgV2YWx1ZRgDIAEoCzIaLmNhbGxib2FyZC50eXBlLnYxLlBheWxvYWQiNAoRV29ya2Zsb3dJZGxlQ2hlY2sSDwoHdHVybl9pZBgBIAEoBBIOCgZudW1iZXIYAiABKA1CJwoUaW8uY2FsbGJvYXJkLmhvc3QudjFCDVdvcmtmbG93UHJvdG9QAWIGcHJvdG8z",
+  "CiBjYWxsYm9hcmQvaG9zdC92MS93b3JrZmxvdy5wcm90bxIRY2FsbGJvYXJkLmhvc3QudjEaHGNhbGxib2FyZC90eXBlL3YxL3R5cGUucHJvdG8iQQoRV29ya2Zsb3dFeGVjdXRpb24SDQoFdG9rZW4YASABKAkSDQoFZWFnZXIYAiABKAgSDgoGbnVtYmVyGAMgASgNIo4ICg9Xb3JrZmxvd1JlcXVlc3QSDwoHdHVybl9pZBgBIAEoBBINCgVpbmRleBgCIAEoDRIMCgRuYW1lGAMgASgJEhAKCGhhc191bmRvGAQgASgIEhAKCHNoaWVsZGVkGAUgASgIEjQKDGZvcmVpZ25fd2FpdBgVIAEoCzIeLmNhbGxib2FyZC5ob3N0LnYxLkZvcmVpZ25XYWl0EjAKBHN0ZXAYBiABKAsyIC5jYWxsYm9hcmQuaG9zdC52MS5TdGVwT3BlcmF0aW9uSAASMgoFc2xlZXAYByABKAsyIS5jYWxsYm9hcmQuaG9zdC52MS5TbGVlcE9wZXJhdGlvbkgAEjQKBnNpZ25hbBgIIAEoCzIiLmNhbGxib2FyZC5ob3N0LnYxLlNpZ25hbE9wZXJhdGlvbkgAEjAKBGNhbGwYCSABKAsyIC5jYWxsYm9hcmQuaG9zdC52MS5DYWxsT3BlcmF0aW9uSAASMAoEdGVsbBgKIAEoCzIgLmNhbGxib2FyZC5ob3N0LnYxLkNhbGxPcGVyYXRpb25IABIxCgVjaGlsZBgLIAEoCzIgLmNhbGxib2FyZC5ob3N0LnYxLkNhbGxPcGVyYXRpb25IABIuCgZwZXJtaXQYDCABKAsyHC5jYWxsYm9hcmQuaG9zdC52MS5GbG93TGltaXRIABIxCgVwYXRjaBgNIAEoCzIgLmNhbGxib2FyZC5ob3N0LnYxLldvcmtmbG93RW1wdHlIABIVCgtyYWNlX2JyYW5jaBgOIAEoCUgAEi0KB3Jlc3RhcnQYDyABKAsyGi5jYWxsYm9hcmQudHlwZS52MS5QYXlsb2FkSAASMwoGZmluaXNoGBAgASgLMiEuY2FsbGJvYXJkLmhvc3QudjEuV29ya2Zsb3dGaW5pc2hIABIvCgZyZXBvcnQYESABKAsyHS5jYWxsYm9hcmQuaG9zdC52MS5TdGVwUmVwb3J0SAASMQoFd2F0Y2gYEiABKAsyIC5jYWxsYm9hcmQuaG9zdC52MS5Xb3JrZmxvd0VtcHR5SAASMwoHYWJhbmRvbhgTIAEoCzIgLmNhbGxib2FyZC5ob3N0LnYxLldvcmtmbG93RW1wdHlIABIOCgRpZGxlGBQgASgNSAASMwoHcmVsZWFzZRgWIAEoCzIgLmNhbGxib2FyZC5ob3N0LnYxLldvcmtmbG93RW1wdHlIABIzCg1jdXN0b21fc3RhdHVzGBcgASgLMhouY2FsbGJvYXJkLnR5cGUudjEuUGF5bG9hZEgAEjMKBm5vdGljZRgYIAEoCzIhLmNhbGxib2FyZC5ob3N0LnYxLldvcmtmbG93Tm90aWNlSAASDwoFcGF1c2UYGSABKAhIAEIJCgdyZXF1ZXN0IjUKC0ZvcmVpZ25XYWl0EhMKC2Rlc2NyaXB0aW9uGAEgASgJEhEKCXVuY2VydGFpbhgCIAEoCCJBCg5Xb3JrZmxvd05vdGljZRIOCgZyZWFzb24YASABKAkSDwoHbWVzc2FnZRgCIAEoCRIOCgZibG9ja3MYAyABKAgiDwoNV29ya2Zsb3dFbXB0eSKbAgoNU3RlcE9wZXJhdGlvbhItCgVyZXRyeRgBIAEoCzIeLmNhbGxib2FyZC50eXBlLnYxLlJldHJ5UG9saWN5EhIKCnRpbWVvdXRfbXMYAiABKAQSKwoFbGltaXQYAyABKAsyHC5jYWxsYm9hcmQuaG9zdC52MS5GbG93TGltaXQSDwoHc3RhcnRlZBgEIAEoCBItCgZyZXBvcnQYBSABKAsyHS5jYWxsYm9hcmQuaG9zdC52MS5TdGVwUmVwb3J0Ei0KCWFyZ3VtZW50cxgGIAEoCzIaLmNhbGxib2FyZC50eXBlLnYxLlBheWxvYWQSFQoNc2VuZHNfdXBkYXRlcxgHIAEoCBIUCgxtYXlfYmVfZWFnZXIYCCABKAgitwEKClN0ZXBSZXBvcnQSKwoFdmFsdWUYASABKAsyGi5jYWxsYm9hcmQudHlwZS52MS5QYXlsb2FkSAASLQoFZXJyb3IYAiABKAsyHC5jYWxsYm9hcmQudHlwZS52MS5DYWxsRXJyb3JIABIYCg5pbnZhbGlkX3Jlc3VsdBgDIAEoCUgAEhMKC3N0YWNrX3RyYWNlGAQgASgJEhMKC2Vycm9yX2NsYXNzGAUgASgJQgkKB291dGNvbWUi0QIKClN0ZXBVcGRhdGUSCgoCaWQYASABKAQSJwoDcnVuGAIgASgLMhouY2FsbGJvYXJkLnR5cGUudjEuQWN0b3JJZBINCgV0b2tlbhgDIAEoCRIRCglleGVjdXRpb24YBCABKA0SDAoEbmFtZRgFIAEoCRIPCgdhdHRlbXB0GAYgASgNEi0KBXJldHJ5GAcgASgLMh4uY2FsbGJvYXJkLnR5cGUudjEuUmV0cnlQb2xpY3kSLgoKY2hlY2twb2ludBgIIAEoCzIaLmNhbGxib2FyZC50eXBlLnYxLlBheWxvYWQSLQoGcmVwb3J0GAkgASgLMh0uY2FsbGJvYXJkLmhvc3QudjEuU3RlcFJlcG9ydBIvCgV3cml0ZRgKIAEoCzIgLmNhbGxib2FyZC5ob3N0LnYxLkNhbGxPcGVyYXRpb24SDgoGbWlzc2VkGAsgASgIIpIBChBTdGVwVXBkYXRlUmVzdWx0EgoKAmlkGAEgASgEEisKBWVycm9yGAIgASgLMhwuY2FsbGJvYXJkLnR5cGUudjEuQ2FsbEVycm9yEgwKBHN0b3AYAyABKAgSDAoEZG9uZRgEIAEoCBIpCgVyZXBseRgFIAEoCzIaLmNhbGxib2FyZC50eXBlLnYxLlBheWxvYWQiNwoOU2xlZXBPcGVyYXRpb24SEwoLZHVyYXRpb25fbXMYASABKAQSEAoIdW50aWxfbXMYAiABKAMiSQoPU2lnbmFsT3BlcmF0aW9uEg4KBnNpZ25hbBgBIAEoCRIXCgp0aW1lb3V0X21zGAIgASgESACIAQFCDQoLX3RpbWVvdXRfbXMi6wEKDUNhbGxPcGVyYXRpb24SKgoGdGFyZ2V0GAEgASgLMhouY2FsbGJvYXJkLnR5cGUudjEuQWN0b3JJZBIOCgZhY3Rpb24YAiABKAkSKwoHcGF5bG9hZBgDIAEoCzIaLmNhbGxib2FyZC50eXBlLnYxLlBheWxvYWQSQAoIbWV0YWRhdGEYBCADKAsyLi5jYWxsYm9hcmQuaG9zdC52MS5DYWxsT3BlcmF0aW9uLk1ldGFkYXRhRW50cnkaLwoNTWV0YWRhdGFFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAk6AjgBImAKCUZsb3dMaW1pdBILCgNrZXkYASABKAkSEwoLY29uY3VycmVuY3kYAiABKA0SDAoEcmF0ZRgDIAEoDRIRCglwZXJpb2RfbXMYBCABKAQSEAoId29ya2Zsb3cYBSABKAkiqQEKDldvcmtmbG93RmluaXNoEi8KB2ZhaWx1cmUYASABKAsyHC5jYWxsYm9hcmQudHlwZS52MS5DYWxsRXJyb3JIABIxCglleGNlcHRpb24YAiABKAsyHC5jYWxsYm9hcmQudHlwZS52MS5DYWxsRXJyb3JIABITCgtzdGFja190cmFjZRgDIAEoCRITCgtlcnJvcl9jbGFzcxgEIAEoCUIJCgdvdXRjb21lIr4DChBXb3JrZmxvd1Jlc3BvbnNlEg8KB3R1cm5faWQYASABKAQSDQoFaW5kZXgYAiABKA0SDQoFZWFnZXIYAyABKAgSEwoLZW5kZWRfYXRfbXMYBCABKAMSDgoGc2VuZGVyGA0gASgJEhMKC2Vycm9yX2NsYXNzGA4gASgJEisKBXZhbHVlGAUgASgLMhouY2FsbGJvYXJkLnR5cGUudjEuUGF5bG9hZEgAEi0KBWVycm9yGAYgASgLMhwuY2FsbGJvYXJkLnR5cGUudjEuQ2FsbEVycm9ySAASMQoHYXR0ZW1wdBgHIAEoCzIeLmNhbGxib2FyZC5ob3N0LnYxLlN0ZXBBdHRlbXB0SAASGAoOc3RvcF93aXRoaW5fbXMYCCABKA1IABIwCgR1bmRvGAkgASgLMiAuY2FsbGJvYXJkLmhvc3QudjEuVW5kb09wZXJhdGlvbkgAEjUKCXRpbWVkX291dBgKIAEoCzIgLmNhbGxib2FyZC5ob3N0LnYxLldvcmtmbG93RW1wdHlIABIQCgZ3aW5uZXIYCyABKAlIABIRCgdwYXRjaGVkGAwgASgISABCCgoIcmVzcG9uc2UiZgoLU3RlcEF0dGVtcHQSDgoGbnVtYmVyGAEgASgNEhcKD2lkZW1wb3RlbmN5X2tleRgCIAEoCRIuCgpjaGVja3BvaW50GAMgASgLMhouY2FsbGJvYXJkLnR5cGUudjEuUGF5bG9hZCJtCg1VbmRvT3BlcmF0aW9uEgoKAm9mGAEgASgJEgwKBG5hbWUYAiABKAkSKQoFdmFsdWUYAyABKAsyGi5jYWxsYm9hcmQudHlwZS52MS5QYXlsb2FkEhcKD2lkZW1wb3RlbmN5X2tleRgEIAEoCSJDChFXb3JrZmxvd0lkbGVDaGVjaxIPCgd0dXJuX2lkGAEgASgEEg4KBm51bWJlchgCIAEoDRINCgVxdWljaxgDIAEoCEInChRpby5jYWxsYm9hcmQuaG9zdC52MUINV29ya2Zsb3dQcm90b1ABYgZwcm90bzM",
   [file_callboard_type_v1_type],
 );
 
@@ -23,6 +23,12 @@ export type WorkflowExecution = Message<"callboard.host.v1.WorkflowExecution"> &
 
   /** See WorkflowResponse.eager. */
   eager: boolean;
+
+  /**
+   * The execution's number within the run, from 1. It is 0 if a node of the cluster lacks protocol version 1.5. The
+   * host must then send no StepUpdate and no notice, and must abort the execution's attempts when the turn ends.
+   */
+  number: number;
 };
 
 /** Describes the message callboard.host.v1.WorkflowExecution. Use `create(WorkflowExecutionSchema)` to create one. */
@@ -39,7 +45,7 @@ export type WorkflowRequest = Message<"callboard.host.v1.WorkflowRequest"> & {
 
   /**
    * The operation's name, including its scopes: 1 to 256 bytes without control characters, and unique within the run.
-   * Empty for restart, finish and idle.
+   * Empty for restart, finish, idle, notice and custom_status.
    */
   name: string;
 
@@ -48,6 +54,9 @@ export type WorkflowRequest = Message<"callboard.host.v1.WorkflowRequest"> & {
 
   /** True if the operation runs even though the run was cancelled. */
   shielded: boolean;
+
+  /** Only with idle: a wait of the function that is not an operation. The node does not suspend the execution. */
+  foreignWait?: ForeignWait | undefined;
 
   /** The kind of request. */
   request:
@@ -82,7 +91,7 @@ export type WorkflowRequest = Message<"callboard.host.v1.WorkflowRequest"> & {
       case: "child";
     }
     | {
-      /** Waits for a permit, which the run holds until it ends or restarts. */
+      /** Waits for a permit, which the run holds until it releases it, ends or restarts. */
       value: FlowLimit;
       case: "permit";
     }
@@ -126,6 +135,29 @@ export type WorkflowRequest = Message<"callboard.host.v1.WorkflowRequest"> & {
       value: number;
       case: "idle";
     }
+    | {
+      /** Returns the permit of the operation with this name. The response is empty. */
+      value: WorkflowEmpty;
+      case: "release";
+    }
+    | {
+      /** Sets the run's custom status, of at most 16 KiB. "No value" clears it. The response is empty. */
+      value: Payload;
+      case: "customStatus";
+    }
+    | {
+      /** Reports code that a replay may not repeat. The response is empty. */
+      value: WorkflowNotice;
+      case: "notice";
+    }
+    | {
+      /**
+       * True if nothing reads the outcome of this wait for a signal, so that it must not receive one. False if the
+       * function reads it again. The response is empty.
+       */
+      value: boolean;
+      case: "pause";
+    }
     | { case: undefined; value?: undefined };
 };
 
@@ -133,13 +165,45 @@ export type WorkflowRequest = Message<"callboard.host.v1.WorkflowRequest"> & {
 export const WorkflowRequestSchema: GenMessage<WorkflowRequest> = /*@__PURE__*/
   messageDesc(file_callboard_host_v1_workflow, 1);
 
+/** A wait that a replay cannot repeat, such as a timer of the language. */
+export type ForeignWait = Message<"callboard.host.v1.ForeignWait"> & {
+  /** What the function waits for, and where, such as "asyncio.wait_for at shop.py:12". */
+  description: string;
+
+  /**
+   * True if the wait may depend only on operations, like a select over channels. After 30 seconds, the node suspends
+   * such an execution with a warning. It blocks the run otherwise.
+   */
+  uncertain: boolean;
+};
+
+/** Describes the message callboard.host.v1.ForeignWait. Use `create(ForeignWaitSchema)` to create one. */
+export const ForeignWaitSchema: GenMessage<ForeignWait> = /*@__PURE__*/
+  messageDesc(file_callboard_host_v1_workflow, 2);
+
+/** A report of code that a replay may not repeat. */
+export type WorkflowNotice = Message<"callboard.host.v1.WorkflowNotice"> & {
+  /** The kind of problem: FOREIGN_WAIT or NATIVE_CONCURRENCY. A run keeps one warning of each kind. */
+  reason: string;
+
+  /** The construct, its place in the code, and the remedy. The node keeps 1 KiB. */
+  message: string;
+
+  /** True to block the run, and false for a warning. */
+  blocks: boolean;
+};
+
+/** Describes the message callboard.host.v1.WorkflowNotice. Use `create(WorkflowNoticeSchema)` to create one. */
+export const WorkflowNoticeSchema: GenMessage<WorkflowNotice> = /*@__PURE__*/
+  messageDesc(file_callboard_host_v1_workflow, 3);
+
 /** A request without data. */
 export type WorkflowEmpty = Message<"callboard.host.v1.WorkflowEmpty"> & {
 };
 
 /** Describes the message callboard.host.v1.WorkflowEmpty. Use `create(WorkflowEmptySchema)` to create one. */
 export const WorkflowEmptySchema: GenMessage<WorkflowEmpty> = /*@__PURE__*/
-  messageDesc(file_callboard_host_v1_workflow, 2);
+  messageDesc(file_callboard_host_v1_workflow, 4);
 
 /** The settings of a step. */
 export type StepOperation = Message<"callboard.host.v1.StepOperation"> & {
@@ -160,11 +224,23 @@ export type StepOperation = Message<"callboard.host.v1.StepOperation"> & {
 
   /** The outcome of that attempt, if it has already ended. */
   report?: StepReport | undefined;
+
+  /**
+   * The step's arguments, or any digest of them. The journal keeps a fingerprint, which ignores the formatting of JSON.
+   * A replay with another fingerprint blocks the run.
+   */
+  arguments?: Payload | undefined;
+
+  /** True if the step's attempts outlive the turn, and the host sends StepUpdate for them. */
+  sendsUpdates: boolean;
+
+  /** True if the host starts this step before asking whenever WorkflowResponse.eager allows that. */
+  mayBeEager: boolean;
 };
 
 /** Describes the message callboard.host.v1.StepOperation. Use `create(StepOperationSchema)` to create one. */
 export const StepOperationSchema: GenMessage<StepOperation> = /*@__PURE__*/
-  messageDesc(file_callboard_host_v1_workflow, 3);
+  messageDesc(file_callboard_host_v1_workflow, 5);
 
 /** The outcome of one attempt of a step. No field is set if the attempt was stopped and did not end in time. */
 export type StepReport = Message<"callboard.host.v1.StepReport"> & {
@@ -181,7 +257,7 @@ export type StepReport = Message<"callboard.host.v1.StepReport"> & {
       case: "error";
     }
     | {
-      /** The reason why the step's result cannot be encoded or sent. The step fails without a retry. */
+      /** The reason why the step's result cannot be encoded or sent. It blocks the run. */
       value: string;
       case: "invalidResult";
     }
@@ -189,11 +265,82 @@ export type StepReport = Message<"callboard.host.v1.StepReport"> & {
 
   /** The stack trace of an uncaught exception. */
   stackTrace: string;
+
+  /** What the SDK needs to raise the error again with its own class and fields, in at most 16 KiB. Callers never see it. */
+  errorClass: string;
 };
 
 /** Describes the message callboard.host.v1.StepReport. Use `create(StepReportSchema)` to create one. */
 export const StepReportSchema: GenMessage<StepReport> = /*@__PURE__*/
-  messageDesc(file_callboard_host_v1_workflow, 4);
+  messageDesc(file_callboard_host_v1_workflow, 6);
+
+/**
+ * The state of an attempt. It belongs to no turn, so the host can send it to any node, which passes it to the run's
+ * owner. It needs protocol version 1.5, and repeating it is harmless.
+ */
+export type StepUpdate = Message<"callboard.host.v1.StepUpdate"> & {
+  /** A number that the StepUpdateResult repeats. */
+  id: bigint;
+
+  /** The run, as in TurnRun.actor. */
+  run?: ActorId | undefined;
+
+  /** The WorkflowExecution.token of the execution that started the attempt. */
+  token: string;
+
+  /** The WorkflowExecution.number of that execution. */
+  execution: number;
+
+  /** The step's name, including its scopes. */
+  name: string;
+
+  /** The attempt's number. */
+  attempt: number;
+
+  /** The step's retry policy. */
+  retry?: RetryPolicy | undefined;
+
+  /** A new checkpoint, of at most 16 KiB. The next attempt receives it. */
+  checkpoint?: Payload | undefined;
+
+  /** The outcome, once the body has ended. It has no field if the body has ended because it was aborted. */
+  report?: StepReport | undefined;
+
+  /** A write of the attempt to a resumable stream in the run's system. If it is set, only id and run are read. */
+  write?: CallOperation | undefined;
+
+  /**
+   * True if there is no attempt: a thread that the SDK did not know has requested the operation `name` after its
+   * execution had been suspended. The node calls the function again, and waits longer for its threads.
+   */
+  missed: boolean;
+};
+
+/** Describes the message callboard.host.v1.StepUpdate. Use `create(StepUpdateSchema)` to create one. */
+export const StepUpdateSchema: GenMessage<StepUpdate> = /*@__PURE__*/
+  messageDesc(file_callboard_host_v1_workflow, 7);
+
+/** The answer to a StepUpdate. */
+export type StepUpdateResult = Message<"callboard.host.v1.StepUpdateResult"> & {
+  /** The update's id. */
+  id: bigint;
+
+  /** Set if the update has not reached the run, or the write has failed. */
+  error?: CallError | undefined;
+
+  /** True if the host must abort the body. It keeps sending updates until the body has ended. */
+  stop: boolean;
+
+  /** True if the node needs no further update of this attempt. */
+  done: boolean;
+
+  /** The reply to a write. */
+  reply?: Payload | undefined;
+};
+
+/** Describes the message callboard.host.v1.StepUpdateResult. Use `create(StepUpdateResultSchema)` to create one. */
+export const StepUpdateResultSchema: GenMessage<StepUpdateResult> = /*@__PURE__*/
+  messageDesc(file_callboard_host_v1_workflow, 8);
 
 /** The end of a sleep. If both fields are 0, the sleep only records the current time. */
 export type SleepOperation = Message<"callboard.host.v1.SleepOperation"> & {
@@ -206,7 +353,7 @@ export type SleepOperation = Message<"callboard.host.v1.SleepOperation"> & {
 
 /** Describes the message callboard.host.v1.SleepOperation. Use `create(SleepOperationSchema)` to create one. */
 export const SleepOperationSchema: GenMessage<SleepOperation> = /*@__PURE__*/
-  messageDesc(file_callboard_host_v1_workflow, 5);
+  messageDesc(file_callboard_host_v1_workflow, 9);
 
 /** A wait for a signal. */
 export type SignalOperation = Message<"callboard.host.v1.SignalOperation"> & {
@@ -219,7 +366,7 @@ export type SignalOperation = Message<"callboard.host.v1.SignalOperation"> & {
 
 /** Describes the message callboard.host.v1.SignalOperation. Use `create(SignalOperationSchema)` to create one. */
 export const SignalOperationSchema: GenMessage<SignalOperation> = /*@__PURE__*/
-  messageDesc(file_callboard_host_v1_workflow, 6);
+  messageDesc(file_callboard_host_v1_workflow, 10);
 
 /** A call to an actor, or the start of a child run. */
 export type CallOperation = Message<"callboard.host.v1.CallOperation"> & {
@@ -238,7 +385,7 @@ export type CallOperation = Message<"callboard.host.v1.CallOperation"> & {
 
 /** Describes the message callboard.host.v1.CallOperation. Use `create(CallOperationSchema)` to create one. */
 export const CallOperationSchema: GenMessage<CallOperation> = /*@__PURE__*/
-  messageDesc(file_callboard_host_v1_workflow, 7);
+  messageDesc(file_callboard_host_v1_workflow, 11);
 
 /** A limit on concurrency, on rate, or on both. All runs that use the same workflow and key share it. */
 export type FlowLimit = Message<"callboard.host.v1.FlowLimit"> & {
@@ -260,7 +407,7 @@ export type FlowLimit = Message<"callboard.host.v1.FlowLimit"> & {
 
 /** Describes the message callboard.host.v1.FlowLimit. Use `create(FlowLimitSchema)` to create one. */
 export const FlowLimitSchema: GenMessage<FlowLimit> = /*@__PURE__*/
-  messageDesc(file_callboard_host_v1_workflow, 8);
+  messageDesc(file_callboard_host_v1_workflow, 12);
 
 /** The end of a workflow function. No field is set if the function returned; its value follows in the TurnResult. */
 export type WorkflowFinish = Message<"callboard.host.v1.WorkflowFinish"> & {
@@ -280,11 +427,14 @@ export type WorkflowFinish = Message<"callboard.host.v1.WorkflowFinish"> & {
 
   /** The stack trace of the exception. */
   stackTrace: string;
+
+  /** The class of the failure, for the run's parents; see StepReport.error_class. */
+  errorClass: string;
 };
 
 /** Describes the message callboard.host.v1.WorkflowFinish. Use `create(WorkflowFinishSchema)` to create one. */
 export const WorkflowFinishSchema: GenMessage<WorkflowFinish> = /*@__PURE__*/
-  messageDesc(file_callboard_host_v1_workflow, 9);
+  messageDesc(file_callboard_host_v1_workflow, 13);
 
 /** The response to a WorkflowRequest. */
 export type WorkflowResponse = Message<"callboard.host.v1.WorkflowResponse"> & {
@@ -296,7 +446,8 @@ export type WorkflowResponse = Message<"callboard.host.v1.WorkflowResponse"> & {
 
   /**
    * True if the host may start a step before asking, and may return a value without a finish request, until its next
-   * request. It does not apply to a step that has a compensation, a limit, a single attempt or a name that was used.
+   * request. It does not apply to a step that has a compensation, a limit, its own number of attempts or a name
+   * that was used.
    */
   eager: boolean;
 
@@ -305,6 +456,9 @@ export type WorkflowResponse = Message<"callboard.host.v1.WorkflowResponse"> & {
 
   /** For a received signal, the principal that sent it. Empty if authentication is off. */
   sender: string;
+
+  /** For an error, the error_class with which a step or a child has reported it. */
+  errorClass: string;
 
   /** The response. Unset means that the request was accepted and has no value. */
   response:
@@ -353,7 +507,7 @@ export type WorkflowResponse = Message<"callboard.host.v1.WorkflowResponse"> & {
 
 /** Describes the message callboard.host.v1.WorkflowResponse. Use `create(WorkflowResponseSchema)` to create one. */
 export const WorkflowResponseSchema: GenMessage<WorkflowResponse> = /*@__PURE__*/
-  messageDesc(file_callboard_host_v1_workflow, 10);
+  messageDesc(file_callboard_host_v1_workflow, 14);
 
 /** One attempt of a step. */
 export type StepAttempt = Message<"callboard.host.v1.StepAttempt"> & {
@@ -365,11 +519,14 @@ export type StepAttempt = Message<"callboard.host.v1.StepAttempt"> & {
    * WorkflowExecution.token, a line feed and the step's name.
    */
   idempotencyKey: string;
+
+  /** The last checkpoint of an earlier attempt. */
+  checkpoint?: Payload | undefined;
 };
 
 /** Describes the message callboard.host.v1.StepAttempt. Use `create(StepAttemptSchema)` to create one. */
 export const StepAttemptSchema: GenMessage<StepAttempt> = /*@__PURE__*/
-  messageDesc(file_callboard_host_v1_workflow, 11);
+  messageDesc(file_callboard_host_v1_workflow, 15);
 
 /** An instruction to compensate an operation. */
 export type UndoOperation = Message<"callboard.host.v1.UndoOperation"> & {
@@ -381,11 +538,14 @@ export type UndoOperation = Message<"callboard.host.v1.UndoOperation"> & {
 
   /** The operation's result. Unset if the operation failed, but may have taken effect. */
   value?: Payload | undefined;
+
+  /** The idempotency key of the step to compensate. */
+  idempotencyKey: string;
 };
 
 /** Describes the message callboard.host.v1.UndoOperation. Use `create(UndoOperationSchema)` to create one. */
 export const UndoOperationSchema: GenMessage<UndoOperation> = /*@__PURE__*/
-  messageDesc(file_callboard_host_v1_workflow, 12);
+  messageDesc(file_callboard_host_v1_workflow, 16);
 
 /**
  * Asks whether an execution only waits for the node. The host lets the function's runnable code run, and then sends
@@ -397,8 +557,14 @@ export type WorkflowIdleCheck = Message<"callboard.host.v1.WorkflowIdleCheck"> &
 
   /** The number that the answer repeats. */
   number: number;
+
+  /**
+   * True if the node only needs to know that the function has reacted to all earlier responses. The host then answers
+   * as soon as that is so, even while steps run. This answer never leads to a suspension.
+   */
+  quick: boolean;
 };
 
 /** Describes the message callboard.host.v1.WorkflowIdleCheck. Use `create(WorkflowIdleCheckSchema)` to create one. */
 export const WorkflowIdleCheckSchema: GenMessage<WorkflowIdleCheck> = /*@__PURE__*/
-  messageDesc(file_callboard_host_v1_workflow, 13);
+  messageDesc(file_callboard_host_v1_workflow, 17);

@@ -1,0 +1,140 @@
+/** The attempts whose end no node has confirmed yet. They outlive their turn and their session. */
+import { addressToId } from "../address.js";
+import { errorFromWire } from "../errors.js";
+import type { StreamWrite } from "../streams/writer.js";
+import type { CallOutcome } from "../turn/calls.js";
+import { Backoff, pause } from "../wire/backoff.js";
+import type { Attempt, AttemptReporter } from "../workflow/attempt.js";
+import { NO_REPORT } from "../workflow/attempt.js";
+import type { WorkflowExecution } from "../workflow/execution.js";
+import type { Push } from "./step-updates.js";
+import { StepUpdates } from "./step-updates.js";
+import { writePayload } from "./stream-writes.js";
+
+export const UPDATE_MS = 1_000;
+/** All attempts share one timer, which is also their clock, because most end before their first update. */
+const TICK_MS = 250;
+/** How long a failed attempt waits for the node to confirm its last checkpoint. */
+const CHECKPOINT_MAX_MS = 2_000;
+/** An attempt is given up after this time without contact with its run. */
+const UNREACHABLE_MAX_MS = 3_600_000;
+/** How long a draining host waits for a body that ignores its abort. */
+const ABORTED_MAX_MS = 30_000;
+
+export class AttemptRegistry implements AttemptReporter {
+  readonly outlivesTurn = true;
+  readonly updates = new StepUpdates();
+  readonly #attempts = new Map<Attempt, { sentAt: number; reachedAt: number; hasCheckpoint: boolean }>();
+  #timer: NodeJS.Timeout | undefined;
+  #now = 0;
+
+  get isEmpty(): boolean {
+    return this.#attempts.size === 0;
+  }
+
+  /** True if a draining host must keep its sessions. */
+  get delaysDrain(): boolean {
+    return [...this.#attempts.keys()].some(({ abortedAt = Infinity }) => abortedAt > performance.now() - ABORTED_MAX_MS);
+  }
+
+  /** Adds a session that has registered, and reports all attempts. */
+  attach(session: Push): void {
+    this.updates.attach(session);
+    this.#attempts.forEach((_, attempt) => void this.update(attempt));
+  }
+
+  /** Aborts all attempts, because the host has stopped. */
+  close(): void {
+    this.#attempts.forEach((_, attempt) => attempt.abort());
+    this.#attempts.clear();
+  }
+
+  add(attempt: Attempt): void {
+    this.#attempts.set(attempt, { sentAt: this.#now, reachedAt: this.#now, hasCheckpoint: false });
+    this.#timer ??= setInterval(() => this.#tick(), TICK_MS).unref();
+  }
+
+  remove(attempt: Attempt): void {
+    this.#attempts.delete(attempt);
+  }
+
+  async update(attempt: Attempt): Promise<void> {
+    const entry = this.#attempts.get(attempt);
+    if (entry === undefined) {
+      return;
+    }
+    const { execution, step, report, unsavedCheckpoint: checkpoint } = attempt;
+    entry.sentAt = this.#now;
+    const { error, stop, done } = await this.updates.send({
+      ...identityOf(execution, step.name),
+      attempt: attempt.attempt,
+      retry: step.settings.retry,
+      checkpoint,
+      report: attempt.endedByAbort ? NO_REPORT : report,
+    });
+    if (error === undefined) {
+      entry.reachedAt = this.#now;
+      attempt.confirmCheckpoint(checkpoint);
+    }
+    if (done || this.#now - entry.reachedAt > UNREACHABLE_MAX_MS) {
+      this.remove(attempt);
+      attempt.abort();
+    } else if (stop) {
+      attempt.abort();
+    }
+  }
+
+  heartbeat(attempt: Attempt): void {
+    const entry = this.#attempts.get(attempt);
+    if (entry?.hasCheckpoint === false) {
+      entry.hasCheckpoint = true;
+      void attempt.execution.announced().then(() => this.update(attempt));
+    }
+  }
+
+  async flushCheckpoint(attempt: Attempt): Promise<void> {
+    const deadline = performance.now() + CHECKPOINT_MAX_MS;
+    await attempt.execution.announced();
+    while (attempt.unsavedCheckpoint !== undefined && performance.now() < deadline) {
+      const tick = pause(TICK_MS, undefined);
+      await Promise.race([this.update(attempt).then(() => attempt.unsavedCheckpoint && tick), tick]);
+    }
+  }
+
+  async write(attempt: Attempt, write: StreamWrite): Promise<CallOutcome> {
+    const inTurn = await attempt.execution.write(write);
+    // The cause of an error may be the end of the turn. Any other error occurs again below.
+    if (inTurn.case === "reply") {
+      return inTurn;
+    }
+    const call = { target: addressToId(write.target), action: "write", payload: writePayload(write) };
+    for (const backoff = new Backoff(TICK_MS, UPDATE_MS); ; ) {
+      const { error, reply } = await this.updates.send({ run: addressToId(attempt.execution.spec.actor), write: call });
+      if (error === undefined) {
+        return { case: "reply", value: reply };
+      }
+      const isOver = attempt.abortedAt !== undefined || attempt.report !== undefined;
+      if (isOver || errorFromWire(error).retry === "never" || error.reason === "STREAM_INTERRUPTED") {
+        return { case: "error", value: error };
+      }
+      await pause(error.retryAfterMs + backoff.next(), undefined);
+    }
+  }
+
+  missed(execution: WorkflowExecution, name: string): void {
+    void this.updates.send({ ...identityOf(execution, name), missed: true });
+  }
+
+  #tick(): void {
+    this.#now += TICK_MS;
+    this.#attempts.forEach(({ sentAt }, attempt) => this.#now - sentAt >= UPDATE_MS && void this.update(attempt));
+    if (this.isEmpty) {
+      clearInterval(this.#timer);
+      this.#timer = undefined;
+    }
+  }
+}
+
+function identityOf({ spec, token, number }: WorkflowExecution, name: string): object {
+  return { run: addressToId(spec.actor), token, execution: number, name };
+}

@@ -1,0 +1,16 @@
+/** Finds the place in the user's code from which the SDK was called. */
+
+const FRAME = /([^\s(]+):(\d+):\d+\)?$/;
+
+/** `place` is a text such as " at shop.js:12", or empty. `isOfLibrary` is true if the direct caller is a package or the runtime. */
+export function callSite(): { readonly place: string; readonly isOfLibrary: boolean } {
+  const frames = String(new Error().stack).split("\n").flatMap((text) => {
+    const [, file, line] = FRAME.exec(text) ?? [];
+    return file === undefined ? [] : [{ file: file.replaceAll("\\", "/"), line }];
+  });
+  const own = frames[0]?.file.replace(/workflow\/call-site\.\w+$/, "") ?? "";
+  const isUsers = ({ file }: { file: string }): boolean => !file.startsWith(own) && !file.startsWith("node:") && !file.includes("/node_modules/");
+  const caller = frames.find(({ file }) => !file.startsWith(`${own}workflow/`));
+  const user = frames.find(isUsers);
+  return { place: user ? ` at ${user.file.slice(user.file.lastIndexOf("/") + 1)}:${user.line}` : "", isOfLibrary: caller !== user || user === undefined };
+}

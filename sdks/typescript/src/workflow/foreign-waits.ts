@@ -1,0 +1,109 @@
+/**
+ * Wraps the runtime's timers, `fetch` and races, so that an execution learns when its function uses them. For all other
+ * code, they behave as before. An async hook would need no wrappers, but would slow down every promise.
+ */
+import modules from "node:module";
+import timers from "node:timers";
+import timerPromises from "node:timers/promises";
+
+import { currentOrigin, runOutside } from "../turn/unawaited-errors.js";
+import type { Branches } from "./branches.js";
+import { raceSignals } from "./signal-wait.js";
+
+/** Runs instead of a native function that a workflow function calls. */
+type Hook = (branches: Branches, native: (...args: any[]) => any, args: any[]) => unknown;
+
+let isInstalled = false;
+
+/** Installs the wrappers, once. Only a host with workflows calls it. */
+export function watchForeignWaits(): void {
+  if (isInstalled) {
+    return;
+  }
+  isInstalled = true;
+  for (const owner of [globalThis, timers]) {
+    wrap(owner, "setTimeout", timer("setTimeout"));
+    wrap(owner, "setInterval", timer("setInterval"));
+    wrap(owner, "setImmediate", immediate);
+  }
+  wrap(timerPromises, "setImmediate", immediate);
+  wrap(timerPromises, "setTimeout", promised("setTimeout"));
+  wrap(timerPromises.scheduler, "wait", promised("scheduler.wait"));
+  wrap(globalThis, "fetch", promised("fetch"));
+  wrap(AbortSignal, "timeout", abortTimer);
+  wrap(Promise, "race", race);
+  wrap(Promise, "any", race);
+  try {
+    modules.syncBuiltinESMExports();
+  } catch {
+    // Other runtimes may lack this function. An imported timer is then reported without its name.
+  }
+}
+
+function wrap(owner: object | undefined, name: string, hook: Hook): void {
+  const native: unknown = owner && Reflect.get(owner, name);
+  if (owner === undefined || typeof native !== "function") {
+    return;
+  }
+  function wrapper(this: unknown, ...args: unknown[]): unknown {
+    const branches = currentOrigin()?.branches;
+    return branches?.isOpen ? hook(branches, (native as () => unknown).bind(this), args) : Reflect.apply(native as () => unknown, this, args);
+  }
+  // `util.promisify` reads a property of the timer functions.
+  Reflect.set(owner, name, Object.defineProperties(wrapper, Object.getOwnPropertyDescriptors(native)));
+}
+
+function timer(construct: string): Hook {
+  return (branches, native, [callback, ...rest]) => {
+    if (typeof callback !== "function") {
+      return native(callback, ...rest);
+    }
+    const handle: NodeJS.Timeout & { _destroyed?: boolean } = native(function (this: unknown, ...args: unknown[]) {
+      end();
+      Reflect.apply(callback, this, args);
+    }, ...rest);
+    // Libraries flush logs and metrics with timers that do not keep the process alive.
+    const end = branches.beginWait(construct, (isOfLibrary) => handle._destroyed === false && (!isOfLibrary || handle.hasRef()));
+    return handle;
+  };
+}
+
+function promised(construct: string): Hook {
+  return (branches, native, args) => {
+    const promise = Promise.resolve(runOutside(() => native(...args)));
+    const end = branches.beginWait(construct);
+    // The function itself aborts a timer that it no longer needs.
+    promise.then(() => end(), (error?: Error) => end(error?.name !== "AbortError"));
+    return promise;
+  };
+}
+
+const immediate: Hook = (branches, native, args) => {
+  branches.hold();
+  return native(...args);
+};
+
+const abortTimer: Hook = (branches, native, args) => {
+  const signal: AbortSignal = runOutside(() => native(...args));
+  const end = branches.beginWait("AbortSignal.timeout");
+  signal.addEventListener("abort", () => end(), { once: true });
+  return signal;
+};
+
+const race: Hook = (branches, native, [values]) => {
+  if (typeof values?.[Symbol.iterator] !== "function") {
+    return native(values);
+  }
+  const { promises, pauseLosers } = raceSignals(values);
+  const { events } = branches;
+  const result: Promise<unknown> = native(promises);
+  const decided = (): void => {
+    branches.observe();
+    // A race that ends at once only polls its promises.
+    if (branches.events > events) {
+      pauseLosers();
+    }
+  };
+  result.then(decided, decided);
+  return result;
+};

@@ -1,0 +1,168 @@
+/** Tests JavaScript's values, errors, timers and races on a node that replays after every operation. */
+import assert from "node:assert/strict";
+import { readFile } from "node:fs/promises";
+import { after, test } from "node:test";
+import { setImmediate, setTimeout as pause } from "node:timers/promises";
+
+import { create } from "@bufbuild/protobuf";
+import { DurationSchema, Int64ValueSchema } from "@bufbuild/protobuf/wkt";
+
+import type { Workflow } from "@callboard/sdk";
+import { ActorError, Code, defineWorkflow, silentLogger } from "@callboard/sdk";
+import { TestNode } from "@callboard/sdk/testing";
+
+import { until } from "./support/real-node.js";
+
+type Body = (wf: Workflow) => Promise<unknown>;
+
+const bodies: Body[] = [];
+const any = defineWorkflow({ name: "Any", run: (wf, index: number) => (bodies[index] as Body)(wf) });
+const rental = defineWorkflow({
+  name: "Rental",
+  signals: { extend: DurationSchema },
+  status: DurationSchema,
+  async run(wf, seconds: number) {
+    wf.setStatus({ seconds: BigInt(seconds) + (await wf.signal("extend")).seconds });
+    await wf.scope("last").signal("extend");
+  },
+});
+const node = await TestNode.start({ workflows: [any, rental], alwaysReplay: true, logger: silentLogger });
+after(() => node.stop());
+
+async function start(body: Body) {
+  const index = bodies.push(body) - 1;
+  const run = node.client.workflow(any, String(index));
+  await run.start(index);
+  const waitsFor = (name: string) => until(() => run.status(), ({ waiting }) => waiting.some((wait) => wait.name === name));
+  return Object.assign(run, { waitsFor });
+}
+
+test("a replay and an undo receive dates, maps and messages", async () => {
+  const value = [new Date(5), new Map([[1n, new Set([Buffer.from("a")])]]), undefined, { $: ["Date", 1] }, [create(Int64ValueSchema, { value: 7n })]];
+  const seen: unknown[] = [];
+  const run = await start(async (wf) => {
+    seen.push(await wf.step("all", () => value, { undo: (result) => seen.push(result) }));
+    assert.deepEqual(await wf.step("lookalike", () => ({ $js: 1 })), { $js: 1 });
+    assert.equal(await wf.step("none", () => undefined as never, { result: DurationSchema }), undefined);
+    throw new ActorError(Code.ABORTED, "DONE", "Done.");
+  });
+  await assert.rejects(run.result(), { reason: "DONE" });
+  assert.ok(seen.length > 2);
+  seen.forEach((each) => assert.deepEqual(each, value));
+});
+
+test("other arguments block a run, but another order of a set does not", async () => {
+  const items = [1, 2];
+  let executions = 0;
+  const run = await start(async (wf) => {
+    assert.equal(await wf.step("same", (_, set) => set.size, { args: [new Set(items.reverse())] }), 2);
+    await wf.step("drifting", (_, count) => count + 1, { args: [executions++] });
+    await wf.now("end");
+  });
+  await assert.rejects(run.result(), { reason: "RUN_BLOCKED", message: /drifting/ });
+});
+
+test("an error keeps its class and fields, and still fails the run", async () => {
+  const run = await start(async (wf) => {
+    // A replay has never seen an instance of this class, as in a new process.
+    class Down extends RangeError {
+      code = "down";
+      since = new Date(5);
+      describe(): string {
+        return `${this.code} since ${this.since.getTime()}`;
+      }
+    }
+    const error: unknown = await wf.step("connect", () => Promise.reject(new Down("refused")), { retry: { attempts: 1 } }).catch((thrown) => thrown);
+    assert.equal(Object(error).code, Code.INTERNAL);
+    assert.equal(error instanceof Down && error.describe(), "down since 5");
+    assert.deepEqual([ActorError, RangeError, TypeError].map((type) => error instanceof type), [true, true, false]);
+    await wf.now("replayed");
+    throw error;
+  });
+  await assert.rejects(run.result(), { reason: "ACTION_ERROR", code: Code.INTERNAL });
+});
+
+test("a checkpoint reaches the next attempt", async () => {
+  const run = await start((wf) =>
+    wf.step("copy", ({ attempt, checkpoint, heartbeat }) => {
+      if (attempt > 1) return checkpoint;
+      assert.throws(() => heartbeat("x".repeat(16_384)), RangeError);
+      [1, 2].forEach(heartbeat);
+      throw new Error("interrupted");
+    }, { retry: { pause: 1 } }),
+  );
+  assert.equal(await run.result(), 2);
+});
+
+const FOREIGN_WAITS: [string, () => Promise<unknown>][] = [
+  ["setTimeout", () => new Promise((resolve) => setTimeout(resolve, 50))],
+  ["setTimeout", () => pause(3_000)],
+  ["AbortSignal.timeout", () => new Promise((resolve) => AbortSignal.timeout(50).addEventListener("abort", resolve))],
+  ["fetch", () => fetch(String(node.connection.server)).catch(() => {})],
+];
+for (const [name, wait] of FOREIGN_WAITS) {
+  test(`${name} blocks a run if it wins a race`, async () => {
+    const run = await start((wf) => Promise.race([wf.signal("never"), wait()]).then(() => wf.step("effect", () => assert.fail())));
+    await assert.rejects(run.result(), { reason: "RUN_BLOCKED", message: new RegExp(`${name} at workflow-replay.test.[jt]s:\\d+`) });
+    await run.cancel();
+  });
+}
+
+test("I/O without pending operations only warns", async () => {
+  const run = await start((wf) => readFile(new URL(import.meta.url)).then(() => wf.step("effect", () => 1)));
+  assert.equal(await run.result(), 1);
+  assert.deepEqual((await run.status()).warnings?.map(({ reason }) => reason), ["FOREIGN_WAIT"]);
+});
+
+test("a branch that yields ends its reaction before the next outcome", async () => {
+  const run = await start(async (wf) => {
+    let events = "";
+    await Promise.all(["a", "b"].map(async (name) => {
+      await wf.step(name, () => pause(1));
+      events += name;
+      await setImmediate().then(() => setImmediate());
+      events += name;
+    }));
+    return wf.step("copy", (_, text) => text, { args: [events] });
+  });
+  assert.match(String(await run.result()), /aabb|bbaa/);
+  assert.deepEqual((await run.status()).warnings ?? [], []);
+});
+
+/** Each function loses a race with a wait for `stop`, and returns the code that later reads that signal. */
+const LOST_RACES: Record<string, (wf: Workflow) => Promise<() => unknown>> = {
+  "a new wait": async (wf) => {
+    await Promise.race([wf.signal("stop").then(() => "stopped"), wf.now("won")]);
+    return async () => (await wf.scope("next").signal("stop", { timeout: 0 }))?.value;
+  },
+  "the same promise": async (wf) => {
+    const stop = wf.signal("stop");
+    await Promise.any([stop, wf.now("won")]);
+    return () => stop;
+  },
+  "a callback with an effect": async (wf) => {
+    let received: unknown;
+    await Promise.race([wf.signal("stop").then((value) => (received = value)), wf.now("won")]);
+    return () => received;
+  },
+};
+for (const [reader, lose] of Object.entries(LOST_RACES)) {
+  test(`after a lost race, a signal reaches ${reader}`, async () => {
+    const run = await start((wf) => lose(wf).then((read) => wf.signal("go").then(read)));
+    await run.waitsFor("go");
+    await run.signal("stop", 7);
+    await run.signal("go");
+    assert.equal(await run.result(), 7);
+  });
+}
+
+test("a caller starts a run with a signal, and watches its status", async () => {
+  const run = node.client.workflow(rental, "a");
+  assert.equal((await run.signalWithStart("extend", { seconds: 2n }, 1)).created, true);
+  const updates = run.watch();
+  while ((await updates.next()).value?.customStatus?.seconds !== 3n) {}
+  assert.equal((await run.customStatus())?.seconds, 3n);
+  assert.equal((await run.signalWithStart("extend", {}, 9)).created, false);
+  assert.equal((await updates.next()).value?.status, "completed");
+  assert.equal((await updates.next()).done, true);
+});
