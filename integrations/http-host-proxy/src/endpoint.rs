@@ -14,7 +14,7 @@ use std::{
 
 use bytes::Bytes;
 use http::{
-    HeaderValue, Method, Request, Uri,
+    HeaderValue, Method, Request, Response, Uri,
     header::{ACCEPT, ACCEPT_ENCODING, CONTENT_TYPE, USER_AGENT},
 };
 use http_body_util::{BodyExt as _, Full, LengthLimitError, Limited};
@@ -91,7 +91,7 @@ impl Endpoint {
         Ok(Self { url, uri, content_type, accept_encoding, secret, client, has_answered, check })
     }
 
-    pub(crate) async fn get(&self) -> Result<Bytes, Fault> {
+    pub(crate) async fn get(&self) -> Result<Response<Bytes>, Fault> {
         self.send(Request::default()).await
     }
 
@@ -112,7 +112,7 @@ impl Endpoint {
             Ok(_) => self.has_answered.store(true, Ordering::Relaxed),
             Err(_) => self.request_check(),
         }
-        response
+        response.map(Response::into_body)
     }
 
     /// Checks that the endpoint's port accepts connections.
@@ -136,7 +136,7 @@ impl Endpoint {
         self.check.notified().await;
     }
 
-    async fn send(&self, request: Request<Bytes>) -> Result<Bytes, Fault> {
+    async fn send(&self, request: Request<Bytes>) -> Result<Response<Bytes>, Fault> {
         let (mut head, body) = request.into_parts();
         head.uri = self.uri.clone();
         head.headers.insert(USER_AGENT, HeaderValue::from_static(AGENT));
@@ -152,6 +152,7 @@ impl Endpoint {
         }
         match Limited::new(body, RESPONSE_BYTES_MAX).collect().await {
             Ok(body) => compression::expand(&head.headers, body.to_bytes(), RESPONSE_BYTES_MAX)
+                .map(|body| Response::from_parts(head, body))
                 .map_err(|error| Fault::BadResponse(format!("responded with a body that {error}"))),
             Err(error) if error.is::<LengthLimitError>() => Err(Fault::BadResponse(format!(
                 "responded with more than {RESPONSE_BYTES_MAX} bytes"

@@ -45,6 +45,8 @@ impl<R: RunTurn> Handler for Adapter<R> {
 pub(crate) struct Registration {
     pub(crate) system: String,
     pub(crate) version: Option<String>,
+    /// A hash of the workflow code.
+    pub(crate) build: Option<String>,
     pub(crate) types: Vec<ActorTypeDefinition>,
     pub(crate) handler: Arc<dyn Handler>,
 }
@@ -104,9 +106,10 @@ impl Hosting {
         registration: Registration,
         set: Bytes,
     ) -> Result<(), Error> {
-        let Registration { system, version, types, handler } = registration.clone();
+        let Registration { system, version, build, types, handler } = registration.clone();
         let version = self.options.version.clone().or(version);
-        let options = HostOptions { version, ..self.options.clone() };
+        let mut options = HostOptions { version, ..self.options.clone() };
+        options.labels.extend(build.map(|hash| (raw::BUILD_LABEL.to_owned(), hash)));
         let types = vec![raw::Registration { system, types, descriptor_set: set.clone() }];
         let host = {
             let mut state = self.state.lock();

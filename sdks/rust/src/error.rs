@@ -26,6 +26,8 @@ const NOT_RUN: [&str; 3] = ["UNKNOWN_ACTION", "INVALID_ARGUMENT_PAYLOAD", "STATE
 pub struct Error {
     pub(crate) proto: Box<CallError>,
     pub(crate) request_id: Option<Box<str>>,
+    /// The encoded value of [`with_data`](Self::with_data).
+    pub(crate) class: Option<Box<str>>,
 }
 
 impl Error {
@@ -247,7 +249,7 @@ pub(crate) fn with_causes(error: &(dyn StdError + 'static)) -> String {
 
 impl From<CallError> for Error {
     fn from(proto: CallError) -> Self {
-        Self { proto: Box::new(proto), request_id: None }
+        Self { proto: Box::new(proto), request_id: None, class: None }
     }
 }
 

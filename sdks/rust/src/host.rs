@@ -8,9 +8,9 @@ use futures::stream::{Stream, StreamExt, poll_fn};
 use crate::{
     ActorType, Code, Connection, Error, Host, HostOptions, Result,
     descriptors::Descriptors,
-    raw::{BoxFuture, Handler, Registration, TurnInput, TurnOutput},
+    raw::{BUILD_LABEL, BoxFuture, Handler, Registration, TurnInput, TurnOutput},
     streams::StreamType,
-    workflow::WorkflowType,
+    workflow::{WorkflowType, build_hash},
 };
 
 impl Host {
@@ -40,6 +40,9 @@ impl HostBuilder {
 
     /// Adds a workflow.
     pub fn workflow(mut self, workflow: WorkflowType) -> Self {
+        if let Some(hash) = build_hash::hash() {
+            self.options.labels.entry(BUILD_LABEL.to_owned()).or_insert(hash);
+        }
         let mut definition = workflow.definition.clone();
         let added = self.descriptors.add(&workflow.files, &mut definition).map_err(|mistake| {
             Error::invalid(format!("workflow {:?} is invalid: {mistake}", definition.name))

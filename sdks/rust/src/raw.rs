@@ -25,18 +25,23 @@ mod backoff;
 mod client;
 mod host;
 mod send_buffer;
+mod spawn_on_drop;
 
 pub(crate) use client::gateway;
 pub use client::{Client, ClientOptions, RpcOptions, Transport};
 pub use futures::{future::BoxFuture, stream::BoxStream};
 pub(crate) use host::panic_message;
 pub use host::{
-    CHECK_ACTION, ExecutionEvent, Handler, Health, Host, HostOptions, Mode, Registration,
-    TurnHandle, TurnInput, TurnOutput, concurrency_from_env, drain_timeout_from_env,
+    CHECK_ACTION, ExecutionEvent, Handler, Health, Host, HostOptions, Mode, PastExecution,
+    Registration, RunningAttempt, TurnHandle, TurnInput, TurnOutput, concurrency_from_env,
+    drain_timeout_from_env,
 };
+pub use spawn_on_drop::spawn_on_drop;
 
 pub use crate::connection::{Channel, routing_from_env, variable};
 
+/// The label whose value is a hash of the host's workflow code.
+pub const BUILD_LABEL: &str = "callboard.build";
 /// The built-in action that runs an ad-hoc query.
 pub const QUERY_ACTION: &str = "$query";
 /// The built-in action that reads an actor's log.

@@ -27,6 +27,26 @@ pub struct TestNode {
     _process: Child,
 }
 
+/// The settings of a [`TestNode`].
+#[derive(Clone, Debug, Default)]
+#[must_use = "pass the options to `TestNode::start_with`"]
+pub struct TestOptions {
+    program: Option<String>,
+    always_replay: bool,
+}
+
+impl TestOptions {
+    /// Sets the path of the `callboard` program.
+    pub fn program(self, program: &str) -> Self {
+        Self { program: Some(program.to_owned()), ..self }
+    }
+
+    /// Replays each workflow after every operation, which reveals code that behaves differently in a replay.
+    pub fn always_replay(self) -> Self {
+        Self { always_replay: true, ..self }
+    }
+}
+
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Addresses {
@@ -39,15 +59,22 @@ impl TestNode {
     ///
     /// The node's program is `$CALLBOARD`, or else `callboard` on the `PATH`. All `CALLBOARD_*` settings are ignored.
     pub async fn start(host: HostBuilder) -> Result<Self> {
-        let program = connection::variable("CALLBOARD");
-        Self::start_program(program.as_deref().unwrap_or("callboard"), host).await
+        Self::start_with(TestOptions::default(), host).await
     }
 
     /// Like [`start`](Self::start), with the path of the `callboard` program.
     pub async fn start_program(program: &str, host: HostBuilder) -> Result<Self> {
+        Self::start_with(TestOptions::default().program(program), host).await
+    }
+
+    /// Like [`start`](Self::start), with options.
+    pub async fn start_with(options: TestOptions, host: HostBuilder) -> Result<Self> {
+        let program = options.program.or_else(|| connection::variable("CALLBOARD"));
+        let program = program.as_deref().unwrap_or("callboard");
         let description =
             format!("starting {program:?} (set CALLBOARD to the path of the program)");
-        let (_process, addresses) = step(&description, START_TIMEOUT, spawn(program)).await?;
+        let (_process, addresses) =
+            step(&description, START_TIMEOUT, spawn(program, options.always_replay)).await?;
         let connection = Connection::new(&addresses.address);
         let client = Client::new(connection.clone())?.in_system(&host.registration.system);
         Ok(Self { client, host: register(host, connection).await?, addresses, _process })
@@ -104,12 +131,13 @@ async fn register(host: HostBuilder, connection: Connection) -> Result<Host> {
     Ok(host)
 }
 
-async fn spawn(program: &str) -> io::Result<(Child, Addresses)> {
+async fn spawn(program: &str, always_replay: bool) -> io::Result<(Child, Addresses)> {
     let is_setting = |name: &str| name.starts_with("CALLBOARD_") || name.starts_with("OTEL_");
     let mut process = Command::new(program)
         .args(ARGUMENTS.split(' '))
         .env_clear()
         .envs(env::vars_os().filter(|(name, _)| !is_setting(&name.to_string_lossy())))
+        .envs(always_replay.then_some(("CALLBOARD__WORKFLOWS__ALWAYS_REPLAY", "true")))
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .spawn()?;

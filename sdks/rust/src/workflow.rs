@@ -1,10 +1,18 @@
 //! Workflows: async functions that survive crashes and deploys, and can wait for weeks.
 
+mod arguments;
+mod attempt;
+pub(crate) mod build_hash;
 mod definition;
+mod error_data;
 mod execution;
+mod operations;
+mod outbox;
 mod race;
 mod run;
+mod scheduler;
 mod step;
+mod wakes;
 
 use std::{
     any::type_name,
@@ -18,15 +26,26 @@ use callboard_proto::host::v1::{
     WorkflowResponse, workflow_request::Request, workflow_response::Response,
 };
 use futures::FutureExt;
+use serde::Serialize;
 
-use self::execution::{Compensation, Execution, decode};
+use self::{
+    attempt::check_outside_step,
+    execution::{Compensation, Execution, decode},
+};
 pub use self::{
+    attempt::{Attempt, StepContext},
     definition::{Signal, WorkflowRef, WorkflowType},
     race::Race,
-    run::{PendingOperation, Run, RunStatus, Started},
-    step::{Attempt, Step},
+    run::{PendingOperation, Run, RunStatus, RunWarning, Started, StatusUpdate},
+    step::Step,
 };
-use crate::{Call, Error, Result, codec::Decoder, raw::BoxFuture, streams::StreamType, time};
+use crate::{
+    Call, Codec, Error, Payload, Result,
+    codec::{Decoder, Encoder},
+    raw::BoxFuture,
+    streams::StreamType,
+    time,
+};
 
 /// The operations of a run. Each needs a name that is unique within the run, and stops if its future is dropped.
 ///
@@ -156,15 +175,38 @@ impl<'a> Workflow<'a> {
         WorkflowCall { execution: self.execution, request, reply, undo: None }
     }
 
-    /// Waits for a permit, which the run holds until it ends or restarts.
+    /// Waits for a permit, which the run holds until it releases it, ends or restarts.
     pub async fn limit(&self, name: &str, limit: FlowLimit) -> Result<()> {
         self.request(name, Request::Permit(limit)).await.map(drop)
     }
 
+    /// Returns the permit of the earlier [`limit`](Self::limit) with this name.
+    pub fn release(&self, name: &str) -> Result<()> {
+        check_outside_step(name)?;
+        self.execution.operations.post(self.describe(name, Request::Release(WorkflowEmpty {})))
+    }
+
+    /// Sets the custom status that callers can read and watch, as JSON of at most 16 KiB. `()` clears it.
+    pub fn set_status(&self, status: &impl Serialize) -> Result<()> {
+        self.send_status(Encoder::JSON.encode("custom status", status)?)
+    }
+
+    /// Like [`set_status`](Self::set_status), with any codec.
+    pub fn set_status_with<S>(&self, codec: Codec<S>, status: &S) -> Result<()> {
+        self.send_status(codec.encoder.encode("custom status", status)?)
+    }
+
     /// Returns false for a run that passed this point before the code had this call.
     pub async fn patched(&self, name: &str) -> Result<bool> {
-        let response = self.request(name, Request::Patch(WorkflowEmpty {})).await?;
-        Ok(response.response == Some(Response::Patched(true)))
+        check_outside_step(name)?;
+        let request = self.describe(name, Request::Patch(WorkflowEmpty {}));
+        let outcome =
+            self.execution.patches.lock().entry(request.name.clone()).or_default().clone();
+        let ask = || async {
+            let response = self.execution.request(request, None).await?;
+            Ok(response.response == Some(Response::Patched(true)))
+        };
+        outcome.get_or_try_init(ask).await.copied()
     }
 
     /// Starts the function of this run's `workflow` again, with an empty journal. Returns only after an error.
@@ -172,6 +214,12 @@ impl<'a> Workflow<'a> {
         let input = workflow.input.encoder.encode("input", input)?;
         Self { prefix: String::new(), ..*self }.request("", Request::Restart(input)).await?;
         pending().await
+    }
+
+    fn send_status(&self, status: Payload) -> Result<()> {
+        check_outside_step("set_status")?;
+        let request = self.execution.handle().describe("", Request::CustomStatus(status));
+        self.execution.operations.post(request)
     }
 
     fn describe(&self, name: &str, request: Request) -> WorkflowRequest {
@@ -201,15 +249,31 @@ pub struct WorkflowCall<'a, R> {
 impl<R: Send + 'static> WorkflowCall<'_, R> {
     /// Sets the call that compensates this operation. The result is `None` if it failed, but may have taken effect.
     pub fn undo<U: 'static>(
-        mut self,
+        self,
         undo: impl FnOnce(Option<R>) -> Call<U> + Send + 'static,
     ) -> Self {
+        self.undo_if_needed(|result| Some(undo(result)))
+    }
+
+    /// Like [`undo`](Self::undo), but the function returns `None` if there is nothing to undo.
+    pub fn undo_if_needed<U: 'static>(
+        mut self,
+        undo: impl FnOnce(Option<R>) -> Option<Call<U>> + Send + 'static,
+    ) -> Self {
         let reply = self.reply;
+        let mut undo = Some(undo);
+        let mut call = Ok(None);
         self.undo = Some(Box::new(move |wf, operation| {
+            if let Some(undo) = undo.take() {
+                let result = operation.value.map(|value| reply.decode("reply", &value)).transpose();
+                call = result.and_then(|it| undo(it).map(Call::into_operation).transpose());
+            }
+            let call = call.clone();
             Box::pin(async move {
-                let result = operation.value.map(|value| reply.decode("reply", &value));
-                let call = undo(result.transpose()?).into_operation()?;
-                wf.request(&operation.name, Request::Call(call)).await.map(drop)
+                match call? {
+                    Some(call) => wf.request(&operation.name, Request::Call(call)).await.map(drop),
+                    None => wf.step(&operation.name, |_| async { Ok(()) }).await,
+                }
             })
         }));
         self

@@ -1,7 +1,7 @@
 //! The routes through which a running turn makes nested calls and workflow requests, writes streams, and sends heartbeats.
 //!
-//! Each turn gets a random token, which is valid only until the turn ends. The token is the only credential, and it
-//! allows only what the turn's actor may do.
+//! Each turn gets a random token, which is valid until the turn and its attempts end. The token is the only credential,
+//! and it allows only what the turn's actor may do.
 
 use std::{
     collections::{HashMap, HashSet},
@@ -16,12 +16,18 @@ use callboard::raw::FIRST_READ_INDEX;
 use callboard_proto::{host::v1::TurnCall, types::v1::CallError};
 use http::{Method, StatusCode};
 use parking_lot::Mutex;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use tokio::{sync::watch, time::timeout};
 
 use super::{
-    empty, execution::Execution, failure::Failure, redeploy::Names, result::target,
-    stream_write::StreamWrite, value::Value,
+    empty,
+    execution::Execution,
+    failure::Failure,
+    late_callbacks::{LateCallbacks, MissedOperation},
+    redeploy::Names,
+    result::target,
+    stream_write::StreamWrite,
+    value::Value,
 };
 use crate::{
     errors::{INTERNAL, invalid_request, rejection},
@@ -29,6 +35,7 @@ use crate::{
     listener::{self, Request, Response},
 };
 
+const ROUTES: [&str; 6] = ["call", "heartbeat", "stream", "workflow", "attempt", "missed"];
 /// The node's limit on the nested calls of a turn. It closes the whole session of a host that exceeds it.
 const CALLS_MAX: u32 = 1_024;
 /// How long a call waits for the call before it. Concurrent calls use separate connections, and can arrive in any order.
@@ -69,12 +76,13 @@ pub(super) struct CallResult {
 pub(super) struct Callbacks {
     base_url: String,
     turns: Mutex<HashMap<u128, Arc<RunningTurn>>>,
+    late: Arc<LateCallbacks>,
 }
 
 pub(super) struct RunningTurn {
     pub(super) exchange: Exchange,
     pub(super) execution: Option<Execution>,
-    names: Arc<Names>,
+    pub(super) names: Arc<Names>,
     /// The indexes of the calls that are waiting for their reply.
     pending: watch::Sender<HashSet<u32>>,
     /// One more than the highest index that was sent to the node, apart from queries and log reads.
@@ -84,39 +92,60 @@ pub(super) struct RunningTurn {
 }
 
 /// Keeps a turn's token valid until it is dropped.
-pub(super) struct Grant<'a> {
+pub(super) struct Grant {
     pub(super) turn: Arc<RunningTurn>,
     pub(super) url: String,
     token: u128,
-    callbacks: &'a Callbacks,
+    callbacks: Arc<Callbacks>,
 }
 
 impl Callbacks {
     pub(super) fn new(base_url: &str) -> Self {
-        Self { base_url: base_url.trim_end_matches('/').to_owned(), turns: Mutex::default() }
+        Self {
+            base_url: base_url.trim_end_matches('/').to_owned(),
+            turns: Mutex::default(),
+            late: Arc::default(),
+        }
     }
 
-    pub(super) fn grant(&self, exchange: Exchange, names: Arc<Names>) -> Grant<'_> {
+    pub(super) fn grant(self: &Arc<Self>, exchange: Exchange, names: Arc<Names>) -> Grant {
         let (pending, next_index, calls) = Default::default();
-        let execution = exchange.handle.turn().execution.is_some().then(Execution::default);
+        let execution = exchange.handle.turn().execution.is_some().then(Execution::new);
         let turn = Arc::new(RunningTurn { exchange, execution, names, pending, next_index, calls });
         let token = rand::random();
+        if let Some(execution) = &turn.execution {
+            self.late.open(token, Arc::clone(&execution.attempts));
+        }
+
         self.turns.lock().insert(token, Arc::clone(&turn));
-        Grant { turn, url: format!("{}/turns/{token:032x}", self.base_url), token, callbacks: self }
+        Grant {
+            turn,
+            url: format!("{}/turns/{token:032x}", self.base_url),
+            token,
+            callbacks: Arc::clone(self),
+        }
     }
 
     pub(super) async fn handle(&self, request: Request) -> Response {
         // A reverse proxy may leave the path of --callback-url in front.
         let route = request.uri().path().rsplit_once("/turns/").and_then(|it| it.1.split_once('/'));
-        let (Some((token, route @ ("call" | "heartbeat" | "stream" | "workflow"))), &Method::POST) =
-            (route, request.method())
-        else {
+        let route = route.filter(|(_, route)| ROUTES.contains(route));
+        let (Some((token, route)), &Method::POST) = (route, request.method()) else {
             return refuse(
                 StatusCode::NOT_FOUND,
-                "expected a POST to CALLBACK_URL/call, CALLBACK_URL/heartbeat, CALLBACK_URL/stream or CALLBACK_URL/workflow",
+                &format!("expected a POST to CALLBACK_URL/{}", ROUTES.join(", CALLBACK_URL/")),
             );
         };
         let token = u128::from_str_radix(token, 16).ok();
+        match (token, route) {
+            (Some(token), "attempt") => {
+                return acknowledge(self.update_attempt(token, request).await);
+            }
+            (Some(token), "missed") => {
+                return acknowledge(self.report_missed(token, request).await);
+            }
+            _ => {}
+        }
         let Some(turn) = token.and_then(|token| self.turns.lock().get(&token).cloned()) else {
             return refuse(StatusCode::GONE, "the turn has ended, or it runs in another proxy");
         };
@@ -135,11 +164,7 @@ impl Callbacks {
         if let Some(execution) = &turn.execution {
             return turn.request(execution, request).await;
         }
-        let call = listener::read_body(request).await.and_then(|body| {
-            let call = super::parse(crate::without_bom(&body));
-            call.map_err(|error| format!("the nested call is not valid: {error}"))
-        });
-        let call: Call = match call {
+        let call: Call = match read(request, "nested call").await {
             Ok(call) => call,
             Err(cause) => return refuse(StatusCode::BAD_REQUEST, &cause),
         };
@@ -163,6 +188,17 @@ impl Callbacks {
         };
         listener::json(StatusCode::OK, &result)
     }
+
+    async fn update_attempt(&self, token: u128, request: Request) -> Result<bool, String> {
+        let Some(attempts) = self.late.attempts(token) else { return Ok(false) };
+        attempts.on_update(read(request, "update").await?)
+    }
+
+    async fn report_missed(&self, token: u128, request: Request) -> Result<bool, String> {
+        let Some(execution) = self.late.take_suspended(token) else { return Ok(false) };
+        read::<MissedOperation>(request, "missed operation").await?.report(execution);
+        Ok(true)
+    }
 }
 
 impl RunningTurn {
@@ -171,15 +207,13 @@ impl RunningTurn {
     }
 
     async fn write_stream(&self, request: Request) -> Response {
-        let write = listener::read_body(request).await.and_then(|body| {
-            let write = super::parse::<StreamWrite>(crate::without_bom(&body));
-            write.map_err(|error| format!("the write is not valid: {error}"))
-        });
-        let outcome = match write {
+        let outcome = match read::<StreamWrite>(request, "write").await {
             Ok(write) if self.execution.is_some() && !write.names_writer() => {
                 return refuse(StatusCode::BAD_REQUEST, "a step's write needs `part` and `writer`");
             }
-            Ok(write) => write.send(&self.exchange).await,
+            Ok(write) => {
+                write.send(&self.exchange, self.execution.as_ref().map(|it| &*it.attempts)).await
+            }
             Err(cause) => return refuse(StatusCode::BAD_REQUEST, &cause),
         };
         let result = match outcome {
@@ -196,8 +230,8 @@ impl RunningTurn {
         let body = listener::read_body(request).await;
         tokio::select! {
             biased;
-            () = self.exchange.handle.cancelled() => refuse(StatusCode::GONE, "the execution has ended"),
-            answer = async { execution.handle(crate::without_bom(&body?)).await } => match answer {
+            () = execution.ended.cancelled() => refuse(StatusCode::GONE, "the execution has ended"),
+            answer = async { execution.requests.handle(crate::without_bom(&body?)).await } => match answer {
                 Ok(response) => listener::json(StatusCode::OK, &response),
                 Err(cause) => refuse(StatusCode::BAD_REQUEST, &cause),
             },
@@ -253,8 +287,16 @@ impl RunningTurn {
     }
 }
 
-impl Drop for Grant<'_> {
+impl Drop for Grant {
     fn drop(&mut self) {
+        if let Some(execution) = &self.turn.execution {
+            let handle = &self.turn.exchange.handle;
+            execution.attempts.lose_unreported();
+            self.callbacks
+                .late
+                .close(self.token, handle.past_execution().filter(|_| handle.is_cancelled()));
+            execution.ended.cancel();
+        }
         self.callbacks.turns.lock().remove(&self.token);
         self.turn.exchange.suspend();
     }
@@ -272,6 +314,21 @@ impl From<Call> for TurnCall {
             request_id: from.request_id.unwrap_or_default(),
             ..Self::default()
         }
+    }
+}
+
+async fn read<T: DeserializeOwned>(request: Request, what: &str) -> Result<T, String> {
+    let body = listener::read_body(request).await?;
+    super::parse(crate::without_bom(&body))
+        .map_err(|error| format!("the {what} is not valid: {error}"))
+}
+
+/// Responds to a request that has no result, given whether its subject still exists.
+fn acknowledge(exists: Result<bool, String>) -> Response {
+    match exists {
+        Ok(true) => listener::json(StatusCode::OK, &serde_json::json!({})),
+        Ok(false) => refuse(StatusCode::GONE, "the attempt or the execution has ended"),
+        Err(cause) => refuse(StatusCode::BAD_REQUEST, &cause),
     }
 }
 

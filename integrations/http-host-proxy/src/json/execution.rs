@@ -1,147 +1,104 @@
-//! Relays the requests of one workflow execution in order, and answers the node's idle checks for the endpoint.
+//! Relays the requests of one workflow execution in order, and keeps it open while its attempts outlive the turn.
 
 use std::{
-    collections::{BTreeMap, HashMap, HashSet},
-    time::Duration,
+    collections::{HashMap, HashSet},
+    sync::Arc,
 };
 
-use callboard::raw::ExecutionEvent;
-use callboard_proto::host::v1::{self as proto, workflow_request::Request};
-use serde::Deserialize;
-use tokio::{
-    sync::{oneshot, watch},
-    time::{sleep, timeout},
+use callboard::{
+    RetryPolicy,
+    raw::{ExecutionEvent, RunningAttempt, TurnHandle},
 };
+use callboard_proto::host::v1::{
+    self as proto, step_report::Outcome, workflow_request::Request, workflow_response::Response,
+};
+use parking_lot::Mutex;
+use tokio::time::timeout;
+use tokio_util::sync::CancellationToken;
 
 use super::{
+    attempts::Attempts,
     callbacks::REORDER_TIMEOUT,
-    operation::{WorkflowRequest, WorkflowResponse},
+    idle::{Check, IdleChecks},
+    operation::Operation,
     redeploy::Names,
+    requests::{Requests, State},
 };
 use crate::{endpoint::Fault, exchange::Exchange};
 
-/// How long a callback waits before it gets `repeat`. Many HTTP clients and load balancers give up after 30 s.
-const POLL_TIMEOUT: Duration = Duration::from_secs(20);
-/// The time that a responsive endpoint gets to run its other branches, before it counts as idle.
-const IDLE_DELAY: Duration = Duration::from_millis(100);
-/// How long the endpoint may take to repeat a request during an idle check.
-const REPEAT_TIMEOUT: Duration = Duration::from_secs(30);
-/// The most unanswered requests of an execution. Each takes one of the listener's connections.
-const OPEN_REQUESTS_MAX: usize = 8_192;
+pub(super) struct Execution {
+    pub(super) requests: Requests,
+    pub(super) attempts: Arc<Attempts>,
+    /// Cancelled when the endpoint's requests must get status 410.
+    pub(super) ended: CancellationToken,
+    idle: IdleChecks,
+    sent: Mutex<Sent>,
+}
 
-/// A response, or the reason for status 400.
-type Answer = Result<WorkflowResponse, String>;
-
+/// What the proxy must know about a request when the node responds.
 #[derive(Default)]
-pub(super) struct Execution(watch::Sender<State>);
-
-/// The requests, by index.
-#[derive(Default)]
-struct State {
-    used: HashSet<u32>,
-    /// The requests whose answer the endpoint has not received.
-    open: HashSet<u32>,
-    /// The requests that the node has not been sent. An invalid request also takes its place in the order.
-    queued: BTreeMap<u32, Result<proto::WorkflowRequest, String>>,
-    /// The waiting callbacks. Removing one wakes it.
-    callbacks: BTreeMap<u32, oneshot::Sender<()>>,
-    answers: HashMap<u32, Answer>,
+struct Sent {
+    /// The name of each unanswered `step`, `report` and `watch`, by index.
+    steps: HashMap<u32, String>,
+    /// The attempt whose end each unanswered `report` describes.
+    reported: HashMap<u32, RunningAttempt>,
+    /// The retry policies, by the name of their step.
+    policies: HashMap<String, RetryPolicy>,
     /// The calls and children in progress, during which the turn does not count towards the concurrency limit.
     calls: HashSet<u32>,
     finish_index: Option<u32>,
     is_finished: bool,
 }
 
-#[derive(Deserialize)]
-struct Indexed {
-    index: u32,
-}
-
-impl State {
-    fn admit(&mut self, index: u32, body: &[u8]) -> Result<(), String> {
-        if self.open.contains(&index) {
-            return Ok(());
-        }
-        if self.open.len() >= OPEN_REQUESTS_MAX {
-            return Err(format!("an execution can have at most {OPEN_REQUESTS_MAX} open requests"));
-        }
-        if !self.used.insert(index) {
-            return Err(format!("request {index} was already answered; use a new `index`"));
-        }
-        let request = super::parse::<WorkflowRequest>(body).and_then(TryInto::try_into);
-        self.open.insert(index);
-        self.queued.insert(index, request.map_err(|cause| invalid(&cause)));
-        Ok(())
-    }
-
-    fn answer(&mut self, index: u32, answer: Answer) {
-        self.answers.insert(index, answer);
-        self.callbacks.remove(&index);
-    }
-
-    /// Returns true if the endpoint waits for the node, and the proxy holds no message for either of them.
-    fn is_waiting(&self) -> bool {
-        self.queued.is_empty() && self.answers.is_empty() && !self.callbacks.is_empty()
-    }
-}
-
 impl Execution {
-    /// Handles a new or repeated request.
-    pub(super) async fn handle(&self, body: &[u8]) -> Answer {
-        let Indexed { index } = super::parse(body).map_err(|cause| invalid(&cause))?;
-        let (callback, woken) = oneshot::channel();
-        self.update(move |state| {
-            state.admit(index, body)?;
-            if !state.answers.contains_key(&index) {
-                state.callbacks.insert(index, callback);
-            }
-            Ok::<_, String>(())
-        })?;
-        let has_timed_out = timeout(POLL_TIMEOUT, woken).await.is_err();
-        self.update(|state| {
-            if has_timed_out {
-                state.callbacks.remove(&index);
-            }
-            let Some(answer) = state.answers.remove(&index) else {
-                return Ok(WorkflowResponse::repeat());
-            };
-            state.open.remove(&index);
-            answer
-        })
+    pub(super) fn new() -> Self {
+        let requests = Requests::default();
+        let (attempts, ended, sent) = Default::default();
+        Self { idle: IdleChecks::new(requests.clone()), requests, attempts, ended, sent }
     }
 
     /// Returns true once the node has allowed the turn to end.
     pub(super) fn is_finished(&self) -> bool {
-        self.0.borrow().is_finished
+        self.sent.lock().is_finished
     }
 
-    /// Exchanges frames with the node. Returns only if the endpoint has stopped responding.
+    /// Exchanges frames with the node. Returns why the proxy closes the connection before the endpoint has responded.
     pub(super) async fn relay(&self, exchange: &Exchange, names: &Names) -> Fault {
-        let (checks, latest_check) = watch::channel(0);
+        let turn = &exchange.handle;
         tokio::select! {
             fault = self.send_requests(exchange, names) => fault,
-            fault = self.receive_frames(exchange, &checks) => fault,
-            fault = self.answer_idle_checks(exchange, latest_check) => fault,
+            fault = self.receive_frames(exchange) => fault,
+            Err(fault) = self.idle.answer(turn) => fault,
+            name = self.attempts.overdue() => {
+                Fault::Unreachable(format!("it did not report the stopped step {name:?}"))
+            }
+            // The host discards the result of a turn that is over.
+            () = self.outlive(turn) => Fault::Closed("the execution has ended".to_owned()),
+        }
+    }
+
+    async fn outlive(&self, turn: &TurnHandle) {
+        turn.cancelled().await;
+        if turn.supports_updates() {
+            self.attempts.all_reported().await;
         }
     }
 
     async fn send_requests(&self, exchange: &Exchange, names: &Names) -> ! {
+        let requests = &self.requests;
         let mut next_index = 0;
         loop {
-            self.wait_for(|state| !state.queued.is_empty()).await;
+            requests.wait_for(|state| !state.queued.is_empty()).await;
             let is_next = |state: &State| state.queued.range(..=next_index).next().is_some();
-            let _ = timeout(REORDER_TIMEOUT, self.wait_for(is_next)).await;
+            let _ = timeout(REORDER_TIMEOUT, requests.wait_for(is_next)).await;
             // The request stays queued while it waits for the manifest, so that the execution does not count as idle.
-            let first = self.0.borrow().queued.first_key_value().map(|(at, it)| (*at, it.clone()));
+            let first = requests.read().queued.first_key_value().map(|(at, it)| (*at, it.clone()));
             let Some((index, request)) = first else { continue };
             next_index = index.saturating_add(1).max(next_index);
-            let sent = async { self.send(exchange, names, request?).await }.await;
-            self.update(|state| {
-                state.queued.remove(&index);
-                if let Err(cause) = sent {
-                    state.answer(index, Err(cause));
-                }
-            });
+            if let Err(cause) = async { self.send(exchange, names, request?).await }.await {
+                requests.answer(index, Err(cause));
+            }
+            requests.update(|state| state.queued.remove(&index));
         }
     }
 
@@ -149,104 +106,138 @@ impl Execution {
         &self,
         exchange: &Exchange,
         names: &Names,
-        request: proto::WorkflowRequest,
+        operation: Operation,
     ) -> Result<(), String> {
+        let Operation { mut request, is_running } = operation;
+        let turn = &exchange.handle;
         let index = request.index;
         let is_call = matches!(request.request, Some(Request::Call(_) | Request::Child(_)));
-        match &request.request {
+        if matches!(
+            request.request,
+            Some(Request::Step(_) | Request::Report(_) | Request::Watch(_))
+        ) {
+            self.sent.lock().steps.insert(index, request.name.clone());
+        }
+        match &mut request.request {
             Some(Request::Call(call) | Request::Tell(call) | Request::Child(call)) => {
                 let action = if call.action.is_empty() { "start" } else { &call.action };
                 if let Some(target) = &call.target {
                     names.prepare_call(exchange, target, action).await;
                 }
             }
-            Some(Request::Finish(_)) => self.update(|state| state.finish_index = Some(index)),
+            Some(Request::Step(step)) => {
+                step.sends_updates = turn.supports_updates();
+                self.sent
+                    .lock()
+                    .policies
+                    .extend(step.retry.clone().map(|it| (request.name.clone(), it)));
+            }
+            Some(Request::Report(report)) => {
+                let report = report.clone();
+                return self.report(turn, request, report, is_running).await;
+            }
+            Some(Request::Watch(_)) => self.attempts.on_watch(&request.name, index),
+            Some(Request::Idle(_)) if !self.idle.on_request(index)? => return Ok(()),
+            Some(Request::Notice(_) | Request::Pause(_)) if !turn.supports_updates() => {
+                self.requests.respond(proto::WorkflowResponse { index, ..<_>::default() });
+                return Ok(());
+            }
+            Some(Request::Finish(_)) => self.sent.lock().finish_index = Some(index),
             _ => {}
         }
-        exchange.handle.send_request(request).map_err(|error| error.message().to_owned())?;
+        forward(turn, request)?;
         if is_call {
-            self.update(|state| state.calls.insert(index));
+            self.sent.lock().calls.insert(index);
             exchange.suspend();
         }
         Ok(())
     }
 
-    async fn receive_frames(&self, exchange: &Exchange, checks: &watch::Sender<u32>) -> ! {
-        let mut sequence = 0;
-        loop {
-            let response = match exchange.handle.next_event().await {
-                ExecutionEvent::Response(response) => *response,
-                ExecutionEvent::IdleCheck(number) => {
-                    checks.send_replace(number);
-                    continue;
-                }
-                _ => continue,
-            };
-            let index = response.index;
-            if self.update(|state| state.calls.remove(&index) && state.calls.is_empty()) {
-                exchange.resume().await;
-                // Another branch may have started a call in the meantime.
-                if !self.0.borrow().calls.is_empty() {
-                    exchange.suspend();
-                }
-            }
-            let is_empty = response.response.is_none();
-            let answer = WorkflowResponse::new(response, sequence);
-            sequence += u64::from(answer.is_ok());
-            self.update(|state| {
-                state.is_finished |= is_empty && state.finish_index == Some(index);
-                state.answer(index, answer);
-            });
-        }
-    }
-
-    /// A timer alone is not enough: if a stalled endpoint were suspended, its other branches would never start.
-    async fn answer_idle_checks(
+    async fn report(
         &self,
-        exchange: &Exchange,
-        mut checks: watch::Receiver<u32>,
-    ) -> Fault {
+        turn: &TurnHandle,
+        request: proto::WorkflowRequest,
+        report: proto::StepReport,
+        is_running: bool,
+    ) -> Result<(), String> {
+        let name = request.name.clone();
+        let Some(attempt) = self.attempts.get(&name) else { return forward(turn, request) };
+        if matches!(report.outcome, Some(Outcome::Error(_))) {
+            attempt.flush_checkpoint().await;
+        }
+        let index = request.index;
+        forward(turn, request)?;
+        if report.outcome.is_some() {
+            self.sent.lock().reported.insert(index, attempt.clone());
+        } else {
+            attempt.detach();
+        }
+        // After `unfinished`, the endpoint will not report the end of the body, so the node must not wait for it.
+        if !is_running {
+            attempt.end(report);
+        }
+        self.attempts.on_report(&name);
+        Ok(())
+    }
+
+    async fn receive_frames(&self, exchange: &Exchange) -> ! {
         loop {
-            let _never_closed = checks.changed().await;
-            self.wait_for(State::is_waiting).await;
-            let number = *checks.borrow_and_update();
-            let Some(index) = self.update(|state| state.callbacks.pop_first().map(|it| it.0))
-            else {
-                checks.mark_changed();
-                continue;
-            };
-            let is_back = |state: &State| {
-                state.callbacks.contains_key(&index) || !state.open.contains(&index)
-            };
-            if timeout(REPEAT_TIMEOUT, self.wait_for(is_back)).await.is_err() {
-                return Fault::Unreachable("it did not repeat a workflow's request".to_owned());
-            }
-            tokio::select! {
-                () = sleep(IDLE_DELAY) => {}
-                _ = checks.changed() => {
-                    checks.mark_changed();
-                    continue;
+            match exchange.handle.next_frame().await {
+                ExecutionEvent::Response(response) => self.receive(exchange, *response).await,
+                ExecutionEvent::IdleCheck(number) => {
+                    self.idle.on_check(Check { number, quick: false })
                 }
+                ExecutionEvent::QuickCheck(number) => {
+                    self.idle.on_check(Check { number, quick: true })
+                }
+                _ => {}
             }
-            self.wait_for(|state| state.queued.is_empty()).await;
-            let request = Some(Request::Idle(number));
-            let idle =
-                proto::WorkflowRequest { index: u32::MAX - number, request, ..<_>::default() };
-            let _turn_is_over = exchange.handle.send_request(idle);
         }
     }
 
-    fn update<T>(&self, change: impl FnOnce(&mut State) -> T) -> T {
-        let mut result = None;
-        self.0.send_modify(|state| result = Some(change(state)));
-        result.expect("the closure was called")
-    }
-
-    async fn wait_for(&self, condition: impl FnMut(&State) -> bool) {
-        drop(self.0.subscribe().wait_for(condition).await);
+    async fn receive(&self, exchange: &Exchange, response: proto::WorkflowResponse) {
+        let was_last_call = {
+            let calls = &mut self.sent.lock().calls;
+            calls.remove(&response.index) && calls.is_empty()
+        };
+        if was_last_call {
+            exchange.resume().await;
+            // Another branch may have started a call in the meantime.
+            if !self.sent.lock().calls.is_empty() {
+                exchange.suspend();
+            }
+        }
+        let mut sent = self.sent.lock();
+        sent.is_finished |=
+            response.response.is_none() && sent.finish_index == Some(response.index);
+        if let Some(attempt) = sent.reported.remove(&response.index) {
+            attempt.forget();
+        }
+        let mut stopped = None;
+        match (sent.steps.remove(&response.index), &response.response) {
+            (Some(name), Some(Response::Attempt(order))) => {
+                let attempt = exchange.handle.begin_attempt(
+                    &name,
+                    order.number,
+                    sent.policies.get(&name).cloned(),
+                );
+                self.attempts.begin(name, order.number, attempt, self.requests.clone());
+            }
+            (Some(name), Some(Response::StopWithinMs(_))) => stopped = self.attempts.get(&name),
+            _ => {}
+        }
+        self.requests.respond(response);
+        // Stopping first could answer the watch with another time than the node's.
+        if let Some(attempt) = stopped {
+            attempt.stop();
+        }
     }
 }
 
-fn invalid(cause: &str) -> String {
-    format!("the workflow request is not valid: {cause}")
+/// After the turn, a request stays unanswered. An error would make the function continue, or abort its steps.
+fn forward(turn: &TurnHandle, request: proto::WorkflowRequest) -> Result<(), String> {
+    match turn.send_request(request) {
+        Err(error) if !turn.is_cancelled() => Err(error.message().to_owned()),
+        _ => Ok(()),
+    }
 }

@@ -1,15 +1,12 @@
-//! The requests and responses of a workflow function, and their conversion to and from the host protocol.
+//! The requests of a workflow function, and their conversion to the host protocol.
 
 use std::collections::HashMap;
 
 use callboard_proto::{
-    host::v1::{
-        self as proto, step_report, workflow_finish, workflow_request::Request,
-        workflow_response::Response,
-    },
-    types::v1::{CallError, Payload},
+    host::v1::{self as proto, step_report, workflow_finish, workflow_request::Request},
+    types::v1::CallError,
 };
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 
 use super::{
     empty,
@@ -48,6 +45,14 @@ pub(super) struct WorkflowRequest {
     /// The name of the race's branch that has ended.
     race_branch: Option<String>,
     abandon: Option<Empty>,
+    /// True if nothing reads this wait for a signal, and false if the function reads it again.
+    pause: Option<bool>,
+    release: Option<Empty>,
+    #[serde(default, deserialize_with = "empty::object")]
+    custom_status: Option<CustomStatus>,
+    notice: Option<Notice>,
+    #[serde(default, deserialize_with = "empty::object")]
+    idle: Option<Idle>,
     #[serde(default, deserialize_with = "empty::object")]
     restart: Option<Restart>,
     #[serde(default, deserialize_with = "empty::object")]
@@ -69,13 +74,16 @@ struct StepOperation {
     #[serde(default, deserialize_with = "whole_number")]
     timeout_ms: Option<u64>,
     limit: Option<FlowLimit>,
+    /// The step's arguments, or a digest of them. A replay with other arguments blocks the run.
+    #[serde(default, deserialize_with = "Value::present")]
+    arguments: Option<Value>,
 }
 
 /// The outcome of a step's attempt. It is empty if the attempt succeeded without a value.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-struct StepReport {
+pub(super) struct StepReport {
     #[serde(default, deserialize_with = "Value::present")]
     value: Option<Value>,
     #[serde(default, deserialize_with = "empty::object")]
@@ -84,6 +92,10 @@ struct StepReport {
     invalid_result: Option<String>,
     /// True if the attempt was stopped, and did not end in time.
     unfinished: Option<bool>,
+    /// Like `unfinished`, but the endpoint reports the end of the body to `CALLBACK_URL/attempt`.
+    running: Option<bool>,
+    /// What the endpoint needs to raise the error again with its own class.
+    error_class: Option<String>,
 }
 
 #[derive(Deserialize)]
@@ -152,86 +164,60 @@ struct Finish {
     failure: Option<Failure>,
     /// Any other error. It blocks the run.
     exception: Option<Failure>,
+    /// The class of the failure, for the run's parents.
+    error_class: Option<String>,
 }
 
-/// The response of `CALLBACK_URL/workflow`.
-#[derive(Default, Serialize)]
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-pub(super) struct WorkflowResponse {
-    /// The position of this response in the node's order, from 0. Omitted with `repeat`.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    sequence: Option<u64>,
-    /// When the operation ended, in Unix milliseconds. Omitted with `repeat`.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    ended_at_ms: Option<i64>,
-    /// The principal that sent a received signal. Omitted if authentication is off.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    sender: Option<String>,
-    #[serde(flatten)]
-    content: Option<Content>,
+struct CustomStatus {
+    /// Omit it to clear the status.
+    #[serde(default, deserialize_with = "Value::present")]
+    value: Option<Value>,
 }
 
-#[derive(Serialize)]
-#[serde(rename_all = "snake_case")]
+/// A report of code that a replay may not repeat.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-enum Content {
-    Repeat(bool),
-    Value(Value),
-    Error(Failure),
-    Attempt {
-        number: u32,
-        idempotency_key: String,
-    },
-    StopWithinMs(u32),
-    Undo {
-        /// The operation to compensate.
-        of: String,
-        /// The name of the compensating step or call.
-        name: String,
-        /// False if the operation failed, but may have taken effect.
-        completed: bool,
-        #[serde(skip_serializing_if = "Option::is_none")]
-        value: Option<Value>,
-    },
-    TimedOut(bool),
-    Winner(String),
-    Patched(bool),
+struct Notice {
+    reason: String,
+    message: String,
+    blocks: Option<bool>,
 }
 
-impl WorkflowResponse {
-    pub(super) fn repeat() -> Self {
-        Self { content: Some(Content::Repeat(true)), ..Self::default() }
-    }
-
-    pub(super) fn new(from: proto::WorkflowResponse, sequence: u64) -> Result<Self, String> {
-        let read = |value: Option<Payload>| {
-            Value::read(value.as_ref()).map_err(|cause| format!("the operation's result {cause}"))
-        };
-        let content = match from.response {
-            None => None,
-            Some(Response::Value(value)) => read(Some(value))?.map(Content::Value),
-            Some(Response::Error(error)) => Some(Content::Error(error.into())),
-            Some(Response::Attempt(proto::StepAttempt { number, idempotency_key })) => {
-                Some(Content::Attempt { number, idempotency_key })
-            }
-            Some(Response::StopWithinMs(millis)) => Some(Content::StopWithinMs(millis)),
-            Some(Response::Undo(proto::UndoOperation { of, name, value })) => {
-                Some(Content::Undo { of, name, completed: value.is_some(), value: read(value)? })
-            }
-            Some(Response::TimedOut(_)) => Some(Content::TimedOut(true)),
-            Some(Response::Winner(branch)) => Some(Content::Winner(branch)),
-            Some(Response::Patched(is_new)) => Some(Content::Patched(is_new)),
-        };
-        let sender = Some(from.sender).filter(|it| !it.is_empty());
-        Ok(Self { sequence: Some(sequence), ended_at_ms: Some(from.ended_at_ms), sender, content })
-    }
+/// Answers an idle check, and waits for the next one. The first is empty.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+struct Idle {
+    number: Option<u32>,
+    foreign_wait: Option<ForeignWait>,
 }
 
-impl TryFrom<WorkflowRequest> for proto::WorkflowRequest {
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+struct ForeignWait {
+    description: String,
+    uncertain: Option<bool>,
+}
+
+/// A valid request.
+#[derive(Clone)]
+pub(super) struct Operation {
+    pub(super) request: proto::WorkflowRequest,
+    /// True for a report whose body keeps running, and will be reported again.
+    pub(super) is_running: bool,
+}
+
+impl TryFrom<WorkflowRequest> for Operation {
     type Error = String;
 
     fn try_from(from: WorkflowRequest) -> Result<Self, String> {
         let empty = proto::WorkflowEmpty {};
+        let is_running = from.report.as_ref().is_some_and(|it| it.running == Some(true));
         let kinds = [
             from.step.map(Into::into).map(Request::Step),
             from.report.map(TryInto::try_into).transpose()?.map(Request::Report),
@@ -247,6 +233,15 @@ impl TryFrom<WorkflowRequest> for proto::WorkflowRequest {
             from.patch.map(|_| Request::Patch(empty)),
             from.race_branch.map(Request::RaceBranch),
             from.abandon.map(|_| Request::Abandon(empty)),
+            from.pause.map(Request::Pause),
+            from.release.map(|_| Request::Release(empty)),
+            from.custom_status
+                .map(|it| Request::CustomStatus(it.value.map(Into::into).unwrap_or_default())),
+            from.notice.map(|Notice { reason, message, blocks }| {
+                let blocks = blocks.unwrap_or_default();
+                Request::Notice(proto::WorkflowNotice { reason, message, blocks })
+            }),
+            from.idle.as_ref().map(|it| Request::Idle(it.number.unwrap_or_default())),
             from.restart
                 .map(|it| Request::Restart(it.argument.map(Into::into).unwrap_or_default())),
             from.finish.map(TryInto::try_into).transpose()?.map(Request::Finish),
@@ -255,14 +250,20 @@ impl TryFrom<WorkflowRequest> for proto::WorkflowRequest {
         let (Some(request), None) = (kinds.next(), kinds.next()) else {
             return Err("it needs exactly one field such as `step`, `sleep` or `finish`".to_owned());
         };
-        Ok(Self {
+        let foreign_wait = from.idle.and_then(|it| it.foreign_wait).map(|it| proto::ForeignWait {
+            description: it.description,
+            uncertain: it.uncertain.unwrap_or_default(),
+        });
+        let request = proto::WorkflowRequest {
             index: from.index,
             name: from.name.unwrap_or_default(),
             has_undo: from.has_undo.unwrap_or_default(),
             shielded: from.shielded.unwrap_or_default(),
             request: Some(request),
-            ..Self::default()
-        })
+            foreign_wait,
+            ..<_>::default()
+        };
+        Ok(Self { request, is_running })
     }
 }
 
@@ -273,10 +274,11 @@ impl TryFrom<StepReport> for proto::StepReport {
         use step_report::Outcome;
         let outcome = if let Some(error) = from.error {
             let (error, stack_trace) = with_stack_trace(error)?;
-            return Ok(Self { outcome: Some(Outcome::Error(error)), stack_trace });
+            let error_class = from.error_class.unwrap_or_default();
+            return Ok(Self { outcome: Some(Outcome::Error(error)), stack_trace, error_class });
         } else if let Some(cause) = from.invalid_result {
             Some(Outcome::InvalidResult(cause))
-        } else if from.unfinished == Some(true) {
+        } else if from.unfinished == Some(true) || from.running == Some(true) {
             None
         } else {
             Some(Outcome::Value(from.value.map(Into::into).unwrap_or_default()))
@@ -293,7 +295,8 @@ impl TryFrom<Finish> for proto::WorkflowFinish {
         let outcome = if from.exception.is_some() { Outcome::Exception } else { Outcome::Failure };
         let Some(error) = from.exception.or(from.failure) else { return Ok(Self::default()) };
         let (error, stack_trace) = with_stack_trace(error)?;
-        Ok(Self { outcome: Some(outcome(error)), stack_trace })
+        let error_class = from.error_class.unwrap_or_default();
+        Ok(Self { outcome: Some(outcome(error)), stack_trace, error_class })
     }
 }
 
@@ -308,6 +311,7 @@ impl From<StepOperation> for proto::StepOperation {
             retry: from.retry.map(Into::into),
             timeout_ms: from.timeout_ms.unwrap_or_default(),
             limit: from.limit.map(Into::into),
+            arguments: from.arguments.map(Into::into),
             ..Self::default()
         }
     }

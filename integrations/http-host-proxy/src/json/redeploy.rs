@@ -32,8 +32,8 @@ const WAIT_TIMEOUT: Duration = Duration::from_secs(10);
 const OTHER_TYPES_MAX: usize = 1_024;
 /// The same for channels. It is lower, because an application may have a channel for each actor.
 const OTHER_CHANNELS_MAX: usize = 16;
-/// The actions and the query that the nodes define for every workflow, apart from its signals.
-const WORKFLOW_NAMES: [&str; 10] = [
+/// The actions and the queries that the nodes define for every workflow, apart from its signals.
+const WORKFLOW_NAMES: [&str; 14] = [
     "start",
     "startNew",
     "run",
@@ -44,6 +44,10 @@ const WORKFLOW_NAMES: [&str; 10] = [
     "retry",
     "fork",
     "runs",
+    "runStatus",
+    "runsByCustomStatus",
+    "signalWithStart",
+    "customStatus",
 ];
 const SIGNAL_PREFIX: &str = "signal.";
 

@@ -8,7 +8,7 @@ use callboard_proto::types::v1::{CallError, Retry};
 use tokio::sync::Semaphore;
 
 use super::{
-    callbacks::Callbacks,
+    callbacks::{Callbacks, Grant, RunningTurn},
     execution::Execution,
     redeploy::Names,
     result::{Before, TurnResult},
@@ -22,6 +22,9 @@ use crate::{
     hosting::RunTurn,
     payload,
 };
+
+/// The minor version of the host protocol whose workflow requests have a JSON form.
+const PROTOCOL_MINOR: u32 = 5;
 
 /// Relays the turns of one manifest's types.
 pub(super) struct Relay {
@@ -53,15 +56,20 @@ impl Relay {
     async fn execute(
         &self,
         execution: &Execution,
-        exchange: &Exchange,
+        grant: Grant,
         body: Bytes,
         before: &Before<'_>,
     ) -> Result<raw::TurnOutput, Fault> {
-        let response = tokio::select! {
-            response = exchange.send(&self.endpoint, body, OnClose::Fail) => response?,
-            fault = execution.relay(exchange, &self.names) => return Err(fault),
-        };
-        let output = read_result(&response, before)?;
+        let endpoint = Arc::clone(&self.endpoint);
+        let response = raw::spawn_on_drop(async move {
+            let RunningTurn { exchange, execution, names, .. } = &*grant.turn;
+            let execution = execution.as_ref().expect("the turn is an execution");
+            tokio::select! {
+                response = exchange.send(&endpoint, body, OnClose::Fail) => response,
+                fault = execution.relay(exchange, names) => Err(fault),
+            }
+        });
+        let output = read_result(&response.await?, before)?;
         let has_effects = output.workflow.as_ref().is_some_and(|it| *it != <_>::default());
         let mistake = if has_effects || output.state.is_some() || output.tags.is_some() {
             "returned a state, tags or side effects from a workflow; use its operations instead"
@@ -82,7 +90,8 @@ impl RunTurn for Relay {
             Value::read(turn.payload.as_ref()).map_err(|cause| unreadable_argument(&cause))?;
         let exchange = Exchange::begin(&self.limit, input.handle.clone()).await;
         let grant = self.callbacks.grant(exchange, Arc::clone(&self.names));
-        let exchange = &grant.turn.exchange;
+        let running = Arc::clone(&grant.turn);
+        let exchange = &running.exchange;
         let request = Turn {
             actor: input.handle.actor().into(),
             action: &turn.action,
@@ -102,22 +111,22 @@ impl RunTurn for Relay {
             epoch: input.handle.epoch(),
             revision: turn.revision,
             callback_url: &grant.url,
-            execution: turn
-                .execution
-                .as_ref()
-                .map(|_| WorkflowExecution { value_bytes_max: input.handle.payload_bytes_max() }),
+            execution: turn.execution.as_ref().map(|_| WorkflowExecution {
+                value_bytes_max: input.handle.payload_bytes_max(),
+                protocol_minor: PROTOCOL_MINOR,
+            }),
         };
         let body = serde_json::to_vec(&request).expect("plain data encodes").into();
-        let result = if let Some(execution) = &grant.turn.execution {
+        let result = if let Some(execution) = &running.execution {
             // The box keeps the future of an ordinary turn small.
-            Box::pin(self.execute(execution, exchange, body, &before)).await
+            Box::pin(self.execute(execution, grant, body, &before)).await
         } else {
             let response = exchange.send(&self.endpoint, body, OnClose::Resend);
             response.await.and_then(|body| read_result(&body, &before))
         };
         let mut output = result
             .unwrap_or_else(|fault| raw::TurnOutput::error(fault.into_error(&self.endpoint.url)));
-        if grant.turn.has_called() {
+        if running.has_called() {
             output.outcome = output.outcome.map_err(propagated);
         }
         self.names.prepare_result(exchange, &output).await;

@@ -3,7 +3,7 @@
 use callboard_proto::types::v1::{ActorId, CallError, Payload};
 use serde::{Deserialize, Serialize};
 
-use super::{empty, value::Value};
+use super::{attempts::Attempts, empty, value::Value};
 use crate::{exchange::Exchange, payload};
 
 /// The body of a POST to `CALLBACK_URL/stream`. The response is a `CallResult`.
@@ -31,7 +31,11 @@ impl StreamWrite {
         self.part.is_some() && self.writer.is_some()
     }
 
-    pub(super) async fn send(mut self, exchange: &Exchange) -> Result<Payload, CallError> {
+    pub(super) async fn send(
+        mut self,
+        exchange: &Exchange,
+        attempts: Option<&Attempts>,
+    ) -> Result<Payload, CallError> {
         self.part.get_or_insert_with(|| exchange.handle.turn().request_id.clone());
         self.writer.get_or_insert_with(|| format!("{:x}", exchange.attempt()));
         let data = serde_json::to_vec(&self).expect("plain data always encodes").into();
@@ -39,6 +43,9 @@ impl StreamWrite {
             Payload { content_type: payload::JSON.into(), type_url: String::new(), data };
         let stream = ActorId { system: String::new(), r#type: self.r#type, key: self.key };
         exchange.heartbeat();
-        exchange.handle.write_stream(stream, argument).await
+        match attempts.zip(self.part).and_then(|(attempts, part)| attempts.writer_of(&part)) {
+            Some(attempt) => attempt.write_stream(stream, argument).await,
+            None => exchange.handle.write_stream(stream, argument).await,
+        }
     }
 }

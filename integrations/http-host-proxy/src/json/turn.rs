@@ -54,6 +54,8 @@ pub(super) struct Turn<'a> {
 pub(super) struct WorkflowExecution {
     /// The size limit of a value's JSON text.
     pub(super) value_bytes_max: u32,
+    /// The minor version of the workflow protocol that the proxy accepts.
+    pub(super) protocol_minor: u32,
 }
 
 #[derive(Serialize)]

@@ -151,6 +151,7 @@ pub(super) fn registration(system: &str) -> Registration {
     Registration {
         system: system.to_owned(),
         version: None,
+        build: None,
         types: vec![definition],
         handler: Bind.into_handler(),
     }

@@ -165,7 +165,9 @@ impl Registrar {
             .into_handler();
             let handler =
                 if self.options.register_only { NeverRun.into_handler() } else { handler };
-            self.hosting.register(Registration { system, version: None, types, handler }).await?;
+            self.hosting
+                .register(Registration { system, version: None, build: None, types, handler })
+                .await?;
         }
         Ok(())
     }
@@ -179,7 +181,7 @@ impl Registrar {
         }
         let system = application.system.clone();
         let handler = Store.into_handler();
-        let registration = Registration { system, version: None, types, handler };
+        let registration = Registration { system, version: None, build: None, types, handler };
         let set = application.descriptor_set.clone();
         self.rows_hosting.register_with_descriptors(registration, set).await
     }

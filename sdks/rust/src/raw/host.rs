@@ -14,6 +14,7 @@ mod search;
 mod session;
 mod strict_limit;
 mod turn;
+mod updates;
 
 use std::{fmt, io, sync::Arc, thread, time::Duration};
 
@@ -22,12 +23,16 @@ use callboard_proto::types::v1::ActorTypeDefinition;
 use tokio::{runtime, sync::watch};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-use self::cluster::Cluster;
 pub(crate) use self::executor::panic_message;
+use self::{cluster::Cluster, updates::Updates};
 pub use self::{
     environment::{concurrency_from_env, drain_timeout_from_env},
     handler::{CHECK_ACTION, Handler, TurnInput, TurnOutput},
-    turn::{ExecutionEvent, TurnHandle},
+    turn::{
+        TurnHandle,
+        attempt::{PastExecution, RunningAttempt},
+        execution::ExecutionEvent,
+    },
 };
 use crate::{
     Code, Connection, Error, Metadata, Result,
@@ -68,8 +73,8 @@ pub struct HostOptions {
     /// The maximum number of turns in flight, across all nodes. Each node may always send one turn. The default is
     /// `CALLBOARD_HOST_CONCURRENCY`, or 256.
     pub credits: u32,
-    /// How long running turns may take to finish at shutdown. The default is `CALLBOARD_HOST_DRAIN_SECONDS`, or 25
-    /// seconds.
+    /// How long running turns and steps may take to finish at shutdown. The default is `CALLBOARD_HOST_DRAIN_SECONDS`,
+    /// or 25 seconds.
     pub drain_timeout: Duration,
     /// The version of the host's code, which rollouts refer to. The default is `CALLBOARD_HOST_VERSION`.
     pub version: Option<String>,
@@ -130,6 +135,7 @@ struct Config {
     handler: Arc<dyn Handler>,
     dialer: Dialer,
     instance_id: String,
+    updates: Arc<Updates>,
     /// The application's runtime, which runs the turns.
     runtime: runtime::Handle,
 }
@@ -162,7 +168,9 @@ impl Host {
             .map_err(|_| Error::invalid("a host must be started inside a Tokio runtime"))?;
         let dialer = Dialer::new(options.connection.clone())?;
         let instance_id = super::request_id();
-        let config = Config { options, registrations, handler, dialer, instance_id, runtime };
+        let updates = Arc::default();
+        let config =
+            Config { options, registrations, handler, dialer, instance_id, updates, runtime };
         let (cluster, startup) = Cluster::new(config);
         let stopped = CancellationToken::new();
         spawn_thread(cluster.clone(), stopped.clone()).map_err(|error| {
@@ -203,7 +211,7 @@ impl Host {
         self.cluster.health()
     }
 
-    /// Stops accepting turns, waits up to the drain timeout for the running turns, and disconnects.
+    /// Stops accepting turns, waits up to the drain timeout for the running turns and steps, and disconnects.
     pub async fn drain(&self) {
         self.cluster.drain();
         self.stopped.cancelled().await;

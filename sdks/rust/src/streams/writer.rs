@@ -13,7 +13,7 @@ use tokio::{
 use crate::{
     ActorId, Code, Error, PayloadExt, Result,
     codec::{Encoder, Reader, codec_error},
-    raw::{TurnHandle, request_id},
+    raw::{RunningAttempt, TurnHandle, request_id},
 };
 
 const BATCH_INTERVAL: Duration = Duration::from_millis(100);
@@ -129,6 +129,7 @@ impl StreamWriter {
 /// One attempt to write a part.
 struct Attempt {
     turn: TurnHandle,
+    step: Option<RunningAttempt>,
     stream: ActorId,
     part: String,
     writer: String,
@@ -154,16 +155,27 @@ impl Attempt {
         let argument =
             Encoder::<RawValue>::JSON.payload(serde_json::to_vec(&write).map_err(codec_error)?);
         self.sequence += 1;
-        let reply = self.turn.write_stream(self.stream.clone(), argument).await?;
+        let reply = match &self.step {
+            Some(step) => step.write_stream(self.stream.clone(), argument).await?,
+            None => self.turn.write_stream(self.stream.clone(), argument).await?,
+        };
         Ok(reply.json::<Written>()?.stopped)
     }
 }
 
 /// The writers of one attempt of a turn or a step. Dropping it discards their queued values.
 #[derive(Debug, Default)]
-pub(crate) struct Writers(Mutex<Vec<(ActorId, StreamWriter)>>);
+pub(crate) struct Writers {
+    open: Mutex<Vec<(ActorId, StreamWriter)>>,
+    step: Option<RunningAttempt>,
+}
 
 impl Writers {
+    /// Returns writers that keep working after the turn, while the attempt runs.
+    pub(crate) fn of_step(step: RunningAttempt) -> Self {
+        Self { open: Mutex::default(), step: Some(step) }
+    }
+
     /// Opens a writer, which replaces the part that an earlier attempt has written under this name.
     pub(crate) async fn open(
         &self,
@@ -173,7 +185,7 @@ impl Writers {
     ) -> Result<StreamWriter> {
         let writer = StreamWriter(Arc::default());
         let part = {
-            let mut writers = self.0.lock();
+            let mut writers = self.open.lock();
             writers.push((stream.clone(), writer.clone()));
             match writers.iter().filter(|(known, _)| *known == stream).count() {
                 1 => name.to_owned(),
@@ -181,7 +193,8 @@ impl Writers {
             }
         };
         let turn = turn.clone();
-        let mut attempt = Attempt { turn, stream, part, writer: request_id(), sequence: 0 };
+        let step = self.step.clone();
+        let mut attempt = Attempt { turn, step, stream, part, writer: request_id(), sequence: 0 };
         let (opened, has_opened) = tokio::sync::oneshot::channel();
         let sender = writer.clone();
         tokio::spawn(async move {
@@ -199,11 +212,11 @@ impl Writers {
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        self.0.lock().is_empty()
+        self.open.lock().is_empty()
     }
 
     pub(crate) async fn close_all(&self) -> Result<()> {
-        let writers = self.0.lock().clone();
+        let writers = self.open.lock().clone();
         futures::future::try_join_all(writers.iter().map(|(_, writer)| writer.close()))
             .await
             .map(drop)
@@ -212,7 +225,7 @@ impl Writers {
 
 impl Drop for Writers {
     fn drop(&mut self) {
-        for (_, writer) in self.0.get_mut() {
+        for (_, writer) in self.open.get_mut() {
             writer.0.send_modify(|queue| {
                 queue.values.clear();
                 queue.bytes = 0;

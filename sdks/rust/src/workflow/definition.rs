@@ -1,8 +1,10 @@
 //! The signatures of workflows and signals, and the definition that a host registers.
 
-use std::{sync::Arc, time::Duration};
+use std::{any::type_name, sync::Arc, time::Duration};
 
-use callboard_proto::types::v1::{ActorTypeDefinition, SignalDefinition, WorkflowDefinition};
+use callboard_proto::types::v1::{
+    ActorTypeDefinition, SignalDefinition, SignalWithStart, WorkflowDefinition,
+};
 use futures::FutureExt;
 use serde::{Serialize, de::DeserializeOwned};
 use tonic::Extensions;
@@ -12,7 +14,7 @@ use crate::{
     ActionFn, ActionResult, Call, Codec, Payload, Result, Tool,
     actor::bad_argument,
     codec::{Decoder, always_copy},
-    raw::{BoxFuture, Handler, TurnInput, TurnOutput},
+    raw::{BoxFuture, Handler, TurnInput, TurnOutput, spawn_on_drop},
     time,
 };
 
@@ -46,6 +48,23 @@ impl<I, R> WorkflowRef<I, R> {
             self.input.encoder.encode("input", input),
             Decoder::JSON,
         )
+    }
+
+    /// Describes the call that starts a run unless it exists, and sends it a signal.
+    pub fn signal_with_start<T>(
+        self,
+        id: &str,
+        signal: Signal<'_, T>,
+        value: &T,
+        input: &I,
+    ) -> Call<Started> {
+        let argument = signal.codec.encoder.encode("signal", value).and_then(|value| {
+            let input = Some(self.input.encoder.encode("input", input)?);
+            let message =
+                SignalWithStart { signal: signal.name.to_owned(), value: Some(value), input };
+            Codec::protobuf("callboard.type.v1.SignalWithStart").encode(&message)
+        });
+        Call::new([self.name, id, "signalWithStart"], argument, Decoder::JSON)
     }
 
     /// Describes the call that sends a signal to a run.
@@ -91,7 +110,8 @@ pub struct WorkflowType {
     pub(crate) definition: ActorTypeDefinition,
     pub(crate) files: Vec<&'static [u8]>,
     extensions: Arc<Extensions>,
-    function: Box<Function>,
+    function: Arc<Function>,
+    function_name: &'static str,
 }
 
 /// Fails if the input cannot be decoded.
@@ -105,7 +125,7 @@ impl WorkflowType {
         F: for<'a> ActionFn<Workflow<'a>, I, R>,
     {
         let WorkflowRef { name, input, result } = workflow;
-        let function: Box<Function> = Box::new(move |wf, payload| {
+        let function: Arc<Function> = Arc::new(move |wf, payload| {
             let run = function(wf, input.decoder.decode("input", &payload)?);
             Ok(run.map(move |value| Ok(result.encoder.encode("result", &value?)?)).boxed())
         });
@@ -115,7 +135,13 @@ impl WorkflowType {
             ..WorkflowDefinition::default()
         });
         let definition = ActorTypeDefinition { name: name.to_owned(), workflow, ..<_>::default() };
-        Self { definition, files: Vec::new(), extensions: Arc::default(), function }
+        Self {
+            definition,
+            files: Vec::new(),
+            extensions: Arc::default(),
+            function,
+            function_name: type_name::<F>(),
+        }
     }
 
     /// Declares a signal. Once one is declared, runs reject the signals that are not.
@@ -164,13 +190,16 @@ impl WorkflowType {
 
 impl Handler for WorkflowType {
     fn run(&self, input: TurnInput) -> BoxFuture<'_, TurnOutput> {
-        Box::pin(async move {
-            let payload = input.handle.turn().payload.clone().unwrap_or_default();
-            let execution = Execution::new(input.handle, self.extensions.clone());
-            match (self.function)(execution.handle(), payload) {
+        let payload = input.handle.turn().payload.clone().unwrap_or_default();
+        let execution = Execution::new(input.handle, self.extensions.clone(), self.function_name);
+        let function = Arc::clone(&self.function);
+        Box::pin(spawn_on_drop(async move {
+            match function(execution.handle(), payload) {
                 Ok(function) => execution.run(function).await,
-                Err(error) => bad_argument(&self.definition.name, error.message()).into_output(),
+                Err(error) => {
+                    bad_argument(&execution.turn.actor().r#type, error.message()).into_output()
+                }
             }
-        })
+        }))
     }
 }

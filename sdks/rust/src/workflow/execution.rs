@@ -1,23 +1,29 @@
-//! One call of a workflow function: sends its requests, delivers the responses in order, and runs compensations.
+//! One call of a workflow function: hands over the node's responses one at a time, and runs compensations.
 
 use std::{
-    collections::HashMap, future::pending, panic::AssertUnwindSafe, pin::pin, sync::Arc,
-    time::Duration,
+    collections::HashMap, mem, panic::AssertUnwindSafe, sync::Arc, task::Poll, time::Duration,
 };
 
 use callboard_proto::{
     host::v1::{
-        UndoOperation, WorkflowEmpty, WorkflowFinish, WorkflowRequest, WorkflowResponse,
-        workflow_finish::Outcome, workflow_request::Request, workflow_response::Response,
+        UndoOperation, WorkflowFinish, WorkflowRequest, WorkflowResponse, workflow_finish::Outcome,
+        workflow_request::Request, workflow_response::Response,
     },
     types::v1::CallError,
 };
-use futures::{FutureExt, StreamExt, channel::oneshot, stream::FuturesUnordered};
+use futures::{FutureExt, StreamExt, future::poll_fn, stream::FuturesUnordered};
 use parking_lot::Mutex;
-use tokio::{task::coop::consume_budget, time::sleep};
+use tokio::{sync::OnceCell, task::coop::consume_budget, time::sleep};
 use tonic::Extensions;
 
-use super::{Workflow, step};
+use super::{
+    Workflow,
+    attempt::{Supervisor, check_outside_step},
+    operations::{Operation, Operations},
+    outbox::Sent,
+    scheduler::Scheduler,
+    wakes::{Cause, Wakes},
+};
 use crate::{
     ActionError, ActionResult, Code, Error, Payload, Result,
     codec::{CODEC_ERROR, Decoder},
@@ -26,75 +32,86 @@ use crate::{
 
 const IDLE_DELAY: Duration = Duration::from_millis(2);
 
+/// The node asks for a compensation again if the step's result arrives after the first time.
 pub(super) type Compensation =
-    Box<dyn FnOnce(Workflow<'_>, UndoOperation) -> BoxFuture<'_, Result<()>> + Send>;
+    Box<dyn FnMut(Workflow<'_>, UndoOperation) -> BoxFuture<'_, Result<()>> + Send>;
 
 pub(super) struct Execution {
     pub(super) turn: TurnHandle,
     pub(super) extensions: Arc<Extensions>,
-    state: Mutex<State>,
-}
-
-#[derive(Default)]
-struct State {
-    next_index: u32,
-    pending: HashMap<u32, Pending>,
-    compensations: HashMap<String, Compensation>,
-}
-
-struct Pending {
-    request: WorkflowRequest,
-    sender: oneshot::Sender<WorkflowResponse>,
-}
-
-/// Tells the node if an operation's future is dropped.
-pub(super) struct Abandon<'a> {
-    pub(super) execution: &'a Execution,
-    /// The operation's name, or `None` if there is nothing to abandon.
-    pub(super) name: Option<&'a str>,
-    /// The awaited response, or `None` during a step's attempt.
-    pub(super) response: Option<oneshot::Receiver<WorkflowResponse>>,
-}
-
-impl Drop for Abandon<'_> {
-    fn drop(&mut self) {
-        let Some(name) = self.name else { return };
-        self.execution.notify(name, Request::Abandon(WorkflowEmpty {}));
-        let unread = self.response.as_mut().map(|it| it.try_recv().ok().flatten());
-        if unread.is_none_or(|response| response.as_ref().is_some_and(is_attempt)) {
-            self.execution.notify(name, Request::Report(step::aborted()));
-        }
-    }
+    pub(super) function_name: &'static str,
+    pub(super) operations: Operations,
+    pub(super) wakes: Arc<Wakes>,
+    /// The outcomes of `patched`, by name.
+    pub(super) patches: Mutex<HashMap<String, Arc<OnceCell<bool>>>>,
+    compensations: Mutex<HashMap<String, Compensation>>,
+    /// The supervisors of the attempts that have just begun.
+    pub(super) begun: Mutex<Vec<Supervisor>>,
 }
 
 impl Execution {
-    pub(super) fn new(turn: TurnHandle, extensions: Arc<Extensions>) -> Self {
-        Self { turn, extensions, state: Mutex::default() }
+    pub(super) fn new(
+        turn: TurnHandle,
+        extensions: Arc<Extensions>,
+        function_name: &'static str,
+    ) -> Self {
+        let (wakes, patches, compensations, begun) = Default::default();
+        let operations = Operations::new(turn.clone(), Arc::clone(&wakes));
+        Self { turn, extensions, function_name, operations, wakes, patches, compensations, begun }
     }
 
     pub(super) fn handle(&self) -> Workflow<'_> {
         Workflow { execution: self, prefix: String::new(), is_shielded: false }
     }
 
-    /// Polls the function after each response, so that its branches continue in the node's order.
+    /// Runs the function. The bodies of steps borrow from it, so it outlives the turn while attempts are running.
     pub(super) async fn run(&self, function: BoxFuture<'_, ActionResult<Payload>>) -> TurnOutput {
-        let mut output = pin!(self.finish(function));
+        let mut scheduler = Scheduler::new(self, self.finish(function).boxed());
         // Compensations run here, because the function may drop the operation whose response asked for one.
-        let mut tasks = FuturesUnordered::<BoxFuture<'_, ActionResult>>::new();
+        let mut compensations = FuturesUnordered::new();
+        let mut supervisors = FuturesUnordered::new();
+        let mut idle_checks = FuturesUnordered::new();
         loop {
+            scheduler.advance().await;
+            if let Some(output) = scheduler.output.take() {
+                return output;
+            }
             consume_budget().await;
+            let mut result = Ok(());
             tokio::select! {
                 biased;
-                output = &mut output => return output,
-                Some(result) = tasks.next() => if let Err(error) = result {
-                    return TurnOutput::error(exception(&error));
-                },
-                event = self.turn.next_event() => tasks.extend(match event {
-                    ExecutionEvent::Response(response) => self.deliver(*response),
-                    ExecutionEvent::IdleCheck(number) => Some(self.answer_idle(number).map(Ok).boxed()),
-                }),
+                Some(ended) = compensations.next() => result = ended,
+                begun = self.take_begun() => supervisors.extend(begun.into_iter().map(|it| it.run(self))),
+                Some(ended) = supervisors.next() => result = ended,
+                () = self.turn.cancelled(), if supervisors.is_empty() => result = Err("the turn has ended".into()),
+                event = self.turn.next_frame() => {
+                    if self.wakes.has(Cause::Foreign) {
+                        scheduler.advance().await;
+                    }
+                    match event {
+                        ExecutionEvent::Response(response) => {
+                            let order = self.operations.deliver(*response);
+                            compensations.extend(order.map(|(undo, sent)| self.compensate(undo, sent)));
+                        }
+                        ExecutionEvent::QuickCheck(number) => scheduler.answer_quick(number),
+                        ExecutionEvent::IdleCheck(number) => idle_checks.push(delay_idle_check(number)),
+                    }
+                }
+                Some(number) = idle_checks.next() => scheduler.answer_idle(number, !supervisors.is_empty()),
+                () = self.wakes.any() => {}
+            }
+            if let Err(error) = result {
+                return TurnOutput::error(exception(&error));
             }
         }
+    }
+
+    /// It needs no waker, because only the function and the compensations begin attempts, and both are polled before it.
+    fn take_begun(&self) -> impl Future<Output = Vec<Supervisor>> {
+        poll_fn(|_| {
+            let begun = mem::take(&mut *self.begun.lock());
+            if begun.is_empty() { Poll::Pending } else { Poll::Ready(begun) }
+        })
     }
 
     async fn finish(&self, function: BoxFuture<'_, ActionResult<Payload>>) -> TurnOutput {
@@ -107,6 +124,7 @@ impl Execution {
             let converted = failure.map_or_else(|| exception(&error), |it| it.clone().into());
             finish.outcome = Some(kind(converted.clone()));
             finish.stack_trace = format!("{error:?}");
+            finish.error_class = failure.map(Error::class).unwrap_or_default();
             converted
         });
         let stack_trace = finish.stack_trace.clone();
@@ -116,82 +134,42 @@ impl Execution {
         }
     }
 
-    fn deliver(&self, response: WorkflowResponse) -> Option<BoxFuture<'_, ActionResult>> {
-        let pending = self.state.lock().pending.remove(&response.index)?;
-        if let Some(Response::Undo(undo)) = response.response {
-            return Some(self.compensate(undo, pending).boxed());
-        }
-        if pending.sender.send(response).is_err_and(|unread| is_attempt(&unread)) {
-            self.notify(&pending.request.name, Request::Report(step::aborted()));
-        }
-        None
+    async fn compensate(&self, undo: UndoOperation, sent: Sent) -> ActionResult {
+        let work = match self.compensations.lock().get_mut(&undo.of) {
+            Some(compensation) => compensation(self.handle().shielded(), undo),
+            None => return Err(format!("{:?} has no undo", undo.of).into()),
+        };
+        work.await?;
+        Ok(self.operations.repeat(sent)?)
     }
 
-    async fn compensate(&self, undo: UndoOperation, pending: Pending) -> ActionResult {
-        let compensation = self.state.lock().compensations.remove(&undo.of);
-        let compensation = compensation.ok_or_else(|| format!("{:?} has no undo", undo.of))?;
-        compensation(self.handle().shielded(), undo).await?;
-        if !pending.sender.is_canceled() {
-            self.send(pending)?;
+    pub(super) fn begin(
+        &self,
+        mut request: WorkflowRequest,
+        undo: Option<Compensation>,
+    ) -> Result<Operation<'_>> {
+        check_outside_step(&request.name)?;
+        if let Some(undo) = undo {
+            request.has_undo = true;
+            self.compensations.lock().entry(request.name.clone()).or_insert(undo);
         }
-        Ok(())
-    }
-
-    async fn answer_idle(&self, number: u32) {
-        sleep(IDLE_DELAY).await;
-        sleep(IDLE_DELAY).await;
-        self.notify("", Request::Idle(number));
+        self.operations.begin(request)
     }
 
     pub(super) async fn request(
         &self,
-        mut request: WorkflowRequest,
+        request: WorkflowRequest,
         undo: Option<Compensation>,
     ) -> Result<WorkflowResponse> {
-        let name = request.name.clone();
-        if step::is_running() {
-            let message = format!("the operation {name:?} is inside a step, which a replay skips");
-            return Err(exception(&message).into());
-        }
-        if let Some(undo) = undo {
-            request.has_undo = true;
-            self.state.lock().compensations.entry(name.clone()).or_insert(undo);
-        }
-        let is_operation = !name.is_empty()
-            && !matches!(request.request, Some(Request::Watch(_) | Request::RaceBranch(_)));
-        let (sender, receiver) = oneshot::channel();
-        self.send(Pending { request, sender })?;
-        let name = is_operation.then_some(name.as_str());
-        let mut abandon = Abandon { execution: self, name, response: None };
-        let Ok(response) = abandon.response.insert(receiver).await else { return pending().await };
-        abandon.name = None;
-        match response.response {
-            Some(Response::Error(error)) => Err(error.into()),
-            _ => Ok(response),
-        }
-    }
-
-    /// Sends a request whose response is not needed.
-    fn notify(&self, name: &str, request: Request) {
-        let request = self.handle().describe(name, request);
-        let _ = self.send(Pending { request, sender: oneshot::channel().0 });
-    }
-
-    /// Succeeds after a suspension, so that the function keeps waiting until the host drops it.
-    fn send(&self, pending: Pending) -> Result<()> {
-        let mut state = self.state.lock();
-        let index = state.next_index;
-        state.next_index += 1;
-        let sent = self.turn.send_request(WorkflowRequest { index, ..pending.request.clone() });
-        if sent.is_ok() && !pending.sender.is_canceled() {
-            state.pending.insert(index, pending);
-        }
-        if self.turn.is_cancelled() { Ok(()) } else { sent }
+        self.begin(request, undo)?.outcome().await
     }
 }
 
-fn is_attempt(response: &WorkflowResponse) -> bool {
-    matches!(response.response, Some(Response::Attempt(_)))
+/// Gives a branch that has only yielded the time to make its request.
+async fn delay_idle_check(number: u32) -> u32 {
+    sleep(IDLE_DELAY).await;
+    sleep(IDLE_DELAY).await;
+    number
 }
 
 /// Returns true for a deliberate error, and for the stored error of an operation. Other errors block the run.

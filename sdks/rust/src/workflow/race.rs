@@ -1,9 +1,9 @@
 //! A race between branches, whose winner the node stores.
 
-use std::collections::HashMap;
+use std::{collections::HashMap, future::poll_fn, task::Poll};
 
 use callboard_proto::host::v1::{workflow_request::Request, workflow_response::Response};
-use futures::{FutureExt, StreamExt, stream::FuturesUnordered};
+use futures::FutureExt;
 
 use super::Workflow;
 use crate::{ActionResult, raw::BoxFuture};
@@ -13,19 +13,19 @@ use crate::{ActionResult, raw::BoxFuture};
 pub struct Race<'a, T> {
     wf: Workflow<'a>,
     name: String,
-    branches: FuturesUnordered<BoxFuture<'a, (String, ActionResult<T>)>>,
+    branches: Vec<BoxFuture<'a, (String, ActionResult<T>)>>,
 }
 
 impl<'a> Workflow<'a> {
-    /// Begins a race. Unlike `select!`, it keeps a signal that a losing branch has just received.
+    /// Begins a race. Unlike `select!`, it stores the winner.
     pub fn race<T>(&self, name: &str) -> Race<'a, T> {
-        Race { wf: self.clone(), name: name.to_owned(), branches: FuturesUnordered::new() }
+        Race { wf: self.clone(), name: name.to_owned(), branches: Vec::new() }
     }
 }
 
 impl<'a, T: Send + 'a> Race<'a, T> {
     /// Adds a branch, which must use the handle that it receives.
-    pub fn branch<F>(self, name: &str, branch: impl FnOnce(Workflow<'a>) -> F) -> Self
+    pub fn branch<F>(mut self, name: &str, branch: impl FnOnce(Workflow<'a>) -> F) -> Self
     where
         F: Future<Output = ActionResult<T>> + Send + 'a,
     {
@@ -37,20 +37,20 @@ impl<'a, T: Send + 'a> Race<'a, T> {
 
     async fn run(self) -> ActionResult<(String, T)> {
         let Self { wf, name, mut branches } = self;
-        let mut reports = FuturesUnordered::new();
+        let mut reports = Vec::new();
         let mut outcomes = HashMap::new();
         let mut winner = None;
         loop {
             tokio::select! {
                 biased;
-                Some(response) = reports.next() => {
+                Some(response) = next(&mut reports) => {
                     let response: crate::Result<super::WorkflowResponse> = response;
                     if let Some(Response::Winner(branch)) = response?.response {
                         winner = Some(branch);
                     }
                 }
-                Some((branch, outcome)) = branches.next() => {
-                    reports.push(wf.request(&name, Request::RaceBranch(branch.clone())));
+                Some((branch, outcome)) = next(&mut branches) => {
+                    reports.push(wf.request(&name, Request::RaceBranch(branch.clone())).boxed());
                     outcomes.insert(branch, outcome);
                 }
                 else => return Err(format!("the race {name:?} lacks its winning branch").into()),
@@ -71,4 +71,17 @@ impl<'a, T: Send + 'a> IntoFuture for Race<'a, T> {
     fn into_future(self) -> Self::IntoFuture {
         self.run().boxed()
     }
+}
+
+/// Removes the first future that is ready. `FuturesUnordered` would hide foreign waits behind wakers of its own.
+fn next<T>(futures: &mut Vec<BoxFuture<'_, T>>) -> impl Future<Output = Option<T>> {
+    poll_fn(|cx| {
+        for at in 0..futures.len() {
+            if let Poll::Ready(output) = futures[at].as_mut().poll(cx) {
+                drop(futures.remove(at));
+                return Poll::Ready(Some(output));
+            }
+        }
+        if futures.is_empty() { Poll::Ready(None) } else { Poll::Pending }
+    })
 }

@@ -1,10 +1,13 @@
 //! A client's handle for one run.
 
-use serde::Deserialize;
-use serde_json::json;
+use std::collections::HashMap;
+
+use futures::{StreamExt, TryStreamExt, future::ready};
+use serde::{Deserialize, de::DeserializeOwned};
+use serde_json::{Value, json};
 
 use super::{Signal, WorkflowRef, execution::fails_run};
-use crate::{Call, Client, Payload, Result};
+use crate::{Call, Client, Codec, Page, Payload, Query, Result, raw::BoxStream};
 
 /// A run of a workflow, which need not exist yet.
 #[derive(Clone, Debug)]
@@ -37,6 +40,35 @@ pub struct RunStatus {
     pub waiting: Vec<PendingOperation>,
     /// Why the run is blocked, or did not complete.
     pub reason: Option<String>,
+    /// The value that the function has set, as JSON.
+    pub custom_status: Option<Value>,
+    /// Code that a replay may not repeat.
+    pub warnings: Vec<RunWarning>,
+    /// The number of signals that no wait has received, by name.
+    pub unread_signals: HashMap<String, u32>,
+    /// True if a step keeps failing.
+    pub failing: bool,
+}
+
+/// A report of code that a replay may not repeat.
+#[derive(Clone, Debug, Deserialize)]
+#[non_exhaustive]
+pub struct RunWarning {
+    /// The kind of problem, such as `FOREIGN_WAIT`.
+    pub reason: String,
+    /// The construct, and the remedy.
+    pub message: String,
+}
+
+/// The status of a watched run.
+#[derive(Clone, Debug, Deserialize)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct StatusUpdate<S> {
+    /// See [`RunStatus::status`].
+    pub status: String,
+    /// The value that the function has set. A protobuf message arrives as ProtoJSON.
+    pub custom_status: Option<S>,
 }
 
 /// An operation that a run waits for.
@@ -88,6 +120,37 @@ impl<I, R> Run<I, R> {
     /// Reads the run's status.
     pub async fn status(&self) -> Result<RunStatus> {
         self.client.call(Call::json(self.workflow.name, &self.id, "status", &())).await
+    }
+
+    /// Reads the JSON value that the function has set with [`set_status`](super::Workflow::set_status).
+    pub async fn custom_status<S: DeserializeOwned>(&self) -> Result<Option<S>> {
+        self.client.call(Call::json(self.workflow.name, &self.id, "customStatus", &())).await
+    }
+
+    /// Like [`custom_status`](Self::custom_status), with any codec. A status that is not set is read as an empty message.
+    pub async fn custom_status_with<S>(&self, codec: Codec<S>) -> Result<S> {
+        let names = [self.workflow.name, &self.id, "customStatus"];
+        self.client.call(Call::new(names, Ok(Payload::default()), codec.decoder)).await
+    }
+
+    /// Returns the status once the run exists, and again after changes, until the stream is dropped.
+    pub async fn watch_status<S: DeserializeOwned + Send + 'static>(
+        &self,
+    ) -> Result<BoxStream<'static, Result<StatusUpdate<S>>>> {
+        let query =
+            Query::<Page<_>>::json(self.workflow.name, "runStatus", &json!({"id": self.id}));
+        let pages = self.client.watch(query).await?;
+        Ok(pages.try_filter_map(|mut page| ready(Ok(page.rows.pop()))).boxed())
+    }
+
+    /// Starts the run unless it exists, and sends it a signal. An existing run ignores the input.
+    pub async fn signal_with_start<T>(
+        &self,
+        signal: Signal<'_, T>,
+        value: &T,
+        input: &I,
+    ) -> Result<Started> {
+        self.client.call(self.workflow.signal_with_start(&self.id, signal, value, input)).await
     }
 
     /// Sends a signal, which the run keeps until it waits for it.

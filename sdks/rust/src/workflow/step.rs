@@ -1,38 +1,35 @@
 //! Steps: their settings, and the attempts that the node asks for.
 
-use std::{future::pending, sync::Arc, time::Duration};
+use std::{future::poll_fn, sync::Arc, time::Duration};
 
-pub use callboard_proto::host::v1::StepAttempt as Attempt;
 use callboard_proto::host::v1::{
-    StepOperation, StepReport, WorkflowEmpty, step_report::Outcome, workflow_request::Request,
-    workflow_response::Response,
+    StepAttempt, StepOperation, workflow_request::Request, workflow_response::Response,
 };
 use futures::FutureExt;
+use parking_lot::Mutex;
 use serde::{Serialize, de::DeserializeOwned};
-use tokio::time::sleep;
 
 use super::{
-    FlowLimit, Workflow,
-    execution::{Abandon, Compensation, catch_panic, decode, exception, step_error},
+    Attempt, FlowLimit, StepContext, Workflow,
+    arguments::digest,
+    attempt::{RunningStep, Supervisor},
+    execution::{Compensation, decode},
 };
 use crate::{
-    ActionResult, Codec, Error, Result, RetryPolicy,
-    raw::BoxFuture,
+    ActionResult, Codec, Error, Payload, Result, RetryPolicy,
+    codec::{Encoder, codec_error},
+    raw::{BoxFuture, spawn_on_drop},
     streams::{StreamType, StreamWriter, Writers},
-    telemetry, time,
+    time,
 };
 
-/// Most attempts end sooner, and need no `watch` request.
-const WATCH_DELAY: Duration = Duration::from_millis(100);
+/// Creates the user's future for an attempt.
+type Create<'a, T> = Arc<Mutex<dyn FnMut(Attempt) -> BoxFuture<'a, ActionResult<T>> + Send + 'a>>;
 
-tokio::task_local! {
-    static IN_STEP: Arc<RunningStep>;
-}
-
-/// An attempt whose body is running.
-struct RunningStep {
-    name: String,
-    writers: Writers,
+enum Body<'a, T> {
+    /// An abort drops its future.
+    Interruptible(Create<'a, T>),
+    Uninterruptible(Create<'static, T>),
 }
 
 /// A step, which starts when it is awaited. To abort an attempt, the host drops the future of its body.
@@ -41,7 +38,10 @@ pub struct Step<'a, T> {
     wf: Workflow<'a>,
     name: String,
     codec: Codec<T>,
-    body: Box<dyn FnMut(Attempt) -> BoxFuture<'a, ActionResult<T>> + Send + 'a>,
+    body: Body<'a, T>,
+    arguments: Option<Result<Payload>>,
+    /// For an undo, the idempotency key of its step.
+    step_key: Option<String>,
     settings: StepOperation,
     undo: Option<Compensation>,
 }
@@ -59,9 +59,7 @@ impl<'a> Workflow<'a> {
     /// Opens a resumable stream inside the body of a step. It replaces the values of the step's earlier attempts.
     pub async fn write_stream(&self, streams: StreamType, key: &str) -> Result<StreamWriter> {
         let outside = |_| Error::invalid("only the body of a step may write to a stream");
-        let step = IN_STEP.try_with(Arc::clone).map_err(outside)?;
-        let turn = &self.execution.turn;
-        step.writers.open(turn, streams.actor(&turn.actor().system, key), &step.name).await
+        StepContext::current().map_err(outside)?.write_stream(streams, key).await
     }
 
     /// Like [`step`](Self::step), with any codec.
@@ -71,13 +69,51 @@ impl<'a> Workflow<'a> {
         codec: Codec<T>,
         mut body: impl FnMut(Attempt) -> F + Send + 'a,
     ) -> Step<'a, T> {
-        let body = Box::new(move |attempt| body(attempt).boxed());
-        let settings = StepOperation::default();
-        Step { wf: self.clone(), name: name.to_owned(), codec, body, settings, undo: None }
+        let body = Arc::new(Mutex::new(move |attempt| body(attempt).boxed()));
+        self.new_step(name, codec, Body::Interruptible(body))
+    }
+
+    /// Like [`step_with`](Self::step_with), but the future of `body` is never dropped. It can watch [`StepContext::aborted`].
+    ///
+    /// Use it for work that dropping a future does not stop, such as `spawn_blocking` or a request that is already sent.
+    /// The step's undo then waits for that work, and receives its result.
+    pub fn uninterruptible_step<T, F: Future<Output = ActionResult<T>> + Send + 'static>(
+        &self,
+        name: &str,
+        codec: Codec<T>,
+        mut body: impl FnMut(Attempt) -> F + Send + 'static,
+    ) -> Step<'a, T> {
+        let body = Arc::new(Mutex::new(move |attempt| body(attempt).boxed()));
+        self.new_step(name, codec, Body::Uninterruptible(body))
+    }
+
+    fn new_step<T>(&self, name: &str, codec: Codec<T>, body: Body<'a, T>) -> Step<'a, T> {
+        let sends_updates = self.execution.turn.supports_updates();
+        let settings = StepOperation { sends_updates, ..StepOperation::default() };
+        Step {
+            wf: self.clone(),
+            name: name.to_owned(),
+            codec,
+            body,
+            arguments: None,
+            step_key: None,
+            settings,
+            undo: None,
+        }
     }
 }
 
-impl<T: Send + 'static> Step<'_, T> {
+impl<'a, T: Send + 'static> Step<'a, T> {
+    /// Declares the values that the body and the undo use. A replay that computes other values blocks the run.
+    pub fn arguments(mut self, arguments: &(impl Serialize + ?Sized)) -> Self {
+        let digest = digest(arguments).map_err(|error| {
+            codec_error(format!("the arguments of {:?} cannot be encoded: {error}", self.name))
+        });
+        self.arguments =
+            Some(digest.and_then(|it| Encoder::JSON.encode("arguments", &format!("{it:032x}"))));
+        self
+    }
+
     /// Sets how failed attempts are retried.
     pub fn retry(mut self, policy: RetryPolicy) -> Self {
         self.settings.retry = Some(policy);
@@ -97,60 +133,93 @@ impl<T: Send + 'static> Step<'_, T> {
     }
 
     /// Sets the compensation. The result is `None` if the step failed, but may have taken effect.
-    pub fn undo<F>(mut self, mut undo: impl FnMut(Option<T>, Attempt) -> F + Send + 'static) -> Self
+    pub fn undo<F>(mut self, undo: impl FnMut(Option<T>, Attempt) -> F + Send + 'static) -> Self
     where
         F: Future<Output = ActionResult> + Send + 'static,
     {
         let decoder = self.codec.decoder;
+        let undo = Arc::new(Mutex::new(undo));
         self.undo = Some(Box::new(move |wf, operation| {
+            let undo = Arc::clone(&undo);
             let body = move |attempt| {
                 let result = operation.value.as_ref().map(|it| decoder.decode("result", it));
-                let work = result.transpose().map(|result| undo(result, attempt));
+                let work = result.transpose().map(|result| undo.lock()(result, attempt));
                 async { work?.await }
             };
-            wf.step(&operation.name, body).into_future()
+            let step_key = Some(operation.idempotency_key).filter(|it| !it.is_empty());
+            Step { step_key, ..wf.step(&operation.name, body) }.into_future()
         }));
         self
     }
 
-    async fn run(self) -> Result<T> {
-        let Self { wf, name, codec, mut body, settings, undo } = self;
-        let execution = wf.execution;
-        let request = wf.describe(&name, Request::Step(settings));
-        let full_name = request.name.clone();
-        let mut response = execution.request(request, undo).await?;
-        while let Some(Response::Attempt(attempt)) = response.response {
-            let mut abandon = Abandon { execution, name: Some(&full_name), response: None };
-            let number = attempt.number;
-            let work = async {
-                let step =
-                    Arc::new(RunningStep { name: full_name.clone(), writers: Writers::default() });
-                let body = catch_panic(async {
-                    let value = body(attempt).await?;
-                    step.writers.close_all().await?;
-                    Ok(value)
-                });
-                tokio::select! {
-                    result = IN_STEP.scope(Arc::clone(&step), body) => report(codec, result),
-                    () = stop_requested(&wf, &name) => aborted(),
+    async fn run(mut self) -> Result<T> {
+        self.settings.arguments = self.arguments.take().transpose()?;
+        let request = self.wf.describe(&self.name, Request::Step(self.settings.clone()));
+        let operation = self.wf.execution.begin(request, self.undo.take())?;
+        let mut body: Option<BoxFuture<'a, ()>> = None;
+        loop {
+            let next = poll_fn(|cx| {
+                body.take_if(|it| it.as_mut().poll(cx).is_ready());
+                operation.poll(cx)
+            });
+            let response = next.await?;
+            match response.response {
+                Some(Response::Attempt(order)) => {
+                    body = Some(self.begin_attempt(operation.id, order))
                 }
-            };
-            let report = telemetry::in_step_span(&full_name, number, work).await;
-            if matches!(&report.outcome, Some(Outcome::Error(error)) if error.crashed && !report.stack_trace.is_empty())
-            {
-                tracing::warn!(
-                    run = wf.id(),
-                    step = full_name,
-                    attempt = number,
-                    error = report.stack_trace,
-                    "a step failed"
-                );
+                _ => return decode(self.codec.decoder, response),
             }
-            abandon.name = None;
-            response = wf.request(&name, Request::Report(report)).await?;
         }
-        decode(codec.decoder, response)
     }
+
+    /// Registers an attempt, and returns the future of its body.
+    fn begin_attempt(&self, operation: u32, order: StepAttempt) -> BoxFuture<'a, ()> {
+        let StepAttempt { number, idempotency_key, checkpoint } = order;
+        let execution = self.wf.execution;
+        let name = format!("{}{}", self.wf.prefix, self.name);
+        let running = execution.turn.begin_attempt(&name, number, self.settings.retry.clone());
+        execution.begun.lock().push(Supervisor {
+            name: name.clone(),
+            operation,
+            attempt: running.clone(),
+        });
+        let context = StepContext(Arc::new(RunningStep {
+            turn: execution.turn.clone(),
+            name,
+            number,
+            attempt: running.clone(),
+            checkpoint,
+            step_key: self.step_key.clone(),
+            writers: Writers::of_step(running.clone()),
+        }));
+        let attempt = Attempt { number, idempotency_key };
+        let wakes = Arc::clone(&execution.wakes);
+        match &self.body {
+            Body::Interruptible(create) => {
+                let work = call(create, attempt);
+                let until_stopped = async move {
+                    tokio::select! {
+                        biased;
+                        () = running.stopped() => Err("the attempt was aborted".into()),
+                        result = work => result,
+                    }
+                };
+                wakes.body(context.run(self.codec, until_stopped.boxed())).boxed()
+            }
+            Body::Uninterruptible(create) => {
+                wakes.body(spawn_on_drop(context.run(self.codec, call(create, attempt)))).boxed()
+            }
+        }
+    }
+}
+
+/// Calls `create` at the first poll, so that its synchronous part also runs inside the step.
+fn call<'a, T: 'a>(create: &Create<'a, T>, attempt: Attempt) -> BoxFuture<'a, ActionResult<T>> {
+    let create = Arc::clone(create);
+    Box::pin(async move {
+        let work = create.lock()(attempt);
+        work.await
+    })
 }
 
 impl<'a, T: Send + 'static> IntoFuture for Step<'a, T> {
@@ -160,33 +229,4 @@ impl<'a, T: Send + 'static> IntoFuture for Step<'a, T> {
     fn into_future(self) -> Self::IntoFuture {
         self.run().boxed()
     }
-}
-
-async fn stop_requested(wf: &Workflow<'_>, name: &str) {
-    sleep(WATCH_DELAY).await;
-    let watch = wf.request(name, Request::Watch(WorkflowEmpty {})).await;
-    if !watch.is_ok_and(|it| matches!(it.response, Some(Response::StopWithinMs(_)))) {
-        pending::<()>().await;
-    }
-}
-
-fn report<T>(codec: Codec<T>, result: ActionResult<T>) -> StepReport {
-    let stack_trace = result.as_ref().err().map(|error| format!("{error:?}")).unwrap_or_default();
-    let outcome = match result.map(|value| codec.encoder.encode("result", &value)) {
-        Ok(Ok(value)) => Outcome::Value(value),
-        Ok(Err(error)) => Outcome::InvalidResult(error.message().to_owned()),
-        Err(error) => Outcome::Error(step_error(&error)),
-    };
-    StepReport { outcome: Some(outcome), stack_trace }
-}
-
-/// Returns the report of an attempt whose future was dropped.
-pub(super) fn aborted() -> StepReport {
-    let error = exception(&"the attempt was aborted");
-    StepReport { outcome: Some(Outcome::Error(error)), ..StepReport::default() }
-}
-
-/// Returns true inside the body of a step.
-pub(super) fn is_running() -> bool {
-    IN_STEP.try_with(|_| ()).is_ok()
 }

@@ -5,14 +5,17 @@ use std::{
     fs::OpenOptions,
     io::{self, Write},
     path::PathBuf,
+    process,
+    sync::{Mutex, MutexGuard},
     time::{Duration, UNIX_EPOCH},
 };
 
 use callboard::{
-    ActionResult, Call, Code, Error, RetryPolicy, Tool,
-    workflow::{Attempt, FlowLimit, Signal, Workflow, WorkflowRef, WorkflowType},
+    ActionResult, Call, Code, Codec, Error, RetryPolicy, Tool,
+    raw::request_id,
+    workflow::{Attempt, FlowLimit, Signal, StepContext, Workflow, WorkflowRef, WorkflowType},
 };
-use futures::future::{BoxFuture, try_join_all};
+use futures::future::{BoxFuture, select_all, try_join_all};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use tokio::time::sleep;
@@ -26,6 +29,28 @@ const SCRIPT: WorkflowRef<Value, Value> = WorkflowRef::json("Script");
 enum Output {
     Json(Value),
     Float(f64),
+}
+
+#[derive(Serialize, Deserialize)]
+struct Declined {
+    amount: i64,
+}
+
+/// The variables that the branches of one execution share.
+struct Shared {
+    execution: String,
+    notes: Mutex<Vec<Value>>,
+}
+
+impl Shared {
+    fn notes(&self) -> MutexGuard<'_, Vec<Value>> {
+        self.notes.lock().expect("no branch panics")
+    }
+
+    fn event(&self, wf: &Workflow<'_>, name: &str, kind: &str, value: &Value) -> Value {
+        let name = format!("{}{name}", wf.prefix());
+        json!({"run": wf.id(), "name": name, "event": kind, "value": value, "execution": self.execution})
+    }
 }
 
 /// Records the event `aborted` if an attempt's future is dropped.
@@ -42,25 +67,30 @@ impl Drop for AbortRecorder {
 
 pub(crate) fn workflow() -> WorkflowType {
     async fn script(wf: Workflow<'_>, program: Value) -> ActionResult<Value> {
-        run(wf, &program).await
+        run(wf, &Shared { execution: request_id(), notes: Mutex::default() }, &program).await
     }
     WorkflowType::new(SCRIPT, script).tool(Tool::new("Runs a program."))
 }
 
-fn run<'a>(wf: Workflow<'a>, program: &'a Value) -> BoxFuture<'a, ActionResult<Value>> {
+fn run<'a>(
+    wf: Workflow<'a>,
+    shared: &'a Shared,
+    program: &'a Value,
+) -> BoxFuture<'a, ActionResult<Value>> {
     Box::pin(async move {
         let mut results = Vec::new();
         for instruction in program.as_array().ok_or("a program must be a list")? {
-            results.push(apply(wf.clone(), instruction).await?);
+            results.push(apply(wf.clone(), shared, instruction).await?);
         }
         Ok(results.into())
     })
 }
 
-async fn apply<'a>(wf: Workflow<'a>, it: &'a Value) -> ActionResult<Value> {
+async fn apply<'a>(wf: Workflow<'a>, shared: &'a Shared, it: &'a Value) -> ActionResult<Value> {
     let name = text(&it["name"]);
+    let run = |wf, program| run(wf, shared, program);
     Ok(match text(&it["op"]) {
-        "step" => step(&wf, it).await?,
+        "step" => step(&wf, shared, it).await?,
         "sleep" => match duration(&it["until_ms"]) {
             Some(time) => json!(wf.sleep_until(name, UNIX_EPOCH + time).await?),
             None => json!(wf.sleep(name, duration(&it["ms"]).unwrap_or_default()).await?),
@@ -82,8 +112,8 @@ async fn apply<'a>(wf: Workflow<'a>, it: &'a Value) -> ActionResult<Value> {
         }
         "call" if it["undo"].is_null() => wf.call(name, call(it, "action")).await?,
         "call" => {
-            let undo = call(it, "undo");
-            wf.call(name, call(it, "action")).undo(|_| undo).await?
+            let undo = (it["undo"] != "").then(|| call(it, "undo"));
+            wf.call(name, call(it, "action")).undo_if_needed(|_| undo).await?
         }
         "tell" => json!(wf.tell(name, call(it, "action")).await?),
         "child" => wf.child(name, SCRIPT, text(&it["id"]), &it["do"]).await?,
@@ -93,6 +123,25 @@ async fn apply<'a>(wf: Workflow<'a>, it: &'a Value) -> ActionResult<Value> {
                 programs.iter().map(|program| run(wf.clone(), program)).collect();
             try_join_all(branches).await?.into()
         }
+        "first" => {
+            let programs = it["branches"].as_array().ok_or("no branches")?;
+            let branches: Vec<_> =
+                programs.iter().map(|program| run(wf.clone(), program)).collect();
+            let (result, index, _cancelled) = select_all(branches).await;
+            json!({"index": index, "value": result?})
+        }
+        "note" => {
+            let result = run(wf.clone(), &it["do"]).await?;
+            shared.notes().push(json!([name, result]));
+            record(&shared.event(&wf, name, "note", &result))?;
+            result
+        }
+        "release" => json!(wf.release(name)?),
+        "status" => json!(wf.set_status(&it["value"])?),
+        "catch_own" => run(wf, &it["do"]).await.or_else(|error| {
+            let declined = error.downcast_ref::<Error>().and_then(Error::data::<Declined>);
+            declined.map(|it| json!({"declined": it.amount})).ok_or(error)
+        })?,
         "race" => {
             let mut race = wf.race(name);
             for (branch, program) in it["branches"].as_object().ok_or("no branches")? {
@@ -127,16 +176,30 @@ async fn apply<'a>(wf: Workflow<'a>, it: &'a Value) -> ActionResult<Value> {
     })
 }
 
-async fn step(wf: &Workflow<'_>, it: &Value) -> ActionResult<Value> {
+async fn step(wf: &Workflow<'_>, shared: &Shared, it: &Value) -> ActionResult<Value> {
     let name = text(&it["name"]);
-    let event = json!({"run": wf.id(), "name": format!("{}{name}", wf.prefix()), "event": "step", "value": null});
+    let mut event = shared.event(wf, name, "step", &Value::Null);
+    event["seen"] = shared.notes().len().into();
     let policy = RetryPolicy {
         attempts_max: number(&it["attempts"]),
         pause_ms: number(&it["pause_ms"]).into(),
         ..RetryPolicy::default()
     };
-    let mut step =
-        wf.step(name, |attempt| body(Some(wf), it, event.clone(), attempt)).retry(policy);
+    let mut step = if it["ms"].is_null() {
+        wf.step(name, |attempt| body(Some(wf), it, event.clone(), attempt))
+    } else {
+        let owned = (it.clone(), event.clone());
+        wf.uninterruptible_step(name, Codec::json(), move |attempt| {
+            let (it, event) = owned.clone();
+            async move { body(None, &it, event, attempt).await }
+        })
+    };
+    step = step.retry(policy);
+    if it["observe"] == true {
+        step = step.arguments(&*shared.notes());
+    } else if let Some(argument) = it.get("argument") {
+        step = step.arguments(argument);
+    }
     if let Some(timeout) = duration(&it["timeout_ms"]) {
         step = step.timeout(timeout);
     }
@@ -164,15 +227,36 @@ async fn body(
 ) -> ActionResult<Output> {
     event["attempt"] = attempt.number.into();
     event["key"] = attempt.idempotency_key.into();
+    let context = StepContext::current()?;
+    let is_undo = event["event"] == "undo";
+    if is_undo {
+        event["step_key"] = context.step_key().into();
+    } else {
+        event["checkpoint"] = context.checkpoint::<Value>()?.into();
+    }
     record(&event)?;
-    if let Some((wf, write)) = wf.zip(it.get("write")) {
+    if let Some(write) = it.get("write") {
         let write = writer::Write::deserialize(write)?;
-        let out = wf.write_stream(TOKENS, &write.key).await?;
+        let out = context.write_stream(TOKENS, &write.key).await?;
         write.run(out.clone()).await?;
         out.close().await?;
     }
+    if let Some(checkpoint) = it.get("checkpoint") {
+        context.heartbeat(checkpoint)?;
+    }
+    if attempt.number <= number(&it["exit"]) {
+        process::exit(1);
+    }
+    if let Some(time) = duration(&it["ms"]) {
+        sleep(time).await;
+        event["event"] = if is_undo { "undone" } else { "ended" }.into();
+        record(&event)?;
+    }
     let mut recorder = AbortRecorder(Some(event));
     while it["until"].as_str().is_some_and(|name| !path(name).exists()) {
+        if context.is_aborted() {
+            return Err("aborted".into());
+        }
         sleep(Duration::from_millis(10)).await;
     }
     recorder.0.take();
@@ -184,6 +268,9 @@ async fn body(
     }
     if let Some(reason) = it["fail"].as_str() {
         return Err(failure(reason).into());
+    }
+    if let Some(amount) = it["decline"].as_i64() {
+        return Err(failure("DECLINED").with_data(&Declined { amount }).into());
     }
     if let Some(wf) = wf.filter(|_| it["nested"] == true) {
         wf.sleep("nested", Duration::from_millis(1)).await?;

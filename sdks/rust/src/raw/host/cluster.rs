@@ -6,7 +6,7 @@ use callboard_proto::host::v1::{Topology, Welcome};
 use parking_lot::Mutex;
 use tokio::{
     sync::{oneshot, watch},
-    time::sleep,
+    time::{sleep, timeout},
 };
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
@@ -26,7 +26,10 @@ pub(super) struct Cluster {
     pub(super) strict_limit: Mutex<StrictLimit>,
     nodes: Mutex<Nodes>,
     startup: watch::Sender<Startup>,
-    draining: CancellationToken,
+    /// Cancelled when the host stops taking turns.
+    pub(super) draining: CancellationToken,
+    /// Cancelled when a draining host has no attempts left, and needs no further sessions.
+    closing: CancellationToken,
     tasks: TaskTracker,
 }
 
@@ -75,6 +78,7 @@ impl Cluster {
             }),
             startup,
             draining: CancellationToken::new(),
+            closing: CancellationToken::new(),
             tasks: TaskTracker::new(),
         };
         (Arc::new(cluster), receiver)
@@ -84,6 +88,14 @@ impl Cluster {
     pub(super) async fn serve(self: Arc<Self>) {
         self.reconcile(|_| ());
         self.draining.cancelled().await;
+        let work = &self.config.updates.work;
+        work.close();
+        if timeout(self.config.options.drain_timeout, work.wait()).await.is_err() {
+            return tracing::warn!(
+                "drain timed out; unfinished turns and steps will run on another host"
+            );
+        }
+        self.closing.cancel();
         self.tasks.close();
         self.tasks.wait().await;
     }
@@ -158,7 +170,7 @@ impl Cluster {
             nodes.connectors.entry(route.clone()).or_insert_with(|| {
                 let address = address_of(&route).to_owned();
                 let status = Mutex::new(Status::Down("not connected yet".to_owned()));
-                let stop = self.draining.child_token();
+                let stop = self.closing.child_token();
                 let connector = Arc::new(Connector { route, address, stop, status });
                 self.tasks.spawn(self.clone().keep_connected(connector.clone()));
                 connector
@@ -173,7 +185,7 @@ impl Cluster {
 
     async fn tick_later(self: Arc<Self>) {
         let delay = Duration::from_millis(rand::random_range(TICK_MS));
-        if self.draining.run_until_cancelled(sleep(delay)).await.is_some() {
+        if self.closing.run_until_cancelled(sleep(delay)).await.is_some() {
             self.nodes.lock().is_tick_scheduled = false;
             self.reconcile(Discovery::tick);
         }
@@ -192,6 +204,7 @@ impl Cluster {
             if is_rejection && self.startup.borrow().is_none() {
                 self.startup.send_replace(Some(Err(error.clone())));
                 self.drain();
+                self.closing.cancel();
             }
             let new_status = Status::Down(error.message().to_owned());
             let status = mem::replace(&mut *connector.status.lock(), new_status);

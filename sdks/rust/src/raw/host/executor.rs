@@ -21,11 +21,12 @@ use callboard_proto::{
 };
 use futures::{FutureExt, future::poll_immediate};
 use parking_lot::Mutex;
-use tokio::time::Instant;
+use tokio::{runtime::Handle, time::Instant};
 
 use super::{
     CHECK_ACTION, Config, TurnHandle, TurnInput, TurnOutput, results,
     turn::{Interruption, RunInfo},
+    updates::Updates,
 };
 use crate::{
     ActorId, Code, Error, Metadata, Payload,
@@ -41,11 +42,14 @@ pub(super) struct Link {
     pub(super) outgoing: Arc<SendBuffer<HostFrame>>,
     pub(super) limits: Limits,
     pub(super) protocol_minor: u32,
+    pub(super) updates: Arc<Updates>,
+    /// The runtime of the sessions, which the application's code cannot block.
+    pub(super) session_runtime: Handle,
 }
 
 pub(super) struct Executor {
     config: Arc<Config>,
-    link: Arc<Link>,
+    pub(super) link: Arc<Link>,
     turns: Mutex<Turns>,
 }
 
@@ -104,7 +108,13 @@ impl Executor {
         welcome: &Welcome,
     ) -> Arc<Self> {
         let limits = welcome.limits.unwrap_or_default();
-        let link = Arc::new(Link { outgoing, limits, protocol_minor: welcome.protocol_minor });
+        let link = Arc::new(Link {
+            outgoing,
+            limits,
+            protocol_minor: welcome.protocol_minor,
+            updates: Arc::clone(&config.updates),
+            session_runtime: Handle::current(),
+        });
         Arc::new(Self { config, link, turns: Mutex::default() })
     }
 
@@ -232,6 +242,8 @@ impl Executor {
         turn: &TurnHandle,
         input: TurnInput,
     ) -> TurnResult {
+        // An execution may still begin attempts, which need a session after it has lost its own.
+        let _work = turn.turn().execution.is_some().then(|| self.link.updates.work.token());
         let name = &turn.turn().action;
         let is_known = action(definition, name).is_some()
             || definition.is_some_and(|it| match it.workflow {

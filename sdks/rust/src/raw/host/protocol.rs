@@ -7,7 +7,7 @@ use super::Registration;
 use crate::{Code, Error, Result};
 
 pub(super) const MAJOR: u32 = 1;
-pub(super) const MINOR: u32 = MINOR_STREAMS;
+pub(super) const MINOR: u32 = MINOR_ATTEMPTS;
 /// The minor version that added named timers and internal actions.
 pub(super) const MINOR_TIMERS: u32 = 1;
 /// The minor version that added indexes, queries, projections and logs.
@@ -16,6 +16,8 @@ pub(super) const MINOR_QUERIES: u32 = 2;
 const MINOR_WORKFLOWS: u32 = 3;
 /// The minor version that added tools, resumable streams and call history.
 const MINOR_STREAMS: u32 = 4;
+/// The minor version that added steps that outlive their turn.
+pub(super) const MINOR_ATTEMPTS: u32 = 5;
 
 /// Fails if the node would ignore a declaration.
 pub(super) fn check(registrations: &[Registration], welcome: &Welcome) -> Result<()> {

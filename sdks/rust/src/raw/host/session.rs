@@ -1,6 +1,6 @@
 //! A host's session with one node: the handshake, incoming frames and draining.
 
-use std::{sync::Arc, time::Duration};
+use std::{pin::Pin, sync::Arc, time::Duration};
 
 use callboard_proto::host::v1::{
     ConnectRequest, ConnectResponse, Credit, Decline, Drain, Hello, HostFrame, NodeFrame, Pong,
@@ -10,7 +10,7 @@ use callboard_proto::host::v1::{
 use prost::Message;
 use tokio::{
     sync::oneshot,
-    time::{MissedTickBehavior, interval, sleep, timeout},
+    time::{MissedTickBehavior, Sleep, interval, sleep, timeout},
 };
 use tonic::{Status, Streaming};
 
@@ -192,12 +192,14 @@ impl Session {
         let mut sweep = interval(SWEEP_INTERVAL);
         sweep.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let stop = self.connector.stop.clone().cancelled_owned();
+        let draining = self.cluster.draining.clone().cancelled_owned();
+        let mut may_close = false;
         let drain_deadline = sleep(Duration::ZERO);
-        tokio::pin!(stop, drain_deadline);
+        tokio::pin!(stop, draining, drain_deadline);
         loop {
             let serving = self.phase == Phase::Serving;
             let idle = self.executor.turn_count() == 0;
-            if idle && self.phase == Phase::Drained {
+            if idle && may_close && self.phase == Phase::Drained {
                 // The node closes its side once it has read the last results.
                 self.outgoing.0.close();
             }
@@ -208,10 +210,10 @@ impl Session {
                 },
                 _ = sweep.tick(), if !idle => self.executor.sweep(),
                 Ok(()) = share.changed(), if serving => self.set_credits(*share.borrow()),
-                () = &mut stop, if serving => {
-                    self.phase = Phase::Draining;
-                    self.outgoing.0.send(Frame::Drain(Drain { permanent: false }));
-                    drain_deadline.set(sleep(self.cluster.config.options.drain_timeout));
+                () = &mut draining, if serving => self.begin_drain(drain_deadline.as_mut()),
+                () = &mut stop, if !may_close => {
+                    may_close = true;
+                    self.begin_drain(drain_deadline.as_mut());
                 }
                 () = &mut drain_deadline, if !serving => {
                     let node = &self.connector.address;
@@ -219,6 +221,14 @@ impl Session {
                     return Ok(());
                 }
             }
+        }
+    }
+
+    fn begin_drain(&mut self, mut deadline: Pin<&mut Sleep>) {
+        if self.phase == Phase::Serving {
+            self.phase = Phase::Draining;
+            self.outgoing.0.send(Frame::Drain(Drain { permanent: false }));
+            deadline.set(sleep(self.cluster.config.options.drain_timeout));
         }
     }
 
@@ -244,9 +254,13 @@ impl Session {
                     });
                 }
                 Node::IdleCheck(check) => {
-                    let event = ExecutionEvent::IdleCheck(check.number);
+                    let event = match check.quick {
+                        true => ExecutionEvent::QuickCheck(check.number),
+                        false => ExecutionEvent::IdleCheck(check.number),
+                    };
                     self.executor.with_turn(check.turn_id, |turn| turn.push_event(event));
                 }
+                Node::StepUpdateResult(result) => self.cluster.config.updates.complete(*result),
                 Node::Ping(ping) => self.outgoing.0.send(Frame::Pong(Pong { nonce: ping.nonce })),
                 Node::Registered(registered) => {
                     self.registered(registered.error.map(Into::into))?;
@@ -282,6 +296,7 @@ impl Session {
         }
         if self.unregistered == 1 && self.report.is_some() {
             self.cluster.registered(&self.connector);
+            self.cluster.config.updates.add_session(&self.executor.link);
         }
         self.unregistered = self.unregistered.saturating_sub(1);
         Ok(())
@@ -306,6 +321,7 @@ impl Drop for Session {
     fn drop(&mut self) {
         // Close first: a Cancelled result would end a call that the node should retry on another host.
         self.outgoing.0.close();
+        self.cluster.config.updates.remove_session(&self.executor.link);
         self.executor.cancel_all();
     }
 }

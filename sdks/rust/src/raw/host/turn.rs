@@ -1,6 +1,7 @@
 //! One turn from its arrival to its end: the timeout, cancellation, nested calls and streamed messages.
 
-mod execution;
+pub(super) mod attempt;
+pub(super) mod execution;
 mod stream_write;
 
 use std::{
@@ -25,8 +26,7 @@ use tokio::{
     time::Instant,
 };
 
-pub use self::execution::ExecutionEvent;
-use super::{executor::Link, results::check_reply_metadata};
+use super::{ExecutionEvent, executor::Link, results::check_reply_metadata};
 use crate::{
     ActorId, Code, Error, Metadata, Payload,
     raw::{FIRST_READ_INDEX, FIRST_WRITE_INDEX, system_name},

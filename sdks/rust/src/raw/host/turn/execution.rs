@@ -6,7 +6,17 @@ use callboard_proto::host::v1::{
 };
 
 use super::{TurnHandle, turn_is_over};
-use crate::{Payload, Result, raw::host::results::shorten};
+use crate::{
+    Payload, Result,
+    error::SizeLimit,
+    raw::host::{
+        protocol::{MINOR_ATTEMPTS, unsupported},
+        results::shorten,
+    },
+};
+
+const CUSTOM_STATUS_BYTES_MAX: u32 = 16 << 10;
+const ERROR_CLASS_BYTES_MAX: usize = 16 << 10;
 
 /// A frame from the node for an execution.
 #[derive(Debug)]
@@ -16,6 +26,8 @@ pub enum ExecutionEvent {
     Response(Box<WorkflowResponse>),
     /// Asks whether the function only waits for the node. Answer with the request `idle` and this number.
     IdleCheck(u32),
+    /// Like `IdleCheck`, but asks only whether the function has reacted to all earlier responses. Steps may be running.
+    QuickCheck(u32),
 }
 
 impl TurnHandle {
@@ -23,6 +35,17 @@ impl TurnHandle {
     ///
     /// Fails if the turn is over or the request is too large. A step's oversized result is sent as `invalid_result`.
     pub fn send_request(&self, mut request: WorkflowRequest) -> Result<()> {
+        self.fit_request(&mut request)?;
+        let progress = self.0.progress.lock();
+        if progress.is_over() {
+            return Err(turn_is_over().into());
+        }
+        self.0.run.link.outgoing.send(Frame::WorkflowRequest(Box::new(request)));
+        Ok(())
+    }
+
+    /// Shortens the texts of a request. Fails if the node would not accept it.
+    pub(crate) fn fit_request(&self, request: &mut WorkflowRequest) -> Result<()> {
         let link = &self.0.run.link;
         match &mut request.request {
             Some(Request::Call(call) | Request::Tell(call) | Request::Child(call)) => {
@@ -30,10 +53,28 @@ impl TurnHandle {
             }
             Some(Request::Restart(input)) => link.check_payload("input", Some(input))?,
             Some(Request::Report(report)) => self.fit_report(report),
-            Some(Request::Step(step)) => step.report.iter_mut().for_each(|it| self.fit_report(it)),
+            Some(Request::Step(step)) => {
+                link.check_payload("argument", step.arguments.as_ref())?;
+                step.report.iter_mut().for_each(|it| self.fit_report(it));
+            }
+            Some(Request::Release(_) | Request::CustomStatus(_))
+                if link.protocol_minor < MINOR_ATTEMPTS =>
+            {
+                return Err(unsupported(
+                    "the node cannot release a permit early or store a custom status; upgrade the node",
+                ));
+            }
+            Some(Request::CustomStatus(status)) => {
+                SizeLimit::Payload.check(
+                    "custom status",
+                    status.data.len(),
+                    CUSTOM_STATUS_BYTES_MAX,
+                )?;
+            }
             Some(Request::Finish(finish)) => {
                 use workflow_finish::Outcome::{Exception, Failure};
                 shorten(&mut finish.stack_trace);
+                fit_class(&mut finish.error_class);
                 if let Some(Failure(error) | Exception(error)) = &mut finish.outcome {
                     shorten(&mut error.message);
                 }
@@ -41,17 +82,19 @@ impl TurnHandle {
             _ => {}
         }
         request.turn_id = self.turn().turn_id;
-        link.check_frame("workflow request", &request)?;
-        let progress = self.0.progress.lock();
-        if progress.is_over() {
-            return Err(turn_is_over().into());
+        link.check_frame("workflow request", request)
+    }
+
+    /// Like [`next_frame`](Self::next_frame), but returns a quick check as `IdleCheck`.
+    pub async fn next_event(&self) -> ExecutionEvent {
+        match self.next_frame().await {
+            ExecutionEvent::QuickCheck(number) => ExecutionEvent::IdleCheck(number),
+            event => event,
         }
-        link.outgoing.send(Frame::WorkflowRequest(Box::new(request)));
-        Ok(())
     }
 
     /// Returns the execution's next frame, in the node's order. It never returns once the turn is over.
-    pub async fn next_event(&self) -> ExecutionEvent {
+    pub async fn next_frame(&self) -> ExecutionEvent {
         loop {
             self.wait_until(|progress| !progress.is_over() && !progress.events.is_empty()).await;
             if let Some(event) = self.0.progress.lock().events.pop_front() {
@@ -74,9 +117,10 @@ impl TurnHandle {
         self.0.changed.notify_waiters();
     }
 
-    fn fit_report(&self, report: &mut StepReport) {
+    pub(super) fn fit_report(&self, report: &mut StepReport) {
         use step_report::Outcome::{Error, InvalidResult, Value};
         shorten(&mut report.stack_trace);
+        fit_class(&mut report.error_class);
         match &mut report.outcome {
             Some(Value(value)) => {
                 if let Err(error) = self.check_result(value) {
@@ -87,5 +131,18 @@ impl TurnHandle {
             Some(InvalidResult(cause)) => shorten(cause),
             None => {}
         }
+        // The metadata of an error can be too large as well.
+        if let Err(error) = self.0.run.link.check_frame("step's outcome", report) {
+            report.outcome = Some(InvalidResult(error.message().to_owned()));
+        }
+    }
+}
+
+fn fit_class(class: &mut String) {
+    if class.len() > ERROR_CLASS_BYTES_MAX {
+        tracing::warn!(
+            "an error's data has more than {ERROR_CLASS_BYTES_MAX} bytes, and is left out"
+        );
+        class.clear();
     }
 }

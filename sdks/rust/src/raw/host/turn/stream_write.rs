@@ -40,7 +40,7 @@ impl TurnHandle {
     }
 }
 
-fn is_transient(error: &CallError) -> bool {
+pub(super) fn is_transient(error: &CallError) -> bool {
     // A writer that a later attempt has replaced never succeeds again.
     matches!(error.retry(), Retry::Safe | Retry::SameId) && error.reason != "STREAM_INTERRUPTED"
 }

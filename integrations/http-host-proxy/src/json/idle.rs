@@ -1,0 +1,155 @@
+//! Passes the node's idle checks to an endpoint that answers them, and answers them for any other endpoint.
+
+use std::{collections::VecDeque, mem, time::Duration};
+
+use callboard::raw::TurnHandle;
+use callboard_proto::host::v1::{WorkflowRequest, workflow_request::Request};
+use parking_lot::Mutex;
+use tokio::{
+    sync::watch,
+    time::{sleep, timeout},
+};
+
+use super::{
+    requests::{Requests, State},
+    response::WorkflowResponse,
+};
+use crate::endpoint::Fault;
+
+/// The time that a responsive endpoint gets to run its other branches, before it counts as idle.
+const IDLE_DELAY: Duration = Duration::from_millis(100);
+/// The time that it gets to react to its responses. Each signal is delayed by this much.
+const QUICK_DELAY: Duration = Duration::from_millis(20);
+/// How long the endpoint may take to repeat a request during an idle check.
+const REPEAT_TIMEOUT: Duration = Duration::from_secs(30);
+
+#[derive(Clone, Copy)]
+pub(super) struct Check {
+    pub(super) number: u32,
+    pub(super) quick: bool,
+}
+
+pub(super) struct IdleChecks {
+    requests: Requests,
+    relayed: Mutex<Relayed>,
+    /// The numbers of the latest checks that the proxy answers itself.
+    full: watch::Sender<Option<u32>>,
+    quick: watch::Sender<Option<u32>>,
+}
+
+#[derive(Default)]
+struct Relayed {
+    /// True once the endpoint has sent `idle`.
+    is_enabled: bool,
+    /// The index of the request that waits for the next check.
+    waiting: Option<u32>,
+    /// The latest check of each kind that was neither answered nor passed on.
+    checks: VecDeque<Check>,
+}
+
+impl IdleChecks {
+    pub(super) fn new(requests: Requests) -> Self {
+        let (relayed, full, quick) = Default::default();
+        Self { requests, relayed, full, quick }
+    }
+
+    pub(super) fn on_check(&self, check: Check) {
+        let mut relayed = self.relayed.lock();
+        relayed.checks.retain(|it| it.quick != check.quick);
+        relayed.checks.push_back(check);
+        if relayed.is_enabled {
+            self.pass_on(&mut relayed);
+        } else {
+            let latest = if check.quick { &self.quick } else { &self.full };
+            latest.send_replace(Some(check.number));
+        }
+    }
+
+    /// Handles the request `idle`. Returns false for the first one, which answers no check.
+    pub(super) fn on_request(&self, index: u32) -> Result<bool, String> {
+        let mut relayed = self.relayed.lock();
+        if let Some(open) = relayed.waiting {
+            return Err(format!(
+                "only one `idle` can be open; wait for the response to request {open}"
+            ));
+        }
+        relayed.waiting = Some(index);
+        self.pass_on(&mut relayed);
+        Ok(mem::replace(&mut relayed.is_enabled, true))
+    }
+
+    fn pass_on(&self, relayed: &mut Relayed) {
+        if let Some(index) = relayed.waiting
+            && let Some(Check { number, quick }) = relayed.checks.pop_front()
+        {
+            relayed.waiting = None;
+            self.requests.answer(index, Ok(WorkflowResponse::idle_check(number, quick)));
+        }
+    }
+
+    /// Answers the checks that are not passed on. Returns only if the endpoint has stopped responding.
+    pub(super) async fn answer(&self, turn: &TurnHandle) -> Result<(), Fault> {
+        tokio::try_join!(self.answer_full(turn), self.answer_quick(turn)).map(drop)
+    }
+
+    async fn answer_full(&self, turn: &TurnHandle) -> Result<(), Fault> {
+        loop {
+            let number = take_check(&self.full).await;
+            let is_waiting = |it: &State| {
+                it.queued.is_empty() && it.answers.is_empty() && !it.callbacks.is_empty()
+            };
+            self.requests.wait_for(is_waiting).await;
+            let number = self.full.send_replace(None).unwrap_or(number);
+            self.probe().await?;
+            let mut latest = self.full.subscribe();
+            let is_outdated = timeout(IDLE_DELAY, latest.wait_for(Option::is_some)).await.is_ok();
+            if !is_outdated {
+                self.send_idle(turn, number).await;
+            }
+        }
+    }
+
+    /// Waits only for the responses before the check, because a busy function always has newer ones.
+    async fn answer_quick(&self, turn: &TurnHandle) -> Result<(), Fault> {
+        loop {
+            let number = take_check(&self.quick).await;
+            let earlier: Vec<_> = self.requests.read().answers.keys().copied().collect();
+            self.requests.wait_for(|it| earlier.iter().all(|index| !it.open.contains(index))).await;
+            self.probe().await?;
+            sleep(QUICK_DELAY).await;
+            self.send_idle(turn, number).await;
+        }
+    }
+
+    /// Makes the endpoint repeat a request. A timer alone would take a stalled endpoint for an idle one.
+    async fn probe(&self) -> Result<(), Fault> {
+        let Some(index) = self.requests.update(|it| it.callbacks.pop_first().map(|it| it.0)) else {
+            return Ok(());
+        };
+        let is_back = |it: &State| it.callbacks.contains_key(&index) || !it.open.contains(&index);
+        let repeated = timeout(REPEAT_TIMEOUT, self.requests.wait_for(is_back)).await;
+        repeated
+            .map_err(|_| Fault::Unreachable("it did not repeat a workflow's request".to_owned()))
+    }
+
+    /// Sends the answer behind the requests that have arrived so far, unless the endpoint has taken over.
+    async fn send_idle(&self, turn: &TurnHandle, number: u32) {
+        let last = self.requests.read().queued.keys().next_back().copied();
+        if let Some(last) = last {
+            self.requests.wait_for(|it| !it.queued.contains_key(&last)).await;
+        }
+        let mut relayed = self.relayed.lock();
+        if relayed.is_enabled {
+            return;
+        }
+        relayed.checks.retain(|it| it.number != number);
+        let request = Some(Request::Idle(number));
+        let idle = WorkflowRequest { index: u32::MAX - number, request, ..<_>::default() };
+        let _turn_is_over = turn.send_request(idle);
+    }
+}
+
+async fn take_check(latest: &watch::Sender<Option<u32>>) -> u32 {
+    drop(latest.subscribe().wait_for(Option::is_some).await);
+    latest.send_replace(None).unwrap_or_default()
+}
