@@ -6,6 +6,7 @@ defmodule Callboard.Error do
   `:kind` is `:declared` for an action's own error, `:exception` for its crash or timeout, and
   `:platform` for an error of Callboard.
   `:details` is opaque, and lets an action pass on the error of a nested call unchanged.
+  In a workflow, `:cause` is the application's own exception from a step or a child run.
   """
 
   alias Callboard.{JSON, Milliseconds}
@@ -25,7 +26,8 @@ defmodule Callboard.Error do
                metadata: %{},
                details: [],
                retry: false,
-               retry_after: 0
+               retry_after: 0,
+               cause: nil
 
   @type t :: %__MODULE__{
           reason: String.t(),
@@ -35,17 +37,18 @@ defmodule Callboard.Error do
           metadata: %{optional(String.t() | atom()) => term()},
           details: [map()],
           retry: boolean(),
-          retry_after: timeout() | Duration.t()
+          retry_after: timeout() | Duration.t(),
+          cause: Exception.t() | nil
         }
 
   @doc """
   Builds an action's error. The options are `:code`, `:metadata`, `retry: true` to request a
   retry, and `:retry_after` in milliseconds or as a `Duration`. The caller receives the values of
-  `:metadata` as strings.
+  `:metadata` as strings. `:cause` is an exception of up to 12 KiB, which only a workflow receives.
   """
   @spec new(String.t(), String.t(), keyword()) :: t()
   def new(reason, message, opts \\ []) when is_binary(reason) and is_binary(message) do
-    opts = Keyword.validate!(opts, [:code, :metadata, :retry, :retry_after])
+    opts = Keyword.validate!(opts, [:code, :metadata, :retry, :retry_after, :cause])
     struct!(%__MODULE__{reason: reason, message: message}, opts)
   end
 

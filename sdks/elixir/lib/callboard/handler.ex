@@ -7,7 +7,7 @@ defmodule Callboard.Handler do
   alias Callboard.{Definition, Env, JSON, Signature, Turn}
 
   @derive {Inspect, only: []}
-  defstruct [:types, :manifest, :keys]
+  defstruct [:types, :manifest, :keys, :build]
 
   @type t :: %__MODULE__{}
   @type response :: {status :: pos_integer(), json :: binary()}
@@ -31,6 +31,7 @@ defmodule Callboard.Handler do
     %__MODULE__{
       types: Definition.index(types, "type"),
       manifest: JSON.encode(%{version: version, types: Enum.map(types, & &1.manifest)}),
+      build: build(for %{workflow: %{}, module: module} <- types, do: module),
       keys: keys(Env.setting(opts, :secret, "CALLBOARD_ENDPOINT_SECRET"))
     }
   end
@@ -50,9 +51,19 @@ defmodule Callboard.Handler do
     end
   end
 
+  @doc "Returns optional headers for the response to a GET. They reveal a deploy without a version."
+  @spec manifest_headers(t()) :: [{String.t(), String.t()}]
+  def manifest_headers(handler),
+    do: if(handler.build, do: [{"callboard-build", handler.build}], else: [])
+
   @doc false
   @spec reject(pos_integer(), String.t()) :: response()
   def reject(status, message), do: {status, JSON.encode(%{message: message})}
+
+  defp build([]), do: nil
+
+  defp build(workflows),
+    do: workflows |> Enum.map(& &1.module_info(:md5)) |> :erlang.md5() |> Base.encode16()
 
   defp keys(nil), do: raise(ArgumentError, "set CALLBOARD_ENDPOINT_SECRET or the option :secret")
   defp keys(:none), do: :none

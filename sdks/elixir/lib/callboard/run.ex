@@ -34,6 +34,28 @@ defmodule Callboard.Run do
   @spec status(t(), keyword()) :: Callboard.result()
   def status(run, opts \\ []), do: Callboard.call(run, :status, opts)
 
+  @doc "Returns the value of `Callboard.Workflow.set_status!/2`, or `nil`."
+  @spec custom_status(t(), keyword()) :: Callboard.result()
+  def custom_status(run, opts \\ []),
+    do: Callboard.call(run, "customStatus", Keyword.replace_lazy(opts, :as, &{:optional, &1}))
+
+  @doc """
+  Watches a run like `Callboard.watch/4`. Once the run exists, each page has the row
+  `%{id: _, status: _, custom_status: _}`. `:as` is the type of the custom status.
+  """
+  @spec watch_status(t(), keyword()) :: {:ok, pid()} | {:error, Error.t()}
+  def watch_status({workflow, id}, opts \\ []) do
+    row = {:object, id: :string, status: :string, custom_status: {:optional, opts[:as] || :any}}
+    Callboard.watch(workflow, "runStatus", [id: id], Keyword.put(opts, :as, row))
+  end
+
+  @doc "Starts a run unless it exists, and sends it a signal. It replies like `start/3`."
+  @spec signal_with_start(t(), String.t() | atom(), term(), term(), keyword()) ::
+          Callboard.result()
+  def signal_with_start(run, name, value, input, opts \\ []),
+    do:
+      Callboard.call(run, {"signalWithStart", %{signal: name, value: value, input: input}}, opts)
+
   @doc "Sends a signal, which the run keeps until it waits for it."
   @spec signal(t(), String.t() | atom(), term(), keyword()) :: :ok | {:error, Error.t()}
   def signal(run, name, value \\ nil, opts \\ []) do

@@ -18,9 +18,13 @@ defmodule Callboard.Test do
   @advance_timeout 250_000
   @poll_interval 20
 
-  @doc "Starts a node and an endpoint for `:actors`, and waits until the types are registered."
+  @doc """
+  Starts a node and an endpoint for `:actors`, and waits until the types are registered. With
+  `always_replay: true`, the node replays each workflow after every operation.
+  """
   @spec start_link(keyword()) :: GenServer.on_start()
-  def start_link(opts), do: GenServer.start_link(__MODULE__, Keyword.validate!(opts, [:actors]))
+  def start_link(opts),
+    do: GenServer.start_link(__MODULE__, Keyword.validate!(opts, [:actors, :always_replay]))
 
   @doc "Makes the calling process and its tasks use the kit's node by default."
   @spec connect(GenServer.server()) :: :ok
@@ -50,12 +54,13 @@ defmodule Callboard.Test do
 
   @impl true
   def init(opts) do
+    {always_replay?, opts} = Keyword.pop(opts, :always_replay)
     secret = Base.encode16(:crypto.strong_rand_bytes(16))
 
     {:ok, endpoint} =
       Endpoint.start_link([address: "127.0.0.1:0", secret: secret, shutdown: 0] ++ opts)
 
-    port = open(Endpoint.url(endpoint), secret)
+    port = open(Endpoint.url(endpoint), secret, always_replay?)
     node = read_addresses(port, "")
     client = Client.new(server: node["address"], token: nil, ca: nil, cert: nil, cert_key: nil)
     deadline = HTTP.deadline(@start_timeout)
@@ -74,7 +79,7 @@ defmodule Callboard.Test do
   def handle_info(_output, state), do: {:noreply, state}
 
   # When this process ends, `cat` reaches the end of its input, and the node stops.
-  defp open(url, secret) do
+  defp open(url, secret, always_replay?) do
     name = Env.setting([], :binary, "CALLBOARD") || "callboard"
 
     binary =
@@ -84,7 +89,9 @@ defmodule Callboard.Test do
     unset =
       for {"CALLBOARD_" <> _ = key, _} <- System.get_env(), into: %{}, do: {~c"#{key}", false}
 
-    env = Map.to_list(Map.put(unset, ~c"CALLBOARD_ENDPOINT_SECRET", ~c"#{secret}"))
+    env = Map.put(unset, ~c"CALLBOARD_ENDPOINT_SECRET", ~c"#{secret}")
+    replay = if always_replay?, do: ~c"true", else: false
+    env = Map.to_list(Map.put(env, ~c"CALLBOARD__WORKFLOWS__ALWAYS_REPLAY", replay))
     args = ~w(dev --ephemeral --port 0 --admin-port 0 --output json -q --proxy #{url} -- cat)
     Port.open({:spawn_executable, binary}, [:binary, :exit_status, args: args, env: env])
   end

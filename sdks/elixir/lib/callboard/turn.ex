@@ -82,12 +82,18 @@ defmodule Callboard.Turn do
   defp execute(%{workflow: %{} = types} = type, %{"execution" => limits} = turn, {owner, tag}) do
     limit = limits["value_bytes_max"]
     wf = %Workflow{id: turn["actor"]["key"], execution: self(), value_bytes_max: limit}
-    wf = %{wf | callback_url: turn["callback_url"]}
+
+    wf = %{
+      wf
+      | callback_url: turn["callback_url"],
+        current_proxy?: is_map_key(limits, "protocol_minor")
+    }
+
     dump = &Outcome.dump!(Outcome.unwrap!(&1), "result", types.reply, limit)
 
     with {:ok, input} <- read_argument(types, turn),
          :suspended <-
-           Execution.run(turn["callback_url"], fn -> dump.(type.module.run(wf, input)) end) do
+           Execution.run(wf, fn -> dump.(type.module.run(wf, input)) end) do
       send(owner, {tag, :suspend})
       Process.sleep(:infinity)
     end

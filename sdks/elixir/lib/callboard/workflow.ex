@@ -4,7 +4,8 @@ defmodule Callboard.Workflow do
   List the module in `:actors`, and start it with `Callboard.Run`.
 
   Each operation needs a name that is unique within the run, and raises `Callboard.Error` if it
-  fails. Times are in milliseconds, or are a `Duration`. `wf.id` is the run's id.
+  fails. Times are in milliseconds, or are a `Duration`. `wf.id` is the run's id. For parallel work,
+  see `Callboard.Workflow.Branch`.
 
   ## Options
 
@@ -16,15 +17,32 @@ defmodule Callboard.Workflow do
   """
 
   alias Callboard.{Definition, JSON, Milliseconds, Request, ResumableStream, StreamWriter}
-  alias Callboard.Workflow.{Execution, Outcome, Race}
+  alias Callboard.Workflow.{Arguments, Attempt, Execution, Outcome, Race}
+
+  @shutdown 5_000
+  @status_bytes_max 16 * 1024
 
   # The callback URL is a credential.
   @derive {Inspect, except: [:callback_url]}
-  defstruct [:id, :execution, :callback_url, :value_bytes_max, prefix: "", shielded: false]
+  defstruct [
+    :id,
+    :execution,
+    :callback_url,
+    :value_bytes_max,
+    :current_proxy?,
+    prefix: "",
+    shielded: false
+  ]
 
   @type t :: %__MODULE__{id: String.t(), prefix: String.t()}
   @type name :: String.t() | atom()
-  @type attempt :: %{number: pos_integer(), idempotency_key: String.t()}
+  @typedoc "`:checkpoint` is from `heartbeat!/1`. In an undo, `:step_key` is its step's idempotency key."
+  @type attempt :: %{
+          optional(:step_key) => String.t() | nil,
+          number: pos_integer(),
+          idempotency_key: String.t(),
+          checkpoint: term()
+        }
 
   @doc """
   Returns the result, `{:ok, result}` or `{:error, reason}`. A `Callboard.Error` fails the run,
@@ -43,28 +61,54 @@ defmodule Callboard.Workflow do
 
   @doc """
   Runs `body` in a new process, and stores its result. `body` returns the same forms as `c:run/2`.
-  An aborted attempt receives the exit signal `:shutdown`, and is killed 5 seconds later.
+  An aborted attempt receives the exit signal `:shutdown`.
 
+    * `:args` - the arguments of `body`, before the optional attempt. A replay that computes other
+      arguments blocks the run.
+    * `:shutdown` - when an aborted attempt that traps exits is killed: after 5 seconds by default,
+      or `:infinity`.
     * `:as` - the `t:Callboard.Struct.type/0` of the result.
     * `:undo` - the compensation. Its optional arguments are the result or `nil`, and the attempt.
     * `:retry` - with `:attempts_max`, `:pause`, `:pause_max` and `:reasons`.
     * `:timeout`, `:limit` - for each attempt; see `limit!/3`.
   """
-  @spec step!(t(), name(), (-> term()) | (attempt() -> term()), keyword()) :: term()
-  def step!(wf, name, body, opts \\ []) when is_function(body, 0) or is_function(body, 1) do
-    {own, settings} = Keyword.split(opts, [:as, :undo])
+  @spec step!(t(), name(), function(), keyword()) :: term()
+  def step!(wf, name, body, opts \\ []) when is_function(body) do
+    {own, settings} = Keyword.split(opts, [:as, :undo, :args, :shutdown])
+    args = own[:args] || []
+
+    is_function(body, length(args)) or is_function(body, length(args) + 1) or
+      raise ArgumentError,
+            "the function of a step must take its :args, and optionally the attempt"
+
     step = Definition.manifest(settings, [:retry, :timeout, :limit])
+    step = if own[:args], do: Map.put(step, :arguments, Arguments.digest!(args)), else: step
     undo = own[:undo] && (&undo_step(wf, &1, own))
     label = "the step #{inspect("#{wf.prefix}#{name}")} of the run #{inspect(wf.id)}"
 
     run = fn attempt ->
       label = "#{label} (attempt #{attempt.number})"
       StreamWriter.enter_step(wf.callback_url, "#{wf.prefix}#{name}")
-      Outcome.report(fn -> run_body(body, attempt) end, label, own[:as], wf.value_bytes_max)
+
+      Outcome.report(
+        fn -> run_body(body, args ++ [attempt]) end,
+        label,
+        own[:as],
+        wf.value_bytes_max
+      )
     end
 
-    wf |> request!(name, %{step: step}, body: run, undo: undo) |> value!(own[:as])
+    wf
+    |> request!(name, %{step: step}, body: run, undo: undo, shutdown: shutdown!(own[:shutdown]))
+    |> value!(own[:as])
   end
+
+  @doc """
+  Records the progress of the calling step, in at most 16 KiB of JSON. The next attempt receives it
+  as `attempt.checkpoint`.
+  """
+  @spec heartbeat!(term()) :: :ok
+  defdelegate heartbeat!(checkpoint), to: Attempt
 
   @doc "Waits for a duration."
   @spec sleep!(t(), name(), integer() | Duration.t()) :: :ok
@@ -102,7 +146,8 @@ defmodule Callboard.Workflow do
   @doc """
   Calls an actor, and returns its reply. A durable actor applies the call exactly once.
 
-    * `:undo` - a function of the reply or `nil`, which returns the compensating `{actor, request}`.
+    * `:undo` - a function of the reply or `nil`, which returns the compensating `{actor, request}`,
+      or `nil` if there is nothing to undo.
     * `:as`, `:metadata`, `:system` - see `Callboard.call/3`.
   """
   @spec call!(t(), name(), Callboard.actor(), Callboard.request(), keyword()) :: term()
@@ -146,20 +191,36 @@ defmodule Callboard.Workflow do
     branches =
       for {branch, fun} <- branches, do: {branch, fn -> fun.(scope(wf, "#{name}/#{branch}")) end}
 
-    Race.run!(branches, &request!(wf, name, %{race_branch: &1})["winner"])
+    Race.run!(wf, branches, &request!(wf, name, %{race_branch: &1})["winner"])
   end
 
   @doc """
-  Waits for a permit, which the run holds until it ends or restarts. A limit has a `:key`, and as
-  needed `:concurrency`, `:rate`, `:period` and the name of a `:workflow`.
+  Waits for a permit, which the run holds until it releases it, ends or restarts. A limit has a
+  `:key`, and as needed `:concurrency`, `:rate`, `:period` and the name of a `:workflow`.
   """
   @spec limit!(t(), name(), keyword()) :: :ok
   def limit!(wf, name, limit),
     do: wait!(wf, name, %{permit: Definition.manifest([limit: limit], [:limit]).limit})
 
+  @doc "Returns the permit of the earlier `limit!/3` with this name."
+  @spec release!(t(), name()) :: :ok
+  def release!(wf, name), do: Execution.notify!(wf, %{name: "#{wf.prefix}#{name}", release: %{}})
+
+  @doc "Sets the custom status that callers read and watch, in at most 16 KiB. `nil` clears it."
+  @spec set_status!(t(), term()) :: :ok
+  def set_status!(wf, nil), do: Execution.notify!(wf, %{custom_status: %{}})
+
+  def set_status!(wf, status) do
+    value = Outcome.dump!(status, "custom status", :message, @status_bytes_max)
+    Execution.notify!(wf, %{custom_status: %{value: value}})
+  end
+
   @doc "Returns `false` for a run that passed this point before the code had this call."
   @spec patched?(t(), name()) :: boolean()
-  def patched?(wf, name), do: request!(wf, name, %{patch: %{}})["patched"]
+  def patched?(wf, name) do
+    key = {"#{wf.prefix}#{name}", wf.shielded}
+    Execution.once!(wf, key, fn -> request!(wf, name, %{patch: %{}})["patched"] end)
+  end
 
   @doc "Starts the function again with a new input and an empty journal. It does not return."
   @spec restart!(t(), term()) :: :ok
@@ -186,19 +247,24 @@ defmodule Callboard.Workflow do
   end
 
   defp undo_call(wf, order, opts) do
-    {actor, request} = invoke(opts[:undo], [result!(order, opts[:as])])
-    call!(%{wf | prefix: ""}, order["name"], actor, request, Keyword.take(opts, [:system]))
+    wf = %{wf | prefix: ""}
+
+    case invoke(opts[:undo], [result!(order, opts[:as])]) do
+      {actor, request} -> call!(wf, order["name"], actor, request, Keyword.take(opts, [:system]))
+      nil -> step!(wf, order["name"], fn -> nil end)
+    end
   end
 
   defp undo_step(wf, order, opts) do
     step!(%{wf | prefix: ""}, order["name"], fn attempt ->
+      attempt = Map.put(attempt, :step_key, order["idempotency_key"])
       Outcome.unwrap!(invoke(opts[:undo], [result!(order, opts[:as]), attempt]))
       nil
     end)
   end
 
-  defp run_body(body, attempt) do
-    value = Outcome.unwrap!(invoke(body, [attempt]))
+  defp run_body(body, arguments) do
+    value = Outcome.unwrap!(invoke(body, arguments))
     StreamWriter.close_all!()
     {:ok, value}
   end
@@ -216,13 +282,16 @@ defmodule Callboard.Workflow do
 
   defp request!(wf, name, fields, opts \\ []) do
     fields = Map.merge(fields, %{name: "#{wf.prefix}#{name}", shielded: wf.shielded})
-    Execution.request!(wf.execution, fields, opts)
+    Execution.request!(wf, fields, opts)
   end
 
   defp result!(order, type), do: if(order["completed"], do: value!(order, type))
 
   defp value!(response, type, root \\ "result"),
     do: JSON.load!(response["value"], root, type || :any)
+
+  defp shutdown!(:infinity), do: :infinity
+  defp shutdown!(time), do: duration!(time || @shutdown)
 
   defp duration!(time), do: Milliseconds.due!(delay: time).delay_ms
 end

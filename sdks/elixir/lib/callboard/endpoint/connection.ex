@@ -56,7 +56,13 @@ defmodule Callboard.Endpoint.Connection do
         Handler.handle(config.handler, "#{method}", headers, body, cancel_on: {:tcp_closed, raw})
 
       keep? = version == {1, 1} and headers["connection"] != "close" and not draining?()
-      if respond(socket, response, keep?) == :ok and keep?, do: await(socket, config)
+
+      extra =
+        if "#{method}" == "GET" and elem(response, 0) == 200,
+          do: Handler.manifest_headers(config.handler),
+          else: []
+
+      if respond(socket, response, keep?, extra) == :ok and keep?, do: await(socket, config)
     else
       {:error, :too_large} ->
         reject(socket, 413, "the body exceeds :max_body (#{config.max_body} bytes)")
@@ -77,11 +83,11 @@ defmodule Callboard.Endpoint.Connection do
     end
   end
 
-  defp respond(socket, {status, body}, keep?) do
+  defp respond(socket, {status, body}, keep?, headers \\ []) do
     Socket.write(
       socket,
       "HTTP/1.1 #{status} ",
-      if(keep?, do: [], else: [{"connection", "close"}]),
+      if(keep?, do: headers, else: [{"connection", "close"} | headers]),
       body
     )
   end

@@ -2,61 +2,132 @@ defmodule Callboard.Workflow.Attempt do
   @moduledoc false
   # Supervises the process of one attempt of a step.
 
-  alias Callboard.Workflow.Outcome
+  alias Callboard.JSON
+  alias Callboard.Workflow.{Channel, Outcome}
 
   @watch_delay 100
-  @shutdown 5_000
+  # The least time that a stopped body gets before its report. It suffices unless exits are trapped.
+  @stop_timeout_min 20
+  @alive_interval 1_000
+  @checkpoint_bytes_max 16 * 1024
 
-  @dialyzer {:no_return, run: 4}
+  @dialyzer {:no_return, start_body: 3}
 
-  @doc "Returns the report. `watch` requests the message `{:stop, response}`."
-  @spec run(pid(), (map() -> map()), map(), (-> term())) :: map()
-  def run(execution, body, attempt, watch) do
-    attempt = %{number: attempt["number"], idempotency_key: attempt["idempotency_key"]}
-    Process.monitor(execution)
-
-    {pid, _monitor} =
-      spawn_monitor(fn ->
-        Process.put(__MODULE__, true)
-        exit({:shutdown, {__MODULE__, body.(attempt)}})
-      end)
-
-    with :timeout <- await(pid, @watch_delay) do
-      watch.()
-      await(pid, :infinity)
-    end
+  @doc "Runs `request.body`, and sends the caller `{:post, request}` for the watch and the report."
+  @spec start(Channel.t(), map(), map()) :: pid()
+  def start(channel, request, order) do
+    scheduler = self()
+    url = if channel.current?, do: channel.url
+    identity = %{url: url, name: request.fields.name, number: order["number"]}
+    # This process is not linked, so that it can stop the attempt after the execution has ended.
+    spawn(fn ->
+      supervise(scheduler, request, identity, start_body(request.body, identity, order))
+    end)
   end
+
+  @doc "Returns the report of an attempt whose body was not started."
+  @spec aborted() :: map()
+  def aborted, do: exited(:shutdown)
 
   @doc "Raises inside the body of a step, and inside its tasks."
   @spec check_outside!() :: nil
   def check_outside! do
-    if Enum.any?([self() | Process.get(:"$callers", [])], &step?/1),
+    if current(),
       do: raise("an operation cannot run inside a step, because a replay skips the step's body")
   end
 
-  defp step?(pid),
-    do:
-      node(pid) == node() and
-        match?({_, true}, :erlang.process_info(pid, {:dictionary, __MODULE__}))
+  @spec heartbeat!(term()) :: :ok
+  def heartbeat!(checkpoint) do
+    identity = current() || raise "only the body of a step and its tasks can send a heartbeat"
 
-  defp await(pid, timeout) do
+    update(identity, %{
+      checkpoint: Outcome.dump!(checkpoint, "checkpoint", :message, @checkpoint_bytes_max)
+    })
+
+    :ok
+  end
+
+  defp current do
+    Enum.find_value([self() | Process.get(:"$callers", [])], fn pid ->
+      case node(pid) == node() and :erlang.process_info(pid, {:dictionary, __MODULE__}) do
+        {_key, %{} = identity} -> identity
+        _none -> nil
+      end
+    end)
+  end
+
+  defp start_body(body, identity, order) do
+    checkpoint = JSON.load!(order["checkpoint"], "checkpoint")
+
+    attempt = %{
+      number: order["number"],
+      idempotency_key: order["idempotency_key"],
+      checkpoint: checkpoint
+    }
+
+    {pid, _monitor} =
+      spawn_monitor(fn ->
+        Process.put(__MODULE__, identity)
+        exit({:shutdown, {__MODULE__, body.(attempt)}})
+      end)
+
+    pid
+  end
+
+  defp supervise(scheduler, request, %{name: name} = identity, pid) do
+    Process.monitor(scheduler)
+
+    event =
+      with :timeout <- await_event(pid, @watch_delay) do
+        send(scheduler, {:post, %{from: {self(), :stop}, fields: %{name: name, watch: %{}}}})
+        await_event(pid, :infinity)
+      end
+
+    report = with {:stop, timeout} <- event, do: stop(pid, timeout, request.shutdown)
+    send(scheduler, {:post, %{request | fields: %{name: name, report: report}}})
+    if report[:running], do: report_late(pid, identity)
+  end
+
+  defp await_event(pid, timeout) do
     receive do
-      {:DOWN, _, :process, ^pid, {:shutdown, {__MODULE__, report}}} -> report
-      {:DOWN, _, :process, ^pid, reason} -> %{error: elem(Outcome.error({:exit, reason, []}), 1)}
-      {:DOWN, _, :process, _execution, _reason} -> stop(pid, @shutdown)
-      {:stop, %{"stop_within_ms" => ms}} -> stop(pid, ms)
+      {:DOWN, _, :process, ^pid, reason} -> exited(reason)
+      {:DOWN, _, :process, _scheduler, _reason} -> {:stop, 0}
+      {:stop, %{"stop_within_ms" => ms}} -> {:stop, ms}
     after
       timeout -> :timeout
     end
   end
 
-  defp stop(pid, timeout) do
+  defp stop(pid, timeout, shutdown) do
     Process.exit(pid, :shutdown)
+    if shutdown != :infinity, do: :timer.kill_after(shutdown, pid)
 
-    with :timeout <- await(pid, timeout) do
-      # After a timeout the node does not wait, but the step still needs time to clean up.
-      :timer.kill_after(max(@shutdown - timeout, 0), pid)
-      %{unfinished: true}
+    receive do
+      {:DOWN, _, :process, ^pid, reason} -> exited(reason)
+    after
+      max(timeout, @stop_timeout_min) -> %{running: true}
     end
+  end
+
+  # The step's undo and its next attempt wait for this report.
+  defp report_late(pid, identity) do
+    receive do
+      {:DOWN, _, :process, ^pid, reason} -> update(identity, %{report: exited(reason)})
+    after
+      @alive_interval ->
+        with {200, _body} <- update(identity, %{}), do: report_late(pid, identity)
+    end
+  end
+
+  defp update(identity, fields) do
+    {url, identity} = Map.pop!(identity, :url)
+    url && Channel.callback(url, "/attempt", Map.merge(identity, fields))
+  end
+
+  defp exited({:shutdown, {__MODULE__, report}}), do: report
+
+  defp exited(reason) do
+    raised = {:exit, reason, []}
+    %{error: elem(Outcome.error(raised), 1), error_class: Outcome.error_class(raised)}
   end
 end

@@ -2,7 +2,8 @@ defmodule Callboard.Workflow.Outcome do
   @moduledoc false
   # Captures how a workflow function, a step or a branch ended, and converts it for the proxy.
 
-  alias Callboard.{Error, JSON, Scope, Turn}
+  alias Callboard.{Error, JSON, Turn}
+  alias Callboard.Workflow.Cause
 
   @type raised :: {:error | :exit | :throw, term(), Exception.stacktrace()}
   @type t :: {:ok, term()} | raised()
@@ -12,26 +13,6 @@ defmodule Callboard.Workflow.Outcome do
     {:ok, fun.()}
   catch
     kind, reason -> {kind, reason, __STACKTRACE__}
-  end
-
-  @doc """
-  Like `capture/1`, but also captures the crash of a linked task. The function's process and its
-  tasks live until the caller ends, because a replay must still reach their operations.
-  """
-  @spec isolate((-> term())) :: t()
-  def isolate(fun) do
-    owner = self()
-
-    {pid, monitor} =
-      Scope.spawn_owned(fn ->
-        send(owner, {self(), capture(fun)})
-        Process.sleep(:infinity)
-      end)
-
-    receive do
-      {^pid, outcome} -> outcome
-      {:DOWN, ^monitor, :process, _pid, reason} -> {:exit, reason, []}
-    end
   end
 
   @spec resume!(t()) :: term()
@@ -54,23 +35,39 @@ defmodule Callboard.Workflow.Outcome do
       raised ->
         {kind, error} = error(raised)
         if kind == :exception, do: Turn.log_exception(label, error)
-        %{error: error}
+        %{error: error, error_class: error_class(raised)}
     end
   rescue
     error -> %{invalid_result: Exception.message(error)}
   end
 
   @spec error(raised()) :: {:failure | :exception, map()}
-  def error({:error, %Error{} = error, _stack}), do: {:failure, Error.to_proxy(error)}
+  def error(raised) do
+    case origin(raised) do
+      {:error, %Error{} = error, _stack} ->
+        {:failure, Error.to_proxy(error)}
+
+      {kind, reason, stack} ->
+        {:exception, Turn.exception(kind, reason, stack, "workflows describe -o json").error}
+    end
+  end
+
+  @spec error_class(raised()) :: String.t() | nil
+  def error_class(raised) do
+    case origin(raised) do
+      {:error, %Error{cause: cause}, _stack} -> Cause.dump(cause)
+      {_kind, reason, _stack} -> Cause.dump(reason)
+    end
+  end
+
   # The exit of a linked task, and the exit of Task.await/2.
-  def error({:exit, {error, stack}, _}) when is_exception(error) and is_list(stack),
-    do: error({:error, error, stack})
+  defp origin({:exit, {error, stack}, _}) when is_exception(error) and is_list(stack),
+    do: {:error, error, stack}
 
-  def error({:exit, {reason, {Task, _function, _arguments}}, stack}),
-    do: error({:exit, reason, stack})
+  defp origin({:exit, {reason, {Task, _function, _arguments}}, stack}),
+    do: origin({:exit, reason, stack})
 
-  def error({kind, reason, stack}),
-    do: {:exception, Turn.exception(kind, reason, stack, "workflows describe -o json").error}
+  defp origin(raised), do: raised
 
   @spec dump!(term(), String.t(), term(), pos_integer()) :: term()
   def dump!(value, name, type, limit),

@@ -2,41 +2,29 @@ defmodule Callboard.Workflow.Race do
   @moduledoc false
   # Runs the branches of a race. The losers end when the node stops their operations.
 
-  alias Callboard.Workflow.{Attempt, Outcome}
+  alias Callboard.Workflow
+  alias Callboard.Workflow.Branch
 
   @doc "`report` tells the node that a branch has ended, and returns the winner."
-  @spec run!([{term(), (-> term())}], (String.t() -> String.t())) :: {term(), term()}
-  def run!([_ | _] = branches, report) do
-    Attempt.check_outside!()
-    inbox = Process.alias()
-    Enum.each(branches, fn {name, fun} -> start(inbox, to_string(name), fun, report) end)
+  @spec run!(Workflow.t(), [{term(), (-> term())}], (String.t() -> String.t())) ::
+          {term(), term()}
+  def run!(wf, [_ | _] = functions, report) do
+    branches = for {name, fun} <- functions, do: {name, Branch.async(wf, fun)}
 
-    try do
-      winner = receive do: ({^inbox, :winner, outcome} -> Outcome.resume!(outcome))
+    reports =
+      for {name, branch} <- branches do
+        Branch.async(wf, fn ->
+          Branch.await_first([branch])
+          report.(to_string(name))
+        end)
+      end
 
-      {name, _fun} =
-        Enum.find(branches, &(to_string(elem(&1, 0)) == winner)) ||
-          raise "the race lacks its winning branch #{winner}"
+    winner = reports |> Branch.await_first() |> Branch.await!()
 
-      receive do: ({^inbox, ^winner, outcome} -> {name, Outcome.resume!(outcome)})
-    after
-      Process.unalias(inbox)
-      flush(inbox)
-    end
-  end
+    {name, branch} =
+      Enum.find(branches, &(to_string(elem(&1, 0)) == winner)) ||
+        raise "the race lacks its winning branch #{winner}"
 
-  defp start(inbox, name, fun, report) do
-    spawn_link(fn ->
-      send(inbox, {inbox, name, Outcome.isolate(fun)})
-      send(inbox, {inbox, :winner, Outcome.capture(fn -> report.(name) end)})
-    end)
-  end
-
-  defp flush(inbox) do
-    receive do
-      {^inbox, _name, _outcome} -> flush(inbox)
-    after
-      0 -> :ok
-    end
+    {name, Branch.await!(branch)}
   end
 end

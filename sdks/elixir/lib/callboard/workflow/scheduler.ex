@@ -1,0 +1,273 @@
+defmodule Callboard.Workflow.Scheduler do
+  @moduledoc false
+  # The process of one execution. It wakes one process of the function at a time, in the node's
+  # order. It also starts attempts and compensations, because their caller may be killed.
+
+  require Logger
+  alias Callboard.{Error, Scope}
+  alias Callboard.Workflow.{Attempt, Branches, Channel, Outcome, Processes, Wait}
+
+  # How often active processes are inspected while a response waits for them, and otherwise.
+  @urgent_interval 1
+  @background_interval 10
+  # The time that a process which is neither linked nor monitored gets for its first request.
+  @idle_delay 100
+
+  # `:pending` has the operation of each process that waits for one. `:foreign` is the foreign wait
+  # that has ended since the last outcome.
+  defstruct [
+    :channel,
+    :foreign,
+    processes: %Processes{},
+    branches: %Branches{},
+    responses: :queue.new(),
+    pending: %{},
+    undos: %{},
+    shared: %{}
+  ]
+
+  @doc "Returns the result of `main`, or `:suspended`."
+  @spec run(Channel.t(), (-> map())) :: map() | :suspended
+  def run(channel, main),
+    do: loop(start_linked(%__MODULE__{channel: channel}, fn -> {:done, main.()} end))
+
+  defp loop(state) do
+    receive do
+      {:done, result} -> result
+      {:response, _request, :suspended} -> :suspended
+      message -> loop(handle(message, state))
+    after
+      timeout(state) ->
+        loop(
+          if Processes.waiting?(state.processes), do: advance(state), else: inspect_active(state)
+        )
+    end
+  end
+
+  defp timeout(state) do
+    work? = Branches.ready?(state.branches) or not :queue.is_empty(state.responses)
+
+    case {Processes.waiting?(state.processes), work?} do
+      {true, true} -> 0
+      {true, false} -> :infinity
+      {false, true} -> @urgent_interval
+      {false, false} -> @background_interval
+    end
+  end
+
+  defp inspect_active(state) do
+    state = update_in(state.processes, &Processes.inspect_active/1)
+
+    if Processes.foreign_wait(state.processes),
+      do: update_in(state.channel, &Channel.take_idle_checks/1),
+      else: state
+  end
+
+  defp advance(state) do
+    if Branches.ready?(state.branches) do
+      {from, reply, branches} = Branches.pop_ready(state.branches)
+      reply(%{state | branches: branches}, from, reply)
+    else
+      {{:value, {request, response}}, responses} = :queue.out(state.responses)
+      deliver(%{state | responses: responses}, request, response)
+    end
+  end
+
+  defp handle({:call, {pid, _tag} = from, request}, state) do
+    state = state |> check_foreign() |> check_native(pid)
+    call(request, from, update_in(state.processes, &Processes.park(&1, pid)))
+  end
+
+  defp handle({:post, request}, state), do: post(state, request)
+
+  defp handle({:response, request, response}, state) do
+    {ordered, channel} = Channel.order(state.channel, request, response)
+    %{state | channel: channel, responses: Enum.reduce(ordered, state.responses, &:queue.in/2)}
+  end
+
+  defp handle({:idle, number}, state),
+    do: update_in(state.responses, &:queue.in({%{}, %{idle: number}}, &1))
+
+  defp handle({:DOWN, _monitor, :process, pid, reason}, state) do
+    state = state |> check_foreign() |> finish(pid, {:exit, reason, []})
+    state = update_in(state.processes, &Processes.remove(&1, pid))
+
+    if reason == :normal,
+      do: state,
+      else: cancel(state, Branches.descendants(state.branches, pid))
+  end
+
+  defp call({:begin, %{fields: fields} = request}, {pid, _tag} = from, state) do
+    {undo, request} = Map.pop(request, :undo)
+    undos = if undo, do: Map.put_new(state.undos, fields.name, undo), else: state.undos
+
+    post(
+      %{state | undos: undos, pending: Map.put(state.pending, pid, fields)},
+      Map.put(request, :from, from)
+    )
+  end
+
+  defp call({:notify, fields}, from, state),
+    do: state |> post(%{fields: fields}) |> reply(from, :ok)
+
+  defp call({:async, fun}, {parent, _tag} = from, state) do
+    {pid, state} = add_branch(state, fun, parent)
+    reply(state, from, pid)
+  end
+
+  defp call({:once, key, fun}, from, state) do
+    {pid, state} = if pid = state.shared[key], do: {pid, state}, else: add_branch(state, fun, nil)
+    reply(put_in(state.shared[key], pid), from, pid)
+  end
+
+  defp call({:join, pids}, from, state),
+    do: update_in(state.branches, &Branches.join(&1, from, pids))
+
+  defp call({:ended, outcome}, {pid, _tag}, state), do: finish(state, pid, outcome)
+
+  defp call({:cancel, pid}, from, state) do
+    pids =
+      if Branches.running?(state.branches, pid),
+        do: [pid | Branches.descendants(state.branches, pid)],
+        else: []
+
+    state |> cancel(pids) |> reply(from, :ok)
+  end
+
+  # The body of an attempt that was granted to a killed process must not start.
+  defp deliver(state, %{from: {pid, _tag}, fields: %{name: name}} = request, %{"attempt" => _})
+       when not is_map_key(state.pending, pid),
+       do: post(state, %{request | fields: %{name: name, report: Attempt.aborted()}})
+
+  defp deliver(state, request, %{"attempt" => attempt}) do
+    Attempt.start(state.channel, request, attempt)
+    state
+  end
+
+  defp deliver(state, request, %{"undo" => order}) do
+    undo = state.undos[order["of"]] || raise "the operation #{order["of"]} has no :undo"
+
+    start_linked(state, fn ->
+      undo.(order)
+      {:post, request}
+    end)
+  end
+
+  defp deliver(state, _request, %{"idle_check" => %{"number" => number, "quick" => true}}) do
+    # A signal must not go to a process that was just killed, and whose :DOWN is still on its way.
+    killed =
+      for {pid, %{signal: _}} <- state.pending,
+          node(pid) == node(),
+          not Process.alive?(pid),
+          do: pid
+
+    killed |> Enum.reduce(state, &abandon(&2, &1)) |> post(%{fields: %{idle: %{number: number}}})
+  end
+
+  defp deliver(state, _request, %{"idle_check" => %{"number" => number}}) do
+    Process.send_after(self(), {:idle, number}, @idle_delay)
+    state
+  end
+
+  defp deliver(state, _request, %{idle: number}) do
+    wait = Processes.foreign_wait(state.processes)
+    foreign = wait && %{description: Wait.describe(wait), uncertain: wait.kind != :sleep}
+    post(state, %{fields: %{idle: %{number: number, foreign_wait: foreign}}})
+  end
+
+  defp deliver(state, %{from: {pid, _tag} = from}, response),
+    do: reply(%{state | pending: Map.delete(state.pending, pid), foreign: nil}, from, response)
+
+  defp deliver(state, _request, response) do
+    if response[:invalid], do: Logger.error("the proxy refused a request: #{response.invalid}")
+    state
+  end
+
+  defp reply(state, {pid, tag}, reply) do
+    send(pid, {tag, reply})
+    update_in(state.processes, &Processes.wake(&1, pid))
+  end
+
+  defp post(state, request), do: update_in(state.channel, &Channel.post(&1, request))
+
+  # The result of `fun` is a message for this process.
+  defp start_linked(state, fun) do
+    scheduler = self()
+    pid = spawn_link(fn -> send(scheduler, fun.()) end)
+    update_in(state.processes, &(&1 |> Processes.add(pid, :scheduled) |> Processes.wake(pid)))
+  end
+
+  defp add_branch(state, fun, parent) do
+    scheduler = self()
+
+    {pid, monitor} =
+      Scope.spawn_owned(fn ->
+        receive do: ({:start, nil} -> :ok)
+        send(scheduler, {:call, {self(), nil}, {:ended, Outcome.capture(fun)}})
+        # Linked tasks live on, because a replay must still reach their operations.
+        Process.sleep(:infinity)
+      end)
+
+    Process.demonitor(monitor)
+    state = update_in(state.processes, &Processes.add(&1, pid, :scheduled))
+    {pid, update_in(state.branches, &Branches.add(&1, pid, parent))}
+  end
+
+  defp cancel(state, pids) do
+    error = Error.new("BRANCH_CANCELLED", "the awaited branch was cancelled", code: :cancelled)
+
+    Enum.reduce(pids, state, fn pid, state ->
+      Process.exit(pid, :kill)
+      finish(state, pid, {:error, error, []})
+    end)
+  end
+
+  defp finish(state, pid, outcome),
+    do: abandon(update_in(state.branches, &Branches.finish(&1, pid, outcome)), pid)
+
+  defp abandon(state, pid) do
+    case pop_in(state.pending[pid]) do
+      {%{name: name} = fields, state} when name != "" and not is_map_key(fields, :race_branch) ->
+        state = if state.foreign, do: report_foreign(state, true), else: state
+        post(state, %{fields: %{name: name, abandon: %{}}})
+
+      {_no_operation, state} ->
+        state
+    end
+  end
+
+  # A wait that an operation could also have ended is a race, which a replay may decide differently.
+  defp check_foreign(state) do
+    case Processes.ended_wait(state.processes) do
+      nil ->
+        state
+
+      wait ->
+        report_foreign(
+          %{state | foreign: wait},
+          wait.kind in [:yield, :receive] and state.pending != %{}
+        )
+    end
+  end
+
+  defp report_foreign(state, blocks?) do
+    message =
+      "#{Wait.describe(state.foreign)} woke the function, which a replay cannot repeat; " <>
+        "use sleep!, race! or the operation's timeout, or move the wait into a step"
+
+    update_in(state.channel, &Channel.notice(&1, "FOREIGN_WAIT", message, blocks?))
+  end
+
+  defp check_native(state, pid) do
+    if Processes.native?(state.processes, pid) and
+         "NATIVE_CONCURRENCY" not in state.channel.warnings do
+      message =
+        "a Task or another process began an operation#{Wait.place(Wait.stack(pid))}, and a replay " <>
+          "may start such processes in another order; use Callboard.Workflow.Branch.async/2"
+
+      update_in(state.channel, &Channel.notice(&1, "NATIVE_CONCURRENCY", message, false))
+    else
+      state
+    end
+  end
+end

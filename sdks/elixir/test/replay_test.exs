@@ -1,0 +1,185 @@
+defmodule Callboard.ReplayTest do
+  use ExUnit.Case, async: true
+  alias Callboard.{Error, Run, Test}
+
+  defmodule Declined do
+    defexception [:amount, :due, message: "declined"]
+  end
+
+  defmodule Flow do
+    use Callboard.Workflow, name: "Flow"
+    import Callboard.Workflow
+    alias Callboard.Workflow.Branch
+
+    @impl true
+    def run(wf, "branches"), do: ordered(wf, &Branch.async(wf, &1), &Branch.await_all!/1)
+    def run(wf, "tasks"), do: ordered(wf, &Task.async/1, &Task.await_many(&1, :infinity))
+
+    def run(wf, "cancel") do
+      leave = Branch.async(wf, fn -> race!(wf, :nested, item: &signal!(&1, :item)) end)
+      due = Branch.async(wf, fn -> now!(wf, :due) end)
+      ^due = Branch.await_first([leave, due])
+      Branch.cancel(leave)
+      signal!(wf, :item)
+    end
+
+    def run(wf, "yield"), do: Task.yield(Task.async(fn -> signal!(wf, :item) end), 5_000)
+
+    def run(wf, "sleep") do
+      Process.sleep(1_000)
+      step!(wf, :after, fn -> 7 end)
+    end
+
+    def run(wf, "message") do
+      waiter = Branch.async(wf, fn -> receive do: ({:value, value} -> value) end)
+      send(waiter.pid, {:value, step!(wf, :value, fn -> 7 end)})
+      Branch.await!(waiter)
+    end
+
+    def run(wf, "drift") do
+      step!(wf, :charge, & &1, args: [System.unique_integer()])
+      signal!(wf, :item)
+    end
+
+    def run(wf, "decline") do
+      decline = fn -> {:error, %Declined{amount: 7, due: ~D[2030-01-02]}} end
+      step!(wf, :pay, decline, retry: [attempts_max: 1])
+    end
+
+    def run(wf, "parent") do
+      child!(wf, :child, Flow, "decline")
+    catch
+      :error, %Error{cause: %Declined{} = declined} ->
+        now!(wf, :replay)
+        [declined.amount, declined.due.year]
+    end
+
+    def run(wf, "checkpoint") do
+      copy = fn attempt ->
+        attempt.checkpoint || Enum.each([7, String.duplicate("x", 16 * 1024)], &heartbeat!/1)
+      end
+
+      step!(wf, :copy, copy, retry: [attempts_max: 2, pause: 1])
+    end
+
+    def run(wf, "late") do
+      book = fn attempt ->
+        Process.flag(:trap_exit, true)
+        receive do: ({:EXIT, _pid, :shutdown} -> notify({:aborted, self(), attempt}))
+        receive do: (:finish -> "room")
+      end
+
+      opts = [timeout: 500, shutdown: :infinity, retry: [attempts_max: 1]]
+      step!(wf, :book, book, [undo: &notify({:undo, &1, &2.step_key})] ++ opts)
+    end
+
+    def run(wf, "status") do
+      {:ok, day} = signal!(wf, :item)
+      set_status!(wf, day)
+      signal!(scope(wf, :last), :item)
+    end
+
+    # The earlier a sleep ends, the longer its process computes. Only a scheduler keeps the order.
+    defp ordered(wf, start, await) do
+      {:ok, order} = Agent.start_link(fn -> [] end)
+
+      check = fn day ->
+        sleep!(wf, "day-#{day}", Duration.new!(day: day))
+        Enum.each(0..((3 - day) * 1_000_000), &:erlang.phash2/1)
+        Agent.update(order, &(&1 ++ [day]))
+      end
+
+      await.(for day <- [3, 1, 2], do: start.(fn -> check.(day) end))
+      step!(wf, :charge, & &1, args: [Agent.get(order, & &1)])
+    end
+
+    defp notify(message), do: send(Callboard.ReplayTest, message)
+  end
+
+  setup_all do
+    [kit: start_supervised!({Test, actors: [Flow], always_replay: true})]
+  end
+
+  setup %{kit: kit, line: line} do
+    Process.register(self(), __MODULE__)
+    Test.connect(kit)
+    [run: {Flow, "run-#{line}"}]
+  end
+
+  test "branches wake in their original order", %{kit: kit, run: run} do
+    {:ok, _started} = Run.start(run, "branches")
+    Test.advance(kit, Duration.new!(day: 4))
+    assert Run.result(run) == {:ok, [1, 2, 3]}
+    assert warnings(run) == []
+  end
+
+  test "tasks do too, with a warning that names the place", %{kit: kit, run: run} do
+    {:ok, _started} = Run.start(run, "tasks")
+    Test.advance(kit, Duration.new!(day: 4))
+    assert Run.result(run) == {:ok, [1, 2, 3]}
+    assert [%{"reason" => "NATIVE_CONCURRENCY", "message" => message}] = warnings(run)
+    assert message =~ "replay_test.exs:"
+  end
+
+  test "a cancelled branch takes no signal", %{kit: kit, run: run} do
+    {:ok, _started} = Run.start(run, "cancel")
+    Test.advance(kit, 0)
+    :ok = Run.signal(run, :item, 7)
+    assert Run.result(run) == {:ok, 7}
+  end
+
+  test "a native timeout of an operation blocks the run", %{run: run} do
+    assert blocked(run, "yield") =~ "Task.yield"
+  end
+
+  test "a native sleep only causes a warning", %{run: run} do
+    assert Run.run(run, "sleep") == {:ok, 7}
+    assert [%{"reason" => "FOREIGN_WAIT", "message" => "Process.sleep at " <> _}] = warnings(run)
+  end
+
+  test "a branch can wait for a message from another", %{run: run} do
+    assert Run.run(run, "message") == {:ok, 7}
+  end
+
+  test "other arguments in a replay block the run", %{run: run} do
+    assert blocked(run, "drift") =~ "charge"
+  end
+
+  test "a parent matches the exception of its child's step", %{run: run} do
+    assert Run.run(run, "parent") == {:ok, [7, 2030]}
+  end
+
+  test "the next attempt receives the last checkpoint that fits", %{run: run} do
+    assert Run.run(run, "checkpoint") == {:ok, 7}
+  end
+
+  test "an undo waits for a step that outlasts its timeout", %{run: run} do
+    {:ok, _started} = Run.start(run, "late")
+    {:ok, _watch} = Run.watch_status(run)
+    assert_receive {:aborted, step, attempt}
+    assert_receive {:callboard, _watch, {:page, %{rows: [%{status: "compensating"}]}}}
+    send(step, :finish)
+    assert_receive {:undo, result, key}
+    assert {result, key} == {"room", attempt.idempotency_key}
+    assert {:error, _timeout} = Run.result(run)
+  end
+
+  test "a signal starts a run whose custom status can be watched", %{run: run} do
+    {:ok, _watch} = Run.watch_status(run, as: :date)
+    day = ~D[2030-01-02]
+    assert {:ok, %{"created" => true}} = Run.signal_with_start(run, :item, day, "status")
+    assert_receive {:callboard, _watch, {:page, %{rows: [%{custom_status: ^day}]}}}
+    assert Run.custom_status(run, as: :date) == {:ok, day}
+    assert {:ok, %{"created" => false}} = Run.signal_with_start(run, :item, 2, "status")
+    assert Run.result(run) == {:ok, 2}
+  end
+
+  # The run is terminated, because its retries would slow down the clock of later tests.
+  defp blocked(run, input) do
+    assert {:error, %Error{reason: "RUN_BLOCKED", message: message}} = Run.run(run, input)
+    Callboard.call!(run, :terminate)
+    message
+  end
+
+  defp warnings(run), do: Callboard.call!(run, :status)["warnings"] || []
+end
