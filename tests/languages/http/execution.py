@@ -5,40 +5,27 @@ import json
 import threading
 from collections.abc import Callable
 from concurrent.futures import Future, wait
+from dataclasses import dataclass, field
 from typing import Any
 from urllib.error import HTTPError
 from urllib.request import ProxyHandler, build_opener
 
+from branches import Scheduler, Suspended, spawn
+
 Json = dict[str, Any]
-# Receives the attempt, and an event that is set when the attempt is aborted.
-Body = Callable[[Json, threading.Event], Any]
 
 OPENER = build_opener(ProxyHandler({}))
 UNAVAILABLE = {"kind": "platform", "reason": "ENDPOINT_UNAVAILABLE", "code": 14, "retry": True}
-REFUSALS_MAX = 100
-thread_state = threading.local()
+WATCH_DELAY_S = 0.1
+ALIVE_INTERVAL_S = 1
 
 
 class CallboardError(Exception):
     """A deliberate error, or the error of an operation. Its argument is the protocol's error."""
 
-
-class Suspended(BaseException):
-    """The execution has ended."""
-
-
-def spawn(function: Callable[..., Any], *arguments: Any) -> Future:
-    """Runs a function in a thread that does not delay the program's exit."""
-    future: Future = Future()
-
-    def run() -> None:
-        try:
-            future.set_result(function(*arguments))
-        except BaseException as error:
-            future.set_exception(error)
-
-    threading.Thread(target=run, daemon=True).start()
-    return future
+    def __init__(self, error: Json, error_class: str | None = None) -> None:
+        super().__init__(error)
+        self.error_class = error_class
 
 
 def describe(error: BaseException) -> Json:
@@ -47,69 +34,118 @@ def describe(error: BaseException) -> Json:
     return {"kind": "exception", "message": str(error)}
 
 
+@dataclass
+class Attempt:
+    execution: "Execution"
+    name: str
+    order: Json
+    aborted: threading.Event = field(default_factory=threading.Event)
+
+    def update(self, **fields: Any) -> bool:
+        """Returns false if the proxy needs no further update."""
+        identity = {"name": self.name, "number": self.order["number"]}
+        return self.execution.post("/attempt", identity | fields) is not None
+
+    def run(self, body: "Body", report: Callable[[Json], None]) -> None:
+        work = spawn(body, self)
+        if not wait([work], WATCH_DELAY_S).done:
+            watch: Future = Future()
+            self.execution.send({"name": self.name, "watch": {}}, watch.set_result)
+            wait([work, watch, self.execution.scheduler.ended], return_when="FIRST_COMPLETED")
+            if not work.done():
+                self.aborted.set()
+                wait([work], watch.result().get("stop_within_ms", 0) / 1000 if watch.done() else 0)
+        if work.done():
+            report(self.outcome(work))
+            return
+        report({"running": True})
+        while not wait([work], ALIVE_INTERVAL_S).done:
+            if not self.update():
+                return
+        self.update(report=self.outcome(work))
+
+    def outcome(self, work: Future) -> Json:
+        if error := work.exception():
+            return {"error": describe(error), "error_class": getattr(error, "error_class", None)}
+        try:
+            return {"value": self.execution.checked(work.result())}
+        except (TypeError, ValueError) as error:
+            return {"invalid_result": str(error)}
+
+
+Body = Callable[[Attempt], Any]
+Undo = Callable[[Json], Any]
+
+
 class Execution:
     def __init__(self, turn: Json) -> None:
         self.turn = turn
+        self.scheduler = Scheduler()
         self.indexes = itertools.count()
-        self.compensations: dict[str, Callable[[Json], Any]] = {}
-        self.has_ended = False
-        self.next_sequence = 0
-        self.changed = threading.Condition()
+        self.compensations: dict[str, Undo] = {}
 
     def run(self, function: Callable[[], Any]) -> Json:
         """Returns the turn's result."""
+        self.send({"idle": {}}, self.answer_idle)
         try:
-            try:
-                result = {"reply": self.checked(function())}
-                finish = {}
-            except Exception as error:
-                result = {"error": describe(error)}
-                kind = "failure" if isinstance(error, CallboardError) else "exception"
-                finish = {kind: result["error"]}
-            self.request({"finish": finish})
+            return self.scheduler.run(lambda: self.finish(function))
         except Suspended:
             return {"error": UNAVAILABLE}
+
+    def finish(self, function: Callable[[], Any]) -> Json:
+        try:
+            result = {"reply": self.checked(function())}
+            finish = {}
+        except Exception as error:
+            result = {"error": describe(error)}
+            kind = "failure" if isinstance(error, CallboardError) else "exception"
+            finish = {kind: result["error"], "error_class": getattr(error, "error_class", None)}
+        self.request({"finish": finish})
         return result
 
-    def request(self, fields: Json, undo: Callable[[Json], Any] | None = None) -> Json:
-        if hasattr(thread_state, "in_step"):
-            raise RuntimeError("an operation cannot run inside a step")
+    def answer_idle(self, response: Json) -> None:
+        self.send({"idle": {"number": response["idle_check"]["number"]}}, self.answer_idle)
+
+    def request(self, fields: Json, undo: Undo | None = None, body: Body | None = None) -> Json:
+        """Returns the outcome of an operation. A step has a body."""
+        self.scheduler.check()
         if undo:
             self.compensations.setdefault(fields["name"], undo)
-        while "undo" in (response := self.send(fields | {"has_undo": bool(undo)})):
-            self.compensations[response["undo"]["of"]](response["undo"])
+        outcome: Future = Future()
+        self.begin(fields | {"has_undo": bool(undo)}, body, outcome)
+
+        def abandon() -> None:
+            outcome.cancel()
+            if fields.get("name") and "race_branch" not in fields:
+                self.send({"name": fields["name"], "abandon": {}})
+
+        response = self.scheduler.first([outcome], abandon).result()
+        if "invalid" in response:
+            raise ValueError(response["invalid"])
         if "error" in response:
-            raise CallboardError(response["error"])
+            raise CallboardError(response["error"], response.get("error_class"))
         return response
 
-    def step(self, fields: Json, body: Body, undo: Callable[[Json], Any] | None = None) -> Any:
-        response = self.request(fields, undo)
-        while "attempt" in response:
-            report = self.attempt(fields["name"], body, response["attempt"])
-            response = self.request({"name": fields["name"], "report": report})
-        return response.get("value")
+    def begin(self, fields: Json, body: Body | None, outcome: Future) -> None:
+        """Follows the responses until the outcome. The calling branch may be cancelled meanwhile."""
 
-    def attempt(self, name: str, body: Body, attempt: Json) -> Json:
-        aborted = threading.Event()
+        def report(content: Json) -> None:
+            self.begin({"name": fields["name"], "report": content}, body, outcome)
 
-        def run() -> Any:
-            thread_state.in_step = True
-            return body(attempt, aborted)
+        def compensate(order: Json) -> None:
+            self.compensations[order["of"]](order)
+            if not outcome.cancelled():
+                self.begin(fields, body, outcome)
 
-        work = spawn(run)
-        if not wait([work], 0.1).done:
-            # The index is taken here, so that the report cannot overtake the watch.
-            watch = spawn(self.send, {"name": name, "watch": {}}, next(self.indexes))
-            if work not in wait([work, watch], return_when="FIRST_COMPLETED").done:
-                aborted.set()
-                if not wait([work], watch.result()["stop_within_ms"] / 1000).done:
-                    return {"unfinished": True}
-        if error := work.exception():
-            return {"error": describe(error)}
-        try:
-            return {"value": self.checked(work.result())}
-        except (TypeError, ValueError) as error:
-            return {"invalid_result": str(error)}
+        def receive(response: Json) -> None:
+            if "undo" in response:
+                self.scheduler.start(compensate, response["undo"])
+            elif "attempt" in response:
+                spawn(Attempt(self, fields["name"], response["attempt"]).run, body, report)
+            elif not outcome.cancelled():
+                outcome.set_result(response)
+
+        self.send(fields, receive)
 
     def checked(self, value: Any) -> Any:
         size = len(json.dumps(value))
@@ -117,35 +153,29 @@ class Execution:
             raise ValueError(f"the result has {size} bytes, the limit is {limit}")
         return value
 
-    def send(self, fields: Json, index: int | None = None) -> Json:
-        numbered = {"index": next(self.indexes) if index is None else index}
-        response = self.post(numbered | fields)
-        while response.get("repeat"):
-            response = self.post(numbered)
-        with self.changed:
-            self.has_ended |= not response
-            self.changed.wait_for(
-                lambda: self.has_ended or response["sequence"] == self.next_sequence
-            )
-            self.next_sequence += 1
-            self.changed.notify_all()
-        if self.has_ended:
-            thread_state.refusals = getattr(thread_state, "refusals", 0) + 1
-            if thread_state.refusals > REFUSALS_MAX:
-                # A loop that catches everything would spin, and a thread cannot be killed.
-                threading.Event().wait()
-            raise Suspended
-        return response
+    def send(self, fields: Json, receive: Callable[[Json], None] = lambda _: None) -> None:
+        """Calls `receive` at the response's place in the sequence, when all branches wait."""
+        numbered = {"index": next(self.indexes)}
 
-    def post(self, body: Json) -> Json:
-        """Returns an empty response if the execution has ended."""
-        if self.has_ended:
-            return {}
-        url = self.turn["callback_url"] + "/workflow"
+        def poll() -> None:
+            response = self.post("/workflow", numbered | fields)
+            while response and response.get("repeat"):
+                response = self.post("/workflow", numbered)
+            if response is None:
+                self.scheduler.suspend()
+            else:
+                self.scheduler.deliver(response.get("sequence"), lambda: receive(response))
+
+        spawn(poll)
+
+    def post(self, path: str, body: Json) -> Json | None:
+        """Returns `None` if the execution or the attempt has ended."""
         try:
-            with OPENER.open(url, json.dumps(body).encode()) as response:
+            with OPENER.open(
+                self.turn["callback_url"] + path, json.dumps(body).encode()
+            ) as response:
                 return json.load(response)
-        except OSError as error:
+        except (OSError, ValueError) as error:
             if isinstance(error, HTTPError) and error.code == 400:
-                raise ValueError(json.load(error)["error"]["message"]) from None
-            return {}
+                return {"invalid": json.load(error)["error"]["message"]}
+            return None

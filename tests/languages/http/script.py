@@ -3,16 +3,15 @@
 import contextlib
 import json
 import os
-import threading
 import time
 import uuid
-from concurrent.futures import Future, as_completed
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from typing import Any
 
-from execution import Body, CallboardError, Execution, Json, spawn
+from branches import Branch
+from execution import Attempt, Body, CallboardError, Execution, Json
 from writer import TYPES, run_action, write_values
 
 DIRECTORY = Path(os.environ["SCRIPT_DIRECTORY"])
@@ -24,6 +23,9 @@ class Script:
     execution: Execution
     prefix: str = ""
     shielded: bool = False
+    id: str = field(default_factory=lambda: uuid.uuid4().hex)
+    notes: list[Any] = field(default_factory=list)
+    patches: dict[tuple[str, bool], Branch] = field(default_factory=dict)
 
     def run(self, program: list[Json]) -> list[Any]:
         return [self.apply(instruction) for instruction in program]
@@ -32,6 +34,7 @@ class Script:
         return replace(self, prefix=f"{self.prefix}{name}/")
 
     def apply(self, it: Json) -> Any:
+        scheduler = self.execution.scheduler
         named = {"name": self.prefix + it.get("name", ""), "shielded": self.shielded}
 
         def request(**fields: Any) -> Json:
@@ -60,16 +63,38 @@ class Script:
                 child = {"type": "Script", "key": it.get("id"), "argument": it["do"]}
                 return request(child=child)["value"]
             case "all":
-                branches = [spawn(self.run, program) for program in it["branches"]]
-                for branch in as_completed(branches):
-                    branch.result()
-                return [branch.result() for branch in branches]
+                return self.all(it["branches"])
+            case "first":
+                return self.first(it["branches"])
+            case "note":
+                result = self.run(it["do"])
+                scheduler.check()
+                self.notes.append([it["name"], result])
+                record(self.line(named["name"], "note", result))
+                return result
+            case "release":
+                scheduler.check()
+                self.execution.send(named | {"release": {}})
+            case "status":
+                scheduler.check()
+                self.execution.send({"custom_status": {"value": it["value"]}})
+            case "catch_own":
+                try:
+                    return self.run(it["do"])
+                except CallboardError as error:
+                    if not error.error_class:
+                        raise
+                    return json.loads(error.error_class)
             case "race":
                 return self.scope(it["name"]).race(named, it["branches"])
             case "limit":
                 request(permit=it["limit"])
             case "patched":
-                return self.run(it["new" if request(patch={})["patched"] else "old"])
+                scheduler.check()
+                if (key := (named["name"], self.shielded)) not in self.patches:
+                    self.patches[key] = scheduler.start(lambda: request(patch={}), detached=True)
+                answer = scheduler.first([self.patches[key]]).result()
+                return self.run(it["new" if answer["patched"] else "old"])
             case "version":
                 return self.run(it["programs"][VERSION])
             case "scope":
@@ -97,52 +122,96 @@ class Script:
         return None
 
     def call(self, named: Json, it: Json) -> Any:
-        call = {field: it[field] for field in ["type", "key", "action", "argument"] if field in it}
+        call = {key: it[key] for key in ["type", "key", "action", "argument"] if key in it}
 
         def undo(order: Json) -> None:
-            self.execution.request({"name": order["name"], "call": call | {"action": it["undo"]}})
+            kind = {"call": call | {"action": it["undo"]}} if it["undo"] else {"step": {}}
+            self.execution.request({"name": order["name"]} | kind, body=lambda _: None)
 
         fields = named | {it["op"]: call}
         return self.execution.request(fields, undo if "undo" in it else None).get("value")
 
+    def all(self, programs: list[Any]) -> list[Any]:
+        branches = [self.execution.scheduler.start(self.run, program) for program in programs]
+        running = list(branches)
+        while running:
+            running.remove(ended := self.execution.scheduler.first(running))
+            ended.result()
+        return [branch.result() for branch in branches]
+
+    def first(self, programs: list[Any]) -> Json:
+        branches = [self.execution.scheduler.start(self.run, program) for program in programs]
+        first = self.execution.scheduler.first(branches)
+        for branch in branches:
+            if not branch.done():
+                branch.stop()
+        return {"index": branches.index(first), "value": first.result()}
+
     def race(self, named: Json, programs: Json) -> Json:
-        def report(name: str, branch: Future) -> str:
-            branch.exception()
+        scheduler = self.execution.scheduler
+
+        def report(name: str) -> str:
+            scheduler.first([branches[name]])
             return self.execution.request(named | {"race_branch": name})["winner"]
 
-        branches = {name: spawn(self.scope(name).run, do) for name, do in programs.items()}
-        winner = next(as_completed(spawn(report, *entry) for entry in branches.items())).result()
-        return {"winner": winner, "value": branches[winner].result()}
+        branches = {
+            name: scheduler.start(self.scope(name).run, do) for name, do in programs.items()
+        }
+        winner = scheduler.first([scheduler.start(report, name) for name in branches]).result()
+        return {"winner": winner, "value": scheduler.first([branches[winner]]).result()}
 
     def step(self, named: Json, it: Json) -> Any:
+        line = self.line(named["name"], "step", None) | {"seen": len(self.notes)}
+
         def undo(order: Json) -> None:
-            body = self.body(it["undo"], named["name"], "undo", order.get("value"))
-            self.execution.step({"name": order["name"], "step": {}}, body)
+            own = {
+                "event": "undo",
+                "value": order.get("value"),
+                "step_key": order["idempotency_key"],
+            }
+            body = self.body(it["undo"], line | own)
+            self.execution.request({"name": order["name"], "step": {}}, body=body)
 
         retry = {"attempts_max": it.get("attempts"), "pause_ms": it.get("pause_ms")}
         step = {"retry": retry, "timeout_ms": it.get("timeout_ms"), "limit": it.get("limit")}
-        body = self.body(it, named["name"], "step", None)
-        return self.execution.step(named | {"step": step}, body, undo if "undo" in it else None)
+        if it.get("observe") or "argument" in it:
+            step["arguments"] = list(self.notes) if it.get("observe") else it["argument"]
+        fields, body = named | {"step": step}, self.body(it, line)
+        return self.execution.request(fields, undo if "undo" in it else None, body).get("value")
 
-    def body(self, it: Json, name: str, event: str, value: Any) -> Body:
-        def run(attempt: Json, aborted: threading.Event) -> Any:
-            line = {"run": self.execution.turn["actor"]["key"], "name": name, "value": value}
-            line |= {"attempt": attempt["number"], "key": attempt["idempotency_key"]}
-            record(line | {"event": event})
+    def line(self, name: str, event: str, value: Any) -> Json:
+        run = self.execution.turn["actor"]["key"]
+        return {"run": run, "name": name, "event": event, "value": value, "execution": self.id}
+
+    def body(self, it: Json, event: Json) -> Body:
+        def run(attempt: Attempt) -> Any:
+            number = attempt.order["number"]
+            line = event | {"attempt": number, "key": attempt.order["idempotency_key"]}
+            line["checkpoint"] = attempt.order.get("checkpoint")
+            record(line)
             if "write" in it:
-                part = name if event == "step" else f"{name}/undo"
-                owner = {"part": part, "writer": uuid.uuid4().hex}
-                write_values(self.execution.turn, it["write"], owner, aborted)
+                owner = {"part": attempt.name, "writer": uuid.uuid4().hex}
+                write_values(self.execution.turn, it["write"], owner, attempt.aborted)
+            if "checkpoint" in it:
+                attempt.update(checkpoint=it["checkpoint"])
+            if number <= it.get("exit", 0):
+                os._exit(1)
+            if "ms" in it:
+                time.sleep(it["ms"] / 1000)
+                record(line | {"event": "undone" if line["event"] == "undo" else "ended"})
             while "until" in it and not (DIRECTORY / it["until"]).exists():
-                if aborted.wait(0.01):
+                if attempt.aborted.wait(0.01):
                     record(line | {"event": "aborted"})
                     raise RuntimeError("aborted")
             if it.get("hang"):
                 time.sleep(3600)
-            if attempt["number"] <= it.get("throws", 0):
+            if number <= it.get("throws", 0):
                 raise RuntimeError("boom")
             if "fail" in it:
                 raise CallboardError({"reason": it["fail"]})
+            if "decline" in it:
+                error_class = json.dumps({"declined": it["decline"]})
+                raise CallboardError({"reason": "DECLINED"}, error_class)
             if it.get("nested"):
                 self.apply({"op": "sleep", "name": "nested", "ms": 1})
             if "bytes" in it:
