@@ -2,6 +2,7 @@ package callboard
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"runtime"
@@ -12,14 +13,16 @@ import (
 	"google.golang.org/grpc/codes"
 
 	"callboard.invalid/callboard/internal/backoff"
+	"callboard.invalid/callboard/internal/branches"
+	"callboard.invalid/callboard/internal/errorchain"
 	"callboard.invalid/callboard/pb/hostv1"
 	"callboard.invalid/callboard/pb/typev1"
 )
 
 const (
 	idleDelay = 50 * time.Millisecond
-	// lateOperationsMax is how many operations fail with ErrSuspended. Later ones end their goroutine, which stops a
-	// loop that ignores errors.
+	// lateOperationsMax is how many operations fail after a suspension or a cancellation. Later ones end their
+	// goroutine, which stops a loop that ignores errors.
 	lateOperationsMax = 1000
 )
 
@@ -30,13 +33,23 @@ var ErrSuspended = errors.New("the run has left this host")
 // execution is one call of a workflow function. It follows docs/workflow-protocol.md.
 type execution struct {
 	turn         *turn
+	scheduler    *branches.Scheduler
 	runningSteps atomic.Int32
+	finishing    atomic.Bool
+	finished     chan turnOutcome
+	restored     sync.Map // from each *error that errors.As has constructed to its operation's *Error
 
-	mu             sync.Mutex
-	index          uint32
-	lateOperations uint32
-	pending        map[uint32]chan *hostv1.WorkflowResponse
-	compensations  map[string]compensation
+	// The scheduler's lock guards these fields.
+	requests      requestTable
+	compensations map[string]compensation
+	patches       map[string]*promise[bool]
+	refusals      map[*branches.Thread]uint32
+	mayMiss       bool // the host has reported that the function is idle, and has handed over nothing since
+}
+
+type turnOutcome struct {
+	result *hostv1.TurnResult
+	err    error
 }
 
 type compensation func(*hostv1.UndoOperation) error
@@ -50,19 +63,25 @@ func (f workflowRunner[In, Out]) run(t *turn) (*hostv1.TurnResult, error) {
 	if err != nil {
 		return nil, argumentUnreadable(t.Self().Type, err)
 	}
-	x := &execution{turn: t}
+	x := &execution{turn: t, finished: make(chan turnOutcome, 1)}
+	x.scheduler = branches.New(&x.requests)
+	x.requests = requestTable{turn: t, scheduler: x.scheduler}
 	t.execution.Store(x)
-	ended := spawn(func() (*Payload, error) {
-		out, err := f(&Workflow{execution: x}, in)
+	defer t.executor.attempts.Hold()() // the execution may start an attempt during a drain
+	context.AfterFunc(t.Context, func() { x.locked(x.scheduler.Close) })
+	root := new(branches.Branch)
+	call := func() (*Payload, error) {
+		out, err := f(&Workflow{execution: x, branch: root}, in)
 		if err != nil {
 			return nil, err
 		}
 		return x.encode("result", out)
-	})
+	}
+	x.locked(func() { x.scheduler.Start(nil, root, func() { guard(call, x.finish) }) })
 	select {
-	case <-ended.done:
+	case outcome := <-x.finished:
 		if t.Err() == nil {
-			return x.finish(ended.value, ended.err)
+			return outcome.result, outcome.err
 		}
 	case <-t.Done():
 	}
@@ -72,21 +91,60 @@ func (f workflowRunner[In, Out]) run(t *turn) (*hostv1.TurnResult, error) {
 	return nil, ErrSuspended
 }
 
-func (x *execution) finish(value *Payload, cause error) (*hostv1.TurnResult, error) {
+func (x *execution) locked(f func()) {
+	x.scheduler.Lock()
+	defer x.scheduler.Unlock()
+	f()
+}
+
+// finish ends the turn with the outcome of the function, or with an earlier panic of a branch.
+func (x *execution) finish(value *Payload, cause error) {
+	if x.finishing.CompareAndSwap(false, true) {
+		guard(func() (*hostv1.TurnResult, error) { return x.reportEnd(value, cause) }, func(result *hostv1.TurnResult, err error) {
+			x.finished <- turnOutcome{result, err}
+		})
+	}
+}
+
+func (x *execution) reportEnd(value *Payload, cause error) (*hostv1.TurnResult, error) {
 	finish := new(hostv1.WorkflowFinish)
 	result := &hostv1.TurnResult{Outcome: &hostv1.TurnResult_Reply{Reply: value}}
-	if cause != nil {
+	if cause != nil && x.turn.Err() == nil {
+		cause = x.operationErrorOf(cause)
 		x.logUnexpected("the workflow function failed", cause)
 		failure, stack := describeFailure(cause)
 		finish.Outcome = &hostv1.WorkflowFinish_Exception{Exception: failure}
 		if declared, _ := errors.AsType[*Error](cause); declared != nil {
 			finish.Outcome = &hostv1.WorkflowFinish_Failure{Failure: failure}
+			finish.ErrorClass = errorchain.Encode[*Error](cause)
 		}
 		finish.StackTrace = stack
 		result.Outcome = &hostv1.TurnResult_Error{Error: failure}
 	}
-	_, err := x.request(&hostv1.WorkflowRequest{Request: &hostv1.WorkflowRequest_Finish{Finish: finish}})
+	_, err := x.perform(&operation{request: &hostv1.WorkflowRequest{Request: &hostv1.WorkflowRequest_Finish{Finish: finish}}})
 	return result, err
+}
+
+// errorOf returns the error of a response. It wraps the application's own errors.
+func (x *execution) errorOf(response *hostv1.WorkflowResponse) error {
+	failure := errorFromProto(response.GetError())
+	if failure == nil {
+		return nil
+	}
+	failure.cause = errorchain.Decode(response.ErrorClass, failure, func(own error) { x.restored.Store(&own, failure) })
+	return failure
+}
+
+// operationErrorOf replaces an error that the function has extracted from an operation's error, so that it fails the run.
+func (x *execution) operationErrorOf(err error) error {
+	if _, isDeclared := errors.AsType[*Error](err); !isDeclared {
+		for own, failure := range x.restored.Range {
+			if errors.Is(err, *own.(*error)) {
+				return failure.(*Error)
+			}
+		}
+	}
+	return err
 }
 
 // logUnexpected logs the error of a function or a step, unless it is an *Error.
@@ -122,94 +180,138 @@ func (x *execution) encode(root string, value any) (*Payload, error) {
 	return cmp.Or(payload, new(Payload)), err
 }
 
-// request returns the first response that is not an instruction to compensate.
-func (x *execution) request(r *hostv1.WorkflowRequest) (response *hostv1.WorkflowResponse, err error) {
-	for responses := make(chan *hostv1.WorkflowResponse, 1); err == nil; {
-		if err := x.send(r, responses); err != nil {
+// enter calls f with the scheduler's lock, if the calling goroutine may use the workflow. The name is that of the
+// operation, and empty for the end of the function or a restart.
+func (x *execution) enter(name string, f func(*branches.Thread) error) error {
+	if x.isInsideStep() {
+		return fmt.Errorf("the operation %q is inside a step, which a replay does not run", name)
+	}
+	t := x.scheduler.Enter()
+	defer x.scheduler.Unlock()
+	if x.turn.Err() == nil {
+		if x.scheduler.CheckWakeUp(t, name != "" && x.turn.hasUpdates()) {
+			return f(t)
+		}
+		x.scheduler.Await(t) // the run is blocked
+	}
+	x.scheduler.Close()
+	if x.scheduler.Interrupt(t) && x.mayMiss {
+		x.mayMiss = false
+		update := x.newUpdate(cmp.Or(name, "the end of the function"))
+		update.Missed = true
+		go x.turn.executor.attempts.Repeat(update)
+	}
+	x.countRefusal(nil)
+	return ErrSuspended
+}
+
+// countRefusal counts an operation of a cancelled goroutine, or with nil, an operation after the suspension.
+func (x *execution) countRefusal(t *branches.Thread) {
+	// Each operation that was in progress may be followed by another before its goroutine ends.
+	if put(&x.refusals, t, x.refusals[t]+1); x.refusals[t] > x.requests.index+lateOperationsMax {
+		runtime.Goexit()
+	}
+}
+
+func (x *execution) newUpdate(name string) *hostv1.StepUpdate {
+	frame := x.turn.frame.Execution
+	return &hostv1.StepUpdate{Run: x.turn.run.frame.Actor, Token: frame.GetToken(), Execution: frame.GetNumber(), Name: name}
+}
+
+// await waits for the first of the events.
+func (x *execution) await(events ...*branches.Event) error {
+	return x.enter("Wait", func(t *branches.Thread) error {
+		if !x.scheduler.Await(t, events...) {
+			return ErrSuspended
+		}
+		return nil
+	})
+}
+
+// perform returns the first outcome that is not an instruction to compensate.
+func (x *execution) perform(o *operation) (*hostv1.WorkflowResponse, error) {
+	for {
+		if err := x.enter(o.request.Name, func(t *branches.Thread) error { return x.exchange(t, o) }); err != nil {
 			return nil, err
 		}
-		select {
-		case response = <-responses:
-		case <-x.turn.Done():
+		undo := o.response.GetUndo()
+		if undo == nil {
+			return o.response, nil
 		}
-		switch {
-		case x.turn.Err() != nil:
-			err = ErrSuspended
-		case response.GetUndo() == nil:
-			return response, nil
-		default:
-			err = x.compensate(response.GetUndo())
+		var compensate compensation
+		x.locked(func() { compensate = x.compensations[undo.Of] })
+		if compensate == nil {
+			return nil, fmt.Errorf("the operation %q no longer has a compensation", undo.Of)
+		}
+		if err := compensate(undo); err != nil {
+			return nil, err
 		}
 	}
-	return nil, err
 }
 
-func (x *execution) compensate(undo *hostv1.UndoOperation) error {
-	x.mu.Lock()
-	run := x.compensations[undo.Of]
-	x.mu.Unlock()
-	if run == nil {
-		return fmt.Errorf("the operation %q no longer has a compensation", undo.Of)
+// exchange sends an operation, and waits until it has a response.
+func (x *execution) exchange(t *branches.Thread, o *operation) error {
+	if o.branch != nil { // a branch may use the handle of its parent
+		o.branch = cmp.Or(t.Branch, o.branch)
 	}
-	return run(undo)
-}
-
-// send passes the response to responses, which is nil if there is none.
-func (x *execution) send(r *hostv1.WorkflowRequest, responses chan *hostv1.WorkflowResponse) error {
-	x.mu.Lock()
-	defer x.mu.Unlock()
-	if x.turn.Err() != nil {
-		// Each operation that was in progress may be followed by another before its goroutine ends.
-		if x.lateOperations++; x.lateOperations > x.index+lateOperationsMax {
-			runtime.Goexit()
+	if o.isCancelled() {
+		o.response = o.stopped()
+		if o.request.GetRaceBranch() == "" {
+			x.countRefusal(t)
 		}
+		return nil
+	}
+	if o.request.HasUndo {
+		put(&x.compensations, o.request.Name, o.undo)
+	}
+	o.ended = branches.Event{}
+	err := x.requests.send(o.request, func(response *hostv1.WorkflowResponse) { x.onResponse(o, response) })
+	if err == nil && !x.requests.await(t, o) {
 		return ErrSuspended
 	}
-	x.index++
-	r.Index = x.index
-	r.TurnId = x.turn.frame.TurnId
-	if err := x.turn.executor.send(&hostv1.HostFrame{Frame: &hostv1.HostFrame_WorkflowRequest{WorkflowRequest: r}}); err != nil {
-		return fmt.Errorf("the operation %q cannot be sent: %v", r.Name, err)
-	}
-	if responses != nil {
-		put(&x.pending, r.Index, responses)
-	}
-	return nil
+	return err
 }
 
 func (x *execution) deliver(response *hostv1.WorkflowResponse) {
-	x.mu.Lock()
-	defer x.mu.Unlock()
-	if responses := take(x.pending, response.Index); responses != nil {
-		responses <- response
+	x.locked(func() {
+		if handle := take(x.requests.handlers, response.Index); handle != nil && x.turn.Err() == nil {
+			handle(response)
+		}
+	})
+}
+
+func (x *execution) onResponse(o *operation, response *hostv1.WorkflowResponse) {
+	x.mayMiss = false
+	if attempt := response.GetAttempt(); attempt != nil {
+		startAttempt(x, o, attempt)
+	} else {
+		x.scheduler.Enqueue(func() { x.requests.complete(o, response) })
+	}
+}
+
+func (x *execution) checkIdle(check *hostv1.WorkflowIdleCheck) {
+	answer := &hostv1.WorkflowRequest{Request: &hostv1.WorkflowRequest_Idle{Idle: check.Number}}
+	if check.Quick {
+		x.locked(func() { x.scheduler.Enqueue(func() { x.requests.post(answer) }) })
+	} else {
+		go x.reportIdle(answer)
 	}
 }
 
 // reportIdle uses two timers, because one could expire during a pause of the whole process.
-func (x *execution) reportIdle(number uint32) {
+func (x *execution) reportIdle(answer *hostv1.WorkflowRequest) {
 	backoff.Sleep(x.turn, idleDelay)
-	if backoff.Sleep(x.turn, idleDelay) {
-		_ = x.send(&hostv1.WorkflowRequest{Request: &hostv1.WorkflowRequest_Idle{Idle: number}}, nil) // needless if closed
+	found := branches.Idleness{Busy: true}
+	for found.Busy && backoff.Sleep(x.turn, idleDelay) {
+		x.locked(func() { found = x.scheduler.Idleness() })
 	}
-}
-
-// task is application code on its own goroutine. Its outcome is set when done is closed.
-type task[T any] struct {
-	done  chan struct{}
-	value T
-	err   error
-}
-
-func spawn[T any](f func() (T, error)) *task[T] {
-	t := &task[T]{done: make(chan struct{}), err: errors.New("the code called runtime.Goexit")}
-	go func() {
-		defer close(t.done)
-		defer func() {
-			if value := recover(); value != nil {
-				t.err = newPanicError(value)
-			}
-		}()
-		t.value, t.err = f()
-	}()
-	return t
+	if found.ForeignWait != "" {
+		answer.ForeignWait = &hostv1.ForeignWait{Description: clip(found.ForeignWait, errorBytesMax), Uncertain: found.Uncertain}
+	}
+	x.locked(func() {
+		x.scheduler.Enqueue(func() {
+			x.mayMiss = x.turn.hasUpdates()
+			x.requests.post(answer)
+		})
+	})
 }

@@ -11,6 +11,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"callboard.invalid/callboard/internal/attempts"
 	"callboard.invalid/callboard/internal/batch"
 	"callboard.invalid/callboard/pb/hostv1"
 )
@@ -29,6 +30,7 @@ const (
 type executor struct {
 	values    context.Context // the parent of the turns' contexts; never cancelled
 	registry  *registry
+	attempts  *attempts.Registry
 	logger    *slog.Logger
 	writer    *batch.Writer
 	limits    *hostv1.Limits

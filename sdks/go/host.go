@@ -13,7 +13,9 @@ import (
 	"strings"
 	"sync"
 	"syscall"
+	"time"
 
+	"callboard.invalid/callboard/internal/attempts"
 	"callboard.invalid/callboard/internal/discovery"
 )
 
@@ -39,6 +41,7 @@ type Host struct {
 	config     Config
 	dialer     *dialer
 	registry   *registry
+	attempts   *attempts.Registry
 	instanceID string
 	ready      chan struct{}
 	tasks      sync.WaitGroup
@@ -46,6 +49,8 @@ type Host struct {
 
 	mu            sync.Mutex
 	running       context.Context // nil before Run
+	connecting    context.Context // outlasts running while steps need sessions
+	drainPeriod   context.Context // ends at the drain timeout
 	stop          context.CancelFunc
 	view          *discovery.View
 	links         map[string]*link // by route
@@ -74,27 +79,39 @@ func NewHost(config Config, types ...AnyType) (*Host, error) {
 	}
 	return &Host{
 		config: d.config, dialer: d, registry: r, instanceID: newID(), ready: make(chan struct{}),
-		view: discovery.New(d.addresses, config.Sidecar), links: map[string]*link{},
+		view: discovery.New(d.addresses, config.Sidecar), links: map[string]*link{}, attempts: attempts.NewRegistry(),
 	}, nil
 }
 
-// Run serves turns until ctx ends, and reconnects as needed. It then finishes the running turns within the drain
-// timeout, and returns nil. Actions see the values of ctx, but not its cancellation.
+// Run serves turns until ctx ends, and reconnects as needed. It then finishes the running turns and steps within the
+// drain timeout, and returns nil. Actions see the values of ctx, but not its cancellation.
 //
 // Run returns an error if a node rejects the host before any node has accepted it. A host runs only once.
 func (h *Host) Run(ctx context.Context) error {
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
+	drainPeriod, expire := context.WithCancel(context.WithoutCancel(ctx))
+	defer expire()
+	connecting, disconnect := context.WithCancel(drainPeriod)
+	defer disconnect()
 	var first bool
 	h.update(func() {
 		if first = h.running == nil; first {
 			h.running, h.stop = ctx, stop
+			h.connecting, h.drainPeriod = connecting, drainPeriod
 		}
 	})
 	if !first {
 		return errors.New("the host has already run; create another with NewHost")
 	}
 	<-ctx.Done()
+	defer h.attempts.Close()
+	defer time.AfterFunc(h.config.DrainTimeout, expire).Stop()
+	select {
+	case <-h.attempts.Empty():
+	case <-drainPeriod.Done():
+	}
+	h.update(disconnect)
 	h.tasks.Wait()
 	return h.rejection
 }

@@ -30,7 +30,7 @@ func (h *Host) update(change func()) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	change()
-	if h.running.Err() != nil {
+	if h.connecting.Err() != nil {
 		return
 	}
 	wanted := h.view.Wanted()
@@ -43,7 +43,7 @@ func (h *Host) update(change func()) {
 	}
 	for route := range wanted {
 		if h.links[route] == nil {
-			ctx, stop := context.WithCancel(h.running)
+			ctx, stop := context.WithCancel(h.connecting)
 			l := &link{route: route, address: discovery.AddressOf(route), stop: stop, problem: errNotConnected}
 			h.links[route] = l
 			h.tasks.Go(func() { h.keepConnected(ctx, l) })
@@ -94,7 +94,11 @@ func (h *Host) keepConnected(ctx context.Context, l *link) {
 		reason := <-s.lost
 		delay := backoff.ReconnectMax
 		if errors.Is(reason, errRejected) {
-			delay = backoff.RejectedMax
+			select {
+			case <-h.attempts.Empty():
+				delay = backoff.RejectedMax
+			default: // a node soon counts an attempt without updates as lost
+			}
 		}
 		h.update(func() {
 			if delay = l.backoff.Next(delay); ctx.Err() == nil {

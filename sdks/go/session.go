@@ -23,6 +23,8 @@ const (
 	minorWithWorkflows = 3
 	// minorWithStreams added resumable streams and call history. Tools do not need it, because older nodes ignore them.
 	minorWithStreams = 4
+	// minorWithUpdates added steps that outlive their turn.
+	minorWithUpdates = 5
 	handshakeTimeout = 10 * time.Second
 )
 
@@ -38,6 +40,7 @@ var (
 type session struct {
 	host     *Host
 	link     *link
+	wanted   context.Context // ends when the session is no longer needed
 	writer   *batch.Writer
 	executor *executor // nil before Welcome
 	welcomed atomic.Bool
@@ -72,8 +75,10 @@ func (s *session) report(reason error) {
 
 // run serves turns until the stream ends. It drains when wanted ends.
 func (s *session) run(wanted context.Context) {
+	s.wanted = wanted
 	ctx, abort := context.WithCancelCause(context.WithoutCancel(wanted))
 	defer abort(nil)
+	defer context.AfterFunc(s.host.running, s.refuseTurns)()
 	defer context.AfterFunc(wanted, func() { s.drain(ctx, abort) })()
 	defer time.AfterFunc(handshakeTimeout, func() {
 		if !s.welcomed.Load() {
@@ -94,17 +99,25 @@ func (s *session) run(wanted context.Context) {
 	s.report(err)
 }
 
-// drain asks the node to stop sending turns. The session then ends after Drained and the last result.
+// refuseTurns asks the node to stop sending turns. The session still carries the updates of steps.
+func (s *session) refuseTurns() {
+	if s.welcomed.Load() && !s.draining.Swap(true) {
+		s.send(&hostv1.HostFrame{Frame: &hostv1.HostFrame_Drain{Drain: new(hostv1.Drain)}})
+	}
+}
+
+// drain waits for the end of the session, which follows Drained and the last result.
 func (s *session) drain(ctx context.Context, abort context.CancelCauseFunc) {
 	defer abort(errHostStopping)
 	if !s.welcomed.Load() {
 		return
 	}
-	s.draining.Store(true)
-	s.send(&hostv1.HostFrame{Frame: &hostv1.HostFrame_Drain{Drain: new(hostv1.Drain)}})
+	s.refuseTurns()
+	period, cancel := context.WithTimeout(s.host.drainPeriod, s.host.config.DrainTimeout)
+	defer cancel()
 	select {
 	case <-ctx.Done():
-	case <-time.After(s.host.config.DrainTimeout):
+	case <-period.Done():
 		s.host.config.Logger.Warn("the drain timed out; unfinished turns will run on another host", "node", s.link.address)
 	}
 }
@@ -133,7 +146,7 @@ func (s *session) receive(ctx context.Context) error {
 		}
 		for _, frame := range message.Frames {
 			if s.executor != nil {
-				err = s.handle(frame)
+				err = s.handle(ctx, frame)
 			} else if welcome := frame.GetWelcome(); welcome != nil {
 				err = s.register(ctx, welcome)
 			}
@@ -149,8 +162,11 @@ func (s *session) sendHello() {
 	if version := s.host.config.HostVersion; version != "" {
 		put(&labels, "version", version)
 	}
+	if len(s.host.registry.workflows) > 0 && labels[buildLabel] == "" && buildHash() != "" {
+		put(&labels, buildLabel, buildHash())
+	}
 	s.send(&hostv1.HostFrame{Frame: &hostv1.HostFrame_Hello{Hello: &hostv1.Hello{
-		ProtocolMajor: protocolMajor, SdkName: "callboard-go", SdkVersion: Version, Runtime: runtime.Version(),
+		ProtocolMajor: protocolMajor, ProtocolMinor: minorWithUpdates, SdkName: "callboard-go", SdkVersion: Version, Runtime: runtime.Version(),
 		InstanceId: s.host.instanceID, Labels: labels, Credits: s.host.initialCredits(s), ConditionalTurns: true,
 	}}})
 }
@@ -174,7 +190,7 @@ func (s *session) register(ctx context.Context, welcome *hostv1.Welcome) error {
 	}
 	s.executor = &executor{
 		values: context.WithoutCancel(ctx), registry: s.host.registry, logger: s.host.config.Logger,
-		writer: s.writer, limits: welcome.Limits, nodeMinor: welcome.ProtocolMinor,
+		writer: s.writer, limits: welcome.Limits, nodeMinor: welcome.ProtocolMinor, attempts: s.host.attempts,
 	}
 	go s.executor.enforceTimeouts(ctx)
 	if err := s.executor.send(&hostv1.HostFrame{Frame: &hostv1.HostFrame_Register{Register: s.host.registry.frame}}); err != nil {
@@ -182,12 +198,15 @@ func (s *session) register(ctx context.Context, welcome *hostv1.Welcome) error {
 	}
 	s.strict = welcome.StrictLimit
 	s.welcomed.Store(true)
+	if s.host.running.Err() != nil {
+		s.refuseTurns()
+	}
 	s.host.update(func() {}) // redistributes the credits, which must follow Register
 	return nil
 }
 
 // handle ignores the frames of later minor versions.
-func (s *session) handle(frame *hostv1.NodeFrame) error {
+func (s *session) handle(ctx context.Context, frame *hostv1.NodeFrame) error {
 	switch f := frame.Frame.(type) {
 	case *hostv1.NodeFrame_Run:
 		if f.Run.State != nil && f.Run.GetStateFull() == nil {
@@ -207,13 +226,18 @@ func (s *session) handle(frame *hostv1.NodeFrame) error {
 	case *hostv1.NodeFrame_WorkflowResponse:
 		s.executor.withExecution(f.WorkflowResponse.TurnId, func(x *execution) { x.deliver(f.WorkflowResponse) })
 	case *hostv1.NodeFrame_IdleCheck:
-		s.executor.withExecution(f.IdleCheck.TurnId, func(x *execution) { go x.reportIdle(f.IdleCheck.Number) })
+		s.executor.withExecution(f.IdleCheck.TurnId, func(x *execution) { x.checkIdle(f.IdleCheck) })
+	case *hostv1.NodeFrame_StepUpdateResult:
+		s.host.attempts.Deliver(f.StepUpdateResult)
 	case *hostv1.NodeFrame_Ping:
 		s.send(&hostv1.HostFrame{Frame: &hostv1.HostFrame_Pong{Pong: &hostv1.Pong{Nonce: f.Ping.Nonce}}})
 	case *hostv1.NodeFrame_Registered:
 		failure := errorFromProto(f.Registered.Error)
 		if failure == nil {
 			s.host.registered(s)
+			if s.executor.nodeMinor >= minorWithUpdates {
+				s.host.attempts.AddSession(ctx, s.executor.send)
+			}
 		} else if failure.Retry == RetryNever {
 			return fmt.Errorf("%w: %w", errRejected, failure)
 		} else {
@@ -225,7 +249,7 @@ func (s *session) handle(frame *hostv1.NodeFrame) error {
 		s.report(errNodeStopping) // the node closes this session after its last turn
 	case *hostv1.NodeFrame_Drained:
 		if s.draining.Load() {
-			s.executor.closeWhenIdle()
+			context.AfterFunc(s.wanted, s.executor.closeWhenIdle)
 		}
 	}
 	return nil

@@ -2,27 +2,37 @@ package callboard
 
 import (
 	"context"
-	"reflect"
-	"runtime"
-	"slices"
+	"fmt"
 	"time"
 
-	"go.opentelemetry.io/otel/attribute"
-	"go.opentelemetry.io/otel/codes"
-
+	"callboard.invalid/callboard/internal/attempts"
 	"callboard.invalid/callboard/pb/hostv1"
 )
-
-// watchDelay is how long an attempt runs before the host asks to be told when to abort it.
-const watchDelay = 100 * time.Millisecond
 
 // StepContext is the context of one attempt of a step or a compensation. It ends when the attempt must abort.
 type StepContext struct {
 	context.Context
 	Attempt        int    // starts at 1
 	IdempotencyKey string // the same for all attempts; pass it to the services that the step calls
+	StepKey        string // in a compensation, the idempotency key of its step
 
-	writers *writerSet
+	writers    *writerSet
+	updates    *attempts.Attempt
+	checkpoint *Payload
+}
+
+// Heartbeat records the step's progress, in at most 16 KiB. The next attempt reads it with [Checkpoint].
+func (c *StepContext) Heartbeat(checkpoint any) error {
+	payload, err := encodeStored("checkpoint", checkpoint, smallValueBytesMax)
+	if err == nil && c.updates != nil {
+		c.updates.SetCheckpoint(payload)
+	}
+	return err
+}
+
+// Checkpoint returns the last heartbeat of the step's earlier attempts, or the zero value if there is none.
+func Checkpoint[T any](ctx *StepContext) (T, error) {
+	return decodeStored[T]("checkpoint", ctx.checkpoint)
 }
 
 // StepOptions are the settings of a step with the result type T. Zero means the node's default.
@@ -41,102 +51,67 @@ func Step[T any](wf *Workflow, name string, body func(*StepContext) (T, error)) 
 
 // StepWith is like [Step], but has settings.
 func StepWith[T any](wf *Workflow, name string, o StepOptions[T], body func(*StepContext) (T, error)) (T, error) {
+	return runStep(wf, name, nil, o, body)
+}
+
+// StepWithArgument is like [StepWith], but passes an argument to body. The journal keeps a fingerprint of the argument,
+// and a replay that computes another argument blocks the run.
+func StepWithArgument[A, T any](wf *Workflow, name string, argument A, o StepOptions[T], body func(*StepContext, A) (T, error)) (T, error) {
+	payload, err := encodeArgument(argument)
+	if err != nil {
+		return *new(T), fmt.Errorf("the step %q: %w", name, err)
+	}
+	return runStep(wf, name, payload, o, func(ctx *StepContext) (T, error) { return body(ctx, argument) })
+}
+
+func runStep[T any](wf *Workflow, name string, argument *Payload, o StepOptions[T], body func(*StepContext) (T, error)) (T, error) {
 	x := wf.execution
-	step := &hostv1.StepOperation{Retry: o.Retry.proto(), TimeoutMs: millis(o.Timeout), Limit: o.Limit.proto()}
-	request := &hostv1.WorkflowRequest{Request: &hostv1.WorkflowRequest_Step{Step: step}, HasUndo: o.Undo != nil}
-	response, err := wf.request(name, request, func(undo *hostv1.UndoOperation) error {
-		first, err := x.request(&hostv1.WorkflowRequest{Name: undo.Name, Request: &hostv1.WorkflowRequest_Step{Step: new(hostv1.StepOperation)}})
-		if err == nil {
-			_, err = runAttempts(x, undo.Name, first, func(ctx *StepContext) (None, error) {
-				result, err := undoneResult[T](undo)
-				if err == nil {
-					err = o.Undo(ctx, result)
-				}
-				return None{}, err
-			})
-		}
-		return err
-	})
-	if err == nil {
-		response, err = runAttempts(x, request.Name, response, body)
-	}
-	return operationResult[T](checkResponse(response, err))
-}
-
-func runAttempts[T any](x *execution, name string, response *hostv1.WorkflowResponse, body func(*StepContext) (T, error)) (_ *hostv1.WorkflowResponse, err error) {
-	for response.GetAttempt() != nil {
-		report := x.attempt(name, response.GetAttempt(), func(ctx *StepContext) (*hostv1.StepReport, error) {
-			value, err := body(ctx)
-			if err == nil { // otherwise the end of the attempt drops the queued values
-				err = ctx.writers.close()
-			}
+	step := newStep(x, &hostv1.StepOperation{Retry: o.Retry.proto(), TimeoutMs: millis(o.Timeout), Limit: o.Limit.proto(), Arguments: argument}, body)
+	step.request.HasUndo = o.Undo != nil
+	step.undo = func(undo *hostv1.UndoOperation) error {
+		return runUndoStep(x, undo, func(ctx *StepContext) error {
+			result, err := undoneResult(undo, decodeStored[T])
 			if err != nil {
-				return nil, err
+				return err
 			}
-			payload, err := x.encode("result", value)
-			if err == nil {
-				_, err = decode[T]("result", payload) // a stored result that cannot be read would block the run
-			}
-			if err != nil {
-				return &hostv1.StepReport{Outcome: &hostv1.StepReport_InvalidResult{InvalidResult: clip(err.Error(), errorBytesMax)}}, nil
-			}
-			return &hostv1.StepReport{Outcome: &hostv1.StepReport_Value{Value: payload}}, nil
+			return o.Undo(ctx, result)
 		})
-		response, err = x.request(&hostv1.WorkflowRequest{Name: name, Request: &hostv1.WorkflowRequest_Report{Report: report}})
 	}
-	return response, err
-}
-
-type stepBody func(*StepContext) (*hostv1.StepReport, error)
-
-func (x *execution) attempt(name string, attempt *hostv1.StepAttempt, body stepBody) *hostv1.StepReport {
-	ctx, span := x.turn.executor.registry.tracer.Start(x.turn.Context, x.turn.Self().Type+"/"+name)
-	defer span.End()
-	span.SetAttributes(attribute.Int("callboard.attempt", int(attempt.Number)))
-	ctx, abort := context.WithCancel(ctx)
-	defer abort()
-	step := &StepContext{ctx, int(attempt.Number), attempt.IdempotencyKey, &writerSet{ctx: ctx, turn: x.turn, part: name, isStep: true}}
-	running := spawn(func() (*hostv1.StepReport, error) { return runStepBody(x, body, step) })
-	stop := make(chan *hostv1.WorkflowResponse, 1)
-	var graceEnded <-chan time.Time
-	for watch := time.After(watchDelay); ; {
-		select {
-		case <-watch: // on a closed session, the turn ends instead
-			_ = x.send(&hostv1.WorkflowRequest{Name: name, Request: &hostv1.WorkflowRequest_Watch{Watch: new(hostv1.WorkflowEmpty)}}, stop)
-		case response := <-stop:
-			abort()
-			graceEnded = time.After(fromMillis(response.GetStopWithinMs()))
-		case <-graceEnded:
-			span.SetStatus(codes.Error, "the attempt was aborted")
-			return new(hostv1.StepReport)
-		case <-x.turn.Done():
-			return nil
-		case <-running.done:
-			if running.err == nil {
-				return running.value
-			}
-			if ctx.Err() == nil { // an error is the usual response to an abort
-				x.logUnexpected("the step failed", running.err, "step", name, "attempt", attempt.Number)
-			}
-			failure, stack := describeFailure(running.err)
-			span.SetStatus(codes.Error, failure.Message)
-			return &hostv1.StepReport{Outcome: &hostv1.StepReport_Error{Error: failure}, StackTrace: stack}
-		}
+	response, err := wf.perform(name, step)
+	if err != nil {
+		return *new(T), err
 	}
+	return decodeStored[T]("result", response.GetValue())
 }
 
-//go:noinline
-func runStepBody(x *execution, body stepBody, ctx *StepContext) (*hostv1.StepReport, error) {
-	x.runningSteps.Add(1)
-	defer x.runningSteps.Add(-1)
-	return body(ctx)
-}
-
-// isInsideStep searches the call stack, because a step's closure uses the same handle as a parallel branch.
-func (x *execution) isInsideStep() bool {
-	var stack [128]uintptr
-	return x.runningSteps.Load() > 0 && slices.ContainsFunc(stack[:runtime.Callers(0, stack[:])], func(pc uintptr) bool {
-		f := runtime.FuncForPC(pc)
-		return f != nil && f.Entry() == reflect.ValueOf(runStepBody).Pointer()
+func runUndoStep(x *execution, undo *hostv1.UndoOperation, body func(*StepContext) error) error {
+	step := newStep(x, new(hostv1.StepOperation), func(ctx *StepContext) (None, error) {
+		ctx.StepKey = undo.IdempotencyKey
+		return None{}, body(ctx)
 	})
+	step.request.Name = undo.Name
+	_, err := x.perform(step)
+	return err
+}
+
+func newStep[T any](x *execution, settings *hostv1.StepOperation, body func(*StepContext) (T, error)) *operation {
+	settings.SendsUpdates = x.turn.hasUpdates()
+	request := &hostv1.WorkflowRequest{Request: &hostv1.WorkflowRequest_Step{Step: settings}}
+	return &operation{request: request, body: func(ctx *StepContext) (*hostv1.StepReport, error) {
+		value, err := body(ctx)
+		if err == nil { // otherwise the end of the attempt drops the queued values
+			err = ctx.writers.close()
+		}
+		if err != nil {
+			return nil, err
+		}
+		payload, err := encodeStored("result", value, x.turn.executor.limits.GetPayloadBytesMax())
+		if err == nil {
+			_, err = decodeStored[T]("result", payload) // a stored result that cannot be read could not be replaced
+		}
+		if err != nil {
+			return invalidResult(err), nil
+		}
+		return &hostv1.StepReport{Outcome: &hostv1.StepReport_Value{Value: payload}}, nil
+	}}
 }

@@ -186,7 +186,7 @@ func (s *streamSender) send(values []jsontext.Value) error {
 		}
 		failure, _ := errors.AsType[*Error](err)
 		// STREAM_INTERRUPTED means that a later attempt has taken over the part.
-		if failure == nil || failure.Retry == RetryNever || failure.Reason == "STREAM_INTERRUPTED" || retries == streamWriteRetryMax {
+		if failure == nil || failure.Retry == RetryNever || failure.Reason == "STREAM_INTERRUPTED" || retries == streamWriteRetryMax && !s.outlivesTurn() {
 			return err
 		}
 		if !backoff.Sleep(s.ctx, max(delays.Next(backoff.RejectedMax), failure.RetryAfter)) {
@@ -195,8 +195,31 @@ func (s *streamSender) send(values []jsontext.Value) error {
 	}
 }
 
-// call makes a nested call. Writes have their own call indexes, because their number differs between attempts.
+func (s *streamSender) outlivesTurn() bool { return s.owner.isStep && s.owner.turn.hasUpdates() }
+
+// call sends one write. A step repeats a failed write as an update, because the failure may precede the end of its turn.
 func (s *streamSender) call(payload *Payload) (*Payload, error) {
+	t := s.owner.turn
+	if t.Err() == nil || !s.outlivesTurn() {
+		if reply, err := s.callInTurn(payload); err == nil || !s.outlivesTurn() {
+			return reply, err
+		}
+	}
+	if err := s.ctx.Err(); err != nil {
+		return nil, err
+	}
+	write := &hostv1.CallOperation{Target: s.out.target, Action: "write", Payload: payload, Metadata: s.out.metadata}
+	result := t.executor.attempts.Exchange(s.ctx, &hostv1.StepUpdate{Run: t.run.frame.Actor, Write: write})
+	if result == nil {
+		return nil, connectionLost("no node has answered the write")
+	} else if result.Error != nil {
+		return nil, errorFromProto(result.Error)
+	}
+	return result.Reply, nil
+}
+
+// callInTurn makes a nested call. Writes have their own call indexes, because their number differs between attempts.
+func (s *streamSender) callInTurn(payload *Payload) (*Payload, error) {
 	if err := s.ctx.Err(); err != nil {
 		return nil, err
 	}
@@ -216,6 +239,8 @@ func (s *streamSender) call(payload *Payload) (*Payload, error) {
 	select {
 	case result := <-pending:
 		return replyOf(result)
+	case <-t.Done():
+		return nil, t.Err()
 	case <-s.ctx.Done():
 		return nil, s.ctx.Err()
 	}

@@ -2,18 +2,24 @@ package callboard
 
 import (
 	"cmp"
+	"context"
+	"errors"
 	"fmt"
 	"time"
 
+	"callboard.invalid/callboard/internal/branches"
+	"callboard.invalid/callboard/internal/goroutines"
 	"callboard.invalid/callboard/pb/hostv1"
 )
 
 // Workflow is the handle through which a workflow function requests operations. Each operation needs a name that is
-// unique within the run. Goroutines may share the handle.
+// unique within the run. Use [Go] for concurrent operations.
 type Workflow struct {
 	execution *execution
 	prefix    string
 	shielded  bool
+	branch    *branches.Branch
+	ctx       context.Context // nil unless WithContext has set it
 }
 
 // ID returns the run's id.
@@ -21,11 +27,34 @@ func (wf *Workflow) ID() string { return wf.execution.turn.Self().Key }
 
 // Scope returns a handle that prefixes the names of its operations with name and a slash.
 func (wf *Workflow) Scope(name string) *Workflow {
-	return &Workflow{wf.execution, wf.prefix + name + "/", wf.shielded}
+	scoped := *wf
+	scoped.prefix += name + "/"
+	return &scoped
 }
 
-// Shielded returns a handle whose operations also run after a cancellation.
-func (wf *Workflow) Shielded() *Workflow { return &Workflow{wf.execution, wf.prefix, true} }
+// Shielded returns a handle whose operations also run after a cancellation of the run, the branch or the context.
+func (wf *Workflow) Shielded() *Workflow {
+	shielded := *wf
+	shielded.shielded, shielded.ctx = true, nil
+	return &shielded
+}
+
+// WithContext returns a handle whose operations stop when ctx is cancelled. They then fail with OPERATION_STOPPED,
+// which matches [context.Canceled]. A context with a deadline blocks the run, because a replay cannot repeat its timer.
+func (wf *Workflow) WithContext(ctx context.Context) *Workflow {
+	bound := *wf
+	bound.ctx = ctx
+	return &bound
+}
+
+// SetStatus sets the run's custom status, of at most 16 KiB. Callers read it with a [CustomStatus]. nil clears it.
+func (wf *Workflow) SetStatus(value any) error {
+	payload, err := encodeStored("status", value, smallValueBytesMax)
+	if err != nil {
+		return err
+	}
+	return wf.post("SetStatus", &hostv1.WorkflowRequest{Request: &hostv1.WorkflowRequest_CustomStatus{CustomStatus: payload}})
+}
 
 // Sleep waits for a duration.
 func (wf *Workflow) Sleep(name string, d time.Duration) error {
@@ -117,7 +146,8 @@ func (w WorkflowRef[In, Out]) Child(id string, in In, opts ...Option) Invocation
 	return NewAction[In, Out](w.name, "").With(id, in, opts...)
 }
 
-// Undo adds a compensating call. The reply is nil if the operation failed, but may have taken effect.
+// Undo adds a compensating call. The reply is nil if the operation failed, but may have taken effect. If there is
+// nothing to undo, return nil.
 func (i Invocation[Out]) Undo(undo func(reply *Out) AnyInvocation) Invocation[Out] {
 	i.undo = undo
 	return i
@@ -134,13 +164,18 @@ func (i Invocation[Out]) Call(wf *Workflow, name string) (Out, error) {
 		request.Request = &hostv1.WorkflowRequest_Child{Child: call}
 	}
 	return operationResult[Out](wf.request(name, request, func(undo *hostv1.UndoOperation) error {
-		reply, err := undoneResult[Out](undo)
+		reply, err := undoneResult(undo, decode[Out])
 		if err != nil {
 			return err
 		}
-		call, err := i.undo(reply).encode(wf.execution)
+		compensating := i.undo(reply)
+		if compensating == nil {
+			return runUndoStep(wf.execution, undo, func(*StepContext) error { return nil })
+		}
+		call, err := compensating.encode(wf.execution)
 		if err == nil {
-			_, err = wf.execution.request(&hostv1.WorkflowRequest{Name: undo.Name, Request: &hostv1.WorkflowRequest_Call{Call: call}})
+			request := &hostv1.WorkflowRequest{Name: undo.Name, Request: &hostv1.WorkflowRequest_Call{Call: call}}
+			_, err = wf.execution.perform(&operation{request: request})
 		}
 		return err
 	}))
@@ -167,36 +202,6 @@ func (i Invocation[Out]) encode(x *execution) (*hostv1.CallOperation, error) {
 	return &hostv1.CallOperation{Target: out.target, Action: i.action, Payload: payload, Metadata: out.metadata}, err
 }
 
-// Race returns the name and the outcome of the first branch that ends, and stops the others. Each branch must use the
-// handle that it receives.
-func Race[T any](wf *Workflow, name string, branches map[string]func(*Workflow) (T, error)) (winner string, value T, err error) {
-	if len(branches) == 0 || wf.execution.isInsideStep() {
-		return "", value, fmt.Errorf("the race %q needs at least one branch, and must not be inside a step", name)
-	}
-	tasks := map[string]*task[T]{}
-	decisions := make(chan task[string], len(branches))
-	for branch, f := range branches {
-		running := spawn(func() (T, error) { return f(wf.Scope(name).Scope(branch)) })
-		tasks[branch] = running
-		go func() {
-			<-running.done
-			response, err := wf.request(name, &hostv1.WorkflowRequest{Request: &hostv1.WorkflowRequest_RaceBranch{RaceBranch: branch}}, nil)
-			decisions <- task[string]{value: response.GetWinner(), err: err}
-		}()
-	}
-	select {
-	case <-wf.execution.turn.Done():
-		return "", value, ErrSuspended
-	case decision := <-decisions:
-		won := tasks[decision.value]
-		if decision.err != nil || won == nil {
-			return "", value, cmp.Or(decision.err, fmt.Errorf("the race %q no longer has its winner %q", name, decision.value))
-		}
-		<-won.done
-		return decision.value, won.value, won.err
-	}
-}
-
 // Limit is a limit on concurrency, on rate, or on both. The runs that use the same key share it.
 type Limit struct {
 	Key         string
@@ -213,23 +218,42 @@ func (l *Limit) proto() *hostv1.FlowLimit {
 	return &hostv1.FlowLimit{Key: l.Key, Concurrency: l.Concurrency, Rate: l.Rate, PeriodMs: millis(l.Period), Workflow: l.Workflow}
 }
 
-// Limit waits for a permit, which the run holds until it ends or restarts.
+// Limit waits for a permit, which the run holds until it releases it, ends or restarts.
 func (wf *Workflow) Limit(name string, limit Limit) error {
 	_, err := wf.request(name, &hostv1.WorkflowRequest{Request: &hostv1.WorkflowRequest_Permit{Permit: limit.proto()}}, nil)
 	return err
 }
 
+// Release returns the permit of the earlier [Workflow.Limit] with this name in this scope.
+func (wf *Workflow) Release(name string) error {
+	return wf.post("Release", &hostv1.WorkflowRequest{Name: wf.prefix + name, Request: &hostv1.WorkflowRequest_Release{Release: new(hostv1.WorkflowEmpty)}})
+}
+
 // Patched returns false for a run that passed this point before the condition was added.
 func (wf *Workflow) Patched(name string) (bool, error) {
-	response, err := wf.request(name, &hostv1.WorkflowRequest{Request: &hostv1.WorkflowRequest_Patch{Patch: new(hostv1.WorkflowEmpty)}}, nil)
-	return response.GetPatched(), err
+	x, own := wf.execution, new(promise[bool])
+	var first *promise[bool]
+	if err := x.enter(wf.prefix+name, func(*branches.Thread) error {
+		first = cmp.Or(x.patches[wf.prefix+name], own)
+		put(&x.patches, wf.prefix+name, first)
+		return nil
+	}); err != nil {
+		return false, err
+	}
+	if first == own { // other branches share the outcome, so a cancellation must not decide it
+		uncancellable := Workflow{execution: x, prefix: wf.prefix, shielded: wf.shielded}
+		response, err := uncancellable.request(name, &hostv1.WorkflowRequest{Request: &hostv1.WorkflowRequest_Patch{Patch: new(hostv1.WorkflowEmpty)}}, nil)
+		own.set(x, response.GetPatched(), err)
+	}
+	return first.wait(x)
 }
 
 // Restart starts the function again with a new input and an empty journal. The function must return its error.
 func (wf *Workflow) Restart(input any) error {
 	payload, err := wf.execution.encode("input", input)
 	if err == nil {
-		unscoped := Workflow{execution: wf.execution}
+		unscoped := *wf
+		unscoped.prefix = ""
 		_, err = unscoped.request("", &hostv1.WorkflowRequest{Request: &hostv1.WorkflowRequest_Restart{Restart: payload}}, nil)
 	}
 	return err
@@ -237,25 +261,35 @@ func (wf *Workflow) Restart(input any) error {
 
 // request begins an operation. It ignores undo unless r.HasUndo is set.
 func (wf *Workflow) request(name string, r *hostv1.WorkflowRequest, undo compensation) (*hostv1.WorkflowResponse, error) {
-	x := wf.execution
-	r.Name = wf.prefix + name
-	r.Shielded = wf.shielded
-	if x.isInsideStep() {
-		return nil, fmt.Errorf("the operation %q is inside a step, which a replay does not run", r.Name)
-	}
-	if r.HasUndo {
-		x.mu.Lock()
-		put(&x.compensations, r.Name, undo)
-		x.mu.Unlock()
-	}
-	return checkResponse(x.request(r))
+	return wf.perform(name, &operation{request: r, undo: undo})
 }
 
-func checkResponse(response *hostv1.WorkflowResponse, err error) (*hostv1.WorkflowResponse, error) {
-	if failure := errorFromProto(response.GetError()); failure != nil {
-		return nil, failure
+func (wf *Workflow) perform(name string, o *operation) (*hostv1.WorkflowResponse, error) {
+	x := wf.execution
+	o.request.Name, o.request.Shielded, o.ctx = wf.prefix+name, wf.shielded, wf.ctx
+	if !wf.shielded {
+		o.branch = wf.branch
 	}
-	return response, err
+	if _, hasDeadline := cmp.Or(wf.ctx, context.Background()).Deadline(); hasDeadline {
+		message := "the operation at " + goroutines.Caller() + " has a context from context.WithTimeout or WithDeadline, " +
+			"whose timer a replay cannot repeat" + branches.Remedy
+		x.locked(func() { x.requests.Notice(branches.ForeignWait, message, true) })
+		return nil, errors.New(message)
+	}
+	response, err := x.perform(o)
+	if err = cmp.Or(err, x.errorOf(response)); err != nil {
+		return nil, err
+	}
+	return response, nil
+}
+
+// post sends a request whose response the function does not wait for.
+func (wf *Workflow) post(method string, r *hostv1.WorkflowRequest) error {
+	x := wf.execution
+	if x.turn.executor.nodeMinor < minorWithUpdates {
+		return fmt.Errorf("the node does not support %s; upgrade the node", method)
+	}
+	return x.enter(method, func(*branches.Thread) error { return x.requests.send(r, nil) })
 }
 
 func operationResult[T any](response *hostv1.WorkflowResponse, err error) (T, error) {
@@ -265,10 +299,10 @@ func operationResult[T any](response *hostv1.WorkflowResponse, err error) (T, er
 	return decode[T]("result", response.GetValue())
 }
 
-func undoneResult[T any](undo *hostv1.UndoOperation) (*T, error) {
+func undoneResult[T any](undo *hostv1.UndoOperation, decode func(string, *Payload) (T, error)) (*T, error) {
 	if undo.Value == nil {
 		return nil, nil
 	}
-	result, err := decode[T]("result", undo.Value)
+	result, err := decode("result", undo.Value)
 	return &result, err
 }

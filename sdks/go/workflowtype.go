@@ -2,6 +2,7 @@ package callboard
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
@@ -55,6 +56,16 @@ type RunStatus struct {
 		State string `json:"state"`
 		DueAt int64  `json:"dueAt"`
 	} `json:"waiting"`
+	CustomStatus  json.RawMessage `json:"customStatus,omitempty"` // JSON or ProtoJSON
+	Warnings      []RunWarning    `json:"warnings,omitempty"`
+	UnreadSignals map[string]int  `json:"unreadSignals,omitempty"` // counts by name
+	Failing       bool            `json:"failing,omitempty"`       // a step keeps failing
+}
+
+// RunWarning describes code that a replay may not repeat.
+type RunWarning struct {
+	Reason  string `json:"reason"`
+	Message string `json:"message"`
 }
 
 // Cancellation is the request to cancel a run.
@@ -95,6 +106,19 @@ type Signal[T any] struct {
 // NewSignal declares a signal of a workflow.
 func NewSignal[T any](workflow, name string) Signal[T] {
 	return Signal[T]{NewAction[T, None](workflow, "signal."+name), name}
+}
+
+// SignalWithStart sends a signal to a run, and first starts the run unless it exists. An existing run ignores the input.
+func SignalWithStart[In, Out, T any](
+	ctx context.Context, c *Client, w WorkflowRef[In, Out], id string, in In, signal Signal[T], value T, opts ...Option,
+) (RunStarted, error) {
+	input, inputErr := encode("input", in)
+	payload, valueErr := encode("value", value)
+	if err := errors.Join(inputErr, valueErr); err != nil {
+		return RunStarted{}, invalidCall(err)
+	}
+	argument := &typev1.SignalWithStart{Signal: signal.signal, Value: payload, Input: input}
+	return NewAction[*typev1.SignalWithStart, RunStarted](w.name, "signalWithStart").Call(ctx, c, id, argument, opts...)
 }
 
 // AnySignal is a [Signal] with any value type.

@@ -46,8 +46,20 @@ type Node struct {
 // Start starts a node and a host for the types, and waits until they are ready. Both stop when the test ends.
 func Start(t testing.TB, types ...callboard.AnyType) *Node {
 	t.Helper()
+	return StartWith(t, Options{}, types...)
+}
+
+// Options are the settings of a test node.
+type Options struct {
+	// AlwaysReplay replays each workflow after every operation, which reveals code that a replay does not repeat.
+	AlwaysReplay bool
+}
+
+// StartWith is like [Start], but has settings.
+func StartWith(t testing.TB, options Options, types ...callboard.AnyType) *Node {
+	t.Helper()
 	n := &Node{t: t, stopHost: func() {}}
-	n.startProcess()
+	n.startProcess(options)
 	log := &testLog{out: t.Output()}
 	t.Cleanup(log.close)
 	n.Config.IgnoreEnv, n.Config.DrainTimeout = true, stopTimeout
@@ -70,7 +82,7 @@ func (n *Node) must(task string, err error) {
 	}
 }
 
-func (n *Node) startProcess() {
+func (n *Node) startProcess(options Options) {
 	n.t.Helper()
 	ctx, stop := context.WithCancel(context.Background())
 	n.t.Cleanup(stop)
@@ -78,6 +90,9 @@ func (n *Node) startProcess() {
 	command := exec.CommandContext(ctx, cmp.Or(strings.TrimSpace(os.Getenv("CALLBOARD")), "callboard"),
 		"dev", "--ephemeral", "--port", "0", "--admin-port", "0", "--output", "json", "-q", "--", "cat")
 	command.Env = slices.DeleteFunc(os.Environ(), func(entry string) bool { return strings.HasPrefix(entry, "CALLBOARD_") })
+	if options.AlwaysReplay {
+		command.Env = append(command.Env, "CALLBOARD__WORKFLOWS__ALWAYS_REPLAY=true")
+	}
 	stdin, err := command.StdinPipe()
 	n.must("create a pipe", err)
 	stdout, err := command.StdoutPipe()

@@ -2,12 +2,14 @@ package main
 
 import (
 	"cmp"
+	"context"
+	"crypto/rand"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
-	"path/filepath"
-	"strings"
+	"slices"
+	"sync"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -30,7 +32,8 @@ type instruction struct {
 	Attempts  uint32
 	PauseMs   int64  `json:"pause_ms"`
 	TimeoutMs *int64 `json:"timeout_ms"`
-	Ms        int64
+	Observe   bool
+	Native    bool
 	UntilMs   int64 `json:"until_ms"`
 	Limit     *limit
 	Undo      json.RawMessage
@@ -71,12 +74,43 @@ func parse[T any](text json.RawMessage) (value T) {
 	return value
 }
 
-func runScript(wf *callboard.Workflow, p program) ([]any, error) { return p.run(wf, "") }
+// notes is the state that the branches of one execution share. Only native goroutines need its lock.
+type notes struct {
+	execution string
+	mu        sync.Mutex
+	entries   []any
+}
 
-func (p program) run(wf *callboard.Workflow, prefix string) ([]any, error) {
+func (n *notes) snapshot() []any {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return slices.Clone(n.entries)
+}
+
+func (n *notes) add(run, name string, value any) error {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.entries = append(n.entries, []any{name, value})
+	return record(map[string]any{"run": run, "name": name, "event": "note", "value": value, "execution": n.execution})
+}
+
+// scope is the position of a program in its execution.
+type scope struct {
+	prefix string
+	notes  *notes
+	ctx    context.Context // cancels native goroutines
+}
+
+func (s scope) inner(name string) scope { return scope{s.prefix + name + "/", s.notes, s.ctx} }
+
+func runScript(wf *callboard.Workflow, p program) ([]any, error) {
+	return p.run(wf, scope{notes: &notes{execution: rand.Text()}, ctx: context.Background()})
+}
+
+func (p program) run(wf *callboard.Workflow, s scope) ([]any, error) {
 	results := []any{}
 	for _, text := range p {
-		result, err := parse[instruction](text).run(wf, prefix)
+		result, err := parse[instruction](text).run(wf, s)
 		if err != nil {
 			return nil, err
 		}
@@ -85,16 +119,15 @@ func (p program) run(wf *callboard.Workflow, prefix string) ([]any, error) {
 	return results, nil
 }
 
-func (it instruction) run(wf *callboard.Workflow, prefix string) (result any, err error) {
-	path := prefix + it.Name
+func (it instruction) run(wf *callboard.Workflow, s scope) (result any, err error) {
 	switch it.Op {
 	case "step":
-		return it.step(wf, path)
+		return it.step(wf, s)
 	case "sleep":
 		if it.UntilMs != 0 {
 			return nil, wf.SleepUntil(it.Name, time.UnixMilli(it.UntilMs))
 		}
-		return nil, wf.Sleep(it.Name, millis(it.Ms))
+		return nil, wf.Sleep(it.Name, millis(*cmp.Or(it.Ms, new(int64))))
 	case "now":
 		now, err := wf.Now(it.Name)
 		return now.UnixMilli(), err
@@ -111,19 +144,42 @@ func (it instruction) run(wf *callboard.Workflow, prefix string) (result any, er
 	case "call":
 		call := it.invocation(it.Action)
 		if it.Undo != nil {
-			call = call.Undo(func(*any) callboard.AnyInvocation { return it.invocation(parse[string](it.Undo)) })
+			call = call.Undo(func(*any) callboard.AnyInvocation {
+				if action := parse[string](it.Undo); action != "" {
+					return it.invocation(action)
+				}
+				return nil
+			})
 		}
 		return call.Call(wf, it.Name)
 	case "tell":
 		return nil, it.invocation(it.Action).Tell(wf, it.Name)
 	case "child":
 		return script.Child(it.ID, it.Do).Call(wf, it.Name)
-	case "all":
-		return runAll(wf, prefix, parse[[]program](it.Branches))
+	case "all", "first":
+		if it.Native {
+			return it.runGoroutines(wf, s)
+		}
+		return it.runBranches(wf, s)
+	case "note":
+		if result, err = it.Do.run(wf, s); err != nil {
+			return nil, err
+		}
+		return result, s.notes.add(wf.ID(), s.prefix+it.Name, result)
+	case "release":
+		return nil, wf.Release(it.Name)
+	case "status":
+		return nil, wf.SetStatus(it.Value)
+	case "catch_own":
+		result, err = it.Do.run(wf, s)
+		if own, ok := errors.AsType[*declined](err); ok {
+			return map[string]any{"declined": own.amount}, nil
+		}
+		return result, err
 	case "race":
 		branches := map[string]func(*callboard.Workflow) ([]any, error){}
 		for name, p := range parse[map[string]program](it.Branches) {
-			branches[name] = func(wf *callboard.Workflow) ([]any, error) { return p.run(wf, path+"/"+name+"/") }
+			branches[name] = func(wf *callboard.Workflow) ([]any, error) { return p.run(wf, s.inner(it.Name).inner(name)) }
 		}
 		winner, value, err := callboard.Race(wf, it.Name, branches)
 		return map[string]any{"winner": winner, "value": value}, err
@@ -133,19 +189,20 @@ func (it instruction) run(wf *callboard.Workflow, prefix string) (result any, er
 		if isNew, err := wf.Patched(it.Name); err != nil {
 			return nil, err
 		} else if isNew {
-			return it.New.run(wf, prefix)
+			return it.New.run(wf, s)
 		}
-		return it.Old.run(wf, prefix)
+		return it.Old.run(wf, s)
 	case "version":
-		return it.Programs[os.Getenv("CALLBOARD_HOST_VERSION")].run(wf, prefix)
+		return it.Programs[os.Getenv("CALLBOARD_HOST_VERSION")].run(wf, s)
 	case "scope":
-		return it.Do.run(wf.Scope(it.Name), path+"/")
+		return it.Do.run(wf.Scope(it.Name), s.inner(it.Name))
 	case "shielded":
-		return it.Do.run(wf.Shielded(), prefix)
+		s.ctx = context.Background()
+		return it.Do.run(wf.Shielded(), s)
 	case "repeat":
 		for i := 0; i < it.Times && err == nil; i++ {
-			scope := fmt.Sprintf("%s-%d", it.Name, i)
-			result, err = it.Do.run(wf.Scope(scope), prefix+scope+"/")
+			round := fmt.Sprintf("%s-%d", it.Name, i)
+			result, err = it.Do.run(wf.Scope(round), s.inner(round))
 		}
 		return result, err
 	case "catch":
@@ -155,7 +212,7 @@ func (it instruction) run(wf *callboard.Workflow, prefix string) (result any, er
 				err = nil
 			}
 		}()
-		return it.Do.run(wf, prefix)
+		return it.Do.run(wf, s)
 	case "restart":
 		return nil, wf.Restart(it.Do)
 	case "fail":
@@ -182,7 +239,13 @@ func (it instruction) signal(wf *callboard.Workflow) (any, error) {
 	return value, nil
 }
 
-func (it instruction) step(wf *callboard.Workflow, path string) (any, error) {
+func (it instruction) step(wf *callboard.Workflow, s scope) (any, error) {
+	seen := s.notes.snapshot()
+	line := func(event string, value *any) map[string]any {
+		return map[string]any{
+			"run": wf.ID(), "name": s.prefix + it.Name, "event": event, "value": value, "execution": s.notes.execution, "seen": len(seen),
+		}
+	}
 	options := callboard.StepOptions[any]{
 		Retry: callboard.RetryPolicy{Attempts: it.Attempts, Pause: millis(it.PauseMs)},
 		Limit: it.Limit.converted(),
@@ -192,88 +255,60 @@ func (it instruction) step(wf *callboard.Workflow, path string) (any, error) {
 	}
 	if it.Undo != nil {
 		options.Undo = func(ctx *callboard.StepContext, result *any) error {
-			_, err := parse[body](it.Undo).apply(ctx, wf, path, "undo", result)
+			_, err := parse[body](it.Undo).apply(ctx, wf, line("undo", result))
 			return err
 		}
 	}
-	return callboard.StepWith(wf, it.Name, options, func(ctx *callboard.StepContext) (any, error) {
-		return it.apply(ctx, wf, path, "step", nil)
-	})
+	run := func(ctx *callboard.StepContext) (any, error) { return it.apply(ctx, wf, line("step", nil)) }
+	if it.Observe {
+		it.Argument = seen
+	}
+	if it.Argument == nil {
+		return callboard.StepWith(wf, it.Name, options, run)
+	}
+	return callboard.StepWithArgument(wf, it.Name, it.Argument, options, func(ctx *callboard.StepContext, _ any) (any, error) { return run(ctx) })
 }
 
-func runAll(wf *callboard.Workflow, prefix string, branches []program) ([]any, error) {
-	results := make([]any, len(branches))
-	ended := make(chan error, len(branches))
-	for i, p := range branches {
+func (it instruction) runBranches(wf *callboard.Workflow, s scope) (any, error) {
+	var branches []*callboard.Branch[[]any]
+	for _, p := range parse[[]program](it.Branches) {
+		branches = append(branches, callboard.Go(wf, func(wf *callboard.Workflow) ([]any, error) { return p.run(wf, s) }))
+	}
+	if it.Op == "all" {
+		return callboard.All(branches...)
+	}
+	first, err := callboard.First(branches...)
+	if err != nil {
+		return nil, err
+	}
+	for i, branch := range branches {
+		if i != first {
+			branch.Cancel()
+		}
+	}
+	value, err := branches[first].Wait()
+	return map[string]any{"index": first, "value": value}, err
+}
+
+func (it instruction) runGoroutines(wf *callboard.Workflow, s scope) (any, error) {
+	programs := parse[[]program](it.Branches)
+	if it.Op == "first" {
+		ctx, cancel := context.WithCancel(s.ctx)
+		defer cancel()
+		wf, s.ctx = wf.WithContext(ctx), ctx
+	}
+	results, failures := make([]any, len(programs)), make([]error, len(programs))
+	ended := make(chan int, len(programs))
+	for i, p := range programs {
 		go func() {
-			var err error
-			results[i], err = p.run(wf, prefix)
-			ended <- err
+			results[i], failures[i] = p.run(wf, s)
+			ended <- i
 		}()
 	}
-	for range branches {
-		if err := <-ended; err != nil {
-			return nil, err
+	for range programs {
+		if i := <-ended; failures[i] != nil || it.Op == "first" {
+			return map[string]any{"index": i, "value": results[i]}, failures[i]
 		}
 	}
 	return results, nil
-}
-
-type body struct {
-	Write       *writeRequest
-	Until       string
-	Hang        bool
-	Throws      int
-	Fail        string
-	Nested      bool
-	Bytes       *int
-	Unencodable bool
-	Value       any
-}
-
-func (b body) apply(ctx *callboard.StepContext, wf *callboard.Workflow, name, event string, value *any) (any, error) {
-	line := map[string]any{"run": wf.ID(), "name": name, "event": event, "attempt": ctx.Attempt, "key": ctx.IdempotencyKey, "value": value}
-	if err := record(line); err != nil {
-		return nil, err
-	}
-	if b.Write != nil {
-		if _, err := b.Write.apply(ctx); err != nil {
-			return nil, err
-		}
-	}
-	for b.Until != "" {
-		if _, err := os.Stat(filepath.Join(scriptDirectory, b.Until)); err == nil {
-			break
-		}
-		select {
-		case <-time.After(10 * time.Millisecond):
-		case <-ctx.Done():
-			line["event"] = "aborted"
-			return nil, errors.Join(ctx.Err(), record(line))
-		}
-	}
-	if b.Hang {
-		time.Sleep(time.Hour)
-	}
-	switch {
-	case ctx.Attempt <= b.Throws:
-		return nil, errors.New("boom")
-	case b.Fail != "":
-		return nil, callboard.Errorf(codes.Aborted, b.Fail, "the step failed")
-	case b.Nested:
-		return nil, wf.Sleep("nested", time.Millisecond)
-	case b.Bytes != nil:
-		return strings.Repeat("x", *b.Bytes), nil
-	case b.Unencodable:
-		return make(chan int), nil
-	}
-	return b.Value, nil
-}
-
-func record(line map[string]any) error {
-	file, err := os.OpenFile(filepath.Join(scriptDirectory, "events"), os.O_APPEND|os.O_CREATE|os.O_WRONLY, 0o600)
-	if err != nil {
-		return err
-	}
-	return errors.Join(json.NewEncoder(file).Encode(line), file.Close())
 }

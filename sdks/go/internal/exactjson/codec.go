@@ -12,6 +12,8 @@ import (
 	jsonv1 "github.com/go-json-experiment/json/v1"
 )
 
+var scalarMarshalers = json.JoinMarshalers(json.MarshalToFunc(writeNumber), json.MarshalToFunc(writeDuration))
+
 var scalarUnmarshalers = json.JoinUnmarshalers(
 	json.UnmarshalFromFunc(readAny), json.UnmarshalFromFunc(readNumber), json.UnmarshalFromFunc(readDuration),
 )
@@ -29,21 +31,23 @@ var options = json.JoinOptions(
 	json.MatchCaseInsensitiveNames(true), jsonv1.MatchCaseSensitiveDelimiter(true),
 	// These two accept every struct and tag that encoding/json accepts. See explain.go for the errors.
 	jsonv1.StringifyWithLegacySemantics(true), jsonv1.ReportErrorsWithLegacySemantics(true),
-	json.WithMarshalers(json.JoinMarshalers(json.MarshalToFunc(writeNumber), json.MarshalToFunc(writeDuration))),
+	json.WithMarshalers(scalarMarshalers),
 	json.WithUnmarshalers(unmarshalers),
 )
 
 // Marshal encodes a value. Paths in errors start with root.
-func Marshal(root string, value any) ([]byte, error) { return marshal(root, value, completeness{}) }
+func Marshal(root string, value any) ([]byte, error) {
+	return marshal(root, value, options, completeness{})
+}
 
 // MarshalParameters is like Marshal, but allows values such as a time.Time in an interface. The node reads the
 // parameters of a query with the types of the indexed fields.
 func MarshalParameters(root string, value any) ([]byte, error) {
-	return marshal(root, value, completeness{typedByReader: true})
+	return marshal(root, value, options, completeness{typedByReader: true})
 }
 
-func marshal(root string, value any, c completeness) ([]byte, error) {
-	data, err := json.Marshal(value, options)
+func marshal(root string, value any, opts json.Options, c completeness) ([]byte, error) {
+	data, err := json.Marshal(value, opts)
 	if err != nil {
 		return nil, explainMarshal(root, value, err)
 	}

@@ -14,6 +14,8 @@ import (
 // completeness finds data that the encoder omits, or whose type a reader cannot know.
 type completeness struct {
 	typedByReader bool // the reader knows the types, even of values in interfaces
+	neverRead     bool
+	protoJSON     bool // messages are written as ProtoJSON
 }
 
 func (c completeness) check(v reflect.Value) *pathError {
@@ -22,6 +24,8 @@ func (c completeness) check(v reflect.Value) *pathError {
 	}
 	s := shapeOf(v.Type())
 	switch {
+	case s.message && c.protoJSON:
+		return nil
 	case s.ordered:
 		_, values := orderedParts(v)
 		return c.check(values)
@@ -34,7 +38,7 @@ func (c completeness) check(v reflect.Value) *pathError {
 		if c.typedByReader && held.IsValid() && held.Type() == durationType {
 			return problemf("a query would compare a time.Duration as text; store and compare a number, such as milliseconds")
 		}
-		if !c.typedByReader && held.IsValid() && losesType(held.Type()) {
+		if !c.typedByReader && !c.neverRead && held.IsValid() && losesType(held.Type()) {
 			return problemf("a %v in an interface would be read back as another type; use a typed field", held.Type())
 		}
 		return c.check(v.Elem())

@@ -16,6 +16,7 @@ type shape struct {
 	custom   bool // the type has its own encoding
 	borrowed bool // an embedded field has its own encoding, which Go promotes to the whole struct
 	ordered  bool // the type's only field is an embedded Entries
+	message  bool // the type is a generated protobuf message
 	fields   []field
 	members  []member // the fields of the JSON object, including those of embedded structs
 	shadowed []member // the fields that are not written, because another field has their JSON name
@@ -74,7 +75,7 @@ func shapeOf(t reflect.Type) *shape {
 	if cached, ok := shapes.Load(t); ok {
 		return cached.(*shape)
 	}
-	s := &shape{custom: hasMarshaler(t)}
+	s := &shape{custom: hasMarshaler(t), message: isMessage(t)}
 	if t.Kind() == reflect.Struct {
 		s.addFields(t)
 		s.addMembers(t)
@@ -86,7 +87,8 @@ func shapeOf(t reflect.Type) *shape {
 func (s *shape) addFields(t reflect.Type) {
 	for f := range t.Fields() {
 		fieldType := indirect(f.Type)
-		if f.Tag.Get("json") == "-" || slices.Contains(locks, fieldType) {
+		isCache := s.message && (f.Name == "state" || f.Name == "sizeCache") // printing a message sets them
+		if isCache || f.Tag.Get("json") == "-" || slices.Contains(locks, fieldType) {
 			continue
 		}
 		name, _, _ := strings.Cut(f.Tag.Get("json"), ",")

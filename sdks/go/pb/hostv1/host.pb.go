@@ -146,6 +146,7 @@ type HostFrame struct {
 	//	*HostFrame_Message
 	//	*HostFrame_Decline
 	//	*HostFrame_WorkflowRequest
+	//	*HostFrame_StepUpdate
 	Frame         isHostFrame_Frame `protobuf_oneof:"frame"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -296,6 +297,15 @@ func (x *HostFrame) GetWorkflowRequest() *WorkflowRequest {
 	return nil
 }
 
+func (x *HostFrame) GetStepUpdate() *StepUpdate {
+	if x != nil {
+		if x, ok := x.Frame.(*HostFrame_StepUpdate); ok {
+			return x.StepUpdate
+		}
+	}
+	return nil
+}
+
 type isHostFrame_Frame interface {
 	isHostFrame_Frame()
 }
@@ -360,6 +370,11 @@ type HostFrame_WorkflowRequest struct {
 	WorkflowRequest *WorkflowRequest `protobuf:"bytes,12,opt,name=workflow_request,json=workflowRequest,proto3,oneof"`
 }
 
+type HostFrame_StepUpdate struct {
+	// The state of a step's attempt.
+	StepUpdate *StepUpdate `protobuf:"bytes,13,opt,name=step_update,json=stepUpdate,proto3,oneof"`
+}
+
 func (*HostFrame_Hello) isHostFrame_Frame() {}
 
 func (*HostFrame_Register) isHostFrame_Frame() {}
@@ -384,6 +399,8 @@ func (*HostFrame_Decline) isHostFrame_Frame() {}
 
 func (*HostFrame_WorkflowRequest) isHostFrame_Frame() {}
 
+func (*HostFrame_StepUpdate) isHostFrame_Frame() {}
+
 // One frame from the node.
 type NodeFrame struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -404,6 +421,7 @@ type NodeFrame struct {
 	//	*NodeFrame_Window
 	//	*NodeFrame_WorkflowResponse
 	//	*NodeFrame_IdleCheck
+	//	*NodeFrame_StepUpdateResult
 	Frame         isNodeFrame_Frame `protobuf_oneof:"frame"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -563,6 +581,15 @@ func (x *NodeFrame) GetIdleCheck() *WorkflowIdleCheck {
 	return nil
 }
 
+func (x *NodeFrame) GetStepUpdateResult() *StepUpdateResult {
+	if x != nil {
+		if x, ok := x.Frame.(*NodeFrame_StepUpdateResult); ok {
+			return x.StepUpdateResult
+		}
+	}
+	return nil
+}
+
 type isNodeFrame_Frame interface {
 	isNodeFrame_Frame()
 }
@@ -632,6 +659,11 @@ type NodeFrame_IdleCheck struct {
 	IdleCheck *WorkflowIdleCheck `protobuf:"bytes,13,opt,name=idle_check,json=idleCheck,proto3,oneof"`
 }
 
+type NodeFrame_StepUpdateResult struct {
+	// The answer to a StepUpdate.
+	StepUpdateResult *StepUpdateResult `protobuf:"bytes,14,opt,name=step_update_result,json=stepUpdateResult,proto3,oneof"`
+}
+
 func (*NodeFrame_Welcome) isNodeFrame_Frame() {}
 
 func (*NodeFrame_Registered) isNodeFrame_Frame() {}
@@ -658,6 +690,8 @@ func (*NodeFrame_WorkflowResponse) isNodeFrame_Frame() {}
 
 func (*NodeFrame_IdleCheck) isNodeFrame_Frame() {}
 
+func (*NodeFrame_StepUpdateResult) isNodeFrame_Frame() {}
+
 // Identifies the host and its capabilities.
 type Hello struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -677,6 +711,7 @@ type Hello struct {
 	//
 	//   - "version" is the version of the host's code, which rollouts refer to.
 	//   - "name" identifies the host to operators and deployment tools, for example by its Pod's name.
+	//   - "callboard.build" is a hash of the host's workflow code. It reveals a deploy of a host that has no version.
 	//   - "callboard.types" selects the types that the host runs, separated by commas. `Render,Encode` runs only these,
 	//     and `!Render,!Encode` runs all others. An empty list runs all types. Excluded types are still registered, so calls
 	//     to them wait for another host. The node refuses the session if an entry is not a valid type name.
@@ -802,7 +837,7 @@ type Welcome struct {
 	ProtocolMajor uint32 `protobuf:"varint,3,opt,name=protocol_major,json=protocolMajor,proto3" json:"protocol_major,omitempty"`
 	// The highest minor version that the node knows. Version 1 adds internal actions and named timers. Version 2 adds
 	// indexes, queries, projections and logs. Version 3 adds workflows. Version 4 adds tools, resumable streams and call
-	// history.
+	// history. Version 5 adds steps that outlive their turn.
 	ProtocolMinor uint32 `protobuf:"varint,4,opt,name=protocol_minor,json=protocolMinor,proto3" json:"protocol_minor,omitempty"`
 	// The server's version, for display.
 	ServerVersion string `protobuf:"bytes,5,opt,name=server_version,json=serverVersion,proto3" json:"server_version,omitempty"`
@@ -3081,7 +3116,7 @@ const file_callboard_host_v1_host_proto_rawDesc = "" +
 	"\x0eConnectRequest\x12,\n" +
 	"\x06frames\x18\x01 \x03(\v2\x1c.callboard.host.v1.HostFrame\"?\n" +
 	"\x0fConnectResponse\x12,\n" +
-	"\x06frames\x18\x01 \x03(\v2\x1c.callboard.host.v1.NodeFrame\"\xdb\x04\n" +
+	"\x06frames\x18\x01 \x03(\v2\x1c.callboard.host.v1.NodeFrame\"\x91\x05\n" +
 	"\tHostFrame\x12)\n" +
 	"\x05hello\x18\x01 \x01(\v2\x18.callboard.host.v1.HelloH\x00\x12/\n" +
 	"\bregister\x18\x02 \x01(\v2\x1b.callboard.host.v1.RegisterH\x00\x12/\n" +
@@ -3095,8 +3130,9 @@ const file_callboard_host_v1_host_proto_rawDesc = "" +
 	"\amessage\x18\n" +
 	" \x01(\v2\x1e.callboard.host.v1.TurnMessageH\x00\x12-\n" +
 	"\adecline\x18\v \x01(\v2\x1a.callboard.host.v1.DeclineH\x00\x12>\n" +
-	"\x10workflow_request\x18\f \x01(\v2\".callboard.host.v1.WorkflowRequestH\x00B\a\n" +
-	"\x05frame\"\xae\x05\n" +
+	"\x10workflow_request\x18\f \x01(\v2\".callboard.host.v1.WorkflowRequestH\x00\x124\n" +
+	"\vstep_update\x18\r \x01(\v2\x1d.callboard.host.v1.StepUpdateH\x00B\a\n" +
+	"\x05frame\"\xf1\x05\n" +
 	"\tNodeFrame\x12-\n" +
 	"\awelcome\x18\x01 \x01(\v2\x1a.callboard.host.v1.WelcomeH\x00\x123\n" +
 	"\n" +
@@ -3113,7 +3149,8 @@ const file_callboard_host_v1_host_proto_rawDesc = "" +
 	"\x06window\x18\v \x01(\v2\x1d.callboard.host.v1.TurnWindowH\x00\x12@\n" +
 	"\x11workflow_response\x18\f \x01(\v2#.callboard.host.v1.WorkflowResponseH\x00\x12:\n" +
 	"\n" +
-	"idle_check\x18\r \x01(\v2$.callboard.host.v1.WorkflowIdleCheckH\x00B\a\n" +
+	"idle_check\x18\r \x01(\v2$.callboard.host.v1.WorkflowIdleCheckH\x00\x12A\n" +
+	"\x12step_update_result\x18\x0e \x01(\v2#.callboard.host.v1.StepUpdateResultH\x00B\a\n" +
 	"\x05frame\"\xb0\x02\n" +
 	"\x05Hello\x12\x16\n" +
 	"\x0eprotocol_major\x18\x01 \x01(\r\x12\x16\n" +
@@ -3377,14 +3414,16 @@ var file_callboard_host_v1_host_proto_goTypes = []any{
 	nil,                                // 43: callboard.host.v1.Tags.ValuesEntry
 	nil,                                // 44: callboard.host.v1.TurnCall.MetadataEntry
 	(*WorkflowRequest)(nil),            // 45: callboard.host.v1.WorkflowRequest
-	(*WorkflowResponse)(nil),           // 46: callboard.host.v1.WorkflowResponse
-	(*WorkflowIdleCheck)(nil),          // 47: callboard.host.v1.WorkflowIdleCheck
-	(*typev1.NodeAddress)(nil),         // 48: callboard.type.v1.NodeAddress
-	(*typev1.ActorTypeDefinition)(nil), // 49: callboard.type.v1.ActorTypeDefinition
-	(*typev1.CallError)(nil),           // 50: callboard.type.v1.CallError
-	(*typev1.ActorId)(nil),             // 51: callboard.type.v1.ActorId
-	(*typev1.Payload)(nil),             // 52: callboard.type.v1.Payload
-	(*WorkflowExecution)(nil),          // 53: callboard.host.v1.WorkflowExecution
+	(*StepUpdate)(nil),                 // 46: callboard.host.v1.StepUpdate
+	(*WorkflowResponse)(nil),           // 47: callboard.host.v1.WorkflowResponse
+	(*WorkflowIdleCheck)(nil),          // 48: callboard.host.v1.WorkflowIdleCheck
+	(*StepUpdateResult)(nil),           // 49: callboard.host.v1.StepUpdateResult
+	(*typev1.NodeAddress)(nil),         // 50: callboard.type.v1.NodeAddress
+	(*typev1.ActorTypeDefinition)(nil), // 51: callboard.type.v1.ActorTypeDefinition
+	(*typev1.CallError)(nil),           // 52: callboard.type.v1.CallError
+	(*typev1.ActorId)(nil),             // 53: callboard.type.v1.ActorId
+	(*typev1.Payload)(nil),             // 54: callboard.type.v1.Payload
+	(*WorkflowExecution)(nil),          // 55: callboard.host.v1.WorkflowExecution
 }
 var file_callboard_host_v1_host_proto_depIdxs = []int32{
 	2,  // 0: callboard.host.v1.ConnectRequest.frames:type_name -> callboard.host.v1.HostFrame
@@ -3401,71 +3440,73 @@ var file_callboard_host_v1_host_proto_depIdxs = []int32{
 	13, // 11: callboard.host.v1.HostFrame.message:type_name -> callboard.host.v1.TurnMessage
 	25, // 12: callboard.host.v1.HostFrame.decline:type_name -> callboard.host.v1.Decline
 	45, // 13: callboard.host.v1.HostFrame.workflow_request:type_name -> callboard.host.v1.WorkflowRequest
-	5,  // 14: callboard.host.v1.NodeFrame.welcome:type_name -> callboard.host.v1.Welcome
-	8,  // 15: callboard.host.v1.NodeFrame.registered:type_name -> callboard.host.v1.Registered
-	10, // 16: callboard.host.v1.NodeFrame.run:type_name -> callboard.host.v1.TurnRun
-	31, // 17: callboard.host.v1.NodeFrame.cancel:type_name -> callboard.host.v1.CancelTurn
-	23, // 18: callboard.host.v1.NodeFrame.call_result:type_name -> callboard.host.v1.TurnCallResult
-	32, // 19: callboard.host.v1.NodeFrame.deactivated:type_name -> callboard.host.v1.Deactivated
-	29, // 20: callboard.host.v1.NodeFrame.ping:type_name -> callboard.host.v1.Ping
-	27, // 21: callboard.host.v1.NodeFrame.drained:type_name -> callboard.host.v1.Drained
-	28, // 22: callboard.host.v1.NodeFrame.draining:type_name -> callboard.host.v1.Draining
-	35, // 23: callboard.host.v1.NodeFrame.topology:type_name -> callboard.host.v1.Topology
-	14, // 24: callboard.host.v1.NodeFrame.window:type_name -> callboard.host.v1.TurnWindow
-	46, // 25: callboard.host.v1.NodeFrame.workflow_response:type_name -> callboard.host.v1.WorkflowResponse
-	47, // 26: callboard.host.v1.NodeFrame.idle_check:type_name -> callboard.host.v1.WorkflowIdleCheck
-	36, // 27: callboard.host.v1.Hello.labels:type_name -> callboard.host.v1.Hello.LabelsEntry
-	48, // 28: callboard.host.v1.Welcome.nodes:type_name -> callboard.type.v1.NodeAddress
-	6,  // 29: callboard.host.v1.Welcome.limits:type_name -> callboard.host.v1.Limits
-	49, // 30: callboard.host.v1.Register.types:type_name -> callboard.type.v1.ActorTypeDefinition
-	50, // 31: callboard.host.v1.Registered.error:type_name -> callboard.type.v1.CallError
-	51, // 32: callboard.host.v1.TurnRun.actor:type_name -> callboard.type.v1.ActorId
-	52, // 33: callboard.host.v1.TurnRun.state_full:type_name -> callboard.type.v1.Payload
-	9,  // 34: callboard.host.v1.TurnRun.state_token:type_name -> callboard.host.v1.StateToken
-	37, // 35: callboard.host.v1.TurnRun.tags:type_name -> callboard.host.v1.TurnRun.TagsEntry
-	11, // 36: callboard.host.v1.TurnRun.turns:type_name -> callboard.host.v1.Turn
-	52, // 37: callboard.host.v1.Turn.payload:type_name -> callboard.type.v1.Payload
-	51, // 38: callboard.host.v1.Turn.caller:type_name -> callboard.type.v1.ActorId
-	38, // 39: callboard.host.v1.Turn.metadata:type_name -> callboard.host.v1.Turn.MetadataEntry
-	51, // 40: callboard.host.v1.Turn.chain:type_name -> callboard.type.v1.ActorId
-	53, // 41: callboard.host.v1.Turn.execution:type_name -> callboard.host.v1.WorkflowExecution
-	52, // 42: callboard.host.v1.TurnResult.reply:type_name -> callboard.type.v1.Payload
-	50, // 43: callboard.host.v1.TurnResult.error:type_name -> callboard.type.v1.CallError
-	21, // 44: callboard.host.v1.TurnResult.cancelled:type_name -> callboard.host.v1.Cancelled
-	52, // 45: callboard.host.v1.TurnResult.state:type_name -> callboard.type.v1.Payload
-	20, // 46: callboard.host.v1.TurnResult.tags:type_name -> callboard.host.v1.Tags
-	15, // 47: callboard.host.v1.TurnResult.workflow:type_name -> callboard.host.v1.Workflow
-	39, // 48: callboard.host.v1.TurnResult.reply_metadata:type_name -> callboard.host.v1.TurnResult.ReplyMetadataEntry
-	52, // 49: callboard.host.v1.TurnMessage.payload:type_name -> callboard.type.v1.Payload
-	40, // 50: callboard.host.v1.TurnMessage.reply_metadata:type_name -> callboard.host.v1.TurnMessage.ReplyMetadataEntry
-	17, // 51: callboard.host.v1.Workflow.effects:type_name -> callboard.host.v1.Effect
-	18, // 52: callboard.host.v1.Workflow.broadcasts:type_name -> callboard.host.v1.Broadcast
-	19, // 53: callboard.host.v1.Workflow.pipe:type_name -> callboard.host.v1.NextCall
-	19, // 54: callboard.host.v1.Workflow.forward:type_name -> callboard.host.v1.NextCall
-	16, // 55: callboard.host.v1.Workflow.timers:type_name -> callboard.host.v1.TimerChange
-	52, // 56: callboard.host.v1.Workflow.log:type_name -> callboard.type.v1.Payload
-	17, // 57: callboard.host.v1.TimerChange.call:type_name -> callboard.host.v1.Effect
-	51, // 58: callboard.host.v1.Effect.target:type_name -> callboard.type.v1.ActorId
-	52, // 59: callboard.host.v1.Effect.payload:type_name -> callboard.type.v1.Payload
-	41, // 60: callboard.host.v1.Effect.metadata:type_name -> callboard.host.v1.Effect.MetadataEntry
-	52, // 61: callboard.host.v1.Broadcast.payload:type_name -> callboard.type.v1.Payload
-	42, // 62: callboard.host.v1.Broadcast.metadata:type_name -> callboard.host.v1.Broadcast.MetadataEntry
-	51, // 63: callboard.host.v1.NextCall.target:type_name -> callboard.type.v1.ActorId
-	43, // 64: callboard.host.v1.Tags.values:type_name -> callboard.host.v1.Tags.ValuesEntry
-	51, // 65: callboard.host.v1.TurnCall.target:type_name -> callboard.type.v1.ActorId
-	52, // 66: callboard.host.v1.TurnCall.payload:type_name -> callboard.type.v1.Payload
-	44, // 67: callboard.host.v1.TurnCall.metadata:type_name -> callboard.host.v1.TurnCall.MetadataEntry
-	52, // 68: callboard.host.v1.TurnCallResult.reply:type_name -> callboard.type.v1.Payload
-	50, // 69: callboard.host.v1.TurnCallResult.error:type_name -> callboard.type.v1.CallError
-	51, // 70: callboard.host.v1.Deactivated.actor:type_name -> callboard.type.v1.ActorId
-	48, // 71: callboard.host.v1.Topology.nodes:type_name -> callboard.type.v1.NodeAddress
-	0,  // 72: callboard.host.v1.HostService.Connect:input_type -> callboard.host.v1.ConnectRequest
-	1,  // 73: callboard.host.v1.HostService.Connect:output_type -> callboard.host.v1.ConnectResponse
-	73, // [73:74] is the sub-list for method output_type
-	72, // [72:73] is the sub-list for method input_type
-	72, // [72:72] is the sub-list for extension type_name
-	72, // [72:72] is the sub-list for extension extendee
-	0,  // [0:72] is the sub-list for field type_name
+	46, // 14: callboard.host.v1.HostFrame.step_update:type_name -> callboard.host.v1.StepUpdate
+	5,  // 15: callboard.host.v1.NodeFrame.welcome:type_name -> callboard.host.v1.Welcome
+	8,  // 16: callboard.host.v1.NodeFrame.registered:type_name -> callboard.host.v1.Registered
+	10, // 17: callboard.host.v1.NodeFrame.run:type_name -> callboard.host.v1.TurnRun
+	31, // 18: callboard.host.v1.NodeFrame.cancel:type_name -> callboard.host.v1.CancelTurn
+	23, // 19: callboard.host.v1.NodeFrame.call_result:type_name -> callboard.host.v1.TurnCallResult
+	32, // 20: callboard.host.v1.NodeFrame.deactivated:type_name -> callboard.host.v1.Deactivated
+	29, // 21: callboard.host.v1.NodeFrame.ping:type_name -> callboard.host.v1.Ping
+	27, // 22: callboard.host.v1.NodeFrame.drained:type_name -> callboard.host.v1.Drained
+	28, // 23: callboard.host.v1.NodeFrame.draining:type_name -> callboard.host.v1.Draining
+	35, // 24: callboard.host.v1.NodeFrame.topology:type_name -> callboard.host.v1.Topology
+	14, // 25: callboard.host.v1.NodeFrame.window:type_name -> callboard.host.v1.TurnWindow
+	47, // 26: callboard.host.v1.NodeFrame.workflow_response:type_name -> callboard.host.v1.WorkflowResponse
+	48, // 27: callboard.host.v1.NodeFrame.idle_check:type_name -> callboard.host.v1.WorkflowIdleCheck
+	49, // 28: callboard.host.v1.NodeFrame.step_update_result:type_name -> callboard.host.v1.StepUpdateResult
+	36, // 29: callboard.host.v1.Hello.labels:type_name -> callboard.host.v1.Hello.LabelsEntry
+	50, // 30: callboard.host.v1.Welcome.nodes:type_name -> callboard.type.v1.NodeAddress
+	6,  // 31: callboard.host.v1.Welcome.limits:type_name -> callboard.host.v1.Limits
+	51, // 32: callboard.host.v1.Register.types:type_name -> callboard.type.v1.ActorTypeDefinition
+	52, // 33: callboard.host.v1.Registered.error:type_name -> callboard.type.v1.CallError
+	53, // 34: callboard.host.v1.TurnRun.actor:type_name -> callboard.type.v1.ActorId
+	54, // 35: callboard.host.v1.TurnRun.state_full:type_name -> callboard.type.v1.Payload
+	9,  // 36: callboard.host.v1.TurnRun.state_token:type_name -> callboard.host.v1.StateToken
+	37, // 37: callboard.host.v1.TurnRun.tags:type_name -> callboard.host.v1.TurnRun.TagsEntry
+	11, // 38: callboard.host.v1.TurnRun.turns:type_name -> callboard.host.v1.Turn
+	54, // 39: callboard.host.v1.Turn.payload:type_name -> callboard.type.v1.Payload
+	53, // 40: callboard.host.v1.Turn.caller:type_name -> callboard.type.v1.ActorId
+	38, // 41: callboard.host.v1.Turn.metadata:type_name -> callboard.host.v1.Turn.MetadataEntry
+	53, // 42: callboard.host.v1.Turn.chain:type_name -> callboard.type.v1.ActorId
+	55, // 43: callboard.host.v1.Turn.execution:type_name -> callboard.host.v1.WorkflowExecution
+	54, // 44: callboard.host.v1.TurnResult.reply:type_name -> callboard.type.v1.Payload
+	52, // 45: callboard.host.v1.TurnResult.error:type_name -> callboard.type.v1.CallError
+	21, // 46: callboard.host.v1.TurnResult.cancelled:type_name -> callboard.host.v1.Cancelled
+	54, // 47: callboard.host.v1.TurnResult.state:type_name -> callboard.type.v1.Payload
+	20, // 48: callboard.host.v1.TurnResult.tags:type_name -> callboard.host.v1.Tags
+	15, // 49: callboard.host.v1.TurnResult.workflow:type_name -> callboard.host.v1.Workflow
+	39, // 50: callboard.host.v1.TurnResult.reply_metadata:type_name -> callboard.host.v1.TurnResult.ReplyMetadataEntry
+	54, // 51: callboard.host.v1.TurnMessage.payload:type_name -> callboard.type.v1.Payload
+	40, // 52: callboard.host.v1.TurnMessage.reply_metadata:type_name -> callboard.host.v1.TurnMessage.ReplyMetadataEntry
+	17, // 53: callboard.host.v1.Workflow.effects:type_name -> callboard.host.v1.Effect
+	18, // 54: callboard.host.v1.Workflow.broadcasts:type_name -> callboard.host.v1.Broadcast
+	19, // 55: callboard.host.v1.Workflow.pipe:type_name -> callboard.host.v1.NextCall
+	19, // 56: callboard.host.v1.Workflow.forward:type_name -> callboard.host.v1.NextCall
+	16, // 57: callboard.host.v1.Workflow.timers:type_name -> callboard.host.v1.TimerChange
+	54, // 58: callboard.host.v1.Workflow.log:type_name -> callboard.type.v1.Payload
+	17, // 59: callboard.host.v1.TimerChange.call:type_name -> callboard.host.v1.Effect
+	53, // 60: callboard.host.v1.Effect.target:type_name -> callboard.type.v1.ActorId
+	54, // 61: callboard.host.v1.Effect.payload:type_name -> callboard.type.v1.Payload
+	41, // 62: callboard.host.v1.Effect.metadata:type_name -> callboard.host.v1.Effect.MetadataEntry
+	54, // 63: callboard.host.v1.Broadcast.payload:type_name -> callboard.type.v1.Payload
+	42, // 64: callboard.host.v1.Broadcast.metadata:type_name -> callboard.host.v1.Broadcast.MetadataEntry
+	53, // 65: callboard.host.v1.NextCall.target:type_name -> callboard.type.v1.ActorId
+	43, // 66: callboard.host.v1.Tags.values:type_name -> callboard.host.v1.Tags.ValuesEntry
+	53, // 67: callboard.host.v1.TurnCall.target:type_name -> callboard.type.v1.ActorId
+	54, // 68: callboard.host.v1.TurnCall.payload:type_name -> callboard.type.v1.Payload
+	44, // 69: callboard.host.v1.TurnCall.metadata:type_name -> callboard.host.v1.TurnCall.MetadataEntry
+	54, // 70: callboard.host.v1.TurnCallResult.reply:type_name -> callboard.type.v1.Payload
+	52, // 71: callboard.host.v1.TurnCallResult.error:type_name -> callboard.type.v1.CallError
+	53, // 72: callboard.host.v1.Deactivated.actor:type_name -> callboard.type.v1.ActorId
+	50, // 73: callboard.host.v1.Topology.nodes:type_name -> callboard.type.v1.NodeAddress
+	0,  // 74: callboard.host.v1.HostService.Connect:input_type -> callboard.host.v1.ConnectRequest
+	1,  // 75: callboard.host.v1.HostService.Connect:output_type -> callboard.host.v1.ConnectResponse
+	75, // [75:76] is the sub-list for method output_type
+	74, // [74:75] is the sub-list for method input_type
+	74, // [74:74] is the sub-list for extension type_name
+	74, // [74:74] is the sub-list for extension extendee
+	0,  // [0:74] is the sub-list for field type_name
 }
 
 func init() { file_callboard_host_v1_host_proto_init() }
@@ -3487,6 +3528,7 @@ func file_callboard_host_v1_host_proto_init() {
 		(*HostFrame_Message)(nil),
 		(*HostFrame_Decline)(nil),
 		(*HostFrame_WorkflowRequest)(nil),
+		(*HostFrame_StepUpdate)(nil),
 	}
 	file_callboard_host_v1_host_proto_msgTypes[3].OneofWrappers = []any{
 		(*NodeFrame_Welcome)(nil),
@@ -3502,6 +3544,7 @@ func file_callboard_host_v1_host_proto_init() {
 		(*NodeFrame_Window)(nil),
 		(*NodeFrame_WorkflowResponse)(nil),
 		(*NodeFrame_IdleCheck)(nil),
+		(*NodeFrame_StepUpdateResult)(nil),
 	}
 	file_callboard_host_v1_host_proto_msgTypes[10].OneofWrappers = []any{
 		(*TurnRun_StateFull)(nil),

@@ -1384,6 +1384,70 @@ func (x *SignalDefinition) GetInputJsonSchema() string {
 	return ""
 }
 
+// The argument of a workflow's action "signalWithStart", which starts the run unless it exists, and sends it a signal.
+type SignalWithStart struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The signal's name.
+	Signal string `protobuf:"bytes,1,opt,name=signal,proto3" json:"signal,omitempty"`
+	// The signal's value.
+	Value *Payload `protobuf:"bytes,2,opt,name=value,proto3" json:"value,omitempty"`
+	// The input of a new run. An existing run ignores it.
+	Input         *Payload `protobuf:"bytes,3,opt,name=input,proto3" json:"input,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SignalWithStart) Reset() {
+	*x = SignalWithStart{}
+	mi := &file_callboard_type_v1_type_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SignalWithStart) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SignalWithStart) ProtoMessage() {}
+
+func (x *SignalWithStart) ProtoReflect() protoreflect.Message {
+	mi := &file_callboard_type_v1_type_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SignalWithStart.ProtoReflect.Descriptor instead.
+func (*SignalWithStart) Descriptor() ([]byte, []int) {
+	return file_callboard_type_v1_type_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *SignalWithStart) GetSignal() string {
+	if x != nil {
+		return x.Signal
+	}
+	return ""
+}
+
+func (x *SignalWithStart) GetValue() *Payload {
+	if x != nil {
+		return x.Value
+	}
+	return nil
+}
+
+func (x *SignalWithStart) GetInput() *Payload {
+	if x != nil {
+		return x.Input
+	}
+	return nil
+}
+
 // An index on fields of the state, or on tags.
 type IndexDefinition struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1397,7 +1461,7 @@ type IndexDefinition struct {
 
 func (x *IndexDefinition) Reset() {
 	*x = IndexDefinition{}
-	mi := &file_callboard_type_v1_type_proto_msgTypes[11]
+	mi := &file_callboard_type_v1_type_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1409,7 +1473,7 @@ func (x *IndexDefinition) String() string {
 func (*IndexDefinition) ProtoMessage() {}
 
 func (x *IndexDefinition) ProtoReflect() protoreflect.Message {
-	mi := &file_callboard_type_v1_type_proto_msgTypes[11]
+	mi := &file_callboard_type_v1_type_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1422,7 +1486,7 @@ func (x *IndexDefinition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IndexDefinition.ProtoReflect.Descriptor instead.
 func (*IndexDefinition) Descriptor() ([]byte, []int) {
-	return file_callboard_type_v1_type_proto_rawDescGZIP(), []int{11}
+	return file_callboard_type_v1_type_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *IndexDefinition) GetName() string {
@@ -1463,7 +1527,7 @@ type QueryDefinition struct {
 
 func (x *QueryDefinition) Reset() {
 	*x = QueryDefinition{}
-	mi := &file_callboard_type_v1_type_proto_msgTypes[12]
+	mi := &file_callboard_type_v1_type_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1475,7 +1539,7 @@ func (x *QueryDefinition) String() string {
 func (*QueryDefinition) ProtoMessage() {}
 
 func (x *QueryDefinition) ProtoReflect() protoreflect.Message {
-	mi := &file_callboard_type_v1_type_proto_msgTypes[12]
+	mi := &file_callboard_type_v1_type_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1488,7 +1552,7 @@ func (x *QueryDefinition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryDefinition.ProtoReflect.Descriptor instead.
 func (*QueryDefinition) Descriptor() ([]byte, []int) {
-	return file_callboard_type_v1_type_proto_rawDescGZIP(), []int{12}
+	return file_callboard_type_v1_type_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *QueryDefinition) GetName() string {
@@ -1563,7 +1627,7 @@ type SourceDefinition struct {
 
 func (x *SourceDefinition) Reset() {
 	*x = SourceDefinition{}
-	mi := &file_callboard_type_v1_type_proto_msgTypes[13]
+	mi := &file_callboard_type_v1_type_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1575,7 +1639,7 @@ func (x *SourceDefinition) String() string {
 func (*SourceDefinition) ProtoMessage() {}
 
 func (x *SourceDefinition) ProtoReflect() protoreflect.Message {
-	mi := &file_callboard_type_v1_type_proto_msgTypes[13]
+	mi := &file_callboard_type_v1_type_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1588,7 +1652,7 @@ func (x *SourceDefinition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SourceDefinition.ProtoReflect.Descriptor instead.
 func (*SourceDefinition) Descriptor() ([]byte, []int) {
-	return file_callboard_type_v1_type_proto_rawDescGZIP(), []int{13}
+	return file_callboard_type_v1_type_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *SourceDefinition) GetType() string {
@@ -1648,7 +1712,7 @@ type LogSettings struct {
 
 func (x *LogSettings) Reset() {
 	*x = LogSettings{}
-	mi := &file_callboard_type_v1_type_proto_msgTypes[14]
+	mi := &file_callboard_type_v1_type_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1660,7 +1724,7 @@ func (x *LogSettings) String() string {
 func (*LogSettings) ProtoMessage() {}
 
 func (x *LogSettings) ProtoReflect() protoreflect.Message {
-	mi := &file_callboard_type_v1_type_proto_msgTypes[14]
+	mi := &file_callboard_type_v1_type_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1673,7 +1737,7 @@ func (x *LogSettings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogSettings.ProtoReflect.Descriptor instead.
 func (*LogSettings) Descriptor() ([]byte, []int) {
-	return file_callboard_type_v1_type_proto_rawDescGZIP(), []int{14}
+	return file_callboard_type_v1_type_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *LogSettings) GetMaxEntries() uint64 {
@@ -1711,7 +1775,7 @@ type TimerDefinition struct {
 
 func (x *TimerDefinition) Reset() {
 	*x = TimerDefinition{}
-	mi := &file_callboard_type_v1_type_proto_msgTypes[15]
+	mi := &file_callboard_type_v1_type_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1723,7 +1787,7 @@ func (x *TimerDefinition) String() string {
 func (*TimerDefinition) ProtoMessage() {}
 
 func (x *TimerDefinition) ProtoReflect() protoreflect.Message {
-	mi := &file_callboard_type_v1_type_proto_msgTypes[15]
+	mi := &file_callboard_type_v1_type_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1736,7 +1800,7 @@ func (x *TimerDefinition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TimerDefinition.ProtoReflect.Descriptor instead.
 func (*TimerDefinition) Descriptor() ([]byte, []int) {
-	return file_callboard_type_v1_type_proto_rawDescGZIP(), []int{15}
+	return file_callboard_type_v1_type_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *TimerDefinition) GetAction() string {
@@ -1769,7 +1833,7 @@ type ChannelSubscription struct {
 
 func (x *ChannelSubscription) Reset() {
 	*x = ChannelSubscription{}
-	mi := &file_callboard_type_v1_type_proto_msgTypes[16]
+	mi := &file_callboard_type_v1_type_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1781,7 +1845,7 @@ func (x *ChannelSubscription) String() string {
 func (*ChannelSubscription) ProtoMessage() {}
 
 func (x *ChannelSubscription) ProtoReflect() protoreflect.Message {
-	mi := &file_callboard_type_v1_type_proto_msgTypes[16]
+	mi := &file_callboard_type_v1_type_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1794,7 +1858,7 @@ func (x *ChannelSubscription) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChannelSubscription.ProtoReflect.Descriptor instead.
 func (*ChannelSubscription) Descriptor() ([]byte, []int) {
-	return file_callboard_type_v1_type_proto_rawDescGZIP(), []int{16}
+	return file_callboard_type_v1_type_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *ChannelSubscription) GetChannel() string {
@@ -1831,7 +1895,7 @@ type NodeAddress struct {
 
 func (x *NodeAddress) Reset() {
 	*x = NodeAddress{}
-	mi := &file_callboard_type_v1_type_proto_msgTypes[17]
+	mi := &file_callboard_type_v1_type_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1843,7 +1907,7 @@ func (x *NodeAddress) String() string {
 func (*NodeAddress) ProtoMessage() {}
 
 func (x *NodeAddress) ProtoReflect() protoreflect.Message {
-	mi := &file_callboard_type_v1_type_proto_msgTypes[17]
+	mi := &file_callboard_type_v1_type_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1856,7 +1920,7 @@ func (x *NodeAddress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeAddress.ProtoReflect.Descriptor instead.
 func (*NodeAddress) Descriptor() ([]byte, []int) {
-	return file_callboard_type_v1_type_proto_rawDescGZIP(), []int{17}
+	return file_callboard_type_v1_type_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *NodeAddress) GetNodeId() uint64 {
@@ -1984,7 +2048,11 @@ const file_callboard_type_v1_type_proto_rawDesc = "" +
 	"\x04name\x18\x01 \x01(\t\x12\x12\n" +
 	"\n" +
 	"input_type\x18\x02 \x01(\t\x12\x19\n" +
-	"\x11input_json_schema\x18\x03 \x01(\t\"/\n" +
+	"\x11input_json_schema\x18\x03 \x01(\t\"w\n" +
+	"\x0fSignalWithStart\x12\x0e\n" +
+	"\x06signal\x18\x01 \x01(\t\x12)\n" +
+	"\x05value\x18\x02 \x01(\v2\x1a.callboard.type.v1.Payload\x12)\n" +
+	"\x05input\x18\x03 \x01(\v2\x1a.callboard.type.v1.Payload\"/\n" +
 	"\x0fIndexDefinition\x12\f\n" +
 	"\x04name\x18\x01 \x01(\t\x12\x0e\n" +
 	"\x06fields\x18\x02 \x01(\t\"\xaa\x01\n" +
@@ -2058,7 +2126,7 @@ func file_callboard_type_v1_type_proto_rawDescGZIP() []byte {
 }
 
 var file_callboard_type_v1_type_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_callboard_type_v1_type_proto_msgTypes = make([]protoimpl.MessageInfo, 21)
+var file_callboard_type_v1_type_proto_msgTypes = make([]protoimpl.MessageInfo, 22)
 var file_callboard_type_v1_type_proto_goTypes = []any{
 	(Retry)(0),                  // 0: callboard.type.v1.Retry
 	(Kind)(0),                   // 1: callboard.type.v1.Kind
@@ -2075,47 +2143,50 @@ var file_callboard_type_v1_type_proto_goTypes = []any{
 	(*StreamDefinition)(nil),    // 12: callboard.type.v1.StreamDefinition
 	(*WorkflowDefinition)(nil),  // 13: callboard.type.v1.WorkflowDefinition
 	(*SignalDefinition)(nil),    // 14: callboard.type.v1.SignalDefinition
-	(*IndexDefinition)(nil),     // 15: callboard.type.v1.IndexDefinition
-	(*QueryDefinition)(nil),     // 16: callboard.type.v1.QueryDefinition
-	(*SourceDefinition)(nil),    // 17: callboard.type.v1.SourceDefinition
-	(*LogSettings)(nil),         // 18: callboard.type.v1.LogSettings
-	(*TimerDefinition)(nil),     // 19: callboard.type.v1.TimerDefinition
-	(*ChannelSubscription)(nil), // 20: callboard.type.v1.ChannelSubscription
-	(*NodeAddress)(nil),         // 21: callboard.type.v1.NodeAddress
-	nil,                         // 22: callboard.type.v1.CallError.MetadataEntry
-	nil,                         // 23: callboard.type.v1.CallError.ReplyMetadataEntry
-	nil,                         // 24: callboard.type.v1.ActorTypeDefinition.CommentsEntry
-	(*anypb.Any)(nil),           // 25: google.protobuf.Any
+	(*SignalWithStart)(nil),     // 15: callboard.type.v1.SignalWithStart
+	(*IndexDefinition)(nil),     // 16: callboard.type.v1.IndexDefinition
+	(*QueryDefinition)(nil),     // 17: callboard.type.v1.QueryDefinition
+	(*SourceDefinition)(nil),    // 18: callboard.type.v1.SourceDefinition
+	(*LogSettings)(nil),         // 19: callboard.type.v1.LogSettings
+	(*TimerDefinition)(nil),     // 20: callboard.type.v1.TimerDefinition
+	(*ChannelSubscription)(nil), // 21: callboard.type.v1.ChannelSubscription
+	(*NodeAddress)(nil),         // 22: callboard.type.v1.NodeAddress
+	nil,                         // 23: callboard.type.v1.CallError.MetadataEntry
+	nil,                         // 24: callboard.type.v1.CallError.ReplyMetadataEntry
+	nil,                         // 25: callboard.type.v1.ActorTypeDefinition.CommentsEntry
+	(*anypb.Any)(nil),           // 26: google.protobuf.Any
 }
 var file_callboard_type_v1_type_proto_depIdxs = []int32{
 	0,  // 0: callboard.type.v1.CallError.retry:type_name -> callboard.type.v1.Retry
-	22, // 1: callboard.type.v1.CallError.metadata:type_name -> callboard.type.v1.CallError.MetadataEntry
-	25, // 2: callboard.type.v1.CallError.details:type_name -> google.protobuf.Any
-	23, // 3: callboard.type.v1.CallError.reply_metadata:type_name -> callboard.type.v1.CallError.ReplyMetadataEntry
+	23, // 1: callboard.type.v1.CallError.metadata:type_name -> callboard.type.v1.CallError.MetadataEntry
+	26, // 2: callboard.type.v1.CallError.details:type_name -> google.protobuf.Any
+	24, // 3: callboard.type.v1.CallError.reply_metadata:type_name -> callboard.type.v1.CallError.ReplyMetadataEntry
 	9,  // 4: callboard.type.v1.ActionDefinition.retry:type_name -> callboard.type.v1.RetryPolicy
 	8,  // 5: callboard.type.v1.ActionDefinition.tool:type_name -> callboard.type.v1.ToolOptions
 	1,  // 6: callboard.type.v1.ActorTypeDefinition.kind:type_name -> callboard.type.v1.Kind
 	2,  // 7: callboard.type.v1.ActorTypeDefinition.durability:type_name -> callboard.type.v1.Durability
 	7,  // 8: callboard.type.v1.ActorTypeDefinition.actions:type_name -> callboard.type.v1.ActionDefinition
-	19, // 9: callboard.type.v1.ActorTypeDefinition.timers:type_name -> callboard.type.v1.TimerDefinition
-	20, // 10: callboard.type.v1.ActorTypeDefinition.subscriptions:type_name -> callboard.type.v1.ChannelSubscription
-	24, // 11: callboard.type.v1.ActorTypeDefinition.comments:type_name -> callboard.type.v1.ActorTypeDefinition.CommentsEntry
-	15, // 12: callboard.type.v1.ActorTypeDefinition.indexes:type_name -> callboard.type.v1.IndexDefinition
-	16, // 13: callboard.type.v1.ActorTypeDefinition.queries:type_name -> callboard.type.v1.QueryDefinition
-	17, // 14: callboard.type.v1.ActorTypeDefinition.sources:type_name -> callboard.type.v1.SourceDefinition
-	18, // 15: callboard.type.v1.ActorTypeDefinition.log:type_name -> callboard.type.v1.LogSettings
+	20, // 9: callboard.type.v1.ActorTypeDefinition.timers:type_name -> callboard.type.v1.TimerDefinition
+	21, // 10: callboard.type.v1.ActorTypeDefinition.subscriptions:type_name -> callboard.type.v1.ChannelSubscription
+	25, // 11: callboard.type.v1.ActorTypeDefinition.comments:type_name -> callboard.type.v1.ActorTypeDefinition.CommentsEntry
+	16, // 12: callboard.type.v1.ActorTypeDefinition.indexes:type_name -> callboard.type.v1.IndexDefinition
+	17, // 13: callboard.type.v1.ActorTypeDefinition.queries:type_name -> callboard.type.v1.QueryDefinition
+	18, // 14: callboard.type.v1.ActorTypeDefinition.sources:type_name -> callboard.type.v1.SourceDefinition
+	19, // 15: callboard.type.v1.ActorTypeDefinition.log:type_name -> callboard.type.v1.LogSettings
 	13, // 16: callboard.type.v1.ActorTypeDefinition.workflow:type_name -> callboard.type.v1.WorkflowDefinition
 	11, // 17: callboard.type.v1.ActorTypeDefinition.call_history:type_name -> callboard.type.v1.CallHistorySettings
 	12, // 18: callboard.type.v1.ActorTypeDefinition.stream:type_name -> callboard.type.v1.StreamDefinition
 	14, // 19: callboard.type.v1.WorkflowDefinition.signals:type_name -> callboard.type.v1.SignalDefinition
 	8,  // 20: callboard.type.v1.WorkflowDefinition.tool:type_name -> callboard.type.v1.ToolOptions
-	8,  // 21: callboard.type.v1.QueryDefinition.tool:type_name -> callboard.type.v1.ToolOptions
-	3,  // 22: callboard.type.v1.ChannelSubscription.deliver:type_name -> callboard.type.v1.Deliver
-	23, // [23:23] is the sub-list for method output_type
-	23, // [23:23] is the sub-list for method input_type
-	23, // [23:23] is the sub-list for extension type_name
-	23, // [23:23] is the sub-list for extension extendee
-	0,  // [0:23] is the sub-list for field type_name
+	5,  // 21: callboard.type.v1.SignalWithStart.value:type_name -> callboard.type.v1.Payload
+	5,  // 22: callboard.type.v1.SignalWithStart.input:type_name -> callboard.type.v1.Payload
+	8,  // 23: callboard.type.v1.QueryDefinition.tool:type_name -> callboard.type.v1.ToolOptions
+	3,  // 24: callboard.type.v1.ChannelSubscription.deliver:type_name -> callboard.type.v1.Deliver
+	25, // [25:25] is the sub-list for method output_type
+	25, // [25:25] is the sub-list for method input_type
+	25, // [25:25] is the sub-list for extension type_name
+	25, // [25:25] is the sub-list for extension extendee
+	0,  // [0:25] is the sub-list for field type_name
 }
 
 func init() { file_callboard_type_v1_type_proto_init() }
@@ -2129,7 +2200,7 @@ func file_callboard_type_v1_type_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_callboard_type_v1_type_proto_rawDesc), len(file_callboard_type_v1_type_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   21,
+			NumMessages:   22,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

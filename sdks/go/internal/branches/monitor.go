@@ -1,0 +1,168 @@
+package branches
+
+import (
+	"maps"
+	"runtime"
+	"slices"
+	"time"
+
+	"callboard.invalid/callboard/internal/goroutines"
+)
+
+const (
+	// branchDelay is how long a scheduled goroutine delays others before the monitor checks whether it is blocked.
+	branchDelay = 5 * time.Millisecond
+	// inspectionDelay is how long after a wake-up the monitor looks for foreign waits.
+	inspectionDelay = 25 * time.Millisecond
+	// busyMax is how long a running goroutine delays others. It may be polling for their results.
+	busyMax = 5 * time.Second
+	// sleepMax is how long time.Sleep delays other goroutines. After a longer sleep, later ones do not delay them.
+	sleepMax = time.Second
+	// cheapGoroutinesMax is the size of a process up to which the monitor takes snapshots as a precaution.
+	cheapGoroutinesMax = 1000
+	// backlogTracesMax limits the stack traces to be taken for the queued outcomes, unless there are at most
+	// smallBacklog. Above it, a woken goroutine in a process that is never quiet only gets a head start.
+	backlogTracesMax = 20_000
+	smallBacklog     = 16
+)
+
+// monitor finds out when all goroutines of an execution wait. The scheduler's lock guards it.
+type monitor struct {
+	scheduler *Scheduler
+	timer     *time.Timer
+	observing bool
+	overslept bool
+	ignored   map[goroutines.ID]bool // they have exceeded busyMax
+
+	// These fields describe the time since the latest wake-up.
+	wakeUps uint64
+	wokenAt time.Time
+	hurried bool
+	settled bool
+	blocked []goroutines.Goroutine // outside the SDK, if a snapshot has shown that all goroutines wait
+}
+
+func (m *monitor) reset() {
+	if len(m.blocked) > 0 {
+		m.scheduler.noticeOvertaking(m.blocked)
+	}
+	m.wakeUps++
+	m.wokenAt, m.hurried, m.settled, m.blocked = time.Now(), false, false, nil
+	m.observeAfter(inspectionDelay)
+}
+
+// hurry is called when a goroutine or an outcome waits for the monitor.
+func (m *monitor) hurry() {
+	if m.scheduler.hasNative && !m.hurried {
+		m.observeAfter(0)
+	} else if !m.hurried {
+		m.observeAfter(branchDelay)
+	}
+	m.hurried = true
+}
+
+// observeAfter uses a timer even without a delay, because its goroutine does not descend from the execution.
+func (m *monitor) observeAfter(delay time.Duration) {
+	if m.timer == nil {
+		m.timer = time.AfterFunc(delay, m.observe)
+	} else if !m.observing {
+		m.timer.Reset(delay)
+	}
+}
+
+func (m *monitor) stop() {
+	if m.timer != nil {
+		m.timer.Stop()
+	}
+}
+
+func isCheap() bool { return runtime.NumGoroutine() <= cheapGoroutinesMax }
+
+func (m *monitor) observe() {
+	s := m.scheduler
+	s.Lock()
+	defer s.Unlock()
+	if m.observing || s.closed || s.backlog() == 0 && (s.current == nil && s.unparked == 0 || !isCheap()) {
+		return
+	}
+	m.observing = true
+	isComplete := false
+	for again := true; again && !s.closed; {
+		wakeUps := m.wakeUps
+		if s.hasNative && s.backlog() > 0 && m.awaitQuiet() {
+			m.settled = true
+		} else if wakeUps == m.wakeUps {
+			m.inspect()
+		}
+		if m.settled {
+			s.current = nil
+			s.Dispatch()
+		}
+		isComplete = m.blocked != nil
+		again = wakeUps != m.wakeUps && s.hasNative && s.backlog() > 0
+	}
+	m.observing = false
+	if backoff := time.Since(m.wokenAt) / 4; s.backlog() > 0 {
+		m.observeAfter(max(backoff, branchDelay))
+	} else if !isComplete {
+		m.observeAfter(max(backoff, inspectionDelay))
+	}
+}
+
+// awaitQuiet returns true if the next goroutine may be woken without a snapshot. It releases the lock meanwhile.
+func (m *monitor) awaitQuiet() bool {
+	s, wakeUps := m.scheduler, m.wakeUps
+	for {
+		hasResumed := s.current == nil || !s.current.resuming
+		s.Unlock()
+		isQuiet := goroutines.AwaitQuiet()
+		s.Lock()
+		isWide := s.backlog() > smallBacklog && s.backlog()*runtime.NumGoroutine() > backlogTracesMax
+		switch {
+		case wakeUps != m.wakeUps || s.closed:
+			return false
+		case isQuiet || s.current == nil && !isCheap():
+			return true
+		case !isWide || hasResumed:
+			return isWide
+		}
+	}
+}
+
+// inspect takes a snapshot, and sets settled and blocked if all goroutines wait. It releases the lock meanwhile.
+func (m *monitor) inspect() {
+	s, wakeUps := m.scheduler, m.wakeUps
+	s.Unlock()
+	snapshot := goroutines.Take()
+	s.Lock()
+	if wakeUps != m.wakeUps || s.current != nil && s.current.resuming {
+		return
+	}
+	blocked := []goroutines.Goroutine{}
+	elapsed := time.Since(m.wokenAt)
+	for _, g := range snapshot.Descendants(slices.Collect(maps.Keys(s.threads))) {
+		t := s.threads[g.ID]
+		isCurrent := t != nil && t == s.current
+		switch wait := g.Wait(); {
+		case wait == goroutines.Running && (isCurrent || !m.ignored[g.ID]):
+			if elapsed < busyMax {
+				return
+			}
+			if m.ignored == nil {
+				m.ignored = map[goroutines.ID]bool{}
+			}
+			m.ignored[g.ID] = true
+		case wait == goroutines.Sleep:
+			s.noticeForeignWait(g, false)
+			if isCurrent && !m.overslept && elapsed < sleepMax {
+				return
+			} else if isCurrent {
+				m.overslept = true
+			}
+		}
+		if t == nil || !t.parked {
+			blocked = append(blocked, g)
+		}
+	}
+	m.settled, m.blocked = true, blocked
+}

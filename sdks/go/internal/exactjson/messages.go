@@ -1,0 +1,70 @@
+package exactjson
+
+import (
+	"errors"
+	"reflect"
+
+	"github.com/go-json-experiment/json"
+	"github.com/go-json-experiment/json/jsontext"
+	"google.golang.org/protobuf/encoding/protojson"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/runtime/protoimpl"
+)
+
+var messageOptions = json.JoinOptions(options,
+	json.WithMarshalers(json.JoinMarshalers(json.MarshalToFunc(writeMessage), scalarMarshalers)),
+	json.WithUnmarshalers(json.JoinUnmarshalers(json.UnmarshalFromFunc(readMessage), unmarshalers)),
+)
+
+// MarshalWithMessages is like Marshal, but writes the protobuf messages in the value as ProtoJSON.
+func MarshalWithMessages(root string, value any) ([]byte, error) {
+	return marshal(root, value, messageOptions, completeness{protoJSON: true})
+}
+
+// MarshalForComparison is like MarshalWithMessages, for a value that is never decoded.
+func MarshalForComparison(root string, value any) ([]byte, error) {
+	return marshal(root, value, messageOptions, completeness{protoJSON: true, neverRead: true})
+}
+
+// UnmarshalWithMessages decodes the output of MarshalWithMessages or Marshal.
+func UnmarshalWithMessages(root string, data []byte, target any) error {
+	return unmarshal(root, data, target, messageOptions)
+}
+
+// isMessage is false for a struct that only embeds a message.
+func isMessage(t reflect.Type) bool {
+	return t.Kind() == reflect.Struct && t.NumField() > 0 && t.Field(0).Type == reflect.TypeFor[protoimpl.MessageState]()
+}
+
+func usesProtoJSON(message proto.Message) bool {
+	s := shapeOf(indirect(reflect.TypeOf(message)))
+	return s.message && !s.custom
+}
+
+func writeMessage(enc *jsontext.Encoder, message proto.Message) error {
+	if !usesProtoJSON(message) {
+		return errors.ErrUnsupported
+	}
+	data, err := protojson.MarshalOptions{UseProtoNames: true}.Marshal(message)
+	if err != nil {
+		return err
+	}
+	return enc.WriteValue(data)
+}
+
+func readMessage(dec *jsontext.Decoder, message proto.Message) error {
+	if !usesProtoJSON(message) {
+		return errors.ErrUnsupported
+	}
+	data, err := dec.ReadValue()
+	if err != nil {
+		return err
+	}
+	if err = (protojson.UnmarshalOptions{DiscardUnknown: true}).Unmarshal(data, message); err != nil {
+		// Marshal writes a message as a plain struct, which differs for types such as Timestamp.
+		if proto.Reset(message); json.Unmarshal(data, message, options) == nil {
+			return nil
+		}
+	}
+	return err
+}

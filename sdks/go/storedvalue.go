@@ -1,0 +1,72 @@
+package callboard
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+
+	"google.golang.org/protobuf/proto"
+
+	"callboard.invalid/callboard/internal/exactjson"
+	"callboard.invalid/callboard/internal/protofit"
+)
+
+const (
+	// smallValueBytesMax limits a checkpoint and a custom status.
+	smallValueBytesMax = 16 << 10
+	// unhashedBytesMax is the size above which a step's argument is sent as a hash.
+	unhashedBytesMax = 4 << 10
+	jsonNull         = "null"
+)
+
+// encodeStored encodes a step's result, a checkpoint or a custom status. Unlike encode, it keeps nil messages, and
+// writes the messages inside other values as ProtoJSON. Its error is never an *Error, which would fail the run.
+func encodeStored(root string, value any, bytesMax uint32) (payload *Payload, err error) {
+	switch typed := value.(type) {
+	case nil, None, *Payload:
+		payload, err = encode(root, value)
+	case proto.Message:
+		payload = &Payload{ContentType: mediaJSON, Data: []byte(jsonNull)}
+		if typed.ProtoReflect().IsValid() {
+			payload, err = encode(root, value)
+		}
+	default:
+		payload = &Payload{ContentType: mediaJSON}
+		payload.Data, err = exactjson.MarshalWithMessages(root, value)
+	}
+	if e := checkSize(root, len(payload.GetData()), bytesMax); e != nil {
+		return nil, errors.New(e.Message)
+	}
+	return cmp.Or(payload, new(Payload)), err
+}
+
+func decodeStored[T any](root string, payload *Payload) (value T, err error) {
+	media := mediaType(payload)
+	switch any(value).(type) {
+	case None, *Payload:
+	case proto.Message:
+		if media == "" || media == mediaJSON && string(payload.Data) == jsonNull {
+			return value, nil
+		}
+	default:
+		if media == mediaJSON {
+			err = exactjson.UnmarshalWithMessages(root, payload.Data, &value)
+			return value, err
+		}
+	}
+	if value, err = decode[T](root, payload); err == nil && media == mediaProtobuf && descriptorOf[T]() != nil {
+		// The parser silently skips a field whose type a deploy has changed.
+		err = protofit.Check(root, descriptorOf[T](), payload.Data, false)
+	}
+	return value, err
+}
+
+// encodeArgument returns the same payload for equal arguments in every process.
+func encodeArgument(argument any) (*Payload, error) {
+	data, err := exactjson.MarshalForComparison("argument", argument)
+	if len(data) > unhashedBytesMax {
+		data = fmt.Appendf(nil, `"%x"`, sha256.Sum256(data))
+	}
+	return &Payload{ContentType: mediaJSON, Data: data}, err
+}
