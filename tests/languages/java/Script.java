@@ -28,16 +28,44 @@ import java.util.Collections;
 import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.UUID;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionException;
 import java.util.concurrent.TimeUnit;
 
 /** The workflow of tests/workflows/README.md, which interprets its input as a program. */
-record Script(Workflow<JsonNode> wf, String scope) {
+record Script(Workflow<JsonNode> wf, String scope, Notes notes) {
+  /** The state that the branches of one execution share. Only native threads need its lock. */
+  static final class Notes {
+    final String execution = UUID.randomUUID().toString();
+    private final ArrayNode entries = JSON.arrayNode();
+
+    synchronized ArrayNode snapshot() {
+      return JSON.arrayNode().addAll(entries);
+    }
+
+    synchronized JsonNode add(ObjectNode event) throws IOException {
+      entries.addArray().add(event.get("name")).add(event.get("value"));
+      append(event);
+      return event.get("value");
+    }
+  }
+
+  /** The host's own error class. */
+  static final class Declined extends ActorError {
+    private static final long serialVersionUID = 1L;
+    final int amount;
+
+    Declined(int amount) {
+      super(ErrorCode.ABORTED, "DECLINED", "the payment was declined");
+      this.amount = amount;
+    }
+  }
+
   static final String DIRECTORY = System.getenv("SCRIPT_DIRECTORY");
   static final WorkflowType<JsonNode, JsonNode> TYPE =
       WorkflowType.of("Script", JsonNode.class, JsonNode.class).withTool(Tool.of("Runs a program."));
-  static final WorkflowDefinition<JsonNode, JsonNode> WORKFLOW = TYPE.define((wf, program) -> new Script(wf, "").run(program));
+  static final WorkflowDefinition<JsonNode, JsonNode> WORKFLOW = TYPE.define((wf, program) -> new Script(wf, "", new Notes()).run(program));
   private static final JsonNodeFactory JSON = JsonNodeFactory.instance;
 
   private JsonNode run(JsonNode program) throws Exception {
@@ -58,16 +86,21 @@ record Script(Workflow<JsonNode> wf, String scope) {
       case "signal" -> signal(it, Signal.of(name, JsonNode.class));
       case "sender" -> sender(wf.receive(Signal.of(name, JsonNode.class)));
       case "end_stream" -> nothing(() -> wf.endStream(name, Writer.TOKENS, it.get("key").asText(), it.path("error").textValue()));
-      case "call" -> wf.call(name, call(it, "action"), it.has("undo") ? reply -> call(it, "undo") : null);
+      case "call" -> wf.call(name, call(it, "action"), it.has("undo") ? reply -> it.get("undo").asText().isEmpty() ? null : call(it, "undo") : null);
       case "tell" -> nothing(() -> wf.tell(name, call(it, "action")));
       case "child" -> wf.child(name, TYPE, it.get("do"), it.path("id").asText(), null);
-      case "all" -> all(it.get("branches"));
+      case "all" -> all(it);
+      case "first" -> first(it);
+      case "note" -> notes.add(event(name, "note", run(it.get("do"))));
+      case "release" -> nothing(() -> wf.release(name));
+      case "status" -> nothing(() -> wf.setStatus(it.hasNonNull("value") ? it.get("value") : null));
+      case "catch_own" -> catchingOwn(it.get("do"));
       case "race" -> race(it.get("branches"), name);
       case "limit" -> nothing(() -> wf.limit(name, limit(it.get("limit"))));
       case "patched" -> run(it.get(wf.patched(name) ? "new" : "old"));
       case "version" -> run(it.get("programs").get(System.getenv("CALLBOARD_HOST_VERSION")));
       case "scope" -> scoped(name).run(it.get("do"));
-      case "shielded" -> new Script(wf.shielded(), scope).run(it.get("do"));
+      case "shielded" -> new Script(wf.shielded(), scope, notes).run(it.get("do"));
       case "repeat" -> repeat(it, name);
       case "catch" -> catching(it.get("do"));
       case "restart" -> wf.restart(it.get("do"));
@@ -78,7 +111,7 @@ record Script(Workflow<JsonNode> wf, String scope) {
   }
 
   private Script scoped(String name) {
-    return new Script(wf.scope(name), scope + name + "/");
+    return new Script(wf.scope(name), scope + name + "/", notes);
   }
 
   private JsonNode signal(JsonNode it, Signal<JsonNode> signal) {
@@ -93,9 +126,45 @@ record Script(Workflow<JsonNode> wf, String scope) {
     return JSON.objectNode().put("sender", signal.sender()).set("value", signal.value());
   }
 
-  private JsonNode all(JsonNode programs) {
+  private List<CompletableFuture<JsonNode>> start(JsonNode it) {
     List<CompletableFuture<JsonNode>> branches = new ArrayList<>();
-    programs.forEach(program -> branches.add(wf.async(() -> run(program))));
+    it.get("branches").forEach(program -> branches.add(it.path("native").asBoolean() ? onThread(program) : wf.async(() -> run(program))));
+    return branches;
+  }
+
+  private CompletableFuture<JsonNode> onThread(JsonNode program) {
+    return CompletableFuture.supplyAsync(() -> {
+      try {
+        return run(program);
+      } catch (Exception e) {
+        throw e instanceof CompletionException wrapped ? wrapped : new CompletionException(e);
+      }
+    }, task -> new Thread(task).start());
+  }
+
+  private JsonNode first(JsonNode it) {
+    List<CompletableFuture<JsonNode>> branches = start(it);
+    int index = wf.first(branches);
+    branches.forEach(branch -> branch.cancel(true));
+    return JSON.objectNode().put("index", index).set("value", branches.get(index).join());
+  }
+
+  private JsonNode catchingOwn(JsonNode program) throws Exception {
+    try {
+      return run(program);
+    } catch (Declined | CompletionException e) {
+      if ((e instanceof CompletionException ? e.getCause() : e) instanceof Declined declined) {
+        return JSON.objectNode().put("declined", declined.amount);
+      }
+      throw e;
+    }
+  }
+
+  private JsonNode all(JsonNode it) throws Exception {
+    List<CompletableFuture<JsonNode>> branches = start(it);
+    if (!it.path("native").asBoolean()) {
+      return JSON.arrayNode().addAll(wf.all(branches));
+    }
     CompletableFuture<Void> all = CompletableFuture.allOf(branches.toArray(CompletableFuture<?>[]::new));
     branches.forEach(branch -> branch.exceptionally(error -> nothing(() -> all.completeExceptionally(error))));
     all.join();
@@ -105,7 +174,7 @@ record Script(Workflow<JsonNode> wf, String scope) {
   private JsonNode race(JsonNode programs, String name) throws Exception {
     Map<String, Workflow.Body<Workflow<JsonNode>, JsonNode>> branches = new LinkedHashMap<>();
     for (var entry : programs.properties()) {
-      branches.put(entry.getKey(), inner -> new Script(inner, scope + name + "/" + entry.getKey() + "/").run(entry.getValue()));
+      branches.put(entry.getKey(), inner -> new Script(inner, scope + name + "/" + entry.getKey() + "/", notes).run(entry.getValue()));
     }
     Workflow.Winner<JsonNode> winner = wf.race(name, branches);
     return JSON.objectNode().put("winner", winner.name()).set("value", winner.value());
@@ -136,21 +205,35 @@ record Script(Workflow<JsonNode> wf, String scope) {
     if (it.has("limit")) {
       options = options.withLimit(limit(it.get("limit")));
     }
+    ArrayNode seen = notes.snapshot();
     if (it.has("undo")) {
-      options = options.withUndo((value, step) -> body(it.get("undo"), step, event(name, "undo", step, value)));
+      options = options.withUndo((value, step) ->
+          body(it.get("undo"), step, event(name, "undo", value).put("seen", seen.size()).put("step_key", step.stepKey())));
     }
-    return wf.step(name, options, step -> body(it, step, event(name, "step", step, null)));
+    Workflow.Body<StepContext, JsonNode> code =
+        step -> body(it, step, event(name, "step", null).put("seen", seen.size()).set("checkpoint", step.checkpoint(JsonNode.class).orElse(null)));
+    JsonNode argument = it.path("observe").asBoolean() ? seen : it.get("argument");
+    return argument == null ? wf.step(name, options, code) : wf.step(name, options, argument, (step, unused) -> code.run(step));
   }
 
-  private ObjectNode event(String name, String event, StepContext step, JsonNode value) {
-    ObjectNode line = JSON.objectNode().put("run", wf.id()).put("name", scope + name).put("event", event);
-    return line.put("attempt", step.attempt()).put("key", step.idempotencyKey()).set("value", value);
+  private ObjectNode event(String name, String event, JsonNode value) {
+    return JSON.objectNode().put("run", wf.id()).put("name", scope + name).put("event", event).put("execution", notes.execution).set("value", value);
   }
 
   private JsonNode body(JsonNode body, StepContext step, ObjectNode event) throws Exception {
-    append(event);
+    append(event.put("attempt", step.attempt()).put("key", step.idempotencyKey()));
     if (body.has("write")) {
       Writer.write(body.get("write"), key -> step.writeStream(Writer.TOKENS, key));
+    }
+    if (body.has("checkpoint")) {
+      step.heartbeat(body.get("checkpoint"));
+    }
+    if (step.attempt() <= body.path("exit").asInt()) {
+      Runtime.getRuntime().halt(1);
+    }
+    if (body.has("ms")) {
+      new CompletableFuture<Void>().completeOnTimeout(null, body.get("ms").asLong(), TimeUnit.MILLISECONDS).join();
+      append(event.put("event", event.has("step_key") ? "undone" : "ended"));
     }
     try {
       while (body.has("until") && !Files.exists(Path.of(DIRECTORY, body.get("until").asText()))) {
@@ -168,6 +251,9 @@ record Script(Workflow<JsonNode> wf, String scope) {
     }
     if (body.has("fail")) {
       throw new ActorError(ErrorCode.ABORTED, body.get("fail").asText(), "the step failed");
+    }
+    if (body.has("decline")) {
+      throw new Declined(body.get("decline").asInt());
     }
     if (body.path("nested").asBoolean()) {
       wf.sleep("nested", Duration.ofMillis(1));

@@ -12,8 +12,11 @@ import java.util.Map;
  * An application error that an action reports to its caller. Throwing it from an action discards the turn's changes.
  * The caller receives the code, reason, message and details unchanged. A retry with the same request id receives the
  * same error.
+ *
+ * <p>A workflow can catch a subclass that its step or child has thrown, with its fields. Methods that return a copy do
+ * not keep the subclass.
  */
-public final class ActorError extends CallException {
+public class ActorError extends CallException {
   private static final long serialVersionUID = 1L;
 
   private final boolean crashed;

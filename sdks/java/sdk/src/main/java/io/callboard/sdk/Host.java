@@ -1,5 +1,6 @@
 package io.callboard.sdk;
 
+import io.callboard.sdk.internal.BuildLabel;
 import io.callboard.sdk.internal.ConnectionSettings;
 import io.callboard.sdk.internal.HostEnvironment;
 import io.callboard.sdk.internal.HostRunner;
@@ -120,6 +121,7 @@ public final class Host implements AutoCloseable {
     private final Map<String, TurnEngine<?, ?>> engines = new LinkedHashMap<>();
     private final Map<String, Consumer<WorkflowExecution>> workflows = new LinkedHashMap<>();
     private final List<WorkflowType<?, ?>> workflowTypes = new ArrayList<>();
+    private final List<Class<?>> workflowFunctions = new ArrayList<>();
     private final Map<String, StreamType<?>> streams = new LinkedHashMap<>();
     private List<String> servers = List.of();
     private String ca;
@@ -173,6 +175,7 @@ public final class Host implements AutoCloseable {
         throw new IllegalArgumentException("the host already has a workflow or actor type named " + name);
       }
       workflowTypes.add(workflow.type());
+      workflowFunctions.add(workflow.function().getClass());
       return this;
     }
 
@@ -385,7 +388,7 @@ public final class Host implements AutoCloseable {
               Map.copyOf(workflows),
               Thread.currentThread().getContextClassLoader(),
               Registration.of(system, engines.values(), workflowTypes, streams.values()),
-              HostEnvironment.labels(labels, version),
+              BuildLabel.addTo(HostEnvironment.labels(labels, version), workflowFunctions),
               UUID.randomUUID().toString(),
               Objects.requireNonNullElseGet(credits, HostEnvironment::credits),
               new StrictLimit(),

@@ -1,35 +1,71 @@
 package io.callboard.sdk;
 
+import io.callboard.host.v1.StepAttempt;
+import io.callboard.sdk.internal.StepValues;
 import io.callboard.sdk.internal.StreamWriters;
+import io.callboard.type.v1.Payload;
+import java.util.Optional;
+import java.util.function.Consumer;
 
 /** One attempt of a workflow's step. */
 public final class StepContext {
-  private final int attempt;
-  private final String idempotencyKey;
+  private final StepAttempt attempt;
   private final CancellationToken cancellation;
   private final StreamWriters writers;
+  private final Consumer<Payload> heartbeats;
+  private String stepKey = "";
 
   /** Creates a context with which a unit test can call a step's body. It cannot write to streams. */
   public StepContext(int attempt, String idempotencyKey, CancellationToken cancellation) {
     this(attempt, idempotencyKey, cancellation, null);
   }
 
-  /** Creates the context of an attempt that a host runs. Only the SDK calls this constructor. */
+  /** Creates a context without checkpoints. Only the SDK calls this constructor. */
   public StepContext(int attempt, String idempotencyKey, CancellationToken cancellation, StreamWriters writers) {
+    this(StepAttempt.newBuilder().setNumber(attempt).setIdempotencyKey(idempotencyKey).build(), cancellation, writers, checkpoint -> {});
+  }
+
+  /** Creates the context of an attempt that a host runs. Only the SDK calls this constructor. */
+  public StepContext(StepAttempt attempt, CancellationToken cancellation, StreamWriters writers, Consumer<Payload> heartbeats) {
     this.attempt = attempt;
-    this.idempotencyKey = idempotencyKey;
+    this.heartbeats = heartbeats;
     this.cancellation = cancellation;
     this.writers = writers;
   }
 
   /** Returns the attempt's number, starting at 1. */
   public int attempt() {
-    return attempt;
+    return attempt.getNumber();
   }
 
   /** Returns a key that is the same for all attempts. Pass it to the services that the step calls. */
   public String idempotencyKey() {
-    return idempotencyKey;
+    return attempt.getIdempotencyKey();
+  }
+
+  /** In a compensation, returns the idempotency key of its step. It is empty otherwise. */
+  public String stepKey() {
+    return stepKey;
+  }
+
+  StepContext undoing(String key) {
+    stepKey = key;
+    return this;
+  }
+
+  /** Records the step's progress, as JSON or a protobuf message of at most 16 KiB, for the next attempt. */
+  public void heartbeat(Object checkpoint) {
+    heartbeats.accept(StepValues.small("checkpoint", checkpoint));
+  }
+
+  /** Returns the last heartbeat of the earlier attempts. */
+  public <T> Optional<T> checkpoint(Class<T> type) {
+    return checkpoint(Codecs.of(type));
+  }
+
+  /** Returns the last heartbeat of the earlier attempts, for a generic type. */
+  public <T> Optional<T> checkpoint(Codec<T> codec) {
+    return Optional.ofNullable(StepValues.nullable(codec).decode(attempt.getCheckpoint()));
   }
 
   /** Returns the token that is cancelled when the attempt must stop. Its thread is then interrupted too. */

@@ -1,6 +1,7 @@
 package io.callboard.sdk;
 
 import io.callboard.host.v1.StepOperation;
+import io.callboard.sdk.internal.StepValues;
 import io.callboard.sdk.internal.Wire;
 import java.time.Duration;
 
@@ -29,7 +30,7 @@ public final class StepOptions<T> {
 
   /** Returns the default options for a result with this codec. */
   public static <T> StepOptions<T> of(Codec<T> result) {
-    return new StepOptions<>(result, StepOperation.getDefaultInstance(), null);
+    return new StepOptions<>(StepValues.nullable(result), StepOperation.getDefaultInstance(), null);
   }
 
   /** Sets the retry policy. The default is {@link RetryPolicy#DEFAULT}. */

@@ -6,8 +6,10 @@ import io.callboard.host.v1.SleepOperation;
 import io.callboard.host.v1.WorkflowEmpty;
 import io.callboard.host.v1.WorkflowRequest;
 import io.callboard.host.v1.WorkflowResponse;
+import io.callboard.sdk.internal.StepValues;
 import io.callboard.sdk.internal.Wire;
 import io.callboard.sdk.internal.WorkflowExecution;
+import io.callboard.sdk.internal.json.CanonicalJson;
 import java.time.Duration;
 import java.time.Instant;
 import java.util.ArrayList;
@@ -15,6 +17,7 @@ import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Optional;
+import java.util.TreeMap;
 import java.util.concurrent.Callable;
 import java.util.concurrent.CompletableFuture;
 import java.util.function.Function;
@@ -22,7 +25,7 @@ import java.util.function.Function;
 /**
  * The handle with which a workflow function performs its operations. Each needs a name that is unique within the run.
  *
- * <p>Operations block, ignore interrupts, and may be called from several threads. When the node suspends the run, they
+ * <p>Operations block and ignore interrupts. Use {@link #async} for concurrency. When the node suspends the run, they
  * throw an {@link Error} that releases the thread, so {@code finally} blocks run although the run has not ended.
  *
  * @param <I> the workflow's input
@@ -32,6 +35,12 @@ public final class Workflow<I> {
   @FunctionalInterface
   public interface Body<A, T> {
     T run(A argument) throws Exception;
+  }
+
+  /** The code of a step that takes an argument. */
+  @FunctionalInterface
+  public interface ArgumentBody<A, T> {
+    T run(StepContext step, A argument) throws Exception;
   }
 
   /** The code of a step without a result. */
@@ -78,9 +87,24 @@ public final class Workflow<I> {
 
   /** Runs a step with a retry policy, a timeout, a limit or a compensation. */
   public <T> T step(String name, StepOptions<T> options, Body<StepContext, T> body) {
-    WorkflowRequest.Builder request = operation(name).setStep(options.settings);
+    return runStep(operation(name).setStep(options.settings), options, body);
+  }
+
+  /** Runs a step with an argument. The journal keeps its fingerprint, and a replay with another argument blocks the run. */
+  public <A, T> T step(String name, Class<T> result, A argument, ArgumentBody<A, T> body) {
+    return step(name, StepOptions.of(result), argument, body);
+  }
+
+  /** Runs a step with settings and an argument. */
+  public <A, T> T step(String name, StepOptions<T> options, A argument, ArgumentBody<A, T> body) {
+    WorkflowRequest.Builder request = operation(name).setStep(options.settings.toBuilder().setArguments(CanonicalJson.digest(argument)));
+    return runStep(request, options, step -> body.run(step, argument));
+  }
+
+  private <T> T runStep(WorkflowRequest.Builder request, StepOptions<T> options, Body<StepContext, T> body) {
     if (options.undo != null) {
-      execution.onUndo(request, options.codec, (undoName, result) -> root().step(undoName, step -> options.undo.run(result, step)));
+      execution.onUndo(request, options.codec, (undo, result) ->
+          root().step(undo.getName(), step -> options.undo.run(result, step.undoing(undo.getIdempotencyKey()))));
     }
     return execution.step(request, options.codec, body);
   }
@@ -120,7 +144,7 @@ public final class Workflow<I> {
     return call(name, call, null);
   }
 
-  /** Calls an actor. {@code undo} returns the compensating call, and gets null if the outcome is unknown. */
+  /** Calls an actor. {@code undo} returns the compensating call or null, and gets null if the outcome is unknown. */
   public <O> O call(String name, ActorCall<?, O> call, Function<O, ActorCall<?, ?>> undo) {
     return reply(operation(name).setCall(message(call)), call.action().output(), undo);
   }
@@ -150,12 +174,32 @@ public final class Workflow<I> {
     return reply(operation(name).setChild(message(type.startCall(id, argument)).clearAction()), type.result(), undo);
   }
 
-  /** Runs a part of the function on a thread of its own. */
+  /**
+   * Starts a branch, and returns when it first waits. Only one branch runs at a time, in the same order in every replay.
+   * Their steps run in parallel. Cancelling the future stops the branch and the branches that it has started: their
+   * operations fail with OPERATION_STOPPED, unless they are shielded.
+   */
   public <T> CompletableFuture<T> async(Callable<T> branch) {
     execution.checkOutsideStep("async");
-    // A future wraps the suspension in an exception, which a retry loop would catch forever.
-    execution.checkRunning();
-    return execution.branch(branch);
+    return execution.branches().start(branch);
+  }
+
+  /** Returns the results of all branches. It throws the first exception at once, and the other branches keep running. */
+  public <T> List<T> all(List<CompletableFuture<T>> branches) throws Exception {
+    List<CompletableFuture<T>> running = new ArrayList<>(branches);
+    while (!running.isEmpty()) {
+      WorkflowExecution.join(running.remove(first(running)));
+    }
+    return branches.stream().map(CompletableFuture::join).toList();
+  }
+
+  /** Returns the index of the branch that ends first. The others keep running. */
+  public int first(List<? extends CompletableFuture<?>> branches) {
+    execution.checkOutsideStep("first");
+    if (branches.isEmpty()) {
+      throw new IllegalArgumentException("first needs at least one branch");
+    }
+    return execution.branches().first(branches);
   }
 
   /** Runs the branches, and stops the others when one has ended. Each branch must use the handle that it receives. */
@@ -165,7 +209,8 @@ public final class Workflow<I> {
     }
     Map<String, CompletableFuture<T>> outcomes = new HashMap<>();
     List<CompletableFuture<String>> reports = new ArrayList<>();
-    branches.forEach((key, body) -> {
+    // The order of Map.of differs between processes.
+    new TreeMap<>(branches).forEach((key, body) -> {
       CompletableFuture<T> outcome = new CompletableFuture<>();
       outcomes.put(key, outcome);
       reports.add(async(() -> {
@@ -173,21 +218,31 @@ public final class Workflow<I> {
         return execution.request(operation(name).setRaceBranch(key)).getWinner();
       }));
     });
-    String winner = (String) WorkflowExecution.join(CompletableFuture.anyOf(reports.toArray(CompletableFuture<?>[]::new)));
+    String winner = WorkflowExecution.join(reports.get(first(reports)));
     if (!outcomes.containsKey(winner)) {
       throw new IllegalStateException("the race \"" + prefix + name + "\" lacks its stored winner, the branch \"" + winner + "\"");
     }
-    return new Winner<>(winner, WorkflowExecution.join(outcomes.get(winner)));
+    return new Winner<>(winner, execution.branches().join(outcomes.get(winner)));
   }
 
-  /** Waits for a permit, which the run holds until it ends. */
+  /** Waits for a permit, which the run holds until it releases it or ends. */
   public void limit(String name, Limit limit) {
     execution.request(operation(name).setPermit(limit.message()));
   }
 
+  /** Returns the permit of the earlier {@link #limit} with this name in this scope. */
+  public void release(String name) {
+    execution.post("release", operation(name).setRelease(WorkflowEmpty.newBuilder()));
+  }
+
+  /** Sets the run's custom status, which is JSON or a protobuf message of at most 16 KiB. Null clears it. */
+  public void setStatus(Object value) {
+    execution.post("setStatus", operation("setStatus").clearName().setCustomStatus(StepValues.small("status", value)));
+  }
+
   /** Returns false for a run that passed this point before the code had this operation. */
   public boolean patched(String name) {
-    return execution.request(operation(name).setPatch(WorkflowEmpty.newBuilder())).getPatched();
+    return execution.patched(operation(name).setPatch(WorkflowEmpty.newBuilder()));
   }
 
   /** Starts the function again with an empty journal. It never returns; write {@code return wf.restart(next)}. */
@@ -231,7 +286,14 @@ public final class Workflow<I> {
 
   private <O> O reply(WorkflowRequest.Builder request, Codec<O> codec, Function<O, ActorCall<?, ?>> undo) {
     if (undo != null) {
-      execution.onUndo(request, codec, (name, result) -> execution.request(root().operation(name).setCall(message(undo.apply(result)))));
+      execution.onUndo(request, codec, (instruction, result) -> {
+        ActorCall<?, ?> call = undo.apply(result);
+        if (call == null) {
+          root().step(instruction.getName(), step -> {});
+        } else {
+          execution.request(root().operation(instruction.getName()).setCall(message(call)));
+        }
+      });
     }
     return codec.decode(execution.request(request).getValue());
   }

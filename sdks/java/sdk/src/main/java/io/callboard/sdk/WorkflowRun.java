@@ -1,8 +1,14 @@
 package io.callboard.sdk;
 
+import com.fasterxml.jackson.databind.JsonNode;
+import io.callboard.sdk.internal.StepValues;
+import io.callboard.sdk.internal.json.ExactJson;
+import io.callboard.type.v1.SignalWithStart;
 import java.time.Duration;
 import java.util.List;
 import java.util.Map;
+import java.util.Set;
+import java.util.function.Predicate;
 
 /** One run of a workflow. Create the handle with {@link Client#workflow}. Its methods throw {@link CallException}. */
 public final class WorkflowRun<I, O> {
@@ -14,14 +20,38 @@ public final class WorkflowRun<I, O> {
    *
    * @param status running, blocked, compensating, completed, failed, cancelled or terminated
    * @param reason why the run is blocked, or why it did not complete
+   * @param customStatus the value that the function has set, as JSON or ProtoJSON
+   * @param unreadSignals the number of signals that the function has not received, by name
+   * @param failing whether a step keeps failing
    */
-  public record Status(String id, String status, long startedAt, Long finishedAt, List<Waiting> waiting, String reason) {}
+  public record Status(
+      String id, String status, long startedAt, Long finishedAt, List<Waiting> waiting, String reason, JsonNode customStatus,
+      List<Warning> warnings, Map<String, Integer> unreadSignals, boolean failing) {
+    /** Replaces absent collections with empty ones. */
+    public Status {
+      customStatus = customStatus == null || customStatus.isNull() ? null : customStatus;
+      warnings = warnings == null ? List.of() : warnings;
+      unreadSignals = unreadSignals == null ? Map.of() : unreadSignals;
+    }
+
+    /** Describes a run without a custom status, warnings or unread signals. */
+    public Status(String id, String status, long startedAt, Long finishedAt, List<Waiting> waiting, String reason) {
+      this(id, status, startedAt, finishedAt, waiting, reason, null, null, null, false);
+    }
+  }
+
+  /** Code that a replay may not repeat. */
+  public record Warning(String reason, String message) {}
+
+  /** The state of a watched run. {@code customStatus} is null if the function has set none. */
+  public record Update<T>(String status, T customStatus) {}
 
   /** An operation that has not ended. */
   public record Waiting(String name, String kind, String state, Long dueAt) {}
 
   private static final Action<Void, Status> STATUS = Action.json("status", Void.class, Status.class);
   private static final Action<Object, Void> CANCEL = Action.json("cancel", Object.class, Void.class);
+  private static final Set<String> UNFINISHED = Set.of("running", "blocked", "compensating");
   /** The timeout of each request of a long wait. */
   private static final long POLL_MS = 30_000;
 
@@ -65,6 +95,33 @@ public final class WorkflowRun<I, O> {
   /** Sends a signal, which the run keeps until its function waits for it. */
   public <T> void signal(Signal<T> signal, T value) {
     client.call(id, type.signalCall(id.key(), signal, value).action(), value, options);
+  }
+
+  /** Sends a signal, and first starts the run unless it exists. An existing run ignores the input. */
+  public <T> Started signalWithStart(Signal<T> signal, T value, I input) {
+    ActorCall<SignalWithStart, Started> call = type.signalWithStartCall(id.key(), signal, value, input);
+    return client.call(id, call.action(), call.argument(), options);
+  }
+
+  /** Returns the value that the function has set with {@link Workflow#setStatus}, or null. */
+  public <T> T customStatus(Class<T> value) {
+    return client.call(id, new Action<>("customStatus", WorkflowType.NOTHING, StepValues.nullable(Codecs.of(value))), null, options);
+  }
+
+  /**
+   * Passes the run's state to the listener once the run exists, and again after changes. It may skip intermediate values.
+   * Returns when the run has finished, or when the listener returns false.
+   */
+  public <T> void watch(Class<T> value, Predicate<Update<T>> listener) {
+    Codec<Update<T>> rows = Codecs.json(ExactJson.MAPPER.getTypeFactory().constructParametricType(Update.class, value));
+    Query<Object, Update<T>> query = Query.of(type.name(), "runStatus", Codecs.json(Object.class), rows);
+    try (var pages = client.watch(query, Map.of("id", id.key()), QueryOptions.DEFAULT.withCall(options))) {
+      for (Page<Update<T>> page : pages) {
+        if (page.rows().stream().anyMatch(update -> !listener.test(update) || !UNFINISHED.contains(update.status()))) {
+          return;
+        }
+      }
+    }
   }
 
   /** Cancels the run, without waiting for its compensations. */

@@ -1,6 +1,7 @@
 package io.callboard.sdk;
 
 import com.google.protobuf.Descriptors.ServiceDescriptor;
+import io.callboard.type.v1.SignalWithStart;
 import java.time.Duration;
 import java.util.HashMap;
 import java.util.List;
@@ -74,6 +75,12 @@ public record WorkflowType<I, O>(
   /** Describes the call that starts a run, for a tell or a schedule. */
   public ActorCall<I, WorkflowRun.Started> startCall(String id, I value) {
     return ActorId.of(name, id).action(new Action<>("start", input, STARTED)).with(value);
+  }
+
+  /** Describes the call that sends a signal, and first starts the run unless it exists. */
+  public <T> ActorCall<SignalWithStart, WorkflowRun.Started> signalWithStartCall(String id, Signal<T> signal, T value, I argument) {
+    var request = SignalWithStart.newBuilder().setSignal(signal.name()).setValue(signal.codec().encode(value)).setInput(input.encode(argument));
+    return ActorId.of(name, id).action(new Action<>("signalWithStart", Codecs.of(SignalWithStart.class), STARTED)).with(request.build());
   }
 
   /** Describes the call that sends a signal, for a tell or a schedule. */

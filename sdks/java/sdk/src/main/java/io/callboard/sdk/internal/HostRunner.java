@@ -38,6 +38,7 @@ public final class HostRunner implements NodeLink.Owner {
   private volatile HostHealth health = new HostHealth(false, List.of(), Optional.of("not connected yet"));
   private final CompletableFuture<Void> done = new CompletableFuture<>();
   // On the event loop only.
+  private final AttemptRegistry attempts = new AttemptRegistry(loop);
   private final SessionPlanner planner;
   private final Map<String, NodeLink> links = new HashMap<>();
   /** The node connections that are no longer needed, but are still finishing their turns. */
@@ -109,17 +110,35 @@ public final class HostRunner implements NodeLink.Owner {
   public void drain() {
     loop.onLoop(
         () -> {
-          if (draining) {
+          if (attempts.isDraining()) {
             return;
           }
-          draining = true;
-          List<NodeLink> all = List.copyOf(links.values());
-          links.clear();
-          drainingLinks.addAll(all);
-          publishHealth();
-          all.forEach(NodeLink::drain);
-          finishIfDone();
+          loop.later(this::abandonLinks, settings.drainTimeout().toMillis());
+          links.values().forEach(link -> link.session().ifPresent(HostSession::refuseTurns));
+          // Running steps need sessions for their updates, so the host keeps reconnecting until they have ended.
+          attempts.drain(this::drainLinks);
+          if (!draining) {
+            publishHealth();
+          }
         });
+  }
+
+  private void drainLinks() {
+    if (draining) {
+      return;
+    }
+    draining = true;
+    List<NodeLink> all = List.copyOf(links.values());
+    links.clear();
+    drainingLinks.addAll(all);
+    publishHealth();
+    all.forEach(NodeLink::drain);
+    finishIfDone();
+  }
+
+  private void abandonLinks() {
+    drainLinks();
+    List.copyOf(drainingLinks).forEach(link -> link.session().ifPresent(HostSession::abandon));
   }
 
   // === link callbacks ===
@@ -208,7 +227,7 @@ public final class HostRunner implements NodeLink.Owner {
     }
     for (String route : wanted) {
       if (!links.containsKey(route)) {
-        NodeLink link = new NodeLink(loop, route, settings, executor, callbackRunner, this);
+        NodeLink link = new NodeLink(loop, route, settings, executor, callbackRunner, attempts, this);
         links.put(route, link);
         link.connect();
       }
@@ -230,7 +249,7 @@ public final class HostRunner implements NodeLink.Owner {
 
   private void publishHealth() {
     List<String> nodes = links.values().stream().filter(link -> link.problem() == null).map(NodeLink::address).sorted().toList();
-    if (!nodes.isEmpty()) {
+    if (!nodes.isEmpty() && !attempts.isDraining()) {
       health = new HostHealth(true, nodes, Optional.empty());
       ready.complete(null);
       return;
@@ -241,7 +260,7 @@ public final class HostRunner implements NodeLink.Owner {
     String problems =
         links.values().stream().map(link -> "no session with " + link.address() + ": " + link.problem()).collect(Collectors.joining("; "));
     String ending = refusal == null ? "the host is shutting down" : "the node rejected the host: " + refusal.getMessage();
-    health = new HostHealth(false, nodes, Optional.of(draining ? ending : problems));
+    health = new HostHealth(false, List.of(), Optional.of(attempts.isDraining() ? ending : problems));
   }
 
   private int live() {
@@ -260,6 +279,7 @@ public final class HostRunner implements NodeLink.Owner {
     if (!draining || !drainingLinks.isEmpty() || done.isDone()) {
       return;
     }
+    attempts.abortAll();
     executor.shutdown();
     callbackRunner.shutdown();
     loop.close();

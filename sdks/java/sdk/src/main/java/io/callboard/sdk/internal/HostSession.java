@@ -22,7 +22,6 @@ import io.callboard.host.v1.TurnResult;
 import io.callboard.host.v1.TurnRun;
 import io.callboard.host.v1.TurnsAlive;
 import io.callboard.host.v1.Welcome;
-import io.callboard.host.v1.WorkflowRequest;
 import io.callboard.sdk.ActorId;
 import io.callboard.sdk.CallException;
 import io.callboard.sdk.ErrorCode;
@@ -93,7 +92,7 @@ final class HostSession {
             }
           });
   private final Map<Long, RunningTurn> turns = new ConcurrentHashMap<>();
-  private final Map<Long, WorkflowExecution> executions = new ConcurrentHashMap<>();
+  private final SessionWorkflows workflows;
   private volatile Limits limits = Limits.getDefaultInstance();
   private volatile NodeFeatures features = new NodeFeatures(0);
   private volatile boolean closed;
@@ -106,6 +105,7 @@ final class HostSession {
   private boolean welcomed;
   private boolean registered;
   private boolean drainAsked;
+  private boolean closing;
   private boolean leaving;
   private boolean halfClosed;
 
@@ -114,6 +114,7 @@ final class HostSession {
       HostSettings settings,
       Executor executor,
       Executor callbackRunner,
+      AttemptRegistry attempts,
       Owner owner,
       int credits) {
     this.loop = link.loop();
@@ -125,6 +126,7 @@ final class HostSession {
     this.call = link.channel().newCall(HostServiceMethods.CONNECT, CallOptions.DEFAULT);
     this.sendBuffer = new FrameSendBuffer(loop, call);
     this.runQueues = new RunQueues(executor);
+    this.workflows = new SessionWorkflows(this, settings, sendBuffer, attempts);
   }
 
   // === lifecycle, on the event loop ===
@@ -157,8 +159,17 @@ final class HostSession {
       abandon();
       return;
     }
-    drainAsked = true;
-    sendBuffer.add(HostFrame.newBuilder().setDrain(Drain.newBuilder().setPermanent(false)).build());
+    closing = true;
+    refuseTurns();
+    endWhenIdle();
+  }
+
+  /** Asks the node to stop sending turns. The session still carries the updates of steps. */
+  void refuseTurns() {
+    if (registered && !drainAsked) {
+      drainAsked = true;
+      sendBuffer.add(HostFrame.newBuilder().setDrain(Drain.newBuilder().setPermanent(false)).build());
+    }
   }
 
   /** Ends the session at once. */
@@ -167,7 +178,7 @@ final class HostSession {
   }
 
   int turnCount() {
-    return turns.size() + executions.size();
+    return turns.size() + workflows.count();
   }
 
   boolean isClosed() {
@@ -189,18 +200,19 @@ final class HostSession {
     List<RunningTurn> left = new ArrayList<>(turns.values());
     turns.clear();
     left.forEach(turn -> turn.abort(lost));
-    executions.values().forEach(WorkflowExecution::cancel);
+    workflows.close();
     owner.sessionEnded(this, cause, permanent);
   }
 
-  private void endWhenIdle() {
-    if (noMoreTurns && turns.isEmpty() && executions.isEmpty() && !halfClosed && !closed) {
+  void endWhenIdle() {
+    if (noMoreTurns && (closing || leaving) && turnCount() == 0 && !halfClosed && !closed) {
       halfClosed = true;
+      workflows.close();
       sendBuffer.flushThen(
           () -> {
             call.halfClose();
             loop.later(this::abandon, HALF_CLOSED_MS_MAX);
-            if (leaving && !drainAsked) {
+            if (!closing) {
               // The node is shutting down. End the session now, so that reconnecting does not wait for the stream to
               // close.
               end(Statuses.exception(Status.OK.withDescription("the node is shutting down"), null), false);
@@ -218,12 +230,11 @@ final class HostSession {
       case PING ->
           sendBuffer.add(
               HostFrame.newBuilder().setPong(Pong.newBuilder().setNonce(frame.getPing().getNonce())).build());
-      case WORKFLOW_RESPONSE ->
-          execution(frame.getWorkflowResponse().getTurnId()).ifPresent(found -> found.receive(frame.getWorkflowResponse()));
-      case IDLE_CHECK ->
-          execution(frame.getIdleCheck().getTurnId()).ifPresent(found -> found.answerIdleCheck(loop, frame.getIdleCheck().getNumber(), false));
+      case WORKFLOW_RESPONSE -> workflows.receive(frame.getWorkflowResponse());
+      case IDLE_CHECK -> workflows.receive(frame.getIdleCheck());
+      case STEP_UPDATE_RESULT -> workflows.registry.receive(frame.getStepUpdateResult());
       case CANCEL -> {
-        execution(frame.getCancel().getTurnId()).ifPresent(WorkflowExecution::cancel);
+        workflows.find(frame.getCancel().getTurnId()).ifPresent(WorkflowExecution::cancel);
         RunningTurn turn = turns.get(frame.getCancel().getTurnId());
         if (turn != null) {
           TurnLog.overdue(turn);
@@ -302,6 +313,9 @@ final class HostSession {
       return;
     }
     registered = true;
+    if (features.hasUpdates()) {
+      workflows.registry.addSession(workflows);
+    }
     owner.sessionReady();
   }
 
@@ -322,7 +336,7 @@ final class HostSession {
     ActorId self = Wire.actorId(run.getActor());
     TurnEngine<?, ?> engine = settings.engines().get(run.getActor().getType());
     for (Turn turn : run.getTurnsList()) {
-      if (seen.add(turn.getTurnId()) && !startExecution(self, turn)) {
+      if (seen.add(turn.getTurnId()) && !workflows.start(self, turn)) {
         long limitMs = engine == null ? 0 : engine.turnTimeout(turn.getAction()).toMillis();
         RunningTurn running = new RunningTurn(self, turn, limitMs, callbackRunner, this::send);
         turns.put(turn.getTurnId(), running);
@@ -340,35 +354,6 @@ final class HostSession {
     }
     start(engine, run, fresh);
     scheduleTimeoutCheck(fresh.get(0).timeoutMs());
-  }
-
-  // === workflows ===
-
-  /** Returns false if the turn is not the execution of one of this host's workflows. */
-  private boolean startExecution(ActorId self, Turn turn) {
-    if (!turn.hasExecution() || !settings.workflows().containsKey(self.type())) {
-      return false;
-    }
-    WorkflowExecution execution = new WorkflowExecution(this, self, turn, settings.loader());
-    executions.put(turn.getTurnId(), execution);
-    settings.workflows().get(self.type()).accept(execution);
-    return true;
-  }
-
-  private Optional<WorkflowExecution> execution(long turnId) {
-    return Optional.ofNullable(executions.get(turnId));
-  }
-
-  void send(WorkflowRequest request) {
-    sendBuffer.add(HostFrame.newBuilder().setWorkflowRequest(request).build());
-  }
-
-  void endExecution(TurnResult result) {
-    sendBuffer.add(HostFrame.newBuilder().setResult(result).build());
-    executions.remove(result.getTurnId());
-    if (noMoreTurns) {
-      loop.nextTick(this::endWhenIdle);
-    }
   }
 
   // === turn timeouts, on the event loop ===
@@ -418,7 +403,7 @@ final class HostSession {
     CompletableFuture<Payload> waiting =
         turn != null
             ? turn.removePendingCall(result.getCallIndex())
-            : execution(result.getTurnId()).map(found -> found.removePendingWrite(result.getCallIndex())).orElse(null);
+            : workflows.find(result.getTurnId()).map(found -> found.removePendingWrite(result.getCallIndex())).orElse(null);
     if (waiting == null) {
       return;
     }
@@ -454,6 +439,10 @@ final class HostSession {
 
   private void send(TurnMessage message) {
     sendBuffer.add(HostFrame.newBuilder().setMessage(message).build());
+  }
+
+  NodeFeatures features() {
+    return features;
   }
 
   int payloadBytesMax() {

@@ -22,6 +22,12 @@ record NodeFeatures(int protocolMinor) {
   private static final int MINOR_WITH_WORKFLOWS = 3;
   /** The version that added resumable streams and call history. Tools do not need it, because older nodes ignore them. */
   private static final int MINOR_WITH_STREAMS = 4;
+  private static final int MINOR_WITH_UPDATES = 5;
+
+  /** Returns whether the node accepts updates of steps, custom statuses and releases of permits. */
+  boolean hasUpdates() {
+    return protocolMinor >= MINOR_WITH_UPDATES;
+  }
 
   /** Returns why these types cannot be registered with the node, or empty if they can. */
   Optional<String> unsupported(Register register) {

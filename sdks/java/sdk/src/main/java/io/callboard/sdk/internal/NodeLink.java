@@ -6,6 +6,7 @@ import io.callboard.sdk.CallException;
 import io.callboard.sdk.ErrorCode;
 import io.callboard.sdk.RetryAdvice;
 import java.util.HashSet;
+import java.util.Optional;
 import java.util.Set;
 import java.util.concurrent.Executor;
 
@@ -51,6 +52,7 @@ final class NodeLink implements HostSession.Owner {
   private final HostSettings settings;
   private final Executor executor;
   private final Executor callbackRunner;
+  private final AttemptRegistry attempts;
   private final Owner owner;
   private NodeChannel link;
   private HostSession session;
@@ -69,6 +71,7 @@ final class NodeLink implements HostSession.Owner {
       HostSettings settings,
       Executor executor,
       Executor callbackRunner,
+      AttemptRegistry attempts,
       Owner owner) {
     this.loop = loop;
     this.route = route;
@@ -76,6 +79,7 @@ final class NodeLink implements HostSession.Owner {
     this.settings = settings;
     this.executor = executor;
     this.callbackRunner = callbackRunner;
+    this.attempts = attempts;
     this.owner = owner;
   }
 
@@ -110,7 +114,7 @@ final class NodeLink implements HostSession.Owner {
     try {
       // An old channel would keep its cached DNS result, and its connection to one node behind a load balancer.
       link = NodeChannel.create(loop, settings.access(), address, false);
-      session = new HostSession(link, settings, executor, callbackRunner, this, owner.credits());
+      session = new HostSession(link, settings, executor, callbackRunner, attempts, this, owner.credits());
     } catch (IllegalArgumentException e) {
       problem = String.valueOf(e.getMessage());
       owner.failed();
@@ -118,6 +122,10 @@ final class NodeLink implements HostSession.Owner {
       return;
     }
     session.open();
+  }
+
+  Optional<HostSession> session() {
+    return Optional.ofNullable(session);
   }
 
   /** Stops accepting turns, waits up to the drain timeout for the accepted ones, and closes the link. */
@@ -154,6 +162,9 @@ final class NodeLink implements HostSession.Owner {
 
   @Override
   public void sessionReady() {
+    if (attempts.isDraining()) {
+      session.refuseTurns();
+    }
     failures = 0;
     problem = null;
     loggedReasons.clear();
@@ -193,7 +204,7 @@ final class NodeLink implements HostSession.Owner {
     // logged again.
     System.Logger.Level level = loggedReasons.add(cause.reason()) ? System.Logger.Level.WARNING : System.Logger.Level.DEBUG;
     LOG.log(level, "no session with {0} ({1}); reconnecting", address, cause.getMessage());
-    pendingConnect = loop.later(this::connect, IoLoop.backoffMs(failures, refused));
+    pendingConnect = loop.later(this::connect, IoLoop.backoffMs(failures, refused && attempts.isEmpty()));
   }
 
   private void finish() {

@@ -161,7 +161,7 @@ final class StreamSender<V> implements StreamWriter<V> {
   }
 
   /** STREAM_INTERRUPTED means that a later attempt has taken over the part. */
-  private static boolean isRetryable(CallException error) {
+  static boolean isRetryable(CallException error) {
     return error.retry() != RetryAdvice.NEVER && !error.reason().equals("STREAM_INTERRUPTED");
   }
 

@@ -9,7 +9,7 @@ public final class Version {
   public static final int PROTOCOL_MAJOR = 1;
 
   /** The protocol's minor version. */
-  public static final int PROTOCOL_MINOR = 0;
+  public static final int PROTOCOL_MINOR = 5;
 
   private Version() {}
 }

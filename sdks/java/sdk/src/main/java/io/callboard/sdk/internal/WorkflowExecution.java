@@ -1,6 +1,9 @@
 package io.callboard.sdk.internal;
 
 import io.callboard.host.v1.Cancelled;
+import io.callboard.host.v1.HostFrame;
+import io.callboard.host.v1.StepAttempt;
+import io.callboard.host.v1.StepUpdate;
 import io.callboard.host.v1.Turn;
 import io.callboard.host.v1.TurnResult;
 import io.callboard.host.v1.UndoOperation;
@@ -19,7 +22,10 @@ import io.callboard.sdk.internal.json.JsonCodec;
 import io.callboard.type.v1.CallError;
 import io.callboard.type.v1.Payload;
 import java.util.Collections;
+import java.util.HashSet;
+import java.util.List;
 import java.util.Map;
+import java.util.Optional;
 import java.util.Set;
 import java.util.WeakHashMap;
 import java.util.concurrent.Callable;
@@ -27,11 +33,6 @@ import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionException;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.ExecutionException;
-import java.util.concurrent.ExecutorService;
-import java.util.concurrent.Future;
-import java.util.concurrent.SynchronousQueue;
-import java.util.concurrent.ThreadPoolExecutor;
-import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicInteger;
 import java.util.function.BiConsumer;
 import java.util.function.Consumer;
@@ -40,15 +41,7 @@ import java.util.function.Function;
 /** One call of a workflow function, and its requests to the node. docs/workflow-protocol.md has the algorithm. */
 public final class WorkflowExecution {
   private static final System.Logger LOG = new EscapingLogger("io.callboard.host");
-  private static final long IDLE_TIMER_MS = 50;
   private static final int MESSAGE_LENGTH_MAX = 4_096;
-  /** Unbounded, because a function waits for its branches and steps. The host's credits bound the executions. */
-  private static final ExecutorService THREADS =
-      new ThreadPoolExecutor(0, Integer.MAX_VALUE, 5, TimeUnit.SECONDS, new SynchronousQueue<>(), task -> {
-        Thread thread = new Thread(task, "callboard-workflow");
-        thread.setDaemon(true);
-        return thread;
-      });
 
   /** Unwinds the threads of an ended execution. It is an Error, so that {@code catch (Exception e)} lets it pass. */
   static final class Suspended extends Error {
@@ -59,25 +52,33 @@ public final class WorkflowExecution {
     }
   }
 
-  private final HostSession session;
+  final WorkflowRequests requests;
+  final ClassLoader loader;
+  /** Confined to the event loop. */
+  final Set<RunningAttempt> attempts = new HashSet<>();
+  private final SessionWorkflows owner;
   private final ActorId self;
   private final Turn turn;
-  private final ClassLoader loader;
-  private final Map<Integer, CompletableFuture<WorkflowResponse>> pending = new ConcurrentHashMap<>();
+  private final WorkflowBranches branches;
+  private final Map<String, CompletableFuture<Boolean>> patches = new ConcurrentHashMap<>();
   private final Map<String, Consumer<UndoOperation>> compensations = new ConcurrentHashMap<>();
   /** The errors of operations. An uncaught one fails the run in its original form. */
-  private final Map<Throwable, CallError> received = Collections.synchronizedMap(new WeakHashMap<>());
-  private final Set<Thread> branches = ConcurrentHashMap.newKeySet();
+  private final Map<Throwable, WorkflowResponse> received = Collections.synchronizedMap(new WeakHashMap<>());
   private final Map<Integer, CompletableFuture<Payload>> writes = new ConcurrentHashMap<>();
   private final AtomicInteger writeIndex = new AtomicInteger(StreamWriters.WRITE_INDEX_FIRST);
-  private int nextIndex;
-  private volatile boolean ended;
 
-  WorkflowExecution(HostSession session, ActorId self, Turn turn, ClassLoader loader) {
-    this.session = session;
+  WorkflowExecution(SessionWorkflows owner, ActorId self, Turn turn, ClassLoader loader) {
+    this.owner = owner;
     this.self = self;
     this.turn = turn;
     this.loader = loader;
+    this.requests = new WorkflowRequests(turn, request -> owner.send(HostFrame.newBuilder().setWorkflowRequest(request)), this::reportMissed);
+    this.branches = new WorkflowBranches(requests, loader);
+  }
+
+  /** Returns the execution's branches. */
+  public WorkflowBranches branches() {
+    return branches;
   }
 
   /** Returns the run's address. */
@@ -93,7 +94,9 @@ public final class WorkflowExecution {
 
   /** Starts the function, which {@code bind} returns for the decoded input. */
   public <I, O> void run(WorkflowType<I, O> type, Function<I, Callable<O>> bind) {
-    branch(() -> {
+    CompletableFuture<TurnResult.Builder> outcome = new CompletableFuture<>();
+    outcome.thenAccept(this::end).whenComplete((none, error) -> cancel());
+    branches.startRoot(() -> complete(outcome, () -> {
       I input;
       try {
         input = type.input() instanceof JsonCodec<I> json ? json.decodeArgument(turn.getPayload()) : type.input().decode(turn.getPayload());
@@ -109,14 +112,7 @@ public final class WorkflowExecution {
       } catch (Throwable e) {
         return fail(unwrap(e));
       }
-    }).thenAccept(this::end).whenComplete((none, error) -> cancel());
-  }
-
-  void receive(WorkflowResponse response) {
-    CompletableFuture<WorkflowResponse> waiting = pending.remove(response.getIndex());
-    if (waiting != null) {
-      waiting.complete(response);
-    }
+    }));
   }
 
   /** Removes a pending write to a stream and returns its future, or null if there is no such write. */
@@ -124,16 +120,10 @@ public final class WorkflowExecution {
     return writes.remove(index);
   }
 
-  /** Answers when no branch has been running at two consecutive timers. In a new JVM, class loading can take longer. */
-  void answerIdleCheck(IoLoop loop, int number, boolean wasIdle) {
-    loop.later(() -> {
-      boolean idle = branches.stream().noneMatch(thread -> thread.getState() == Thread.State.RUNNABLE);
-      if (ended || idle && wasIdle) {
-        send(WorkflowRequest.newBuilder().setIdle(number));
-      } else {
-        answerIdleCheck(loop, number, idle);
-      }
-    }, IDLE_TIMER_MS);
+  /** Lets the attempts continue without the turn, which has ended. */
+  void detachAttempts() {
+    List.copyOf(attempts).forEach(RunningAttempt::onTurnEnded);
+    writes.values().forEach(write -> write.cancel(false));
   }
 
   /** Suspends the execution, unless it has ended. */
@@ -143,38 +133,18 @@ public final class WorkflowExecution {
 
   // === on the function's threads ===
 
-  /** Runs a part of the function on a thread that is interrupted when the execution ends. */
-  public <T> CompletableFuture<T> branch(Callable<T> body) {
-    CompletableFuture<T> outcome = new CompletableFuture<>();
-    submit(() -> {
-      branches.add(Thread.currentThread());
-      complete(outcome, () -> {
-        checkRunning();
-        return body.call();
-      });
-      // The lock keeps a late interrupt from reaching the thread's next task.
-      synchronized (this) {
-        branches.remove(Thread.currentThread());
-      }
-    });
-    return outcome;
-  }
-
-  Future<?> submit(Runnable task) {
-    return THREADS.submit(() -> {
-      Thread.currentThread().setContextClassLoader(loader);
-      task.run();
-    });
-  }
-
   /** Sends a request, runs the compensations that the node asks for, and returns the response or throws its error. */
   public WorkflowResponse request(WorkflowRequest.Builder request) {
+    return request(request, null);
+  }
+
+  private WorkflowResponse request(WorkflowRequest.Builder request, BiConsumer<WorkflowRequests.Operation, StepAttempt> starter) {
     while (true) {
-      WorkflowResponse response = send(request).join();
-      checkRunning();
+      WorkflowResponse response = requests.exchange(new WorkflowRequests.Operation(request, starter));
       if (response.hasError()) {
-        CallException error = Wire.exception(response.getError());
-        received.put(error, response.getError());
+        CallException error = ErrorClasses.restore(Wire.exception(response.getError()), response.getErrorClass(), loader);
+        received.put(error, response);
+        Optional.ofNullable(error.getCause()).ifPresent(cause -> received.put(cause, response));
         throw error;
       }
       if (!response.hasUndo()) {
@@ -186,24 +156,44 @@ public final class WorkflowExecution {
 
   /** Runs the attempts of a step until the node sends its outcome. */
   public <T> T step(WorkflowRequest.Builder request, Codec<T> codec, Workflow.Body<StepContext, T> body) {
-    WorkflowResponse response = request(request);
-    while (response.hasAttempt()) {
-      response = request(request.setReport(new StepRunner<>(this, request.getName(), codec, body).run(response.getAttempt())));
-    }
-    return codec.decode(response.getValue());
+    request.getStepBuilder().setSendsUpdates(requests.hasUpdates());
+    StepRunner<T> runner = new StepRunner<>(this, request.getName(), codec, body);
+    return codec.decode(request(request, (step, attempt) -> new RunningAttempt(this, owner.registry, step, attempt).start(runner::run)).getValue());
   }
 
-  /** Gives an operation a compensation, which receives its own name and the operation's result or null. */
-  public <T> void onUndo(WorkflowRequest.Builder request, Codec<T> codec, BiConsumer<String, T> compensation) {
+  /** Requests a patch, or shares the outcome of the first request with its name. */
+  public boolean patched(WorkflowRequest.Builder request) {
+    CompletableFuture<Boolean> own = new CompletableFuture<>();
+    CompletableFuture<Boolean> first = patches.computeIfAbsent(request.getName(), name -> own);
+    if (first == own) {
+      complete(own, () -> request(request).getPatched());
+    }
+    branches.first(List.of(first));
+    return first.join();
+  }
+
+  /** Sends a request whose response the function does not wait for. */
+  public void post(String method, WorkflowRequest.Builder request) {
+    if (!owner.session.features().hasUpdates()) {
+      throw new IllegalStateException("the node does not support " + method + "; upgrade the node");
+    }
+    requests.enter(method, caller -> {
+      requests.send(request, null);
+      return null;
+    });
+  }
+
+  /** Gives an operation a compensation, which receives the node's instruction and the operation's result or null. */
+  public <T> void onUndo(WorkflowRequest.Builder request, Codec<T> codec, BiConsumer<UndoOperation, T> compensation) {
     request.setHasUndo(true);
-    compensations.putIfAbsent(request.getName(), undo -> compensation.accept(undo.getName(), undo.hasValue() ? codec.decode(undo.getValue()) : null));
+    compensations.putIfAbsent(request.getName(), undo -> compensation.accept(undo, undo.hasValue() ? codec.decode(undo.getValue()) : null));
   }
 
   /** Encodes a value, and checks its size. */
   public <T> Payload encode(Codec<T> codec, T value) {
     Payload payload = codec.encode(value);
     int bytes = payload.getData().size();
-    int limit = session.payloadBytesMax();
+    int limit = owner.session.payloadBytesMax();
     if (limit > 0 && bytes > limit) {
       throw new IllegalArgumentException("the value has " + bytes + " bytes, the limit is " + limit + "; store it elsewhere, and pass a reference");
     }
@@ -219,52 +209,48 @@ public final class WorkflowExecution {
     }
   }
 
-  /** Sends a request. If the execution ends first, the response is empty. */
-  synchronized CompletableFuture<WorkflowResponse> send(WorkflowRequest.Builder request) {
-    if (ended) {
-      return CompletableFuture.completedFuture(WorkflowResponse.getDefaultInstance());
-    }
-    CompletableFuture<WorkflowResponse> response = new CompletableFuture<>();
-    if (!request.hasIdle()) {
-      pending.put(nextIndex, response);
-    }
-    session.send(request.setTurnId(turn.getTurnId()).setIndex(nextIndex++).build());
-    return response;
+  StepUpdate.Builder newUpdate(String name) {
+    var execution = turn.getExecution();
+    return StepUpdate.newBuilder().setRun(Wire.actorId(self, "")).setToken(execution.getToken()).setExecution(execution.getNumber()).setName(name);
   }
 
-  /** Sends a step's write to a stream. If the execution ends first, the step's cancellation releases the writer. */
+  private void reportMissed(String name) {
+    owner.registry.loop.nextTick(() -> owner.registry.repeat(newUpdate(name).setMissed(true), AttemptRegistry.UNCONFIRMED_MS_MAX));
+  }
+
+  /** Sends a step's write to a stream within the turn. The end of the turn cancels the future. */
   CompletableFuture<Payload> writeStream(ActorId stream, Payload batch) {
     CompletableFuture<Payload> reply = new CompletableFuture<>();
-    if (!ended) {
-      int index = writeIndex.getAndIncrement();
-      writes.put(index, reply);
-      session.send(turn, StreamWriters.call(index, stream, batch, Map.of()));
+    int index = writeIndex.getAndIncrement();
+    writes.put(index, reply);
+    if (requests.scheduler.isClosed()) {
+      writes.remove(index);
+      reply.cancel(false);
+    } else {
+      owner.session.send(turn, StreamWriters.call(index, stream, batch, Map.of()));
     }
     return reply;
   }
 
   /** Converts an exception of the function or a step. Logs it, unless it is a CallException. */
   CallError errorOf(String origin, Throwable thrown) {
+    if (received.containsKey(thrown)) {
+      return received.get(thrown).getError();
+    }
     if (thrown instanceof CallException error) {
-      return received.getOrDefault(error, Wire.actionError(error));
+      return Wire.actionError(error);
     }
     LOG.log(System.Logger.Level.ERROR, origin + " of " + self + " failed unexpectedly", thrown);
     String text = thrown.toString();
     return Wire.actionError(new ActorError(ErrorCode.INTERNAL, "ACTION_ERROR", text.substring(0, Math.min(text.length(), MESSAGE_LENGTH_MAX))).asCrash());
   }
 
-  /** Releases the current thread if the execution has ended. */
-  public void checkRunning() {
-    if (ended) {
-      throw new Suspended();
-    }
-  }
-
   private TurnResult.Builder fail(Throwable thrown) {
-    checkRunning();
+    requests.checkRunning();
     TurnResult.Builder result = TurnResult.newBuilder().setError(errorOf("the function", thrown));
-    if (thrown instanceof CallException) {
-      return finish(WorkflowFinish.newBuilder().setFailure(result.getError()), result);
+    if (thrown instanceof CallException || received.containsKey(thrown)) {
+      String errorClass = received.containsKey(thrown) ? received.get(thrown).getErrorClass() : ErrorClasses.describe(thrown);
+      return finish(WorkflowFinish.newBuilder().setFailure(result.getError()).setErrorClass(errorClass), result);
     }
     String trace = StackTraces.of(thrown);
     return finish(WorkflowFinish.newBuilder().setException(result.getError()).setStackTrace(trace), result.setStackTrace(trace));
@@ -280,13 +266,13 @@ public final class WorkflowExecution {
     }
   }
 
-  private synchronized void end(TurnResult.Builder result) {
-    if (!ended) {
-      ended = true;
-      session.endExecution(result.setTurnId(turn.getTurnId()).build());
-      pending.values().forEach(response -> response.complete(WorkflowResponse.getDefaultInstance()));
-      branches.forEach(Thread::interrupt);
-    }
+  private void end(TurnResult.Builder result) {
+    requests.scheduler.locked(() -> {
+      if (!requests.scheduler.isClosed()) {
+        requests.scheduler.close();
+        owner.end(result.setTurnId(turn.getTurnId()).build());
+      }
+    });
   }
 
   /** Completes a future with the result or the exception of {@code body}. */

@@ -27,12 +27,15 @@ final class NodeProcess implements AutoCloseable {
   private final JsonNode ready;
 
   /** Starts the program in the variable CALLBOARD, or else {@code callboard} on the PATH. */
-  NodeProcess() {
+  NodeProcess(boolean alwaysReplay) {
     String program = Objects.requireNonNullElse(Environment.variable("CALLBOARD", System::getenv), "callboard");
     // The node stops when cat exits, and cat exits when its input closes. The node thus cannot outlive the tests.
     ProcessBuilder builder =
         new ProcessBuilder(program, "dev", "--ephemeral", "--port=0", "--admin-port=0", "-o", "jsonl", "-q", "--", "cat");
     builder.environment().keySet().removeIf(name -> name.startsWith("CALLBOARD_"));
+    if (alwaysReplay) {
+      builder.environment().put("CALLBOARD__WORKFLOWS__ALWAYS_REPLAY", "true");
+    }
     try {
       process = builder.redirectError(ProcessBuilder.Redirect.INHERIT).start();
     } catch (IOException e) {

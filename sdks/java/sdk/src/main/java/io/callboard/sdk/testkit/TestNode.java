@@ -23,11 +23,13 @@ public final class TestNode implements AutoCloseable {
   private static final Duration READY_TIMEOUT = Duration.ofSeconds(60);
   private static final Duration DRAIN_TIMEOUT = Duration.ofSeconds(10);
 
-  private final NodeProcess process = new NodeProcess();
+  private final NodeProcess process;
   private Client client;
   private Host host;
 
-  private TestNode() {}
+  private TestNode(boolean alwaysReplay) {
+    process = new NodeProcess(alwaysReplay);
+  }
 
   /**
    * Starts a node and a host for the types, and waits until they are ready.
@@ -46,7 +48,20 @@ public final class TestNode implements AutoCloseable {
    * @return the node, which the caller must close
    */
   public static TestNode start(Host.Builder host) {
-    TestNode node = new TestNode();
+    return connect(new TestNode(false), host);
+  }
+
+  /**
+   * Starts a node that replays each workflow after every operation, which reveals code that a replay does not repeat.
+   *
+   * @param host a builder as for {@link #start(Host.Builder)}
+   * @return the node, which the caller must close
+   */
+  public static TestNode startAlwaysReplaying(Host.Builder host) {
+    return connect(new TestNode(true), host);
+  }
+
+  private static TestNode connect(TestNode node, Host.Builder host) {
     try {
       node.client = Client.builder().server(node.server()).routing(false).build();
       node.deploy(host);

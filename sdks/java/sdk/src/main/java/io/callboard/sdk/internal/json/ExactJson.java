@@ -63,6 +63,7 @@ public final class ExactJson {
         .annotationIntrospector(new SealedTypes())
         .addModule(new JavaTimeModule().disable(JavaTimeFeature.NORMALIZE_DESERIALIZED_ZONE_ID))
         .addModule(new Jdk8Module())
+        .addModule(ProtoJson.module())
         // Register the Jackson modules on the application's class path automatically.
         .findAndAddModules()
         .addModule(exact)

@@ -1,0 +1,140 @@
+package io.callboard.sdk.internal;
+
+import io.callboard.host.v1.HostFrame;
+import io.callboard.host.v1.StepUpdate;
+import io.callboard.host.v1.StepUpdateResult;
+import io.callboard.sdk.ErrorCode;
+import io.callboard.type.v1.CallError;
+import java.util.ArrayDeque;
+import java.util.Deque;
+import java.util.HashMap;
+import java.util.HashSet;
+import java.util.List;
+import java.util.Map;
+import java.util.Set;
+import java.util.function.Consumer;
+
+/** The attempts of a host's steps, which outlive sessions, and the sessions for their updates. Confined to the event loop. */
+final class AttemptRegistry {
+  static final long UPDATE_INTERVAL_MS = 1_000;
+  /** How long an update is repeated without reaching its run. */
+  static final long UNCONFIRMED_MS_MAX = 3_600_000;
+  /** How long an update may lack a result before later ones use another session. */
+  private static final long SWITCH_AFTER_MS = 2_000;
+  private static final long RESULT_MS_MAX = 10_000;
+  private static final CallError UNREACHABLE =
+      Wire.refusal(ErrorCode.UNAVAILABLE, "SESSION_LOST", "no node has answered").toBuilder().setRetry(io.callboard.type.v1.Retry.RETRY_SAME_ID).build();
+
+  private record Sent(SessionWorkflows session, Consumer<StepUpdateResult> handler) {}
+
+  final IoLoop loop;
+  /** The first is preferred. */
+  private final Deque<SessionWorkflows> sessions = new ArrayDeque<>();
+  private final Set<RunningAttempt> attempts = new HashSet<>();
+  /** The attempts and executions that a drain waits for. */
+  private final Set<Object> holders = new HashSet<>();
+  private final Map<Long, Sent> unanswered = new HashMap<>();
+  private Runnable onEmpty;
+  private long lastId;
+
+  AttemptRegistry(IoLoop loop) {
+    this.loop = loop;
+  }
+
+  void add(RunningAttempt attempt) {
+    attempts.add(attempt);
+    hold(attempt);
+  }
+
+  void remove(RunningAttempt attempt) {
+    attempts.remove(attempt);
+    release(attempt);
+  }
+
+  void hold(Object holder) {
+    holders.add(holder);
+  }
+
+  void release(Object holder) {
+    if (holders.remove(holder) && isEmpty() && onEmpty != null) {
+      loop.nextTick(onEmpty);
+    }
+  }
+
+  boolean isEmpty() {
+    return holders.isEmpty();
+  }
+
+  boolean isDraining() {
+    return onEmpty != null;
+  }
+
+  /** Runs the callback, possibly more than once, when no attempt or execution needs a session. */
+  void drain(Runnable callback) {
+    onEmpty = callback;
+    if (isEmpty()) {
+      callback.run();
+    }
+  }
+
+  void abortAll() {
+    List.copyOf(attempts).forEach(RunningAttempt::remove);
+  }
+
+  void addSession(SessionWorkflows session) {
+    sessions.add(session);
+    List.copyOf(attempts).forEach(RunningAttempt::update);
+  }
+
+  void removeSession(SessionWorkflows session) {
+    sessions.remove(session);
+    unanswered.keySet().stream().filter(id -> unanswered.get(id).session() == session).toList().forEach(this::fail);
+  }
+
+  /** Sends an update. Without a session or a timely result, the handler gets a retryable error. */
+  void exchange(StepUpdate.Builder update, Consumer<StepUpdateResult> handler) {
+    long id = ++lastId;
+    SessionWorkflows session = sessions.peek();
+    unanswered.put(id, new Sent(session, handler));
+    if (session == null) {
+      fail(id);
+      return;
+    }
+    session.send(HostFrame.newBuilder().setStepUpdate(update.setId(id)));
+    loop.later(() -> {
+      if (unanswered.containsKey(id)) {
+        avoid(session);
+        loop.later(() -> fail(id), RESULT_MS_MAX);
+      }
+    }, SWITCH_AFTER_MS);
+  }
+
+  /** Sends an update that belongs to no attempt, until it has reached its run. */
+  void repeat(StepUpdate.Builder update, long leftMs) {
+    exchange(update, result -> {
+      if (result.hasError() && leftMs > 0) {
+        loop.later(() -> repeat(update, leftMs - UPDATE_INTERVAL_MS), UPDATE_INTERVAL_MS);
+      }
+    });
+  }
+
+  void receive(StepUpdateResult result) {
+    Sent sent = unanswered.remove(result.getId());
+    if (sent != null) {
+      if (result.hasError()) {
+        avoid(sent.session());
+      }
+      sent.handler().accept(result);
+    }
+  }
+
+  private void fail(long id) {
+    receive(StepUpdateResult.newBuilder().setId(id).setError(UNREACHABLE).build());
+  }
+
+  private void avoid(SessionWorkflows session) {
+    if (sessions.remove(session)) {
+      sessions.add(session);
+    }
+  }
+}

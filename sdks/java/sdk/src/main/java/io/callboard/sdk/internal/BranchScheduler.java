@@ -1,0 +1,206 @@
+package io.callboard.sdk.internal;
+
+import java.util.ArrayDeque;
+import java.util.ArrayList;
+import java.util.Deque;
+import java.util.HashMap;
+import java.util.List;
+import java.util.Map;
+import java.util.concurrent.locks.Condition;
+import java.util.concurrent.locks.ReentrantLock;
+import java.util.function.Supplier;
+
+/**
+ * Wakes the threads of an execution one at a time, in an order that a replay repeats. A scheduled thread is one that the
+ * SDK has started, and a native one is the application's own. All methods need the lock, unless they say otherwise.
+ */
+final class BranchScheduler {
+  /** A scheduled part of the function. */
+  static final class Branch {
+    private final Branch parent;
+    boolean cancelled;
+    /** The number of operations that it has tried after its cancellation. */
+    int refusals;
+
+    Branch(Branch parent) {
+      this.parent = parent;
+    }
+
+    boolean isCancelled() {
+      return cancelled || parent != null && parent.isCancelled();
+    }
+  }
+
+  /** Something that happens once, and that threads wait for. */
+  static final class Event {
+    /** The position among the execution's events, or 0 if the event has not happened. */
+    long order;
+    private final List<Participant> waiters = new ArrayList<>(1);
+  }
+
+  /** A thread that takes part in the execution. */
+  final class Participant {
+    /** Null for a native thread. */
+    final Branch branch;
+    /** Null until the thread has started. */
+    ThreadProbe probe;
+    /** True from a wake-up until the thread has the lock. */
+    boolean resuming;
+    /** True once the thread has learnt that the execution has ended. */
+    boolean interrupted;
+    private final Condition wake = lock.newCondition();
+    private List<Event> awaited = List.of();
+
+    private Participant(Branch branch) {
+      this.branch = branch;
+    }
+  }
+
+  final ReentrantLock lock = new ReentrantLock();
+  final BranchMonitor monitor;
+  private final Map<Thread, Participant> participants = new HashMap<>();
+  /** The threads to wake, which precede the outcomes. */
+  private final Deque<Participant> ready = new ArrayDeque<>();
+  private final Deque<Runnable> outcomes = new ArrayDeque<>();
+  private long events;
+  private volatile boolean closed;
+
+  BranchScheduler(ReplayNotices notices) {
+    monitor = new BranchMonitor(this, notices);
+  }
+
+  /** Takes the lock for an action. */
+  void locked(Runnable action) {
+    compute(() -> {
+      action.run();
+      return null;
+    });
+  }
+
+  /** Takes the lock for a computation. */
+  <T> T compute(Supplier<T> action) {
+    lock.lock();
+    try {
+      return action.get();
+    } finally {
+      lock.unlock();
+    }
+  }
+
+  /** Needs no lock. */
+  boolean isClosed() {
+    return closed;
+  }
+
+  boolean hasBacklog() {
+    return !ready.isEmpty() || !outcomes.isEmpty();
+  }
+
+  boolean isOnScheduledThread() {
+    Participant caller = participants.get(Thread.currentThread());
+    return caller != null && caller.branch != null;
+  }
+
+  /** Returns the calling thread, which is added if it is new. */
+  Participant caller() {
+    Participant caller = participants.computeIfAbsent(Thread.currentThread(), thread -> new Participant(null));
+    caller.probe = ThreadProbe.CURRENT.get();
+    caller.probe.scheduler = this;
+    return caller;
+  }
+
+  /** Runs a branch until its first wait, and then continues the caller, which is null for the function itself. */
+  void start(Participant caller, Branch branch, Runnable body) {
+    Participant started = new Participant(branch);
+    WorkflowThreads.BRANCHES.execute(() -> {
+      locked(() -> {
+        participants.put(Thread.currentThread(), started);
+        awaitWake(caller());
+      });
+      try {
+        body.run();
+      } finally {
+        // The lock keeps a late interrupt from reaching the thread's next task.
+        locked(() -> {
+          monitor.onWait(participants.remove(Thread.currentThread()));
+          dispatch();
+        });
+      }
+    });
+    if (caller == null) {
+      resume(started);
+    } else {
+      ready.addFirst(caller);
+      ready.addFirst(started);
+      park(caller);
+    }
+  }
+
+  /** Releases the lock until one of the events has happened, or the execution has ended. */
+  void await(Participant caller, List<Event> any) {
+    if (any.stream().allMatch(event -> event.order == 0)) {
+      caller.awaited = any;
+      any.forEach(event -> event.waiters.add(caller));
+      park(caller);
+    }
+  }
+
+  /** Makes an event happen. Its waiters run after the next {@link #await} or {@link #dispatch}. */
+  void fire(Event event) {
+    event.order = ++events;
+    while (!event.waiters.isEmpty()) {
+      Participant waiter = event.waiters.get(0);
+      waiter.awaited.forEach(other -> other.waiters.remove(waiter));
+      ready.add(waiter);
+    }
+  }
+
+  /** Runs {@code outcome}, with the lock, when the function has reacted to all earlier outcomes. */
+  void enqueue(Runnable outcome) {
+    outcomes.add(outcome);
+    dispatch();
+  }
+
+  /** Wakes the next thread as soon as all others wait. */
+  void dispatch() {
+    while (!closed && hasBacklog() && monitor.allowsNext()) {
+      if (ready.isEmpty()) {
+        outcomes.remove().run();
+      } else {
+        resume(ready.remove());
+      }
+    }
+  }
+
+  /** Ends the execution, and wakes all threads. */
+  void close() {
+    closed = true;
+    participants.forEach((thread, participant) -> {
+      participant.wake.signal();
+      if (participant.branch != null) {
+        participant.interrupted = true;
+        thread.interrupt();
+      }
+    });
+  }
+
+  private void park(Participant caller) {
+    monitor.onWait(caller);
+    dispatch();
+    awaitWake(caller);
+  }
+
+  private void resume(Participant next) {
+    next.resuming = true;
+    monitor.onWake(next);
+    next.wake.signal();
+  }
+
+  private void awaitWake(Participant caller) {
+    while (!caller.resuming && !closed) {
+      caller.wake.awaitUninterruptibly();
+    }
+    caller.resuming = false;
+    caller.interrupted = closed;
+  }
+}

@@ -1,0 +1,49 @@
+package io.callboard.sdk.internal;
+
+import io.callboard.host.v1.ForeignWait;
+import io.callboard.host.v1.WorkflowNotice;
+import java.util.HashSet;
+import java.util.LinkedHashMap;
+import java.util.Map;
+import java.util.Optional;
+import java.util.Set;
+import java.util.concurrent.Future;
+import java.util.function.Consumer;
+
+/** Reports the code of an execution that a replay may not repeat. The scheduler's lock guards it. */
+final class ReplayNotices {
+  private final Consumer<WorkflowNotice> sender;
+  private final Set<String> warned = new HashSet<>();
+  /** The futures that have a native timeout, with the call that has set it. */
+  private final Map<Future<?>, NativeWait> timeouts = new LinkedHashMap<>();
+
+  ReplayNotices(Consumer<WorkflowNotice> sender) {
+    this.sender = sender;
+  }
+
+  void nativeConcurrency(String finding) {
+    send("NATIVE_CONCURRENCY", finding + ", so a replay may run it in another order; use wf.async, wf.all and wf.first", false);
+  }
+
+  void foreignWait(Object construct, boolean blocks) {
+    String remedy = "use wf.sleep, wf.race or the operation's timeout, or move the wait into a step";
+    send("FOREIGN_WAIT", construct + " depends on an event that a replay cannot repeat; " + remedy, blocks);
+  }
+
+  void addTimeout(Future<?> future, NativeWait call) {
+    timeouts.keySet().removeIf(Future::isDone);
+    timeouts.put(future, call);
+    foreignWait(call, false);
+  }
+
+  Optional<ForeignWait> pendingTimeout() {
+    timeouts.keySet().removeIf(Future::isDone);
+    return timeouts.values().stream().findFirst().map(call -> ForeignWait.newBuilder().setDescription(call.toString()).build());
+  }
+
+  private void send(String reason, String message, boolean blocks) {
+    if (warned.add(reason) || blocks) {
+      sender.accept(WorkflowNotice.newBuilder().setReason(reason).setMessage(message).setBlocks(blocks).build());
+    }
+  }
+}
