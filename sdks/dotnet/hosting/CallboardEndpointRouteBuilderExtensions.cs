@@ -31,6 +31,7 @@ public static class CallboardEndpointRouteBuilderExtensions
         var response = await endpoint.HandleAsync(request.Method, name => request.Headers[name], request.Body, http.RequestServices, http.RequestAborted);
         http.Response.StatusCode = response.StatusCode;
         http.Response.ContentType = "application/json";
+        http.Response.Headers["callboard-build"] = response.Build;
         http.Response.ContentLength = response.Body.Length;
         await http.Response.Body.WriteAsync(response.Body, http.RequestAborted);
     }

@@ -42,5 +42,10 @@ public class CallboardException : Exception
 }
 
 /// <summary>An action's own error or uncaught exception. Throw it to reject a call and discard the turn's changes.</summary>
-public class ActorException(string reason, string message, ErrorCode code = ErrorCode.FailedPrecondition)
-    : CallboardException(reason, message, code);
+public class ActorException : CallboardException
+{
+    /// <summary>Creates an error whose reason is a stable identifier in UPPER_SNAKE_CASE.</summary>
+    public ActorException(string reason, string message, ErrorCode code = ErrorCode.FailedPrecondition) : base(reason, message, code) { }
+
+    internal ActorException(string reason, string message, ErrorCode code, Exception? inner) : base(reason, message, code, inner) { }
+}

@@ -10,6 +10,9 @@ internal sealed class Script : Workflow<JsonNode, JsonNode>
 
     private static readonly WorkflowRef<JsonNode, JsonNode> Ref = RefOf<Script>();
 
+    private readonly Guid _execution = Guid.NewGuid();
+    private readonly List<object?[]> _notes = [];
+
     public override async Task<JsonNode> RunAsync(WorkflowContext wf, JsonNode? input)
     {
         JsonArray results = [];
@@ -30,10 +33,15 @@ internal sealed class Script : Workflow<JsonNode, JsonNode>
         "signal" => await wf.SignalAsync<JsonNode?>(name),
         "sender" => Describe(await wf.ReceiveAsync<JsonNode?>(name)),
         "end_stream" => await NoValue(wf.EndStreamAsync(name, Writer.Tokens, (string)it["key"]!, (string?)it["error"])),
-        "call" => await wf.CallAsync(name, Call(wf, it, "action"), it["undo"] is null ? null : _ => Call(wf, it, "undo")),
+        "call" => await wf.CallAsync(name, Call(wf, it, "action"), it["undo"] is null ? null : _ => (string?)it["undo"] == "" ? null : Call(wf, it, "undo")),
         "tell" => await NoValue(wf.TellAsync(name, Call(wf, it, "action"))),
         "child" => await wf.ChildAsync(name, Ref, it["do"]!, (string?)it["id"]),
-        "all" => await AllAsync([.. it["branches"]!.AsArray().Select(program => RunAsync(wf, program))]),
+        "all" => await AllAsync([.. it["branches"]!.AsArray().Select(program => Start(wf, it, program))]),
+        "first" => await FirstAsync(wf, it),
+        "note" => Note(wf, wf.Prefix + name, await RunAsync(wf, it["do"])),
+        "release" => NoValue(() => wf.Release(name)),
+        "status" => NoValue(() => wf.SetStatus(it["value"])),
+        "catch_own" => await CatchOwnAsync(wf, it["do"]),
         "race" => await RaceAsync(wf, name, it["branches"]!.AsObject()),
         "limit" => await NoValue(wf.LimitAsync(name, Limit(it["limit"])!)),
         "patched" => await RunAsync(wf, it[await wf.PatchedAsync(name) ? "new" : "old"]),
@@ -51,11 +59,48 @@ internal sealed class Script : Workflow<JsonNode, JsonNode>
 
     private static async Task<JsonNode> AllAsync(Task<JsonNode>[] branches)
     {
-        await foreach (var branch in Task.WhenEach(branches))
+        for (var running = branches.ToList(); running.Count > 0;)
         {
-            await branch;
+            var ended = await Task.WhenAny(running);
+            await ended;
+            running.Remove(ended);
         }
         return new JsonArray(await Task.WhenAll(branches));
+    }
+
+    private Task<JsonNode> Start(WorkflowContext wf, JsonNode it, JsonNode? program) =>
+        (bool?)it["native"] == true ? Task.Run(() => RunAsync(wf, program)) : RunAsync(wf, program);
+
+    private async Task<JsonNode> FirstAsync(WorkflowContext wf, JsonNode it)
+    {
+        var sources = it["branches"]!.AsArray().Select(_ => new CancellationTokenSource()).ToList();
+        var branches = sources.Select((source, at) => Start(wf.WithCancellation(source.Token), it, it["branches"]![at])).ToList();
+        var index = branches.IndexOf(await Task.WhenAny(branches));
+        sources.RemoveAt(index);
+        sources.ForEach(source => source.Cancel());
+        return new JsonObject { ["index"] = index, ["value"] = await branches[index] };
+    }
+
+    private JsonNode Note(WorkflowContext wf, string name, JsonNode value)
+    {
+        lock (_notes)
+        {
+            _notes.Add([name, value.DeepClone()]);
+            Append(new { run = wf.Id, name, @event = "note", value, execution = _execution });
+        }
+        return value;
+    }
+
+    private async Task<JsonNode> CatchOwnAsync(WorkflowContext wf, JsonNode? program)
+    {
+        try
+        {
+            return await RunAsync(wf, program);
+        }
+        catch (DeclinedException error)
+        {
+            return new JsonObject { ["declined"] = error.Amount };
+        }
     }
 
     private async Task<JsonNode> RaceAsync(WorkflowContext wf, string name, JsonObject programs)
@@ -87,20 +132,53 @@ internal sealed class Script : Workflow<JsonNode, JsonNode>
         }
     }
 
-    private static Task<JsonNode?> StepAsync(WorkflowContext wf, string name, JsonNode it) => wf.StepAsync(
-        name,
-        attempt => BodyAsync(wf, name, it, "step", null, attempt),
-        it["undo"] is { } undo ? (result, attempt) => BodyAsync(wf, name, undo, "undo", result.Value, attempt) : null,
-        new(new() { AttemptsMax = Number(it["attempts"]), PauseMs = Number(it["pause_ms"]) }, Time(it["timeout_ms"]), Limit(it["limit"])));
-
-    private static async Task<JsonNode?> BodyAsync(WorkflowContext wf, string name, JsonNode it, string kind, JsonNode? value, StepAttempt attempt)
+    private Task<JsonNode?> StepAsync(WorkflowContext wf, string name, JsonNode it)
     {
-        void Record(string @event) =>
-            Append(new { run = wf.Id, name = wf.Prefix + name, @event, attempt = attempt.Number, key = attempt.IdempotencyKey, value });
+        List<object?[]> seen;
+        lock (_notes)
+        {
+            seen = [.. _notes];
+        }
+        Task<JsonNode?> Body(StepAttempt attempt) => BodyAsync(wf, name, it, "step", null, seen.Count, attempt);
+        Func<Maybe<JsonNode?>, StepAttempt, Task>? undo =
+            it["undo"] is { } body ? (result, attempt) => BodyAsync(wf, name, body, "undo", result.Value, seen.Count, attempt) : null;
+        StepOptions options = new(new() { AttemptsMax = Number(it["attempts"]), PauseMs = Number(it["pause_ms"]) }, Time(it["timeout_ms"]), Limit(it["limit"]));
+        object? argument = (bool?)it["observe"] == true ? seen : it["argument"];
+        return argument is null ? wf.StepAsync(name, Body, undo, options) : wf.StepWithAsync(name, argument, (_, attempt) => Body(attempt), undo, options);
+    }
+
+    private async Task<JsonNode?> BodyAsync(WorkflowContext wf, string name, JsonNode it, string kind, JsonNode? value, int seen, StepAttempt attempt)
+    {
+        void Record(string @event) => Append(new
+        {
+            run = wf.Id,
+            name = wf.Prefix + name,
+            @event,
+            attempt = attempt.Number,
+            key = attempt.IdempotencyKey,
+            value,
+            execution = _execution,
+            seen,
+            checkpoint = attempt.Checkpoint<JsonNode>(),
+            step_key = attempt.StepKey,
+        });
         Record(kind);
         if (it["write"] is { } request)
         {
             await Writer.ApplyAsync(request, key => attempt.WriteStreamAsync(Writer.Tokens, key));
+        }
+        if (it["checkpoint"] is { } checkpoint)
+        {
+            attempt.Heartbeat(checkpoint);
+        }
+        if (attempt.Number <= Number(it["exit"]))
+        {
+            System.Diagnostics.Process.GetCurrentProcess().Kill();
+        }
+        if (Time(it["ms"]) is { } work)
+        {
+            await Task.Delay(work);
+            Record(kind == "undo" ? "undone" : "ended");
         }
         while (it["until"] is { } until && !File.Exists($"{Folder}/{until}"))
         {
@@ -119,6 +197,10 @@ internal sealed class Script : Workflow<JsonNode, JsonNode>
         if ((string?)it["fail"] is { } reason)
         {
             throw new ActorException(reason, "The step failed.");
+        }
+        if ((int?)it["decline"] is { } amount)
+        {
+            throw new DeclinedException(amount);
         }
         if (it["nested"] is not null)
         {
@@ -157,5 +239,16 @@ internal sealed class Script : Workflow<JsonNode, JsonNode>
     {
         await operation;
         return null;
+    }
+
+    private static JsonNode? NoValue(Action request)
+    {
+        request();
+        return null;
+    }
+
+    private sealed class DeclinedException(int amount) : ActorException("DECLINED", "The payment was declined.")
+    {
+        public int Amount => amount;
     }
 }

@@ -28,7 +28,8 @@ public sealed class CallboardClient(ClientOptions options) : IDisposable
     public ClientRef<Actor> Actor(string type, string? key = null) => new(this, new(type, key, _system));
 
     /// <summary>Returns a handle for the run with this id.</summary>
-    public WorkflowRun<TInput, TResult> Workflow<TInput, TResult>(WorkflowRef<TInput, TResult> workflow, string id) => new(Actor(workflow.Name, id));
+    public WorkflowRun<TInput, TResult> Workflow<TInput, TResult>(WorkflowRef<TInput, TResult> workflow, string id) =>
+        new(Actor(workflow.Name, id), Query<RunUpdate<JsonElement?>>(workflow.Name, "runStatus", new { id }));
 
     /// <summary>Returns a handle for the resumable stream with this key.</summary>
     public StreamRef<T> Stream<T>(StreamType<T> type, string key) => new(this, Actor(type.Name, key));

@@ -1,10 +1,14 @@
 using System.Buffers;
+using System.Security.Cryptography;
 
 namespace Callboard;
 
 /// <summary>An HTTP status and a body of the type application/json.</summary>
 public sealed record EndpointResponse(int StatusCode, ReadOnlyMemory<byte> Body)
 {
+    /// <summary>The value of the header <c>callboard-build</c>, or null. It reveals a deploy of workflows that have no version.</summary>
+    public string? Build { get; init; }
+
     internal static EndpointResponse TooLarge => Refusal(413, $"The body exceeds {Protocol.BodyBytesMax} bytes.");
 
     internal static EndpointResponse Refusal(int status, string message) => new(status, Protocol.Encode(new { message }));
@@ -17,12 +21,15 @@ public sealed class ActorEndpoint
     private readonly Dictionary<string, ActorType> _types;
     private readonly Signatures? _signatures;
     private readonly byte[] _manifest;
+    private readonly string? _build;
 
     internal ActorEndpoint(ActorHost host, string? secret)
     {
         (_host, _types) = (host, new(host.Types));
         _signatures = Settings.Split(secret) is [_, ..] secrets ? new(secrets) : null;
         _manifest = Protocol.Encode(new { host.Version, Types = _types.Values.Select(type => type.Describe()).Concat<object>(host.Streams.Values) });
+        byte[] builds = [.. _types.Values.Where(type => type.Workflow is not null).SelectMany(type => type.Build.ToByteArray())];
+        _build = builds is [] ? null : Convert.ToHexStringLower(SHA256.HashData(builds).AsSpan(..sizeof(long)));
     }
 
     internal bool IsSigned => _signatures is not null;
@@ -61,7 +68,7 @@ public sealed class ActorEndpoint
         }
         if (method != "POST")
         {
-            return method == "GET" ? new(200, _manifest) : EndpointResponse.Refusal(405, "Expected GET or POST.");
+            return method == "GET" ? new(200, _manifest) { Build = _build } : EndpointResponse.Refusal(405, "Expected GET or POST.");
         }
         Turn turn;
         try

@@ -41,6 +41,9 @@ internal sealed class ActorType
     public WorkflowAttribute? Workflow { get; }
     public SortedDictionary<string, ActionMethod> Actions { get; } = new(StringComparer.Ordinal);
 
+    /// <summary>The compiler derives this id from the content of the class's assembly.</summary>
+    public Guid Build => _type.Module.ModuleVersionId;
+
     public static string NameOf(Type type) => type.GetCustomAttribute<ActorAttribute>()?.Name ?? type.GetCustomAttribute<WorkflowAttribute>()?.Name ?? type.Name;
 
     /// <summary>Returns a factory that takes the constructor's arguments from a service provider.</summary>

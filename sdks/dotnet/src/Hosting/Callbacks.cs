@@ -11,6 +11,8 @@ internal sealed class Callbacks : IDisposable
 
     private const string CallPath = "call";
 
+    private static readonly TimeSpan NotifyTimeout = TimeSpan.FromSeconds(10);
+
     private static readonly HttpClient Http = new(new SocketsHttpHandler
     {
         AllowAutoRedirect = false,
@@ -73,12 +75,27 @@ internal sealed class Callbacks : IDisposable
     /// <summary>Sends a request of a workflow function. The response to an invalid request has an error, but no sequence number.</summary>
     public async Task<WorkflowResponse> RequestAsync(object request)
     {
-        using var response = await SendAsync("workflow", request).ConfigureAwait(false);
+        using var response = await SendAsync("workflow", request, Token).ConfigureAwait(false);
         if ((int)response.StatusCode != 400)
         {
             response.EnsureSuccessStatusCode();
         }
         return JsonSerializer.Deserialize<WorkflowResponse>(response.Content.ReadAsStream(), Protocol.Options) ?? throw new JsonException();
+    }
+
+    /// <summary>Sends a request that stays valid after the turn. Returns false if the proxy has not accepted it.</summary>
+    public async Task<bool> NotifyAsync(string path, object request)
+    {
+        try
+        {
+            using var timeout = new CancellationTokenSource(NotifyTimeout);
+            using var response = await SendAsync(path, request, timeout.Token).ConfigureAwait(false);
+            return response.IsSuccessStatusCode;
+        }
+        catch (Exception error) when (error is HttpRequestException or OperationCanceledException)
+        {
+            return false;
+        }
     }
 
     public Task CancelAsync() => _timeout.CancelAsync();
@@ -87,17 +104,17 @@ internal sealed class Callbacks : IDisposable
 
     private void RestartTimeout() => _timeout.CancelAfter(int.CreateSaturating(_turn.TimeoutMs + TimeoutGraceMs));
 
-    private async Task<HttpResponseMessage> SendAsync(string path, object request)
+    private async Task<HttpResponseMessage> SendAsync(string path, object request, CancellationToken cancellationToken)
     {
         using var content = new ByteArrayContent(Protocol.Encode(request)) { Headers = { ContentType = new("application/json") } };
-        return await Http.PostAsync($"{_turn.CallbackUrl}/{path}", content, Token).ConfigureAwait(false);
+        return await Http.PostAsync($"{_turn.CallbackUrl}/{path}", content, cancellationToken).ConfigureAwait(false);
     }
 
     private async Task<JsonElement> PostAsync(string path, object request)
     {
         try
         {
-            using var response = await SendAsync(path, request).ConfigureAwait(false);
+            using var response = await SendAsync(path, request, Token).ConfigureAwait(false);
             var status = (int)response.StatusCode;
             // Status 400 has an error document for the action.
             if (path == CallPath && status is not (200 or 400))

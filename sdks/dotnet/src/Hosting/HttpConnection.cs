@@ -93,6 +93,7 @@ internal sealed class HttpConnection(Stream stream, ActorEndpoint endpoint)
     private Task WriteAsync(EndpointResponse response, bool keepAlive, CancellationToken aborted)
     {
         var head = $"HTTP/1.1 {response.StatusCode} {(HttpStatusCode)response.StatusCode}\r\nContent-Type: application/json\r\n"
+            + (response.Build is null ? "" : $"Callboard-Build: {response.Build}\r\n")
             + $"Content-Length: {response.Body.Length}\r\n{(keepAlive ? "" : "Connection: close\r\n")}\r\n";
         byte[] bytes = [.. Encoding.ASCII.GetBytes(head), .. response.Body.Span];
         return stream.WriteAsync(bytes, aborted).AsTask().WaitAsync(TransferTimeout, aborted);

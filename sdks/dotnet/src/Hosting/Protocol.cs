@@ -68,12 +68,13 @@ internal sealed record Failure(
 
     public static Metadata? WithoutNulls(IEnumerable<KeyValuePair<string, string>>? entries) => entries?.Where(it => it.Value is not null).ToDictionary();
 
-    public CallboardException ToException()
+    /// <summary>Creates the error. A restored exception of the application becomes the error itself, or its inner exception.</summary>
+    public CallboardException ToException(Exception? own = null)
     {
         var code = (ErrorCode)Code;
         // The node also attributes a turn's timeout, or the failure of its endpoint, to the action.
         var isActionsOwn = Kind == FailureKind.Declared || (Kind == FailureKind.Exception && Reason == CrashReason);
-        var error = isActionsOwn ? new ActorException(Reason, Message, code) : new CallboardException(Reason, Message, code);
+        var error = own as ActorException ?? (isActionsOwn ? new ActorException(Reason, Message, code, own) : new CallboardException(Reason, Message, code, own));
         error.Metadata = Metadata ?? error.Metadata;
         error.Retryable = Retry;
         error.RetryAfter = TimeSpan.FromMilliseconds(RetryAfterMs);

@@ -29,13 +29,16 @@ public sealed class TestNode : IAsyncDisposable
     public CallboardClient Client { get; private set; } = null!;
 
     /// <summary>Starts the program in CALLBOARD, or <c>callboard</c> on the PATH, and waits until the host's types are registered.</summary>
-    public static async Task<TestNode> StartAsync(ActorHost host)
+    public static Task<TestNode> StartAsync(ActorHost host) => StartAsync(host, alwaysReplay: false);
+
+    /// <summary>Starts a node that can replay each workflow after every operation, which reveals code that a replay does not repeat.</summary>
+    public static async Task<TestNode> StartAsync(ActorHost host, bool alwaysReplay)
     {
         var node = new TestNode(host);
         try
         {
             using var timeout = new CancellationTokenSource(ProcessTimeout);
-            await Task.Run(() => node.ConnectAsync(host, timeout.Token)).ConfigureAwait(false);
+            await Task.Run(() => node.ConnectAsync(host, alwaysReplay, timeout.Token)).ConfigureAwait(false);
             return node;
         }
         catch (Exception error)
@@ -77,9 +80,9 @@ public sealed class TestNode : IAsyncDisposable
         await _server.DisposeAsync().ConfigureAwait(false);
     }
 
-    private async Task ConnectAsync(ActorHost host, CancellationToken timeout)
+    private async Task ConnectAsync(ActorHost host, bool alwaysReplay, CancellationToken timeout)
     {
-        _process = Launch();
+        _process = Launch(alwaysReplay);
         var started = await JsonSerializer.DeserializeAsyncEnumerable<Started>(
             _process.StandardOutput.BaseStream, topLevelValues: true, JsonSerializerOptions.Web, timeout).FirstOrDefaultAsync(timeout);
         (Address, _adminAddress) = started ?? throw new IOException("The process exited.");
@@ -94,7 +97,7 @@ public sealed class TestNode : IAsyncDisposable
         }
     }
 
-    private Process Launch()
+    private Process Launch(bool alwaysReplay)
     {
         // `cat` ends when this process closes its input or dies, and the node ends with `cat`.
         var arguments = $"dev --ephemeral --port 0 --admin-port 0 --output json -q --proxy {_server.Url} -- cat";
@@ -109,6 +112,10 @@ public sealed class TestNode : IAsyncDisposable
             start.Environment.Remove(name);
         }
         start.Environment["CALLBOARD_ENDPOINT_SECRET"] = _secret;
+        if (alwaysReplay)
+        {
+            start.Environment["CALLBOARD__WORKFLOWS__ALWAYS_REPLAY"] = "true";
+        }
         var process = Process.Start(start)!;
         process.ErrorDataReceived += (_, line) =>
         {

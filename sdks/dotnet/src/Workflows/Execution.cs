@@ -1,37 +1,36 @@
 using System.Collections.Concurrent;
-using System.Net;
-using System.Runtime.InteropServices;
 
 namespace Callboard;
 
-internal sealed record ExecutionLimits(int ValueBytesMax);
+internal sealed record ExecutionLimits(int ValueBytesMax, int ProtocolMinor);
 
-internal sealed record AttemptOrder(int Number, string IdempotencyKey);
+internal sealed record AttemptOrder(int Number, string IdempotencyKey, JsonElement Checkpoint);
 
-internal sealed record UndoOrder(string Of, string Name, bool Completed, JsonElement Value)
+internal sealed record IdleCheck(uint Number, bool Quick);
+
+internal sealed record UndoOrder(string Of, string Name, bool Completed, JsonElement Value, string? IdempotencyKey)
 {
     public Maybe<T> Result<T>() => Completed ? new(true, JsonCodec.Read<T>(Value, "result")) : default;
 }
 
 internal sealed record WorkflowResponse(
-    bool Repeat, long? Sequence, long EndedAtMs, JsonElement Value, Failure? Error, AttemptOrder? Attempt, int StopWithinMs, UndoOrder? Undo,
-    bool TimedOut, string? Winner, bool Patched, string? Sender)
+    bool Repeat = false, long? Sequence = null, long EndedAtMs = 0, JsonElement Value = default, Failure? Error = null, string? ErrorClass = null,
+    AttemptOrder? Attempt = null, int StopWithinMs = 0, UndoOrder? Undo = null, bool TimedOut = false, string? Winner = null, bool Patched = false,
+    string? Sender = null, IdleCheck? IdleCheck = null)
 {
+    /// <summary>Whether the proxy has rejected the request, which is a bug in the function and not an operation's error.</summary>
+    internal bool IsInvalid { get; init; }
+
     public ReceivedSignal<T> ToSignal<T>() => new(JsonCodec.Read<T>(Value, "signal"), Sender is "" ? null : Sender);
 }
 
 /// <summary>One call of a workflow function. After a suspension its tasks never complete, so the garbage collector removes them.</summary>
 internal sealed class Execution(Turn turn, Callbacks callbacks, Action<string, Exception?> log)
 {
-    private static readonly TimeSpan WatchDelay = TimeSpan.FromMilliseconds(100);
-    private static readonly AsyncLocal<bool> InStep = new();
-
-    /// <summary>Runs one branch of the function at a time.</summary>
-    private readonly TaskFactory _scheduler = new(new ConcurrentExclusiveSchedulerPair().ExclusiveScheduler);
     private readonly ConcurrentDictionary<string, Func<UndoOrder, Task>> _compensations = new();
-    private readonly Dictionary<long, Action> _deliveries = [];
-    private long _nextSequence;
-    private int _requests;
+    private readonly Dictionary<string, Task<WorkflowResponse>> _patches = [];
+
+    public RequestChannel Requests { get; } = new(turn, callbacks, log);
 
     public ActorId Run => turn.Actor;
 
@@ -43,7 +42,8 @@ internal sealed class Execution(Turn turn, Callbacks callbacks, Action<string, E
     {
         try
         {
-            return await _scheduler.StartNew(() => FinishAsync(function)).Unwrap().WaitAsync(callbacks.Token).ConfigureAwait(false);
+            ReplayGuard.ListenForTimers();
+            return await Requests.Scheduler.Start(() => FinishAsync(function)).Unwrap().WaitAsync(callbacks.Token).ConfigureAwait(false);
         }
         catch (OperationCanceledException) when (callbacks.Token.IsCancellationRequested)
         {
@@ -55,129 +55,63 @@ internal sealed class Execution(Turn turn, Callbacks callbacks, Action<string, E
         }
     }
 
-    public async Task<WorkflowResponse> RequestAsync(string name, string kind, object content, bool shielded = false, Func<UndoOrder, Task>? undo = null)
+    public async Task<WorkflowResponse> RequestAsync(Operation operation, Func<UndoOrder, Task>? undo = null)
     {
-        if (InStep.Value)
-        {
-            throw new InvalidOperationException($"The operation {name} is inside a step, which a replay skips.");
-        }
-        var hasUndo = undo is not null && _compensations.TryAdd(name, undo);
+        AttemptRunner.RequireOutsideStep(operation.Name);
+        operation = operation with { HasUndo = undo is not null && _compensations.TryAdd(operation.Name, undo) };
         while (true)
         {
-            var pending = new TaskCompletionSource<WorkflowResponse>();
-            _ = PollAsync(new() { ["name"] = name, [kind] = content, ["shielded"] = shielded, ["has_undo"] = hasUndo }, pending);
-            var response = await pending.Task;
+            var response = await Requests.ExchangeAsync(operation);
+            if (response.Error is { } failure)
+            {
+                throw response.IsInvalid ? new InvalidOperationException(failure.Message) : ErrorClasses.Restore(failure, response.ErrorClass);
+            }
             if (response.Undo is not { } order)
             {
-                return response.Error is null ? response : throw response.Error.ToException();
+                return response;
             }
             await _compensations[order.Of](order);
         }
     }
 
-    /// <summary>Runs an attempt on the thread pool, and returns its report.</summary>
-    public async Task<object> AttemptAsync<T>(string name, AttemptOrder order, Func<StepAttempt, Task<T>> body)
+    /// <summary>Branches share the outcome of the first request with a name, so a cancellation must not decide it.</summary>
+    public Task<WorkflowResponse> PatchAsync(Operation operation)
     {
-        using var abort = CancellationTokenSource.CreateLinkedTokenSource(callbacks.Token);
-        var attempt = new StepAttempt(order.Number, order.IdempotencyKey, abort.Token) { Writers = new(callbacks, name, abort.Token) };
-        var report = Task.Run(() => ReportAsync(name, body, attempt));
-        await ObserveAsync(report.WaitAsync(WatchDelay));
-        if (!report.IsCompleted && RequestAsync(name, "watch", new { }) is var watch && await Task.WhenAny(report, watch) == watch)
+        AttemptRunner.RequireOutsideStep(operation.Name);
+        lock (_patches)
         {
-            var stopped = Task.WhenAll(report, ObserveAsync(abort.CancelAsync()));
-            await ObserveAsync(stopped.WaitAsync(TimeSpan.FromMilliseconds((await watch).StopWithinMs)));
+            return _patches.GetValueOrDefault(operation.Name) ?? (_patches[operation.Name] = RequestAsync(operation with { Cancellations = [] }));
         }
-        return report.IsCompleted ? await report : new { Unfinished = true };
     }
 
-    public JsonElement Checked(JsonElement value)
-    {
-        var size = value.ValueKind == JsonValueKind.Undefined ? 0 : JsonMarshal.GetRawUtf8Value(value).Length;
-        var limit = turn.Execution!.ValueBytesMax;
-        return size <= limit ? value : throw new JsonException($"The value has {size} bytes, but the limit is {limit}.");
-    }
+    public AttemptRunner NewAttempt(string name, AttemptOrder order) => new(this, callbacks, log, name, order);
+
+    public JsonElement Checked(JsonElement value) => StepValues.Limited(value, "value", turn.Execution!.ValueBytesMax);
+
+    public string? ClassOf(Exception error) => Requests.IsExtended ? ErrorClasses.Describe(error) : null;
 
     private async Task<TurnResult> FinishAsync(Func<WorkflowContext, Task<JsonElement>> function)
     {
         var result = new TurnResult();
-        var finish = new Dictionary<string, Failure>();
+        object finish = new { };
         try
         {
             result.Reply = Checked(await function(new(this)));
         }
-        catch (CallboardException error)
+        catch (Exception thrown) when (ErrorClasses.OperationError(thrown) is { } error)
         {
-            finish["failure"] = result.Error = Failure.Of(error);
+            finish = new { Failure = result.Error = Failure.Of(error), ErrorClass = ClassOf(error) };
         }
         catch (AggregateException error) when (error.Flatten().InnerExceptions is [var first, ..] all && all.All(it => it is CallboardException))
         {
-            finish["failure"] = result.Error = Failure.Of(first);
+            finish = new { Failure = result.Error = Failure.Of(first), ErrorClass = ClassOf(first) };
         }
         catch (Exception error)
         {
             log("The workflow threw an exception.", error);
-            finish["exception"] = result.Error = Failure.Of(error);
+            finish = new { Exception = result.Error = Failure.Of(error) };
         }
-        await RequestAsync("", "finish", finish);
+        await RequestAsync(new("", "finish", finish));
         return result;
-    }
-
-    private async Task<object> ReportAsync<T>(string name, Func<StepAttempt, Task<T>> body, StepAttempt attempt)
-    {
-        InStep.Value = true;
-        var hasReturned = false;
-        try
-        {
-            var value = await body(attempt);
-            await attempt.Writers!.CloseAsync();
-            hasReturned = true;
-            return new { Value = Checked(JsonCodec.Write(value, typeof(T), "result")) };
-        }
-        catch (Exception error)
-        {
-            attempt.Writers!.Abandon();
-            if (error is not CallboardException && !attempt.CancellationToken.IsCancellationRequested)
-            {
-                log($"The step {JsonSerializer.Serialize(name)} threw an exception.", error);
-            }
-            return hasReturned ? new { InvalidResult = error.Message } : new { Error = Failure.Of(error) };
-        }
-    }
-
-    private async Task PollAsync(Dictionary<string, object> request, TaskCompletionSource<WorkflowResponse> pending)
-    {
-        var index = request["index"] = Interlocked.Increment(ref _requests) - 1;
-        try
-        {
-            var response = await callbacks.RequestAsync(request).ConfigureAwait(false);
-            while (response.Repeat)
-            {
-                response = await callbacks.RequestAsync(new { index }).ConfigureAwait(false);
-            }
-            await _scheduler.StartNew(() => Deliver(response, pending), callbacks.Token).ConfigureAwait(false);
-        }
-        catch (Exception error)
-        {
-            if (!callbacks.Token.IsCancellationRequested && error is not HttpRequestException { StatusCode: HttpStatusCode.Gone })
-            {
-                log($"A workflow's request to the proxy failed: {error.Message} Check the proxy's --callback-url.", null);
-            }
-            await ObserveAsync(callbacks.CancelAsync()).ConfigureAwait(false);
-        }
-    }
-
-    private void Deliver(WorkflowResponse response, TaskCompletionSource<WorkflowResponse> pending)
-    {
-        if (response.Sequence is not { } sequence)
-        {
-            pending.SetException(new InvalidOperationException(response.Error?.Message));
-            return;
-        }
-        _deliveries[sequence] = () => pending.SetResult(response);
-        while (!callbacks.Token.IsCancellationRequested && _deliveries.Remove(_nextSequence, out var deliver))
-        {
-            _nextSequence++;
-            deliver();
-        }
     }
 }

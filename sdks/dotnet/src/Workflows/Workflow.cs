@@ -57,7 +57,22 @@ public sealed record ReceivedSignal<T>(T Value, string? Sender);
 /// <param name="CancellationToken">Signals that the attempt was stopped or has timed out.</param>
 public sealed record StepAttempt(int Number, string IdempotencyKey, CancellationToken CancellationToken)
 {
+    /// <summary>In a compensation, the idempotency key of its step.</summary>
+    public string? StepKey { get; init; }
+
     internal PartWriters? Writers { get; init; }
+    internal JsonElement LastCheckpoint { get; init; }
+    internal Action<JsonElement>? OnHeartbeat { get; init; }
+
+    /// <summary>Records the step's progress, in at most 16 KiB, for the next attempt.</summary>
+    public void Heartbeat(object? checkpoint)
+    {
+        var json = StepValues.Small(checkpoint, "checkpoint");
+        OnHeartbeat?.Invoke(json);
+    }
+
+    /// <summary>Returns the last heartbeat of the earlier attempts, or the default value if there is none.</summary>
+    public T? Checkpoint<T>() => StepValues.ReadOptional<T>(LastCheckpoint, "checkpoint");
 
     /// <summary>Opens a writer for this step's part of a resumable stream. End the stream with <see cref="WorkflowContext.EndStreamAsync"/>.</summary>
     public Task<PartWriter<T>> WriteStreamAsync<T>(StreamType<T> type, string key) =>
@@ -70,8 +85,9 @@ public sealed record StepAttempt(int Number, string IdempotencyKey, Cancellation
 /// <param name="Limit">The limit from which each attempt needs a permit.</param>
 public sealed record StepOptions(RetryAttribute? Retry = null, TimeSpan? Timeout = null, FlowLimit? Limit = null)
 {
-    internal object Describe() => new
+    internal object Describe(JsonElement arguments) => new
     {
+        Arguments = arguments,
         Retry = Retry is null ? null : new { Retry.AttemptsMax, Retry.PauseMs, Retry.PauseMaxMs, Retry.Reasons },
         TimeoutMs = Timeout is null ? 0 : Math.Max(Times.DelayMs(Timeout), 1),
         Limit = Limit?.Describe(),

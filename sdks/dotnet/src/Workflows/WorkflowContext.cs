@@ -6,11 +6,13 @@ public sealed class WorkflowContext
     // The awaits in this class stay on the execution's scheduler, which keeps parallel branches in the node's order.
     private readonly Execution _execution;
     private readonly bool _isShielded;
+    private readonly CancellationToken[] _cancellations;
 
-    internal WorkflowContext(Execution execution, string prefix = "", bool isShielded = false)
+    internal WorkflowContext(Execution execution, string prefix = "", bool isShielded = false, CancellationToken[]? cancellations = null)
     {
         _execution = execution;
         _isShielded = isShielded;
+        _cancellations = cancellations ?? [];
         Prefix = prefix;
     }
 
@@ -23,10 +25,16 @@ public sealed class WorkflowContext
     private WorkflowContext Root => new(_execution, "", _isShielded);
 
     /// <summary>Returns a handle that prefixes the names of its operations.</summary>
-    public WorkflowContext Scope(string name) => new(_execution, $"{Prefix}{name}/", _isShielded);
+    public WorkflowContext Scope(string name) => new(_execution, $"{Prefix}{name}/", _isShielded, _cancellations);
 
-    /// <summary>Returns a handle whose operations also run after the run was cancelled.</summary>
+    /// <summary>Returns a handle whose operations also run after the run or a token was cancelled.</summary>
     public WorkflowContext Shielded() => new(_execution, Prefix, isShielded: true);
+
+    /// <summary>Returns a handle whose pending and later operations fail with OPERATION_STOPPED once the token is cancelled.</summary>
+    public WorkflowContext WithCancellation(CancellationToken cancellationToken) => new(_execution, Prefix, _isShielded, [.. _cancellations, cancellationToken]);
+
+    /// <summary>Sets the run's custom status, of at most 16 KiB. Null clears it.</summary>
+    public void SetStatus(object? value) => Post(nameof(SetStatus), "", "custom_status", new { Value = value is null ? default : StepValues.Small(value, "status") });
 
     /// <summary>Returns a typed reference, for <see cref="CallAsync"/> and <see cref="TellAsync"/>.</summary>
     public CallTarget<T> Actor<T>(string? key = null, string? system = null) => new(new(ActorType.NameOf(typeof(T)), key, system ?? _execution.Run.System));
@@ -35,28 +43,23 @@ public sealed class WorkflowContext
     public CallTarget<Actor> Actor(string type, string? key = null, string? system = null) => new(new(type, key, system ?? _execution.Run.System));
 
     /// <summary>Runs the body until it succeeds or its retries end, and stores its result.</summary>
-    public async Task<T> StepAsync<T>(
-        string name, Func<StepAttempt, Task<T>> body, Func<Maybe<T>, StepAttempt, Task>? undo = null, StepOptions? options = null)
-    {
-        Task Compensate(UndoOrder order) => Root.StepAsync(order.Name, attempt => undo(order.Result<T>(), attempt));
-        var response = await RequestAsync(name, "step", (options ?? new()).Describe(), undo is null ? null : Compensate);
-        while (response.Attempt is { } attempt)
-        {
-            response = await RequestAsync(name, "report", await _execution.AttemptAsync(Prefix + name, attempt, body));
-        }
-        return JsonCodec.Read<T>(response.Value, "result");
-    }
+    public Task<T> StepAsync<T>(
+        string name, Func<StepAttempt, Task<T>> body, Func<Maybe<T>, StepAttempt, Task>? undo = null, StepOptions? options = null) =>
+        RunStepAsync(name, default, body, undo, options);
+
+    /// <summary>Runs a step with an argument. The journal keeps its fingerprint, and a replay with another argument blocks the run.</summary>
+    public Task<T> StepWithAsync<TArgument, T>(
+        string name, TArgument argument, Func<TArgument, StepAttempt, Task<T>> body, Func<Maybe<T>, StepAttempt, Task>? undo = null, StepOptions? options = null) =>
+        RunStepAsync(name, _execution.Requests.IsExtended ? StepValues.Digest(argument) : default, attempt => body(argument, attempt), undo, options);
+
+    /// <summary>Runs a step that has an argument, but no result.</summary>
+    public Task StepWithAsync<TArgument>(
+        string name, TArgument argument, Func<TArgument, StepAttempt, Task> body, Func<StepAttempt, Task>? undo = null, StepOptions? options = null) =>
+        StepWithAsync<TArgument, object?>(name, argument, (it, attempt) => NoResult(body(it, attempt)), undo is null ? null : (_, attempt) => undo(attempt), options);
 
     /// <summary>Runs a step that has no result.</summary>
-    public Task StepAsync(string name, Func<StepAttempt, Task> body, Func<StepAttempt, Task>? undo = null, StepOptions? options = null)
-    {
-        async Task<object?> Run(StepAttempt attempt)
-        {
-            await body(attempt);
-            return null;
-        }
-        return StepAsync<object?>(name, Run, undo is null ? null : (_, attempt) => undo(attempt), options);
-    }
+    public Task StepAsync(string name, Func<StepAttempt, Task> body, Func<StepAttempt, Task>? undo = null, StepOptions? options = null) =>
+        StepAsync<object?>(name, attempt => NoResult(body(attempt)), undo is null ? null : (_, attempt) => undo(attempt), options);
 
     /// <summary>Waits for a duration.</summary>
     public Task SleepAsync(string name, TimeSpan duration) => RequestAsync(name, "sleep", new { DurationMs = Times.DelayMs(duration) });
@@ -68,24 +71,21 @@ public sealed class WorkflowContext
     public async Task<DateTimeOffset> NowAsync(string name) => DateTimeOffset.FromUnixTimeMilliseconds((await RequestAsync(name, "sleep", new { })).EndedAtMs);
 
     /// <summary>Waits for a signal. Use a scope to wait for the same signal again.</summary>
-    public async Task<T> SignalAsync<T>(string name) => (await ReceiveAsync<T>(name)).Value;
+    public Task<T> SignalAsync<T>(string name) => WaitAsync(name, null, response => response.ToSignal<T>().Value);
 
     /// <summary>Waits for a signal until the timeout.</summary>
-    public async Task<Maybe<T>> SignalAsync<T>(string name, TimeSpan timeout) =>
-        await ReceiveAsync<T>(name, timeout) is { } signal ? new(true, signal.Value) : default;
+    public Task<Maybe<T>> SignalAsync<T>(string name, TimeSpan timeout) =>
+        WaitAsync<Maybe<T>>(name, timeout, response => response.TimedOut ? default : new(true, response.ToSignal<T>().Value));
 
     /// <summary>Waits for a signal, and returns its value together with its sender.</summary>
-    public async Task<ReceivedSignal<T>> ReceiveAsync<T>(string name) => (await RequestAsync(name, "signal", new { Signal = name })).ToSignal<T>();
+    public Task<ReceivedSignal<T>> ReceiveAsync<T>(string name) => WaitAsync(name, null, response => response.ToSignal<T>());
 
     /// <summary>Waits for a signal and its sender. Returns null after the timeout.</summary>
-    public async Task<ReceivedSignal<T>?> ReceiveAsync<T>(string name, TimeSpan timeout)
-    {
-        var response = await RequestAsync(name, "signal", new { Signal = name, TimeoutMs = (long?)Times.DelayMs(timeout) });
-        return response.TimedOut ? null : response.ToSignal<T>();
-    }
+    public Task<ReceivedSignal<T>?> ReceiveAsync<T>(string name, TimeSpan timeout) =>
+        WaitAsync(name, timeout, response => response.TimedOut ? null : response.ToSignal<T>());
 
-    /// <summary>Calls an actor, and returns its reply. A durable actor applies the call exactly once.</summary>
-    public Task<T> CallAsync<T>(string name, ActorCall<T> call, Func<Maybe<T>, ActorCall>? undo = null) => InvokeAsync(name, "call", call, undo);
+    /// <summary>Calls an actor, and returns its reply. A durable actor applies the call exactly once. An undo may return null.</summary>
+    public Task<T> CallAsync<T>(string name, ActorCall<T> call, Func<Maybe<T>, ActorCall?>? undo = null) => InvokeAsync(name, "call", call, undo);
 
     /// <summary>Calls an actor without waiting for its reply.</summary>
     public Task TellAsync(string name, ActorCall call) => RequestAsync(name, "tell", Describe(call));
@@ -96,7 +96,7 @@ public sealed class WorkflowContext
 
     /// <summary>Starts a child run, and returns its result. By default, the node chooses its id.</summary>
     public Task<TResult> ChildAsync<TInput, TResult>(
-        string name, WorkflowRef<TInput, TResult> workflow, TInput input, string? id = null, Func<Maybe<TResult>, ActorCall>? undo = null) =>
+        string name, WorkflowRef<TInput, TResult> workflow, TInput input, string? id = null, Func<Maybe<TResult>, ActorCall?>? undo = null) =>
         InvokeAsync(name, "child", workflow.Call(id, "", input), undo);
 
     /// <summary>Returns the first branch that ends, and stops the others. Each branch must use the handle that it receives.</summary>
@@ -113,22 +113,60 @@ public sealed class WorkflowContext
         return (winner, await running[winner]);
     }
 
-    /// <summary>Waits for a permit, which the run holds until it ends or restarts.</summary>
+    /// <summary>Waits for a permit, which the run holds until it releases it, ends or restarts.</summary>
     public Task LimitAsync(string name, FlowLimit limit) => RequestAsync(name, "permit", limit.Describe());
 
+    /// <summary>Returns the permit of the earlier <see cref="LimitAsync"/> with this name in this scope.</summary>
+    public void Release(string name) => Post(nameof(Release), Prefix + name, "release", new { });
+
     /// <summary>Returns false for a run that passed this point before the code had this call.</summary>
-    public async Task<bool> PatchedAsync(string name) => (await RequestAsync(name, "patch", new { })).Patched;
+    public async Task<bool> PatchedAsync(string name) => (await _execution.PatchAsync(NewOperation(name, "patch", new { }))).Patched;
 
     /// <summary>Starts the function of this run's workflow again, with a new input and an empty journal. The task never succeeds.</summary>
     public async Task<TResult> RestartAsync<TInput, TResult>(WorkflowRef<TInput, TResult> workflow, TInput input)
     {
-        await Root.RequestAsync("", "restart", new { Argument = _execution.Checked(workflow.Call(Id, "", input).Invocation.Argument) });
+        var restart = new { Argument = _execution.Checked(workflow.Call(Id, "", input).Invocation.Argument) };
+        await _execution.RequestAsync(NewOperation("", "restart", restart) with { Name = "" });
         throw new InvalidOperationException("The node did not restart the run.");
     }
 
-    private async Task<T> InvokeAsync<T>(string name, string kind, ActorCall<T> call, Func<Maybe<T>, ActorCall>? undo)
+    private static async Task<object?> NoResult(Task body)
     {
-        Task Compensate(UndoOrder order) => Root.RequestAsync(order.Name, "call", Describe(undo(order.Result<T>())));
+        await body;
+        return null;
+    }
+
+    private async Task<T> RunStepAsync<T>(
+        string name, JsonElement arguments, Func<StepAttempt, Task<T>> body, Func<Maybe<T>, StepAttempt, Task>? undo, StepOptions? options)
+    {
+        Task Compensate(UndoOrder order) => Root.StepAsync(order.Name, attempt => undo(order.Result<T>(), attempt with { StepKey = order.IdempotencyKey }));
+        Task<object> Attempt(AttemptOrder order) => _execution.NewAttempt(Prefix + name, order).RunAsync(body);
+        var step = NewOperation(name, "step", (options ?? new()).Describe(arguments)) with { Attempt = Attempt };
+        return JsonCodec.Read<T>((await _execution.RequestAsync(step, undo is null ? null : Compensate)).Value, "result");
+    }
+
+    private Task<T> WaitAsync<T>(string name, TimeSpan? timeout, Func<WorkflowResponse, T> convert)
+    {
+        async Task<T> Receive() =>
+            convert(await RequestAsync(name, "signal", new { Signal = name, TimeoutMs = timeout is null ? null : (long?)Times.DelayMs(timeout) }));
+        return _execution.Requests.Signals.Add(Prefix + name, name, Receive());
+    }
+
+    private void Post(string method, string name, string kind, object content)
+    {
+        AttemptRunner.RequireOutsideStep(method);
+        if (!_execution.Requests.IsExtended)
+        {
+            throw new InvalidOperationException($"The proxy does not support {method}. Upgrade the proxy.");
+        }
+        _execution.Requests.Post(name, kind, content);
+    }
+
+    private async Task<T> InvokeAsync<T>(string name, string kind, ActorCall<T> call, Func<Maybe<T>, ActorCall?>? undo)
+    {
+        Task Compensate(UndoOrder order) => undo(order.Result<T>()) is { } compensation
+            ? Root.RequestAsync(order.Name, "call", Describe(compensation))
+            : Root.StepAsync(order.Name, _ => Task.CompletedTask);
         return JsonCodec.Read<T>((await RequestAsync(name, kind, Describe(call), undo is null ? null : Compensate)).Value, "reply");
     }
 
@@ -143,5 +181,8 @@ public sealed class WorkflowContext
     };
 
     private Task<WorkflowResponse> RequestAsync(string name, string kind, object content, Func<UndoOrder, Task>? undo = null) =>
-        _execution.RequestAsync(JsonCodec.ValidText(Prefix + name, "The operation's name")!, kind, content, _isShielded, undo);
+        _execution.RequestAsync(NewOperation(name, kind, content), undo);
+
+    private Operation NewOperation(string name, string kind, object content) =>
+        new(JsonCodec.ValidText(Prefix + name, "The operation's name")!, kind, content, _isShielded) { Cancellations = _cancellations };
 }

@@ -1,0 +1,117 @@
+namespace Callboard;
+
+/// <summary>Runs one attempt of a step on the thread pool. The proxy keeps it alive when its node stops.</summary>
+internal sealed class AttemptRunner(Execution execution, Callbacks callbacks, Action<string, Exception?> log, string name, AttemptOrder order)
+{
+    private static readonly TimeSpan WatchDelay = TimeSpan.FromMilliseconds(100);
+    private static readonly TimeSpan UpdateInterval = TimeSpan.FromSeconds(1);
+    private static readonly AsyncLocal<bool> InStep = new();
+
+    private readonly Lock _lock = new();
+    private Task _heartbeats = Task.CompletedTask;
+    private JsonElement? _unsent;
+
+    public static void RequireOutsideStep(string operation)
+    {
+        if (InStep.Value)
+        {
+            throw new InvalidOperationException($"The operation {operation} is inside a step, which a replay skips.");
+        }
+    }
+
+    /// <summary>Returns the attempt's report.</summary>
+    public async Task<object> RunAsync<T>(Func<StepAttempt, Task<T>> body)
+    {
+        using var abort = CancellationTokenSource.CreateLinkedTokenSource(callbacks.Token);
+        var attempt = new StepAttempt(order.Number, order.IdempotencyKey, abort.Token)
+        {
+            Writers = new(callbacks, name, abort.Token),
+            LastCheckpoint = order.Checkpoint,
+            OnHeartbeat = execution.Requests.IsExtended ? Heartbeat : null,
+        };
+        var report = Task.Run(() => ReportAsync(body, attempt));
+        await Execution.ObserveAsync(report.WaitAsync(WatchDelay));
+        if (!report.IsCompleted && WatchAsync() is var watch && await Task.WhenAny(report, watch) == watch)
+        {
+            var stopped = Task.WhenAll(report, Execution.ObserveAsync(abort.CancelAsync()));
+            await Execution.ObserveAsync(stopped.WaitAsync(await watch));
+        }
+        if (report.IsCompleted || !execution.Requests.IsExtended)
+        {
+            return report.IsCompleted ? await report : new { Unfinished = true };
+        }
+        _ = ReportLateAsync(report);
+        return new { Running = true };
+    }
+
+    private Task<TimeSpan> WatchAsync()
+    {
+        var stop = new TaskCompletionSource<TimeSpan>(TaskCreationOptions.RunContinuationsAsynchronously);
+        execution.Requests.Send(new(name, "watch", new { }), response =>
+        {
+            stop.SetResult(TimeSpan.FromMilliseconds(response.StopWithinMs));
+            return null;
+        });
+        return stop.Task;
+    }
+
+    /// <summary>Makes the step's compensation and next attempt wait for a body that ignores its token.</summary>
+    private async Task ReportLateAsync(Task<object> report)
+    {
+        object? ended;
+        do
+        {
+            await Task.Delay(UpdateInterval);
+            ended = report.IsCompleted ? await report : null;
+        }
+        while (await callbacks.NotifyAsync("attempt", new { Name = name, order.Number, Report = ended }) && ended is null);
+    }
+
+    private void Heartbeat(JsonElement checkpoint)
+    {
+        lock (_lock)
+        {
+            if (_unsent is null)
+            {
+                _heartbeats = _heartbeats.ContinueWith(_ => SendCheckpointAsync(), TaskScheduler.Default).Unwrap();
+            }
+            _unsent = checkpoint;
+        }
+    }
+
+    private Task<bool> SendCheckpointAsync()
+    {
+        JsonElement? checkpoint;
+        lock (_lock)
+        {
+            (checkpoint, _unsent) = (_unsent, null);
+        }
+        return callbacks.NotifyAsync("attempt", new { Name = name, order.Number, Checkpoint = checkpoint });
+    }
+
+    private async Task<object> ReportAsync<T>(Func<StepAttempt, Task<T>> body, StepAttempt attempt)
+    {
+        InStep.Value = true;
+        var hasReturned = false;
+        try
+        {
+            var value = await body(attempt);
+            await attempt.Writers!.CloseAsync();
+            hasReturned = true;
+            return new { Value = execution.Checked(JsonCodec.Write(value, typeof(T), "result")) };
+        }
+        catch (Exception error)
+        {
+            attempt.Writers!.Abandon();
+            if (error is not CallboardException && !attempt.CancellationToken.IsCancellationRequested)
+            {
+                log($"The step {JsonSerializer.Serialize(name)} threw an exception.", error);
+            }
+            return hasReturned ? new { InvalidResult = error.Message } : new { Error = Failure.Of(error), ErrorClass = execution.ClassOf(error) };
+        }
+        finally
+        {
+            await _heartbeats;
+        }
+    }
+}

@@ -1,0 +1,81 @@
+namespace Callboard;
+
+/// <summary>Runs the code of one execution on one thread at a time, and hands over an outcome only when all branches wait.</summary>
+internal sealed class BranchScheduler(ReplayGuard guard, Action onSettled) : TaskScheduler
+{
+    [ThreadStatic]
+    private static BranchScheduler? _running;
+
+    private readonly Queue<Task> _runnable = new();
+    private readonly Dictionary<long, Func<Task>> _outcomes = [];
+    private long _nextSequence;
+    private bool _isPumping;
+
+    /// <summary>The guard of the execution whose code the current thread runs.</summary>
+    public static ReplayGuard? RunningGuard => _running?.Guard;
+
+    public bool IsCurrent => _running == this;
+
+    public override int MaximumConcurrencyLevel => 1;
+
+    private ReplayGuard Guard => guard;
+
+    /// <summary>Queues code behind the runnable branches.</summary>
+    public Task<T> Start<T>(Func<T> code) => Task.Factory.StartNew(_ => code(), this, CancellationToken.None, TaskCreationOptions.DenyChildAttach, this);
+
+    /// <summary>Runs the outcome at its place in the sequence. Nothing else runs until its task has completed.</summary>
+    public void Deliver(long sequence, Func<Task> outcome) => Change(() => _outcomes[sequence] = outcome);
+
+    protected override void QueueTask(Task task)
+    {
+        if (!IsCurrent && task.AsyncState != this)
+        {
+            guard.OnForeignWakeUp();
+        }
+        Change(() => _runnable.Enqueue(task));
+    }
+
+    protected override bool TryExecuteTaskInline(Task task, bool taskWasPreviouslyQueued) => IsCurrent && TryExecuteTask(task);
+
+    protected override IEnumerable<Task>? GetScheduledTasks() => null;
+
+    private void Change(Action change)
+    {
+        lock (_runnable)
+        {
+            change();
+            if (!_isPumping)
+            {
+                _isPumping = true;
+                ThreadPool.UnsafeQueueUserWorkItem(state => _ = PumpAsync(), null);
+            }
+        }
+    }
+
+    private async Task PumpAsync()
+    {
+        while (TryTake(out var task, out var outcome))
+        {
+            if (task is null)
+            {
+                onSettled();
+                await outcome!().ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+                continue;
+            }
+            _running = this;
+            TryExecuteTask(task);
+            _running = null;
+        }
+    }
+
+    private bool TryTake(out Task? task, out Func<Task>? outcome)
+    {
+        lock (_runnable)
+        {
+            outcome = null;
+            _isPumping = _runnable.TryDequeue(out task) || _outcomes.Remove(_nextSequence, out outcome);
+            _nextSequence += outcome is null ? 0 : 1;
+            return _isPumping;
+        }
+    }
+}

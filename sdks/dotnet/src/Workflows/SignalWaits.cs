@@ -1,0 +1,48 @@
+using System.Reflection;
+
+namespace Callboard;
+
+/// <summary>Pauses a wait that has lost a Task.WhenAny while a later one waits for the same signal, which it would take away.</summary>
+internal sealed class SignalWaits(RequestChannel requests)
+{
+    /// <summary>No public member shows whether a task is awaited. If the runtime lacks this field, no wait is paused.</summary>
+    private static readonly FieldInfo? Continuations = typeof(Task).GetField("m_continuationObject", BindingFlags.Instance | BindingFlags.NonPublic);
+
+    private readonly List<Wait> _waits = [];
+
+    public Task<T> Add<T>(string name, string signal, Task<T> task)
+    {
+        lock (_waits)
+        {
+            _waits.Add(new(name, signal, task));
+        }
+        return task;
+    }
+
+    /// <summary>Called when all branches wait.</summary>
+    public void Review()
+    {
+        lock (_waits)
+        {
+            _waits.RemoveAll(wait => wait.Task.IsCompleted);
+            HashSet<string> later = [];
+            foreach (var wait in Enumerable.Reverse(_waits))
+            {
+                var continuations = Continuations?.GetValue(wait.Task);
+                var isAwaited = continuations is List<object?> list ? list.Exists(it => it is not null) : continuations is not null;
+                var pauses = (!later.Add(wait.Signal) || wait.IsPaused) && wait.WasAwaited && !isAwaited;
+                wait.WasAwaited |= isAwaited;
+                if (pauses != wait.IsPaused)
+                {
+                    requests.Post(wait.Name, "pause", wait.IsPaused = pauses);
+                }
+            }
+        }
+    }
+
+    private sealed record Wait(string Name, string Signal, Task Task)
+    {
+        public bool WasAwaited { get; set; }
+        public bool IsPaused { get; set; }
+    }
+}

@@ -1,0 +1,133 @@
+namespace Callboard.Tests;
+
+internal static class WorkflowReplayTests
+{
+    private static readonly TimeSpan Day = TimeSpan.FromDays(1);
+    private static readonly WorkflowRef<string, string> Ref = new(nameof(Function));
+
+    public static async Task ACancelledWaitLeavesTheSignal()
+    {
+        await using var node = await StartAsync(async (wf, _) =>
+        {
+            using var source = new CancellationTokenSource();
+            var early = wf.WithCancellation(source.Token).Scope("early").SignalAsync<string>("paid");
+            await Task.WhenAny(early, wf.SleepAsync("due", Day));
+            source.Cancel();
+            await Throws<CallboardException>("OPERATION_STOPPED", () => early);
+            return await wf.SignalAsync<string>("paid");
+        });
+        await node.AdvanceAsync(2 * Day);
+        await Run(node).SignalAsync("paid", "card");
+        Equal("card", await Run(node).ResultAsync());
+        Equal("", await WarningsAsync(node));
+    }
+
+    public static async Task AWaitThatHasLostWhenAnyLeavesTheSignal()
+    {
+        await using var node = await StartAsync(async (wf, _) =>
+        {
+            await Task.WhenAny(wf.Scope("early").SignalAsync<string>("paid"), wf.StepAsync("work", _ => Task.CompletedTask));
+            return await wf.SignalAsync<string>("paid");
+        });
+        await node.SettleAsync();
+        await Run(node).SignalAsync("paid", "card");
+        Equal("card", await Run(node).ResultAsync());
+    }
+
+    public static async Task NativeTasksReplayInOrderAndWarn()
+    {
+        await using var node = await StartAsync(async (wf, _) =>
+        {
+            var order = "";
+            await Task.WhenAll("3142".Select(days => Task.Run(async () =>
+            {
+                await wf.SleepAsync($"nap-{days}", (days - '0') * Day);
+                order += days;
+            })));
+            await wf.SleepAsync("last", Day);
+            return order;
+        });
+        await node.AdvanceAsync(7 * Day);
+        Equal("1234", await Run(node).ResultAsync());
+        Contains("NATIVE_CONCURRENCY", await WarningsAsync(node));
+    }
+
+    public static async Task ANativeTimerWarnsAndBlocksOnlyWhenItWinsARace()
+    {
+        await using var node = await StartAsync(async (wf, input) =>
+        {
+            var payment = wf.SignalAsync<string>("paid");
+            await (input == "race" ? Task.WhenAny(payment, Task.Delay(3000)) : Task.Delay(10));
+            return await wf.StepAsync("next", async _ => "done");
+        });
+        Equal("done", await Run(node).ResultAsync());
+        Contains("Task.Delay at WorkflowReplayTests.cs:", await WarningsAsync(node));
+        await Throws<CallboardException>("Task.Delay", () => node.Client.Workflow(Ref, "race").RunAsync("race"));
+    }
+
+    public static async Task OnlyAChangedArgumentBlocksTheRun()
+    {
+        var executions = 0;
+        await using var node = await StartAsync(async (wf, _) =>
+        {
+            HashSet<int> reordered = ++executions % 2 == 0 ? [1, 2] : [2, 1];
+            await wf.StepWithAsync("equal", new { reordered }, async (it, _) => it.reordered.Count);
+            await wf.StepWithAsync("changing", executions, (_, _) => Task.CompletedTask);
+            return await wf.SignalAsync<string>("paid");
+        });
+        await Throws<CallboardException>("changing", () => Run(node).ResultAsync());
+    }
+
+    public static async Task ErrorsOfStepsAndChildrenKeepTheirClasses()
+    {
+        await using var node = await StartAsync(async (wf, role) =>
+        {
+            var payment = wf.StepAsync<string>("pay", _ => throw (role == "child" ? new DeclinedException(7) : new IOException("offline")),
+                options: new(new() { AttemptsMax = 1 }));
+            if (role == "child")
+            {
+                return await payment;
+            }
+            var crash = await Throws<ActorException>("offline", () => payment);
+            var declined = await Throws<DeclinedException>("DECLINED", () => wf.ChildAsync("child", Ref, "child"));
+            return $"{crash.InnerException is IOException} {declined.Amount} {declined.Metadata["operation"]}";
+        });
+        Equal("True 7 child", await Run(node).ResultAsync());
+    }
+
+    public static async Task AClientStartsARunWithASignalAndWatchesItsStatus()
+    {
+        await using var node = await StartAsync(async (wf, input) =>
+        {
+            wf.SetStatus(await wf.SignalAsync<int>("paid"));
+            return input;
+        });
+        Equal(0, await Run(node).CustomStatusAsync<int>());
+        var run = node.Client.Workflow(Ref, "other");
+        Equal(true, await run.SignalWithStartAsync("paid", 12, "ada"));
+        Equal(new("completed", 12), await run.WatchAsync<int>().LastAsync());
+        Equal(12, await run.CustomStatusAsync<int>());
+        Equal("ada", await run.ResultAsync());
+    }
+
+    private static async Task<TestNode> StartAsync(Func<WorkflowContext, string, Task<string>> function)
+    {
+        var node = await TestNode.StartAsync(new ActorHost { Log = _ => { } }.Add(() => new Function(function)), alwaysReplay: true);
+        await Run(node).StartAsync("");
+        return node;
+    }
+
+    private static WorkflowRun<string, string> Run(TestNode node) => node.Client.Workflow(Ref, "run");
+
+    private static async Task<string> WarningsAsync(TestNode node) => string.Concat((await Run(node).StatusAsync()).Warnings);
+
+    private sealed class Function(Func<WorkflowContext, string, Task<string>> function) : Workflow<string, string>
+    {
+        public override Task<string> RunAsync(WorkflowContext wf, string input) => function(wf, input);
+    }
+
+    private sealed class DeclinedException(int amount) : ActorException("DECLINED", "The bank declined.")
+    {
+        public int Amount => amount;
+    }
+}
