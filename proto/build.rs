@@ -39,8 +39,10 @@ fn main() -> Result<(), Box<dyn Error>> {
         // The generated `connect` constructors would clash with HostService.Connect; channels are made by hand anyway.
         .build_transport(false)
         .bytes(".")
-        // Otherwise this message would make every frame larger.
+        // Otherwise these messages would make every frame larger.
         .boxed(".callboard.host.v1.HostFrame.frame.workflow_request")
+        .boxed(".callboard.host.v1.HostFrame.frame.step_update")
+        .boxed(".callboard.host.v1.NodeFrame.frame.step_update_result")
         .compile_fds(compiler.file_descriptor_set())?;
     Ok(())
 }

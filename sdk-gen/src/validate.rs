@@ -28,7 +28,7 @@ pub fn check(model: &Model, language: &dyn Language) -> Result<(), Error> {
         for (service, settings) in file.types() {
             check_actor(model, service, settings, &mut diagnostics);
             if settings.run_retention_ms.is_some() {
-                workflows::check(model, service, settings, language, &mut diagnostics);
+                workflows::check(service, settings, language, &mut diagnostics);
                 continue;
             }
             check_actions(service, language, &mut diagnostics);

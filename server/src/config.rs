@@ -17,6 +17,7 @@ mod otlp;
 mod secret;
 mod store;
 mod tls;
+mod workflows;
 
 use std::{net::SocketAddr, path::PathBuf};
 
@@ -37,6 +38,7 @@ pub use otlp::{OtlpConfig, Share};
 pub use secret::Secret;
 pub use store::StoreConfig;
 pub(crate) use tls::TlsFiles;
+pub use workflows::WorkflowsConfig;
 
 /// Settings of one node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -51,6 +53,8 @@ pub struct Config {
     pub access: AccessConfig,
     /// The endpoint through which AI assistants call tools.
     pub mcp: McpConfig,
+    /// The execution of workflows.
+    pub workflows: WorkflowsConfig,
     /// Cluster membership, security and timing. All nodes of a cluster must use the same secret and timing settings.
     pub cluster: ClusterConfig,
     /// The database that stores actor state.

@@ -383,6 +383,7 @@ fn data_options(config: &Config, identity: Option<PeerIdentity>) -> DataOptions 
             rollback: Duration::from_millis(config.node.rollback_delay_ms),
             removal: Duration::from_millis(config.node.removal_delay_ms),
         },
+        always_replay: config.workflows.always_replay,
         version: VERSION,
         memory: config.limits.memory.bytes(),
         peers: identity.map(PeerDialer::new),

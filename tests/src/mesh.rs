@@ -236,6 +236,7 @@ fn start_node(
         memory: u64::MAX,
         workers: 2,
         host_ping: Duration::from_secs(5),
+        always_replay: false,
         declaration_delays: Default::default(),
         version: "test",
         peers: Some(PeerDialer::new(identity.clone())),

@@ -44,6 +44,10 @@ pub(crate) struct DevArgs {
     #[arg(long, conflicts_with = "data")]
     ephemeral: bool,
 
+    /// Replay each workflow after every operation, to reveal code that behaves differently in a replay
+    #[arg(long)]
+    always_replay: bool,
+
     /// Restart the command when a source file in the current directory changes. The actors keep their states
     #[arg(long, requires = "command")]
     watch: bool,
@@ -82,6 +86,7 @@ impl DevArgs {
         let data = folder.as_ref().map(|folder| folder.path().to_owned()).or(self.data);
         // A developer who undoes an edit expects the earlier query at once.
         let mut flags = vec![("node.rollback_delay_ms", "0".to_owned())];
+        flags.extend(self.always_replay.then(|| ("workflows.always_replay", "true".to_owned())));
         if let Some(data) = &data {
             flags.push(("node.data", data.display().to_string()));
         }

@@ -368,6 +368,7 @@ impl Builder<'_> {
             input: method.input().full_name().to_owned(),
             output: method.output().full_name().to_owned(),
             client_streaming: method.is_client_streaming(),
+            has_reply: method.output().fields().len() > 0,
             server_streaming: method.is_server_streaming(),
             idempotency: match raw.options.as_ref().map(|options| options.idempotency_level()) {
                 Some(IdempotencyLevel::NoSideEffects) => Idempotency::NoSideEffects,

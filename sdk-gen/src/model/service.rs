@@ -130,6 +130,8 @@ pub struct Method {
     pub input: String,
     /// Full name of the reply message.
     pub output: String,
+    /// True if the reply message has fields.
+    pub has_reply: bool,
     /// True if the request is a stream. Never true for actor services.
     pub client_streaming: bool,
     /// True if the reply is a stream.

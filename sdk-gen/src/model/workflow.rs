@@ -1,6 +1,6 @@
 //! A view of a service as a workflow.
 
-use callboard_types::workflows::{SIGNAL_PREFIX, action_of_method};
+use callboard_types::workflows::{CUSTOM_STATUS, SIGNAL_PREFIX, action_of_method};
 
 use super::{ActorSettings, File, Method, Service};
 
@@ -15,6 +15,8 @@ pub struct Workflow<'a> {
     pub retention_ms: u64,
     /// The method that has the input and the result.
     pub run: &'a Method,
+    /// The method whose reply is the custom status.
+    pub status: Option<&'a Method>,
     /// The methods that send signals.
     pub signals: Vec<&'a Method>,
 }
@@ -22,13 +24,14 @@ pub struct Workflow<'a> {
 impl<'a> Workflow<'a> {
     /// Returns `None` if the service is not a workflow or has no method `Run`.
     pub(crate) fn of(service: &'a Service, settings: &'a ActorSettings) -> Option<Self> {
-        let is_signal =
-            |method: &&Method| action_of_method(&method.name).starts_with(SIGNAL_PREFIX);
+        let action = |method: &Method| action_of_method(&method.name, method.has_reply);
+        let is_signal = |method: &&Method| action(method).starts_with(SIGNAL_PREFIX);
         Some(Self {
             service,
             settings,
             retention_ms: settings.run_retention_ms?,
             run: service.methods.iter().find(|method| method.name == "Run")?,
+            status: service.methods.iter().find(|method| action(method) == CUSTOM_STATUS),
             signals: service.methods.iter().filter(is_signal).collect(),
         })
     }

@@ -2,19 +2,18 @@
 
 use callboard_types::{
     limits,
-    workflows::{RESULT, RUN, SIGNAL_PREFIX, START, action_of_method},
+    workflows::{CUSTOM_STATUS, RESULT, RUN, SIGNAL_PREFIX, START, action_of_method},
 };
 
 use super::Scope;
 use crate::{
     error::Diagnostic,
     lang::Language,
-    model::{ActorSettings, Method, Model, Service, Workflow},
+    model::{ActorSettings, Method, Service, Workflow},
     names,
 };
 
 pub(super) fn check(
-    model: &Model,
     service: &Service,
     settings: &ActorSettings,
     language: &dyn Language,
@@ -39,7 +38,7 @@ pub(super) fn check(
         ));
     }
     for method in &service.methods {
-        check_method(model, &workflow, method, diagnostics);
+        check_method(&workflow, method, diagnostics);
     }
     let mut scope = Scope::new(language);
     for Method { name, position, .. } in workflow.signals {
@@ -48,13 +47,12 @@ pub(super) fn check(
 }
 
 fn check_method(
-    model: &Model,
     Workflow { service, run, .. }: &Workflow<'_>,
     method: &Method,
     diagnostics: &mut Vec<Diagnostic>,
 ) {
     let Method { name, input, output, position, .. } = method;
-    let action = action_of_method(name);
+    let action = action_of_method(name, method.has_reply);
     let is_signal = action.starts_with(SIGNAL_PREFIX);
     let mut report = |problem: &str, help: &str| {
         let label = if is_signal { "signal" } else { "method" };
@@ -73,14 +71,14 @@ fn check_method(
             "use the reply of Run",
         );
     }
-    let has_fields = model.message(output).is_some_and(|reply| !reply.fields.is_empty());
-    if has_fields && action != RUN && action != RESULT {
+    let is_read = action == RESULT || action == CUSTOM_STATUS;
+    if method.has_reply && action != RUN && !is_read {
         report(
-            &format!("returns {output}, but only Run and Result have a reply"),
+            &format!("returns {output}, but only Run, Result and Status have a reply"),
             "return google.protobuf.Empty or another message without fields",
         );
     }
-    if method.is_read_only() && action != RESULT {
+    if method.is_read_only() && !is_read {
         report("changes the run, so it cannot be read-only", "remove 'idempotency_level'");
     }
     if method.internal && !is_signal {

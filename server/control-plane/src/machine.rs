@@ -25,7 +25,7 @@ use member::Members;
 use schedules::{ChangeResult, Schedules};
 
 /// The lowest and highest command version that this release can apply. See [`Command::needs_version`].
-pub const COMMAND_VERSIONS: (u32, u32) = (1, 14);
+pub const COMMAND_VERSIONS: (u32, u32) = (1, 15);
 
 /// The maximum number of nodes. Every node keeps all of them in memory, with a connection to each.
 pub const NODES_MAX: usize = 1_000;

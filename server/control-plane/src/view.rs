@@ -13,7 +13,10 @@ use callboard_types::{ClusterView, NodeId, NodeView};
 use tokio::sync::watch;
 
 use crate::{
-    machine::command::{ANNOTATIONS_VERSION, EVOLUTION_VERSION, QUERIES_VERSION, TRACKING_VERSION},
+    machine::command::{
+        ANNOTATIONS_VERSION, DETACHED_STEPS_VERSION, EVOLUTION_VERSION, QUERIES_VERSION,
+        TRACKING_VERSION,
+    },
     metrics,
     raft::state_machine::State,
 };
@@ -135,6 +138,7 @@ fn build(state: &State, before: &ClusterView) -> ClusterView {
         queries: Arc::clone(state.machine.queries()),
         before_version_13: !state.machine.admits_version(QUERIES_VERSION),
         before_version_14: !state.machine.admits_version(TRACKING_VERSION),
+        before_version_15: !state.machine.admits_version(DETACHED_STEPS_VERSION),
         ..ClusterView::default()
     };
     let types: Vec<_> = state.machine.types().cloned().collect();

@@ -58,6 +58,8 @@ pub const LARGE_STATES_TOTAL: &str = "callboard_large_states_total";
 pub const WORKFLOW_RUNS_TOTAL: &str = "callboard_workflow_runs_total";
 /// Failed attempts of steps, by `system` and `workflow`.
 pub const WORKFLOW_STEP_FAILURES_TOTAL: &str = "callboard_workflow_step_failures_total";
+/// Failed attempts of steps and compensations that had already failed twice and are retried, by `system` and `workflow`.
+pub const WORKFLOW_REPEATED_FAILURES_TOTAL: &str = "callboard_workflow_repeated_failures_total";
 /// Host sessions.
 pub const HOST_SESSIONS: &str = "callboard_host_sessions";
 
@@ -271,11 +273,22 @@ pub fn workflow_event(run: &ActorId, event: Count) {
     workflow_counter(Arc::clone(&run.system), Arc::clone(&run.actor_type), event).increment(1);
 }
 
+/// Logs a warning of a run. Every run of a workflow tends to have the same one, so at most one is logged per second.
+pub fn workflow_warning(run: &ActorId, warning: &str) {
+    use std::sync::atomic::{AtomicU64, Ordering};
+    static NEXT: AtomicU64 = AtomicU64::new(0);
+    let now = callboard_types::Tick::now();
+    if NEXT.load(Ordering::Relaxed) <= now.0 {
+        NEXT.store(now.plus_millis(1_000).0, Ordering::Relaxed);
+        tracing::warn!(%run, warning, "a run has a warning");
+    }
+}
+
 /// Exports a workflow's counters as zero. An alert on their increase would miss the first event otherwise.
 pub fn workflow_hosted(system: &str, name: &str) {
     use Status::{Blocked, Cancelled, Completed, Failed, Running, Terminated};
     let runs = [Running, Blocked, Completed, Failed, Cancelled, Terminated].map(Count::Run);
-    for event in runs.into_iter().chain([Count::FailedAttempt]) {
+    for event in runs.into_iter().chain([Count::FailedAttempt, Count::RepeatedFailure]) {
         workflow_counter(system.into(), name.into(), event).increment(0);
     }
 }
@@ -284,6 +297,9 @@ fn workflow_counter(system: Arc<str>, name: Arc<str>, event: Count) -> Counter {
     match event {
         Count::Run(status) => {
             counter!(WORKFLOW_RUNS_TOTAL, "system" => system, "workflow" => name, "status" => status.name())
+        }
+        Count::RepeatedFailure => {
+            counter!(WORKFLOW_REPEATED_FAILURES_TOTAL, "system" => system, "workflow" => name)
         }
         Count::FailedAttempt => {
             counter!(WORKFLOW_STEP_FAILURES_TOTAL, "system" => system, "workflow" => name)

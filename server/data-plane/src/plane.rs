@@ -54,6 +54,8 @@ pub struct Options {
     pub host_ping: Duration,
     /// How long hosts must agree on a rollback or a removal of declarations.
     pub declaration_delays: Delays,
+    /// Whether workflows are replayed after every operation.
+    pub always_replay: bool,
     /// The server version that is reported to hosts.
     pub version: &'static str,
     /// The memory limit for the node's work, in bytes.
@@ -214,7 +216,8 @@ impl ServiceParts {
             Scheduler::new(router(), directory.lease(), Arc::clone(&schedules), store());
         let greeting = (options.host_ping, options.version);
         let delays = options.declaration_delays;
-        let hosts = Hosts::new(router(), directory, store(), sessions.clone(), greeting, delays);
+        let hosts = Hosts::new(router(), directory, store(), sessions.clone(), greeting, delays)
+            .with_always_replay(options.always_replay);
         let metadata = hosts.reconciler.metadata.clone();
         let (reads, serve_reads) =
             Reads::new(&core.router, store(), metadata.clone(), (hints(), peers), turn_reads);

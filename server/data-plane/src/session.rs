@@ -40,6 +40,8 @@ pub struct HostInfo {
     pub runtime: String,
     /// The version of the host's code, which rollouts use. Empty if the host reported none.
     pub version: String,
+    /// A hash of the version and the code of the host's workflows.
+    pub build: u32,
     /// The host's network address.
     pub remote_address: String,
     /// When the session began.

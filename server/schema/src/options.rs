@@ -195,9 +195,16 @@ pub(crate) fn is_workflow(service: &ServiceDescriptor) -> bool {
 pub fn internal_methods(pool: &DescriptorPool, service: &str) -> Vec<String> {
     let service = pool.get_service_by_name(service.trim_start_matches('.'));
     let methods = service.iter().flat_map(|service| service.methods().filter(is_internal));
-    let action =
-        if service.as_ref().is_some_and(is_workflow) { action_of_method } else { str::to_owned };
-    methods.map(|method| action(method.name())).collect()
+    match service.as_ref().is_some_and(is_workflow) {
+        true => methods.map(|method| workflow_action(&method)).collect(),
+        false => methods.map(|method| method.name().to_owned()).collect(),
+    }
+}
+
+/// Returns the action for a method of a workflow's service.
+#[must_use]
+pub fn workflow_action(method: &MethodDescriptor) -> String {
+    action_of_method(method.name(), method.output().fields().len() > 0)
 }
 
 fn is_internal(method: &MethodDescriptor) -> bool {

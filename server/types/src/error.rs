@@ -177,7 +177,7 @@ kinds! {
     OperationStopped = "OPERATION_STOPPED", 10, Never;
     /// The last attempt of a step exceeded the step's timeout. The step may have taken effect.
     StepTimedOut = "STEP_TIMED_OUT", 4, Never;
-    /// A step's result is too large or cannot be encoded. The step has taken effect, and is not retried.
+    /// A step's result is too large or cannot be encoded. The step has taken effect, and its run is blocked.
     InvalidStepResult = "INVALID_STEP_RESULT", 9, Never;
     /// The resumable stream has ended, so it takes no more values. Use a new key for each stream.
     StreamEnded = "STREAM_ENDED", 9, Never;

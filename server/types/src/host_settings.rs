@@ -13,6 +13,10 @@ pub struct HostSettings {
     pub state_version: u32,
     /// How long finished runs or streams are kept, in milliseconds, or 0 for the default.
     pub retention_ms: u64,
+    /// For a workflow, a hash of each host's version and code.
+    pub builds: Vec<u32>,
+    /// True if the workflow's function is replayed after every operation.
+    pub always_replays: bool,
     /// The settings of the actions that have any, by action name.
     pub actions: BTreeMap<String, ActionSettings>,
 }
@@ -33,13 +37,23 @@ pub struct ActionSettings {
 
 impl HostSettings {
     /// The settings of a host that declares none.
-    pub const NONE: &Self = &Self { state_version: 0, retention_ms: 0, actions: BTreeMap::new() };
+    pub const NONE: &Self = &Self {
+        state_version: 0,
+        retention_ms: 0,
+        builds: Vec::new(),
+        always_replays: false,
+        actions: BTreeMap::new(),
+    };
 
     /// Merges another host's settings into these. If both have settings for an action, `self` takes precedence.
     pub fn merge(&mut self, other: &Self) {
         self.state_version = self.state_version.max(other.state_version);
         // No version may delete runs that another version keeps.
         self.retention_ms = self.retention_ms.max(other.retention_ms);
+        self.always_replays |= other.always_replays;
+        self.builds.extend(&other.builds);
+        self.builds.sort_unstable();
+        self.builds.dedup();
         for (name, action) in &other.actions {
             let merged = self.actions.entry(name.clone()).or_insert_with(|| action.clone());
             // Treat the action as streaming if any host does, so that its messages are not lost whichever host runs the

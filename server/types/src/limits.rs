@@ -465,6 +465,21 @@ pub const RUN_LINKS_MAX: usize = 256;
 pub const FORK_BYTES_MAX: u64 = 8 * 1_024 * 1_024;
 /// The default time limit of a step's attempt, in milliseconds.
 pub const STEP_TIMEOUT_DEFAULT_MS: u64 = 5 * 60 * 1_000;
+/// How long a step's attempt may go without an update from its host before it counts as lost, in milliseconds.
+pub const STEP_SILENCE_MAX_MS: u64 = 15_000;
+/// How long a stopped attempt that is still running delays the next attempt and keeps its permit, in milliseconds. A
+/// step with a longer timeout gets that time instead.
+pub const STEP_OVERRUN_WAIT_MIN_MS: u64 = 60_000;
+/// How long compensations wait for a stopped attempt that is still running, in milliseconds.
+pub const UNDO_WAIT_MAX_MS: u64 = 30_000;
+/// The maximum size of a step's checkpoint, in bytes.
+pub const CHECKPOINT_BYTES_MAX: usize = 16 * 1_024;
+/// The maximum total size of the checkpoints of a run's unfinished steps, in bytes.
+pub const RUN_CHECKPOINT_BYTES_MAX: u64 = 512 * 1_024;
+/// The maximum size of a run's custom status, in bytes.
+pub const CUSTOM_STATUS_BYTES_MAX: usize = 16 * 1_024;
+/// The maximum number of unanswered updates of steps in one host session.
+pub const SESSION_STEP_UPDATES_MAX: usize = 65_536;
 /// How long a finished run is kept by default, in milliseconds.
 pub const RUN_RETENTION_DEFAULT_MS: u64 = 30 * 24 * 3_600 * 1_000;
 /// How long a run waits for the outcome of a call to an actor, in milliseconds.

@@ -56,6 +56,9 @@ pub struct ClusterView {
     /// True while a member does not support Raft command version 14. Such a node cannot store releases or the status of a
     /// projection, would drop the next generation from an actor's row, and rejects changes over the payload limit.
     pub before_version_14: bool,
+    /// True while a member does not support Raft command version 15. Such a node would repeat a step that is still
+    /// running, and cannot read the late results in a journal.
+    pub before_version_15: bool,
 }
 
 /// An index that finds a type by system and name without allocating a key.

@@ -21,6 +21,13 @@ pub const TERMINATE: &str = "terminate";
 pub const RETRY: &str = "retry";
 /// Creates a run from the journal of another.
 pub const FORK: &str = "fork";
+/// Starts a run unless it exists, and sends it a signal.
+pub const SIGNAL_WITH_START: &str = "signalWithStart";
+/// Reads the status that a run's function has set.
+pub const CUSTOM_STATUS: &str = "customStatus";
+/// The actions that every workflow has, but that its definition does not list. A node of release 0.2.0 would take them
+/// for signals.
+pub const UNLISTED_ACTIONS: [&str; 2] = [SIGNAL_WITH_START, CUSTOM_STATUS];
 /// The prefix of the actions that send signals.
 pub const SIGNAL_PREFIX: &str = "signal.";
 /// The query that lists runs by status.
@@ -28,11 +35,12 @@ pub const RUNS_QUERY: &str = "runs";
 /// The actions for which a client needs the permission to operate.
 pub const OPERATOR_ACTIONS: [&str; 3] = [TERMINATE, RETRY, FORK];
 
-/// Returns the action for a method of a workflow's protobuf service.
+/// Returns the action for a method of a workflow's protobuf service. `has_reply` is true if its reply has fields.
 #[must_use]
-pub fn action_of_method(method: &str) -> String {
+pub fn action_of_method(method: &str, has_reply: bool) -> String {
     match method {
         "Run" | "Start" | "Result" | "Cancel" => method.to_ascii_lowercase(),
+        "Status" if has_reply => CUSTOM_STATUS.to_owned(),
         signal => format!("{SIGNAL_PREFIX}{signal}"),
     }
 }

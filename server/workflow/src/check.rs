@@ -6,7 +6,7 @@ use callboard_proto::{
 };
 use callboard_types::{Tick, workflows::EXECUTE};
 
-use crate::{Blocked, Context, Entry, Now, Run, RunState, Value};
+use crate::{Asked, Blocked, Context, Entry, Now, Run, RunState, Value};
 
 /// The replay of one run for `callboard types check`. It uses the node's own state machine, so it cannot judge differently.
 #[derive(Debug)]
@@ -25,6 +25,7 @@ impl ReplayCheck {
     ) -> (Self, Option<Turn>) {
         state.unblock();
         state.active = true;
+        state.crashes = 0;
         // An undecodable input must count as a problem of the code.
         state.restarts += 1;
         let mut run = Run::load(state);
@@ -49,7 +50,7 @@ impl ReplayCheck {
     pub fn advance(&mut self, request: Option<WorkflowRequest>, now: Tick) -> Vec<Frame> {
         let mut cx = context(now);
         if let Some(request) = request {
-            self.run.on_request(&mut cx, request, None);
+            self.run.on_request(&mut cx, Asked::from(request));
         }
         self.run.advance(&mut cx);
         cx.changes.frames

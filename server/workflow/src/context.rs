@@ -28,6 +28,11 @@ pub struct Now {
 }
 
 impl Now {
+    /// Returns the cluster time without the test clock's offset. The timeouts of steps use it.
+    pub(crate) fn real(self) -> i64 {
+        self.wall.saturating_sub_unsigned(self.offset_ms)
+    }
+
     pub(crate) fn after(self, millis: u64) -> i64 {
         self.latest.saturating_add_unsigned(millis.min(WAIT_MAX_MS))
     }
@@ -44,6 +49,18 @@ pub struct Context<'a> {
     pub retention_ms: u64,
     /// True if the execution must end soon, because its host or its node is handing over its work.
     pub is_draining: bool,
+    /// True if the node is handing over the run.
+    pub is_leaving: bool,
+    /// True while the updates of attempts cannot reach the run, because the store is unusable.
+    pub is_cut_off: bool,
+    /// True if a node that lacks workflow format 2 may own the run next.
+    pub has_old_nodes: bool,
+    /// True if the function is replayed after every operation.
+    pub always_replays: bool,
+    /// A hash of the version and the code of each connected host.
+    pub builds: &'a [u32],
+    /// The same for the execution's host.
+    pub build: u32,
     /// True if the execution's host has few free credits.
     pub is_crowded: bool,
     /// True if more than one host is connected.
@@ -73,6 +90,8 @@ pub struct Changes {
     pub problem: Option<Box<Failure>>,
     /// The events to count in the metrics.
     pub counts: Vec<Count>,
+    /// The new warnings, for the node's log.
+    pub warnings: Vec<String>,
     /// Entries that have not been encoded into `log` yet.
     pub(crate) entries: Vec<Entry>,
 }
@@ -92,6 +111,8 @@ pub enum Count {
     Run(Status),
     /// An attempt of a step has failed.
     FailedAttempt,
+    /// The same for an operation that keeps failing.
+    RepeatedFailure,
 }
 
 impl Context<'_> {

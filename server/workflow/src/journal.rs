@@ -42,6 +42,9 @@ pub enum Event {
     Skipped,
     /// The entries before this one were copied from the run `name`.
     Forked,
+    /// An attempt of the step `name` ended after the node had stopped waiting for it, with `value` if it has a result.
+    /// `undo` is set if the step's compensation may have begun before that.
+    EndedLate,
 }
 
 /// The kind of an operation.
@@ -139,6 +142,25 @@ pub struct Entry {
     /// The number of an earlier entry, counted from 0.
     #[serde(skip_serializing_if = "is_default")]
     pub from: u64,
+    /// The fingerprint of a step's arguments.
+    #[serde(skip_serializing_if = "is_default")]
+    pub arguments: String,
+    /// The idempotency key of a step that has a compensation. A fork could not derive it.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) key: String,
+    /// True if the operation never began, because its branch or its run had been stopped.
+    #[serde(skip_serializing_if = "is_default")]
+    pub refused: bool,
+    /// If not 0, the function has received this outcome before the outcome in the entry with this number.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) before: u64,
+    /// True if a limit, a patch or a signal has reached the function in the journal's order. This is false in format 1, and
+    /// for a limit or a patch that new code has added in front of stored operations.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) ordered: bool,
+    /// The entry of the run's latest error when the operation began.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) after_error: u64,
 }
 
 impl Entry {

@@ -9,6 +9,7 @@ mod context;
 mod journal;
 mod machine;
 mod message;
+mod pending;
 mod state;
 mod value;
 
@@ -16,10 +17,13 @@ pub use check::ReplayCheck;
 pub use context::{Changes, Context, Count, Now};
 pub use journal::{Entry, Event, Kind};
 pub use machine::{
-    ENDS_STREAM_ENTRY, Run, Start, fork,
+    Asked, ENDS_STREAM_ENTRY, Repeats, Run, Start, check_signal_name, fork,
     limiter::{LIMITER_PREFIX, Limiter},
     retry_policy,
 };
-pub use message::{MESSAGE_ACTION, Message, Outgoing, PermitRequest, RetryOptions, Waiter};
-pub use state::{Blocked, Pending, Phase, RunState, Status};
-pub use value::{Address, Failure, Metadata, Value};
+pub use message::{
+    MESSAGE_ACTION, Message, Outgoing, PermitRequest, RetryOptions, STEP_UPDATE_ACTION, Waiter,
+};
+pub use pending::{Pending, Phase};
+pub use state::{Blocked, RunState, Status, Warning};
+pub use value::{Address, Failure, JsonText, Metadata, Value};

@@ -5,36 +5,52 @@
 
 mod attempts;
 mod compensation;
+pub(crate) mod custom_status;
 mod deferred;
 mod ending;
+pub(crate) mod errors;
 mod execution;
 mod fork;
 mod history;
 mod host;
+mod idle;
 mod lifecycle;
 pub(crate) mod limiter;
+mod matching;
 pub(crate) mod operations;
+mod order;
 mod receiving;
+mod reports;
 mod request;
 mod retry;
 mod sending;
 mod setbacks;
 mod signals;
 mod starter;
+pub(crate) mod stragglers;
 mod tentative;
 mod turn_result;
+mod undo_stack;
+mod updates;
 mod voided;
+mod waits;
 
 use callboard_proto::{
-    host::v1::{WorkflowExecution, WorkflowRequest},
+    host::v1::{StepUpdate, StepUpdateResult, WorkflowExecution},
     types::v1 as pb,
 };
 use callboard_types::{CallError, Tick};
 
-use self::{
-    deferred::Asked, ending::End, execution::Execution, history::History, setbacks::Setbacks,
+pub use self::{
+    deferred::Asked,
+    errors::Repeats,
+    fork::fork,
+    request::{check_signal_name, retry_policy},
+    sending::ENDS_STREAM_ENTRY,
 };
-pub use self::{fork::fork, request::retry_policy, sending::ENDS_STREAM_ENTRY};
+use self::{
+    ending::End, execution::Execution, history::History, setbacks::Setbacks, updates::Unclaimed,
+};
 use crate::{
     context::{Context, Count},
     journal::{Entry, Event},
@@ -64,6 +80,8 @@ pub struct Run {
     /// The entries that were appended since the caller began to read the journal.
     unread_entries: Option<Vec<Entry>>,
     setbacks: Setbacks,
+    /// The execution has these while there is one.
+    unclaimed: Unclaimed,
 }
 
 impl Run {
@@ -79,7 +97,20 @@ impl Run {
     /// Continues a stored run.
     #[must_use]
     pub fn load(state: RunState) -> Self {
-        Self { state, execution: None, unread_entries: None, setbacks: Setbacks::default() }
+        Self {
+            state,
+            execution: None,
+            unread_entries: None,
+            setbacks: Setbacks::default(),
+            unclaimed: Unclaimed::default(),
+        }
+    }
+
+    /// Delays the next execution of a run that was loaded by a node which has owned it since `owned_since`.
+    pub fn await_hosts(&mut self, owned_since: Tick) {
+        if self.state.active {
+            self.setbacks.await_hosts(owned_since);
+        }
     }
 
     /// Returns the state to store.
@@ -172,13 +203,13 @@ impl Run {
         cx: &mut Context<'_>,
         options: &RetryOptions,
         by: &str,
-    ) -> Result<(), CallError> {
-        retry::retry(cx, &mut self.state, options, by)?;
+    ) -> Result<Repeats, CallError> {
+        let repeats = retry::retry(cx, &mut self.state, options, by)?;
         if options.skip_signal.is_some() {
             // A periodic try of the blocked run may have received the signal again.
             self.end(cx, End::Yielded);
         }
-        Ok(())
+        Ok(repeats)
     }
 
     /// Handles a message.
@@ -198,6 +229,17 @@ impl Run {
             state.cancelled_by_parent = Some(state.entries);
         }
         self.cancel(cx, "its parent no longer waits for it", "")
+    }
+
+    /// Handles the update of an attempt.
+    pub fn on_update(&mut self, cx: &mut Context<'_>, update: StepUpdate) -> StepUpdateResult {
+        updates::apply(
+            cx,
+            &mut self.state,
+            self.execution.as_deref_mut(),
+            &mut self.unclaimed,
+            update,
+        )
     }
 
     /// Records that the run has been imported.
@@ -233,8 +275,10 @@ impl Run {
                 let mut history = History::load(entries);
                 // `callboard types check` reads the journal after the state, so an operation may have ended since.
                 self.state.waiting.0.retain(|pending| history.add_pending(pending));
-                self.state.waiting.interrupt(cx, false);
-                self.execution = Some(Box::new(Execution::new(history)));
+                self.state.waiting.interrupt(cx, 0, None);
+                self.setbacks.on_prepared(cx, &self.state);
+                let unclaimed = std::mem::take(&mut self.unclaimed);
+                self.execution = Some(Box::new(Execution::new(history, unclaimed)));
             }
             Err(problem) => {
                 let text = format!("the journal cannot be read: {problem}");
@@ -247,7 +291,13 @@ impl Run {
     #[must_use]
     pub fn ready(&self) -> Option<(&Value, &Metadata)> {
         let execution = self.execution.as_ref().filter(|it| it.host.turn_id.is_none())?;
-        Some((&execution.history.input, &execution.history.metadata))
+        (!self.is_delayed()).then_some((&execution.history.input, &execution.history.metadata))
+    }
+
+    /// Returns true if the next execution waits for [`next_wake`](Self::next_wake).
+    #[must_use]
+    pub fn is_delayed(&self) -> bool {
+        self.setbacks.delayed_until.is_some()
     }
 
     /// Returns the turn of the execution that is on a host. The caller must cancel any other turn.
@@ -266,7 +316,7 @@ impl Run {
     #[must_use]
     pub fn next_wake(&self, now: Tick) -> Tick {
         let running = self.execution.as_ref().filter(|it| it.host.turn_id.is_some());
-        running.map_or(Tick::NEVER, |execution| execution.next_wake(now))
+        running.map(|it| it.next_wake(now)).or(self.setbacks.delayed_until).unwrap_or(Tick::NEVER)
     }
 
     /// Records that the ready execution is sent to a host.
@@ -277,7 +327,10 @@ impl Run {
         self.state.retention_ms = cx.retention_ms;
         self.state.executions = self.state.executions.saturating_add(1);
         let eager = execution.is_eager(cx, &self.state);
-        Some(WorkflowExecution { token: self.state.token.clone(), eager })
+        execution.host.is_eager = eager;
+        let number = if cx.has_old_nodes { 0 } else { self.state.executions };
+        execution.host.number = number;
+        Some(WorkflowExecution { token: self.state.token.clone(), eager, number })
     }
 
     /// Records that the execution is still in its host's queue.
@@ -285,15 +338,10 @@ impl Run {
         self.execution.iter_mut().for_each(|execution| execution.host.on_activity(now));
     }
 
-    /// Handles a request of the execution. If `rejection` is set, the requested call fails with that error.
-    pub fn on_request(
-        &mut self,
-        cx: &mut Context<'_>,
-        request: WorkflowRequest,
-        rejection: Option<Box<CallError>>,
-    ) {
+    /// Handles a request of the execution.
+    pub fn on_request(&mut self, cx: &mut Context<'_>, asked: Asked) {
         if let Some(execution) = &mut self.execution {
-            execution.on_request(cx, &mut self.state, Asked { request, rejection });
+            execution.on_request(cx, &mut self.state, asked);
         }
     }
 
@@ -304,7 +352,9 @@ impl Run {
 
     /// Handles a turn that has ended without a result. `is_lost` is true if its host has failed.
     pub fn on_interrupted(&mut self, cx: &mut Context<'_>, is_lost: bool) {
-        self.end(cx, if is_lost { End::lost() } else { End::Yielded });
+        let execution = self.execution.as_ref().filter(|_| is_lost);
+        let end = execution.map_or(End::Yielded, |it| End::Crashed(it.busy_ms(cx.now.tick)));
+        self.end(cx, end);
     }
 
     /// Handles the result of the execution's turn.
@@ -321,6 +371,7 @@ impl Run {
 
     /// Completes the handling of an input. Call it after each of the other methods that take a mutable context.
     pub fn advance(&mut self, cx: &mut Context<'_>) {
+        self.setbacks.delayed_until.take_if(|until| *until <= cx.now.tick);
         while let Some(execution) = &mut self.execution {
             let end = execution.advance(cx, &mut self.state);
             if std::mem::take(&mut execution.has_progressed) {
@@ -328,9 +379,10 @@ impl Run {
                 cx.changes.must_save |= self.state.blocked.is_some();
                 self.state.unblock();
             }
-            let Some(end) = end else { return };
+            let Some(end) = end else { return lifecycle::summarise(&mut self.state) };
             self.end(cx, end);
         }
+        lifecycle::summarise(&mut self.state);
         let appended = lifecycle::append(cx, &mut self.state);
         if let Some(unread) = &mut self.unread_entries {
             unread.extend(appended);
@@ -339,9 +391,13 @@ impl Run {
 
     fn end(&mut self, cx: &mut Context<'_>, end: End) {
         let state = &mut self.state;
-        let history = self.execution.take().map(|execution| execution.history);
+        let disconnect = end.disconnect(cx);
+        let (history, unclaimed) = self.execution.take().map(|it| it.close(disconnect)).unzip();
+        if let Some(unclaimed) = unclaimed.filter(|_| end.keeps_journal()) {
+            self.unclaimed = unclaimed;
+        }
         cx.changes.frames.clear();
-        state.waiting.interrupt(cx, matches!(end, End::Lost(_)) && !cx.is_draining);
+        state.waiting.interrupt(cx, state.executions, disconnect);
         let blocked = match self.setbacks.review(cx, state, end) {
             End::Suspended => {
                 cx.changes.must_save = true;
@@ -358,7 +414,7 @@ impl Run {
             End::Restarted(input) if state.error.is_none() => {
                 return self.restart(cx, input, history.unwrap_or_default());
             }
-            End::Yielded | End::Lost(_) | End::Restarted(_) => return,
+            End::Yielded | End::Lost(_) | End::Crashed(_) | End::Restarted(_) => return,
             // No code has ever accepted this input, so the caller is more likely at fault than the deploy.
             End::Undecodable(error) if state.operations == 0 && state.restarts == 0 => {
                 compensation::begin(cx, state, &history.unwrap_or_default(), Some(error));

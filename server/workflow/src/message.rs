@@ -2,10 +2,12 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::value::{Address, Failure, Metadata, Value};
+use crate::value::{Address, Failure, Metadata, Value, is_default};
 
 /// The reserved action whose argument is a [`Message`].
 pub const MESSAGE_ACTION: &str = "$workflow";
+/// The reserved action whose argument is a host's `StepUpdate`, and whose reply is a `StepUpdateResult`.
+pub const STEP_UPDATE_ACTION: &str = "$step";
 
 /// One end of a request between two actors.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -30,10 +32,14 @@ pub struct PermitRequest {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields, rename_all = "camelCase")]
 pub struct RetryOptions {
-    /// Allows the retry to repeat a single attempt with an unknown outcome, and to replace children that cannot continue.
+    /// Allows the retry to repeat a single attempt with an unknown outcome or an operation whose error the function has
+    /// handled, and to replace children that cannot continue.
     pub force: bool,
     /// The name of an operation whose signal is discarded, so that it waits for the next one.
     pub skip_signal: Option<String>,
+    /// Keeps the errors that the function has seen, so that it is only called again.
+    #[serde(skip_serializing_if = "is_default")]
+    pub keep_errors: bool,
 }
 
 /// A message to a run or a limiter. It is stored as JSON in outbox rows.

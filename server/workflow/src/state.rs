@@ -2,15 +2,19 @@
 //!
 //! Every commit rewrites the state, so it holds nothing that grows with the number of finished operations.
 
+use std::collections::BTreeMap;
+
 use callboard_types::{CallError, ErrorKind};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use crate::{
-    journal::{Entry, Event, Kind, UNDO_PREFIX},
-    machine::operations::Operations,
+    machine::{
+        custom_status::StoredStatus, errors::Repair, operations::Operations, stragglers::Stragglers,
+    },
     message::Waiter,
-    value::{Address, Failure, Value, is_default},
+    pending::Pending,
+    value::{Failure, JsonText, Value, is_default},
 };
 
 /// The status of a run.
@@ -138,6 +142,44 @@ pub struct RunState {
     /// True if a compensation has begun, or a shielded operation after a cancellation.
     #[serde(default, skip_serializing_if = "is_default")]
     pub compensated: bool,
+    /// The number of unread signals of each name, for a limited number of names.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub unread: BTreeMap<String, u32>,
+    /// The ticket of each held permit, by the name of its operation.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) permit_tickets: BTreeMap<String, String>,
+    /// The attempts that may still be running, although their operations have moved on.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub stragglers: Stragglers,
+    /// True while an operation keeps failing.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub failing: bool,
+    /// The signs that a replay may differ from the first execution.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub warnings: Vec<Warning>,
+    /// The status that the function has set, as JSON.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub custom_status: Option<JsonText>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) stored_status: StoredStatus,
+    /// The weighted number of hosts that have crashed since the run last made progress.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) crashes: u32,
+    /// True if an execution was suspended while one of its threads had work to do.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) has_slow_threads: bool,
+    /// What a retry of the failed run would do. Format 1 lacks it.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) repair: Option<Box<Repair>>,
+}
+
+/// A problem that does not stop the run.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Warning {
+    /// The kind of problem, such as `FOREIGN_WAIT`.
+    pub reason: String,
+    /// The problem and its remedy. Callers can see this text.
+    pub message: String,
 }
 
 /// An operation, with the number of the entry that holds its outcome.
@@ -169,6 +211,9 @@ pub struct Blocked {
     /// When the node tries the run again. It is absent during that try.
     #[serde(skip_serializing_if = "is_default")]
     pub retry_at: Option<i64>,
+    /// If set, the run is tried again only when a host is connected that has none of these builds.
+    #[serde(skip_serializing_if = "is_default")]
+    pub builds: Option<Vec<u32>>,
 }
 
 impl Blocked {
@@ -198,119 +243,12 @@ impl Blocked {
     }
 }
 
-/// The progress of an operation.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
-pub enum Phase {
-    /// The next attempt starts when an execution requests the operation.
-    #[default]
-    Ready,
-    /// The operation waits for a permit.
-    Queued,
-    /// A host runs an attempt.
-    Running,
-    /// The execution ended during an attempt.
-    Interrupted,
-    /// The operation waits for the time of its next attempt.
-    Retrying,
-    /// The operation waits for its time, signal, reply or child.
-    Waiting,
-}
-
-/// The reason why an operation is stopped.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub(crate) enum Stop {
-    Cancelled,
-    Abandoned,
-}
-
-impl Stop {
-    pub(crate) fn error(self) -> Failure {
-        match self {
-            Self::Cancelled => Failure::new(ErrorKind::RunCancelled, "the run was cancelled"),
-            Self::Abandoned => Failure::new(
-                ErrorKind::OperationStopped,
-                "the operation was stopped: it is in the scope of a race that another branch has won, its task was \
-                 cancelled, or its run is failing",
-            ),
-        }
-    }
-}
-
-/// An operation in progress.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
-pub struct Pending {
-    /// The name, with its scopes.
-    pub name: String,
-    /// The kind of operation.
-    pub kind: Kind,
-    /// The progress.
-    pub state: Phase,
-    /// See [`Entry::target`].
-    #[serde(skip_serializing_if = "is_default")]
-    pub target: String,
-    /// When the operation began.
-    pub since: i64,
-    /// When the wait ends, the next attempt is due, or an imported run stops expecting a message.
-    #[serde(skip_serializing_if = "is_default")]
-    pub due_at: Option<i64>,
-    /// The number of attempts that have started.
-    #[serde(skip_serializing_if = "is_default")]
-    pub attempts: u32,
-    /// The beginning of the last attempt's error.
-    #[serde(skip_serializing_if = "is_default")]
-    pub last_error: String,
-    /// The child run, or the limiter from which the operation has requested a permit.
-    #[serde(skip_serializing_if = "is_default")]
-    pub peer: Option<Address>,
-    /// The operation's number within the run.
-    pub(crate) number: u32,
-    /// The id that the awaited reply or permit has.
-    #[serde(skip_serializing_if = "is_default")]
-    pub(crate) ticket: String,
-    #[serde(skip_serializing_if = "is_default")]
-    pub(crate) undo: bool,
-    #[serde(skip_serializing_if = "is_default")]
-    pub(crate) shielded: bool,
-    #[serde(skip_serializing_if = "is_default")]
-    pub(crate) stop: Option<Stop>,
-    #[serde(skip_serializing_if = "is_default")]
-    pub(crate) single_attempt: bool,
-    /// The number of interrupted attempts that the retry policy does not count.
-    #[serde(skip_serializing_if = "is_default")]
-    pub(crate) uncounted: u32,
-    /// The concurrency, the rate and the period of the requested permit.
-    #[serde(skip_serializing_if = "is_default")]
-    pub(crate) limit: Option<(u32, u32, u64)>,
-    /// For a sleep or a wait for a signal, the length of the journal when it began. Waits that begin together share it.
-    #[serde(skip_serializing_if = "is_default")]
-    pub(crate) group: u64,
-    /// True for the only wait for a signal, once another wait of its group has ended.
-    #[serde(skip_serializing_if = "is_default")]
-    pub(crate) overtaken: bool,
-}
-
-impl Pending {
-    pub(crate) fn is_compensation(&self) -> bool {
-        self.name.starts_with(UNDO_PREFIX)
-    }
-
-    pub(crate) fn entry(&self, event: Event) -> Entry {
-        let child = self.peer.as_ref().filter(|_| self.kind == Kind::Child);
-        Entry {
-            name: self.name.clone(),
-            kind: Some(self.kind),
-            target: self.target.clone(),
-            child: child.map(|child| child.key.clone()).unwrap_or_default(),
-            since: self.since,
-            attempts: self.attempts,
-            undo: self.undo && event == Event::Ended,
-            abandoned: self.stop == Some(Stop::Abandoned),
-            ..Entry::new(event)
-        }
-    }
+struct Summary<'a> {
+    #[serde(flatten)]
+    fields: serde_json::Value,
+    custom_status: Option<&'a JsonText>,
 }
 
 impl RunState {
@@ -330,14 +268,25 @@ impl RunState {
     pub fn summary(&self, id: &str) -> Value {
         let describe = |it: &Pending| json!({"name": it.name, "kind": it.kind, "state": it.state, "dueAt": it.due_at});
         let blocked = self.blocked.as_ref().map(|blocked| &blocked.message);
-        Value::json(&json!({
+        let fields = json!({
             "id": id,
             "status": self.status,
             "startedAt": self.started_at,
             "finishedAt": self.finished_at,
             "waiting": self.waiting.iter().map(describe).collect::<Vec<_>>(),
             "reason": blocked.or(self.error.as_ref().map(|error| &error.reason)),
-        }))
+            "failing": self.failing,
+            "warnings": self.warnings,
+            "unreadSignals": self.unread,
+        });
+        Value::json(&Summary { fields, custom_status: self.custom_status.as_ref() })
+    }
+
+    /// Returns the custom status as the function has encoded it.
+    #[must_use]
+    pub fn encoded_status(&self) -> Value {
+        let json = || self.custom_status.as_ref().map(Value::json);
+        self.stored_status.binary.clone().or_else(json).unwrap_or_default()
     }
 
     /// Returns the time at which the run needs its stored timer.
@@ -346,7 +295,7 @@ impl RunState {
         let retry_at = self.blocked.as_ref().and_then(|blocked| blocked.retry_at);
         // Most calls end long before their deadline, so they get a timer only when the run is suspended.
         let waits = self.waiting.next_due(!self.active);
-        [waits, retry_at, self.expires_at].into_iter().flatten().min()
+        [waits, retry_at, self.expires_at, self.stragglers.next_due()].into_iter().flatten().min()
     }
 
     pub(crate) fn check_unfinished(&self) -> Result<(), CallError> {
@@ -366,12 +315,6 @@ impl RunState {
             Status::Cancelled => self.cancelled_by_parent,
             _ => None,
         }
-    }
-
-    /// Returns the operation because of which a retry needs force.
-    pub(crate) fn needs_force(&self) -> Option<&str> {
-        let operation = self.unrepeatable.as_ref()?;
-        (operation.entry >= self.retry_from()?).then_some(&operation.name)
     }
 
     /// Ends a block, and derives the status of the unfinished run.

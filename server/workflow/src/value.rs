@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, fmt};
 
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use bytes::Bytes;
-use callboard_proto::types::v1 as pb;
+use callboard_proto::{json::Json, types::v1 as pb};
 use callboard_types::{CallError, ErrorKind, json_hash, limits};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error as _};
 use serde_json::value::RawValue;
@@ -46,6 +46,10 @@ impl Value {
     pub fn json(document: &impl Serialize) -> Self {
         let data = encode(document);
         Self(pb::Payload { content_type: JSON.into(), type_url: String::new(), data })
+    }
+
+    pub(crate) fn is_json(&self) -> bool {
+        self.0.content_type == JSON
     }
 
     pub(crate) fn size(&self) -> u64 {
@@ -102,6 +106,32 @@ impl<'de> Deserialize<'de> for Value {
     }
 }
 
+/// JSON that is stored as it was written, so that queries can read it and its numbers keep their digits.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct JsonText(Box<RawValue>);
+
+impl JsonText {
+    /// Returns `None` unless the text is JSON that can still be parsed inside a state or a query's reply.
+    pub(crate) fn new(text: String) -> Option<Self> {
+        Json::parse(&format!("[[[[[[[[{text}]]]]]]]]")).ok()?;
+        RawValue::from_string(text).ok().map(Self)
+    }
+
+    /// Returns the text.
+    #[must_use]
+    pub fn as_str(&self) -> &str {
+        self.0.get()
+    }
+}
+
+impl PartialEq for JsonText {
+    fn eq(&self, other: &Self) -> bool {
+        self.as_str() == other.as_str()
+    }
+}
+
+impl Eq for JsonText {}
+
 /// The error of an operation or a run. It is final, so it has no advice about retries.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
@@ -127,6 +157,9 @@ pub struct Failure {
     /// The exception's stack trace, which only viewers see.
     #[serde(skip_serializing_if = "is_default")]
     pub stack_trace: String,
+    /// The text from which an SDK restores the error's class.
+    #[serde(skip_serializing_if = "is_default")]
+    pub class: String,
 }
 
 impl Failure {
@@ -137,6 +170,10 @@ impl Failure {
 
     pub(crate) fn with_trace(self, stack_trace: String) -> Self {
         Self { stack_trace: shortened(stack_trace, limits::STACK_TRACE_BYTES_MAX), ..self }
+    }
+
+    pub(crate) fn with_class(self, class: String) -> Self {
+        if class.len() > MESSAGE_BYTES_MAX { self } else { Self { class, ..self } }
     }
 
     /// Converts the error for a host or a caller.
@@ -174,7 +211,7 @@ impl From<pb::CallError> for Failure {
             details: from.details.into_iter().map(detail).collect(),
             from_actor: from.from_actor,
             crashed: from.crashed,
-            stack_trace: String::new(),
+            ..Self::default()
         };
         if encode(&(&failure.metadata, &failure.details)).len() > DETAILS_BYTES_MAX {
             failure.metadata.clear();

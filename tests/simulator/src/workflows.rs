@@ -102,6 +102,9 @@ impl Conditions {
             full_fingerprints: false,
             before_version_12: false,
             before_version_14: false,
+            before_version_15: false,
+            claimed_at: Default::default(),
+            store_is_unusable: false,
         }
     }
 }
@@ -288,7 +291,7 @@ impl Simulation {
                 request.turn_id = turn_id;
                 self.note(|| format!("{}: {request:?}", execution.run));
                 self.node.step(&self.conditions, &execution.run, |actor, env, fx| {
-                    actor.on_workflow_request(env, session, (request, None), fx);
+                    actor.on_workflow_request(env, session, request.into(), fx);
                 });
             }
             if !execution.is_done {

@@ -6,8 +6,8 @@ use callboard_proto::{
     gateway::v1::{InvokeRequest, InvokeResponse, invoke_request::Argument},
     json::Json,
 };
-use callboard_types::workflows::{FORK, RESULT, SIGNAL_PREFIX, START};
-use callboard_workflow::Status;
+use callboard_types::workflows::{FORK, RESULT, SIGNAL_PREFIX, SIGNAL_WITH_START, START};
+use callboard_workflow::{Repeats, Status};
 use clap::{Args, builder::NonEmptyStringValueParser};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -60,6 +60,10 @@ pub(crate) struct SignalArgs {
     /// The signal's value as JSON. Use @FILE to read it from a file, or - to read it from stdin
     #[arg(short, long, value_name = "JSON|@FILE|-", allow_negative_numbers = true)]
     data: Option<String>,
+
+    /// Start the run with this input if it does not exist. Use null for no input
+    #[arg(long, value_name = "JSON|@FILE", allow_negative_numbers = true)]
+    start: Option<String>,
 
     /// Request id (idempotency key): signals with the same id are delivered once. Default: a new id
     #[arg(long, value_name = "REQUEST_ID")]
@@ -226,7 +230,16 @@ impl SignalArgs {
     pub(super) async fn run(self, global: &Global) -> Result<(), Failure> {
         let value = payload::argument(self.data.as_deref())?;
         let client = RunClient::connect(global, &self.run.actor_type).await?;
-        let action = format!("{SIGNAL_PREFIX}{}", self.name);
+        let (action, value) = match self.start {
+            None => (format!("{SIGNAL_PREFIX}{}", self.name), value),
+            Some(input) => {
+                let [value, input] =
+                    [value, payload::argument(Some(&input))?].map(|it| it.unwrap_or("null".into()));
+                let argument =
+                    format!(r#"{{"signal":{},"value":{value},"input":{input}}}"#, json!(self.name));
+                (SIGNAL_WITH_START.to_owned(), Some(argument))
+            }
+        };
         let request_id = self.key.unwrap_or_else(|| Uuid::now_v7().to_string());
         let sent = client.call_with_id(&self.run, &action, value, &request_id).await;
         sent.map_err(|failure| invoke::retry_with_same_id(failure, &request_id))?;
@@ -256,12 +269,28 @@ impl ForkArgs {
             Ok(named) if named.actor_type == self.run.actor_type => named,
             _ => ActorRef { key: self.new_id, ..self.run },
         };
-        client.call(&fork, FORK, Some(argument)).await?;
-        confirm(global, "created", &fork)
+        let response = client.call(&fork, FORK, Some(argument)).await?;
+        global.confirm(&note_repeats(global, "created", &fork, response))
     }
 }
 
-pub(super) fn confirm(global: &Global, done: &'static str, run: &ActorRef) -> Result<(), Failure> {
+/// Prints the operations that a retry or a fork performs again. A node of release 0.2.0 does not name them.
+pub(super) fn note_repeats(
+    global: &Global,
+    done: &'static str,
+    run: &ActorRef,
+    response: InvokeResponse,
+) -> Confirmation {
+    let confirmation = Confirmation::new(done, "run", run);
+    let Ok(repeats) = parse_reply::<Repeats>(response) else {
+        global.reporter().note(&format!("{done} {run}"));
+        return confirmation;
+    };
+    global.reporter().note(&format!("{done} {run}; it repeats {repeats}"));
+    confirmation.with("repeats", repeats.repeats).with("moreRepeats", repeats.more_repeats)
+}
+
+fn confirm(global: &Global, done: &'static str, run: &ActorRef) -> Result<(), Failure> {
     global.reporter().note(&format!("{done} {run}"));
     global.confirm(&Confirmation::new(done, "run", run))
 }

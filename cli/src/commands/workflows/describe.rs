@@ -1,9 +1,14 @@
 //! `callboard workflows describe WORKFLOW/ID`.
 
-use std::io::{self, Write};
+use std::{
+    collections::BTreeMap,
+    io::{self, Write},
+};
 
 use callboard_proto::json::Json;
-use callboard_workflow::{Address, Blocked, Failure as RunError, Kind, Pending, Phase, Status};
+use callboard_workflow::{
+    Address, Blocked, Failure as RunError, Kind, Pending, Phase, Status, Warning,
+};
 use clap::Args;
 use serde::Serialize;
 
@@ -43,6 +48,11 @@ struct Described {
     hosts: u32,
     restarts: u64,
     unread_signals: u32,
+    unread: BTreeMap<String, u32>,
+    custom_status: Option<Json>,
+    failing: bool,
+    warnings: Vec<Warning>,
+    stopped_attempts: Vec<StoppedAttempt>,
     parents: Vec<Address>,
     input: Option<Json>,
     result: Option<Json>,
@@ -64,25 +74,64 @@ struct Wait {
     due_at: Option<i64>,
     attempts: u32,
     last_error: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    checkpoint: Option<Json>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    checkpoint_at: Option<i64>,
+    #[serde(skip)]
+    has_signal: bool,
 }
 
-impl From<Pending> for Wait {
-    fn from(pending: Pending) -> Self {
-        let Pending { name, kind, state, since, due_at, attempts, last_error, .. } = pending;
-        let target = pending.peer.map_or(pending.target, |peer| peer.to_string());
-        Self { name, kind, state, target, since, due_at, attempts, last_error }
-    }
+/// An attempt that is still running, although the node has stopped it.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct StoppedAttempt {
+    name: String,
+    attempt: u32,
+    awaited_until: i64,
 }
 
 impl Wait {
+    fn new(pending: Pending, descriptors: &Descriptors) -> Self {
+        let Pending {
+            name,
+            kind,
+            state,
+            since,
+            due_at,
+            attempts,
+            last_error,
+            checkpoint_at,
+            has_signal,
+            ..
+        } = pending;
+        let target = pending.peer.map_or(pending.target, |peer| peer.to_string());
+        let checkpoint = pending.checkpoint.map(|it| descriptors.decode(&it));
+        Self {
+            name,
+            kind,
+            state,
+            target,
+            since,
+            due_at,
+            attempts,
+            last_error,
+            checkpoint,
+            checkpoint_at,
+            has_signal,
+        }
+    }
+
     fn explain(&self) -> String {
         let due = output::time(self.due_at.unwrap_or(0));
         let attempts = self.attempts;
         let cause = match (self.state, self.kind) {
+            _ if self.has_signal => "its signal has arrived; needs a host".into(),
+            (Phase::Ready, _) if attempts > 0 => "the next attempt is due".into(),
             (Phase::Ready, _) => "needs a host".into(),
             (Phase::Queued, _) | (_, Kind::Limit) => "needs a permit".into(),
             (Phase::Running, _) => format!("attempt {attempts} is running"),
-            (Phase::Interrupted, _) => format!("attempt {attempts} was interrupted"),
+            (Phase::Interrupted, _) => format!("attempt {attempts} has no outcome"),
             (Phase::Retrying, _) => format!("attempt {attempts} failed; next attempt at {due}"),
             (_, Kind::Sleep) => format!("until {due}"),
             (_, Kind::Signal) if self.due_at.is_some() => format!("times out at {due}"),
@@ -139,12 +188,18 @@ impl Printable for Described {
         let mut facts = Facts::default();
         facts.add("run", [self.name()]);
         facts.add("status", [self.status.name()]);
+        facts.add("custom status", self.custom_status.as_ref().map(Json::to_string).map(shortened));
+        facts.add(
+            "warning",
+            self.warnings.iter().map(|it| format!("{}: {}", it.reason, it.message)),
+        );
         facts.add("started", [output::time(self.started_at)]);
         facts.add("finished", self.finished_at.map(output::time));
         facts.add("kept until", self.expires_at.map(output::time));
         facts.add("parents", &self.parents);
         facts.add("restarts", (self.restarts > 0).then_some(self.restarts));
         facts.add("unread signals", (self.unread_signals > 0).then_some(self.unread_signals));
+        facts.add("", self.unread.iter().map(|(name, count)| format!("{name}: {count}")));
         facts.add("input", self.input.as_ref().map(Json::to_string).map(shortened));
         facts.add("result", self.result.as_ref().map(Json::to_string).map(shortened));
         facts.add_error("error", self.error.as_deref());
@@ -161,11 +216,28 @@ impl Printable for Described {
             facts.add("blocked", [format!("{}: {}", blocked.reason, blocked.message)]);
             facts.add("recorded", [&blocked.recorded]);
             facts.add("requested", [&blocked.requested]);
-            facts.add("next try", blocked.retry_at.map(output::time));
+            facts.add(
+                "next try",
+                blocked.retry_at.filter(|_| blocked.builds.is_none()).map(output::time),
+            );
             facts.add_error("exception", blocked.exception.as_ref());
+        }
+        for StoppedAttempt { name, attempt, awaited_until } in &self.stopped_attempts {
+            let until = output::time(*awaited_until);
+            facts.add(
+                "still running",
+                [format!(
+                    "step {name}: attempt {attempt} was stopped, and is awaited until {until}"
+                )],
+            );
         }
         for wait in &self.waiting {
             facts.add("waiting for", [wait.explain()]);
+            let checkpoint = wait.checkpoint.as_ref().zip(wait.checkpoint_at.map(output::time));
+            facts.add(
+                "checkpoint",
+                checkpoint.map(|(it, at)| format!("{} at {at}", shortened(it.to_string()))),
+            );
             facts.add("last error", [&wait.last_error]);
             if let Some(error) =
                 self.recorded_error(&wait.name).filter(|_| !wait.last_error.is_empty())
@@ -195,7 +267,16 @@ impl DescribeArgs {
             journal.first().and_then(|it| it.value.as_ref()).map(|it| descriptors.decode(it));
         let skipped = self.tail.map_or(0, |tail| journal.len().saturating_sub(tail));
         let entries = journal.into_iter().skip(skipped);
+        let custom_status = Some(state.encoded_status()).filter(|it| !it.0.content_type.is_empty());
+        let stopped = state.stragglers.awaited().map(|(name, attempt, awaited_until)| {
+            StoppedAttempt { name: name.to_owned(), attempt, awaited_until }
+        });
         let described = Described {
+            custom_status: custom_status.map(|it| descriptors.decode(&it)),
+            stopped_attempts: stopped.collect(),
+            unread: state.unread,
+            failing: state.failing,
+            warnings: state.warnings,
             workflow: actor.r#type,
             id: actor.key,
             status: state.status,
@@ -210,7 +291,7 @@ impl DescribeArgs {
             result: state.result.map(|result| descriptors.decode(&result)),
             error: state.error,
             blocked: state.blocked,
-            waiting: state.waiting.iter().cloned().map(Wait::from).collect(),
+            waiting: state.waiting.iter().cloned().map(|it| Wait::new(it, &descriptors)).collect(),
             timeline: entries.map(|entry| TimelineEntry::new(entry, &descriptors)).collect(),
         };
         Ok(global.printer().one(&described)?)

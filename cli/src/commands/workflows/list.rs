@@ -31,6 +31,10 @@ pub(crate) struct ListArgs {
     #[arg(long, value_delimiter = ',', value_parser = STATUSES, default_values = STATUSES, hide_default_value = true)]
     status: Vec<String>,
 
+    /// List only the runs in which a step or a compensation has failed at least three times and is still retried
+    #[arg(long, conflicts_with = "status")]
+    failing: bool,
+
     /// Number of runs per page
     #[arg(long, value_name = "N", default_value_t = 100)]
     #[arg(value_parser = value_parser!(u16).range(1..=limits::QUERY_PAGE_ROWS_MAX as i64))]
@@ -55,7 +59,8 @@ impl Printable for ListedRun {
 
     fn cells(&self) -> Vec<String> {
         let finished = output::time(self.finished_at.unwrap_or(0));
-        vec![self.name(), self.status.clone(), output::time(self.started_at), finished]
+        let mark = if self.failing == Some(true) { " (failing)" } else { "" };
+        vec![self.name(), format!("{}{mark}", self.status), output::time(self.started_at), finished]
     }
 
     fn name(&self) -> String {
@@ -103,7 +108,16 @@ impl ListArgs {
     pub(super) async fn run(self, global: &Global) -> Result<(), Failure> {
         let connection = global.connect().await?;
         let workflows = self.workflows(&connection, &global.system).await?;
-        let mut query = RunQuery::new(global, &connection, &workflows, &self.status);
+        let mut query = match self.failing {
+            true => RunQuery::new(
+                global,
+                &connection,
+                &workflows,
+                &["running", "blocked", "compensating"],
+            ),
+            false => RunQuery::new(global, &connection, &workflows, &self.status),
+        };
+        query.only_failing = self.failing;
         query.page_size = self.page_size.into();
         query.after = self.cursor;
         if workflows.is_empty() {

@@ -6,7 +6,7 @@ use clap::Args;
 use futures::{StreamExt as _, stream};
 
 use super::{
-    actions::{RunClient, confirm},
+    actions::{RunClient, note_repeats},
     run_query::RunQuery,
 };
 use crate::{actor_ref::ActorRef, args::Global, failure::Failure, output::Confirmation};
@@ -26,12 +26,17 @@ pub(crate) struct RetryArgs {
     #[arg(long, value_parser = ["failed", "blocked", "running", "compensating"])]
     status: Option<String>,
 
-    /// Also repeat single attempts with an unknown outcome, and replace children that cannot continue
+    /// Also repeat operations that may have taken effect or whose errors the function has handled, and replace children
+    /// that cannot continue
     #[arg(long)]
     force: bool,
 
+    /// Only call the function of a failed run again, and keep the errors that it has seen
+    #[arg(long)]
+    keep_errors: bool,
+
     /// Discard the signal that this operation of a blocked run has received, and wait for the next one
-    #[arg(long, value_name = "OPERATION", conflicts_with_all = ["force", "status"])]
+    #[arg(long, value_name = "OPERATION", conflicts_with_all = ["force", "keep_errors", "status"])]
     skip_signal: Option<String>,
 }
 
@@ -42,11 +47,15 @@ impl RetryArgs {
         }
         let workflow = &self.run.actor_type;
         let client = RunClient::connect(global, workflow).await?;
-        let options = RetryOptions { force: self.force, skip_signal: self.skip_signal };
+        let options = RetryOptions {
+            force: self.force,
+            skip_signal: self.skip_signal,
+            keep_errors: self.keep_errors,
+        };
         let argument = || Some(serde_json::json!(options).to_string());
         let Some(status) = &self.status else {
-            client.call(&self.run, RETRY, argument()).await?;
-            return confirm(global, "retried", &self.run);
+            let response = client.call(&self.run, RETRY, argument()).await?;
+            return global.confirm(&note_repeats(global, "retried", &self.run, response));
         };
         let query = RunQuery::new(global, &client.connection, &[workflow], &[status]);
         let calls = stream::iter(query.all().await?).map(async |listed| {
@@ -58,7 +67,10 @@ impl RetryArgs {
         let mut skipped = 0_u64;
         while let Some((outcome, run)) = calls.next().await {
             match outcome {
-                Ok(_) => retried += 1,
+                Ok(response) => {
+                    note_repeats(global, "retried", &run, response);
+                    retried += 1;
+                }
                 Err(failure)
                     if matches!(
                         failure.reason(),

@@ -27,6 +27,9 @@ pub(crate) struct ListedRun {
     workflow: String,
     pub(super) status: String,
     pub(super) finished_at: Option<i64>,
+    /// Set while an operation keeps failing.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) failing: Option<bool>,
 }
 
 impl ListedRun {
@@ -107,6 +110,7 @@ pub(crate) struct RunQuery<'a> {
     calls: Vec<ReadCall<'a>>,
     statuses: Value,
     pub(super) page_size: usize,
+    pub(super) only_failing: bool,
     pub(super) after: Option<ListedRun>,
 }
 
@@ -123,7 +127,13 @@ impl<'a> RunQuery<'a> {
             ReadCall::new(global, connection, actor, QUERY_ACTION)
         });
         let page_size = limits::QUERY_PAGE_ROWS_MAX;
-        Self { calls: calls.collect(), statuses: json!(statuses), page_size, after: None }
+        Self {
+            calls: calls.collect(),
+            statuses: json!(statuses),
+            page_size,
+            only_failing: false,
+            after: None,
+        }
     }
 
     pub(super) async fn next_page(&mut self) -> Result<Page, Failure> {
@@ -173,8 +183,10 @@ impl<'a> RunQuery<'a> {
             parameters["at"] = json!(after.started_at);
             parameters["id"] = json!(after.id);
         }
+        let failing = if self.only_failing { "AND failing = TRUE" } else { "" };
         let sql = format!(
-            "SELECT _key AS id, status, startedAt, finishedAt WHERE status IN :statuses {range} ORDER BY startedAt DESC"
+            "SELECT _key AS id, status, startedAt, finishedAt, failing WHERE status IN :statuses {failing} {range} \
+             ORDER BY startedAt DESC"
         );
         json!({ "sql": sql, "parameters": parameters, "pageSize": self.page_size })
     }

@@ -93,7 +93,7 @@ impl TimelineEntry {
             Event::Skipped => "signal skipped",
             Event::Sent => "sent",
             Event::AttemptFailed => "attempt failed",
-            Event::Ended if self.entry.abandoned => "stopped",
+            Event::Ended if self.entry.abandoned || self.entry.refused => "stopped",
             Event::Ended if self.entry.error.is_some() => "failed",
             Event::Ended if self.entry.kind == Some(Kind::Signal) && self.value.is_none() => {
                 "timed out"
@@ -104,6 +104,7 @@ impl TimelineEntry {
             Event::Failing => "run failing",
             Event::Blocked => "blocked",
             Event::Retried => "retried",
+            Event::EndedLate => "ended late",
             Event::Forked => "forked",
         }
     }

@@ -11,10 +11,13 @@ use crate::{
 };
 
 /// Returns the package-level names that are generated for a workflow.
-pub(super) fn declared_names(Workflow { service, signals, .. }: &Workflow<'_>) -> Vec<String> {
+pub(super) fn declared_names(
+    Workflow { service, signals, status, .. }: &Workflow<'_>,
+) -> Vec<String> {
     let name = exported(&service.name);
     let signals = signals.iter().map(|signal| variable(service, signal));
-    signals.chain([format!("{name}Workflow"), format!("New{name}Type")]).collect()
+    let status = status.map(|_| format!("{name}CustomStatus"));
+    signals.chain(status).chain([format!("{name}Workflow"), format!("New{name}Type")]).collect()
 }
 
 fn variable(service: &Service, signal: &Method) -> String {
@@ -27,7 +30,7 @@ pub(super) fn print(
     imports: &mut Imports<'_>,
     out: &mut Printer,
 ) -> Result<(), Error> {
-    let Workflow { service, settings, run, retention_ms, signals } = workflow;
+    let Workflow { service, settings, run, retention_ms, signals, status } = workflow;
     let name = exported(&service.name);
     let type_name = quote(&settings.type_name);
     let input = imports.message(&run.input)?;
@@ -45,6 +48,14 @@ pub(super) fn print(
             quote(&signal.name)
         ));
         arguments.push(variable);
+    }
+    if let Some(status) = status {
+        let value = imports.message(&status.output)?;
+        out.blank()
+            .line(format!("// {name}CustomStatus sets, reads and watches the custom status."));
+        out.line(format!(
+            "var {name}CustomStatus = callboard.NewCustomStatus[*{value}]({type_name})"
+        ));
     }
     let function = format!("func(*callboard.Workflow, *{input}) (*{result}, error)");
     let open = format!("func New{name}Type(run {function}) *callboard.WorkflowType{types} {{");

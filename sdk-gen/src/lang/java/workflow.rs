@@ -43,7 +43,7 @@ fn print_type(
     scope: &mut Scope<'_>,
     printer: &mut Printer,
 ) {
-    let Workflow { service, settings, run, retention_ms, signals } = workflow;
+    let Workflow { service, settings, run, retention_ms, signals, .. } = workflow;
     let class = scope.sdk("WorkflowType");
     let input = scope.message(&run.input);
     let result = scope.message(&run.output);

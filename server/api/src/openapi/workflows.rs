@@ -35,9 +35,15 @@ impl Document<'_> {
         let text = json!({ "type": "string" });
         let reason = object(&[], &json!({ "reason": text }));
         let flag = json!({ "type": "boolean" });
-        let retry = object(&[], &json!({ "force": flag, "skipSignal": text }));
+        let retry = object(&[], &json!({ "force": flag, "keepErrors": flag, "skipSignal": text }));
+        let signal = object(&["signal"], &json!({ "signal": text, "value": {}, "input": input }));
         let fork = object(&["from", "before"], &json!({ "from": text, "before": text }));
-        for action in actions.keys().map(String::as_str).filter(|it| !skipped.contains(it)) {
+        for action in actions
+            .keys()
+            .map(String::as_str)
+            .chain(UNLISTED_ACTIONS)
+            .filter(|it| !skipped.contains(it))
+        {
             let mut operation = match action {
                 EXECUTE => continue,
                 START | START_NEW => call(Some(&input), &started()),
@@ -45,8 +51,10 @@ impl Document<'_> {
                 RESULT => call(None, &result),
                 STATUS => call(None, &status()),
                 CANCEL | TERMINATE => call(Some(&reason), &none),
-                RETRY => call(Some(&retry), &none),
-                FORK => call(Some(&fork), &started()),
+                RETRY => call(Some(&retry), &with_repeats(object(&[], &json!({})))),
+                FORK => call(Some(&fork), &with_repeats(started())),
+                SIGNAL_WITH_START => call(Some(&signal), &started()),
+                CUSTOM_STATUS => call(None, &json!({})),
                 _ => call(Some(&self.value_schema(view, &pool, action, Side::Request)), &none),
             };
             match action {
@@ -116,6 +124,12 @@ fn started() -> Value {
     object(&["id", "status", "created"], &properties)
 }
 
+fn with_repeats(mut reply: Value) -> Value {
+    reply["properties"]["repeats"] = json!({ "type": "array", "items": { "type": "string" } });
+    reply["properties"]["moreRepeats"] = json!({ "type": "integer" });
+    reply
+}
+
 fn status() -> Value {
     let text = json!({ "type": "string" });
     let time = json!({ "type": ["integer", "null"], "format": "int64" });
@@ -127,6 +141,10 @@ fn status() -> Value {
         "finishedAt": time,
         "waiting": { "type": "array", "items": object(&["name", "kind", "state"], &waiting) },
         "reason": { "type": ["string", "null"] },
+        "customStatus": {},
+        "failing": { "type": "boolean" },
+        "warnings": { "type": "array", "items": object(&[], &json!({ "reason": text, "message": text })) },
+        "unreadSignals": { "type": "object", "additionalProperties": { "type": "integer" } },
     });
     object(&["id", "status", "startedAt", "waiting"], &properties)
 }

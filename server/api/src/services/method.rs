@@ -61,11 +61,18 @@ impl Method {
         let options = descriptor.method_descriptor_proto().options.as_ref();
         let is_workflow = view.definition.is_workflow() && !is_query;
         let name = descriptor.name();
-        let action = if is_workflow { workflows::action_of_method(name) } else { name.to_owned() };
+        let action = if is_workflow {
+            callboard_schema::options::workflow_action(descriptor)
+        } else {
+            name.to_owned()
+        };
         let is_marked =
             options.is_some_and(|it| it.idempotency_level() == IdempotencyLevel::NoSideEffects);
-        let read_only =
-            if is_workflow { action == workflows::RESULT } else { is_query || is_marked };
+        let read_only = if is_workflow {
+            matches!(&*action, workflows::RESULT | workflows::CUSTOM_STATUS)
+        } else {
+            is_query || is_marked
+        };
         Self {
             view: Arc::clone(view),
             descriptor: descriptor.clone(),
@@ -161,10 +168,19 @@ impl Method {
     /// Returns the reply as encoded protobuf. Converts it from JSON if needed, since the call may have been passed on
     /// to a JSON actor.
     pub(crate) fn response(&self, reply: InvokeResponse) -> Result<Payload, CallError> {
-        if self.is_workflow && !self.awaits_run() {
+        let is_status = self.is_workflow && self.action == workflows::CUSTOM_STATUS;
+        if self.is_workflow && !self.awaits_run() && !is_status {
             return Ok(Payload::default());
         }
         let Some(Reply::Payload(payload)) = reply.reply else { return Ok(Payload::default()) };
+        let expected = self.output.full_name();
+        if is_status && !payload.type_url.is_empty() && payload.type_url != expected {
+            let text = format!(
+                "the run's custom status is a {}, but the method returns {expected}",
+                payload.type_url
+            );
+            return Err(CallError::new(ErrorKind::InvalidHostAnswer, text));
+        }
         if !transcode::has_content_type(&payload.content_type, transcode::JSON) {
             return Ok(convert::payload_from_proto(Some(payload)));
         }

@@ -80,6 +80,8 @@ pub(crate) const ANNOTATIONS_VERSION: u32 = 12;
 pub(crate) const QUERIES_VERSION: u32 = 13;
 /// The command version that adds the releases of a type and the status of a projection.
 pub(crate) const TRACKING_VERSION: u32 = 14;
+/// The command version of the nodes that know workflow format 2. It adds no command.
+pub(crate) const DETACHED_STEPS_VERSION: u32 = 15;
 
 /// A change to the cluster metadata, replicated through the Raft log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

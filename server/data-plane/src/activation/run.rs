@@ -1,6 +1,7 @@
 //! The part of an activation that only the actors of a workflow have: a run or a limiter, and the link to its host.
 
 mod actions;
+pub(crate) mod signal_with_start;
 
 use std::{collections::VecDeque, ops::Range, sync::Arc};
 

@@ -6,6 +6,19 @@ use super::TypeRuntime;
 use crate::pools::{PoolPermit, PoolRequest};
 
 impl TypeRuntime {
+    /// Checks a call to this type with which a host writes to a resumable stream.
+    pub(crate) fn check_stream_write(
+        &self,
+        target: &callboard_types::ActorId,
+        action: &str,
+    ) -> Result<(), CallError> {
+        if !self.definition.is_stream() || action != callboard_types::streams::WRITE {
+            let text = format!("cannot write to {target}, because its type is not a stream type");
+            return Err(CallError::new(ErrorKind::InvalidArgument, text));
+        }
+        self.usage().check_log_growth()
+    }
+
     /// Chooses a pool instance for a call and returns a permit for it, or `None` if the type is not a pool. `key` is
     /// the call's key, which must be empty or the type's name, as for a NAMED actor.
     ///

@@ -99,8 +99,11 @@ pub(crate) fn from_wire(call: ForwardedCall, now: Tick) -> Result<Call, CallErro
                 AdminOperation::Restore | AdminOperation::Import { .. } | AdminOperation::ImportLog
             )
         );
-    // A workflow's message wraps a value of the full size.
-    if !holds_states && call.action != callboard_workflow::MESSAGE_ACTION {
+    // A workflow's message or a step's update wraps a value of the full size.
+    if !holds_states
+        && ![callboard_workflow::MESSAGE_ACTION, callboard_workflow::STEP_UPDATE_ACTION]
+            .contains(&&*call.action)
+    {
         convert::check_size(argument.data.len())?;
     }
     convert::check_metadata(&call.metadata)?;

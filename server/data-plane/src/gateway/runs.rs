@@ -3,16 +3,18 @@
 use callboard_transport::auth::AuthContext;
 use callboard_types::{
     CallError, Permission, Target,
-    workflows::{FORK, OPERATOR_ACTIONS, SIGNAL_PREFIX, START_NEW, example_new_id},
+    workflows::{
+        FORK, OPERATOR_ACTIONS, SIGNAL_PREFIX, SIGNAL_WITH_START, START, START_NEW, example_new_id,
+    },
 };
 
-use crate::catalog::TypeRuntime;
+use crate::{activation::run::signal_with_start, call::Payload, catalog::TypeRuntime};
 
 pub(super) fn check(
     auth: &AuthContext,
     workflow: &TypeRuntime,
     id: &str,
-    action: &str,
+    (action, argument): (&str, &Payload),
 ) -> Result<(), CallError> {
     let view = &workflow.view;
     if OPERATOR_ACTIONS.contains(&action) {
@@ -30,7 +32,17 @@ pub(super) fn check(
         // A fork reveals the journal of any other run.
         auth.check_for(Permission::View, &Target::of_type(&view.system, &view.name))?;
     }
-    if action.starts_with(SIGNAL_PREFIX) {
+    if action == SIGNAL_WITH_START {
+        let signal = format!("{SIGNAL_PREFIX}{}", signal_with_start::parse(argument)?.signal);
+        for part in [START, &signal] {
+            auth.check_for(
+                Permission::Call,
+                &Target::actor(&view.system, &view.name, id).action(part),
+            )?;
+            view.definition.annotations.check_public(&view.name, part)?;
+        }
+    }
+    if action.starts_with(SIGNAL_PREFIX) || action == SIGNAL_WITH_START {
         workflow.usage().check_log_growth()?;
     }
     Ok(())

@@ -8,6 +8,7 @@ mod declarations;
 mod reader;
 mod register;
 mod schemas;
+mod step_updates;
 mod type_filter;
 
 use std::{
@@ -33,7 +34,9 @@ use callboard_proto::{
 };
 use callboard_statestore::StateStore;
 use callboard_transport::{auth::AuthContext, status::to_status};
-use callboard_types::{CallError, ClusterView, ErrorKind, Millis, NodeState, SessionId, limits};
+use callboard_types::{
+    CallError, ClusterView, ErrorKind, Millis, NodeState, SessionId, limits, shard::key_hash,
+};
 use futures::{Future, Stream};
 use prost::Message as _;
 use tokio::sync::{Notify, Semaphore, mpsc};
@@ -52,7 +55,7 @@ use crate::{
 };
 
 /// The host protocol version of this node, as (major, minor).
-const PROTOCOL: (u32, u32) = (1, 4);
+const PROTOCOL: (u32, u32) = (1, 5);
 /// The timeout for a host to send its Hello frame.
 const HELLO_TIMEOUT: Duration = Duration::from_secs(5);
 /// The size in bytes after which no more frames are added to a stream message.
@@ -159,6 +162,7 @@ pub struct Hosts {
     ping: Duration,
     /// The server version that is reported to hosts.
     version: &'static str,
+    always_replay: bool,
 }
 
 impl std::fmt::Debug for Hosts {
@@ -184,7 +188,24 @@ impl Hosts {
         let metadata =
             MetadataWriter { directory: Arc::clone(&directory), catalog: router.catalog_reader() };
         let reconciler = Reconciler::new(sessions.clone(), metadata, delays);
-        Self { router, directory, sessions, store, reconciler, ids, registering, ping, version }
+        Self {
+            router,
+            directory,
+            sessions,
+            store,
+            reconciler,
+            ids,
+            registering,
+            ping,
+            version,
+            always_replay: false,
+        }
+    }
+
+    /// Sets whether the workflows of this node's hosts are replayed after every operation.
+    #[must_use]
+    pub fn with_always_replay(self, always_replay: bool) -> Self {
+        Self { always_replay, ..self }
     }
 
     async fn hello(
@@ -298,7 +319,10 @@ impl HostService for Hosts {
 
 fn host_info(hello: &Hello, remote: Option<SocketAddr>, filter: &TypeFilter) -> HostInfo {
     let short = |text: &str| text.chars().take(128).collect::<String>();
+    let code = ["version", "callboard.build"]
+        .map(|name| hello.labels.get(name).map_or("", String::as_str));
     HostInfo {
+        build: u32::try_from(key_hash(&code.join("\n")) >> 32).unwrap_or_default(),
         strict_limit: filter.is_dedicated(),
         conditional_turns: hello.conditional_turns,
         instance_id: short(&hello.instance_id),
@@ -359,7 +383,7 @@ impl Frames {
 
 /// Estimates the size of a frame in bytes. The real size is at most slightly larger.
 ///
-/// Two kinds of frame can be large: a call result, and a run of turns with up to 3 MiB of state and arguments. A large
+/// A result can be large, and so can a run of turns, with up to 3 MiB of state and arguments. A large
 /// frame is sent alone, so that its message stays below the 4 MiB limit.
 fn frame_bytes(frame: &NodeFrame) -> usize {
     match &frame.frame {
@@ -383,6 +407,8 @@ fn frame_bytes(frame: &NodeFrame) -> usize {
             Some(turn_call_result::Outcome::Error(error)) => error.encoded_len() + 64,
             None => 64,
         },
+        Some(Frame::WorkflowResponse(response)) => response.encoded_len() + 16,
+        Some(Frame::StepUpdateResult(result)) => result.encoded_len() + 16,
         _ => 64,
     }
 }

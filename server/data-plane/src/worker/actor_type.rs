@@ -3,8 +3,8 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use callboard_types::{
-    Action, Durability, Epoch, Kind, Millis, SessionId, TypeDefinition, annotations::Annotations,
-    host_settings::HostSettings,
+    Action, Durability, Epoch, Kind, Millis, SessionId, Tick, TypeDefinition,
+    annotations::Annotations, host_settings::HostSettings,
 };
 
 use super::context::Context;
@@ -44,6 +44,8 @@ pub(super) struct ShardState {
     /// The epoch in which this node owns the shard, or zero if it does not.
     pub(super) epoch: Epoch,
     pub(super) claim: ClaimState,
+    /// When the claim succeeded.
+    pub(super) claimed_at: Tick,
     /// The number of the latest claim. Results of earlier claims are ignored, because their list of accepted calls may
     /// be incomplete.
     pub(super) claim_number: u64,
@@ -132,6 +134,9 @@ impl TypeState {
             full_fingerprints: cluster.fingerprints_arguments,
             before_version_12: cluster.before_version_12,
             before_version_14: cluster.before_version_14,
+            before_version_15: cluster.before_version_15,
+            claimed_at: state.claimed_at,
+            store_is_unusable: cx.store_is_unusable(),
         }
     }
 

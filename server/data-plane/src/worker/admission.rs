@@ -153,8 +153,10 @@ impl Admission {
         if operation == Some(AdminOperation::Deactivate) && executor.find(&routed).is_none() {
             return executor.cx.out.reply(routed.call.reply_to, Ok(Reply::default()));
         }
-        if routed.actor_type.definition.is_workflow() {
-            checks::normalise_argument(&executor.cx.budget, &mut routed);
+        if routed.actor_type.definition.is_workflow()
+            && let Err(error) = checks::normalise_argument(&executor.cx.budget, &mut routed)
+        {
+            return executor.cx.reject(routed.call.reply_to, error);
         }
         let slot = executor.activate(shard, &routed.key, routed.key_hash, routed.call.priority());
         if let Some(routed) = try_other_instance(executor, slot, routed) {

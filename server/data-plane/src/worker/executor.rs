@@ -199,6 +199,10 @@ impl Executor {
                 let Some(run) = self.actor_id(slot) else { return };
                 crate::metrics::workflow_event(&run, event);
             }
+            Effect::WarnWorkflow(warning) => {
+                let Some(run) = self.actor_id(slot) else { return };
+                crate::metrics::workflow_warning(&run, &warning);
+            }
             Effect::Route(call) => self.cx.route(*call),
             Effect::Deliver(outputs) => {
                 let Some(source) = self.actor_id(slot) else { return };

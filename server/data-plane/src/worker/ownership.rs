@@ -166,6 +166,7 @@ impl Ownership {
                 ClaimResult::Held { low_water } => {
                     let next_sequence = inbox.last().map_or(1, |call| call.sequence + 1);
                     state.claim = ClaimState::Held;
+                    state.claimed_at = executor.cx.round.now;
                     state.low_water = state.low_water.max(low_water);
                     state.next_sequence = state.next_sequence.max(next_sequence);
                     state.next_row = state.next_row.max(last_row + 1).max(first_sequence(epoch));

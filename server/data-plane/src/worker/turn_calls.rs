@@ -6,6 +6,7 @@ use callboard_proto::host::v1::{
     StepOperation, WorkflowRequest, step_report::Outcome, workflow_request::Request,
 };
 use callboard_types::{ActorId, CallError, ErrorKind, Millis, SessionId, Tick, limits, streams};
+use callboard_workflow::Asked;
 
 use super::{executor::Executor, round::Round, shards::Shards, table::Entry};
 use crate::{
@@ -16,8 +17,10 @@ use crate::{
     budget::{Budget, MemoryCategory},
     call::{Call, Lineage, Metadata, ReplyTo, inherit_principal, turn_call_id},
     catalog::Catalog,
+    convert,
     insight::{TRACE_CONTEXT, TRACEPARENT},
     session::SessionLink,
+    transcode,
     workers::{SessionCall, Slot},
 };
 
@@ -74,10 +77,21 @@ pub(super) fn on_workflow_requests(
             rejection = rejection.or_else(|| found?.only_key().err().map(Box::new));
         }
         prepare_request(executor, slot, &mut request);
+        let json = status_as_json(executor, slot, &request);
         executor.step(slot, |actor, env, fx| {
-            actor.on_workflow_request(env, session, (request, rejection), fx);
+            actor.on_workflow_request(env, session, Asked { request, rejection, json }, fx);
         });
     }
+}
+
+/// Returns the JSON form of a custom status that is a message with a registered descriptor.
+fn status_as_json(executor: &Executor, slot: Slot, request: &WorkflowRequest) -> Option<String> {
+    let Some(Request::CustomStatus(value)) = &request.request else { return None };
+    let is_message =
+        !value.type_url.is_empty() && value.data.len() <= limits::CUSTOM_STATUS_BYTES_MAX;
+    let value = is_message.then(|| convert::payload_from_proto(Some(value.clone())))?;
+    let workflow = executor.cx.shards.actor_type(executor.table.get(slot)?.type_id)?;
+    transcode::text(&workflow.runtime, &value).ok()?
 }
 
 /// Counts a request's value against the memory budget, makes a call continue the execution's span, and marks the end of a
@@ -164,12 +178,7 @@ fn check_write(catalog: &Catalog, request: &SessionCall) -> Result<(), CallError
         return Ok(());
     }
     let target = &request.target;
-    let found = catalog.require(&target.system, &target.actor_type)?;
-    if !found.definition.is_stream() || request.action != streams::WRITE {
-        let text = format!("cannot write to {target}, because its type is not a stream type");
-        return Err(CallError::new(ErrorKind::InvalidArgument, text));
-    }
-    found.usage().check_log_growth()
+    catalog.require(&target.system, &target.actor_type)?.check_stream_write(target, &request.action)
 }
 
 /// Builds a turn's call to another actor. Fails if it would deadlock or make the chain of waiting actors too long.

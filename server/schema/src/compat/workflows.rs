@@ -23,7 +23,7 @@ pub(super) fn add_actions(interface: &mut Interface, service: &ServiceDescriptor
         interface.actions.entry(action.to_owned()).or_insert(signature);
     };
     for method in service.methods() {
-        let action = action_of_method(method.name());
+        let action = crate::options::workflow_action(&method);
         let input = method.input();
         let output = method.output();
         if action == RUN {

@@ -5,9 +5,10 @@ use callboard_proto::host::v1::{UndoOperation, workflow_response::Response};
 use super::{history::History, host::HostLink};
 use crate::{
     context::Context,
-    journal::{Entry, Event, UNDO_PREFIX},
-    state::{Blocked, Pending, RunState, Stop},
-    value::Failure,
+    journal::{Entry, Event},
+    pending::{Pending, Stop},
+    state::{Blocked, RunState},
+    value::{Failure, digest},
 };
 
 /// The number of refused operations after which the node assumes that the code ignores their errors.
@@ -17,7 +18,7 @@ const REFUSALS_MAX: usize = 100;
 pub(super) struct Compensation {
     /// The request that receives the next instruction, and whether it reports the end of the function.
     waiter: Option<(u32, bool)>,
-    /// The operation that the host was last told to compensate.
+    /// The name of the compensation that the host was last told to run.
     undoing: String,
     refusals_left: usize,
 }
@@ -58,21 +59,27 @@ impl Compensation {
         host: &mut HostLink,
     ) -> bool {
         let Some((index, has_function_ended)) = self.waiter else { return false };
-        if !state.waiting.iter().all(Pending::is_compensation) {
+        if !have_operations_ended(state) {
             return false;
         }
-        let response = match history.next_undo() {
+        let response = match history.undo.next() {
             None if has_function_ended => None,
             None => return true,
             // The host learns of a compensation only when its function requests the operation.
-            Some((of, _)) if *of == self.undoing || !is_requested(history, of) => return false,
-            Some((of, value)) => {
-                self.undoing.clone_from(of);
+            Some(undo) if undo.name == self.undoing || !is_requested(history, &undo.of) => {
+                return false;
+            }
+            Some(undo) => {
+                self.undoing.clone_from(&undo.name);
                 cx.changes.must_save |= !std::mem::replace(&mut state.compensated, true);
                 Some(Response::Undo(UndoOperation {
-                    of: of.clone(),
-                    name: format!("{UNDO_PREFIX}{of}"),
-                    value: value.clone().map(|value| value.0),
+                    of: undo.of.clone(),
+                    name: undo.name.clone(),
+                    value: undo.value.clone().map(|value| value.0),
+                    idempotency_key: match undo.key.is_empty() {
+                        true => digest(&[&state.token, &undo.of]),
+                        false => undo.key.clone(),
+                    },
                 }))
             }
         };
@@ -83,10 +90,14 @@ impl Compensation {
 
     /// Returns the problem of an idle host that cannot run the next compensation.
     pub(super) fn problem(&self, state: &RunState, history: &History) -> Option<Box<Blocked>> {
-        let (of, _) = history.next_undo()?;
-        let is_due = self.has_waiter() && state.waiting.iter().all(Pending::is_compensation);
-        (is_due && !is_requested(history, &format!("{UNDO_PREFIX}{of}"))).then(|| missing(of))
+        let undo = history.undo.next()?;
+        let is_due = self.has_waiter() && have_operations_ended(state);
+        (is_due && !is_requested(history, &undo.name)).then(|| missing(&undo.of))
     }
+}
+
+fn have_operations_ended(state: &RunState) -> bool {
+    state.waiting.iter().all(Pending::is_compensation) && !state.stragglers.delays_undo()
 }
 
 fn is_requested(history: &History, name: &str) -> bool {
@@ -113,7 +124,9 @@ pub(super) fn begin(
     // Clients and nodes would retry a call whose error seems to come from the platform.
     let failure = Failure { from_actor: true, ..failure.unwrap_or_default() };
     let error = Failure::clone(state.error.get_or_insert(Box::new(failure)));
-    state.failed_from = Some(history.cause_of_failure(error.metadata.get("operation")));
+    let (from, repair) = history.errors.plan_retry(error.metadata.get("operation"), state.entries);
+    state.failed_from = Some(from);
+    state.repair = Some(Box::new(repair));
     state.unblock();
     cx.record(Entry::new(Event::Failing).with_error(error));
     state.waiting.stop(cx, Stop::Abandoned, |_| true);

@@ -8,11 +8,21 @@ use prost::Message as _;
 
 use super::{history::History, tentative::Tentative};
 
-/// A host's request, with the error that the node has found in the call that it describes.
+/// A host's request, with what the node has found out about it.
 #[derive(Debug)]
-pub(super) struct Asked {
-    pub(super) request: WorkflowRequest,
-    pub(super) rejection: Option<Box<CallError>>,
+pub struct Asked {
+    /// The request.
+    pub request: WorkflowRequest,
+    /// The error with which the requested call fails.
+    pub rejection: Option<Box<CallError>>,
+    /// The JSON form of a custom status that is a protobuf message.
+    pub json: Option<String>,
+}
+
+impl From<WorkflowRequest> for Asked {
+    fn from(request: WorkflowRequest) -> Self {
+        Self { request, rejection: None, json: None }
+    }
 }
 
 /// Requests that wait for the end of the replay, for other operations to end, or for the decision of a race.
@@ -58,31 +68,28 @@ impl Deferred {
         queue.into_iter().chain(branches)
     }
 
-    /// Takes the winner of a race: the ended branch whose last operation ended first. The order of the requests would
-    /// depend on the host's threads.
-    ///
-    /// A branch with an earlier outcome may be about to end too, so the race waits for it, unless the host `is_idle`.
-    pub(super) fn take_winner(
-        &mut self,
+    /// Returns the position of the next winner: the ended branch whose last operation ended first. The order of the
+    /// requests would depend on the host's threads. Also returns true if a rival with an earlier outcome may be about to end.
+    pub(super) fn next_winner(
+        &self,
         history: &History,
         tentative: &Tentative,
-        is_idle: bool,
-    ) -> Option<(WorkflowRequest, String)> {
-        let wins = |asked: &Asked| {
-            let race = &asked.request.name;
-            let has_ended = |name: &str| {
-                self.branches.iter().any(|it| it.request.name == *race && branch(it) == name)
-            };
-            let ends = history.branches(race);
-            let own = ends.get(branch(asked)).map_or(0, |(end, _)| *end);
-            let is_ahead = |(name, (end, is_busy)): (&&str, &(u64, bool))| {
-                *end < own && (has_ended(name) || !is_idle && !is_busy)
-            };
-            history.get(race).is_none() && !tentative.covers(race) && !ends.iter().any(is_ahead)
-        };
-        let at = self.branches.iter().position(wins)?;
+    ) -> Option<(usize, bool)> {
+        let undecided = self.branches.iter().enumerate().filter(|(_, asked)| {
+            history.get(&asked.request.name).is_none() && !tentative.covers(&asked.request.name)
+        });
+        let candidates = undecided.map(|(at, asked)| {
+            let ends = history.branches(&asked.request.name);
+            let own = ends.get(branch(asked)).copied().unwrap_or(0);
+            (own, at, ends.values().any(|end| (1..own).contains(end)))
+        });
+        candidates.min().map(|(_, at, has_rival)| (at, has_rival))
+    }
+
+    /// Takes the request at that position, with the name of its branch.
+    pub(super) fn take_winner(&mut self, at: usize) -> (WorkflowRequest, String) {
         let winner = branch(&self.branches[at]).to_owned();
-        Some((self.branches.remove(at).request, winner))
+        (self.branches.remove(at).request, winner)
     }
 }
 

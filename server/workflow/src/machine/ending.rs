@@ -6,7 +6,8 @@ use callboard_types::{ErrorKind, limits};
 use crate::{
     context::Context,
     journal::Kind,
-    state::{Blocked, Pending, RunState},
+    pending::{Disconnect, Pending},
+    state::{Blocked, RunState},
     value::{Failure, Value},
 };
 
@@ -25,6 +26,9 @@ pub(super) enum End {
     Yielded,
     /// The host did not finish the execution.
     Lost(Failure),
+    /// The host's session has closed. Unless the function was only waiting, this has the milliseconds since its last request
+    /// or response.
+    Crashed(Option<u64>),
     Blocked(Box<Blocked>),
     /// The host cannot decode the input.
     Undecodable(Failure),
@@ -35,8 +39,19 @@ pub(super) enum End {
 }
 
 impl End {
-    pub(super) fn lost() -> Self {
-        Self::Lost(Failure::new(ErrorKind::TurnCrashedHost, "the host disconnected"))
+    pub(super) fn disconnected() -> Failure {
+        Failure::new(ErrorKind::TurnCrashedHost, "the host disconnected")
+    }
+
+    /// Returns the way in which the host has left, if it has.
+    pub(super) fn disconnect(&self, cx: &Context<'_>) -> Option<Disconnect> {
+        let has_left = matches!(self, Self::Lost(_) | Self::Crashed(_)) && !cx.is_leaving;
+        has_left.then_some(if cx.is_draining { Disconnect::Drained } else { Disconnect::Crashed })
+    }
+
+    /// Returns true if the next execution continues where this one has ended.
+    pub(super) fn keeps_journal(&self) -> bool {
+        !matches!(self, Self::Restarted(_) | Self::Returned(_) | Self::Failed)
     }
 
     pub(super) fn unresponsive() -> Self {
@@ -83,6 +98,7 @@ impl End {
             it.kind != Kind::Signal && it.due_at.is_some_and(|due| due > cx.now.after(longest_ms))
         };
         let stay_ms = match cx.is_crowded {
+            _ if state.has_slow_threads => PARK_MS.1,
             true => operations / REPLAYED_PER_MS,
             false if state.waiting.iter().all(ends_later) => PARK_MS.0,
             false => longest_ms,

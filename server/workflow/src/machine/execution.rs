@@ -6,23 +6,27 @@ use callboard_proto::host::v1::{
     WorkflowFinish, node_frame::Frame, workflow_finish, workflow_request::Request,
     workflow_response::Response,
 };
-use callboard_types::{Tick, limits};
+use callboard_types::Tick;
 
 use super::{
     compensation::{self, Compensation},
+    custom_status::CustomStatus,
     deferred::{Asked, Deferred},
     ending::End,
     history::History,
     host::HostLink,
-    lifecycle,
+    idle, lifecycle, matching, reports,
     request::{self, code_changed, describe, has_capacity, identify, is_journal_full},
     starter::Starter,
     tentative::Tentative,
+    updates::Unclaimed,
+    waits,
 };
 use crate::{
     context::Context,
-    journal::{Event, Kind, label},
-    state::{Blocked, Pending, RunState, Stop},
+    journal::{Event, Kind},
+    pending::{Disconnect, Pending, Stop},
+    state::{Blocked, RunState},
     value::{Failure, Value},
 };
 
@@ -30,6 +34,8 @@ use crate::{
 const POLL_MS: u64 = 250;
 /// How long an idle function may leave a stored operation unrequested, in milliseconds.
 const STALL_MS: u64 = 500;
+/// A node that always replays does so after one more outcome for each this many operations, which bounds the total cost.
+const OPERATIONS_PER_UNREPLAYED: u32 = 50;
 
 #[derive(Debug, Default)]
 pub(super) struct Execution {
@@ -39,7 +45,12 @@ pub(super) struct Execution {
     pub(super) is_dry_run: bool,
     /// True once the code has continued past the stored operations.
     pub(super) has_progressed: bool,
-    starter: Starter,
+    pub(super) starter: Starter,
+    pub(super) status: CustomStatus,
+    /// True once the function has ended, so that it receives no more signals.
+    has_returned: bool,
+    /// The number of operations that have ended during this execution.
+    new_outcomes: u32,
     deferred: Deferred,
     tentative: Tentative,
     compensation: Compensation,
@@ -52,10 +63,26 @@ pub(super) struct Execution {
 }
 
 impl Execution {
-    pub(super) fn new(history: History) -> Self {
+    pub(super) fn new(history: History, mut unclaimed: Unclaimed) -> Self {
+        unclaimed.retain_new(&history);
         let mut execution = Self { history, ..Self::default() };
+        execution.starter.unclaimed = unclaimed;
         execution.compensation.expect_refusals(0);
         execution
+    }
+
+    /// Returns the parts that outlive the execution.
+    pub(super) fn close(self, disconnect: Option<Disconnect>) -> (History, Unclaimed) {
+        let mut unclaimed = self.starter.unclaimed;
+        if self.host.is_eager && self.host.number > 0 && disconnect == Some(Disconnect::Crashed) {
+            unclaimed.eager_execution = Some(self.host.number);
+        }
+        (self.history, unclaimed)
+    }
+
+    /// Returns the time since the last request or response, unless the function only waits.
+    pub(super) fn busy_ms(&self, now: Tick) -> Option<u64> {
+        (!self.host.is_idle() || !self.is_waiting()).then(|| self.host.silent_ms(now))
     }
 
     fn may_start(&self, cx: &Context<'_>) -> bool {
@@ -66,13 +93,22 @@ impl Execution {
         self.may_start(cx)
             && self.history.accepts_any_name()
             && self.tentative.is_empty()
+            && self.starter.unclaimed.is_empty()
+            && self.history.signals.is_empty()
+            && !cx.always_replays
+            && state.crashes == 0
+            && state.stragglers.awaited().next().is_none()
             && has_capacity(state)
             && !is_journal_full(state)
     }
 
     /// Returns true if the function waits for an event outside its host, and has been found to match the journal.
     pub(super) fn is_parked(&self) -> bool {
-        self.host.is_idle() && self.history.is_replayed()
+        let may_be_idle = self.host.is_idle() || self.host.foreign_wait.is_some();
+        may_be_idle
+            && self.is_waiting()
+            && self.history.is_replayed()
+            && !self.starter.attempts.has_detached()
     }
 
     fn is_waiting(&self) -> bool {
@@ -80,19 +116,24 @@ impl Execution {
             || self.deferred.first().is_some()
             || self.last_request.is_some()
             || self.compensation.has_waiter();
-        has_requests && self.starter.attempts.is_empty()
+        has_requests && !self.starter.attempts.has_own()
     }
 
     pub(super) fn next_wake(&self, now: Tick) -> Tick {
-        let check_at = if self.is_waiting() { self.host.check_at() } else { Tick::NEVER };
+        let check_at = if self.is_waiting() && self.end.is_none() {
+            self.host.check_at(true)
+        } else {
+            Tick::NEVER
+        };
         now.plus_millis(POLL_MS).min(check_at).min(self.starter.attempts.next_wake())
     }
 
     pub(super) fn on_request(&mut self, cx: &mut Context<'_>, state: &mut RunState, asked: Asked) {
         let name = &asked.request.name;
         let index = asked.request.index;
+        self.host.is_eager = false;
         if let Some(Request::Idle(number)) = asked.request.request {
-            return self.host.on_idle(number);
+            return self.host.on_idle(number, asked.request.foreign_wait);
         }
         self.host.on_activity(cx.now.tick);
         let attempts = &mut self.starter.attempts;
@@ -100,7 +141,7 @@ impl Execution {
             Some(Request::Watch(_)) => attempts.watch(cx, &mut self.host, name, index),
             Some(Request::Report(report)) if attempts.contains(name) => {
                 self.history.wait(name, index);
-                attempts.report(cx, &mut self.host, &mut state.waiting, name, report);
+                attempts.report(cx, &mut self.host, state, name, report);
             }
             Some(Request::Abandon(_)) => {
                 if let Some(deferred) = self.deferred.remove(|it| it.name == *name) {
@@ -109,14 +150,30 @@ impl Execution {
                 self.tentative.abandon(name, state, cx.now.tick);
                 self.host.respond(cx, index, None);
             }
+            Some(
+                command @ (Request::Release(_)
+                | Request::Pause(_)
+                | Request::CustomStatus(_)
+                | Request::Notice(_)),
+            ) => match self.on_command(cx, state, name, (command, asked.json)) {
+                Ok(()) => self.host.respond(cx, index, None),
+                Err(blocked) => self.block(blocked),
+            },
             Some(Request::Finish(WorkflowFinish {
                 outcome: Some(workflow_finish::Outcome::Exception(error)),
                 stack_trace,
+                ..
             })) if state.error.is_none() => {
                 self.block(Blocked::by_exception(Failure::from(error).with_trace(stack_trace)));
             }
-            Some(Request::Finish(_) | Request::Restart(_)) => self.last_request = Some(asked),
-            _ => self.on_operation(cx, state, asked),
+            Some(Request::Finish(_) | Request::Restart(_)) => {
+                self.has_returned = true;
+                self.last_request = Some(asked);
+            }
+            _ => {
+                self.host.on_operation();
+                self.on_operation(cx, state, asked);
+            }
         }
         if self.deferred.is_full() {
             self.deferred = Deferred::default();
@@ -124,14 +181,45 @@ impl Execution {
         }
     }
 
+    /// Handles a request for which the function does not wait.
+    fn on_command(
+        &mut self,
+        cx: &mut Context<'_>,
+        state: &mut RunState,
+        name: &str,
+        (command, json): (Request, Option<String>),
+    ) -> Result<(), Box<Blocked>> {
+        match command {
+            Request::CustomStatus(value) => return self.status.set(cx, state, Value(value), json),
+            Request::Notice(notice) => return idle::on_notice(cx, state, notice),
+            Request::Pause(is_paused) => {
+                let wait = state
+                    .waiting
+                    .0
+                    .iter_mut()
+                    .find(|it| it.kind == Kind::Signal && it.name == name);
+                wait.into_iter().for_each(|it| it.is_paused = is_paused);
+            }
+            _ if self.history.get(name).is_some_and(|it| it.kind == Kind::Limit) => {
+                self.tentative.release(name, cx.now.tick);
+            }
+            _ => {
+                let text = format!(
+                    "the function has released {name:?}, but no `limit` in that scope has this name"
+                );
+                lifecycle::warn(cx, state, "INVALID_OPERATION", text);
+            }
+        }
+        Ok(())
+    }
+
     fn block(&mut self, blocked: Box<Blocked>) {
         self.end.get_or_insert(End::Blocked(blocked));
     }
 
     fn refuse(&mut self, cx: &mut Context<'_>, asked: &Asked, stop: Stop) {
-        let mut error = stop.error();
-        error.metadata.insert("operation".into(), asked.request.name.clone());
-        self.host.respond(cx, asked.request.index, Some(Response::Error(error.to_proto())));
+        let error = stop.error_of(&asked.request.name).to_proto();
+        self.host.wake(cx, asked.request.index, Some(Response::Error(error)));
     }
 
     fn on_operation(&mut self, cx: &mut Context<'_>, state: &mut RunState, asked: Asked) {
@@ -152,24 +240,22 @@ impl Execution {
         let known = self.history.get(&request.name);
         let refusal = self.history.refusal(&request.name, request.shielded);
         let has_started = matches!(&request.request, Some(Request::Step(step)) if step.started);
-        if let Some(known) = known.filter(|known| !known.is_requested) {
-            let may_differ = matches!(kind, Kind::Race | Kind::Limit);
-            if known.kind == kind && (known.target == target || may_differ) {
-                return self.attach(state, asked);
+        if known.is_some_and(|known| !known.is_requested) {
+            match matching::check(cx, state, &mut self.history, request, (kind, &target)) {
+                Ok(()) => self.attach(state, asked),
+                Err(blocked) => self.block(blocked),
             }
-            let recorded = (request.name.clone(), label(known.kind, &request.name, &known.target));
-            self.block(code_changed(recorded, describe(request)));
         } else if kind == Kind::Race && known.is_none() && is_journal_full(state) {
             self.block(request::journal_full());
         } else if kind == Kind::Race && known.is_none_or(|known| known.kind == kind) {
             match self.history.winner(&request.name).map(|it| Response::Winner(it.to_owned())) {
                 None => self.deferred.push(asked),
-                winner => self.host.respond(cx, request.index, winner),
+                winner => self.host.wake(cx, request.index, winner),
             }
         } else if let Some(is_new) =
             self.history.patch(&request.name).filter(|_| kind == Kind::Patch)
         {
-            self.host.respond(cx, request.index, Some(Response::Patched(is_new)));
+            self.host.wake(cx, request.index, Some(Response::Patched(is_new)));
         } else if let Some(stop) = refusal.filter(|_| !has_started && kind != Kind::Patch) {
             self.on_refused(cx, state, asked, stop);
         } else if known.is_some() {
@@ -177,7 +263,7 @@ impl Execution {
         } else if kind == Kind::Limit && self.history.will_refuse(&request.name, request.shielded) {
             self.deferred.push(asked);
         } else if kind == Kind::Limit && self.is_dry_run {
-            self.host.respond(cx, request.index, None);
+            self.host.wake(cx, request.index, None);
         } else if matches!(kind, Kind::Limit | Kind::Patch)
             || has_capacity(state) && (has_started || self.may_start(cx))
         {
@@ -190,7 +276,17 @@ impl Execution {
     fn on_refused(&mut self, cx: &mut Context<'_>, state: &mut RunState, asked: Asked, stop: Stop) {
         // A branch that ignores these errors would keep the host and the node busy, so it gets no response.
         if !self.compensation.count_refusal() {
-            self.refuse(cx, &asked, stop);
+            let Asked { request, .. } = &asked;
+            // Format 1 has no entries for refusals, so a replay can meet new ones.
+            if !self.history.is_replayed()
+                || self.history.get(&request.name).is_some()
+                || is_journal_full(state)
+            {
+                return self.refuse(cx, &asked, stop);
+            }
+            cx.record(request::refusal(request, stop));
+            self.sync(cx, state);
+            self.history.wait(&request.name, request.index);
         } else if !self.may_start(cx) {
             self.deferred.push(asked);
         } else if stop == Stop::Cancelled {
@@ -200,7 +296,7 @@ impl Execution {
     }
 
     /// Lets a request wait for a known operation.
-    fn attach(&mut self, state: &RunState, Asked { request, rejection }: Asked) {
+    fn attach(&mut self, state: &RunState, Asked { request, rejection, .. }: Asked) {
         self.history.wait(&request.name, request.index);
         if let Some(details) = request.request
             && state.waiting.position(&request.name).is_some()
@@ -216,11 +312,15 @@ impl Execution {
         asked: Asked,
         stop: Option<Stop>,
     ) {
-        let pending = match request::admit(cx, state, &asked.request, stop) {
+        let mut pending = match request::admit(cx, state, &asked.request, stop) {
             Ok(pending) => pending,
             Err(blocked) => return self.block(blocked),
         };
-        self.has_progressed |= self.history.is_replayed();
+        pending.after_error = self.history.errors.latest();
+        if self.history.is_replayed() {
+            pending.ordered = matches!(pending.kind, Kind::Limit | Kind::Patch);
+            self.has_progressed = true;
+        }
         self.history.add_pending(&pending);
         let at = state.waiting.0.len();
         state.waiting.0.push(pending);
@@ -234,7 +334,7 @@ impl Execution {
         if self.tentative.is_empty() || !self.history.is_replayed() || self.end.is_some() {
             return false;
         }
-        let races = self.tentative.confirm(cx, state);
+        let races = self.tentative.confirm(cx, state, &self.history);
         self.sync(cx, state);
         races.iter().for_each(|race| self.history.mark_delivered(race));
         true
@@ -243,12 +343,14 @@ impl Execution {
     fn on_last_request(&mut self, cx: &mut Context<'_>, state: &mut RunState, asked: Asked) {
         let index = asked.request.index;
         self.confirm(cx, state);
+        self.status.store(cx, state);
         let has_ended = matches!(asked.request.request, Some(Request::Finish(_)));
         let failure = match asked.request.request {
             Some(Request::Finish(WorkflowFinish {
                 outcome: Some(workflow_finish::Outcome::Failure(error)),
                 stack_trace,
-            })) => Some(Failure::from(error).with_trace(stack_trace)),
+                error_class,
+            })) => Some(Failure::from(error).with_trace(stack_trace).with_class(error_class)),
             _ if state.error.is_some() => None,
             Some(Request::Restart(input)) => {
                 state.waiting.stop(cx, Stop::Abandoned, |it| it.kind != Kind::Child);
@@ -265,60 +367,111 @@ impl Execution {
         for entry in lifecycle::append(cx, state) {
             if entry.event == Event::Ended {
                 self.starter.remove(&entry.name);
+                self.new_outcomes += u32::from(!entry.refused);
             }
             self.history.apply(entry);
         }
-        (state.unread_signals, state.unread_bytes) = self.history.signals.count_and_bytes();
+        self.history.signals.count_into(state);
     }
 
     /// Does everything that has become possible. Returns the end of the execution, if that is due.
     pub(super) fn advance(&mut self, cx: &mut Context<'_>, state: &mut RunState) -> Option<End> {
         self.sync(cx, state);
         self.host.turn_id?;
-        while self.advance_once(cx, state) {
+        if let Some(blocked) = reports::invalid_result(&state.waiting).filter(|_| !self.is_dry_run)
+        {
+            self.block(blocked);
+        }
+        while self.advance_once(cx, state)
+            || !self.is_dry_run && self.starter.attempts.check_detached(cx, state)
+        {
             self.sync(cx, state);
         }
-        if !self.starter.attempts.enforce(cx, &mut self.host, &mut state.waiting) {
+        if !self.starter.attempts.enforce(cx, &mut self.host, state) {
             return Some(End::Yielded);
         }
-        if self.starter.attempts.is_empty() && self.end.is_none() {
+        self.host.repeat_quick_check(cx);
+        if !self.starter.attempts.has_own() && self.end.is_none() {
             self.end = self.check_idle(cx, state);
         }
         let is_eager = self.is_eager(cx, state);
         for frame in &mut cx.changes.frames {
             if let Frame::WorkflowResponse(response) = frame {
                 response.eager = is_eager;
+                self.host.is_eager = is_eager && state.waiting.0.is_empty();
             }
         }
-        self.end.take_if(|_| self.starter.attempts.is_empty())
+        match self.starter.attempts.has_own() {
+            true => {
+                (cx.is_leaving && self.starter.attempts.are_detachable()).then_some(End::Yielded)
+            }
+            false => self.end.take(),
+        }
     }
 
     fn advance_once(&mut self, cx: &mut Context<'_>, state: &mut RunState) -> bool {
-        let is_idle = self.host.is_idle();
-        if let Some((index, entry)) = self.history.release() {
-            self.host.respond_with(cx, index, *entry);
-        } else if self.history.take_decisions() {
+        let receiver = waits::next_receiver(&mut state.waiting, &self.history.signals);
+        let receiver = receiver.filter(|_| !self.has_returned);
+        let is_held =
+            !self.has_returned && self.history.may_signal_precede(receiver.map(|it| it.arrival));
+        if !is_held && self.release(cx) {
+            return true;
+        }
+        if self.history.take_decisions() {
             let branches =
                 self.history.waiters_peak() + state.waiting.0.len() + self.deferred.len();
             self.compensation.expect_refusals(branches);
             self.deferred.take_all().for_each(|asked| self.on_operation(cx, state, asked));
-        } else if !self.may_start(cx) {
-            return false;
-        } else if (is_idle || self.tentative.is_overdue(cx.now.tick)) && self.confirm(cx, state) {
-            self.has_progressed = true;
-        } else if let Some((request, winner)) =
-            self.deferred.take_winner(&self.history, &self.tentative, is_idle)
+            return true;
+        }
+        if self.may_start(cx) && self.start_next(cx, state) {
+            return true;
+        }
+        // The rest depends on which operations the function has requested or cancelled so far.
+        let is_open = self.may_start(cx) && self.history.order.is_open();
+        let next = self.history.position();
+        let receiver = receiver.filter(|it| is_open && it.arrival < next);
+        let skippable = self.history.order.skippable();
+        if !(is_held || receiver.is_some() || skippable.is_some()) || !self.host.await_reaction(cx)
         {
-            self.host.respond(cx, request.index, Some(Response::Winner(winner.clone())));
-            self.tentative.add_winner(request.name, winner, cx.now.tick);
+            return false;
+        }
+        match (receiver, skippable) {
+            (_, Some(rank)) => self.history.order.remove(rank),
+            (Some(receiver), _) => receiver.receive(cx, state, &self.history),
+            (None, None) => return self.release(cx),
+        }
+        true
+    }
+
+    fn release(&mut self, cx: &mut Context<'_>) -> bool {
+        let Some((index, entry)) = self.history.release() else { return false };
+        self.host.respond_with(cx, index, *entry);
+        true
+    }
+
+    /// Takes one step beyond the journal. Returns false if none is due.
+    fn start_next(&mut self, cx: &mut Context<'_>, state: &mut RunState) -> bool {
+        let has_continued = self.host.has_reacted()
+            || self.tentative.is_urgent() && self.host.await_reaction(cx)
+            || self.tentative.is_overdue(cx.now.tick);
+        if has_continued && self.confirm(cx, state) {
+            self.has_progressed = true;
+        } else if self.history.order.is_open()
+            && let Some((at, has_rival)) = self.deferred.next_winner(&self.history, &self.tentative)
+            && (!has_rival || self.host.await_reaction(cx))
+        {
+            let (request, winner) = self.deferred.take_winner(at);
+            self.host.wake(cx, request.index, Some(Response::Winner(winner.clone())));
+            self.tentative.add_winner(request.name, winner, self.history.position(), cx.now.tick);
         } else if let Some(asked) = self.last_request.take() {
             self.on_last_request(cx, state, asked);
-        } else if let Some(at) = self.starter.next(state, &self.history) {
+        } else if let Some(at) = self.starter.next(state) {
             self.has_progressed = true;
             self.starter.start(cx, (state, at), &mut self.history, &mut self.host);
-        } else if has_capacity(state)
-            && let Some(asked) = self.deferred.remove(|it| !self.tentative.covers(&it.name))
-        {
+        } else if !has_capacity(state) {
+            return waits::stop_paused(cx, &mut state.waiting);
+        } else if let Some(asked) = self.deferred.remove(|it| !self.tentative.covers(&it.name)) {
             self.on_operation(cx, state, asked);
         } else {
             let is_done = self.compensation.advance(cx, state, &self.history, &mut self.host);
@@ -329,16 +482,24 @@ impl Execution {
     }
 
     /// Decides about an execution that runs no step.
-    fn check_idle(&mut self, cx: &mut Context<'_>, state: &RunState) -> Option<End> {
+    fn check_idle(&mut self, cx: &mut Context<'_>, state: &mut RunState) -> Option<End> {
         let silent_ms = self.host.silent_ms(cx.now.tick);
-        if cx.is_draining {
+        let has_detached = self.starter.attempts.has_detached();
+        let is_replay_due = cx.always_replays
+            && self.new_outcomes > state.operations / OPERATIONS_PER_UNREPLAYED
+            && self.tentative.is_empty()
+            && !has_detached;
+        if cx.is_draining || is_replay_due {
             return Some(End::Yielded);
         }
-        if !self.host.is_idle() {
-            if self.is_waiting() {
-                self.host.check_if_due(cx);
-            }
-            return (silent_ms >= limits::TURN_TIMEOUT_DEFAULT_MS).then(End::unresponsive);
+        let is_waiting = self.is_waiting();
+        if has_detached && self.history.is_replayed() {
+            self.host.check_if_due(cx, is_waiting);
+            return None;
+        }
+        match idle::confirm(cx, state, &mut self.host, is_waiting) {
+            Ok(true) => {}
+            other => return other.err(),
         }
         let is_limited = |it: &Pending| {
             it.kind == Kind::Limit && self.history.get(&it.name).is_some_and(|it| it.is_requested)
@@ -346,24 +507,41 @@ impl Execution {
         let mismatch = self.mismatch().filter(|_| !state.waiting.iter().any(is_limited));
         let Some(problem) = mismatch.or_else(|| self.compensation.problem(state, &self.history))
         else {
-            let end = End::of_idle(cx, state, silent_ms);
+            if self.history.is_replayed() {
+                self.status.store(cx, state);
+            }
+            let end = End::of_idle(cx, state, silent_ms).filter(|_| !has_detached);
+            if end.is_some()
+                && !self.is_dry_run
+                && state.waiting.0.is_empty()
+                && state.next_due().is_none()
+            {
+                return Some(idle::stalled());
+            }
             // A timer in the host may raise the same exception again while the function waits.
             let may_recur = state.blocked.as_ref().is_some_and(|it| it.exception.is_some());
             self.has_progressed |= end.is_some() || !may_recur;
             return end;
         };
-        if silent_ms < STALL_MS {
+        let has_threads = state.has_slow_threads
+            || state.warnings.iter().any(|it| it.reason == "NATIVE_CONCURRENCY");
+        if silent_ms < if has_threads { idle::FOREIGN_WAIT_MAX_MS / 2 } else { STALL_MS } {
             return None;
         }
         // New code has added this limit to a part of the run that needs no permit any more.
         if let Some(limit) =
             self.deferred.remove(|it| matches!(it.request, Some(Request::Permit(_))))
         {
-            self.host.respond(cx, limit.request.index, None);
+            self.host.wake(cx, limit.request.index, None);
             return None;
         }
         // The code may only have reordered its operations.
-        if self.history.ignore_order() {
+        if self.history.order.ignore() {
+            let text = format!(
+                "a replay could not follow the order of the first execution: {}",
+                problem.message
+            );
+            lifecycle::warn(cx, state, "ORDER_CHANGED", text);
             self.first_mismatch = Some(problem);
             self.host.on_activity(cx.now.tick);
             return None;
@@ -381,7 +559,9 @@ impl Execution {
         let new = self.deferred.first().or(self.last_request.as_ref().map(|it| &it.request));
         let requested = (new.map(describe).or_else(|| self.history.first_awaited()))
             .unwrap_or_else(|| (String::new(), request::END_LABEL.to_owned()));
-        first.or_else(|| Some(code_changed(recorded, requested)))
+        first.or_else(|| {
+            Some(matching::explain_fork(&self.history, code_changed(recorded, requested)))
+        })
     }
 
     pub(super) fn take_end(&mut self) -> Option<End> {

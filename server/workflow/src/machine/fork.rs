@@ -4,7 +4,11 @@ use std::collections::BTreeSet;
 
 use callboard_types::{CallError, ErrorKind, limits};
 
-use super::{Run, new_state};
+use super::{
+    Run,
+    errors::{Repeats, has_effect},
+    new_state,
+};
 use crate::{
     context::Context,
     journal::{Entry, Event, UNDO_PREFIX},
@@ -12,7 +16,7 @@ use crate::{
 };
 
 /// Creates a run that has the outcomes of the run `source` up to the operation `before`. It executes that operation and the
-/// later ones itself.
+/// later ones itself. Also returns those whose effects it may thus repeat.
 ///
 /// # Errors
 /// Fails if the journal lacks the operation, or if the copy would be too large or would not describe the outside world.
@@ -21,7 +25,7 @@ pub fn fork(
     (source, mut journal): (&str, Vec<Entry>),
     before: &str,
     seed: &str,
-) -> Result<Run, CallError> {
+) -> Result<(Run, Repeats), CallError> {
     let refuse = |problem: String| {
         let text = format!("the run {source:?} cannot be forked before {before:?}: {problem}");
         Err(CallError::new(ErrorKind::InvalidArgument, text))
@@ -78,5 +82,10 @@ pub fn fork(
     state.has_undo = journal.iter().any(|it| it.undo);
     cx.changes.entries = journal;
     cx.record(Entry { name: source.to_owned(), ..Entry::new(Event::Forked) });
-    Ok(Run::load(state))
+    let mut repeats = Repeats::default();
+    let mut named = BTreeSet::new();
+    for entry in rest.iter().filter(|it| has_effect(it) && named.insert(&it.name)) {
+        repeats.add(&entry.name);
+    }
+    Ok((Run::load(state), repeats))
 }

@@ -5,10 +5,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{signals::Signals, voided};
+use super::{
+    errors::Errors,
+    order::{Order, Rank},
+    signals::Signals,
+    undo_stack::UndoStack,
+    voided,
+};
 use crate::{
     journal::{Entry, Event, Kind, REPLACES_CHILD, UNDO_PREFIX, label},
-    state::{Pending, Stop},
+    pending::{Pending, Stop},
     value::{Metadata, Value},
 };
 
@@ -17,26 +23,21 @@ use crate::{
 pub(super) struct Known {
     pub(super) kind: Kind,
     pub(super) target: String,
+    /// The fingerprint of a step's arguments.
+    pub(super) arguments: String,
     /// True once this execution has requested the operation.
     pub(super) is_requested: bool,
     /// True if the code must request the operation before it may begin a new one.
     is_required: bool,
-    /// The number of the entry with which the operation ended.
-    ended: Option<u64>,
-    /// The operation's place in a race: that entry, or the arrival of the signal that it has received.
+    /// The place of the operation's outcome.
+    ended: Option<Rank>,
+    /// The operation's place in a race: its last entry, or the arrival of the signal that it has received. It is 0 for
+    /// the entries that an inner race adds when it is decided.
     occurred: u64,
     /// The entry with which it ended, until it is released.
     outcome: Option<Box<Entry>>,
     /// The index of the request that waits for the operation.
     waiter: Option<u32>,
-}
-
-impl Known {
-    /// Returns the entry that the replay must reach before the outcome is released. Limits and patches do not wait,
-    /// because new code may add them in front of the stored operations.
-    fn rank(&self) -> Option<u64> {
-        self.ended.map(|it| if matches!(self.kind, Kind::Limit | Kind::Patch) { 0 } else { it })
-    }
 }
 
 #[derive(Debug, Default)]
@@ -46,31 +47,30 @@ pub(super) struct History {
     pub(super) signals: Signals,
     /// The ids of the children that a retry continues, by the name of their operation.
     pub(super) retried_children: BTreeMap<String, String>,
+    pub(super) order: Order,
+    pub(super) undo: UndoStack,
+    pub(super) errors: Errors,
+    /// The JSON arguments of the calls and children that the code has not requested yet.
+    pub(super) sent: BTreeMap<String, Value>,
+    /// The run of which this one is a fork, and the number of copied entries.
+    source: Option<(String, u64)>,
     /// The number of entries.
     len: u64,
     known: BTreeMap<String, Known>,
     /// The number of known operations that were not requested, and how many of them are required.
     unrequested: (usize, usize),
-    /// The entries of the required outcomes that were not released. No later outcome is released before them.
-    unreleased: BTreeSet<u64>,
-    /// The outcomes that have a waiter, by [`Known::rank`].
-    awaited: BTreeSet<(u64, String)>,
     waiters: usize,
     waiters_peak: usize,
-    /// True if outcomes are released in any order.
-    is_unordered: bool,
+    /// True if the last released outcome was that of a wait.
+    follows_wait: bool,
     /// The winner of each race, and the entry of that decision.
-    races: BTreeMap<String, (String, u64)>,
+    races: BTreeMap<String, (String, Rank)>,
     /// The answer of each patch. Unlike other operations, a patch may be requested again.
     patches: BTreeMap<String, bool>,
-    cancelled_at: Option<u64>,
-    failing_at: Option<u64>,
+    cancelled_at: Option<Rank>,
+    failing_at: Option<Rank>,
     /// The entries of the decisions that the replay has not reached: races, a cancellation and a failure.
-    decisions: BTreeSet<u64>,
-    /// The operations to compensate with their results, oldest first.
-    undoable: Vec<(String, Option<Value>)>,
-    /// The entry of the last outcome, if that was an error.
-    last_error: Option<u64>,
+    decisions: BTreeSet<Rank>,
 }
 
 impl History {
@@ -78,6 +78,11 @@ impl History {
         let voided = voided::find(&mut entries);
         let mut history = Self::default();
         for entry in entries {
+            if let Some(argument) =
+                entry.value.as_ref().filter(|it| entry.event == Event::Sent && it.is_json())
+            {
+                history.sent.insert(entry.name.clone(), argument.clone());
+            }
             match voided.contains(&history.len) {
                 true => history.skip(&entry),
                 false => history.apply(entry),
@@ -99,6 +104,7 @@ impl History {
 
     pub(super) fn apply(&mut self, entry: Entry) {
         let number = self.len;
+        let rank = Rank::of(number, &entry);
         self.len += 1;
         match entry.event {
             Event::Started => {
@@ -108,51 +114,67 @@ impl History {
             Event::Signal => self.signals.add(number, entry),
             Event::Sent | Event::AttemptFailed => _ = self.signals.on_operation(&entry),
             Event::Ended => self.on_ended(number, entry),
+            Event::EndedLate => self.undo.on_ended_late(number, entry),
             Event::Cancelled => {
-                self.cancelled_at = Some(number);
-                self.decisions.insert(number);
+                self.cancelled_at = Some(rank);
+                self.decide(rank);
             }
             Event::Failing => {
-                self.failing_at = Some(number);
-                self.decisions.insert(number);
+                self.failing_at = Some(rank);
+                self.decide(rank);
             }
             // An approval of the original run does not approve its fork.
             Event::Forked => {
                 self.signals = Signals::default();
                 self.retried_children.clear();
+                self.source = Some((entry.name, number));
             }
             Event::Blocked | Event::Retried | Event::Skipped => {}
         }
     }
 
+    fn decide(&mut self, rank: Rank) {
+        self.decisions.insert(rank);
+        self.order.fix(rank);
+    }
+
     fn on_ended(&mut self, number: u64, entry: Entry) {
+        let rank = Rank::of(number, &entry);
         let arrival = self.signals.on_operation(&entry);
-        if let Some(undone) = entry.name.strip_prefix(UNDO_PREFIX) {
-            self.undoable.pop_if(|(name, _)| name == undone);
-        } else if entry.undo {
-            self.undoable.push((entry.name.clone(), entry.value.clone()));
-        }
-        if entry.kind == Some(Kind::Race) {
+        let is_race = entry.kind == Some(Kind::Race);
+        self.undo.on_ended(&entry);
+        self.errors.on_ended(number, &entry);
+        if is_race {
             self.signals.on_race(&entry.name, &entry.target);
-            self.races.insert(entry.name.clone(), (entry.target.clone(), number));
-            self.decisions.insert(number);
+            self.races.insert(entry.name.clone(), (entry.target.clone(), rank));
+            self.decide(rank);
         } else if entry.kind == Some(Kind::Patch) {
             self.patches.insert(entry.name.clone(), entry.value == Some(Value::json(&true)));
-        } else if !entry.abandoned {
-            self.last_error = entry.error.is_some().then_some(number);
         }
         self.add(&entry);
         let known = self.known.get_mut(&entry.name).expect("the operation was just added");
-        known.ended = Some(number);
-        known.occurred = arrival.unwrap_or(number);
-        self.unreleased.extend(known.is_required.then_some(number));
-        self.awaited.extend(known.waiter.and(known.rank()).map(|rank| (rank, entry.name.clone())));
+        known.ended = Some(rank);
+        known.occurred = if is_race || entry.abandoned { 0 } else { arrival.unwrap_or(number) };
+        if arrival.is_some() || !known.is_required {
+            self.order.fix(rank);
+        }
+        // A replay does not request the compensations that have ended.
+        if !entry.name.starts_with(UNDO_PREFIX) {
+            self.order.add(rank, known.is_required);
+        }
+        if known.waiter.is_some() {
+            self.order.add_waiter(rank, &entry.name);
+        }
         known.outcome = Some(Box::new(entry));
     }
 
     /// Adds an operation in progress. Returns false if the journal already has its outcome.
     pub(super) fn add_pending(&mut self, pending: &Pending) -> bool {
-        self.add(&pending.entry(Event::Ended))
+        let entry = pending.entry(Event::Ended);
+        if entry.abandoned {
+            self.order.fix(Rank::of(self.len - 1, &entry));
+        }
+        self.add(&entry)
     }
 
     fn add(&mut self, entry: &Entry) -> bool {
@@ -163,12 +185,14 @@ impl History {
         let is_optional = matches!(kind, Kind::Limit | Kind::Patch)
             || entry.name.starts_with(UNDO_PREFIX)
             || entry.abandoned
+            || entry.refused
             || entry.is_optional;
         self.unrequested.0 += 1;
         self.unrequested.1 += usize::from(!is_optional);
         let known = Known {
             kind,
             target: entry.target.clone(),
+            arguments: entry.arguments.clone(),
             is_requested: false,
             is_required: !is_optional,
             ended: None,
@@ -193,7 +217,7 @@ impl History {
         }
         self.waiters += usize::from(known.waiter.replace(index).is_none());
         self.waiters_peak = self.waiters_peak.max(self.waiters);
-        self.awaited.extend(known.rank().map(|rank| (rank, name.to_owned())));
+        known.ended.into_iter().for_each(|rank| self.order.add_waiter(rank, name));
     }
 
     /// Records that the function has received an outcome before its entry was written.
@@ -203,7 +227,7 @@ impl History {
         known.outcome = None;
         self.unrequested.0 -= 1;
         self.unrequested.1 -= usize::from(known.is_required);
-        self.unreleased.retain(|number| Some(*number) != known.ended);
+        known.ended.into_iter().for_each(|rank| self.order.remove(rank));
     }
 
     /// Takes the request that waits for an operation in progress.
@@ -213,30 +237,44 @@ impl History {
         Some(waiter)
     }
 
-    /// Takes the next outcome that may be released, with the request that waits for it.
-    pub(super) fn release(&mut self) -> Option<(u32, Box<Entry>)> {
-        self.awaited.first().filter(|(rank, _)| self.has_reached(*rank))?;
-        let (number, name) = self.awaited.pop_first()?;
-        self.unreleased.remove(&number);
-        Some((self.take_waiter(&name)?, self.known.get_mut(&name)?.outcome.take()?))
+    /// Returns true if a signal may have to reach the function before the next outcome does, because it arrived earlier.
+    /// `awaited` is the arrival of the oldest signal that has a wait. Around other waits, such a wait may yet begin.
+    pub(super) fn may_signal_precede(&self, awaited: Option<u64>) -> bool {
+        let next = self.order.peek().filter(|_| !self.signals.is_empty() && self.order.is_open());
+        next.is_some_and(|(rank, name)| {
+            let is_near_wait = self.follows_wait || self.known[name].kind.is_wait();
+            awaited.is_some_and(|arrival| arrival < rank.0)
+                || is_near_wait && self.is_replayed() && self.signals.precede(rank.0)
+        })
     }
 
-    fn has_reached(&self, number: u64) -> bool {
-        self.is_unordered || self.unreleased.first().is_none_or(|next| *next >= number)
+    /// Takes the next outcome that may be released, with the request that waits for it.
+    pub(super) fn release(&mut self) -> Option<(u32, Box<Entry>)> {
+        self.order.peek()?;
+        let name = self.order.pop()?;
+        let outcome = self.known.get_mut(&name)?.outcome.take()?;
+        self.follows_wait = outcome.kind.is_some_and(Kind::is_wait);
+        Some((self.take_waiter(&name)?, outcome))
+    }
+
+    /// Returns the entry before which an outcome belongs that the function receives now.
+    pub(super) fn position(&self) -> u64 {
+        self.order.first_unreleased().map_or(self.len, |rank| rank.0)
+    }
+
+    /// Returns the run from which a fork has copied this operation.
+    pub(super) fn source_of(&self, name: &str) -> Option<&str> {
+        let (source, copied) = self.source.as_ref()?;
+        (self.known.get(name)?.ended?.0 < *copied).then_some(source)
     }
 
     /// Returns true if the replay has reached a decision since the last call.
     pub(super) fn take_decisions(&mut self) -> bool {
         let before = self.decisions.len();
-        while self.decisions.first().is_some_and(|number| self.has_reached(*number)) {
+        while self.decisions.first().is_some_and(|rank| self.order.has_reached(*rank)) {
             self.decisions.pop_first();
         }
         self.decisions.len() < before
-    }
-
-    /// Stops insisting on the original order. Returns false if that would not help.
-    pub(super) fn ignore_order(&mut self) -> bool {
-        !self.awaited.is_empty() && !std::mem::replace(&mut self.is_unordered, true)
     }
 
     /// Returns true if the code has requested every required operation.
@@ -260,7 +298,9 @@ impl History {
 
     /// Returns the reason why a new operation must not begin.
     pub(super) fn refusal(&self, name: &str, is_shielded: bool) -> Option<Stop> {
-        self.refusal_by(name, is_shielded, |number| self.has_reached(number))
+        self.refusal_by(name, is_shielded, |rank| {
+            self.is_replayed() || self.order.has_reached(rank)
+        })
     }
 
     /// Returns true if the operation is refused once the replay is complete.
@@ -272,12 +312,12 @@ impl History {
         &self,
         name: &str,
         is_shielded: bool,
-        counts: impl Fn(u64) -> bool,
+        counts: impl Fn(Rank) -> bool,
     ) -> Option<Stop> {
-        let applies = |number: Option<u64>| number.is_some_and(&counts);
+        let applies = |rank: Option<Rank>| rank.is_some_and(&counts);
         let has_lost = |(at, _): (usize, &str)| {
-            self.races.get(&name[..at]).is_some_and(|(winner, number)| {
-                name[at + 1..].split('/').next() != Some(winner) && counts(*number)
+            self.races.get(&name[..at]).is_some_and(|(winner, rank)| {
+                name[at + 1..].split('/').next() != Some(winner) && counts(*rank)
             })
         };
         if name.starts_with(UNDO_PREFIX) {
@@ -292,20 +332,19 @@ impl History {
 
     /// Returns the winner of a race, once the replay has reached that decision.
     pub(super) fn winner(&self, race: &str) -> Option<&str> {
-        let (winner, number) = self.races.get(race)?;
-        self.has_reached(*number).then_some(winner)
+        let (winner, rank) = self.races.get(race)?;
+        self.order.has_reached(*rank).then_some(winner)
     }
 
-    /// Returns the entry of the last outcome of each branch of a race, and whether it has an operation in progress.
-    pub(super) fn branches(&self, race: &str) -> BTreeMap<&str, (u64, bool)> {
+    /// Returns the entry of the last outcome of each branch of a race.
+    pub(super) fn branches(&self, race: &str) -> BTreeMap<&str, u64> {
         let prefix = format!("{race}/");
         let mut branches = BTreeMap::new();
         for (name, known) in self.known.range(prefix.clone()..) {
             let Some(rest) = name.strip_prefix(&prefix) else { break };
-            let (last, is_busy): &mut (u64, bool) =
+            let last: &mut u64 =
                 branches.entry(rest.split('/').next().unwrap_or(rest)).or_default();
             *last = known.occurred.max(*last);
-            *is_busy |= known.ended.is_none();
         }
         branches
     }
@@ -314,26 +353,16 @@ impl History {
         self.patches.get(name).copied()
     }
 
-    pub(super) fn next_undo(&self) -> Option<&(String, Option<Value>)> {
-        self.undoable.last()
-    }
-
-    /// Returns the first entry whose error a retry discards, if the function fails with the error of this operation.
-    pub(super) fn cause_of_failure(&self, operation: Option<&String>) -> u64 {
-        let named = operation.and_then(|name| self.known.get(name)?.ended);
-        named.or(self.last_error).unwrap_or(self.len)
-    }
-
     /// Returns the name and the label of the first required operation that the code has not requested.
     pub(super) fn first_unrequested(&self) -> Option<(String, String)> {
         let missing = self.known.iter().filter(|(_, it)| it.is_required && !it.is_requested);
-        missing.min_by_key(|(_, it)| it.ended.unwrap_or(u64::MAX)).map(describe)
+        missing.min_by_key(|(_, it)| (it.ended.is_none(), it.ended)).map(describe)
     }
 
     /// Returns the name and the label of an operation that the code waits for.
     pub(super) fn first_awaited(&self) -> Option<(String, String)> {
         let awaited = self.known.iter().filter(|(_, it)| it.waiter.is_some());
-        awaited.min_by_key(|(_, it)| it.ended.unwrap_or(u64::MAX)).map(describe)
+        awaited.min_by_key(|(_, it)| (it.ended.is_none(), it.ended)).map(describe)
     }
 }
 

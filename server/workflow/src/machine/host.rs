@@ -2,9 +2,11 @@
 //!
 //! Silence does not prove that a function is idle, because a parallel branch may be about to make a request. Suspending
 //! it then would stall that branch. The host must therefore confirm an idle check.
+//!
+//! A quick check only establishes that the function has *reacted* to every outcome so far.
 
 use callboard_proto::host::v1::{
-    WorkflowEmpty, WorkflowIdleCheck, WorkflowResponse, node_frame::Frame,
+    ForeignWait, WorkflowEmpty, WorkflowIdleCheck, WorkflowResponse, node_frame::Frame,
     workflow_response::Response,
 };
 use callboard_types::Tick;
@@ -12,17 +14,20 @@ use callboard_types::Tick;
 use crate::{
     context::Context,
     journal::{Entry, Kind},
-    state::Stop,
+    pending::Stop,
 };
 
 /// The silence after which an idle check is sent, in milliseconds. Most calls to actors end sooner.
 const CHECK_AFTER_MS: u64 = 10;
+/// The interval at which a check is repeated while it is unanswered or reports a foreign wait, in milliseconds.
+const CHECK_AGAIN_MS: u64 = 1_000;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Check {
     #[default]
     NotSent,
-    Sent,
+    /// The answer to this check or to a later one counts.
+    Sent(u32),
     Confirmed,
 }
 
@@ -30,54 +35,123 @@ enum Check {
 pub(super) struct HostLink {
     /// The execution's turn, once it has been dispatched.
     pub(super) turn_id: Option<u64>,
+    /// The number that the host has received for the execution.
+    pub(super) number: u32,
+    /// True while the host may start a step without telling the node.
+    pub(super) is_eager: bool,
+    /// The wait that the host has named instead of confirming the last idle check.
+    pub(super) foreign_wait: Option<ForeignWait>,
     /// The time of the last request or response.
     active_at: Tick,
-    check: Check,
+    idle: Check,
+    quick: Check,
     checks: u32,
+    checked_at: Tick,
 }
 
 impl HostLink {
     pub(super) fn on_activity(&mut self, now: Tick) {
         self.active_at = now;
-        self.check = Check::NotSent;
+        self.idle = Check::NotSent;
+        self.foreign_wait = None;
     }
 
-    pub(super) fn on_idle(&mut self, number: u32) {
-        if self.check == Check::Sent && number == self.checks {
-            self.check = Check::Confirmed;
+    /// Notes that the function is running. A check that is still unanswered covers this request.
+    pub(super) fn on_operation(&mut self) {
+        if self.quick == Check::Confirmed {
+            self.quick = Check::NotSent;
+        }
+    }
+
+    pub(super) fn on_idle(&mut self, number: u32, foreign_wait: Option<ForeignWait>) {
+        let is_answered = |check: Check| matches!(check, Check::Sent(first) if number >= first);
+        if is_answered(self.idle) || is_answered(self.quick) {
+            self.quick = Check::Confirmed;
+        }
+        if is_answered(self.idle) {
+            if foreign_wait.is_none() {
+                self.idle = Check::Confirmed;
+            }
+            self.foreign_wait = foreign_wait;
         }
     }
 
     pub(super) fn is_idle(&self) -> bool {
-        self.check == Check::Confirmed
+        self.idle == Check::Confirmed
+    }
+
+    pub(super) fn has_reacted(&self) -> bool {
+        self.quick == Check::Confirmed
+    }
+
+    /// Like [`has_reacted`](Self::has_reacted), but sends a quick check if that is not known.
+    pub(super) fn await_reaction(&mut self, cx: &mut Context<'_>) -> bool {
+        if self.quick == Check::NotSent {
+            self.idle = Check::NotSent;
+            self.quick = Check::Sent(self.send_check(cx, true));
+        }
+        self.has_reacted()
     }
 
     pub(super) fn silent_ms(&self, now: Tick) -> u64 {
         now.millis_after(self.active_at)
     }
 
-    pub(super) fn check_at(&self) -> Tick {
-        match self.check {
-            Check::NotSent => self.active_at.plus_millis(CHECK_AFTER_MS),
-            Check::Sent | Check::Confirmed => Tick::NEVER,
+    /// Returns the time of the next check. `is_waiting` is true if the function has pending requests.
+    pub(super) fn check_at(&self, is_waiting: bool) -> Tick {
+        match (self.idle, self.quick) {
+            (Check::Sent(_), _) | (_, Check::Sent(_)) => {
+                self.checked_at.plus_millis(CHECK_AGAIN_MS)
+            }
+            (Check::NotSent, _) if is_waiting => self.active_at.plus_millis(CHECK_AFTER_MS),
+            (Check::NotSent, _) => self.active_at.plus_millis(CHECK_AGAIN_MS),
+            (Check::Confirmed, _) => Tick::NEVER,
         }
     }
 
-    pub(super) fn check_if_due(&mut self, cx: &mut Context<'_>) {
-        if let Some(turn_id) = self.turn_id.filter(|_| self.check_at() <= cx.now.tick) {
-            self.check = Check::Sent;
-            self.checks = self.checks.wrapping_add(1);
-            let check = WorkflowIdleCheck { turn_id, number: self.checks };
-            cx.changes.frames.push(Frame::IdleCheck(check));
+    /// Repeats an unanswered quick check. The proxy of release 0.2.0 can drop one.
+    pub(super) fn repeat_quick_check(&mut self, cx: &mut Context<'_>) {
+        if matches!(self.quick, Check::Sent(_)) && self.check_at(true) <= cx.now.tick {
+            self.send_check(cx, true);
         }
     }
 
+    pub(super) fn check_if_due(&mut self, cx: &mut Context<'_>, is_waiting: bool) {
+        if self.check_at(is_waiting) <= cx.now.tick {
+            let number = self.send_check(cx, false);
+            if self.idle == Check::NotSent {
+                self.idle = Check::Sent(number);
+            }
+        }
+    }
+
+    fn send_check(&mut self, cx: &mut Context<'_>, quick: bool) -> u32 {
+        self.checks = self.checks.wrapping_add(1);
+        self.checked_at = cx.now.tick;
+        let turn_id = self.turn_id.unwrap_or_default();
+        cx.changes.frames.push(Frame::IdleCheck(WorkflowIdleCheck {
+            turn_id,
+            number: self.checks,
+            quick,
+        }));
+        self.checks
+    }
+
+    /// Sends a response that wakes no branch.
     pub(super) fn respond(&mut self, cx: &mut Context<'_>, index: u32, response: Option<Response>) {
         self.send(cx, WorkflowResponse { index, response, ..WorkflowResponse::default() });
     }
 
+    /// Sends an outcome that has no entry.
+    pub(super) fn wake(&mut self, cx: &mut Context<'_>, index: u32, response: Option<Response>) {
+        self.quick = Check::NotSent;
+        self.respond(cx, index, response);
+    }
+
     /// Responds with the outcome of an operation.
     pub(super) fn respond_with(&mut self, cx: &mut Context<'_>, index: u32, entry: Entry) {
+        self.quick = Check::NotSent;
+        let error_class = entry.error.as_ref().map(|it| it.class.clone()).unwrap_or_default();
         let response = match (entry.kind.unwrap_or_default(), entry.error, entry.value) {
             (_, Some(error), _) => Some(Response::Error(error.to_proto())),
             _ if entry.abandoned => Some(Response::Error(Stop::Abandoned.error().to_proto())),
@@ -87,7 +161,7 @@ impl HostLink {
             (Kind::Signal, ..) => Some(Response::TimedOut(WorkflowEmpty {})),
             _ => None,
         };
-        let outcome = WorkflowResponse { index, response, ..Default::default() };
+        let outcome = WorkflowResponse { index, response, error_class, ..Default::default() };
         self.send(cx, WorkflowResponse { ended_at_ms: entry.at, sender: entry.by, ..outcome });
     }
 

@@ -2,13 +2,14 @@
 
 use callboard_types::{CallError, ErrorKind, limits};
 
-use super::{operations::Outcome, request::check_signal_name};
+use super::{errors::has_effect, request::check_signal_name, retry, signals::count_unread};
 use crate::{
     context::{Context, Count},
     journal::{Entry, Event, Kind, ON_RETRY, REPEATS_STEP, REPLACES_CHILD},
     message::{Message, Waiter},
-    state::{Blocked, Recorded, RunState, Status, Stop},
-    value::{Failure, Value, digest, encode},
+    pending::{Pending, Phase, Stop},
+    state::{Blocked, Recorded, RunState, Status, Warning},
+    value::{Failure, Value, digest, encode, shortened},
 };
 
 /// The shortest and the longest delay before a blocked run is tried again, in milliseconds.
@@ -19,6 +20,10 @@ const OVERFLOW_BYTES_MAX: u64 = limits::JOURNAL_BYTES_MAX / 4;
 const SMALL_RESULT_BYTES: u64 = 4_096;
 /// The number of received signals among which an operator can skip one.
 const SKIPPABLE_MAX: usize = 16;
+/// The maximum number of a run's warnings.
+const WARNINGS_MAX: usize = 8;
+/// The maximum length of a warning, or of a host's reason to block a run, in bytes.
+pub(super) const NOTICE_BYTES_MAX: usize = 1_024;
 
 /// Encodes the recorded entries into the log, and returns them.
 pub(super) fn append(cx: &mut Context<'_>, state: &mut RunState) -> Vec<Entry> {
@@ -30,6 +35,17 @@ pub(super) fn append(cx: &mut Context<'_>, state: &mut RunState) -> Vec<Entry> {
             let text =
                 format!("the result of {:?} cannot be stored: the journal is full", entry.name);
             entry.error = Some(Box::new(Failure::new(ErrorKind::InvalidStepResult, text)));
+        }
+        if entry.undo && entry.key.is_empty() && entry.kind == Some(Kind::Step) {
+            entry.key = digest(&[&state.token, &entry.name]);
+        }
+        if entry.event == Event::Ended && entry.error.is_none() {
+            state.crashes = 0;
+        } else if let Some(repair) = &mut state.repair
+            && entry.event == Event::Ended
+            && has_effect(entry)
+        {
+            repair.stopped.add(&entry.name);
         }
         let encoded = encode(entry);
         state.entries += 1;
@@ -54,6 +70,22 @@ fn note_entries(cx: &Context<'_>, state: &mut RunState) {
     }
 }
 
+/// Updates the fields that are derived from the operations.
+pub(super) fn summarise(state: &mut RunState) {
+    state.failing = state.waiting.iter().any(Pending::is_failing);
+    state.stragglers.prune(&state.token, &state.waiting);
+}
+
+/// Adds a warning, unless the run has one with this reason.
+pub(super) fn warn(cx: &mut Context<'_>, state: &mut RunState, reason: &str, message: String) {
+    if state.warnings.len() < WARNINGS_MAX && state.warnings.iter().all(|it| it.reason != reason) {
+        let message = shortened(message, NOTICE_BYTES_MAX);
+        cx.changes.warnings.push(format!("{reason}: {message}"));
+        cx.changes.must_save = true;
+        state.warnings.push(Warning { reason: reason.to_owned(), message });
+    }
+}
+
 /// Requests an execution, because an operation has advanced. A blocked run waits for its next try instead.
 pub(super) fn wake(cx: &mut Context<'_>, state: &mut RunState) {
     state.active |= state.blocked.is_none() && !state.status.is_finished();
@@ -62,8 +94,18 @@ pub(super) fn wake(cx: &mut Context<'_>, state: &mut RunState) {
 
 pub(super) fn on_timer(cx: &mut Context<'_>, state: &mut RunState) {
     cx.changes.delete |= state.expires_at.is_some_and(|at| at <= cx.now.wall);
-    if let Some(blocked) = &mut state.blocked {
-        state.active |= blocked.retry_at.take_if(|at| *at <= cx.now.wall).is_some();
+    if let Some(blocked) = &mut state.blocked
+        && blocked.retry_at.take_if(|at| *at <= cx.now.wall).is_some()
+    {
+        match &blocked.builds {
+            Some(crashed) if cx.builds.iter().all(|it| crashed.contains(it)) => {
+                schedule_try(cx, blocked)
+            }
+            _ => state.active = true,
+        }
+    }
+    if state.stragglers.on_due(cx) {
+        wake(cx, state);
     }
     end_due_waits(cx, state);
 }
@@ -84,11 +126,11 @@ pub(super) fn signal(
     check_signal_name(&entry.name).map_err(|it| CallError::new(ErrorKind::InvalidArgument, it))?;
     let value = entry.value.clone().unwrap_or_default();
     end_due_waits(cx, state);
-    let wait =
-        state.waiting.iter().position(|it| it.kind == Kind::Signal && it.target == entry.name);
+    let awaits = |it: &Pending| it.kind == Kind::Signal && it.target == entry.name && !it.is_paused;
+    let is_needed = state.waiting.iter().any(|it| awaits(it) && !it.has_signal);
     let is_full = state.unread_signals >= limits::RUN_SIGNALS_MAX
         || state.unread_bytes + value.size() > limits::RUN_SIGNAL_BYTES_MAX;
-    if is_full && wait.is_none() {
+    if is_full && !is_needed {
         let text = format!(
             "the run has reached the limit of {} unread signals, or of {} bytes in them; the signal was not stored. \
              Send it again when the run has received the others",
@@ -98,14 +140,14 @@ pub(super) fn signal(
         let error = CallError::new(ErrorKind::QuotaExceeded, text);
         return Err(error.with("limit", limits::RUN_SIGNALS_MAX));
     }
-    let sender = entry.by.clone();
+    // Only an execution gives the signal to a wait, because the function may cancel that wait first.
+    state.waiting.0.iter_mut().filter(|it| awaits(it)).for_each(|it| it.has_signal = true);
+    state.unread_signals += 1;
+    state.unread_bytes += value.size();
+    count_unread(&mut state.unread, &entry.name, 1);
     cx.record(entry);
-    if let Some(at) = wait {
-        state.waiting.end(cx, at, Outcome::Signal(value, sender));
+    if is_needed {
         wake(cx, state);
-    } else {
-        state.unread_signals += 1;
-        state.unread_bytes += value.size();
     }
     Ok(())
 }
@@ -130,7 +172,7 @@ pub(super) fn reply_to_parent(cx: &mut Context<'_>, state: &RunState, parent: &W
         if let Err(error) = &mut outcome {
             let effect = match state.retry_from() {
                 None => Some(REPLACES_CHILD),
-                Some(_) => state.needs_force().map(|_| REPEATS_STEP),
+                Some(from) => retry::check_safe(state, from).err().map(|_| REPEATS_STEP),
             };
             error.metadata.remove(ON_RETRY);
             error.metadata.extend(effect.map(|effect| (ON_RETRY.into(), effect.into())));
@@ -167,10 +209,7 @@ pub(super) fn block(cx: &mut Context<'_>, state: &mut RunState, mut blocked: Box
             ". If a signal was invalid, use `callboard workflows retry --skip-signal NAME`";
     }
     blocked.since = state.blocked.as_ref().map_or(cx.now.wall, |before| before.since);
-    let pause_ms = cx.now.wall.abs_diff(blocked.since) / 4;
-    // A test that skips weeks must not stop for a try every few minutes.
-    let longest_ms = BLOCKED_PAUSE_MS.1.max(cx.now.offset_ms);
-    blocked.retry_at = Some(cx.now.after(pause_ms.clamp(BLOCKED_PAUSE_MS.0, longest_ms)));
+    schedule_try(cx, &mut blocked);
     if state.blocked.is_none() {
         cx.record(Entry::new(Event::Blocked).with_error(blocked.to_failure()));
         cx.changes.counts.push(Count::Run(Status::Blocked));
@@ -181,10 +220,18 @@ pub(super) fn block(cx: &mut Context<'_>, state: &mut RunState, mut blocked: Box
     cx.changes.must_save = true;
 }
 
+fn schedule_try(cx: &Context<'_>, blocked: &mut Blocked) {
+    let pause_ms = cx.now.wall.abs_diff(blocked.since) / 4;
+    // A test that skips weeks must not stop for a try every few minutes.
+    let longest_ms = BLOCKED_PAUSE_MS.1.max(cx.now.offset_ms);
+    blocked.retry_at = Some(cx.now.after(pause_ms.clamp(BLOCKED_PAUSE_MS.0, longest_ms)));
+}
+
 /// An imported run must not act on the runs and limits of the system from which it was copied, or of any other.
 pub(super) fn on_imported(cx: &mut Context<'_>, state: &mut RunState) {
     let peers = state.waiting.0.iter_mut().filter_map(|it| it.peer.as_mut());
-    let links = state.parents.iter_mut().chain(&mut state.permits).map(|it| &mut it.actor);
+    let permits = state.permits.iter_mut().chain(state.stragglers.permits_mut());
+    let links = state.parents.iter_mut().chain(permits).map(|it| &mut it.actor);
     for address in peers.chain(links).filter(|it| it.system != cx.actor[0]) {
         cx.actor[0].clone_into(&mut address.system);
         cx.changes.must_save = true;
@@ -194,8 +241,7 @@ pub(super) fn on_imported(cx: &mut Context<'_>, state: &mut RunState) {
 
 /// Prepares the state for a restart.
 pub(super) fn forget_journal(cx: &mut Context<'_>, state: &mut RunState) {
-    state.waiting.clear(cx, false);
-    release_permits(cx, state);
+    clear_operations(cx, state, false);
     state.unblock();
     cx.changes.entries.clear();
     cx.changes.trim = std::mem::take(&mut state.entries);
@@ -204,11 +250,21 @@ pub(super) fn forget_journal(cx: &mut Context<'_>, state: &mut RunState) {
     state.operations = 0;
     state.bytes = 0;
     state.has_undo = false;
+    state.stored_status.count = 0;
+    state.crashes = 0;
     state.skippable.clear();
     state.unrepeatable = None;
 }
 
-fn release_permits(cx: &mut Context<'_>, state: &mut RunState) {
+/// Forgets the operations and returns the permits. A running attempt keeps its permit until it ends.
+fn clear_operations(cx: &mut Context<'_>, state: &mut RunState, cancels_children: bool) {
+    for pending in
+        state.waiting.0.iter_mut().filter(|it| it.state == Phase::Running && it.peer.is_some())
+    {
+        state.stragglers.add_running(cx, &state.token, pending);
+    }
+    state.waiting.clear(cx, cancels_children);
+    state.permit_tickets.clear();
     for Waiter { actor, ticket } in std::mem::take(&mut state.permits) {
         cx.send(actor, &Message::Release(ticket));
     }
@@ -224,8 +280,7 @@ pub(super) fn finish(cx: &mut Context<'_>, state: &mut RunState, status: Status)
     state.finished_at = Some(cx.now.wall);
     let retention_ms = [cx.retention_ms, state.retention_ms].into_iter().find(|it| *it > 0);
     state.expires_at = Some(cx.now.after(retention_ms.unwrap_or(limits::RUN_RETENTION_DEFAULT_MS)));
-    state.waiting.clear(cx, true);
-    release_permits(cx, state);
+    clear_operations(cx, state, true);
     state.parents.iter().for_each(|parent| reply_to_parent(cx, state, parent));
     cx.changes.must_save = true;
     cx.changes.counts.push(Count::Run(status));

@@ -6,10 +6,10 @@ use callboard_types::{ErrorKind, host_settings::RetryPolicy, limits};
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    context::Context,
+    context::{Context, Count},
     journal::{Entry, Event, Kind},
     message::{Message, Outgoing, PermitRequest, Waiter},
-    state::{Pending, Phase, Stop},
+    pending::{Disconnect, Pending, Phase, Stop},
     value::{Failure, Value, shortened},
 };
 
@@ -27,8 +27,8 @@ const IMPORT_WAIT_MS: u64 = 10 * 60 * 1_000;
 #[derive(Debug)]
 pub(crate) enum Outcome {
     Value(Value),
-    /// A signal's value, and the principal that sent it.
-    Signal(Value, String),
+    /// A signal's value, the principal that sent it, and the value for [`Entry::before`].
+    Signal(Value, String, u64),
     /// The end of a sleep, a tell or a wait for a permit, or the timeout of a wait for a signal.
     Empty,
     /// The end of a tell that ends a stream.
@@ -49,10 +49,10 @@ impl Operations {
         self.0.iter()
     }
 
-    /// Returns true while a host runs a step that cannot be repeated.
+    /// Returns true while a host runs a step that cannot be repeated, and that would end with its turn.
     #[must_use]
     pub fn runs_single_attempt(&self) -> bool {
-        self.iter().any(|it| it.single_attempt && it.state == Phase::Running)
+        self.iter().any(|it| it.single_attempt && it.state == Phase::Running && it.execution == 0)
     }
 
     pub(crate) fn position(&self, name: &str) -> Option<usize> {
@@ -61,7 +61,7 @@ impl Operations {
 
     pub(crate) fn next_due(&self, includes_calls: bool) -> Option<i64> {
         let due = |it: &Pending| it.due_at.or(call_deadline(it).filter(|_| includes_calls));
-        self.iter().filter_map(due).min()
+        self.iter().filter(|it| !it.has_signal).filter_map(due).min()
     }
 
     /// Ends an operation, and records its outcome.
@@ -72,11 +72,14 @@ impl Operations {
         if pending.group > 0 && pending.stop.is_none() {
             self.overtake(&pending);
         }
-        entry.is_unrepeatable = pending.single_attempt && matches!(outcome, Outcome::Uncertain(_));
+        entry.is_unrepeatable = (pending.single_attempt || pending.invalid_result.is_some())
+            && matches!(outcome, Outcome::Uncertain(_));
         entry.undo &= !matches!(outcome, Outcome::Rejected(_));
         cx.record(match outcome {
             Outcome::Value(value) => Entry { value: Some(value), ..entry },
-            Outcome::Signal(value, by) => Entry { value: Some(value), by, ..entry },
+            Outcome::Signal(value, by, before) => {
+                Entry { value: Some(value), by, before, ordered: true, ..entry }
+            }
             Outcome::Empty => entry,
             Outcome::StreamEnded => Entry { repeatable: true, ..entry },
             Outcome::Rejected(mut error) | Outcome::Uncertain(mut error) => {
@@ -90,12 +93,18 @@ impl Operations {
     /// are deliberate, as in a pool of workers.
     fn overtake(&mut self, ended: &Pending) {
         let mut only_waits = BTreeMap::new();
+        // A call or a child adds an entry when it begins.
+        let groups =
+            ended.group..=ended.group + u64::from(matches!(ended.kind, Kind::Call | Kind::Child));
         for (at, wait) in self.0.iter().enumerate().filter(|(_, it)| it.kind == Kind::Signal) {
-            let has_lost = wait.group == ended.group && wait.target != ended.target;
+            let has_lost = groups.contains(&wait.group) && wait.target != ended.target;
             let entry = only_waits.entry(wait.target.clone());
             entry.and_modify(|only| *only = None).or_insert(has_lost.then_some(at));
         }
-        only_waits.into_values().flatten().for_each(|at| self.0[at].overtaken = true);
+        for at in only_waits.into_values().flatten() {
+            self.0[at].overtaken |= ended.kind.is_wait();
+            self.0[at].outlasted = true;
+        }
     }
 
     /// Schedules the next attempt of an operation.
@@ -108,6 +117,7 @@ impl Operations {
         pending.last_error =
             shortened(format!("{}: {}", error.reason, error.message), LAST_ERROR_BYTES_MAX);
         cx.changes.must_save = true;
+        cx.changes.counts.extend(pending.is_failing().then_some(Count::RepeatedFailure));
         if pending.attempts <= ATTEMPTS_RECORDED_MAX {
             cx.record(pending.entry(Event::AttemptFailed).with_error(error));
         }
@@ -136,19 +146,56 @@ impl Operations {
         }
     }
 
-    /// Handles the end of the execution that was running the steps. Their attempts count only if the host `has_crashed`,
-    /// which a step may have caused. A rolling restart would otherwise use up the attempts of healthy steps.
-    pub(crate) fn interrupt(&mut self, cx: &mut Context<'_>, has_crashed: bool) {
-        while let Some(at) = self.0.iter().position(|it| it.state == Phase::Running) {
-            cx.changes.must_save = true;
-            self.0[at].state = Phase::Interrupted;
-            self.0[at].uncounted =
-                UNCOUNTED_MAX.min(self.0[at].uncounted + u32::from(!has_crashed));
-            release_permit(cx, &mut self.0[at]);
-            if let Some(stop) = self.0[at].stop {
-                self.end(cx, at, Outcome::Uncertain(stop.error()));
+    /// Handles the end of an execution. Its attempts become detached, unless their host ends them with the turn.
+    pub(crate) fn interrupt(
+        &mut self,
+        cx: &mut Context<'_>,
+        execution: u32,
+        disconnect: Option<Disconnect>,
+    ) {
+        for at in (0..self.0.len()).rev() {
+            let pending = &mut self.0[at];
+            pending.is_paused = false;
+            if pending.state != Phase::Running {
+                continue;
+            }
+            if pending.execution == 0 {
+                self.lose_attempt(cx, at, disconnect == Some(Disconnect::Crashed));
+            } else if pending.execution == execution {
+                pending.disconnect = disconnect;
+                cx.changes.must_save = true;
             }
         }
+    }
+
+    /// Ends an attempt that has no outcome. It `counts` if the step may have caused that. A rolling restart must not use up
+    /// the attempts of healthy steps.
+    pub(crate) fn lose_attempt(&mut self, cx: &mut Context<'_>, at: usize, counts: bool) {
+        let pending = &mut self.0[at];
+        cx.changes.must_save = true;
+        release_permit(cx, pending);
+        pending.state = Phase::Interrupted;
+        pending.due_at = None;
+        pending.uncounted = UNCOUNTED_MAX.min(pending.uncounted + u32::from(!counts));
+        if let Some(stop) = pending.stop {
+            self.end(cx, at, Outcome::Uncertain(stop.error()));
+        }
+    }
+
+    /// Ends an attempt whose result cannot be stored. The step then waits for an operator.
+    pub(crate) fn reject_result(&mut self, cx: &mut Context<'_>, at: usize, problem: String) {
+        if cx.has_old_nodes {
+            // An old node would repeat the step.
+            let text =
+                format!("the result of step {:?} cannot be stored: {problem}", self.0[at].name);
+            return self.end(
+                cx,
+                at,
+                Outcome::Uncertain(Failure::new(ErrorKind::InvalidStepResult, text)),
+            );
+        }
+        self.0[at].invalid_result = Some(shortened(problem, 2 * LAST_ERROR_BYTES_MAX));
+        self.lose_attempt(cx, at, true);
     }
 
     /// Forgets all operations, because the function has ended.
@@ -166,7 +213,7 @@ impl Operations {
         let due_at = |it: &Pending| it.due_at.or(call_deadline(it));
         let mut has_changed = false;
         while let Some(due) = self.next_due(true).filter(|due| *due <= cx.now.wall)
-            && let Some(at) = self.0.iter().position(|it| due_at(it) == Some(due))
+            && let Some(at) = self.0.iter().position(|it| !it.has_signal && due_at(it) == Some(due))
         {
             has_changed = true;
             let pending = &mut self.0[at];

@@ -11,7 +11,8 @@ use crate::{
     context::Context,
     journal::Kind,
     message::{Message, Waiter},
-    state::{Phase, RunState},
+    pending::Phase,
+    state::RunState,
 };
 
 pub(super) fn on_message(
@@ -51,13 +52,14 @@ pub(super) fn on_message(
 
 fn on_grant(cx: &mut Context<'_>, state: &mut RunState, permit: Waiter) {
     let Some(at) = state.waiting.iter().position(|it| it.ticket == permit.ticket) else {
-        if !state.permits.contains(&permit) {
+        if !state.permits.contains(&permit) && !state.stragglers.holds(&permit) {
             cx.send(permit.actor, &Message::Decline(permit.ticket));
         }
         return;
     };
     let pending = &mut state.waiting.0[at];
     if pending.kind == Kind::Limit {
+        state.permit_tickets.insert(pending.name.clone(), permit.ticket.clone());
         state.permits.push(permit);
         state.waiting.end(cx, at, Outcome::Empty);
     } else if pending.state == Phase::Queued {

@@ -6,12 +6,13 @@ use callboard_proto::{
 };
 use callboard_types::{host_settings::RetryPolicy, limits, workflows::SIGNAL_PREFIX};
 
-use super::sending::limiter_of;
+use super::{lifecycle::warn, sending::limiter_of};
 use crate::{
     context::Context,
-    journal::{Kind, UNDO_PREFIX, label},
-    state::{Blocked, Pending, RunState, Stop},
-    value::shortened,
+    journal::{Entry, Event, Kind, UNDO_PREFIX, label},
+    pending::{Pending, Stop},
+    state::{Blocked, RunState},
+    value::{Value, shortened},
 };
 
 /// Returns the kind and the target of an operation, or `None` for another request.
@@ -71,14 +72,51 @@ pub(super) fn repeated_name(name: &str) -> Box<Blocked> {
     Box::new(Blocked { requested: name.to_owned(), ..*Blocked::new("REPEATED_NAME", text) })
 }
 
-fn overlapping_waits(earlier: &Pending, name: &str) -> Box<Blocked> {
+/// Checks a new wait against an earlier one for the same signal, which may have lost a race of the language. The node cannot
+/// see whether the function still reads that one.
+fn check_overlap(
+    cx: &mut Context<'_>,
+    state: &mut RunState,
+    name: &str,
+    signal: &str,
+) -> Result<(), Box<Blocked>> {
+    let has_lost =
+        |it: &&Pending| (it.overtaken || it.outlasted) && !it.is_paused && it.target == signal;
+    let Some(earlier) = state.waiting.iter().find(has_lost) else { return Ok(()) };
     let text = format!(
-        "{name:?} would miss the next signal {:?}, because {:?} still waits for it. A race of your language, such as \
-         Promise.race, does not stop its losers. Use the workflow's `race` or the signal's timeout, or await the earlier \
-         operation again. If both waits are intended, use two signals",
-        earlier.target, earlier.name
+        "{name:?} could miss a signal {signal:?}, because {:?} still waits for it. A race of your language does not stop \
+         its losers. Cancel them, use the workflow's `race` or the signal's timeout, or await the earlier operation again. \
+         If both waits are intended, use two signals",
+        earlier.name
     );
-    Box::new(Blocked { requested: name.to_owned(), ..*Blocked::new("OVERLAPPING_WAITS", text) })
+    if earlier.overtaken {
+        return Err(Box::new(Blocked {
+            requested: name.to_owned(),
+            ..*Blocked::new("OVERLAPPING_WAITS", text)
+        }));
+    }
+    warn(cx, state, "OVERLAPPING_WAITS", text);
+    Ok(())
+}
+
+/// Returns the fingerprint of a step's arguments, or an empty text if it has none.
+pub(super) fn arguments(request: &WorkflowRequest) -> String {
+    let Some(Request::Step(step)) = &request.request else { return String::new() };
+    step.arguments.clone().map(|it| format!("#{}", Value(it).fingerprint())).unwrap_or_default()
+}
+
+/// Returns the entry of an operation that must not begin. It fixes the place of the error among the other outcomes.
+pub(super) fn refusal(request: &WorkflowRequest, stop: Stop) -> Entry {
+    let (kind, target) = identify(request).unwrap_or_default();
+    Entry {
+        name: request.name.clone(),
+        kind: Some(kind),
+        target,
+        refused: true,
+        ordered: kind == Kind::Limit,
+        abandoned: stop == Stop::Abandoned,
+        ..Entry::new(Event::Ended).with_error(stop.error_of(&request.name))
+    }
 }
 
 pub(super) fn journal_full() -> Box<Blocked> {
@@ -101,7 +139,7 @@ pub(super) fn is_journal_full(state: &RunState) -> bool {
 
 /// Counts a new operation, unless it exceeds a limit of the run. `stop` applies to a step that has already started.
 pub(super) fn admit(
-    cx: &Context<'_>,
+    cx: &mut Context<'_>,
     state: &mut RunState,
     request: &WorkflowRequest,
     stop: Option<Stop>,
@@ -126,10 +164,8 @@ pub(super) fn admit(
         );
         return Err(Blocked::new("INVALID_OPERATION", text));
     }
-    if kind == Kind::Signal
-        && let Some(earlier) = state.waiting.iter().find(|it| it.overtaken && it.target == target)
-    {
-        return Err(overlapping_waits(earlier, &request.name));
+    if kind == Kind::Signal {
+        check_overlap(cx, state, &request.name, &target)?;
     }
     state.operations += 1;
     if !kind.is_wait() {
@@ -146,11 +182,17 @@ pub(super) fn admit(
         undo: request.has_undo,
         shielded: request.shielded,
         stop: stop.filter(|_| kind == Kind::Step),
+        group: if matches!(kind, Kind::Step | Kind::Call | Kind::Child) {
+            state.entries
+        } else {
+            0
+        },
+        arguments: arguments(request),
         ..Pending::default()
     })
 }
 
-/// Checks the name and the settings of an operation. `undoing` is the operation that the host was told to compensate.
+/// Checks the name and the settings of an operation. `undoing` is the compensation that the host was told to run.
 pub(super) fn validate(request: &WorkflowRequest, undoing: &str) -> Result<(), Box<Blocked>> {
     problem(request, undoing).map_err(|problem| {
         let name = shortened(request.name.clone(), limits::OPERATION_NAME_BYTES_MAX);
@@ -160,10 +202,9 @@ pub(super) fn validate(request: &WorkflowRequest, undoing: &str) -> Result<(), B
 }
 
 fn problem(request: &WorkflowRequest, undoing: &str) -> Result<(), String> {
-    let undone = request.name.strip_prefix(UNDO_PREFIX).filter(|name| *name == undoing);
-    let name = undone.unwrap_or(&request.name);
-    check_text("its name", name, limits::OPERATION_NAME_BYTES_MAX)?;
-    if name.starts_with(UNDO_PREFIX) {
+    if !request.name.starts_with(UNDO_PREFIX) {
+        check_text("its name", &request.name, limits::OPERATION_NAME_BYTES_MAX)?;
+    } else if request.name != undoing {
         return Err(format!("names that begin with {UNDO_PREFIX} are reserved"));
     }
     match &request.request {
@@ -180,7 +221,11 @@ fn problem(request: &WorkflowRequest, undoing: &str) -> Result<(), String> {
     }
 }
 
-pub(super) fn check_signal_name(name: &str) -> Result<(), String> {
+/// Checks the name of a signal.
+///
+/// # Errors
+/// Returns the rule that the name violates.
+pub fn check_signal_name(name: &str) -> Result<(), String> {
     check_text("a signal's name", name, limits::ACTION_BYTES_MAX - SIGNAL_PREFIX.len())
 }
 

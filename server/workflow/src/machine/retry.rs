@@ -2,12 +2,13 @@
 
 use callboard_types::{CallError, ErrorKind};
 
-use super::lifecycle::wake;
+use super::{errors::Repeats, lifecycle::wake};
 use crate::{
     context::{Context, Count},
     journal::{Entry, Event},
     message::RetryOptions,
-    state::{Phase, RunState, Status},
+    pending::Phase,
+    state::{Recorded, RunState, Status},
 };
 
 pub(super) fn retry(
@@ -15,21 +16,66 @@ pub(super) fn retry(
     state: &mut RunState,
     options: &RetryOptions,
     by: &str,
-) -> Result<(), CallError> {
+) -> Result<Repeats, CallError> {
     if let Some(name) = &options.skip_signal {
         cx.record(Entry { by: by.to_owned(), ..skip_signal(state, name)? });
     } else if state.status == Status::Failed {
-        return reopen(cx, state, options.force, by);
+        return reopen(cx, state, options, by);
     } else {
         state.check_unfinished()?;
+        if let Some(step) =
+            state.waiting.iter().find(|it| it.invalid_result.is_some() && !options.force)
+        {
+            let text = format!(
+                "a retry would repeat the effect of {:?}, whose result could not be stored. Check that step, and then \
+                 use `callboard workflows retry --force`",
+                step.name
+            );
+            return Err(conflict(text, &step.name));
+        }
     }
-    for pending in state.waiting.0.iter_mut().filter(|it| it.state == Phase::Retrying) {
-        pending.state = Phase::Ready;
-        pending.due_at = None;
+    let mut repeats = Repeats::default();
+    for pending in &mut state.waiting.0 {
+        if pending.invalid_result.take_if(|_| options.force).is_some()
+            || pending.state == Phase::Retrying
+        {
+            pending.state = Phase::Ready;
+            pending.due_at = None;
+            repeats.add(&pending.name);
+        }
     }
     state.waiting.repeat_requests(cx);
+    state.crashes = 0;
     state.unblock();
     wake(cx, state);
+    Ok(repeats)
+}
+
+fn conflict(text: String, operation: &str) -> CallError {
+    CallError::new(ErrorKind::RunConflict, text).with("operation", operation)
+}
+
+/// Checks that the errors from the entry `from` on can be discarded without force.
+pub(super) fn check_safe(state: &RunState, from: u64) -> Result<(), CallError> {
+    if let Some(Recorded { name, .. }) = state.unrepeatable.as_ref().filter(|it| it.entry >= from) {
+        let text = format!(
+            "a retry could repeat the effect of {name:?}: a single attempt has an unknown outcome, or a child must start \
+             again or needs force itself. Check that operation, and then use `callboard workflows retry --force`"
+        );
+        return Err(conflict(text, name));
+    }
+    if let Some(repair) =
+        state.repair.as_ref().filter(|it| !state.cancelled && from < it.failing_at)
+        && let Some(handler) = &repair.handler
+    {
+        let text = format!(
+            "a retry would repeat {}, but the function ran {handler:?} after that failure, and its effect would remain. \
+             If that is harmless, use `callboard workflows retry --force`. To keep the errors and only call the function \
+             again, use `--keep-errors`",
+            repair.failed
+        );
+        return Err(conflict(text, handler));
+    }
     Ok(())
 }
 
@@ -42,7 +88,7 @@ pub(super) fn retry_child(
     if state.retry_from().is_none() {
         return Ok(());
     }
-    reopen(cx, state, options.force, "its parent")
+    reopen(cx, state, options, "its parent").map(drop)
 }
 
 fn skip_signal(state: &mut RunState, name: &str) -> Result<Entry, CallError> {
@@ -65,20 +111,31 @@ fn skip_signal(state: &mut RunState, name: &str) -> Result<Entry, CallError> {
 fn reopen(
     cx: &mut Context<'_>,
     state: &mut RunState,
-    is_forced: bool,
+    options: &RetryOptions,
     by: &str,
-) -> Result<(), CallError> {
-    let Some(from) = state.retry_from() else {
+) -> Result<Repeats, CallError> {
+    let Some(mut from) = state.retry_from() else {
         let text = "the run has compensated its operations, so it cannot continue; start a new run instead";
         return Err(CallError::new(ErrorKind::RunFinished, text).with("status", "failed"));
     };
-    if let Some(name) = state.needs_force().filter(|_| !is_forced) {
-        let text = format!(
-            "a retry could repeat the effect of {name:?}: a single attempt has an unknown outcome, or a child must start \
-             again. Check that operation, and then use `callboard workflows retry --force`"
-        );
-        return Err(CallError::new(ErrorKind::RunConflict, text).with("operation", name));
+    let mut repeats = Repeats::default();
+    match (&state.repair, options.keep_errors) {
+        (Some(repair), true) => from = repair.failing_at,
+        (Some(repair), false) => repeats.append(&repair.failed),
+        (None, true) => {
+            let text = "the run failed before release 0.3.0, so a retry cannot keep its errors";
+            return Err(CallError::new(ErrorKind::RunConflict, text));
+        }
+        (None, false) => {
+            let operation = state.error.as_ref().and_then(|it| it.metadata.get("operation"));
+            operation.into_iter().for_each(|name| repeats.add(name));
+        }
     }
+    if !options.force {
+        check_safe(state, from)?;
+    }
+    repeats.append(&state.repair.take().unwrap_or_default().stopped);
+    state.crashes = 0;
     state.unrepeatable.take_if(|it| it.entry >= from);
     state.failed_from = None;
     state.error = None;
@@ -86,10 +143,10 @@ fn reopen(
     state.expires_at = None;
     state.cancelled = false;
     state.cancelled_by_parent = None;
-    state.forced = is_forced;
+    state.forced = options.force;
     cx.record(Entry { from, by: by.to_owned(), ..Entry::new(Event::Retried) });
     cx.changes.counts.push(Count::Run(Status::Running));
     state.unblock();
     wake(cx, state);
-    Ok(())
+    Ok(repeats)
 }

@@ -16,7 +16,8 @@ use crate::{
     context::Context,
     journal::{Entry, Event, Kind},
     message::{Message, Outgoing, RetryOptions, Waiter},
-    state::{Phase, RunState},
+    pending::Phase,
+    state::RunState,
     value::{Address, Failure, Metadata, Value, digest},
 };
 
@@ -38,6 +39,29 @@ pub(super) fn limiter_of(cx: &Context<'_>, limit: &FlowLimit) -> Address {
         limiter.r#type.clone_from(&limit.workflow);
     }
     limiter
+}
+
+/// Returns the permit of the operation `name`, if the run still holds it.
+pub(super) fn release_permit(
+    cx: &mut Context<'_>,
+    state: &mut RunState,
+    history: &History,
+    name: &str,
+) {
+    let Some(known) = history.get(name).filter(|it| it.kind == Kind::Limit) else { return };
+    let ticket = state.permit_tickets.remove(name);
+    let matches = |permit: &Waiter| match &ticket {
+        Some(ticket) => permit.ticket == *ticket,
+        // Format 1 has no names of permits.
+        None => {
+            permit.actor.key.strip_prefix(LIMITER_PREFIX) == Some(&known.target)
+                && state.permit_tickets.values().all(|it| *it != permit.ticket)
+        }
+    };
+    if let Some(at) = state.permits.iter().position(matches) {
+        let Waiter { actor, ticket } = state.permits.remove(at);
+        cx.send(actor, &Message::Release(ticket));
+    }
 }
 
 pub(super) fn request_permit(

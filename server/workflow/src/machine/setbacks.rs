@@ -1,4 +1,6 @@
-//! Decides whether a run whose execution has gone wrong gets another one at once, or is blocked.
+//! Decides whether a run whose execution has gone wrong gets another one at once, after a delay, or is blocked.
+
+use callboard_types::{Tick, shard::key_hash};
 
 use super::ending::End;
 use crate::{
@@ -8,6 +10,16 @@ use crate::{
 
 /// The number of consecutive lost executions without progress after which a run is blocked.
 const LOSSES_MAX: u32 = 5;
+/// The value of [`RunState::crashes`] at which a run is blocked.
+const CRASHES_MAX: u32 = 10;
+/// The value from which its executions are delayed.
+const CRASHES_SUSPECT: u32 = 3;
+/// A crash this soon after a request or a response counts twice, in milliseconds.
+const SUDDEN_CRASH_MS: u64 = 1_000;
+/// The shortest delay of a suspect's execution, and the range of its variation, in milliseconds.
+const SUSPECT_DELAY_MS: (u64, u64) = (500, 4_000);
+/// How long hosts have to tell a new owner of the attempts whose start was not stored, in milliseconds.
+const TAKEOVER_DELAY_MS: u64 = 2_500;
 
 /// The setbacks since a run last made progress.
 #[derive(Debug, Default)]
@@ -15,12 +27,29 @@ pub(super) struct Setbacks {
     losses: u32,
     /// True if the run has been sent to another host because of its current problem.
     is_rerouted: bool,
+    /// The earliest time of the next execution.
+    pub(super) delayed_until: Option<Tick>,
 }
 
 impl Setbacks {
+    pub(super) fn await_hosts(&mut self, owned_since: Tick) {
+        self.delayed_until = Some(owned_since.plus_millis(TAKEOVER_DELAY_MS));
+    }
+
+    /// Spreads the runs of a crashed host over time, so that the next crash counts against few of them.
+    pub(super) fn on_prepared(&mut self, cx: &Context<'_>, state: &RunState) {
+        if state.crashes >= CRASHES_SUSPECT {
+            let variation =
+                key_hash(&format!("{}{}", state.crashes, state.token)) % SUSPECT_DELAY_MS.1;
+            let until = cx.now.tick.plus_millis(SUSPECT_DELAY_MS.0 + variation);
+            self.delayed_until = self.delayed_until.max(Some(until));
+        }
+    }
+
     /// Returns the end to apply.
-    pub(super) fn review(&mut self, cx: &mut Context<'_>, state: &RunState, end: End) -> End {
+    pub(super) fn review(&mut self, cx: &mut Context<'_>, state: &mut RunState, end: End) -> End {
         match &end {
+            End::Crashed(busy_ms) => return on_crash(cx, state, *busy_ms),
             End::Lost(cause) => {
                 cx.changes.problem = Some(Box::new(cause.clone()));
                 self.losses += 1;
@@ -38,4 +67,21 @@ impl Setbacks {
         cx.changes.avoid_host = self.is_rerouted;
         if self.is_rerouted { End::Yielded } else { end }
     }
+}
+
+fn on_crash(cx: &mut Context<'_>, state: &mut RunState, busy_ms: Option<u64>) -> End {
+    cx.changes.problem = Some(Box::new(End::disconnected()));
+    if let Some(busy_ms) = busy_ms.filter(|_| !cx.is_draining) {
+        state.crashes += if busy_ms < SUDDEN_CRASH_MS { 2 } else { 1 };
+        cx.changes.must_save = true;
+    }
+    if state.crashes < CRASHES_MAX {
+        return state.blocked.clone().map_or(End::Yielded, End::Blocked);
+    }
+    let text = "hosts have repeatedly crashed while they ran the function; check their logs. The run continues after a \
+                deploy, or after `callboard workflows retry`";
+    let mut blocked = Blocked::new("HOST_FAILED", text.into());
+    blocked.exception = Some(End::disconnected());
+    blocked.builds = Some(cx.builds.iter().copied().chain([cx.build]).collect());
+    End::Blocked(blocked)
 }

@@ -2,20 +2,50 @@
 
 use std::collections::BTreeMap;
 
-use crate::{journal::Entry, value::Value};
+use crate::{journal::Entry, state::RunState, value::Value};
+
+/// The maximum number of names for which a run's state counts the unread signals.
+const COUNTED_NAMES_MAX: usize = 64;
+
+pub(super) fn count_unread(counts: &mut BTreeMap<String, u32>, name: &str, count: u32) {
+    if counts.len() < COUNTED_NAMES_MAX || counts.contains_key(name) {
+        *counts.entry(name.to_owned()).or_default() += count;
+    }
+}
 
 #[derive(Debug, Default)]
 pub(super) struct Signals {
     /// The unread signals, by name and by the number of their entry.
     unread: BTreeMap<(String, u64), Entry>,
-    /// For each scope whose latest operation has received a signal, that signal and the number of its entry.
+    /// For each scope whose latest operation has received a signal, that signal and the number of its entry. Only
+    /// format 1 needs this, because it gave signals to waits that had already lost a race.
     latest: BTreeMap<String, (u64, Entry)>,
+    counts: BTreeMap<String, u32>,
     bytes: u64,
 }
 
 impl Signals {
-    pub(super) fn count_and_bytes(&self) -> (u32, u64) {
-        (u32::try_from(self.unread.len()).unwrap_or(u32::MAX), self.bytes)
+    pub(super) fn is_empty(&self) -> bool {
+        self.unread.is_empty()
+    }
+
+    pub(super) fn count_into(&self, state: &mut RunState) {
+        state.unread_signals = u32::try_from(self.unread.len()).unwrap_or(u32::MAX);
+        state.unread_bytes = self.bytes;
+        let counts = self.counts.iter().take(COUNTED_NAMES_MAX);
+        if !counts.clone().eq(&state.unread) {
+            state.unread = counts.map(|(name, count)| (name.clone(), *count)).collect();
+        }
+    }
+
+    /// Returns the entry of the oldest unread signal with this name.
+    pub(super) fn arrival(&self, name: &str) -> Option<u64> {
+        self.first_key(name).map(|key| key.1)
+    }
+
+    /// Returns true if an unread signal arrived before this entry.
+    pub(super) fn precede(&self, number: u64) -> bool {
+        self.counts.keys().any(|name| self.arrival(name).is_some_and(|it| it < number))
     }
 
     fn first_key(&self, name: &str) -> Option<&(String, u64)> {
@@ -37,6 +67,7 @@ impl Signals {
 
     pub(super) fn add(&mut self, number: u64, signal: Entry) {
         self.bytes += signal.value.as_ref().map_or(0, Value::size);
+        *self.counts.entry(signal.name.clone()).or_default() += 1;
         self.unread.insert((signal.name.clone(), number), signal);
     }
 
@@ -47,7 +78,9 @@ impl Signals {
             self.latest.remove(scope);
         }
         let (number, signal) = entry.has_received_signal().then(|| self.take(&entry.target))??;
-        self.latest.extend(scope.map(|scope| (scope.to_owned(), (number, signal))));
+        self.latest.extend(
+            scope.filter(|_| !entry.ordered).map(|scope| (scope.to_owned(), (number, signal))),
+        );
         Some(number)
     }
 
@@ -56,6 +89,10 @@ impl Signals {
         let key = self.first_key(name)?.clone();
         let signal = self.unread.remove(&key)?;
         self.bytes -= signal.value.as_ref().map_or(0, Value::size);
+        match self.counts.get_mut(name) {
+            Some(count) if *count > 1 => *count -= 1,
+            _ => drop(self.counts.remove(name)),
+        }
         Some((key.1, signal))
     }
 

@@ -5,19 +5,21 @@ use std::collections::BTreeMap;
 use callboard_proto::host::v1::{
     StepAttempt, StepOperation, workflow_request::Request, workflow_response::Response,
 };
-use callboard_types::CallError;
+use callboard_types::{CallError, limits};
 
 use super::{
-    attempts::{Attempts, fail_interrupted},
+    attempts::Attempts,
     history::History,
     host::HostLink,
     operations::Outcome,
+    reports::{self, fail_interrupted},
     sending,
+    updates::{Unclaimed, store_checkpoint},
 };
 use crate::{
     context::Context,
-    journal::Kind,
-    state::{Pending, Phase, RunState},
+    pending::{Disconnect, Pending, Phase},
+    state::RunState,
     value::{Value, digest},
 };
 
@@ -29,6 +31,7 @@ type Checked = (Request, Option<Box<CallError>>);
 pub(super) struct Starter {
     requests: BTreeMap<String, Box<Checked>>,
     pub(super) attempts: Attempts,
+    pub(super) unclaimed: Unclaimed,
 }
 
 impl Starter {
@@ -46,14 +49,11 @@ impl Starter {
     }
 
     /// Returns the position of an operation that [`start`](Self::start) would advance.
-    pub(super) fn next(&self, state: &RunState, history: &History) -> Option<usize> {
-        let has_signals = history.signals.count_and_bytes().0 > 0;
-        let is_ready = |it: &Pending| match it.state {
-            Phase::Ready | Phase::Interrupted => true,
-            // The loser of a race may have returned its signal.
-            _ => {
-                has_signals && it.kind == Kind::Signal && history.signals.peek(&it.target).is_some()
-            }
+    pub(super) fn next(&self, state: &RunState) -> Option<usize> {
+        let is_ready = |it: &Pending| {
+            matches!(it.state, Phase::Ready | Phase::Interrupted)
+                && it.invalid_result.is_none()
+                && !state.stragglers.delays_attempt(&state.token, &it.name)
         };
         state.waiting.iter().position(|it| is_ready(it) && self.requests.contains_key(&it.name))
     }
@@ -71,6 +71,12 @@ impl Starter {
             return;
         };
         let due_at = match request {
+            Request::Step(step)
+                if !step.started
+                    && state.stragglers.delays_attempt(&state.token, &pending.name) =>
+            {
+                return cx.changes.must_save = true;
+            }
             Request::Step(step) if pending.state == Phase::Interrupted => {
                 return fail_interrupted(cx, &mut state.waiting, at, step);
             }
@@ -80,20 +86,21 @@ impl Starter {
                 return sending::request_permit(cx, state, at, limit);
             }
             Request::Step(step) => {
-                pending.state = Phase::Running;
-                pending.attempts += 1;
-                // After a crash, the node must know of these attempts: to compensate them, or to keep to a limit.
-                pending.single_attempt = step.retry.as_ref().is_some_and(|it| it.attempts_max == 1);
-                cx.changes.must_save |=
-                    pending.undo || pending.single_attempt || pending.attempts > 1;
-                let report = step.report.take();
+                count_attempt(cx, pending, step, host.number);
+                cx.changes.must_save |= state.crashes > 0;
+                if take_over(cx, (state, at), step, &mut self.unclaimed) {
+                    return;
+                }
+                let pending = &state.waiting.0[at];
                 let name = pending.name.clone();
-                self.attempts.start(&name, step.clone(), cx.now.tick);
-                if let Some(report) = report {
-                    self.attempts.report(cx, host, &mut state.waiting, &name, report);
+                self.attempts.start(pending, step.retry.clone(), cx.now.tick);
+                if let Some(report) = step.report.take() {
+                    self.attempts.report(cx, host, state, &name, report);
                 } else if let Some(index) = history.take_waiter(&name) {
                     let idempotency_key = digest(&[&state.token, &name]);
-                    let attempt = StepAttempt { number: pending.attempts, idempotency_key };
+                    let checkpoint = pending.checkpoint.clone().map(|it| it.0);
+                    let attempt =
+                        StepAttempt { number: pending.attempts, idempotency_key, checkpoint };
                     host.respond(cx, index, Some(Response::Attempt(attempt)));
                 }
                 return;
@@ -106,22 +113,79 @@ impl Starter {
                 let is_new = Value::json(&history.is_replayed());
                 return state.waiting.end(cx, at, Outcome::Value(is_new));
             }
-            Request::Signal(wait) => match history.signals.peek(&wait.signal) {
-                Some((value, by)) => return state.waiting.end(cx, at, Outcome::Signal(value, by)),
-                None => wait.timeout_ms.map(|millis| after(cx, millis)),
-            },
+            Request::Signal(wait) => {
+                pending.has_signal = history.signals.arrival(&wait.signal).is_some();
+                wait.timeout_ms.map(|millis| after(cx, millis))
+            }
             Request::Sleep(sleep) if sleep.until_ms == 0 => Some(after(cx, sleep.duration_ms)),
             Request::Sleep(sleep) => Some(sleep.until_ms.min(cx.now.after(u64::MAX))),
             _ => Some(cx.now.wall),
         };
-        if due_at.is_some_and(|due_at| due_at <= cx.now.wall) {
+        if !pending.has_signal && due_at.is_some_and(|due_at| due_at <= cx.now.wall) {
             return state.waiting.end(cx, at, Outcome::Empty);
         }
         pending.state = Phase::Waiting;
         pending.due_at = due_at;
-        pending.group = state.entries;
-        cx.changes.must_save = true;
+        if !pending.has_signal {
+            pending.group = state.entries;
+            cx.changes.must_save = true;
+        }
     }
+}
+
+fn count_attempt(
+    cx: &mut Context<'_>,
+    pending: &mut Pending,
+    step: &StepOperation,
+    execution: u32,
+) {
+    let attempts_max = step.retry.as_ref().map_or(0, |it| it.attempts_max);
+    pending.state = Phase::Running;
+    pending.attempts += 1;
+    pending.single_attempt = attempts_max == 1;
+    pending.execution = if step.sends_updates { execution } else { 0 };
+    pending.disconnect = None;
+    pending.timeout_ms = match step.timeout_ms {
+        0 => limits::STEP_TIMEOUT_DEFAULT_MS,
+        given => given.min(u32::MAX.into()),
+    };
+    pending.timeout_at = cx.now.real().saturating_add_unsigned(pending.timeout_ms);
+    // After a crash, the node must know of these attempts: to compensate them, or to keep to a limit.
+    cx.changes.must_save |=
+        pending.undo || attempts_max > 0 || pending.attempts > 1 || pending.peer.is_some();
+}
+
+/// Makes the new attempt stand for one that an earlier execution has started, or may have started. Returns false if there is
+/// no such attempt.
+fn take_over(
+    cx: &mut Context<'_>,
+    (state, at): (&mut RunState, usize),
+    step: &StepOperation,
+    unclaimed: &mut Unclaimed,
+) -> bool {
+    let pending = &mut state.waiting.0[at];
+    if unclaimed.is_empty() || pending.attempts > 1 {
+        return false;
+    }
+    let eager_execution = unclaimed.eager_execution.take().filter(|_| step.may_be_eager);
+    match (unclaimed.take(&pending.name), eager_execution) {
+        _ if step.started => return false,
+        (Some(mut update), _) => {
+            pending.execution = update.execution;
+            // A refused checkpoint leaves a warning.
+            let _ = store_checkpoint(cx, state, at, &mut update);
+            if let Some(report) = update.report {
+                reports::apply(cx, &mut state.waiting, at, report, step.retry.as_ref());
+            }
+        }
+        (None, Some(execution)) => {
+            pending.execution = execution;
+            pending.disconnect = Some(Disconnect::Crashed);
+        }
+        (None, None) => return false,
+    }
+    cx.changes.must_save = true;
+    true
 }
 
 fn after(cx: &Context<'_>, millis: u64) -> i64 {

@@ -3,12 +3,16 @@
 //! A bug in one branch ends that branch first, and can make the language cancel its siblings. Storing that as the winner of
 //! a race, or as abandoned operations, would change the run's path even after the bug is fixed.
 
+use std::collections::BTreeSet;
+
 use callboard_types::Tick;
 
+use super::{history::History, sending::release_permit};
 use crate::{
     context::Context,
     journal::{Entry, Event, Kind},
-    state::{Pending, RunState, Stop},
+    pending::{Pending, Stop},
+    state::RunState,
 };
 
 /// How long a decision waits for the function's next request, in milliseconds.
@@ -16,9 +20,11 @@ const WAIT_MS: u64 = 1_000;
 
 #[derive(Debug, Default)]
 pub(super) struct Tentative {
-    /// Each race with its winner.
-    races: Vec<(String, String)>,
+    /// Each race with its winner, and the value for [`Entry::before`].
+    races: Vec<(String, String, u64)>,
     abandoned: Vec<String>,
+    /// The limits whose permits the function has released, which a `finally` block also does after a bug.
+    released: BTreeSet<String>,
     /// When the first of them was added.
     since: Option<Tick>,
 }
@@ -34,11 +40,11 @@ impl Tentative {
 
     /// Returns true if the name is that of a decided race, or is in its scope.
     pub(super) fn covers(&self, name: &str) -> bool {
-        self.races.iter().any(|(race, _)| name == race || branch_of(name, race).is_some())
+        self.races.iter().any(|(race, ..)| name == race || branch_of(name, race).is_some())
     }
 
-    pub(super) fn add_winner(&mut self, race: String, winner: String, now: Tick) {
-        self.races.push((race, winner));
+    pub(super) fn add_winner(&mut self, race: String, winner: String, before: u64, now: Tick) {
+        self.races.push((race, winner, before));
         self.since.get_or_insert(now);
     }
 
@@ -49,20 +55,41 @@ impl Tentative {
         }
     }
 
+    pub(super) fn release(&mut self, name: &str, now: Tick) {
+        self.released.insert(name.to_owned());
+        self.since.get_or_insert(now);
+    }
+
+    /// Returns true if a branch or another run may be waiting for one of the decisions.
+    pub(super) fn is_urgent(&self) -> bool {
+        !self.abandoned.is_empty() || !self.released.is_empty()
+    }
+
     /// Stores the decisions, and stops the operations that they end. Returns the names of the races.
-    pub(super) fn confirm(&mut self, cx: &mut Context<'_>, state: &mut RunState) -> Vec<String> {
-        let Self { races, abandoned, .. } = std::mem::take(self);
-        for (race, winner) in &races {
+    pub(super) fn confirm(
+        &mut self,
+        cx: &mut Context<'_>,
+        state: &mut RunState,
+        history: &History,
+    ) -> Vec<String> {
+        let Self { races, abandoned, released, .. } = std::mem::take(self);
+        released.iter().for_each(|name| release_permit(cx, state, history, name));
+        for (race, winner, before) in &races {
             state.operations += 1;
             state.skippable.clear();
             let entry =
                 Entry { kind: Some(Kind::Race), since: cx.now.wall, ..Entry::new(Event::Ended) };
-            cx.record(Entry { name: race.clone(), target: winner.clone(), ..entry });
+            cx.record(Entry {
+                name: race.clone(),
+                target: winner.clone(),
+                before: *before,
+                ..entry
+            });
             let has_lost = |it: &Pending| branch_of(&it.name, race).is_some_and(|it| it != winner);
             state.waiting.stop(cx, Stop::Abandoned, |it| has_lost(it) && !it.shielded);
         }
         state.waiting.stop(cx, Stop::Abandoned, |it| abandoned.contains(&it.name));
-        races.into_iter().map(|(race, _)| race).collect()
+        races.into_iter().map(|(race, ..)| race).collect()
     }
 }
 

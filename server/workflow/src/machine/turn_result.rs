@@ -23,28 +23,31 @@ pub(super) fn end_of(
         Err(Ok(End::Blocked(blocked)))
             if has_failed
                 && execution.history.is_replayed()
-                && let Some((name, _)) = execution.history.next_undo() =>
+                && let Some(undo) = execution.history.undo.next() =>
         {
-            let mut missing = compensation::missing(name);
+            let mut missing = compensation::missing(&undo.of);
             missing.exception = blocked.exception;
             return End::Blocked(missing);
         }
         Err(Ok(end)) => return end,
         _ if let Some(mismatch) = execution.mismatch() => return End::Blocked(mismatch),
-        Ok(value) if state.error.is_none() => return End::returned(value),
+        Ok(value) if state.error.is_none() => {
+            execution.status.store(cx, state);
+            return End::returned(value);
+        }
         Ok(_) => None,
         Err(Err(failure)) => Some(failure),
     };
     // The host has not waited for compensations, for example because it had not heard of the cancellation.
     compensation::begin(cx, state, &execution.history, failure);
     execution.sync(cx, state);
-    match execution.history.next_undo().filter(|_| has_failed) {
-        Some((name, _)) => End::Blocked(compensation::missing(name)),
+    match execution.history.undo.next().filter(|_| has_failed) {
+        Some(undo) => End::Blocked(compensation::missing(&undo.of)),
         None if is_compensated(execution, state) => End::Failed,
-        None => End::lost(),
+        None => End::Lost(End::disconnected()),
     }
 }
 
 fn is_compensated(execution: &Execution, state: &RunState) -> bool {
-    execution.history.next_undo().is_none() && state.waiting.iter().all(|it| !it.undo)
+    execution.history.undo.next().is_none() && state.waiting.iter().all(|it| !it.undo)
 }

@@ -13,6 +13,8 @@ pub(crate) struct Fixture {
     elapsed_ms: u64,
     names: Vec<String>,
     check: u32,
+    /// True if the host answers quick checks at once, as if the function had nothing more to request.
+    pub(crate) is_prompt: bool,
 }
 
 /// The responses, each with the name of its request.
@@ -59,7 +61,8 @@ impl Fixture {
         let entries =
             journal.iter().map(|it| serde_json::from_slice(it).expect("an entry")).collect();
         let run = Run::load(serde_json::from_str(state).expect("a state"));
-        let mut this = Self { run, journal, elapsed_ms: 0, names: Vec::new(), check: 0 };
+        let mut this =
+            Self { run, journal, elapsed_ms: 0, names: Vec::new(), check: 0, is_prompt: true };
         this.apply(|run, cx| {
             run.retry(cx, &Default::default(), "").expect("an unfinished run");
             assert!(run.begin_read());
@@ -79,14 +82,21 @@ impl Fixture {
         self.run.advance(&mut cx);
         self.journal.extend(cx.changes.log);
         let mut responses = Vec::new();
+        let mut is_asked = false;
         for frame in cx.changes.frames {
             match frame {
-                Frame::IdleCheck(check) => self.check = check.number,
+                Frame::IdleCheck(check) => {
+                    self.check = check.number;
+                    is_asked = check.quick;
+                }
                 Frame::WorkflowResponse(it) => {
                     responses.push((self.names[it.index as usize].clone(), it.response));
                 }
                 other => panic!("unexpected frame {other:?}"),
             }
+        }
+        if is_asked && self.is_prompt {
+            responses.extend(self.answer_idle_check());
         }
         responses
     }
@@ -100,7 +110,7 @@ impl Fixture {
             request: Some(request),
             ..Default::default()
         };
-        self.apply(|run, cx| run.on_request(cx, request, None))
+        self.apply(|run, cx| run.on_request(cx, request.into()))
     }
 
     pub(crate) fn run_step(&mut self, name: &str, result: &str) -> Responses {

@@ -1,4 +1,4 @@
-//! Workflow format 1, which every later release must read.
+//! Workflow formats 1 and 2, which every later release must read.
 
 use callboard_proto::{
     host::v1::{
@@ -6,7 +6,7 @@ use callboard_proto::{
     },
     types::v1::{ActorId, Payload},
 };
-use callboard_workflow::{Limiter, Value};
+use callboard_workflow::{Entry, Limiter, RunState, Value};
 
 use crate::fixture::{Fixture, signal, step, value};
 
@@ -39,6 +39,24 @@ fn a_stored_run_continues_and_compensates() {
     flow.apply(|run, cx| run.cancel(cx, "", "").unwrap());
     let undo = flow.request("", Request::Finish(WorkflowFinish::default()));
     assert!(matches!(&undo[..], [(_, Some(Response::Undo(it)))] if it.of == "a"), "{undo:?}");
+}
+
+#[test]
+fn every_field_of_format_2_is_kept() {
+    let state = r##"{"status":"blocked","startedAt":5,"operations":2,"entries":4,"bytes":400,"token":"t","inputHash":"",
+    "waiting":[{"name":"a","kind":"step","state":"running","since":6,"number":1,"outlasted":true,"hasSignal":true,
+    "execution":2,"timeoutAt":9,"timeoutMs":3,"disconnect":"crashed","checkpoint":{"json":7},"checkpointAt":8,
+    "invalidResult":"large","arguments":"#1f","ordered":true,"afterError":2}],
+    "blocked":{"reason":"HOST_FAILED","message":"m","since":7,"builds":[3]},"unread":{"go":1},"permitTickets":{"slot":"t-1"},
+    "stragglers":[{"name":"b","token":"t","execution":1,"attempt":1,"undo":true,"undoAt":8,"lostAt":9,"until":10,"permit":null}],
+    "failing":true,"warnings":[{"reason":"FOREIGN_WAIT","message":"m"}],"customStatus":{"done":1},
+    "storedStatus":{"count":2,"binary":{"base64":"CAE="}},"crashes":2,"hasSlowThreads":true,"repair":{"failingAt":3,
+    "failed":{"repeats":["a"],"moreRepeats":1},"stopped":{"repeats":[],"moreRepeats":0},"handler":"refund"}}"##;
+    let entry = r##"{"event":"endedLate","at":6,"name":"a","arguments":"#1f","key":"k","refused":true,"before":2,
+    "ordered":true,"afterError":1,"error":{"code":9,"reason":"NO","message":"m","class":"Declined"}}"##;
+    let json = |text| serde_json::from_str::<serde_json::Value>(text).unwrap();
+    assert_eq!(serde_json::json!(serde_json::from_str::<RunState>(state).unwrap()), json(state));
+    assert_eq!(serde_json::json!(serde_json::from_str::<Entry>(entry).unwrap()), json(entry));
 }
 
 #[test]

@@ -1,6 +1,7 @@
 //! Tests of the state machines that are too slow or too precise for a real node. `tests/workflows` and the simulator have
 //! the others.
 
+mod attempts;
 mod fixture;
 mod formats;
 mod limiter;

@@ -75,22 +75,52 @@ fn a_slow_host_is_neither_blocked_nor_suspended() {
 }
 
 #[test]
-fn the_earlier_outcome_wins_a_race_and_the_loser_keeps_its_signal() {
+fn the_earlier_signal_wins_a_race_and_the_other_stays_unread() {
     let mut flow = Fixture::start();
-    flow.request("r/a/wait", signal("a"));
-    flow.request("r/b/wait", signal("b"));
-    flow.send("a", "first");
-    flow.send("b", "second");
-    assert_eq!(flow.request("r", Request::RaceBranch("b".into())), []);
-    let winner = ("r".to_owned(), Some(Response::Winner("a".into())));
-    assert_eq!(flow.request("r", Request::RaceBranch("a".into())), std::slice::from_ref(&winner));
-    assert_eq!(flow.request("again", signal("b")), [value("again", "second"), winner]);
-    assert_eq!(flow.after_crash().run.state().unread_signals, 0);
+    flow.is_prompt = false;
+    flow.send("b", "first");
+    flow.send("a", "second");
+    assert_eq!(flow.request("r/a/wait", signal("a")), []);
+    assert_eq!(flow.request("r/b/wait", signal("b")), []);
+    assert_eq!(flow.answer_idle_check(), [value("r/b/wait", "first")]);
+    let winner = ("r".to_owned(), Some(Response::Winner("b".into())));
+    assert_eq!(flow.request("r", Request::RaceBranch("b".into())), [winner]);
+    assert!(matches!(flow.answer_idle_check()[..], [(_, Some(Response::Error(_)))]));
+    assert_eq!(flow.run.state().unread_signals, 1);
+    flow.request("again", signal("a"));
+    assert_eq!(flow.answer_idle_check(), [value("again", "second")]);
+}
+
+#[test]
+fn a_signal_precedes_a_later_outcome_in_every_execution() {
+    let mut flow = Fixture::start();
+    flow.is_prompt = false;
+    flow.request("work", step());
+    flow.request("wait", signal("go"));
+    flow.send("go", "early");
+    assert_eq!(flow.request("work", report("late")), []);
+    let outcomes = [value("wait", "early"), value("work", "late")];
+    assert_eq!(flow.answer_idle_check(), outcomes);
+    let mut flow = flow.after_crash();
+    assert_eq!(flow.request("work", step()), []);
+    assert_eq!(flow.request("wait", signal("go")), outcomes);
+}
+
+#[test]
+fn a_function_that_waits_for_no_operation_is_blocked() {
+    let mut flow = Fixture::start();
+    flow.wait(1_000);
+    flow.answer_idle_check();
+    flow.wait(28_000);
+    assert_eq!(flow.blocked(), None);
+    flow.wait(1_000);
+    assert_eq!(flow.blocked(), Some(["FOREIGN_WAIT", "", ""]));
 }
 
 #[test]
 fn a_bug_in_a_branch_neither_wins_a_race_nor_stops_other_operations() {
     let mut flow = Fixture::start();
+    flow.is_prompt = false;
     flow.request("sibling", signal("other"));
     flow.request("r/a/wait", signal("a"));
     flow.request("r", Request::RaceBranch("buggy".into()));

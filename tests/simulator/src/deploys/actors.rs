@@ -242,6 +242,9 @@ fn env<'a>(cluster: &'a Cluster, name: &'a Name) -> Env<'a> {
         full_fingerprints: false,
         before_version_12: false,
         before_version_14: false,
+        before_version_15: false,
+        claimed_at: Default::default(),
+        store_is_unusable: false,
     }
 }
 

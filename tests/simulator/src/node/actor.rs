@@ -72,6 +72,9 @@ impl ActorContext<'_> {
             full_fingerprints: false,
             before_version_12: false,
             before_version_14: false,
+            before_version_15: false,
+            claimed_at: Default::default(),
+            store_is_unusable: false,
             derivations: callboard_data_plane::derived::Derivations::NONE,
         }
     }

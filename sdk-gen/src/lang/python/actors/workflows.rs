@@ -14,7 +14,7 @@ pub(super) fn names(Service { name, .. }: &Service) -> [String; 2] {
 
 impl Actors<'_> {
     pub(super) fn workflow(&mut self, p: &mut Printer, workflow: &Workflow<'_>) {
-        let Workflow { service, settings, run, retention_ms, signals } = workflow;
+        let Workflow { service, settings, run, retention_ms, signals, .. } = workflow;
         let [class, name] = names(service);
         p.blanks(2).line(format!("class {class}:")).indent(|p| {
             doc(p, &empty(), false, &format!("The signals of {}.", service.name));

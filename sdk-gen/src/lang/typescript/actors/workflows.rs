@@ -55,7 +55,7 @@ impl Writer<'_> {
     }
 
     fn spec(&mut self, name: &str, workflow: &Workflow<'_>) {
-        let Workflow { service, settings, run, retention_ms, signals } = workflow;
+        let Workflow { service, settings, run, retention_ms, signals, status } = workflow;
         let module = self.modules.messages(self.file, self.file);
         let symbol = &FileNames::of(self.file).services[&service.full_name];
         let mut out = Printer::new("  ");
@@ -64,6 +64,7 @@ impl Writer<'_> {
             out.line(format!("service: {},", self.imports.value(&module, symbol, SEPARATOR)));
             out.line(format!("input: {},", self.schema(&run.input)));
             out.line(format!("result: {},", self.schema(&run.output)));
+            out.lines(status.map(|it| format!("status: {},", self.schema(&it.output))));
             out.lines((*retention_ms != 0).then(|| format!("retention: {retention_ms},")));
             out.block("signals: {", "},", |out| {
                 for signal in signals {

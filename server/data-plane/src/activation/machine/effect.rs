@@ -101,6 +101,8 @@ pub enum Effect {
     ExecutionEnded(Box<super::EndedExecution>),
     /// Count an event of a run in the metrics.
     CountWorkflow(Count),
+    /// Log a new warning of a run.
+    WarnWorkflow(String),
     /// Drop the activation, which has no pending work. Create a new one if the actor must stay in memory.
     Deactivate,
     /// Call [`super::Activation::on_timer`] no later than this time.

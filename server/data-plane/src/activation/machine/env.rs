@@ -53,6 +53,12 @@ pub struct Env<'a> {
     pub before_version_12: bool,
     /// The same for command version 14.
     pub before_version_14: bool,
+    /// The same for command version 15.
+    pub before_version_15: bool,
+    /// When this node claimed the shard.
+    pub claimed_at: Tick,
+    /// True while calls to durable actors wait for the store.
+    pub store_is_unusable: bool,
 }
 
 impl Env<'_> {

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use callboard_proto::host::v1::{WorkflowRequest, node_frame::Frame, workflow_request::Request};
-use callboard_types::{CallError, SessionId, Tick, workflows::EXECUTE};
-use callboard_workflow::{Changes, Failure, Run};
+use callboard_proto::host::v1::{node_frame::Frame, workflow_request::Request};
+use callboard_types::{SessionId, Tick, workflows::EXECUTE};
+use callboard_workflow::{Asked, Changes, Failure, Run};
 
 use super::{Activation, CallView, Effect, Env, QueuedCall, TurnCompletion, Work, runs::context};
 use crate::{
@@ -118,7 +118,7 @@ impl Activation {
         let is_active = actor.run().is_some_and(|run| run.state().active);
         let wake_at = actor.run().map_or(Tick::NEVER, |run| run.next_wake(env.now));
         if actor.run().is_none_or(|run| run.turn_id().is_none()) {
-            if actor.run().is_none_or(|run| run.ready().is_none()) {
+            if actor.run().is_none_or(|run| run.ready().is_none() && !run.is_delayed()) {
                 actor.memory.clear();
             }
             actor.frames.clear();
@@ -178,21 +178,21 @@ impl Activation {
         self.arm(wake_at, fx);
     }
 
-    /// Handles a request of a workflow function. If `rejection` is set, the requested call fails with that error.
+    /// Handles a request of a workflow function.
     pub fn on_workflow_request(
         &mut self,
         env: Env<'_>,
         session: SessionId,
-        (request, rejection): (WorkflowRequest, Option<Box<CallError>>),
+        asked: Asked,
         fx: &mut Vec<Effect>,
     ) {
-        let is_running = self.running_as(session, request.turn_id).is_some();
+        let is_running = self.running_as(session, asked.request.turn_id).is_some();
         self.step_workflow(env, fx, |actor, cx| {
-            let is_late = actor.last_turn == request.turn_id
+            let is_late = actor.last_turn == asked.request.turn_id
                 && actor.host.as_ref().is_some_and(|host| host.id == session)
-                && !matches!(request.request, Some(Request::Idle(_) | Request::Abandon(_)));
+                && !matches!(asked.request.request, Some(Request::Idle(_) | Request::Abandon(_)));
             match actor.run_mut() {
-                Some(run) if is_running => run.on_request(cx, request, rejection),
+                Some(run) if is_running => run.on_request(cx, asked),
                 Some(run) if is_late && !run.state().active => run.wake(cx),
                 _ => {}
             }
@@ -224,6 +224,9 @@ impl Activation {
         match self.workflow_run().and_then(Run::turn_id) {
             Some(_) if self.running().is_some() => self.step_workflow(env, fx, |_, _| ()),
             Some(_) => self.end_execution(env, None, false, fx),
+            None if self.workflow_run().is_some_and(Run::is_delayed) => {
+                self.step_workflow(env, fx, |_, _| ())
+            }
             None => {}
         }
     }

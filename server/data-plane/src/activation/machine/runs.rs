@@ -56,6 +56,12 @@ pub(super) fn context<'a>(env: Env<'a>, actor: &WorkflowActor) -> Context<'a> {
         },
         retention_ms: env.settings.retention_ms,
         is_draining: env.quiet || host.is_some_and(|host| host.is_draining()),
+        is_leaving: env.quiet,
+        is_cut_off: env.store_is_unusable || env.quiet,
+        has_old_nodes: env.before_version_15,
+        always_replays: env.settings.always_replays,
+        builds: &env.settings.builds,
+        build: host.map_or(0, |host| host.info.build),
         is_crowded: host.is_some_and(|host| host.in_flight() * 4 >= host.credits() * 3),
         has_other_hosts: env.other_hosts,
         changes: Changes::default(),
@@ -84,6 +90,7 @@ impl Activation {
         let Some(actor) = self.built_in.workflow_mut() else { return };
         let log = self.state.log_positions();
         actor.load(env.key, self.state.blob(), log.end - log.start);
+        actor.run_mut().into_iter().for_each(|run| run.await_hosts(env.claimed_at));
         self.step_workflow(env, fx, |_, _| ());
     }
 
@@ -283,6 +290,7 @@ impl Activation {
             self.settle(env, item, outcome, (false, outputs), fx);
         }
         fx.extend(changes.counts.into_iter().map(Effect::CountWorkflow));
+        fx.extend(changes.warnings.into_iter().map(Effect::WarnWorkflow));
         self.queue_frames(changes.frames, fx);
     }
 

@@ -197,6 +197,9 @@ fn env(definition: &TypeDefinition, now: Tick) -> Env<'_> {
         full_fingerprints: false,
         before_version_12: false,
         before_version_14: false,
+        before_version_15: false,
+        claimed_at: Default::default(),
+        store_is_unusable: false,
         derivations: crate::derived::Derivations::NONE,
     }
 }

@@ -1,5 +1,9 @@
 //! The built-in actions of a workflow, and the messages between its actors.
 
+use callboard_proto::{
+    host::v1::{StepUpdate, StepUpdateResult},
+    types::v1 as pb,
+};
 use callboard_types::{
     CallError, ErrorKind, Millis, TypeDefinition,
     access::PRINCIPAL_ENTRY,
@@ -7,16 +11,17 @@ use callboard_types::{
     workflows::{self, *},
 };
 use callboard_workflow::{
-    Context, LIMITER_PREFIX, Limiter, MESSAGE_ACTION, Message, Run, Start, Value, Waiter, fork,
+    Context, LIMITER_PREFIX, Limiter, MESSAGE_ACTION, Message, Repeats, Run, STEP_UPDATE_ACTION,
+    Start, Status, Value, Waiter, fork,
 };
-use serde::{Deserialize, de::DeserializeOwned};
-use serde_json::json;
+use prost::Message as _;
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
-use super::{Role, WorkflowActor};
+use super::{Role, WorkflowActor, signal_with_start};
 use crate::{
     call::{Call, generate_id},
     deliveries::awaited::{WAITER_ENTRY, value_of},
-    transcode::{JSON, has_content_type},
+    transcode::{JSON, PROTOBUF, has_content_type},
 };
 
 /// The successful result of an action.
@@ -42,16 +47,27 @@ struct Fork {
     before: String,
 }
 
+#[derive(Serialize)]
+struct Started<'a> {
+    id: &'a str,
+    status: Option<Status>,
+    created: bool,
+    #[serde(flatten)]
+    repeats: Option<Repeats>,
+}
+
 /// Returns true if the action's outcome is stored for retries, or `None` if the workflow has no such action. The other
 /// actions are idempotent.
 pub(in crate::activation) fn is_deduplicated(
     definition: &TypeDefinition,
     action: &str,
 ) -> Option<bool> {
-    if matches!(action, RUN | RESULT | STATUS | MESSAGE_ACTION) {
+    if matches!(action, RUN | RESULT | STATUS | CUSTOM_STATUS | MESSAGE_ACTION | STEP_UPDATE_ACTION)
+    {
         return Some(false);
     }
-    let is_known = definition.actions.contains_key(action)
+    let is_known = action == SIGNAL_WITH_START
+        || definition.actions.contains_key(action)
         || workflows::is_undeclared_signal(definition.actions.keys().map(String::as_str), action);
     (is_known && action != EXECUTE).then_some(true)
 }
@@ -66,39 +82,80 @@ pub(in crate::activation) fn handle(
     let id = cx.actor[2];
     let action = call.action.as_str();
     let none = |()| Answer::Reply(Value::default());
-    check(actor, id, call)?;
+    check(actor, cx.actor, call)?;
     match action {
         MESSAGE_ACTION => return on_message(actor, cx, call, seed).map(none),
+        STEP_UPDATE_ACTION => return on_update(actor, cx, call).map(Answer::Reply),
+        SIGNAL_WITH_START => {
+            let pb::SignalWithStart { signal: name, value, input } =
+                signal_with_start::parse(&call.argument)?;
+            let input = Value(input.unwrap_or_default());
+            let is_new = actor.run().is_none() && start(actor, cx, (call, input), None, seed)?;
+            let run = actor.run_mut().ok_or_else(|| unknown_run(cx.actor))?;
+            signal(run, cx, call, &name, Value(value.unwrap_or_default()))?;
+            return Ok(started(actor, id, is_new, None));
+        }
         START_NEW => return new_id(id, &generate_id(Millis(cx.now.wall))).map(Answer::Start),
         START | RUN => {
             let input = value_of(call.argument.clone());
             let is_new = start(actor, cx, (call, input), None, seed)?;
-            return Ok(if action == RUN { Answer::Wait } else { started(actor, id, is_new) });
+            return Ok(if action == RUN { Answer::Wait } else { started(actor, id, is_new, None) });
         }
-        FORK => return start_fork(actor, cx, call, seed).map(|()| started(actor, id, true)),
+        FORK => {
+            return start_fork(actor, cx, call, seed).map(|it| started(actor, id, true, Some(it)));
+        }
         _ => {}
     }
     let run = actor.run_mut().ok_or_else(|| unknown_run(cx.actor))?;
-    let by = call.metadata.get(PRINCIPAL_ENTRY).map_or("", String::as_str);
+    let by = principal(call);
     let reason = || argument(call).map(|it: Cancellation| it.reason.unwrap_or_default());
     match action {
         RESULT => Ok(Answer::Wait),
         STATUS => Ok(Answer::Reply(run.state().summary(id))),
+        CUSTOM_STATUS => Ok(Answer::Reply(run.state().encoded_status())),
         CANCEL => run.cancel(cx, &reason()?, by).map(none),
         TERMINATE => run.terminate(cx, &reason()?, by).map(none),
-        RETRY => run.retry(cx, &argument(call)?, by).map(none),
+        RETRY => run.retry(cx, &argument(call)?, by).map(|it| Answer::Reply(Value::json(&it))),
         _ => {
             let name = action.strip_prefix(SIGNAL_PREFIX).unwrap_or(action);
-            let stored = run.signal(cx, name, value_of(call.argument.clone()), by);
-            stored.map(none).map_err(|error| match error.kind {
-                ErrorKind::QuotaExceeded => retried_if_delivery(call, error),
-                _ => error,
-            })
+            signal(run, cx, call, name, value_of(call.argument.clone())).map(none)
         }
     }
 }
 
-fn check(actor: &WorkflowActor, id: &str, call: &Call) -> Result<(), CallError> {
+fn principal(call: &Call) -> &str {
+    call.metadata.get(PRINCIPAL_ENTRY).map_or("", String::as_str)
+}
+
+fn signal(
+    run: &mut Run,
+    cx: &mut Context<'_>,
+    call: &Call,
+    name: &str,
+    value: Value,
+) -> Result<(), CallError> {
+    run.signal(cx, name, value, principal(call)).map_err(|error| match error.kind {
+        ErrorKind::QuotaExceeded => retried_if_delivery(call, error),
+        _ => error,
+    })
+}
+
+fn on_update(
+    actor: &mut WorkflowActor,
+    cx: &mut Context<'_>,
+    call: &Call,
+) -> Result<Value, CallError> {
+    let update =
+        StepUpdate::decode(call.argument.data.clone()).map_err(|error| invalid(call, &error))?;
+    let result = match actor.run_mut() {
+        Some(run) => run.on_update(cx, update),
+        None => StepUpdateResult { stop: true, done: true, ..StepUpdateResult::default() },
+    };
+    let data = result.encode_to_vec().into();
+    Ok(Value(pb::Payload { content_type: PROTOBUF.into(), type_url: String::new(), data }))
+}
+
+fn check(actor: &WorkflowActor, [system, _, id]: [&str; 3], call: &Call) -> Result<(), CallError> {
     let action = call.action.as_str();
     if let Role::Unusable(problem) = &actor.role {
         let text = format!("the run {id:?} cannot be used, because {problem}");
@@ -107,6 +164,14 @@ fn check(actor: &WorkflowActor, id: &str, call: &Call) -> Result<(), CallError> 
     // The gateway checks the permission only for direct calls.
     if OPERATOR_ACTIONS.contains(&action) && call.delivery && call.lineage.is_none() {
         let text = format!("the action {action} cannot be scheduled; call it directly");
+        return Err(CallError::new(ErrorKind::PermissionDenied, text));
+    }
+    if action == SIGNAL_WITH_START
+        && call.caller().map_or(call.delivery, |it| *it.system != *system)
+    {
+        let text = format!(
+            "the action {action} cannot be scheduled, or called by an actor of another system; use `start` and then the signal"
+        );
         return Err(CallError::new(ErrorKind::PermissionDenied, text));
     }
     if matches!(action, RUN | RESULT) && call.delivery {
@@ -145,9 +210,9 @@ fn new_id(prefix: &str, unique: &str) -> Result<String, CallError> {
     check_id(&id).map(|()| id)
 }
 
-fn started(actor: &WorkflowActor, id: &str, is_new: bool) -> Answer {
+fn started(actor: &WorkflowActor, id: &str, is_new: bool, repeats: Option<Repeats>) -> Answer {
     let status = actor.run().map(|run| run.state().status);
-    Answer::Reply(Value::json(&json!({"id": id, "status": status, "created": is_new})))
+    Answer::Reply(Value::json(&Started { id, status, created: is_new, repeats }))
 }
 
 /// Starts the run, unless it exists. Returns true if it is new.
@@ -179,7 +244,7 @@ fn start_fork(
     cx: &mut Context<'_>,
     call: &Call,
     seed: &str,
-) -> Result<(), CallError> {
+) -> Result<Repeats, CallError> {
     let request: Fork = argument(call)?;
     check_id(cx.actor[2]).and(check_id(&request.from))?;
     let Some((_, journal)) = actor.source.take().filter(|_| actor.run().is_none()) else {
@@ -191,8 +256,9 @@ fn start_fork(
         let text = format!("the journal of the run {:?} cannot be read: {error}", request.from);
         CallError::new(ErrorKind::InvalidArgument, text)
     })?;
-    actor.role = Role::Run(fork(cx, (&request.from, journal), &request.before, seed)?.into());
-    Ok(())
+    let (run, repeats) = fork(cx, (&request.from, journal), &request.before, seed)?;
+    actor.role = Role::Run(run.into());
+    Ok(repeats)
 }
 
 fn on_message(
@@ -230,7 +296,7 @@ fn argument<T: DeserializeOwned + Default>(call: &Call) -> Result<T, CallError> 
     parsed.map(Option::unwrap_or_default).map_err(|error| invalid(call, &error))
 }
 
-fn invalid(call: &Call, error: &serde_json::Error) -> CallError {
+fn invalid(call: &Call, error: &dyn std::error::Error) -> CallError {
     let text = format!("the argument of {} is invalid: {error}", call.action);
     CallError::new(ErrorKind::InvalidArgument, text)
 }

@@ -58,11 +58,7 @@ pub fn expand_workflow(
             name: "byStatus".into(),
             fields: "status plaintext, startedAt number desc plaintext".into(),
         }],
-        queries: vec![pb::QueryDefinition {
-            name: RUNS_QUERY.into(),
-            sql: "SELECT _key AS id, status, startedAt, finishedAt WHERE status = :status ORDER BY startedAt DESC".into(),
-            ..pb::QueryDefinition::default()
-        }],
+        queries: queries(),
         log: Some(pb::LogSettings { internal: true, ..pb::LogSettings::default() }),
         workflow: Some(workflow),
         ..pb::ActorTypeDefinition::default()
@@ -78,6 +74,22 @@ pub fn protect_starts(definition: &mut TypeDefinition) {
     {
         definition.annotations.internal.extend(starts);
     }
+}
+
+fn queries() -> Vec<pb::QueryDefinition> {
+    let list = |columns: &str, condition: &str| {
+        format!(
+            "SELECT _key AS id, status, startedAt, finishedAt{columns} WHERE status = :status{condition} ORDER BY startedAt DESC"
+        )
+    };
+    let queries = [
+        (RUNS_QUERY, list("", "")),
+        ("runsByCustomStatus", list(", customStatus", " AND customStatus = :customStatus")),
+        ("runStatus", "SELECT _key AS id, status, customStatus WHERE _key = :id".to_owned()),
+    ];
+    queries
+        .map(|(name, sql)| pb::QueryDefinition { name: name.into(), sql, ..Default::default() })
+        .into()
 }
 
 fn actions(workflow: &pb::WorkflowDefinition) -> Vec<pb::ActionDefinition> {

@@ -14,6 +14,7 @@ use tonic::Streaming;
 
 use super::{
     Hosts, SessionEntry, TypeFilter, access::HostAccess, protocol_error, register::Registration,
+    step_updates::StepUpdates,
 };
 use crate::{
     budget::MemoryCategory,
@@ -38,6 +39,7 @@ pub(super) struct Reader {
     pongs: u64,
     /// True if the host announced that it will not be replaced.
     permanent_drain: bool,
+    step_updates: StepUpdates,
 }
 
 /// The frames of one message, grouped by worker.
@@ -66,7 +68,17 @@ impl Reader {
         };
         hosts.sessions.change(|sessions| drop(sessions.insert(link.id.0, entry.clone())));
         let offered = HashSet::new();
-        Self { hosts, auth, link, filter, offered, pings: 0, pongs: 0, permanent_drain: false }
+        Self {
+            hosts,
+            auth,
+            link,
+            filter,
+            offered,
+            pings: 0,
+            pongs: 0,
+            permanent_drain: false,
+            step_updates: StepUpdates::default(),
+        }
     }
 
     pub(super) async fn run(
@@ -87,6 +99,10 @@ impl Reader {
                     Ok(None) => return,
                     Err(status) => Err(protocol_error(status.message())),
                 },
+                Some(results) = self.step_updates.next_results() => {
+                    self.link.send(results);
+                    Ok(())
+                }
                 _ = ping.tick() => self.ping(),
             };
             if let Err(error) = result {
@@ -142,6 +158,9 @@ impl Reader {
                 Some(FromHost::WorkflowRequest(request)) => {
                     let rejection = self.host_access().check_request(&request).err().map(Box::new);
                     sorted.requests.push((*request, rejection));
+                }
+                Some(FromHost::StepUpdate(update)) => {
+                    self.step_updates.add(&self.hosts.router, &self.offered, *update).await?;
                 }
                 Some(FromHost::Register(register)) => self.register(register).await,
                 Some(FromHost::Credit(credit)) => {

@@ -109,6 +109,9 @@ impl Hosts {
             let type_id = known.id;
             let definition = Arc::new(candidate.definition.clone());
             if filter.runs(&definition.name) {
+                let builds = Vec::from_iter(definition.is_workflow().then_some(link.info.build));
+                let settings =
+                    HostSettings { builds, always_replays: self.always_replay, ..settings };
                 offered.push(Offered { type_id, definition, settings: Arc::new(settings) });
             }
             let actions = candidate.definition.actions.keys().cloned().collect();

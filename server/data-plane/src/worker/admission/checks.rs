@@ -1,11 +1,12 @@
 //! The checks that can reject a call at the actor's owner: shutdown, addressing, limits and quotas.
 
 use callboard_types::{
-    CallError, Durability, ErrorKind, Tick, is_firing_id, limits, workflows::START_NEW,
+    CallError, Durability, ErrorKind, Tick, is_firing_id, limits,
+    workflows::{SIGNAL_WITH_START, START_NEW},
 };
 
 use crate::{
-    activation::changes,
+    activation::{changes, run::signal_with_start},
     budget::{Budget, MemoryCategory},
     call::{Outcome, Reply, ReplyTo},
     worker::{
@@ -60,15 +61,21 @@ fn check_key_field(routed: &RoutedCall) -> Result<(), CallError> {
 }
 
 /// Prepares the argument of a call to a workflow. The key of `startNew` is not the id of the run.
-pub(super) fn normalise_argument(budget: &Budget, routed: &mut RoutedCall) {
+pub(super) fn normalise_argument(
+    budget: &Budget,
+    routed: &mut RoutedCall,
+) -> Result<(), CallError> {
     let RoutedCall { actor_type, key, call, .. } = routed;
-    if call.action != START_NEW
-        && let Some(mut argument) =
-            crate::key_field::normalised(actor_type, &call.action, &call.argument, key)
-    {
+    let normalised = match call.action.as_str() {
+        START_NEW => None,
+        SIGNAL_WITH_START => Some(signal_with_start::normalised(actor_type, &call.argument, key)?),
+        action => crate::key_field::normalised(actor_type, action, &call.argument, key),
+    };
+    if let Some(mut argument) = normalised {
         argument.data = budget.hold(MemoryCategory::Calls, argument.data);
         call.argument = argument;
     }
+    Ok(())
 }
 
 /// Rejects a client's call to an action that any connected host declares internal. The gateway's check is not enough

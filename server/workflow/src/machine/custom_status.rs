@@ -1,0 +1,67 @@
+//! The status that a function sets. It is not in the journal, because each replay sets it again.
+
+use callboard_types::limits;
+use serde::{Deserialize, Serialize};
+
+use crate::{
+    context::Context,
+    state::{Blocked, RunState},
+    value::{JsonText, Value, is_default},
+};
+
+/// The stored facts beside [`RunState::custom_status`].
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct StoredStatus {
+    /// How often the function had set a status by then.
+    pub(super) count: u64,
+    /// The value, unless it is JSON.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) binary: Option<Value>,
+}
+
+/// The statuses of one execution. Those that a replay repeats are held back, so that callers never see an earlier one.
+#[derive(Debug, Default)]
+pub(super) struct CustomStatus {
+    count: u64,
+    unstored: Option<(Option<JsonText>, Option<Value>)>,
+}
+
+impl CustomStatus {
+    /// `json` is the JSON form of a protobuf value.
+    pub(super) fn set(
+        &mut self,
+        cx: &mut Context<'_>,
+        state: &mut RunState,
+        value: Value,
+        json: Option<String>,
+    ) -> Result<(), Box<Blocked>> {
+        let size = value.0.data.len();
+        if size > limits::CUSTOM_STATUS_BYTES_MAX || value.check_size().is_err() {
+            let limit = limits::CUSTOM_STATUS_BYTES_MAX;
+            let text = format!(
+                "the custom status has {size} bytes, over the limit of {limit}; deploy code that sets a smaller one"
+            );
+            return Err(Blocked::new("VALUE_TOO_LARGE", text));
+        }
+        let text =
+            if value.is_json() { String::from_utf8(value.0.data.to_vec()).ok() } else { json };
+        let json =
+            text.filter(|it| it.len() <= limits::PAYLOAD_BYTES_MAX / 4).and_then(JsonText::new);
+        let is_covered = value.0.content_type.is_empty() || value.is_json() && json.is_some();
+        self.unstored = Some((json, (!is_covered).then_some(value)));
+        self.count += 1;
+        if self.count > state.stored_status.count {
+            self.store(cx, state);
+        }
+        Ok(())
+    }
+
+    /// Stores the latest status. Call it when the replay is over, because changed code may have set fewer statuses.
+    pub(super) fn store(&mut self, cx: &mut Context<'_>, state: &mut RunState) {
+        let Some((json, binary)) = self.unstored.take() else { return };
+        cx.changes.must_save |= json != state.custom_status || binary != state.stored_status.binary;
+        state.custom_status = json;
+        state.stored_status = StoredStatus { count: self.count, binary };
+    }
+}

@@ -1,0 +1,68 @@
+//! Compares a request with the stored operation of the same name.
+
+use callboard_proto::host::v1::{WorkflowRequest, workflow_request::Request};
+
+use super::{
+    history::History,
+    lifecycle::warn,
+    request::{self, code_changed, describe},
+};
+use crate::{
+    context::Context,
+    journal::{Kind, label},
+    state::{Blocked, RunState},
+    value::Value,
+};
+
+/// Returns the reason to block the run if the two differ.
+pub(super) fn check(
+    cx: &mut Context<'_>,
+    state: &mut RunState,
+    history: &mut History,
+    request: &WorkflowRequest,
+    (kind, target): (Kind, &str),
+) -> Result<(), Box<Blocked>> {
+    let name = &request.name;
+    let sent = history.sent.remove(name);
+    let Some(known) = history.get(name) else { return Ok(()) };
+    if known.kind != kind || known.target != target && !matches!(kind, Kind::Race | Kind::Limit) {
+        let recorded = (name.clone(), label(known.kind, name, &known.target));
+        return Err(explain_fork(history, code_changed(recorded, describe(request))));
+    }
+    // A deploy may add the arguments or remove them.
+    let arguments = request::arguments(request);
+    if !known.arguments.is_empty() && !arguments.is_empty() && known.arguments != arguments {
+        let mut blocked = Blocked::new("ARGUMENTS_CHANGED", other_arguments(kind, name));
+        blocked.recorded.clone_from(name);
+        blocked.requested.clone_from(name);
+        return Err(explain_fork(history, blocked));
+    }
+    // This only warns, because programs for release 0.2.0 may put a time or a random id into an argument.
+    if let Some(Request::Call(call) | Request::Tell(call) | Request::Child(call)) = &request.request
+        && let Some((sent, given)) = sent.zip(call.payload.clone().map(Value))
+        && sent != given
+        && sent.fingerprint() != given.fingerprint()
+    {
+        warn(cx, state, "ARGUMENTS_CHANGED", other_arguments(kind, name));
+    }
+    Ok(())
+}
+
+fn other_arguments(kind: Kind, name: &str) -> String {
+    format!(
+        "a replay has passed other arguments to the {kind} {name:?} than the first execution. Compute times, random values \
+         and outside data in a step, and guard a change of the code with `patched`"
+    )
+}
+
+/// Adds the likely cause if the stored operation was copied from another run.
+pub(super) fn explain_fork(history: &History, mut blocked: Box<Blocked>) -> Box<Blocked> {
+    if let Some(source) = history.source_of(&blocked.recorded) {
+        blocked.message = format!(
+            "this run is a fork of {source:?}, and has another id. If the operation {:?} depends on the run's id, terminate \
+             this run and fork before that operation. Otherwise the code has changed: {}",
+            blocked.recorded, blocked.message
+        );
+    }
+    blocked
+}

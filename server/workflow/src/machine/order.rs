@@ -1,0 +1,91 @@
+//! The order in which a function receives its outcomes.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::journal::{Entry, Kind};
+
+/// The place of an outcome: the number of an entry, and the order among the outcomes that are placed before that entry.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Rank(pub(super) u64, u64);
+
+impl Rank {
+    /// The rank of an outcome that waits for no other.
+    pub(super) const FIRST: Self = Self(0, 0);
+
+    pub(super) fn of(number: u64, entry: &Entry) -> Self {
+        match entry.before {
+            _ if matches!(entry.kind, Some(Kind::Limit | Kind::Patch)) && !entry.ordered => {
+                Self::FIRST
+            }
+            0 => Self(number, u64::MAX),
+            before => Self(before, number),
+        }
+    }
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Order {
+    /// The outcomes that hold back later ones, each with whether the code must request it.
+    unreleased: BTreeMap<Rank, bool>,
+    /// The outcomes that have a waiter.
+    awaited: BTreeSet<(Rank, String)>,
+    /// No outcome may be placed before this one, because a stored decision depends on the order up to here.
+    fixed: Rank,
+    /// True if outcomes are released in any order.
+    is_ignored: bool,
+}
+
+impl Order {
+    pub(super) fn add(&mut self, rank: Rank, is_required: bool) {
+        if rank != Rank::FIRST {
+            self.unreleased.insert(rank, is_required);
+        }
+    }
+
+    pub(super) fn remove(&mut self, rank: Rank) {
+        self.unreleased.remove(&rank);
+    }
+
+    pub(super) fn add_waiter(&mut self, rank: Rank, name: &str) {
+        self.awaited.insert((rank, name.to_owned()));
+    }
+
+    pub(super) fn fix(&mut self, rank: Rank) {
+        self.fixed = self.fixed.max(rank);
+    }
+
+    /// Returns true if a new outcome may be placed before all unreleased ones.
+    pub(super) fn is_open(&self) -> bool {
+        self.first_unreleased().is_none_or(|rank| rank > self.fixed)
+    }
+
+    pub(super) fn first_unreleased(&self) -> Option<Rank> {
+        self.unreleased.keys().next().copied()
+    }
+
+    pub(super) fn has_reached(&self, rank: Rank) -> bool {
+        self.is_ignored || self.first_unreleased().is_none_or(|next| next >= rank)
+    }
+
+    /// Returns the next outcome that may be released.
+    pub(super) fn peek(&self) -> Option<&(Rank, String)> {
+        self.awaited.first().filter(|(rank, _)| self.has_reached(*rank))
+    }
+
+    pub(super) fn pop(&mut self) -> Option<String> {
+        let (rank, name) = self.awaited.pop_first()?;
+        self.remove(rank);
+        Some(name)
+    }
+
+    /// Returns the next outcome if the code has not requested it, and need not do so.
+    pub(super) fn skippable(&self) -> Option<Rank> {
+        let (rank, is_required) = self.unreleased.first_key_value()?;
+        (!is_required && self.peek().is_none()).then_some(*rank)
+    }
+
+    /// Stops insisting on the original order. Returns false if that would not help.
+    pub(super) fn ignore(&mut self) -> bool {
+        !self.awaited.is_empty() && !std::mem::replace(&mut self.is_ignored, true)
+    }
+}

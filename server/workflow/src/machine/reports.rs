@@ -1,0 +1,135 @@
+//! Applies the outcome of a step's attempt: either its operation ends, or the next attempt is scheduled.
+
+use callboard_proto::{
+    host::v1::{StepOperation, StepReport, step_report},
+    types::v1 as pb,
+};
+use callboard_types::{ErrorKind, host_settings::RetryPolicy};
+
+use super::{
+    operations::{Operations, Outcome},
+    request::retry_policy,
+};
+use crate::{
+    context::{Context, Count},
+    state::Blocked,
+    value::{Failure, Value},
+};
+
+/// The longest delay before a step whose host was lost is retried, in milliseconds.
+const LOST_PAUSE_MAX_MS: u64 = 1_000;
+
+/// Drops the error of a stopped attempt, because the stop has probably caused it.
+pub(super) fn after_stop(report: StepReport) -> StepReport {
+    match report.outcome {
+        Some(step_report::Outcome::Error(_)) => StepReport::default(),
+        _ => report,
+    }
+}
+
+pub(super) fn apply(
+    cx: &mut Context<'_>,
+    operations: &mut Operations,
+    at: usize,
+    report: StepReport,
+    retry: Option<&pb::RetryPolicy>,
+) {
+    let pending = &operations.0[at];
+    let policy = retry_policy(retry);
+    let result = match report.outcome {
+        Some(step_report::Outcome::Value(value)) => {
+            let value = Value(value);
+            value.check_size().map(|()| value)
+        }
+        Some(step_report::Outcome::InvalidResult(problem)) => Err(problem),
+        Some(step_report::Outcome::Error(error)) => {
+            let is_listed = retry.is_some_and(|it| it.reasons.contains(&error.reason));
+            let asks = matches!(error.retry(), pb::Retry::Safe | pb::Retry::SameId);
+            let is_final = error.from_actor && !(error.crashed || asks || is_listed);
+            let wait_ms = error.retry_after_ms.into();
+            let error =
+                Failure::from(error).with_trace(report.stack_trace).with_class(report.error_class);
+            if !is_final || pending.is_compensation() {
+                return fail(cx, operations, at, error, (policy, wait_ms));
+            }
+            cx.changes.counts.push(Count::FailedAttempt);
+            // An earlier attempt may have had an effect.
+            let outcome = if pending.attempts > 1 { Outcome::Uncertain } else { Outcome::Rejected };
+            return operations.end(cx, at, outcome(error));
+        }
+        None => {
+            let text = format!(
+                "step {:?} did not end within its timeout of {} ms; it may have taken effect",
+                pending.name, pending.timeout_ms
+            );
+            return fail(
+                cx,
+                operations,
+                at,
+                Failure::new(ErrorKind::StepTimedOut, text),
+                (policy, 0),
+            );
+        }
+    };
+    match result {
+        _ if pending.is_compensation() => operations.end(cx, at, Outcome::Value(Value::default())),
+        Ok(value) => operations.end(cx, at, Outcome::Value(value)),
+        Err(problem) => {
+            cx.changes.counts.push(Count::FailedAttempt);
+            operations.reject_result(cx, at, problem);
+        }
+    }
+}
+
+/// Returns the reason to block the run, if the result of a step could not be stored.
+pub(super) fn invalid_result(operations: &Operations) -> Option<Box<Blocked>> {
+    let (name, problem) =
+        operations.iter().find_map(|it| Some((&it.name, it.invalid_result.as_ref()?)))?;
+    let text = format!(
+        "the step {name:?} has run, but its result cannot be stored. Deploy corrected code, and then repeat the step with \
+         `callboard workflows retry --force`, or cancel the run"
+    );
+    let mut blocked = Blocked::new(ErrorKind::InvalidStepResult.reason(), text);
+    blocked.requested.clone_from(name);
+    blocked.exception = Some(Failure::new(ErrorKind::InvalidStepResult, problem));
+    Some(blocked)
+}
+
+/// Fails an attempt that an earlier execution did not report.
+pub(super) fn fail_interrupted(
+    cx: &mut Context<'_>,
+    operations: &mut Operations,
+    at: usize,
+    step: &StepOperation,
+) {
+    let text = format!(
+        "step {:?} was interrupted, because its host stopped or lost its connection; it may have taken effect",
+        operations.0[at].name
+    );
+    let policy = retry_policy(step.retry.as_ref());
+    let policy = RetryPolicy { pause_ms: policy.pause_ms.min(LOST_PAUSE_MAX_MS), ..policy };
+    fail(cx, operations, at, Failure::new(ErrorKind::TurnCrashedHost, text), (policy, 0));
+}
+
+/// Applies the retry policy to a failed attempt. `wait_ms` is the delay that the error requests.
+fn fail(
+    cx: &mut Context<'_>,
+    operations: &mut Operations,
+    at: usize,
+    error: Failure,
+    (mut policy, wait_ms): (RetryPolicy, u64),
+) {
+    let pending = &operations.0[at];
+    if let Some(stop) = pending.stop {
+        return operations.end(cx, at, Outcome::Uncertain(stop.error()));
+    }
+    cx.changes.counts.push(Count::FailedAttempt);
+    if pending.is_compensation() {
+        policy.attempts_max = u32::MAX;
+    }
+    let uncounted = if policy.attempts_max == 1 { 0 } else { pending.uncounted };
+    match policy.pause_after(pending.attempts.saturating_sub(uncounted)) {
+        Some(pause_ms) => operations.retry(cx, at, error, pause_ms.max(wait_ms)),
+        None => operations.end(cx, at, Outcome::Uncertain(error)),
+    }
+}

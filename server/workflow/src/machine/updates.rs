@@ -1,0 +1,202 @@
+//! Handles the updates that hosts send for their attempts. They arrive with or without an execution.
+
+use std::collections::BTreeMap;
+
+use callboard_proto::host::v1::{StepReport, StepUpdate, StepUpdateResult, step_report::Outcome};
+use callboard_types::{ErrorKind, limits};
+use prost::Message as _;
+
+use super::{execution::Execution, history::History, idle, lifecycle, reports};
+use crate::{
+    context::Context,
+    journal::{Entry, Event},
+    pending::Phase,
+    state::{RunState, Status},
+    value::{Failure, Value},
+};
+
+/// The maximum total size of a run's unclaimed updates, in bytes.
+const UNCLAIMED_BYTES_MAX: usize = 4 * limits::PAYLOAD_BYTES_MAX;
+
+/// The first attempts whose start was never stored. The next request for such a step takes the attempt over.
+#[derive(Debug, Default)]
+pub(super) struct Unclaimed {
+    updates: BTreeMap<String, StepUpdate>,
+    /// The number of a crashed execution that may have started an eager step.
+    pub(super) eager_execution: Option<u32>,
+}
+
+impl Unclaimed {
+    pub(super) fn is_empty(&self) -> bool {
+        self.updates.is_empty() && self.eager_execution.is_none()
+    }
+
+    /// Drops the repeated reports of operations that have ended.
+    pub(super) fn retain_new(&mut self, history: &History) {
+        self.updates.retain(|name, _| history.get(name).is_none());
+    }
+
+    pub(super) fn take(&mut self, name: &str) -> Option<StepUpdate> {
+        self.updates.remove(name)
+    }
+
+    /// Returns false if there is no room for the update.
+    fn add(&mut self, mut update: StepUpdate) -> bool {
+        let bytes: usize = self.updates.values().map(StepUpdate::encoded_len).sum();
+        if self.updates.len() >= limits::RUN_PENDING_MAX || bytes > UNCLAIMED_BYTES_MAX {
+            return false;
+        }
+        if let Some(earlier) = self.take(&update.name) {
+            update.checkpoint = update.checkpoint.or(earlier.checkpoint);
+            update.report = update.report.or(earlier.report);
+        }
+        self.updates.insert(update.name.clone(), update);
+        true
+    }
+}
+
+fn result(stop: bool, done: bool) -> StepUpdateResult {
+    StepUpdateResult { stop, done, ..StepUpdateResult::default() }
+}
+
+pub(super) fn apply(
+    cx: &mut Context<'_>,
+    state: &mut RunState,
+    execution: Option<&mut Execution>,
+    unclaimed: &mut Unclaimed,
+    mut update: StepUpdate,
+) -> StepUpdateResult {
+    let is_current = update.token == state.token && !state.status.is_finished();
+    if update.missed {
+        if is_current {
+            idle::on_missed(cx, state, &update);
+        }
+        return result(false, true);
+    }
+    let has_ended = update.report.is_some();
+    let operation = state.waiting.position(&update.name).filter(|_| is_current);
+    let latest = operation.filter(|at| {
+        let pending = &state.waiting.0[*at];
+        (pending.execution, pending.attempts) == (update.execution, update.attempt)
+    });
+    let error = latest.and_then(|at| store_checkpoint(cx, state, at, &mut update).err());
+    let answer = if state.stragglers.contains(&update) {
+        on_straggler(cx, state, latest, update)
+    } else if let Some(at) = latest.filter(|at| state.waiting.0[*at].state == Phase::Running) {
+        match execution.and_then(|it| it.starter.attempts.on_update(&update.name)) {
+            // The report follows in the turn.
+            Some(is_stopped) => result(is_stopped, false),
+            None => on_detached(cx, state, at, update),
+        }
+    } else if is_current
+        && state.active
+        && operation.is_none()
+        && update.attempt == 1
+        && execution.as_ref().is_none_or(|it| it.history.get(&update.name).is_none())
+    {
+        let is_kept = execution.map_or(unclaimed, |it| &mut it.starter.unclaimed).add(update);
+        result(false, has_ended && is_kept)
+    } else {
+        result(true, has_ended)
+    };
+    let error = error.filter(|_| !answer.stop && !answer.done).map(|it| it.to_proto());
+    StepUpdateResult { error, ..answer }
+}
+
+pub(super) fn store_checkpoint(
+    cx: &mut Context<'_>,
+    state: &mut RunState,
+    at: usize,
+    update: &mut StepUpdate,
+) -> Result<(), Failure> {
+    let Some(checkpoint) = update.checkpoint.take().map(Value) else { return Ok(()) };
+    let others = state.waiting.iter().filter(|it| it.name != update.name);
+    let stored: u64 = others.filter_map(|it| it.checkpoint.as_ref()).map(Value::size).sum();
+    if checkpoint.0.data.len() > limits::CHECKPOINT_BYTES_MAX
+        || stored + checkpoint.size() > limits::RUN_CHECKPOINT_BYTES_MAX
+    {
+        let text = format!(
+            "a checkpoint of the step {:?} was not stored: one may have {} bytes, and those of a run {} bytes in total",
+            update.name,
+            limits::CHECKPOINT_BYTES_MAX,
+            limits::RUN_CHECKPOINT_BYTES_MAX
+        );
+        lifecycle::warn(cx, state, "CHECKPOINT_TOO_LARGE", text.clone());
+        return Err(Failure::new(ErrorKind::PayloadTooLarge, text));
+    }
+    state.waiting.0[at].checkpoint = Some(checkpoint);
+    state.waiting.0[at].checkpoint_at = Some(cx.now.wall);
+    cx.changes.must_save = true;
+    Ok(())
+}
+
+/// A detached attempt times out only here, because it may have ended in time while the run had no owner.
+fn on_detached(
+    cx: &mut Context<'_>,
+    state: &mut RunState,
+    at: usize,
+    update: StepUpdate,
+) -> StepUpdateResult {
+    let pending = &mut state.waiting.0[at];
+    cx.changes.must_save |= pending.disconnect.take().is_some();
+    let is_stopped = pending.stop.is_some() || pending.timeout_at <= cx.now.real();
+    let has_ended = update.report.is_some();
+    match update.report {
+        None if !is_stopped => return result(false, false),
+        None => {
+            state.stragglers.add_running(cx, &state.token, pending);
+            reports::apply(
+                cx,
+                &mut state.waiting,
+                at,
+                StepReport::default(),
+                update.retry.as_ref(),
+            );
+        }
+        // The host has aborted the body itself, because it is shutting down.
+        Some(StepReport { outcome: None, .. }) if !is_stopped => {
+            state.waiting.lose_attempt(cx, at, false)
+        }
+        Some(report) => {
+            let report = if pending.stop.is_some() { reports::after_stop(report) } else { report };
+            reports::apply(cx, &mut state.waiting, at, report, update.retry.as_ref());
+        }
+    }
+    lifecycle::wake(cx, state);
+    result(is_stopped, has_ended)
+}
+
+/// `operation` is the position of the step, if no later attempt of it has started.
+fn on_straggler(
+    cx: &mut Context<'_>,
+    state: &mut RunState,
+    operation: Option<usize>,
+    update: StepUpdate,
+) -> StepUpdateResult {
+    let Some((straggler, report)) = state.stragglers.on_update(cx, &update).zip(update.report)
+    else {
+        let is_wanted = operation.is_some_and(|at| state.waiting.0[at].timeout_at > cx.now.real());
+        return result(!is_wanted, false);
+    };
+    let has_result = matches!(report.outcome, Some(Outcome::Value(_) | Outcome::InvalidResult(_)));
+    let may_compensate = !matches!(state.status, Status::Completed | Status::Terminated);
+    if let Some(at) = operation.filter(|_| has_result) {
+        reports::apply(cx, &mut state.waiting, at, report, update.retry.as_ref());
+    } else if straggler.undo && may_compensate && update.token == state.token {
+        let value = match report.outcome {
+            Some(Outcome::Value(value)) => Some(Value(value)).filter(|it| it.check_size().is_ok()),
+            _ => None,
+        };
+        let undo = state.compensated && straggler.undo_at.is_none();
+        let entry =
+            Entry { name: update.name, attempts: update.attempt, ..Entry::new(Event::EndedLate) };
+        cx.record(Entry { value, undo, ..entry });
+        if undo && state.status.is_finished() {
+            state.finished_at = None;
+            state.expires_at = None;
+            state.unblock();
+        }
+    }
+    lifecycle::wake(cx, state);
+    result(true, true)
+}

@@ -1,0 +1,186 @@
+//! An operation in progress. It is stored as JSON in its run's state, and fields may only be added.
+
+use callboard_types::ErrorKind;
+use serde::{Deserialize, Serialize};
+
+use crate::{
+    journal::{Entry, Event, Kind, UNDO_PREFIX},
+    value::{Address, Failure, Value, is_default},
+};
+
+/// The number of failed attempts from which an operation counts as failing.
+const FAILING_ATTEMPTS: u32 = 3;
+
+/// The progress of an operation.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum Phase {
+    /// The next attempt starts when an execution requests the operation.
+    #[default]
+    Ready,
+    /// The operation waits for a permit.
+    Queued,
+    /// A host runs an attempt.
+    Running,
+    /// An attempt has ended without a usable outcome.
+    Interrupted,
+    /// The operation waits for the time of its next attempt.
+    Retrying,
+    /// The operation waits for its time, signal, reply or child.
+    Waiting,
+}
+
+/// The reason why an operation is stopped.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) enum Stop {
+    Cancelled,
+    Abandoned,
+}
+
+impl Stop {
+    pub(crate) fn error_of(self, operation: &str) -> Failure {
+        let mut error = self.error();
+        error.metadata.insert("operation".into(), operation.to_owned());
+        error
+    }
+
+    pub(crate) fn error(self) -> Failure {
+        match self {
+            Self::Cancelled => Failure::new(ErrorKind::RunCancelled, "the run was cancelled"),
+            Self::Abandoned => Failure::new(
+                ErrorKind::OperationStopped,
+                "the operation was stopped: it is in the scope of a race that another branch has won, its task was \
+                 cancelled, or its run is failing",
+            ),
+        }
+    }
+}
+
+/// The way in which a host has left.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) enum Disconnect {
+    Crashed,
+    Drained,
+}
+
+/// An operation in progress.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct Pending {
+    /// The name, with its scopes.
+    pub name: String,
+    /// The kind of operation.
+    pub kind: Kind,
+    /// The progress.
+    pub state: Phase,
+    /// See [`Entry::target`].
+    #[serde(skip_serializing_if = "is_default")]
+    pub target: String,
+    /// When the operation began.
+    pub since: i64,
+    /// When the wait ends, the next attempt is due, or an imported run stops expecting a message.
+    #[serde(skip_serializing_if = "is_default")]
+    pub due_at: Option<i64>,
+    /// The number of attempts that have started.
+    #[serde(skip_serializing_if = "is_default")]
+    pub attempts: u32,
+    /// The beginning of the last attempt's error.
+    #[serde(skip_serializing_if = "is_default")]
+    pub last_error: String,
+    /// The child run, or the limiter from which the operation has requested a permit.
+    #[serde(skip_serializing_if = "is_default")]
+    pub peer: Option<Address>,
+    /// The operation's number within the run.
+    pub(crate) number: u32,
+    /// The id that the awaited reply or permit has.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) ticket: String,
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) undo: bool,
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) shielded: bool,
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) stop: Option<Stop>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) single_attempt: bool,
+    /// The number of interrupted attempts that the retry policy does not count.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) uncounted: u32,
+    /// The concurrency, the rate and the period of the requested permit.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) limit: Option<(u32, u32, u64)>,
+    /// The length of the journal when the operation began. Operations that begin together share it.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) group: u64,
+    /// True for the only wait for a signal, once another wait of its group has ended.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) overtaken: bool,
+    /// The same once a step, a call or a child of its group has ended.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) outlasted: bool,
+    /// True if a signal has arrived in time for this wait, which therefore does not time out.
+    #[serde(skip_serializing_if = "is_default")]
+    pub has_signal: bool,
+    /// True if nothing in the current execution reads the outcome of this wait.
+    #[serde(skip)]
+    pub(crate) is_paused: bool,
+    /// The execution that started the latest attempt, or 0 if that attempt ends with its turn.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) execution: u32,
+    /// When that attempt times out, without the test clock's offset.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) timeout_at: i64,
+    /// The length of that timeout.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) timeout_ms: u64,
+    /// Set if the session of that attempt has closed, and its host has sent no update since.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) disconnect: Option<Disconnect>,
+    /// The last checkpoint of the step's attempts.
+    #[serde(skip_serializing_if = "is_default")]
+    pub checkpoint: Option<Value>,
+    /// When that checkpoint arrived.
+    #[serde(skip_serializing_if = "is_default")]
+    pub checkpoint_at: Option<i64>,
+    /// The reason why the result of the last attempt cannot be stored. Only an operator repeats such a step.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) invalid_result: Option<String>,
+    /// These three are copied to the [`Entry`].
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) arguments: String,
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) ordered: bool,
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) after_error: u64,
+}
+
+impl Pending {
+    pub(crate) fn is_failing(&self) -> bool {
+        let is_under_way = matches!(self.state, Phase::Running | Phase::Waiting);
+        self.attempts.saturating_sub(self.uncounted + u32::from(is_under_way)) >= FAILING_ATTEMPTS
+    }
+
+    pub(crate) fn is_compensation(&self) -> bool {
+        self.name.starts_with(UNDO_PREFIX)
+    }
+
+    pub(crate) fn entry(&self, event: Event) -> Entry {
+        let child = self.peer.as_ref().filter(|_| self.kind == Kind::Child);
+        Entry {
+            name: self.name.clone(),
+            kind: Some(self.kind),
+            target: self.target.clone(),
+            child: child.map(|child| child.key.clone()).unwrap_or_default(),
+            since: self.since,
+            attempts: self.attempts,
+            undo: self.undo && event == Event::Ended,
+            abandoned: self.stop == Some(Stop::Abandoned),
+            arguments: self.arguments.clone(),
+            ordered: self.ordered,
+            after_error: self.after_error,
+            ..Entry::new(event)
+        }
+    }
+}

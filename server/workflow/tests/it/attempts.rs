@@ -1,0 +1,127 @@
+//! Attempts that outlive their turn.
+
+use callboard_proto::{
+    host::v1::{
+        StepOperation, StepReport, StepUpdate, StepUpdateResult, workflow_request::Request,
+        workflow_response::Response,
+    },
+    types::v1::RetryPolicy,
+};
+use callboard_types::limits;
+use callboard_workflow::{Message, Phase};
+
+use crate::fixture::{Fixture, Responses, report, value};
+
+fn step(attempts_max: u32, timeout_ms: u64) -> Request {
+    let retry = Some(RetryPolicy { attempts_max, ..RetryPolicy::default() });
+    Request::Step(StepOperation {
+        retry,
+        timeout_ms,
+        sends_updates: true,
+        may_be_eager: attempts_max == 0,
+        ..Default::default()
+    })
+}
+
+/// Sends an update for the first attempt of the step "a".
+fn update(flow: &mut Fixture, result: Option<&str>) -> (StepUpdateResult, Responses) {
+    let report = result.map(|text| match report(text) {
+        Request::Report(report) => report,
+        other => panic!("unexpected request {other:?}"),
+    });
+    let token = flow.run.state().token.clone();
+    let update = StepUpdate {
+        token,
+        execution: 1,
+        name: "a".into(),
+        attempt: 1,
+        report,
+        ..Default::default()
+    };
+    let mut answer = StepUpdateResult::default();
+    let responses = flow.apply(|run, cx| answer = run.on_update(cx, update));
+    (answer, responses)
+}
+
+fn pass(flow: &mut Fixture, seconds: u64) -> Responses {
+    let mut responses = Vec::new();
+    for _ in 0..seconds {
+        responses.extend(flow.wait(1_000));
+        responses.extend(flow.apply(|run, cx| run.on_message(cx, Message::Wake).expect("a timer")));
+    }
+    responses
+}
+
+fn detached(request: Request) -> Fixture {
+    let mut flow = Fixture::start();
+    flow.request("a", request.clone());
+    let mut flow = flow.after_crash();
+    assert_eq!(flow.request("a", request), []);
+    flow
+}
+
+#[test]
+fn updates_keep_an_attempt_alive_and_its_result_counts_once() {
+    let mut flow = detached(step(1, 0));
+    for _ in 0..10 {
+        assert_eq!(pass(&mut flow, 10), []);
+        assert!(!update(&mut flow, None).0.stop);
+    }
+    assert_eq!(update(&mut flow, Some("paid")).1, [value("a", "paid")]);
+    let entries = flow.journal.len();
+    assert!(update(&mut flow, Some("paid")).0.done);
+    assert_eq!(flow.journal.len(), entries);
+}
+
+#[test]
+fn only_the_silence_that_the_node_could_notice_loses_an_attempt() {
+    let mut flow = detached(step(1, 0));
+    assert_eq!(flow.wait(60_000), []);
+    let responses = pass(&mut flow, limits::STEP_SILENCE_MAX_MS / 1_000);
+    assert!(
+        matches!(&responses[..], [(_, Some(Response::Error(it)))] if it.reason == "TURN_CRASHED_HOST")
+    );
+}
+
+#[test]
+fn a_request_takes_over_the_attempt_whose_start_was_not_stored() {
+    let mut flow = Fixture::start().after_crash();
+    assert!(!update(&mut flow, None).0.stop);
+    assert_eq!(flow.request("a", step(0, 0)), []);
+    assert_eq!(update(&mut flow, Some("x")).1, [value("a", "x")]);
+}
+
+#[test]
+fn a_crash_counts_as_the_attempt_of_an_eager_step() {
+    let mut flow = Fixture::start();
+    let journal = flow.journal.iter().map(|it| serde_json::from_slice(it).unwrap()).collect();
+    flow.apply(|run, cx| {
+        run.on_interrupted(cx, true);
+        assert!(run.begin_read());
+        run.on_journal(cx, Ok(journal));
+        assert!(!run.on_dispatched(cx, 2).unwrap().eager);
+    });
+    flow.request("a", step(0, 0));
+    assert!(
+        matches!(&pass(&mut flow, 7)[..], [(_, Some(Response::Attempt(it)))] if it.number == 2)
+    );
+}
+
+#[test]
+fn a_body_that_hangs_delays_the_next_attempt_for_a_limited_time() {
+    let mut flow = Fixture::start();
+    flow.request("a", step(2, 1_000));
+    flow.wait(1_000);
+    flow.request("a", Request::Report(StepReport::default()));
+    flow.wait(10);
+    flow.answer_idle_check();
+    for _ in 1..limits::STEP_OVERRUN_WAIT_MIN_MS / 1_000 {
+        assert_eq!(pass(&mut flow, 1), []);
+        assert!(update(&mut flow, None).0.stop);
+    }
+    assert_eq!(flow.run.state().stragglers.awaited().count(), 1);
+    assert!(flow.run.state().waiting.iter().all(|it| it.state == Phase::Ready));
+    pass(&mut flow, 1);
+    let responses = flow.after_crash().request("a", step(2, 1_000));
+    assert!(matches!(&responses[..], [(_, Some(Response::Attempt(it)))] if it.number == 2));
+}
