@@ -108,7 +108,7 @@ async def a_cancelled_wait_leaves_its_signal_for_the_next_one() -> None:
     @workflow
     async def billing(wf: Workflow, _: None) -> Any:
         leave = asyncio.create_task(wf.signal("leave"))
-        await wf.sleep("due", 3600)
+        await wf.signal("due")
         leave.cancel()
         received = await wf.scope("next").signal("leave", timeout=0)
         return received and received.value
@@ -118,7 +118,7 @@ async def a_cancelled_wait_leaves_its_signal_for_the_next_one() -> None:
         await run.start()
         await until(run.status, lambda it: len(it["waiting"]) == 2)
         await node.deploy()
-        await node.advance(3601)
+        await run.signal("due")
         await run.signal("leave", "bye")
         await node.deploy(billing)
         assert await run.result() == "bye"

@@ -89,7 +89,7 @@ class HostedAttempt:
             key,
             step_key=body.step_key or key,
             _checkpoint=granted.checkpoint,
-            _save=functools.partial(self.loop.call_soon_threadsafe, self._save),
+            _save=lambda checkpoint: self.loop.call_soon_threadsafe(self._save, checkpoint),
         )
         self._step = RunningStep(identity.name, body, info, attempts.threads, self)
         traced = Turn(action=identity.name, request_id=key, attempt=granted.number)

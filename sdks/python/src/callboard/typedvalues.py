@@ -80,7 +80,8 @@ def read_message(payload: Payload) -> Message:
 def check_field_types(message: Message) -> None:
     """Rejects a field whose type has changed since it was stored. It would read as zero."""
     declared = message.DESCRIPTOR.fields_by_number
-    for unknown in unknown_fields.UnknownFieldSet(message):
+    unknowns: Any = unknown_fields.UnknownFieldSet(message)
+    for unknown in unknowns:
         if unknown.field_number in declared:
             name = declared[unknown.field_number].full_name
             raise PayloadError(f"{name} was stored with another type; restore that type")
@@ -141,6 +142,7 @@ def _find(name: str) -> Any:
 def _join(plain: Any, types: Any, find: Callable[[str], Any]) -> Any:
     if types is None:
         return plain
+    parts: Any
     name, parts = (types, None) if isinstance(types, str) else types
     if name.startswith(_MESSAGE):
         name, data = name.removeprefix(_MESSAGE), base64.b64decode(plain)

@@ -111,7 +111,7 @@ class Workflow:
         self,
         name: str,
         body: Any,
-        *arguments: Any,
+        *arguments: Unpack[Arguments],
         undo: Any = None,
         **options: Unpack[StepOptions],
     ) -> Any:

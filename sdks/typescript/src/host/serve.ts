@@ -59,7 +59,7 @@ export interface ServeOptions extends ServerOptions {
    * CALLBOARD_HOST_VERSION.
    */
   readonly version?: string;
-  /** How long running turns and steps may take once the host is asked to stop. Default: CALLBOARD_HOST_DRAIN_SECONDS, or 25 s. */
+  /** How long turns and steps may take once the host stops. Default: CALLBOARD_HOST_DRAIN_SECONDS, or 25 s. */
   readonly drainTimeout?: Duration;
   /**
    * Whether SIGTERM and SIGINT stop the host gracefully and then exit the process with code 0. A second signal exits

@@ -2,7 +2,7 @@
 
 const FRAME = /([^\s(]+):(\d+):\d+\)?$/;
 
-/** `place` is a text such as " at shop.js:12", or empty. `isOfLibrary` is true if the direct caller is a package or the runtime. */
+/** `place` is a text such as " at shop.js:12", or empty. `isOfLibrary` is true if a package is the direct caller. */
 export function callSite(): { readonly place: string; readonly isOfLibrary: boolean } {
   const frames = String(new Error().stack).split("\n").flatMap((text) => {
     const [, file, line] = FRAME.exec(text) ?? [];

@@ -52,7 +52,7 @@ export interface StepOptions<T> {
 /** The options of a call or a child whose result is a `T`. */
 export interface WorkflowCallOptions<T> {
   readonly metadata?: Readonly<Record<string, string>>;
-  /** Returns the compensating call, if one is needed. It gets no result if the operation failed, but may have taken effect. */
+  /** Returns the compensating call, if any. It gets no result if the operation failed, but may have taken effect. */
   readonly undo?: (result: T | undefined) => Call | null | undefined | void;
 }
 
@@ -201,7 +201,7 @@ export class Workflow<Signals = AnySignals, Input = unknown> {
     this.#execution.notify("release", this.#operation(name), { case: "release", value: EMPTY });
   }
 
-  /** Sets the custom status, or clears it with `undefined`. It does not wait. The default type is the workflow's `status`. */
+  /** Sets the custom status, or clears it with `undefined`. The default type is the workflow's `status`. */
   setStatus(status: unknown, type: ValueType | undefined = this.#execution.def.spec.status): void {
     this.#checkOutsideStep("setStatus");
     if (type === undefined && isMessage(status)) {

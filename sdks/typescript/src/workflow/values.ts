@@ -53,7 +53,7 @@ export const ANY_VALUE: Codec<any> = {
   },
 };
 
-/** Adapts the codec of a step's declared result. It keeps a missing message, and reads results from before the declaration. */
+/** Adapts the codec of a declared result. It keeps a missing message, and reads results from before the declaration. */
 export function declaredResult(codec: Codec<any>): Codec<any> {
   const { schema } = codec;
   return {
