@@ -10,6 +10,7 @@ use tokio::{
     task::JoinSet,
     time::{sleep, timeout},
 };
+use tokio_util::sync::CancellationToken;
 
 use crate::{Error, Settings};
 
@@ -62,7 +63,7 @@ struct State {
     /// The registration that the nodes accepted last, with its descriptor set.
     registration: Option<(Registration, Bytes)>,
     draining: JoinSet<()>,
-    is_stopping: bool,
+    stopping: CancellationToken,
 }
 
 impl Hosting {
@@ -78,8 +79,12 @@ impl Hosting {
             ..HostOptions::default()
         };
         let host = Err(format!("waiting for the endpoint {}", settings.endpoint));
-        let state =
-            State { host, registration: None, draining: JoinSet::new(), is_stopping: false };
+        let state = State {
+            host,
+            registration: None,
+            draining: JoinSet::new(),
+            stopping: CancellationToken::new(),
+        };
         Self { options, state: Mutex::new(state) }
     }
 
@@ -113,7 +118,7 @@ impl Hosting {
         let types = vec![raw::Registration { system, types, descriptor_set: set.clone() }];
         let host = {
             let mut state = self.state.lock();
-            if state.is_stopping {
+            if state.stopping.is_cancelled() {
                 return Err(Error::Stopping);
             }
             let host = Host::start(options, types, handler)?;
@@ -147,7 +152,7 @@ impl Hosting {
     pub(crate) async fn stop(&self) {
         let draining = {
             let mut state = self.state.lock();
-            state.is_stopping = true;
+            state.stopping.cancel();
             state.replace(Err(Error::Stopping.to_string()));
             std::mem::take(&mut state.draining)
         };
@@ -184,7 +189,14 @@ impl State {
     fn replace(&mut self, host: Result<Host, String>) {
         while self.draining.try_join_next().is_some() {}
         if let Ok(old) = std::mem::replace(&mut self.host, host) {
-            self.draining.spawn(async move { old.drain().await });
+            // A redeploy must not abort the steps that the old code still runs.
+            let stopping = self.host.is_ok().then(|| self.stopping.clone());
+            self.draining.spawn(async move {
+                if let Some(stopping) = stopping {
+                    stopping.run_until_cancelled(old.retire()).await;
+                }
+                old.drain().await;
+            });
         }
     }
 }

@@ -49,7 +49,8 @@ use crate::{
 
 /// The operations of a run. Each needs a name that is unique within the run, and stops if its future is dropped.
 ///
-/// The lifetime keeps operations out of spawned tasks, which a suspension could not end. Use `join!` for parallel work.
+/// The lifetime keeps operations out of spawned tasks, which a suspension could not end. For parallel work, use
+/// `futures::join!` or `tokio::join!(biased; ...)`. Without `biased;`, Tokio polls in another order in a replay.
 #[derive(Clone)]
 pub struct Workflow<'a> {
     execution: &'a Execution,

@@ -73,12 +73,15 @@ impl Execution {
                 Fault::Unreachable(format!("it did not report the stopped step {name:?}"))
             }
             // The host discards the result of a turn that is over.
-            () = self.outlive(turn) => Fault::Closed("the execution has ended".to_owned()),
+            () = self.outlive(exchange) => Fault::Closed("the execution has ended".to_owned()),
         }
     }
 
-    async fn outlive(&self, turn: &TurnHandle) {
+    async fn outlive(&self, exchange: &Exchange) {
+        let turn = &exchange.handle;
         turn.cancelled().await;
+        // The run's next execution takes a permit, and keeps it while it waits for these attempts.
+        exchange.suspend();
         if turn.supports_updates() {
             self.attempts.all_reported().await;
         }

@@ -211,6 +211,12 @@ impl Host {
         self.cluster.health()
     }
 
+    /// Like [`drain`](Self::drain), but waits for running steps without a time limit, until `drain` is called.
+    pub async fn retire(&self) {
+        self.cluster.draining.cancel();
+        self.stopped.cancelled().await;
+    }
+
     /// Stops accepting turns, waits up to the drain timeout for the running turns and steps, and disconnects.
     pub async fn drain(&self) {
         self.cluster.drain();

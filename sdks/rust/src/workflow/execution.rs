@@ -1,7 +1,8 @@
 //! One call of a workflow function: hands over the node's responses one at a time, and runs compensations.
 
 use std::{
-    collections::HashMap, mem, panic::AssertUnwindSafe, sync::Arc, task::Poll, time::Duration,
+    collections::HashMap, mem, panic::AssertUnwindSafe, pin::pin, sync::Arc, task::Poll,
+    time::Duration,
 };
 
 use callboard_proto::{
@@ -71,6 +72,7 @@ impl Execution {
         let mut compensations = FuturesUnordered::new();
         let mut supervisors = FuturesUnordered::new();
         let mut idle_checks = FuturesUnordered::new();
+        let mut turn_end = pin!(self.turn.cancelled().fuse());
         loop {
             scheduler.advance().await;
             if let Some(output) = scheduler.output.take() {
@@ -84,6 +86,7 @@ impl Execution {
                 begun = self.take_begun() => supervisors.extend(begun.into_iter().map(|it| it.run(self))),
                 Some(ended) = supervisors.next() => result = ended,
                 () = self.turn.cancelled(), if supervisors.is_empty() => result = Err("the turn has ended".into()),
+                () = &mut turn_end => scheduler.abort_unpolled_steps(),
                 event = self.turn.next_frame() => {
                     if self.wakes.has(Cause::Foreign) {
                         scheduler.advance().await;
@@ -97,7 +100,7 @@ impl Execution {
                         ExecutionEvent::IdleCheck(number) => idle_checks.push(delay_idle_check(number)),
                     }
                 }
-                Some(number) = idle_checks.next() => scheduler.answer_idle(number, !supervisors.is_empty()),
+                Some(number) = idle_checks.next() => scheduler.answer_idle(number, !supervisors.is_empty()).await,
                 () = self.wakes.any() => {}
             }
             if let Err(error) = result {

@@ -19,7 +19,10 @@ use super::{
     outbox::{Outbox, Sent},
     wakes::{Cause, Wakes},
 };
-use crate::{Error, Result, raw::TurnHandle};
+use crate::{
+    Error, Result,
+    raw::{RunningAttempt, TurnHandle},
+};
 
 pub(super) struct Operations {
     wakes: Arc<Wakes>,
@@ -29,6 +32,8 @@ pub(super) struct Operations {
 struct State {
     outbox: Outbox,
     next_id: u32,
+    /// The value of `next_id` when the current round of polls began.
+    round_start: u32,
     slots: BTreeMap<u32, Slot>,
     /// The operation that has received the newest response.
     newest: Option<u32>,
@@ -44,6 +49,8 @@ struct Slot {
     /// False for the requests of compensations and watches, which the SDK awaits.
     is_in_function: bool,
     is_paused: bool,
+    /// The step's latest attempt, if its body runs only while the function polls it.
+    attempt: Option<RunningAttempt>,
 }
 
 impl Slot {
@@ -60,8 +67,13 @@ pub(super) struct Operation<'a> {
 
 impl Operations {
     pub(super) fn new(turn: TurnHandle, wakes: Arc<Wakes>) -> Self {
-        let state =
-            State { outbox: Outbox::new(turn), next_id: 0, slots: BTreeMap::new(), newest: None };
+        let state = State {
+            outbox: Outbox::new(turn),
+            next_id: 0,
+            round_start: 0,
+            slots: BTreeMap::new(),
+            newest: None,
+        };
         Self { wakes, state: Mutex::new(state) }
     }
 
@@ -119,7 +131,9 @@ impl Operations {
 
     /// Holds requests back until [`flush`](Self::flush).
     pub(super) fn hold(&self) {
-        self.state.lock().outbox.held = Some(Vec::new());
+        let mut state = self.state.lock();
+        state.outbox.held = Some(Vec::new());
+        state.round_start = state.next_id;
     }
 
     pub(super) fn flush(&self, notice: Option<WorkflowNotice>) {
@@ -156,7 +170,23 @@ impl Operations {
         }
     }
 
-    /// Returns the name of an operation that this round of polls has dropped, or else of one that is `unread`.
+    pub(super) fn set_attempt(&self, id: u32, attempt: RunningAttempt) {
+        if let Some(slot) = self.state.lock().slots.get_mut(&id) {
+            slot.attempt = Some(attempt);
+        }
+    }
+
+    /// Ends the attempts of steps that the function no longer polls. The node would wait for them until their timeout.
+    pub(super) fn abort_attempts(&self, unread: &[u32]) {
+        let state = self.state.lock();
+        for attempt in unread.iter().filter_map(|id| state.slots.get(id)?.attempt.as_ref()) {
+            attempt.stop();
+            attempt.end(aborted());
+        }
+    }
+
+    /// Returns the name of an operation that this round of polls has dropped, has left `unread`, or has passed by
+    /// beginning another one.
     pub(super) fn overtaken(&self, unread: &[u32]) -> Option<String> {
         let state = self.state.lock();
         let dropped = state
@@ -166,7 +196,9 @@ impl Operations {
             .flatten()
             .find(|it| matches!(it.request, Some(Request::Abandon(_))));
         let request = dropped.or_else(|| Some(&state.slots.get(unread.first()?)?.request));
-        request.map(|it| it.name.clone())
+        let mut earlier = state.slots.range(..state.round_start).map(|(_, slot)| slot);
+        let passed = earlier.find(|it| it.is_in_function && state.next_id > state.round_start);
+        request.or(passed.map(|it| &it.request)).map(|it| it.name.clone())
     }
 }
 

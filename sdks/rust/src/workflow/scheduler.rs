@@ -8,9 +8,9 @@ use std::{
 use callboard_proto::host::v1::{
     ForeignWait, WorkflowNotice, WorkflowRequest, workflow_request::Request,
 };
-use futures::FutureExt;
+use futures::{FutureExt, StreamExt, stream::FuturesUnordered};
 use tokio::task::{
-    coop::{has_budget_remaining, unconstrained},
+    coop::{consume_budget, has_budget_remaining, unconstrained},
     yield_now,
 };
 
@@ -49,7 +49,7 @@ impl<'a> Scheduler<'a> {
         });
         if !has_budget_remaining() {
             // Tokio wakes the futures that it has interrupted when the task yields. That is no foreign event.
-            yield_now().await;
+            deferred_wakes().await;
             if wakes.take(Cause::Foreign) {
                 wakes.add(Cause::Own);
             }
@@ -68,10 +68,14 @@ impl<'a> Scheduler<'a> {
     }
 
     /// Answers the idle check that precedes a suspension.
-    pub(super) fn answer_idle(&mut self, number: u32, has_attempts: bool) {
+    pub(super) async fn answer_idle(&mut self, number: u32, has_attempts: bool) {
         let mut foreign_wait = None;
         if !has_attempts {
             self.checked(|it| foreign_wait = it.find_foreign_wait());
+            if foreign_wait.is_none() && self.polls_tokio().await {
+                foreign_wait =
+                    Some(ForeignWait { description: self.describe_foreign(), uncertain: true });
+            }
         }
         let idle = WorkflowRequest {
             request: Some(Request::Idle(number)),
@@ -79,6 +83,12 @@ impl<'a> Scheduler<'a> {
             ..<_>::default()
         };
         let _always_fits = self.execution.operations.post(idle);
+    }
+
+    /// After the turn, no outcome can make the function return to a step that it has stopped polling.
+    pub(super) fn abort_unpolled_steps(&mut self) {
+        let unread = self.find_unread();
+        self.execution.operations.abort_attempts(&unread);
     }
 
     /// Runs `polls`, and reports a foreign wake-up before the requests that it has caused.
@@ -90,6 +100,9 @@ impl<'a> Scheduler<'a> {
             wakes.add(Cause::Own);
             self.settle();
             let unread = self.find_unread();
+            if self.execution.turn.supports_updates() {
+                operations.abort_attempts(&unread);
+            }
             self.foreign_notice(operations.overtaken(&unread))
         });
         operations.flush(notice);
@@ -141,6 +154,24 @@ impl<'a> Scheduler<'a> {
         is_waiting.then(|| ForeignWait { description: self.describe_foreign(), uncertain })
     }
 
+    /// Finds a timer next to an operation inside `FuturesUnordered`, which has wakers of its own. Any future of Tokio
+    /// that is polled without a budget asks to be woken when the task yields.
+    async fn polls_tokio(&mut self) -> bool {
+        for _ in (0..POLLS_MAX).take_while(|_| has_budget_remaining()) {
+            consume_budget().await;
+        }
+        let Execution { operations, wakes, .. } = self.execution;
+        let woken = operations.wake(|_| true);
+        self.checked(Self::poll);
+        // `select!` asks for that too, but does not poll its operations.
+        let is_conclusive = !woken.into_iter().any(|id| operations.is_unread(id));
+        deferred_wakes().await;
+        let was_woken = wakes.take(Cause::Foreign);
+        wakes.add(Cause::Own);
+        self.checked(Self::settle);
+        is_conclusive && was_woken
+    }
+
     fn describe_foreign(&self) -> String {
         let place = self.execution.function_name;
         format!(
@@ -152,12 +183,20 @@ impl<'a> Scheduler<'a> {
         let blocks = overtaken.is_some();
         let event = overtaken.map_or_else(
             || "woke the function".to_owned(),
-            |name| format!("ended the wait for {name:?}"),
+            |name| format!("overtook the operation {name:?}"),
         );
         let message = format!(
             "{} {event}, which a replay cannot repeat; use `sleep`, `race` or the operation's timeout, or move the wait into a step",
             self.describe_foreign()
         );
         WorkflowNotice { reason: "FOREIGN_WAIT".to_owned(), message, blocks }
+    }
+}
+
+/// Waits until Tokio has made the wake-ups that it had deferred. A plain `yield_now` ends at any wake-up of the task, so
+/// it gets a waker of its own. The second round covers the wake-ups that Tokio makes after the first.
+async fn deferred_wakes() {
+    for _ in 0..2 {
+        FuturesUnordered::from_iter([yield_now()]).next().await;
     }
 }

@@ -196,6 +196,7 @@ impl<'a, T: Send + 'static> Step<'a, T> {
         let wakes = Arc::clone(&execution.wakes);
         match &self.body {
             Body::Interruptible(create) => {
+                execution.operations.set_attempt(operation, running.clone());
                 let work = call(create, attempt);
                 let until_stopped = async move {
                     tokio::select! {
@@ -207,7 +208,13 @@ impl<'a, T: Send + 'static> Step<'a, T> {
                 wakes.body(context.run(self.codec, until_stopped.boxed())).boxed()
             }
             Body::Uninterruptible(create) => {
-                wakes.body(spawn_on_drop(context.run(self.codec, call(create, attempt)))).boxed()
+                // The first poll inherits the turn's span. The body then moves to a task of its own.
+                let work = spawn_on_drop(context.run(self.codec, call(create, attempt)));
+                wakes
+                    .body(async move {
+                        work.now_or_never();
+                    })
+                    .boxed()
             }
         }
     }

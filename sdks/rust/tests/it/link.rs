@@ -14,6 +14,7 @@ use tokio::{
 
 pub(crate) struct Link {
     pub(crate) client: Client,
+    pub(crate) address: String,
     connections: Arc<Mutex<JoinSet<()>>>,
 }
 
@@ -22,7 +23,7 @@ impl Link {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let own_address = listener.local_addr().unwrap().to_string();
         let client = Client::new(Connection::new(&own_address)).unwrap();
-        let link = Self { client, connections: Arc::default() };
+        let link = Self { client, address: own_address, connections: Arc::default() };
         let connections = link.connections.clone();
         let address = node.address().to_owned();
         tokio::spawn(async move {

@@ -7,11 +7,17 @@ mod calls;
 mod link;
 mod logs;
 mod queries;
+mod replays;
 mod security;
+mod steps;
 mod values;
 mod workflows;
 
-use callboard::{Action, ActionResult, ActorType, Context, Host, HostBuilder, testing::TestNode};
+use callboard::{
+    Action, ActionResult, ActorType, Context, Host, HostBuilder,
+    testing::{TestNode, TestOptions},
+    workflow::WorkflowType,
+};
 
 type Ctx = Context<Vec<u32>>;
 
@@ -42,6 +48,11 @@ fn program() -> String {
 
 async fn start(host: HostBuilder) -> TestNode {
     TestNode::start_program(&program(), host).await.unwrap()
+}
+
+async fn start_replaying(workflow: WorkflowType) -> TestNode {
+    let options = TestOptions::default().program(&program()).always_replay();
+    TestNode::start_with(options, host(log()).workflow(workflow)).await.unwrap()
 }
 
 async fn entries(node: &TestNode, key: &str) -> Vec<u32> {

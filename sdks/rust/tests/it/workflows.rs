@@ -128,6 +128,7 @@ async fn joined_and_selected_futures_replay_in_their_original_order() {
     run.start(&String::new()).await.unwrap();
     node.advance(7 * DAY).await.unwrap();
     assert_eq!(run.result().await.unwrap(), "abcd");
+    assert!(run.status().await.unwrap().warnings.is_empty());
 }
 
 #[tokio::test]

@@ -185,7 +185,7 @@ async fn step(wf: &Workflow<'_>, shared: &Shared, it: &Value) -> ActionResult<Va
         pause_ms: number(&it["pause_ms"]).into(),
         ..RetryPolicy::default()
     };
-    let mut step = if it["ms"].is_null() {
+    let mut step = if it["ms"].is_null() && it["hang"] != true {
         wf.step(name, |attempt| body(Some(wf), it, event.clone(), attempt))
     } else {
         let owned = (it.clone(), event.clone());

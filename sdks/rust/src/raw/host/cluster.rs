@@ -6,7 +6,7 @@ use callboard_proto::host::v1::{Topology, Welcome};
 use parking_lot::Mutex;
 use tokio::{
     sync::{oneshot, watch},
-    time::{sleep, timeout},
+    time::sleep,
 };
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
@@ -30,6 +30,8 @@ pub(super) struct Cluster {
     pub(super) draining: CancellationToken,
     /// Cancelled when a draining host has no attempts left, and needs no further sessions.
     closing: CancellationToken,
+    /// Cancelled to start the drain timeout.
+    stopping: CancellationToken,
     tasks: TaskTracker,
 }
 
@@ -79,6 +81,7 @@ impl Cluster {
             startup,
             draining: CancellationToken::new(),
             closing: CancellationToken::new(),
+            stopping: CancellationToken::new(),
             tasks: TaskTracker::new(),
         };
         (Arc::new(cluster), receiver)
@@ -87,14 +90,20 @@ impl Cluster {
     /// Serves the nodes until the host has drained.
     pub(super) async fn serve(self: Arc<Self>) {
         self.reconcile(|_| ());
-        self.draining.cancelled().await;
-        let work = &self.config.updates.work;
-        work.close();
-        if timeout(self.config.options.drain_timeout, work.wait()).await.is_err() {
-            return tracing::warn!(
-                "drain timed out; unfinished turns and steps will run on another host"
-            );
+        let deadline = async {
+            self.stopping.cancelled().await;
+            sleep(self.config.options.drain_timeout).await;
+        };
+        tokio::select! {
+            () = self.drained() => {}
+            () = deadline => tracing::warn!("drain timed out; unfinished turns and steps will run on another host"),
         }
+    }
+
+    async fn drained(&self) {
+        self.draining.cancelled().await;
+        self.config.updates.work.close();
+        self.config.updates.work.wait().await;
         self.closing.cancel();
         self.tasks.close();
         self.tasks.wait().await;
@@ -102,6 +111,7 @@ impl Cluster {
 
     pub(super) fn drain(&self) {
         self.draining.cancel();
+        self.stopping.cancel();
     }
 
     pub(super) fn health(&self) -> Health {

@@ -1,6 +1,6 @@
 //! A host's session with one node: the handshake, incoming frames and draining.
 
-use std::{pin::Pin, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use callboard_proto::host::v1::{
     ConnectRequest, ConnectResponse, Credit, Decline, Drain, Hello, HostFrame, NodeFrame, Pong,
@@ -10,7 +10,7 @@ use callboard_proto::host::v1::{
 use prost::Message;
 use tokio::{
     sync::oneshot,
-    time::{MissedTickBehavior, Sleep, interval, sleep, timeout},
+    time::{MissedTickBehavior, interval, sleep, timeout},
 };
 use tonic::{Status, Streaming};
 
@@ -210,12 +210,13 @@ impl Session {
                 },
                 _ = sweep.tick(), if !idle => self.executor.sweep(),
                 Ok(()) = share.changed(), if serving => self.set_credits(*share.borrow()),
-                () = &mut draining, if serving => self.begin_drain(drain_deadline.as_mut()),
+                () = &mut draining, if serving => self.begin_drain(),
                 () = &mut stop, if !may_close => {
                     may_close = true;
-                    self.begin_drain(drain_deadline.as_mut());
+                    self.begin_drain();
+                    drain_deadline.set(sleep(self.cluster.config.options.drain_timeout));
                 }
-                () = &mut drain_deadline, if !serving => {
+                () = &mut drain_deadline, if may_close => {
                     let node = &self.connector.address;
                     tracing::warn!(node, "drain timed out; unfinished turns will run on another host");
                     return Ok(());
@@ -224,11 +225,10 @@ impl Session {
         }
     }
 
-    fn begin_drain(&mut self, mut deadline: Pin<&mut Sleep>) {
+    fn begin_drain(&mut self) {
         if self.phase == Phase::Serving {
             self.phase = Phase::Draining;
             self.outgoing.0.send(Frame::Drain(Drain { permanent: false }));
-            deadline.set(sleep(self.cluster.config.options.drain_timeout));
         }
     }
 
