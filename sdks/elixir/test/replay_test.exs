@@ -25,6 +25,15 @@ defmodule Callboard.ReplayTest do
 
     def run(wf, "yield"), do: Task.yield(Task.async(fn -> signal!(wf, :item) end), 5_000)
 
+    def run(wf, "stream") do
+      Stream.run(
+        Task.async_stream([:item], &step!(wf, &1, fn -> Process.sleep(3_000) end),
+          timeout: 1_000,
+          on_timeout: :kill_task
+        )
+      )
+    end
+
     def run(wf, "sleep") do
       Process.sleep(1_000)
       step!(wf, :after, fn -> 7 end)
@@ -130,6 +139,10 @@ defmodule Callboard.ReplayTest do
 
   test "a native timeout of an operation blocks the run", %{run: run} do
     assert blocked(run, "yield") =~ "Task.yield"
+  end
+
+  test "the timeout of a stream of tasks blocks the run", %{run: run} do
+    assert blocked(run, "stream") =~ "the timeout of a Task"
   end
 
   test "a native sleep only causes a warning", %{run: run} do

@@ -27,7 +27,7 @@ defmodule Script do
 
     opts = [
       args: args,
-      shutdown: it["ms"] && :infinity,
+      shutdown: (it["ms"] || it["hang"]) && :infinity,
       retry: present(attempts_max: it["attempts"], pause: it["pause_ms"]),
       timeout: it["timeout_ms"],
       limit: it["limit"] && limit(it["limit"]),

@@ -9,6 +9,7 @@ defmodule Callboard.Workflow.Attempt do
   # The least time that a stopped body gets before its report. It suffices unless exits are trapped.
   @stop_timeout_min 20
   @alive_interval 1_000
+  @update_tries 10
   @checkpoint_bytes_max 16 * 1024
 
   @dialyzer {:no_return, start_body: 3}
@@ -112,10 +113,18 @@ defmodule Callboard.Workflow.Attempt do
   # The step's undo and its next attempt wait for this report.
   defp report_late(pid, identity) do
     receive do
-      {:DOWN, _, :process, ^pid, reason} -> update(identity, %{report: exited(reason)})
+      {:DOWN, _, :process, ^pid, reason} -> insist(identity, %{report: exited(reason)})
     after
       @alive_interval ->
-        with {200, _body} <- update(identity, %{}), do: report_late(pid, identity)
+        with {200, _body} <- insist(identity, %{}), do: report_late(pid, identity)
+    end
+  end
+
+  defp insist(identity, fields, tries \\ @update_tries) do
+    with {status, _body} when status not in [200, 400, 410] and tries > 1 <-
+           update(identity, fields) do
+      Process.sleep(@alive_interval)
+      insist(identity, fields, tries - 1)
     end
   end
 

@@ -89,7 +89,7 @@ defmodule Callboard.Workflow.Scheduler do
     do: update_in(state.responses, &:queue.in({%{}, %{idle: number}}, &1))
 
   defp handle({:DOWN, _monitor, :process, pid, reason}, state) do
-    state = state |> check_foreign() |> finish(pid, {:exit, reason, []})
+    state = state |> check_foreign() |> check_timeout(pid) |> finish(pid, {:exit, reason, []})
     state = update_in(state.processes, &Processes.remove(&1, pid))
 
     if reason == :normal,
@@ -199,13 +199,15 @@ defmodule Callboard.Workflow.Scheduler do
 
   defp add_branch(state, fun, parent) do
     scheduler = self()
+    function? = state.branches.children == %{}
 
     {pid, monitor} =
       Scope.spawn_owned(fn ->
         receive do: ({:start, nil} -> :ok)
         send(scheduler, {:call, {self(), nil}, {:ended, Outcome.capture(fun)}})
         # Linked tasks live on, because a replay must still reach their operations.
-        Process.sleep(:infinity)
+        # So does the function's own process, because an undo may use its tables.
+        if function? or Process.info(self(), :links) != {:links, []}, do: Process.sleep(:infinity)
       end)
 
     Process.demonitor(monitor)
@@ -236,7 +238,14 @@ defmodule Callboard.Workflow.Scheduler do
     end
   end
 
-  # A wait that an operation could also have ended is a race, which a replay may decide differently.
+  # While all processes wait, only a timer can end one that has an operation.
+  defp check_timeout(%{foreign: nil} = state, pid)
+       when is_map_key(state.pending, pid) and state.processes.waits != nil,
+       do: %{state | foreign: %Wait{kind: :join}}
+
+  defp check_timeout(state, _pid), do: state
+
+  # In a replay, a pending operation may end first. A call may only have waited for a branch's lock.
   defp check_foreign(state) do
     case Processes.ended_wait(state.processes) do
       nil ->
@@ -245,7 +254,7 @@ defmodule Callboard.Workflow.Scheduler do
       wait ->
         report_foreign(
           %{state | foreign: wait},
-          wait.kind in [:yield, :receive] and state.pending != %{}
+          wait.kind != :call and state.pending != %{}
         )
     end
   end

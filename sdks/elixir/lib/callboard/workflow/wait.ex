@@ -59,6 +59,7 @@ defmodule Callboard.Workflow.Wait do
 
   defp construct(:running), do: "a long computation"
   defp construct(:call), do: "a call to another process"
+  defp construct(:join), do: "the timeout of a Task"
   defp construct(:yield), do: "Task.yield"
   defp construct(:sleep), do: "Process.sleep"
   defp construct(:receive), do: "receive"
