@@ -10,9 +10,10 @@ from collections.abc import Callable
 import pytest
 
 from endpoint import callback
-from processes import OPENER, ROOT, TIMEOUT, eventually
+from processes import OPENER, ROOT, TIMEOUT, Node, eventually
 
 VALUE_BYTES_MAX = 1 << 20
+ONCE = {"retry": {"attempts_max": 1}}
 
 
 @pytest.fixture
@@ -78,16 +79,16 @@ def test_a_closed_connection_leads_to_a_new_execution(node, execution):
     assert node.call("T/r/result") == 7
 
 
-def test_a_value_can_have_the_full_size_but_no_more(execution):
+def test_a_value_can_have_the_full_size_but_no_more(node, execution):
     turn = execution[0].get(timeout=TIMEOUT)
-    assert turn["execution"] == {"value_bytes_max": VALUE_BYTES_MAX}
+    assert turn["execution"] == {"value_bytes_max": VALUE_BYTES_MAX, "protocol_minor": 5}
     text = "x" * (VALUE_BYTES_MAX - 2)
     ask(turn, 0, name="fits", step={})
     assert ask(turn, 1, name="fits", report={"value": text})["value"] == text
-    ask(turn, 2, name="large", step={})
-    error = ask(turn, 3, name="large", report={"value": text + "x"})["error"]
-    assert error["reason"] == "INVALID_STEP_RESULT"
-    assert ask(turn, 4, restart={"argument": text + "x"})["status"] == 400
+    assert ask(turn, 2, restart={"argument": text + "x"})["status"] == 400
+    ask(turn, 3, name="large", step={})
+    assert ask(turn, 4, name="large", report={"value": text + "x"})["status"] == 410
+    assert eventually(lambda: node.state("T/r").get("blocked"))["reason"] == "INVALID_STEP_RESULT"
 
 
 def test_a_mistake_in_a_request_is_named_and_the_execution_continues(execution):
@@ -122,3 +123,73 @@ def test_a_child_needs_neither_its_parents_permit_nor_a_new_manifest(node, endpo
     serve(execute, "--concurrency", 1)
     assert node.call("T/r/run", 19) == 20
     assert endpoint.manifest_reads < 19
+
+
+def restart(node, tmp_path):
+    node.kill()
+    return Node(tmp_path / "data", port=node.address.rsplit(":", 1)[1])
+
+
+def test_a_step_without_newer_fields_survives_its_node(node, execution, threads, tmp_path):
+    first = execution[0].get(timeout=TIMEOUT)
+    ask(first, 0, name="s", step=ONCE)
+    watch = threads.submit(ask, first, 1, name="s", watch={})
+    with restart(node, tmp_path):
+        second = execution[0].get(timeout=TIMEOUT)
+        replayed = threads.submit(ask, second, 0, name="s", step=ONCE)
+        assert callback(first, "heartbeat")[0] == 200
+        assert not watch.done()
+        assert ask(first, 2, name="s", report={"value": 7})["status"] == 410
+        response = replayed.result()
+        while response["status"] == 410:
+            response = ask(execution[0].get(timeout=TIMEOUT), 0, name="s", step=ONCE)
+        assert response["value"] == 7
+
+
+def test_a_watch_is_answered_after_its_turn(node, execution, tmp_path):
+    turn = execution[0].get(timeout=TIMEOUT)
+    ask(turn, 0, name="s", step=ONCE)
+    with restart(node, tmp_path) as restarted:
+        restarted.call("T/r/terminate")
+        response = ask(turn, 1, name="s", watch={})
+        assert (response["sequence"], response["stop_within_ms"]) == (1, 5000)
+
+
+def test_the_attempt_of_a_dead_endpoint_is_counted_and_retried(execution):
+    turns, results = execution
+    first = turns.get(timeout=TIMEOUT)
+    ask(first, 0, name="s", step={})
+    assert callback(first, "attempt", name="s", number=1, checkpoint="x" * (16 << 10))[0] == 400
+    results.put(b"")
+    while (response := ask(turns.get(timeout=TIMEOUT), 0, name="s", step={}))["status"] == 410:
+        pass
+    assert response["attempt"]["number"] == 2
+    assert callback(first, "attempt", name="s", number=1)[0] == 410
+
+
+def test_the_proxy_answers_quick_checks_while_a_step_runs(node, execution):
+    turn = execution[0].get(timeout=TIMEOUT)
+    ask(turn, 0, name="s", step={})
+    node.call("T/r/signal.go", 7)
+    assert ask(turn, 1, name="go", signal={"signal": "go"})["value"] == 7
+
+
+def test_a_signal_waits_for_an_endpoint_that_answers_idle_checks(node, execution, threads):
+    turn = execution[0].get(timeout=TIMEOUT)
+    node.call("T/r/signal.go", 7)
+    wait = threads.submit(ask, turn, 1, name="go", signal={"signal": "go"})
+    indexes = itertools.count(2)
+    check = ask(turn, 0, idle={})["idle_check"]
+    while not check["quick"]:
+        check = ask(turn, next(indexes), idle={"number": check["number"]})["idle_check"]
+    assert node.call("T/r/status")["unreadSignals"] == {"go": 1}
+    ask(turn, next(indexes), idle={"number": check["number"]})
+    assert wait.result()["value"] == 7
+
+
+def test_a_missed_operation_wakes_a_suspended_run(execution):
+    turn = execution[0].get(timeout=TIMEOUT)
+    assert ask(turn, 0, name="go", signal={"signal": "go"})["status"] == 410
+    assert callback(turn, "missed", name="late")[0] == 200
+    assert execution[0].get(timeout=TIMEOUT)
+    assert callback(turn, "missed", name="late")[0] == 410
