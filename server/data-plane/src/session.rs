@@ -40,7 +40,7 @@ pub struct HostInfo {
     pub runtime: String,
     /// The version of the host's code, which rollouts use. Empty if the host reported none.
     pub version: String,
-    /// A hash of the version and the code of the host's workflows.
+    /// A hash of the version and the code of the host's workflows, or 0 if it has reported neither.
     pub build: u32,
     /// The host's network address.
     pub remote_address: String,

@@ -59,7 +59,7 @@ pub struct Context<'a> {
     pub always_replays: bool,
     /// A hash of the version and the code of each connected host.
     pub builds: &'a [u32],
-    /// The same for the execution's host.
+    /// The same for the execution's host, or 0 if it has reported neither.
     pub build: u32,
     /// True if the execution's host has few free credits.
     pub is_crowded: bool,

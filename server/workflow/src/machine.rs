@@ -4,12 +4,14 @@
 //! a message. The caller stores an inbox row for the first case and a timer for the second, in the same commit as the state.
 
 mod attempts;
+mod commands;
 mod compensation;
 pub(crate) mod custom_status;
 mod deferred;
 mod ending;
 pub(crate) mod errors;
 mod execution;
+mod foreign;
 mod fork;
 mod history;
 mod host;

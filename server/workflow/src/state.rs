@@ -211,7 +211,7 @@ pub struct Blocked {
     /// When the node tries the run again. It is absent during that try.
     #[serde(skip_serializing_if = "is_default")]
     pub retry_at: Option<i64>,
-    /// If set, the run is tried again only when a host is connected that has none of these builds.
+    /// If set, only a deploy makes the node try the run again. This has the build that crashed, and then the connected ones.
     #[serde(skip_serializing_if = "is_default")]
     pub builds: Option<Vec<u32>>,
 }

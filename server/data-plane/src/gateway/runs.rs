@@ -4,7 +4,7 @@ use callboard_transport::auth::AuthContext;
 use callboard_types::{
     CallError, Permission, Target,
     workflows::{
-        FORK, OPERATOR_ACTIONS, SIGNAL_PREFIX, SIGNAL_WITH_START, START, START_NEW, example_new_id,
+        FORK, OPERATOR_ACTIONS, SIGNAL_PREFIX, SIGNAL_WITH_START, START_NEW, example_new_id,
     },
 };
 
@@ -33,8 +33,7 @@ pub(super) fn check(
         auth.check_for(Permission::View, &Target::of_type(&view.system, &view.name))?;
     }
     if action == SIGNAL_WITH_START {
-        let signal = format!("{SIGNAL_PREFIX}{}", signal_with_start::parse(argument)?.signal);
-        for part in [START, &signal] {
+        for part in &signal_with_start::actions(argument)? {
             auth.check_for(
                 Permission::Call,
                 &Target::actor(&view.system, &view.name, id).action(part),

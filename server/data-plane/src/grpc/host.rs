@@ -322,7 +322,10 @@ fn host_info(hello: &Hello, remote: Option<SocketAddr>, filter: &TypeFilter) -> 
     let code = ["version", "callboard.build"]
         .map(|name| hello.labels.get(name).map_or("", String::as_str));
     HostInfo {
-        build: u32::try_from(key_hash(&code.join("\n")) >> 32).unwrap_or_default(),
+        build: u32::try_from(key_hash(&code.join("\n")) >> 32)
+            .ok()
+            .filter(|_| code != ["", ""])
+            .unwrap_or(0),
         strict_limit: filter.is_dedicated(),
         conditional_turns: hello.conditional_turns,
         instance_id: short(&hello.instance_id),

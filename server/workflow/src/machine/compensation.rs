@@ -21,6 +21,8 @@ pub(super) struct Compensation {
     /// The name of the compensation that the host was last told to run.
     undoing: String,
     refusals_left: usize,
+    /// True once the host may end its turn.
+    pub(super) is_done: bool,
 }
 
 impl Compensation {
@@ -84,6 +86,7 @@ impl Compensation {
             }
         };
         self.waiter = None;
+        self.is_done = response.is_none();
         host.respond(cx, index, response);
         false
     }

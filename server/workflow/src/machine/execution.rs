@@ -9,14 +9,17 @@ use callboard_proto::host::v1::{
 use callboard_types::Tick;
 
 use super::{
+    commands,
     compensation::{self, Compensation},
     custom_status::CustomStatus,
     deferred::{Asked, Deferred},
     ending::End,
+    foreign,
     history::History,
     host::HostLink,
-    idle, lifecycle, matching, reports,
-    request::{self, code_changed, describe, has_capacity, identify, is_journal_full},
+    idle::{self, Divergence},
+    lifecycle, matching, reports,
+    request::{self, has_capacity, identify, is_journal_full},
     starter::Starter,
     tentative::Tentative,
     updates::Unclaimed,
@@ -25,15 +28,13 @@ use super::{
 use crate::{
     context::Context,
     journal::{Event, Kind},
-    pending::{Disconnect, Pending, Stop},
+    pending::{Disconnect, Stop},
     state::{Blocked, RunState},
     value::{Failure, Value},
 };
 
 /// The longest interval between two checks of an execution, in milliseconds.
 const POLL_MS: u64 = 250;
-/// How long an idle function may leave a stored operation unrequested, in milliseconds.
-const STALL_MS: u64 = 500;
 /// A node that always replays does so after one more outcome for each this many operations, which bounds the total cost.
 const OPERATIONS_PER_UNREPLAYED: u32 = 50;
 
@@ -56,8 +57,7 @@ pub(super) struct Execution {
     compensation: Compensation,
     /// The request that reports the end of the function or a restart, until the replay is complete.
     last_request: Option<Asked>,
-    /// The first difference from the journal's order.
-    first_mismatch: Option<Box<Blocked>>,
+    divergence: Divergence,
     /// The end that is due. Running steps finish first, because they would be repeated otherwise.
     end: Option<End>,
 }
@@ -133,7 +133,7 @@ impl Execution {
         let index = asked.request.index;
         self.host.is_eager = false;
         if let Some(Request::Idle(number)) = asked.request.request {
-            return self.host.on_idle(number, asked.request.foreign_wait);
+            return self.host.on_idle(number, asked.request.foreign_wait, cx.now.tick);
         }
         self.host.on_activity(cx.now.tick);
         let attempts = &mut self.starter.attempts;
@@ -151,14 +151,17 @@ impl Execution {
                 self.host.respond(cx, index, None);
             }
             Some(
-                command @ (Request::Release(_)
+                Request::Release(_)
                 | Request::Pause(_)
                 | Request::CustomStatus(_)
-                | Request::Notice(_)),
-            ) => match self.on_command(cx, state, name, (command, asked.json)) {
-                Ok(()) => self.host.respond(cx, index, None),
-                Err(blocked) => self.block(blocked),
-            },
+                | Request::Notice(_),
+            ) => {
+                let parts = (&self.history, &mut self.tentative, &mut self.status);
+                match commands::apply(cx, state, asked, parts) {
+                    Ok(()) => self.host.respond(cx, index, None),
+                    Err(blocked) => self.block(blocked),
+                }
+            }
             Some(Request::Finish(WorkflowFinish {
                 outcome: Some(workflow_finish::Outcome::Exception(error)),
                 stack_trace,
@@ -179,38 +182,6 @@ impl Execution {
             self.deferred = Deferred::default();
             self.block(request::journal_full());
         }
-    }
-
-    /// Handles a request for which the function does not wait.
-    fn on_command(
-        &mut self,
-        cx: &mut Context<'_>,
-        state: &mut RunState,
-        name: &str,
-        (command, json): (Request, Option<String>),
-    ) -> Result<(), Box<Blocked>> {
-        match command {
-            Request::CustomStatus(value) => return self.status.set(cx, state, Value(value), json),
-            Request::Notice(notice) => return idle::on_notice(cx, state, notice),
-            Request::Pause(is_paused) => {
-                let wait = state
-                    .waiting
-                    .0
-                    .iter_mut()
-                    .find(|it| it.kind == Kind::Signal && it.name == name);
-                wait.into_iter().for_each(|it| it.is_paused = is_paused);
-            }
-            _ if self.history.get(name).is_some_and(|it| it.kind == Kind::Limit) => {
-                self.tentative.release(name, cx.now.tick);
-            }
-            _ => {
-                let text = format!(
-                    "the function has released {name:?}, but no `limit` in that scope has this name"
-                );
-                lifecycle::warn(cx, state, "INVALID_OPERATION", text);
-            }
-        }
-        Ok(())
     }
 
     fn block(&mut self, blocked: Box<Blocked>) {
@@ -241,6 +212,9 @@ impl Execution {
         let refusal = self.history.refusal(&request.name, request.shielded);
         let has_started = matches!(&request.request, Some(Request::Step(step)) if step.started);
         if known.is_some_and(|known| !known.is_requested) {
+            if known.is_some_and(|known| known.is_refused) {
+                self.compensation.count_refusal();
+            }
             match matching::check(cx, state, &mut self.history, request, (kind, &target)) {
                 Ok(()) => self.attach(state, asked),
                 Err(blocked) => self.block(blocked),
@@ -319,6 +293,7 @@ impl Execution {
         pending.after_error = self.history.errors.latest();
         if self.history.is_replayed() {
             pending.ordered = matches!(pending.kind, Kind::Limit | Kind::Patch);
+            self.status.store(cx, state);
             self.has_progressed = true;
         }
         self.history.add_pending(&pending);
@@ -390,6 +365,7 @@ impl Execution {
         if !self.starter.attempts.enforce(cx, &mut self.host, state) {
             return Some(End::Yielded);
         }
+        self.divergence.report(cx, state, &self.history);
         self.host.repeat_quick_check(cx);
         if !self.starter.attempts.has_own() && self.end.is_none() {
             self.end = self.check_idle(cx, state);
@@ -412,8 +388,12 @@ impl Execution {
     fn advance_once(&mut self, cx: &mut Context<'_>, state: &mut RunState) -> bool {
         let receiver = waits::next_receiver(&mut state.waiting, &self.history.signals);
         let receiver = receiver.filter(|_| !self.has_returned);
-        let is_held =
-            !self.has_returned && self.history.may_signal_precede(receiver.map(|it| it.arrival));
+        let is_held = !self.has_returned
+            && self.history.may_signal_precede(receiver.map(|it| it.arrival))
+            || self.history.may_patch_precede() && self.host.is_prompt();
+        if self.end.is_none() && self.tentative.has_releases() && self.host.await_reaction(cx) {
+            self.tentative.confirm_releases(cx, state, &self.history);
+        }
         if !is_held && self.release(cx) {
             return true;
         }
@@ -497,74 +477,39 @@ impl Execution {
             self.host.check_if_due(cx, is_waiting);
             return None;
         }
-        match idle::confirm(cx, state, &mut self.host, is_waiting) {
+        match foreign::confirm(cx, state, &mut self.host, is_waiting) {
             Ok(true) => {}
             other => return other.err(),
         }
-        let is_limited = |it: &Pending| {
-            it.kind == Kind::Limit && self.history.get(&it.name).is_some_and(|it| it.is_requested)
-        };
-        let mismatch = self.mismatch().filter(|_| !state.waiting.iter().any(is_limited));
-        let Some(problem) = mismatch.or_else(|| self.compensation.problem(state, &self.history))
-        else {
-            if self.history.is_replayed() {
-                self.status.store(cx, state);
-            }
-            let end = End::of_idle(cx, state, silent_ms).filter(|_| !has_detached);
-            if end.is_some()
-                && !self.is_dry_run
-                && state.waiting.0.is_empty()
-                && state.next_due().is_none()
-            {
-                return Some(idle::stalled());
-            }
-            // A timer in the host may raise the same exception again while the function waits.
-            let may_recur = state.blocked.as_ref().is_some_and(|it| it.exception.is_some());
-            self.has_progressed |= end.is_some() || !may_recur;
-            return end;
-        };
-        let has_threads = state.has_slow_threads
-            || state.warnings.iter().any(|it| it.reason == "NATIVE_CONCURRENCY");
-        if silent_ms < if has_threads { idle::FOREIGN_WAIT_MAX_MS / 2 } else { STALL_MS } {
-            return None;
-        }
-        // New code has added this limit to a part of the run that needs no permit any more.
-        if let Some(limit) =
-            self.deferred.remove(|it| matches!(it.request, Some(Request::Permit(_))))
+        let mismatch = self.mismatch().filter(|_| !idle::awaits_permit(state, &self.history));
+        if let Some(problem) = mismatch.or_else(|| self.compensation.problem(state, &self.history))
         {
-            self.host.wake(cx, limit.request.index, None);
-            return None;
+            let parts = (&mut self.history, &mut self.host, &mut self.deferred);
+            return self.divergence.on_stall(cx, state, problem, parts);
         }
-        // The code may only have reordered its operations.
-        if self.history.order.ignore() {
-            let text = format!(
-                "a replay could not follow the order of the first execution: {}",
-                problem.message
-            );
-            lifecycle::warn(cx, state, "ORDER_CHANGED", text);
-            self.first_mismatch = Some(problem);
-            self.host.on_activity(cx.now.tick);
-            return None;
+        if self.history.is_replayed() {
+            self.status.store(cx, state);
         }
-        Some(End::Blocked(problem))
+        let end = End::of_idle(cx, state, silent_ms).filter(|_| !has_detached);
+        let end =
+            end.map(|end| if self.is_dry_run { end } else { idle::unless_stalled(state, end) });
+        // A timer in the host may raise the same exception again while the function waits.
+        let may_recur = state
+            .blocked
+            .as_ref()
+            .is_some_and(|it| it.exception.is_some() || it.reason == foreign::FOREIGN_WAIT);
+        self.has_progressed |= matches!(end, Some(End::Suspended)) || !may_recur;
+        end
     }
 
-    /// Describes the first stored operation that the code has not requested.
     pub(super) fn mismatch(&self) -> Option<Box<Blocked>> {
-        if self.history.is_replayed() {
-            return None;
-        }
-        let recorded = self.history.first_unrequested()?;
-        let first = self.first_mismatch.clone().filter(|first| first.recorded == recorded.0);
         let new = self.deferred.first().or(self.last_request.as_ref().map(|it| &it.request));
-        let requested = (new.map(describe).or_else(|| self.history.first_awaited()))
-            .unwrap_or_else(|| (String::new(), request::END_LABEL.to_owned()));
-        first.or_else(|| {
-            Some(matching::explain_fork(&self.history, code_changed(recorded, requested)))
-        })
+        self.divergence.mismatch(&self.history, new)
     }
 
     pub(super) fn take_end(&mut self) -> Option<End> {
-        self.end.take()
+        // A step has ended late, after the host was told that nothing is left to compensate.
+        let has_late_undo = self.compensation.is_done && self.history.undo.next().is_some();
+        self.end.take().or(has_late_undo.then_some(End::Yielded))
     }
 }

@@ -27,6 +27,9 @@ pub(super) struct Known {
     pub(super) arguments: String,
     /// True once this execution has requested the operation.
     pub(super) is_requested: bool,
+    pub(super) is_refused: bool,
+    /// True if the operation has ended after an error that a retry has discarded.
+    pub(super) follows_retried_error: bool,
     /// True if the code must request the operation before it may begin a new one.
     is_required: bool,
     /// The place of the operation's outcome.
@@ -63,6 +66,8 @@ pub(super) struct History {
     waiters_peak: usize,
     /// True if the last released outcome was that of a wait.
     follows_wait: bool,
+    /// When the operation of the last released outcome ended.
+    released_at: i64,
     /// The winner of each race, and the entry of that decision.
     races: BTreeMap<String, (String, Rank)>,
     /// The answer of each patch. Unlike other operations, a patch may be requested again.
@@ -194,6 +199,8 @@ impl History {
             target: entry.target.clone(),
             arguments: entry.arguments.clone(),
             is_requested: false,
+            is_refused: entry.refused,
+            follows_retried_error: entry.is_optional,
             is_required: !is_optional,
             ended: None,
             occurred: 0,
@@ -248,11 +255,23 @@ impl History {
         })
     }
 
+    /// Returns true if the branch that was woken last may request a patch that a deploy has added. Its answer must precede
+    /// the next outcome, or the branches would continue in another order than with the old code.
+    pub(super) fn may_patch_precede(&self) -> bool {
+        let next = self.order.peek().filter(|it| !self.is_replayed() && it.0 != Rank::FIRST);
+        // An operation that began after the last outcome needs no check, so sequential code pays nothing.
+        next.and_then(|(_, name)| self.known[name].outcome.as_ref())
+            .is_some_and(|it| it.since < self.released_at || self.waiters > 1)
+    }
+
     /// Takes the next outcome that may be released, with the request that waits for it.
     pub(super) fn release(&mut self) -> Option<(u32, Box<Entry>)> {
         self.order.peek()?;
         let name = self.order.pop()?;
         let outcome = self.known.get_mut(&name)?.outcome.take()?;
+        if self.known[&name].ended != Some(Rank::FIRST) {
+            self.released_at = outcome.at;
+        }
         self.follows_wait = outcome.kind.is_some_and(Kind::is_wait);
         Some((self.take_waiter(&name)?, outcome))
     }

@@ -21,6 +21,10 @@ use crate::{
 const CHECK_AFTER_MS: u64 = 10;
 /// The interval at which a check is repeated while it is unanswered or reports a foreign wait, in milliseconds.
 const CHECK_AGAIN_MS: u64 = 1_000;
+/// A quick check that takes this long is slow, in milliseconds. Hosts of release 0.2.0 answer after a fixed pause.
+const SLOW_CHECK_MS: u64 = 90;
+/// The number of consecutive slow checks after which a replay no longer waits for each reaction.
+const SLOW_CHECKS_MAX: u32 = 20;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Check {
@@ -46,6 +50,7 @@ pub(super) struct HostLink {
     idle: Check,
     quick: Check,
     checks: u32,
+    slow_checks: u32,
     checked_at: Tick,
 }
 
@@ -63,8 +68,12 @@ impl HostLink {
         }
     }
 
-    pub(super) fn on_idle(&mut self, number: u32, foreign_wait: Option<ForeignWait>) {
+    pub(super) fn on_idle(&mut self, number: u32, foreign_wait: Option<ForeignWait>, now: Tick) {
         let is_answered = |check: Check| matches!(check, Check::Sent(first) if number >= first);
+        if is_answered(self.quick) {
+            let is_slow = now.millis_after(self.checked_at) >= SLOW_CHECK_MS;
+            self.slow_checks = if is_slow { self.slow_checks + 1 } else { 0 };
+        }
         if is_answered(self.idle) || is_answered(self.quick) {
             self.quick = Check::Confirmed;
         }
@@ -78,6 +87,10 @@ impl HostLink {
 
     pub(super) fn is_idle(&self) -> bool {
         self.idle == Check::Confirmed
+    }
+
+    pub(super) fn is_prompt(&self) -> bool {
+        self.slow_checks < SLOW_CHECKS_MAX
     }
 
     pub(super) fn has_reacted(&self) -> bool {

@@ -1,89 +1,97 @@
-//! Decides about a function that waits for something other than its operations.
+//! Decides about a function that waits only for the node: it is suspended if it matches the journal, and blocked otherwise.
 
-use callboard_proto::host::v1::{StepUpdate, WorkflowNotice};
-use callboard_types::limits;
+use callboard_proto::host::v1::{WorkflowRequest, workflow_request::Request};
 
 use super::{
+    deferred::Deferred,
     ending::End,
+    foreign,
+    history::History,
     host::HostLink,
-    lifecycle::{self, NOTICE_BYTES_MAX},
+    lifecycle,
+    matching::explain_fork,
+    request::{END_LABEL, code_changed, describe},
 };
 use crate::{
     context::Context,
+    journal::Kind,
+    pending::Pending,
     state::{Blocked, RunState},
-    value::shortened,
 };
 
-const FOREIGN_WAIT: &str = "FOREIGN_WAIT";
-/// How long a function may wait for anything but an operation, in milliseconds.
-pub(super) const FOREIGN_WAIT_MAX_MS: u64 = limits::TURN_TIMEOUT_DEFAULT_MS;
+/// How long an idle function may leave a stored operation unrequested, in milliseconds.
+const STALL_MS: u64 = 500;
+/// The same if the function has threads that its SDK cannot see.
+const THREAD_STALL_MS: u64 = 15_000;
 
-fn advice(subject: &str) -> String {
-    format!(
-        "the function waits for {}, which a replay cannot repeat. Use the workflow's `sleep`, `race` or timeouts, or move \
-         the wait into a step",
-        shortened(subject.to_owned(), NOTICE_BYTES_MAX / 2)
-    )
-}
+/// The first difference from the journal's order, after which the replay ignores that order.
+#[derive(Debug, Default)]
+pub(super) struct Divergence(Option<Box<Blocked>>);
 
-/// Applies a host's notice. Returns it as an error if it blocks the run.
-pub(super) fn on_notice(
-    cx: &mut Context<'_>,
-    state: &mut RunState,
-    notice: WorkflowNotice,
-) -> Result<(), Box<Blocked>> {
-    let reason = shortened(notice.reason, limits::NAME_BYTES_MAX);
-    let message = shortened(notice.message, NOTICE_BYTES_MAX);
-    // The warning stays if a later try gets past the problem.
-    lifecycle::warn(cx, state, &reason, message.clone());
-    if notice.blocks { Err(Blocked::new(&reason, message)) } else { Ok(()) }
-}
-
-/// Returns true if the function waits only for its operations, and an end if it has taken too long to get there.
-pub(super) fn confirm(
-    cx: &mut Context<'_>,
-    state: &mut RunState,
-    host: &mut HostLink,
-    is_waiting: bool,
-) -> Result<bool, End> {
-    host.check_if_due(cx, is_waiting);
-    let is_overdue = host.silent_ms(cx.now.tick) >= FOREIGN_WAIT_MAX_MS;
-    match &host.foreign_wait {
-        None if host.is_idle() && is_waiting => Ok(true),
-        None if !is_overdue => Ok(false),
-        None if host.is_idle() => Err(stalled()),
-        None => {
-            lifecycle::warn(cx, state, FOREIGN_WAIT, advice("slow code outside a step"));
-            Err(End::unresponsive())
+impl Divergence {
+    /// Describes the first stored operation that the code has not requested. `new` is what it has requested instead.
+    pub(super) fn mismatch(
+        &self,
+        history: &History,
+        new: Option<&WorkflowRequest>,
+    ) -> Option<Box<Blocked>> {
+        if history.is_replayed() {
+            return None;
         }
-        Some(wait) => {
-            let text = advice(&wait.description);
-            if is_overdue || !wait.uncertain {
-                lifecycle::warn(cx, state, FOREIGN_WAIT, text.clone());
-            }
-            match is_overdue && !(wait.uncertain && is_waiting) {
-                true => Err(End::Blocked(Blocked::new(FOREIGN_WAIT, text))),
-                false => Ok(is_overdue),
-            }
+        let recorded = history.first_unrequested()?;
+        let first = self.0.clone().filter(|first| first.recorded == recorded.0);
+        let requested = (new.map(describe).or_else(|| history.first_awaited()))
+            .unwrap_or_else(|| (String::new(), END_LABEL.to_owned()));
+        first.or_else(|| Some(explain_fork(history, code_changed(recorded, requested))))
+    }
+
+    /// Tries to get the function past a problem. Returns the end of the execution if nothing is left to try.
+    pub(super) fn on_stall(
+        &mut self,
+        cx: &mut Context<'_>,
+        state: &RunState,
+        problem: Box<Blocked>,
+        (history, host, deferred): (&mut History, &mut HostLink, &mut Deferred),
+    ) -> Option<End> {
+        let has_threads = state.has_slow_threads
+            || state.warnings.iter().any(|it| it.reason == "NATIVE_CONCURRENCY");
+        if host.silent_ms(cx.now.tick) < if has_threads { THREAD_STALL_MS } else { STALL_MS } {
+            return None;
+        }
+        // New code has added this limit to a part of the run that needs no permit any more.
+        if let Some(limit) = deferred.remove(|it| matches!(it.request, Some(Request::Permit(_)))) {
+            host.wake(cx, limit.request.index, None);
+            return None;
+        }
+        // The code may only have reordered its operations.
+        if history.order.ignore() {
+            self.0 = Some(problem);
+            host.on_activity(cx.now.tick);
+            return None;
+        }
+        Some(End::Blocked(problem))
+    }
+
+    /// Warns if the replay has succeeded, but in another order.
+    pub(super) fn report(&mut self, cx: &mut Context<'_>, state: &mut RunState, history: &History) {
+        if let Some(first) = self.0.take_if(|_| history.is_replayed()) {
+            let text = format!(
+                "a replay has requested {:?} later than the first execution did, so its branches may have run in another \
+                 order. Unless a deploy has moved that operation, look for random values or unordered sets outside steps",
+                first.recorded
+            );
+            lifecycle::warn(cx, state, "ORDER_CHANGED", text);
         }
     }
 }
 
-/// Returns the end of an execution that nothing would wake.
-pub(super) fn stalled() -> End {
-    let subject =
-        "something that is not an operation, such as a timer, a lock or a future of the language";
-    End::Blocked(Blocked::new(FOREIGN_WAIT, advice(subject)))
+/// Returns true if the function waits for a permit, behind which it may yet request the stored operations.
+pub(super) fn awaits_permit(state: &RunState, history: &History) -> bool {
+    let is_requested = |it: &Pending| history.get(&it.name).is_some_and(|it| it.is_requested);
+    state.waiting.iter().any(|it| it.kind == Kind::Limit && is_requested(it))
 }
 
-/// Handles an operation that a thread has requested after the suspension of its execution.
-pub(super) fn on_missed(cx: &mut Context<'_>, state: &mut RunState, update: &StepUpdate) {
-    let text =
-        advice(&format!("a timer or a busy thread pool before the operation {:?}", update.name));
-    let has_waited = std::mem::replace(&mut state.has_slow_threads, true);
-    lifecycle::warn(cx, state, FOREIGN_WAIT, text.clone());
-    if has_waited && !state.active && update.execution == state.executions {
-        return lifecycle::block(cx, state, Blocked::new(FOREIGN_WAIT, text));
-    }
-    lifecycle::wake(cx, state);
+/// Replaces a suspension from which nothing would wake the run.
+pub(super) fn unless_stalled(state: &RunState, end: End) -> End {
+    if state.waiting.0.is_empty() && state.next_due().is_none() { foreign::stalled() } else { end }
 }

@@ -2,7 +2,10 @@
 
 use callboard_types::{CallError, ErrorKind, limits};
 
-use super::{errors::has_effect, request::check_signal_name, retry, signals::count_unread};
+use super::{
+    errors::has_effect, operations::Outcome, request::check_signal_name, retry,
+    setbacks::has_deployed, signals::count_unread,
+};
 use crate::{
     context::{Context, Count},
     journal::{Entry, Event, Kind, ON_RETRY, REPEATS_STEP, REPLACES_CHILD},
@@ -98,10 +101,12 @@ pub(super) fn on_timer(cx: &mut Context<'_>, state: &mut RunState) {
         && blocked.retry_at.take_if(|at| *at <= cx.now.wall).is_some()
     {
         match &blocked.builds {
-            Some(crashed) if cx.builds.iter().all(|it| crashed.contains(it)) => {
-                schedule_try(cx, blocked)
+            Some(builds) if !has_deployed(cx, builds) => schedule_try(cx, blocked),
+            Some(_) => {
+                state.crashes = 0;
+                state.active = true;
             }
-            _ => state.active = true,
+            None => state.active = true,
         }
     }
     if state.stragglers.on_due(cx) {
@@ -139,6 +144,15 @@ pub(super) fn signal(
         );
         let error = CallError::new(ErrorKind::QuotaExceeded, text);
         return Err(error.with("limit", limits::RUN_SIGNALS_MAX));
+    }
+    // An old node assumes that no wait is pending while its signal is unread.
+    let wait = state.waiting.iter().position(|it| cx.has_old_nodes && awaits(it) && !it.has_signal);
+    if let Some(at) = wait {
+        let outcome = Outcome::Signal(value, entry.by.clone(), None);
+        cx.record(entry);
+        state.waiting.end(cx, at, outcome);
+        wake(cx, state);
+        return Ok(());
     }
     // Only an execution gives the signal to a wait, because the function may cancel that wait first.
     state.waiting.0.iter_mut().filter(|it| awaits(it)).for_each(|it| it.has_signal = true);
@@ -207,6 +221,13 @@ pub(super) fn block(cx: &mut Context<'_>, state: &mut RunState, mut blocked: Box
     if blocked.reason == "EXCEPTION" && !state.skippable.is_empty() {
         blocked.message +=
             ". If a signal was invalid, use `callboard workflows retry --skip-signal NAME`";
+    }
+    // Without an execution, only a straggler's timer would return the permit of an attempt whose host dies.
+    while let Some(at) =
+        state.waiting.0.iter().position(|it| it.state == Phase::Running && it.peer.is_some())
+    {
+        state.stragglers.add_running(cx, &state.token, &mut state.waiting.0[at]);
+        state.waiting.lose_attempt(cx, at, true);
     }
     blocked.since = state.blocked.as_ref().map_or(cx.now.wall, |before| before.since);
     schedule_try(cx, &mut blocked);

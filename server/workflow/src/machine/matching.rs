@@ -33,6 +33,12 @@ pub(super) fn check(
     let arguments = request::arguments(request);
     if !known.arguments.is_empty() && !arguments.is_empty() && known.arguments != arguments {
         let mut blocked = Blocked::new("ARGUMENTS_CHANGED", other_arguments(kind, name));
+        if known.follows_retried_error {
+            blocked.message = format!(
+                "the step {name:?} has already run with other arguments, after the error that a retry has discarded. To run it \
+                 again, use `callboard workflows fork`, and terminate this run"
+            );
+        }
         blocked.recorded.clone_from(name);
         blocked.requested.clone_from(name);
         return Err(explain_fork(history, blocked));

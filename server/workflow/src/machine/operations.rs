@@ -27,8 +27,8 @@ const IMPORT_WAIT_MS: u64 = 10 * 60 * 1_000;
 #[derive(Debug)]
 pub(crate) enum Outcome {
     Value(Value),
-    /// A signal's value, the principal that sent it, and the value for [`Entry::before`].
-    Signal(Value, String, u64),
+    /// A signal's value, the principal that sent it, and the value for [`Entry::before`] unless it uses format 1.
+    Signal(Value, String, Option<u64>),
     /// The end of a sleep, a tell or a wait for a permit, or the timeout of a wait for a signal.
     Empty,
     /// The end of a tell that ends a stream.
@@ -77,9 +77,13 @@ impl Operations {
         entry.undo &= !matches!(outcome, Outcome::Rejected(_));
         cx.record(match outcome {
             Outcome::Value(value) => Entry { value: Some(value), ..entry },
-            Outcome::Signal(value, by, before) => {
-                Entry { value: Some(value), by, before, ordered: true, ..entry }
-            }
+            Outcome::Signal(value, by, before) => Entry {
+                value: Some(value),
+                by,
+                before: before.unwrap_or(0),
+                ordered: before.is_some(),
+                ..entry
+            },
             Outcome::Empty => entry,
             Outcome::StreamEnded => Entry { repeatable: true, ..entry },
             Outcome::Rejected(mut error) | Outcome::Uncertain(mut error) => {

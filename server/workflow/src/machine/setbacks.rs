@@ -69,19 +69,31 @@ impl Setbacks {
     }
 }
 
+/// Returns true if other code has been deployed since a run was blocked with these [`Blocked::builds`].
+pub(super) fn has_deployed(cx: &Context<'_>, builds: &[u32]) -> bool {
+    let is_replaced =
+        !cx.builds.is_empty() && builds.first().is_some_and(|it| !cx.builds.contains(it));
+    is_replaced || cx.builds.iter().any(|it| !builds.contains(it))
+}
+
 fn on_crash(cx: &mut Context<'_>, state: &mut RunState, busy_ms: Option<u64>) -> End {
     cx.changes.problem = Some(Box::new(End::disconnected()));
-    if let Some(busy_ms) = busy_ms.filter(|_| !cx.is_draining) {
+    let busy_ms = busy_ms.filter(|_| !cx.is_draining);
+    if let Some(busy_ms) = busy_ms {
         state.crashes += if busy_ms < SUDDEN_CRASH_MS { 2 } else { 1 };
         cx.changes.must_save = true;
     }
-    if state.crashes < CRASHES_MAX {
-        return state.blocked.clone().map_or(End::Yielded, End::Blocked);
+    if state.crashes < CRASHES_MAX || busy_ms.is_none() {
+        return state
+            .blocked
+            .clone()
+            .filter(|it| it.builds.is_none())
+            .map_or(End::Yielded, End::Blocked);
     }
     let text = "hosts have repeatedly crashed while they ran the function; check their logs. The run continues after a \
                 deploy, or after `callboard workflows retry`";
     let mut blocked = Blocked::new("HOST_FAILED", text.into());
     blocked.exception = Some(End::disconnected());
-    blocked.builds = Some(cx.builds.iter().copied().chain([cx.build]).collect());
+    blocked.builds = (cx.build != 0).then(|| [&[cx.build], cx.builds].concat());
     End::Blocked(blocked)
 }

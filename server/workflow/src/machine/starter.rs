@@ -113,6 +113,12 @@ impl Starter {
                 let is_new = Value::json(&history.is_replayed());
                 return state.waiting.end(cx, at, Outcome::Value(is_new));
             }
+            Request::Signal(wait)
+                if cx.has_old_nodes
+                    && let Some((value, by)) = history.signals.peek(&wait.signal) =>
+            {
+                return state.waiting.end(cx, at, Outcome::Signal(value, by, None));
+            }
             Request::Signal(wait) => {
                 pending.has_signal = history.signals.arrival(&wait.signal).is_some();
                 wait.timeout_ms.map(|millis| after(cx, millis))

@@ -65,6 +65,22 @@ impl Tentative {
         !self.abandoned.is_empty() || !self.released.is_empty()
     }
 
+    pub(super) fn has_releases(&self) -> bool {
+        !self.released.is_empty()
+    }
+
+    /// Returns the released permits. A replay after a retry acquires permits again, and may need them back to continue.
+    pub(super) fn confirm_releases(
+        &mut self,
+        cx: &mut Context<'_>,
+        state: &mut RunState,
+        history: &History,
+    ) {
+        std::mem::take(&mut self.released)
+            .iter()
+            .for_each(|name| release_permit(cx, state, history, name));
+    }
+
     /// Stores the decisions, and stops the operations that they end. Returns the names of the races.
     pub(super) fn confirm(
         &mut self,
@@ -72,8 +88,8 @@ impl Tentative {
         state: &mut RunState,
         history: &History,
     ) -> Vec<String> {
-        let Self { races, abandoned, released, .. } = std::mem::take(self);
-        released.iter().for_each(|name| release_permit(cx, state, history, name));
+        self.confirm_releases(cx, state, history);
+        let Self { races, abandoned, .. } = std::mem::take(self);
         for (race, winner, before) in &races {
             state.operations += 1;
             state.skippable.clear();

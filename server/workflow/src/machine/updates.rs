@@ -6,7 +6,7 @@ use callboard_proto::host::v1::{StepReport, StepUpdate, StepUpdateResult, step_r
 use callboard_types::{ErrorKind, limits};
 use prost::Message as _;
 
-use super::{execution::Execution, history::History, idle, lifecycle, reports};
+use super::{execution::Execution, foreign, history::History, lifecycle, reports};
 use crate::{
     context::Context,
     journal::{Entry, Event},
@@ -69,7 +69,7 @@ pub(super) fn apply(
     let is_current = update.token == state.token && !state.status.is_finished();
     if update.missed {
         if is_current {
-            idle::on_missed(cx, state, &update);
+            foreign::on_missed(cx, state, &update);
         }
         return result(false, true);
     }
@@ -180,14 +180,16 @@ fn on_straggler(
     };
     let has_result = matches!(report.outcome, Some(Outcome::Value(_) | Outcome::InvalidResult(_)));
     let may_compensate = !matches!(state.status, Status::Completed | Status::Terminated);
-    if let Some(at) = operation.filter(|_| has_result) {
+    let is_undecided =
+        |at: &usize| report.outcome.is_some() && state.waiting.0[*at].state == Phase::Interrupted;
+    if let Some(at) = operation.filter(|at| has_result || is_undecided(at)) {
         reports::apply(cx, &mut state.waiting, at, report, update.retry.as_ref());
     } else if straggler.undo && may_compensate && update.token == state.token {
         let value = match report.outcome {
             Some(Outcome::Value(value)) => Some(Value(value)).filter(|it| it.check_size().is_ok()),
             _ => None,
         };
-        let undo = state.compensated && straggler.undo_at.is_none();
+        let undo = state.compensated && state.failed_from.is_some() && straggler.undo_at.is_none();
         let entry =
             Entry { name: update.name, attempts: update.attempt, ..Entry::new(Event::EndedLate) };
         cx.record(Entry { value, undo, ..entry });

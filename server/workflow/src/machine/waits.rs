@@ -45,7 +45,7 @@ impl Receiver {
         let signal = history.signals.peek(&state.waiting.0[self.at].target);
         let (value, by) = signal.expect("a receiver has a signal");
         let before = history.order.first_unreleased().map_or(0, |rank| rank.0);
-        state.waiting.end(cx, self.at, Outcome::Signal(value, by, before));
+        state.waiting.end(cx, self.at, Outcome::Signal(value, by, Some(before)));
     }
 }
 

@@ -163,3 +163,32 @@ fn workers_may_wait_for_the_same_signal() {
     flow.request("a/2", signal("job"));
     assert_eq!(flow.send("job", "y"), [value("b/1", "y")]);
 }
+
+#[test]
+fn an_added_patch_does_not_let_another_branch_overtake() {
+    let mut flow = Fixture::start();
+    flow.request("b", step());
+    flow.wait(1);
+    flow.run_step("a", "a");
+    flow.request("b", report("b"));
+    flow.run_step("later", "");
+    let mut flow = flow.after_crash();
+    flow.is_prompt = false;
+    assert_eq!(flow.request("a", step()), [value("a", "a")]);
+    assert_eq!(flow.request("b", step()), []);
+    let old = ("p".to_owned(), Some(Response::Patched(false)));
+    assert_eq!(flow.request("p", Request::Patch(Default::default())), [old]);
+    assert_eq!(flow.answer_idle_check(), [value("b", "b")]);
+}
+
+#[test]
+fn beside_an_old_node_no_wait_is_stored_with_its_unread_signal() {
+    let mut flow = Fixture::start();
+    flow.is_prompt = false;
+    flow.request("wait", signal("go"));
+    flow.apply(|run, cx| {
+        cx.has_old_nodes = true;
+        run.signal(cx, "go", Default::default(), "").unwrap();
+    });
+    assert_eq!((flow.run.state().waiting.iter().count(), flow.run.state().unread_signals), (0, 0));
+}

@@ -45,6 +45,11 @@ pub(crate) fn parse(argument: &Payload) -> Result<SignalWithStart, CallError> {
     Ok(parsed)
 }
 
+/// Returns the two actions that the call performs.
+pub(crate) fn actions(argument: &Payload) -> Result<[String; 2], CallError> {
+    Ok([START.to_owned(), format!("{SIGNAL_PREFIX}{}", parse(argument)?.signal)])
+}
+
 /// Checks and converts both values as their own actions would.
 pub(crate) fn normalised(
     workflow: &TypeRuntime,

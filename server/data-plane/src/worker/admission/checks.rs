@@ -84,7 +84,17 @@ fn check_public(shards: &Shards, routed: &RoutedCall) -> Result<(), CallError> {
     let view = &routed.actor_type.view;
     let call = &routed.call;
     let Some(actor_type) = shards.actor_type(view.id) else { return Ok(()) };
-    actor_type.internal_at_hosts.check_public(&view.name, &call.action).or_else(|error| {
+    let check = |action: &str| actor_type.internal_at_hosts.check_public(&view.name, action);
+    let checked = match call.action == SIGNAL_WITH_START && view.definition.is_workflow() {
+        false => check(&call.action),
+        // An old gateway does not check the permissions for the two parts.
+        true if shards.catalog().view.before_version_15 => {
+            let text = "signalWithStart needs release 0.3.0 on all nodes; upgrade them first";
+            return Err(CallError::new(ErrorKind::ProtocolVersion, text));
+        }
+        true => signal_with_start::actions(&call.argument)?.iter().try_for_each(|it| check(it)),
+    };
+    checked.or_else(|error| {
         let is_internal = call.lineage.is_some()
             || matches!(call.reply_to, ReplyTo::Scan(_))
             || is_firing_id(&call.request_id);

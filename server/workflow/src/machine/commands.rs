@@ -1,0 +1,49 @@
+//! Handles the requests for which a function does not wait. They have no entries, because each replay repeats them.
+
+use callboard_proto::host::v1::{WorkflowRequest, workflow_request::Request};
+
+use super::{
+    custom_status::CustomStatus, deferred::Asked, foreign, history::History, lifecycle,
+    tentative::Tentative,
+};
+use crate::{
+    context::Context,
+    journal::Kind,
+    state::{Blocked, RunState},
+    value::Value,
+};
+
+/// Returns an error if the request blocks the run.
+pub(super) fn apply(
+    cx: &mut Context<'_>,
+    state: &mut RunState,
+    asked: Asked,
+    (history, tentative, status): (&History, &mut Tentative, &mut CustomStatus),
+) -> Result<(), Box<Blocked>> {
+    let WorkflowRequest { name, request, .. } = asked.request;
+    match request {
+        Some(Request::CustomStatus(value)) => {
+            return status.set(cx, state, Value(value), asked.json);
+        }
+        Some(Request::Notice(notice)) => return foreign::on_notice(cx, state, notice),
+        Some(Request::Pause(is_paused)) => {
+            if let Some(at) = state.waiting.position(&name) {
+                let wait = &mut state.waiting.0[at];
+                wait.is_paused = is_paused && wait.kind == Kind::Signal;
+            }
+        }
+        Some(Request::Release(_))
+            if history.get(&name).is_some_and(|it| it.kind == Kind::Limit) =>
+        {
+            tentative.release(&name, cx.now.tick)
+        }
+        Some(Request::Release(_)) => {
+            let text = format!(
+                "the function has released {name:?}, but no `limit` in that scope has this name"
+            );
+            lifecycle::warn(cx, state, "INVALID_OPERATION", text);
+        }
+        _ => {}
+    }
+    Ok(())
+}
