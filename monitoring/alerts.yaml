@@ -160,6 +160,17 @@ groups:
             `callboard workflows describe {{ $labels.workflow }}/ID --system {{ $labels.system }}` shows the cause. The runs
             continue after you deploy corrected code.
 
+      - alert: CallboardWorkflowStepsFailing
+        expr: count by (job, system, workflow) (increase(callboard_workflow_repeated_failures_total[2m]) > 0)
+        for: 3m
+        labels: { severity: warning, look_at: hosts }
+        annotations:
+          summary: Steps of {{ $labels.system }}/{{ $labels.workflow }} keep failing
+          description: Steps or compensations have failed three or more times in a row. Their runs wait for the next attempt.
+          action: >-
+            `callboard workflows list {{ $labels.workflow }} --failing --system {{ $labels.system }}` lists the runs.
+            `callboard workflows describe {{ $labels.workflow }}/ID --system {{ $labels.system }}` shows the last error.
+
       - alert: CallboardSchedulesLate
         expr: callboard_schedule_oldest_seconds > 60
         for: 5m

@@ -319,6 +319,17 @@ tests:
           - { labels: '{alertname="CallboardWorkflowRunsBlocked", job="callboard", system="s", workflow="First"}', value: 1 }
           - { labels: '{alertname="CallboardWorkflowRunsBlocked", job="callboard", system="s", workflow="Again"}', value: 1 }
 
+  - name: steps keep failing, and others have recovered
+    interval: 1m
+    input_series:
+      - { series: 'callboard_workflow_repeated_failures_total{job="callboard", system="s", workflow="Down"}', values: 0+1x30 }
+      - { series: 'callboard_workflow_repeated_failures_total{job="callboard", system="s", workflow="Brief"}', values: 0x28 2x1 }
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 30m
+        exp_samples:
+          - { labels: '{alertname="CallboardWorkflowStepsFailing", job="callboard", system="s", workflow="Down"}', value: 1 }
+
   - name: the last connector process is down or gone, and is not taken for a node
     interval: 1m
     input_series:

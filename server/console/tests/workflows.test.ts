@@ -42,9 +42,20 @@ const Upload = defineWorkflow({
   },
 });
 
+const Transfer = defineWorkflow({
+  name: "Transfer",
+  async run(wf) {
+    wf.setStatus({ stage: "reading" });
+    await wf.step("read", (step) => {
+      step.heartbeat({ row: 4711 });
+      throw new Error("the disk is full");
+    });
+  },
+});
+
 const node = await Node.start();
 const site = await siteOf(node);
-const stopHost = await node.host([], { workflows: [Order, Shipment, Sweep, Upload] });
+const stopHost = await node.host([], { workflows: [Order, Shipment, Sweep, Upload, Transfer] });
 
 async function start(page: Page, type: string, key: string, input = "null"): Promise<void> {
   await node.cli("invoke", `${type}/${key}`, "start", "-d", input);
@@ -114,6 +125,7 @@ story("an operator retries, forks and cancels a run", async (page) => {
   await sees(panel(page, "Run"), "SOLD_OUT");
   world.hasStock = true;
   await button(page, "Retry").click();
+  await sees(page, "It repeats charge.");
   await sees(panel(page, "Waiting for"), "signal approved");
   await choose(button(page, "child ship"));
   await confirm(panel(page, "Operation"), "Fork before this");
@@ -134,6 +146,13 @@ story("a journal of 10,000 entries is paged and searched, and replaced by a rest
   await page.getByLabel("Name or status").fill("");
   await signal(page, "again");
   await counts(shown, 2);
+});
+
+story("a failing run stands out, and shows its checkpoint and its custom status", async (page) => {
+  await start(page, "Transfer", "i1");
+  await sees(panel(page, "Run"), /Custom status.*reading.*Checkpoint of read.*4711/s);
+  await open(page, site, "workflows", { type: "Transfer" });
+  await sees(panel(page, "Runs"), "failing");
 });
 
 story("the page explains why a run does not continue", async (page) => {

@@ -39,7 +39,11 @@ export interface Run {
   status: string;
   startedAt: number;
   finishedAt?: number;
-  waiting?: (Operation & { state: string; dueAt?: number; lastError?: string; peer?: Address })[];
+  waiting?: (Operation & { state: string; dueAt?: number; lastError?: string; peer?: Address; checkpoint?: string; checkpointAt?: number })[];
+  warnings?: Failure[];
+  unread?: Record<string, number>;
+  /** JSON text. */
+  customStatus?: string;
   blocked?: Failure & { exception?: Failure; retryAt?: number };
   error?: Failure;
   result?: string;
@@ -81,7 +85,11 @@ export async function readRun(actor: Address, options: CallOptions, earlier?: Ru
   const kept = earlier?.token === run.token ? earlier : undefined;
   run.journal = [...(kept?.journal ?? [])];
   run.after = kept?.after ?? 0;
-  run.result = fields(text).get("result");
+  const stored = fields(text);
+  const waits = elements(stored.get("waiting"));
+  run.result = stored.get("result");
+  run.customStatus = stored.get("customStatus");
+  run.waiting?.forEach((wait, at) => (wait.checkpoint = fields(waits[at] ?? "{}").get("checkpoint")));
   const limit = Math.min(1_000, run.entries - run.journal.length);
   if (limit > 0) {
     const argument = { case: "jsonText", value: JSON.stringify({ after: run.after, limit }) } as const;
@@ -96,7 +104,7 @@ export async function readRun(actor: Address, options: CallOptions, earlier?: Ru
 }
 
 export function outcomeOf({ event, abandoned, error, kind, value }: Entry): string {
-  if (event !== "ended") return event === "attemptFailed" ? "attempt failed" : event;
+  if (event !== "ended") return event.replace(/[A-Z]/, " $&").toLowerCase();
   if (abandoned) return "stopped";
   if (error) return "failed";
   return kind === "signal" && !value ? "timed out" : "completed";

@@ -4,6 +4,7 @@
   import { moment } from "../lib/format";
   import { getCatalog, Operation, poll, type Polled } from "../lib/live.svelte";
   import { marksOverflow } from "../lib/overflow";
+  import { replyText } from "../lib/queries";
   import { link, route } from "../lib/route.svelte";
   import { readRun, type Run, STATUSES } from "../lib/workflows";
   import Confirm from "../parts/Confirm.svelte";
@@ -37,9 +38,11 @@
 
   const call = (action: string, done: string, value = "", key = actor.key): Promise<void> =>
     operation.run(async (options) => {
-      await api.gateway.invoke({ actor: { ...actor, key }, action, argument: value ? { case: "jsonText", value } : undefined }, options);
+      const reply = await api.gateway.invoke({ actor: { ...actor, key }, action, argument: value ? { case: "jsonText", value } : undefined }, options);
       if (key !== actor.key) location.hash = link("run", { ...actor, key });
-      return done;
+      if (action !== "retry") return done;
+      const { repeats = [], moreRepeats } = JSON.parse(replyText(reply)) ?? {};
+      return `${done} It repeats ${repeats.join(", ") || "no operation"}${moreRepeats ? ` and ${moreRepeats} more` : ""}.`;
     });
 </script>
 
@@ -50,7 +53,7 @@
   <Panel title="Run" class="capped">
     {#snippet tools()}
       <span class={["badge", STATUSES[run.status]]}><Text text={run.status} /></span>
-      {#if !run.finishedAt || run.status === "failed"}<button onclick={() => call("retry", "The run was retried.")}>Retry</button>{/if}
+      {#if !run.finishedAt || run.status === "failed"}<button onclick={() => call("retry", "The run was retried.", "{}")}>Retry</button>{/if}
       {#if !run.finishedAt}<Confirm label="Cancel" run={() => call("cancel", "The run was cancelled.")} />{/if}
     {/snippet}
     <div class="scrolls" {@attach marksOverflow()}>
@@ -59,9 +62,13 @@
           <div><dt>Parent</dt><dd><a href={link("run", parent.actor)}><Text text="{parent.actor.type}/{parent.actor.key}" /></a></dd></div>
         {/each}
       </Facts>
+      {#each run.warnings ?? [] as warning}<RunValue error={warning} />{/each}
       <RunValue error={run.blocked} />
       <RunValue error={run.blocked?.exception} />
       <RunValue title="Result" value={run.result} error={run.error} />
+      <RunValue title="Custom status" value={run.customStatus && `{"json":${run.customStatus}}`} />
+      <RunValue title="Unread signals" value={run.unread && JSON.stringify({ json: run.unread })} />
+      {#each run.waiting ?? [] as wait}<RunValue title="Checkpoint of {wait.name}, {moment(wait.checkpointAt ?? 0)}" value={wait.checkpoint} />{/each}
       <RunValue title="Input" value={run.journal[0]?.value} />
     </div>
   </Panel>

@@ -14,7 +14,7 @@
   import Text from "../parts/Text.svelte";
 
   // The declared query `runs` cannot list several statuses.
-  const sql = "SELECT _key, status, startedAt, finishedAt WHERE status IN :statuses ORDER BY startedAt DESC";
+  const sql = "SELECT _key, status, startedAt, finishedAt, failing WHERE status IN :statuses ORDER BY startedAt DESC";
   const option = (name: string): [string, string] => [name, name];
   const catalog = getCatalog();
   const names = $derived(catalog.data?.types.filter(isWorkflow).map(({ definition }) => definition?.name ?? ""));
@@ -45,8 +45,8 @@
 <Panel title="Runs" class="tall" note="Newest first">
   {#snippet tools()}<Pager {pages} next={page?.next} />{/snippet}
   <Table
-    columns={[["Run"], ["Status", 9], ["Started", 10], ["Finished", 10]]}
-    rows={page?.rows.map((row): { key: string; status: string; startedAt: number; finishedAt: number } => JSON.parse(row))}
+    columns={[["Run"], ["Status", 13], ["Started", 10], ["Finished", 10]]}
+    rows={page?.rows.map((row): { key: string; status: string; startedAt: number; finishedAt: number; failing?: boolean } => JSON.parse(row))}
     key={({ key }) => key}
     source={type ? { problem: stream.problem, loading: !page } : catalog}
     next={page?.next}
@@ -54,7 +54,7 @@
   >
     {#snippet cells(run)}
       <td><a href={link("run", { type, key: run.key })}><Text text={run.key} /></a></td>
-      <td><span class={["badge", STATUSES[run.status]]}>{run.status}</span></td>
+      <td><span class={["badge", STATUSES[run.status]]}>{run.status}</span>{#if run.failing}{" "}<span class="badge bad">failing</span>{/if}</td>
       <td class="dim">{moment(run.startedAt)}</td>
       <td class="dim">{moment(run.finishedAt)}</td>
     {/snippet}
