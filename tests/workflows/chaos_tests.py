@@ -1,21 +1,18 @@
 """A thousand runs on three nodes, while processes are killed and two new versions are deployed."""
 
 import collections
-import json
 import os
 import random
-import time
-import uuid
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
 
-from deployment import CallError, Deployment
-from language_hosts import build, host_command
+from deployment import CallError, Node
+from language_hosts import build
 from processes import eventually, kill_tree
 from programs import DAY, call, child, fail, op, parallel, race, signal, sleep, step, version
-from script_app import FINISHED
+from script_cluster import ScriptCluster
 
 RUNS = 1000
 BATCH = 100
@@ -50,9 +47,8 @@ def program(number):
     ]
 
 
-class Cluster(Deployment):
+class Cluster(ScriptCluster):
     def begin(self, database):
-        (self.folder / "events").touch()
         self.use_database(database)
         self.start(3)
         self.targets = self.run_host(Path(__file__).with_name("targets.py"))
@@ -60,15 +56,7 @@ class Cluster(Deployment):
         self.deploy("v1")
 
     def start_script(self, language):
-        name = uuid.uuid4().hex
-        env = {
-            "CALLBOARD_SERVER": ",".join(self.client.addresses),
-            "CALLBOARD_HOST_NAME": name,
-            "CALLBOARD_HOST_VERSION": self.version,
-            "SCRIPT_DIRECTORY": str(self.folder),
-        }
-        self.hosts[language] = self.spawn(*host_command(language), env=env)
-        eventually(lambda: any(it["name"] == name and it["types"] for it in self.sessions()))
+        self.hosts[language] = self.script_host(language, self.version)
 
     def deploy(self, new_version):
         self.version = new_version
@@ -84,8 +72,7 @@ class Cluster(Deployment):
         language = LANGUAGES[number % 2]
         victims = [node.process, self.hosts[language]] + [self.targets] * (number % 3 == 0)
         if number % 5 == 4:
-            node.process.terminate()
-            assert node.process.wait(timeout=120) == 0
+            self.stop_node(node)
         for process in victims:
             kill_tree(process)
         # Every other time, wait until the other nodes have taken over the shards.
@@ -95,20 +82,6 @@ class Cluster(Deployment):
         self.start_script(language)
         if self.targets in victims:
             self.targets = self.run_host(Path(__file__).with_name("targets.py"))
-
-    def statuses(self):
-        rows = self.client.rows("SELECT _key, status FROM Script WHERE status >= ''")
-        return {row["key"]: row["status"] for row in rows}
-
-    def wait_for_all(self):
-        """Fails if no run finishes for three minutes."""
-        fewest = None
-        while left := [key for key, it in self.statuses().items() if it not in FINISHED]:
-            if fewest is None or len(left) < fewest:
-                fewest = len(left)
-                deadline = time.monotonic() + 180
-            assert time.monotonic() < deadline, self.client.send(f"/Script/{left[0]}", None)
-            time.sleep(1)
 
 
 def drive(cluster):
@@ -164,7 +137,7 @@ def test_every_run_finishes_and_nothing_is_applied_twice(tmp_path):
         ledgers = (client.send(f"/Ledger/l{at}/entries", None) for at in range(LEDGERS))
         applied = collections.Counter(amount for ledger in ledgers for amount in ledger)
         events = collections.defaultdict(list)
-        for event in map(json.loads, (tmp_path / "events").read_text().splitlines()):
+        for event in cluster.events():
             events[event["run"]].append(event)
 
         assert set(applied.values()) == {1}
@@ -183,26 +156,33 @@ def test_every_run_finishes_and_nothing_is_applied_twice(tmp_path):
         print(f"{len(statuses)} runs, {len(set(steps))} steps, {len(steps)} attempts")
 
 
-def test_a_shard_move_waits_longer_for_a_step_that_cannot_be_repeated(tmp_path):
-    def events(kind):
-        lines = (tmp_path / "events").read_text().split("\n")[:-1]
-        return [it["run"] for it in map(json.loads, lines) if it["event"] == kind]
+def test_steps_outlive_restarts_a_join_and_the_death_of_the_leader(tmp_path):
+    def nodes():
+        return cluster.client.run("cluster", "status")["nodes"]
 
     def is_balanced():
-        nodes = cluster.client.run("cluster", "status")["nodes"]
-        owned = [node["shardsOwned"] for node in nodes]
-        return max(owned) - min(owned) < 10 and not any(node["shardsLeaving"] for node in nodes)
+        owned = [node["shardsOwned"] for node in nodes()]
+        return len(owned) == len(cluster.nodes) and min(owned) > 0
 
     build(LANGUAGES)
     with Cluster(tmp_path) as cluster:
         cluster.begin("postgres")
         eventually(is_balanced)
-        runs = {f"r{number}": 1 + number % 2 for number in range(40)}
-        for key, attempts in runs.items():
-            cluster.client.send(f"/Script/{key}/start", [step("a", until="go", attempts=attempts)])
-        eventually(lambda: set(events("step")) == runs.keys())
-        cluster.nodes[0].process.terminate()
-        eventually(lambda: events("aborted"))
+        keys = [f"r{number}" for number in range(200)]
+        for key in keys:
+            long = step("a", ms=30_000, until="go", attempts=1, timeout_ms=DAY, value=key)
+            cluster.client.send(f"/Script/{key}/start", [long])
+        eventually(lambda: len(cluster.events("step")) == len(keys))
+        for node in cluster.nodes:
+            cluster.stop_node(node)
+            cluster.launch(node)
+            eventually(is_balanced)
+        cluster.nodes.append(Node(tmp_path / "joined"))
+        cluster.launch(cluster.nodes[-1])
+        eventually(is_balanced)
+        leader = next(it["address"] for it in nodes() if it["role"] == "leader")
+        kill_tree(next(it.process for it in cluster.nodes if it.address == leader))
         (tmp_path / "go").touch()
-        assert [cluster.client.send(f"/Script/{key}/result", None) for key in runs] == [[None]] * 40
-        assert {runs[key] for key in events("aborted")} == {2}
+        assert [cluster.client.call(f"Script/{it}/result") for it in keys] == [[it] for it in keys]
+        assert len(cluster.events("step")) == len(keys)
+        assert not cluster.events("aborted")

@@ -1,11 +1,9 @@
 """The behaviour of workflows that involves the host, in every language."""
 
-import os
 import re
 
 import pytest
 
-from language_hosts import SDK_LANGUAGES
 from processes import TIMEOUT, eventually
 from programs import (
     DAY,
@@ -30,9 +28,8 @@ from programs import (
     tell,
     version,
 )
+from script_app import LANGUAGES
 
-HOSTS = [*SDK_LANGUAGES, "typescript-http", "http"]
-LANGUAGES = os.environ.get("LANGUAGES", ",".join(HOSTS)).split(",")
 VALUES = [None, False, 0, "", [], {}, -1.5, 2**53 - 1, 'é😀\n"', {"a": [1, None, {"b": True}]}]
 
 
@@ -315,13 +312,19 @@ def test_a_repeated_name_blocks_the_run(app):
 
 
 @pytest.mark.parametrize("body", [{"bytes": 2**20}, {"bytes": 5 * 2**20}, {"unencodable": True}])
-def test_an_invalid_result_fails_its_step_at_once(app, body):
-    run = app.start(
-        step("a", value=1, undo={}), catch(step("b", **body)), step("c", undo={}, **body)
-    )
-    assert run.failure() == "INVALID_STEP_RESULT"
-    assert run.names() == ["a", "b", "c"]
-    assert run.undone() == [("c", None), ("a", 1)]
+def test_an_invalid_result_blocks_the_run_without_a_repetition(app, body):
+    run = app.start(step("a", value=1, undo={}), catch(step("b", undo={}, **body)), step("c"))
+    blocked = run.blocked()
+    assert (blocked["reason"], blocked["requested"]) == ("INVALID_STEP_RESULT", "b")
+    app.node.advance(5000)
+    assert run.rejection("retry") == "RUN_CONFLICT"
+    assert run.names() == ["a", "b"]
+    assert run.call("retry", {"force": True})["repeats"] == ["b"]
+    run.blocked()
+    run.call("cancel")
+    run.reaches("cancelled")
+    assert run.names() == ["a", "b", "b"]
+    assert run.undone() == [("b", None), ("a", 1)]
 
 
 def test_an_oversized_result_of_the_function_blocks_the_run(app):
@@ -342,6 +345,8 @@ def test_a_hanging_step_holds_up_neither_a_timeout_nor_a_cancellation(app):
     cancelled.logs("a").call("cancel")
     run = app.start(catch(step("a", hang=True, timeout_ms=300, attempts=1)), step("b", value=1))
     assert run.result() == [caught("STEP_TIMED_OUT"), 1]
+    cancelled.until(lambda state: state.get("stragglers"))
+    app.node.advance(HOUR)
     cancelled.reaches("cancelled")
     assert cancelled.undone() == [("a", None)]
 

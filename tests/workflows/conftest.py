@@ -7,6 +7,8 @@ import pytest
 from language_hosts import build
 from script_app import App, EphemeralNode
 
+pytest.register_assert_rewrite("effect_checks")
+
 
 @pytest.fixture(scope="module")
 def language():

@@ -39,6 +39,14 @@ def parallel(*branches):
     return {"op": "all", "branches": branches}
 
 
+def first(*branches):
+    return {"op": "first", "branches": branches}
+
+
+def note(name, *program):
+    return op("note", name, do=program)
+
+
 def race(name, **branches):
     return op("race", name, branches=branches)
 
@@ -69,6 +77,10 @@ def catch(*program):
 
 def restart(*program):
     return {"op": "restart", "do": program}
+
+
+def status(value):
+    return {"op": "status", "value": value}
 
 
 def fail(reason):

@@ -4,7 +4,7 @@ from functools import partial
 
 import pytest
 
-from processes import eventually
+from processes import TIMEOUT, eventually, kill_tree
 from programs import (
     DAY,
     HOUR,
@@ -14,15 +14,20 @@ from programs import (
     child,
     fail,
     limit,
+    op,
     parallel,
     race,
+    repeat,
+    scope,
     shielded,
     signal,
     sleep,
+    status,
     step,
     version,
 )
 from script_app import EphemeralNode
+from script_cluster import ScriptCluster
 
 FAILS_IN_V1 = version(v1=[step("ship", fail="NO")], v2=[step("ship")])
 
@@ -236,3 +241,84 @@ def test_runs_imported_into_another_system_leave_the_originals_alone(own, tmp_pa
     eventually(lambda: staging("describe", queued.actor)["status"] == "completed")
     assert staging("describe", "Script/inner")["status"] == "cancelled"
     assert {it.state()["status"] for it in (parent, queued, own.run("inner"))} == {"running"}
+
+
+def test_a_retry_after_a_handler_needs_force(app):
+    run = app.start(catch(FAILS_IN_V1), version(v1=[step("refund"), fail("OWN")], v2=[]))
+    run.reaches("failed")
+    reason, message = app.node.fail(f"{run.actor}/retry")
+    assert reason == "RUN_CONFLICT" and '"ship"' in message and '"refund"' in message
+    assert app.cli("workflows", "retry", run.actor, "--keep-errors")["repeats"] == []
+    assert (run.failure(), run.names()) == ("OWN", ["ship", "refund"])
+    app.deploy("v2")
+    assert app.cli("workflows", "retry", run.actor, "--force")["repeats"] == ["ship"]
+    run.result()
+    assert run.names() == ["ship", "refund", "ship"]
+
+
+def test_a_retry_repeats_all_failed_items_and_no_earlier_error(app):
+    items = parallel(*([catch(scope(name, FAILS_IN_V1))] for name in "abc"), [step("good")])
+    run = app.start(catch(step("optional", fail="NO")), items, version(v1=[fail("OWN")], v2=[]))
+    run.reaches("failed")
+    app.deploy("v2")
+    assert sorted(run.call("retry")["repeats"]) == ["a/ship", "b/ship", "c/ship"]
+    run.result()
+    assert sorted(run.names()[5:]) == ["a/ship", "b/ship", "c/ship"]
+
+
+def test_a_fork_names_what_it_repeats_and_explains_a_mismatch(app, key):
+    calls = {name: [call("pay", f"Ledger/{key}-{name}/add")] for name in ("v1", "v2")}
+    run = app.start(version(**calls), step("a"), sleep("pause", 1), step("b"))
+    run.result()
+    app.deploy("v2")
+    assert app.cli("workflows", "fork", run.actor, key, "--before", "a")["repeats"] == ["a", "b"]
+    assert f'a fork of "{run.id}"' in app.run(key).blocked()["message"]
+
+
+def test_a_run_whose_step_keeps_failing_stands_out(app):
+    failing = app.start(step("a", throws=3, pause_ms=10_000)).waits("a", "retrying")
+    assert app.cli("workflows", "list", "--failing")["items"] == []
+    app.node.advance(35_000)
+    assert [it["id"] for it in app.cli("workflows", "list", "--failing")["items"]] == [failing.id]
+    assert "running (failing)" in app.node.run("workflows", "list")
+    failing.call("retry")
+    failing.result()
+    assert not failing.call("status")["failing"]
+
+
+def test_a_run_that_keeps_killing_hosts_is_blocked_until_a_deploy(tmp_path):
+    def is_blocked():
+        return client.call("Script/bad/status")["status"] == "blocked"
+
+    def next_try():
+        return client.send("/Script/bad", None)["blocked"].get("retryAt")
+
+    only_one = {"key": "k", "concurrency": 1}
+    with ScriptCluster(tmp_path) as cluster:
+        client = cluster.start()
+        host = cluster.script_host("python")
+        client.send(
+            "/Script/bad/start",
+            [version(v1=[step("a", exit=99, pause_ms=1, limit=only_one)], v2=[step("a")])],
+        )
+        while not is_blocked():
+            host.wait(TIMEOUT)
+            host = cluster.script_host("python")
+        first_try = next_try()
+        eventually(lambda: next_try() != first_try)
+        assert client.send("/Script/good/run", [step("a", limit=only_one)]) == [None]
+        assert is_blocked() and host.poll() is None
+        assert 5 <= sum(it["run"] == "bad" for it in cluster.events()) < 10
+        kill_tree(host)
+        cluster.script_host("python", "v2")
+        eventually(lambda: cluster.statuses()["bad"] == "completed")
+
+
+def test_a_retried_run_returns_its_permits_and_updates_its_status(app, key):
+    rounds = repeat("r", 3, limit("slot", key, concurrency=1), step("a"), op("release", "slot"))
+    ending = version(v1=[status("failed"), fail("NO")], v2=[status("busy"), step("b", until=key)])
+    run = app.start(rounds, ending)
+    run.reaches("failed")
+    app.deploy("v2")
+    run.call("retry")
+    assert run.logs("b").call("customStatus") == "busy"

@@ -9,9 +9,11 @@ import time
 import uuid
 from pathlib import Path
 
-from language_hosts import host_command
+from language_hosts import SDK_LANGUAGES, host_command
 from processes import Node, Server, eventually, kill_tree, request, run
 
+HOSTS = [*SDK_LANGUAGES, "typescript-http", "http"]
+LANGUAGES = os.environ.get("LANGUAGES", ",".join(HOSTS)).split(",")
 FINISHED = {"completed", "failed", "cancelled", "terminated"}
 #: How many seconds a run may take to reach an expected state.
 RUN_TIMEOUT = float(os.environ.get("RUN_TIMEOUT", 60))

@@ -62,7 +62,7 @@ def test_the_metrics_count_each_run_and_failed_attempt_once(own):
     replayed = own.start(step("a", throws=2, pause_ms=1), signal("go")).suspends("go")
     replayed.signal("go")
     replayed.result()
-    own.start(step("a", unencodable=True)).failure()
+    own.start(step("a", fail="NO")).failure()
     blocked = own.start(THROW)
     blocked.blocked()
     blocked.call("terminate")

@@ -1,0 +1,202 @@
+"""Steps, signals and values through restarts of nodes and hosts, in every language."""
+
+import pytest
+
+from language_hosts import build
+from processes import TIMEOUT, eventually
+from programs import (
+    DAY,
+    call,
+    catch,
+    caught,
+    child,
+    fail,
+    first,
+    limit,
+    note,
+    op,
+    parallel,
+    race,
+    scope,
+    signal,
+    sleep,
+    status,
+    step,
+    version,
+)
+from script_app import LANGUAGES
+from script_cluster import ScriptCluster
+
+
+@pytest.fixture(scope="module", params=LANGUAGES)
+def language(request):
+    return request.param
+
+
+@pytest.fixture
+def cluster(tmp_path, language):
+    build([language])
+    with ScriptCluster(tmp_path) as cluster:
+        cluster.start()
+        yield cluster
+
+
+def test_steps_outlive_their_node(cluster, language):
+    cluster.script_host(language)
+    client, node = cluster.client, cluster.nodes[0]
+    only_one = {"key": "k", "concurrency": 1}
+    steps = {
+        "once": step("a", until="go", attempts=1),
+        "limited": step("a", until="go", limit=only_one),
+        "meanwhile": step("a", until="down", attempts=1),
+    }
+    for key, made in steps.items():
+        client.send(f"/Script/{key}/start", [made | {"value": key}])
+    eventually(lambda: len(cluster.events()) == 3)
+    client.send("/Script/queued/start", [step("a", limit=only_one, value="queued")])
+    cluster.stop_node(node)
+    (cluster.folder / "down").touch()
+    cluster.launch(node)
+    # The node has probably not stored the start of this step when it is killed.
+    client.send("/Script/new/start", [step("a", until="go", value="new")])
+    eventually(lambda: len(cluster.events()) >= 4)
+    cluster.restart(node)
+    eventually(lambda: client.call("Script/new/status")["waiting"])
+    assert client.call("Script/meanwhile/result") == ["meanwhile"]
+    assert len(cluster.events()) == 4
+    (cluster.folder / "go").touch()
+    keys = sorted([*steps, "new", "queued"])
+    assert [client.call(f"Script/{key}/result") for key in keys] == [[key] for key in keys]
+    assert sorted(it["run"] for it in cluster.events()) == keys
+
+
+def test_crashes_count_as_attempts(cluster, language):
+    host = cluster.script_host(language)
+    cluster.client.send("/Script/r/start", [catch(step("a", exit=9, attempts=2))])
+    for _ in range(2):
+        host.wait(TIMEOUT)
+        host = cluster.script_host(language)
+    assert cluster.client.call("Script/r/result") == [caught("TURN_CRASHED_HOST")]
+    assert [it["attempt"] for it in cluster.events()] == [1, 2]
+
+
+def test_an_undo_waits_for_a_step_that_ignores_its_stop(app):
+    run = app.start(parallel([step("a", ms=8000, value=1, undo={})], [signal("go"), fail("NO")]))
+    run.logs("a").signal("go")
+    assert run.failure() == "NO"
+    assert run.undone() == [("a", 1)]
+    assert run.events("undo")[0]["step_key"] == run.events()[0]["key"]
+
+
+def test_an_undo_runs_again_when_its_step_ends_late(app):
+    run = app.start(step("a", ms=10_000, timeout_ms=200, attempts=1, value=1, undo={}))
+    run.reaches("compensating")
+    app.node.advance(DAY)
+    eventually(lambda: len(run.undone()) == 2)
+    assert run.failure() == "STEP_TIMED_OUT"
+    assert run.undone() == [("a", None), ("a", 1)]
+    assert len({it["key"] for it in run.events("undo")}) == 2
+
+
+def test_no_attempt_starts_beside_one_that_has_timed_out(app):
+    run = app.start(step("a", ms=3000, timeout_ms=200, pause_ms=1, value=1))
+    assert run.result() == [1]
+    assert run.names() == ["a"]
+
+
+def test_the_next_attempt_receives_the_checkpoint(app, key):
+    run = app.start(step("a", checkpoint={"row": 7}, until=key, throws=1, pause_ms=1))
+    run.until(lambda state: any("checkpoint" in it for it in state.get("waiting", [])))
+    assert app.cli("workflows", "describe", run.actor)["waiting"][0]["checkpoint"] == {"row": 7}
+    app.release(key)
+    quick = app.start(step("a", checkpoint={"row": 7}, throws=1, pause_ms=1))
+    for one in (run, quick):
+        one.result()
+        assert [it["checkpoint"] for it in one.events()] == [None, {"row": 7}]
+
+
+def test_signals_and_timers_keep_their_order_without_a_host(app):
+    def decide(name, ms):
+        inner = race("inner", yes=[scope("s", signal("yes"))], no=[signal("no")])
+        return race(name, decided=[inner], late=[sleep("wait", ms)])
+
+    def has_expired(state):
+        return all(it["kind"] != "sleep" for it in state["waiting"])
+
+    early, late = (app.start(decide("a", 5000), decide("b", 0)) for _ in range(2))
+    for run in (early, late):
+        run.until(lambda state: len(state.get("waiting", [])) == 3)
+    app.deploy()
+    early.signal("yes", 1)
+    early.until(has_expired)
+    late.until(has_expired)
+    late.signal("yes", 1)
+    assert late.call("status")["unreadSignals"] == {"yes": 1}
+    app.deploy("v1")
+    assert [it["winner"] for it in early.result()] == ["decided", "late"]
+    assert [it["winner"] for it in late.result()] == ["late", "decided"]
+
+
+def test_a_wait_that_lost_against_a_step_takes_no_signal(app):
+    run = app.start(first([signal("stop")], [step("a")]), scope("next", signal("stop")))
+    run.waits("next/stop").signal("stop", 1)
+    assert run.result() == [{"index": 1, "value": [None]}, [1]]
+
+
+@pytest.mark.parametrize("native", [False, True])
+def test_a_replay_wakes_branches_in_their_original_order(app, native):
+    branches = ([note(f"n{at}", step(f"s{at}", ms=100 * (at * 3 % 5)))] for at in range(5))
+    program = [parallel(*branches) | {"native": native}, step("use", observe=True), signal("go")]
+    runs = [app.start(*program) for _ in range(5)]
+    for run in runs:
+        run.waits("go")
+    app.deploy("v2")
+    for run in runs:
+        run.signal("go")
+    for run in runs:
+        run.result()
+        assert run.names("note")[-5:] == run.names("note")[:5]
+
+
+def test_other_arguments_block_the_run(app):
+    steps = {name: [step("a", argument={"account": name})] for name in ("v1", "v2")}
+    run = app.start(version(**steps), signal("go")).waits("go")
+    app.deploy("v2")
+    run.signal("go")
+    assert (run.blocked()["reason"], run.blocked()["requested"]) == ("ARGUMENTS_CHANGED", "a")
+    app.deploy("v1")
+    assert run.result() == [[None], None]
+
+
+def test_own_error_classes_are_caught_in_a_replay(app):
+    sources = [step("a", decline=5), child("b", step("a", decline=6))]
+    run = app.start(*({"op": "catch_own", "do": [it]} for it in sources), signal("go"))
+    run.suspends("go").signal("go")
+    assert run.result() == [{"declined": 5}, {"declined": 6}, None]
+
+
+def test_a_compensation_may_have_nothing_to_undo(app, key):
+    run = app.start(step("a", undo={}), call("b", f"Ledger/{key}/add", undo=""), fail("NO"))
+    assert run.failure() == "NO"
+    assert (run.names("undo"), app.ledger(key)) == (["a"], [1])
+
+
+def test_a_released_permit_goes_to_the_next_run(app, key):
+    slot = limit("slot", key, concurrency=1)
+    runs = [
+        app.start(slot, signal("free"), op("release", "slot"), signal("end")).waits(name)
+        for name in ("free", "slot", "slot")
+    ]
+    runs[0].signal("free")
+    runs[1].waits("free")
+    runs[0].suspends("end").signal("end")
+    runs[0].result()
+    assert runs[2].suspends("slot").call("status")["waiting"][0]["state"] == "queued"
+
+
+def test_callers_read_the_custom_status(app):
+    run = app.start(status("new"), step("a"), status({"done": 1}), signal("go"), status("sent"))
+    assert run.suspends("go").call("customStatus") == {"done": 1}
+    run.signal("go")
+    run.result()
+    assert run.call("status")["customStatus"] == "sent"
