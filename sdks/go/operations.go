@@ -31,7 +31,7 @@ func (o *operation) isCancelled() bool {
 
 // stopped returns the outcome of an operation that the function has cancelled.
 func (o *operation) stopped() *hostv1.WorkflowResponse {
-	e := sdkError(codes.Canceled, "OPERATION_STOPPED", "the operation was stopped, because its branch or its context was cancelled")
+	e := sdkError(codes.Aborted, "OPERATION_STOPPED", "the operation was stopped, because its branch or its context was cancelled")
 	e.Metadata = map[string]string{"operation": o.request.Name}
 	return &hostv1.WorkflowResponse{Response: &hostv1.WorkflowResponse_Error{Error: e.proto()}}
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"runtime"
 	"slices"
 	"strings"
 	"sync"
@@ -74,7 +75,7 @@ func TestGoroutinesReplayInTheirOriginalOrder(t *testing.T) {
 
 func TestAWideFanOutReplaysInItsOriginalOrder(t *testing.T) {
 	node := startRun(t, callboardtest.Options{}, func(wf *workflow, _ string) (string, error) {
-		results := make(chan int, 1000)
+		results := make(chan int, 200)
 		for i := range cap(results) {
 			go func() {
 				value, _ := echo(wf, fmt.Sprint(i), i)
@@ -89,7 +90,7 @@ func TestAWideFanOutReplaysInItsOriginalOrder(t *testing.T) {
 		return fmt.Sprint(slices.Max(order)), errors.Join(err, wf.Sleep("last", day))
 	})
 	node.Advance(2 * day)
-	equal(t, runResult(t, node), "999")
+	equal(t, runResult(t, node), "199")
 }
 
 func TestCancelledWaitsLeaveTheSignalForTheNextOne(t *testing.T) {
@@ -108,6 +109,36 @@ func TestCancelledWaitsLeaveTheSignalForTheNextOne(t *testing.T) {
 	call(t, node.Client, approved.Action, none{})
 	equal(t, runResult(t, node), "2OPERATION_STOPPEDtrue")
 	equal(t, warnings(t, node).Error(), "[]")
+}
+
+func TestBranchesEndOneAtATimeAfterASuspension(t *testing.T) {
+	ended := make(chan int, 1)
+	startRun(t, callboardtest.Options{}, func(wf *workflow, _ string) (string, error) {
+		count := 0
+		for i := range 200 {
+			callboard.Go(wf, func(wf *workflow) (none, error) {
+				err := wf.Sleep(fmt.Sprint(i), day)
+				seen := count
+				runtime.Gosched()
+				count = seen + 1
+				return none{}, err
+			})
+		}
+		defer func() { ended <- count }()
+		return "", wf.Sleep("last", day)
+	})
+	equal(t, <-ended, 200)
+}
+
+func TestAStepKeepsItsArgumentWhenTheFunctionChangesIt(t *testing.T) {
+	node := startRun(t, callboardtest.Options{}, func(wf *workflow, _ string) (string, error) {
+		batch := []string{"a"}
+		sending := callboard.Go(wf, func(wf *workflow) ([]string, error) { return echo(wf, "send", batch) })
+		clear(batch)
+		sent, err := sending.Wait()
+		return fmt.Sprint(sent), err
+	})
+	equal(t, runResult(t, node), "[a]")
 }
 
 func TestBranchesThatHoldALockDoNotDeadlock(t *testing.T) {

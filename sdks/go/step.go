@@ -55,13 +55,14 @@ func StepWith[T any](wf *Workflow, name string, o StepOptions[T], body func(*Ste
 }
 
 // StepWithArgument is like [StepWith], but passes an argument to body. The journal keeps a fingerprint of the argument,
-// and a replay that computes another argument blocks the run.
+// and a replay that computes another argument blocks the run. Each attempt gets a copy, if JSON keeps the value exactly.
 func StepWithArgument[A, T any](wf *Workflow, name string, argument A, o StepOptions[T], body func(*StepContext, A) (T, error)) (T, error) {
 	payload, err := encodeArgument(argument)
 	if err != nil {
 		return *new(T), fmt.Errorf("the step %q: %w", name, err)
 	}
-	return runStep(wf, name, payload, o, func(ctx *StepContext) (T, error) { return body(ctx, argument) })
+	argument = copyArgument(argument)
+	return runStep(wf, name, payload, o, func(ctx *StepContext) (T, error) { return body(ctx, copyArgument(argument)) })
 }
 
 func runStep[T any](wf *Workflow, name string, argument *Payload, o StepOptions[T], body func(*StepContext) (T, error)) (T, error) {

@@ -5,6 +5,7 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
+	"reflect"
 
 	"google.golang.org/protobuf/proto"
 
@@ -69,4 +70,18 @@ func encodeArgument(argument any) (*Payload, error) {
 		data = fmt.Appendf(nil, `"%x"`, sha256.Sum256(data))
 	}
 	return &Payload{ContentType: mediaJSON, Data: data}, err
+}
+
+// copyArgument separates the function's value from that of a step's body, which runs later and not in a replay.
+func copyArgument[A any](argument A) (copied A) {
+	if message, ok := any(argument).(proto.Message); ok {
+		if clone, ok := proto.Clone(message).(A); ok {
+			return clone
+		}
+	}
+	data, err := exactjson.MarshalWithMessages("argument", argument)
+	if err != nil || exactjson.UnmarshalWithMessages("argument", data, &copied) != nil || !reflect.DeepEqual(argument, copied) {
+		return argument
+	}
+	return copied
 }

@@ -16,10 +16,12 @@ const (
 	inspectionDelay = 25 * time.Millisecond
 	// busyMax is how long a running goroutine delays others. It may be polling for their results.
 	busyMax = 5 * time.Second
-	// sleepMax is how long time.Sleep delays other goroutines. After a longer sleep, later ones do not delay them.
+	// sleepMax is how long time.Sleep or a branch's wait for a lock delays others. After a longer wait, later ones do not.
 	sleepMax = time.Second
 	// cheapGoroutinesMax is the size of a process up to which the monitor takes snapshots as a precaution.
 	cheapGoroutinesMax = 1000
+	// A larger process inspects all its executions together, once per sharedPeriod for each cheapGoroutinesMax.
+	sharedPeriod = 400 * time.Millisecond
 	// backlogTracesMax limits the stack traces to be taken for the queued outcomes, unless there are at most
 	// smallBacklog. Above it, a woken goroutine in a process that is never quiet only gets a head start.
 	backlogTracesMax = 20_000
@@ -31,6 +33,7 @@ type monitor struct {
 	scheduler *Scheduler
 	timer     *time.Timer
 	observing bool
+	postponed bool // the inspection waits for sharedPeriod
 	overslept bool
 	ignored   map[goroutines.ID]bool // they have exceeded busyMax
 
@@ -47,6 +50,7 @@ func (m *monitor) reset() {
 		m.scheduler.noticeOvertaking(m.blocked)
 	}
 	m.wakeUps++
+	m.postponed = false
 	m.wokenAt, m.hurried, m.settled, m.blocked = time.Now(), false, false, nil
 	m.observeAfter(inspectionDelay)
 }
@@ -82,9 +86,16 @@ func (m *monitor) observe() {
 	s := m.scheduler
 	s.Lock()
 	defer s.Unlock()
-	if m.observing || s.closed || s.backlog() == 0 && (s.current == nil && s.unparked == 0 || !isCheap()) {
+	if m.observing || s.closed || s.backlog() == 0 && s.current == nil && s.unparked == 0 {
 		return
 	}
+	if s.backlog() == 0 && !isCheap() && !m.postponed {
+		m.postponed = true
+		period := sharedPeriod * time.Duration(runtime.NumGoroutine()/cheapGoroutinesMax)
+		m.observeAfter(time.Until(time.Now().Truncate(period).Add(period)))
+		return
+	}
+	m.postponed = false
 	m.observing = true
 	isComplete := false
 	for again := true; again && !s.closed; {
@@ -94,7 +105,7 @@ func (m *monitor) observe() {
 		} else if wakeUps == m.wakeUps {
 			m.inspect()
 		}
-		if m.settled {
+		if m.settled && !s.closed {
 			s.current = nil
 			s.Dispatch()
 		}
@@ -135,7 +146,7 @@ func (m *monitor) inspect() {
 	s.Unlock()
 	snapshot := goroutines.Take()
 	s.Lock()
-	if wakeUps != m.wakeUps || s.current != nil && s.current.resuming {
+	if s.closed || wakeUps != m.wakeUps || s.current != nil && s.current.resuming {
 		return
 	}
 	blocked := []goroutines.Goroutine{}
@@ -152,8 +163,12 @@ func (m *monitor) inspect() {
 				m.ignored = map[goroutines.ID]bool{}
 			}
 			m.ignored[g.ID] = true
-		case wait == goroutines.Sleep:
-			s.noticeForeignWait(g, false)
+		case wait == goroutines.Lock && isCurrent && t.Branch == nil && elapsed < inspectionDelay:
+			return // the lock may be that of a logger
+		case wait == goroutines.Sleep || wait == goroutines.Lock && s.isScheduled(g):
+			if wait == goroutines.Sleep {
+				s.noticeForeignWait(g, false)
+			}
 			if isCurrent && !m.overslept && elapsed < sleepMax {
 				return
 			} else if isCurrent {

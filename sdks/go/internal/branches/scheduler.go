@@ -15,6 +15,9 @@ import (
 // unwindTime is how long after an interruption the requests of other goroutines count as its consequence.
 const unwindTime = 250 * time.Millisecond
 
+// unwindWaitMax is how long a branch of an ended execution delays the next one. It may be blocked until that has run.
+const unwindWaitMax = time.Second
+
 // Thread is a goroutine that takes part in an execution.
 type Thread struct {
 	Branch *Branch // nil for a native goroutine
@@ -69,6 +72,7 @@ type Scheduler struct {
 	outcomes []func()
 	events   uint64
 
+	started           []*Thread // the scheduled goroutines that Close has yet to wake
 	hasNative         bool
 	closed            bool
 	interruptedAt     time.Time
@@ -100,6 +104,7 @@ func (s *Scheduler) Enter() *Thread {
 // Start runs a branch until its first wait, and then continues the caller, which is nil for the function itself.
 func (s *Scheduler) Start(caller *Thread, branch *Branch, body func()) {
 	t := &Thread{Branch: branch, wake: make(chan struct{}, 1), parked: true}
+	s.started = append(s.started, t)
 	go func() {
 		id := goroutines.Current()
 		s.Lock()
@@ -121,7 +126,11 @@ func (s *Scheduler) end(t *Thread) {
 	s.Lock()
 	defer s.Unlock()
 	s.Fire(&t.Branch.Ended)
+	wasCurrent := s.current == t
 	s.yield(t)
+	if s.closed && (wasCurrent || s.unparked == 0) {
+		s.unwindNext()
+	}
 }
 
 // Await releases the lock until one of the events has happened. It returns false if the execution has ended.
@@ -166,11 +175,9 @@ func (s *Scheduler) park(t *Thread) {
 }
 
 func (s *Scheduler) awaitWake(t *Thread) {
-	if !s.closed {
-		s.Unlock()
-		<-t.wake
-		s.Lock()
-	}
+	s.Unlock()
+	<-t.wake
+	s.Lock()
 	t.resuming = false
 	t.interrupted = s.closed
 }
@@ -218,7 +225,7 @@ func (s *Scheduler) Dispatch() {
 	}
 }
 
-// Close ends the execution, and wakes all goroutines.
+// Close ends the execution, and wakes all goroutines. Branches still run one at a time, because they share variables.
 func (s *Scheduler) Close() {
 	if s.closed {
 		return
@@ -226,8 +233,38 @@ func (s *Scheduler) Close() {
 	s.closed, s.interruptedAt = true, time.Now()
 	s.monitor.stop()
 	for _, t := range s.threads {
-		s.interruptedNative = s.interruptedNative || t.parked && t.Branch == nil
-		close(t.wake)
+		if t.Branch == nil {
+			s.interruptedNative = s.interruptedNative || t.parked
+			close(t.wake)
+		}
+	}
+	s.started = slices.DeleteFunc(s.started, func(t *Thread) bool { return !t.parked || t.Branch.Ended.order != 0 })
+	if s.unparked == 0 {
+		s.unwindNext()
+	} else {
+		s.limitUnwinding()
+	}
+}
+
+// unwindNext wakes the newest waiting branch of an ended execution.
+func (s *Scheduler) unwindNext() {
+	if last := len(s.started) - 1; last >= 0 {
+		s.current, s.started, s.interruptedAt = s.started[last], s.started[:last], time.Now()
+		s.unparked++
+		close(s.current.wake)
+		s.limitUnwinding()
+	}
+}
+
+func (s *Scheduler) limitUnwinding() {
+	if waiting := len(s.started); waiting > 0 {
+		time.AfterFunc(unwindWaitMax, func() {
+			s.Lock()
+			defer s.Unlock()
+			if len(s.started) == waiting {
+				s.unwindNext()
+			}
+		})
 	}
 }
 

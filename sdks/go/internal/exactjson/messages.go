@@ -1,6 +1,7 @@
 package exactjson
 
 import (
+	"bytes"
 	"errors"
 	"reflect"
 
@@ -59,6 +60,12 @@ func readMessage(dec *jsontext.Decoder, message proto.Message) error {
 	data, err := dec.ReadValue()
 	if err != nil {
 		return err
+	}
+	// ProtoJSON would discard the fields of an Any that Marshal has written.
+	if bytes.Contains(data, []byte(`"type_url"`)) && protojson.Unmarshal(data, message) != nil {
+		if proto.Reset(message); json.Unmarshal(data, message, options, json.RejectUnknownMembers(true)) == nil {
+			return nil
+		}
 	}
 	if err = (protojson.UnmarshalOptions{DiscardUnknown: true}).Unmarshal(data, message); err != nil {
 		// Marshal writes a message as a plain struct, which differs for types such as Timestamp.
