@@ -98,7 +98,9 @@ public final class Workflow<I> {
   /** Runs a step with settings and an argument. */
   public <A, T> T step(String name, StepOptions<T> options, A argument, ArgumentBody<A, T> body) {
     WorkflowRequest.Builder request = operation(name).setStep(options.settings.toBuilder().setArguments(CanonicalJson.digest(argument)));
-    return runStep(request, options, step -> body.run(step, argument));
+    // The body runs later, and not in a replay, so it must not share a mutable value with the function.
+    A copy = StepValues.copy(argument);
+    return runStep(request, options, step -> body.run(step, StepValues.copy(copy)));
   }
 
   private <T> T runStep(WorkflowRequest.Builder request, StepOptions<T> options, Body<StepContext, T> body) {

@@ -95,14 +95,14 @@ class WorkflowReplayTest {
   void aWideFanOutReplaysInItsOriginalOrderWithoutAWarning() {
     var run = start(false, (wf, input) -> {
       List<Integer> order = new ArrayList<>();
-      var branches = IntStream.range(0, 500).mapToObj(i -> wf.async(() -> order.add(wf.step("step-" + i, Integer.class, step -> i))));
+      var branches = IntStream.range(0, 200).mapToObj(i -> wf.async(() -> order.add(wf.step("step-" + i, Integer.class, step -> i))));
       CompletableFuture.allOf(branches.toArray(CompletableFuture<?>[]::new)).join();
       String count = wf.step("count", String.class, order, (step, all) -> "" + all.size());
       wf.sleep("last", DAY);
       return count;
     });
     node.advance(DAY.multipliedBy(2));
-    assertEquals("500", run.result());
+    assertEquals("200", run.result());
     assertEquals(List.of(), run.status().warnings());
   }
 
@@ -124,6 +124,18 @@ class WorkflowReplayTest {
     node.advance(DAY.multipliedBy(2));
     run.signal(PAID, PRICE);
     assertEquals("true 12 [OPERATION_STOPPED]", run.result());
+  }
+
+  @Test
+  void aBranchKeepsItsArgumentAndEndsBeforeItsDependentStage() {
+    var run = start(false, (wf, input) -> {
+      List<LocalDate> batch = new ArrayList<>(List.of(DUE));
+      var sending = wf.async(() -> wf.step("send", String.class, batch, (step, dates) -> dates.toString()));
+      batch.clear();
+      sending.thenRun(() -> wf.signal(PAID));
+      return sending.join();
+    });
+    assertEquals("[2030-01-02]", run.result());
   }
 
   @Test

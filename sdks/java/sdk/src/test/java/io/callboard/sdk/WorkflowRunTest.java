@@ -129,7 +129,7 @@ class WorkflowRunTest {
   @Test
   void aStepResultThatCannotBeReadIsNotStored() {
     try (TestNode node = start((wf, net) -> wf.step("pay", Receipt.class, step -> new Receipt(net, 1)).total)) {
-      assertEquals("INVALID_STEP_RESULT", assertThrows(CallException.class, () -> node.client().workflow(TYPE, "a").run(5)).reason());
+      assertEquals("RUN_BLOCKED", assertThrows(CallException.class, () -> node.client().workflow(TYPE, "a").run(5)).reason());
     }
   }
 

@@ -38,6 +38,16 @@ final class BranchFuture<T> extends CompletableFuture<T> {
   }
 
   @Override
+  public T get(long timeout, TimeUnit unit) throws InterruptedException, ExecutionException, TimeoutException {
+    try {
+      return super.get(timeout, unit);
+    } catch (TimeoutException e) {
+      branches.onExpiredWait();
+      throw e;
+    }
+  }
+
+  @Override
   public boolean cancel(boolean mayInterruptIfRunning) {
     if (branch != null && !isDone()) {
       branches.cancel(branch);

@@ -11,11 +11,9 @@ import java.util.concurrent.TimeUnit;
 /** Finds out when the threads of an execution have ended or are blocked outside the SDK. The scheduler's lock guards it. */
 final class BranchMonitor {
   /** How long a running thread delays others. It may be polling for their results. */
-  private static final long BUSY_MS_MAX = 5_000;
+  private static final long BUSY_MS_MAX = 15_000;
   /** How long {@code Thread.sleep} delays other threads. After a longer sleep, later ones do not delay them. */
   private static final long SLEEP_MS_MAX = 1_000;
-  /** How long a thread may contend for a monitor, such as that of a logger, before it counts as blocked. */
-  private static final long CONTENTION_MS_MAX = 50;
   /** How many idle threads of executors are observed, because they may get the function's next task. */
   private static final int WORKERS_MAX = 16;
   private static final long POLL_NANOS = 100_000;
@@ -30,6 +28,8 @@ final class BranchMonitor {
   /** The threads that have exceeded {@link #BUSY_MS_MAX}. */
   private final Set<Participant> overdue = new HashSet<>();
   private Participant current;
+  /** A branch that has made a request since the last wake-up, after a native wait. */
+  private Participant released;
   private long wokenAt;
   /** True if all threads were seen waiting since the last wake-up. */
   private boolean settled;
@@ -52,6 +52,7 @@ final class BranchMonitor {
       });
     }
     current = woken;
+    released = null;
     wokenAt = System.nanoTime();
     settled = false;
     outside.put(woken, null);
@@ -71,11 +72,17 @@ final class BranchMonitor {
       notices.nativeConcurrency("the operation at " + NativeWait.of(Thread.currentThread()).place() + " runs on a thread that the SDK does not schedule");
     }
     NativeWait ended = outside.put(caller, null);
+    if (!settled && caller.branch != null && caller != current) {
+      if (released != null && released != caller) {
+        notices.nativeConcurrency("a native future or latch has woken the branch at " + NativeWait.of(Thread.currentThread()).place() + " together with another");
+      }
+      released = caller;
+    }
     if (!settled) {
       return null;
     }
     onWake(caller);
-    return ended;
+    return overdue.contains(caller) ? null : ended;
   }
 
   /** Returns whether all threads wait. Otherwise, the monitor dispatches once they do. */
@@ -164,10 +171,10 @@ final class BranchMonitor {
 
   private boolean isAnyRunning(long elapsedMs) {
     for (Participant participant : outside.keySet()) {
-      if (participant.resuming || participant == current && elapsedMs < CONTENTION_MS_MAX && participant.probe.thread.getState() == Thread.State.BLOCKED) {
+      if (participant.resuming) {
         return true;
       }
-      if (!overdue.contains(participant) && participant.probe.isRunning()) {
+      if (!overdue.contains(participant) && participant.probe.isRunning(scheduler)) {
         outside.replace(participant, null);
         if (elapsedMs < BUSY_MS_MAX) {
           return true;
@@ -177,8 +184,8 @@ final class BranchMonitor {
     }
     if (elapsedMs >= WorkflowThreads.NEW_THREAD_MS) {
       // These threads are probably busy with other work.
-      workers.removeIf(worker -> worker.probe.isRunning());
-    } else if (workers.stream().anyMatch(worker -> worker.probe.isRunning()) || WorkflowThreads.isNewThreadRunning()) {
+      workers.removeIf(worker -> worker.probe.isRunning(scheduler));
+    } else if (workers.stream().anyMatch(worker -> worker.probe.isRunning(scheduler)) || WorkflowThreads.isNewThreadRunning()) {
       return true;
     }
     return scheduler.lock.hasQueuedThreads();

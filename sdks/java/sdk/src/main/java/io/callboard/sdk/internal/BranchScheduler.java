@@ -96,6 +96,10 @@ final class BranchScheduler {
     return !ready.isEmpty() || !outcomes.isEmpty();
   }
 
+  boolean hasThread(long id) {
+    return participants.keySet().stream().anyMatch(thread -> thread.getId() == id);
+  }
+
   boolean isOnScheduledThread() {
     Participant caller = participants.get(Thread.currentThread());
     return caller != null && caller.branch != null;
@@ -147,7 +151,7 @@ final class BranchScheduler {
 
   /** Makes an event happen. Its waiters run after the next {@link #await} or {@link #dispatch}. */
   void fire(Event event) {
-    event.order = ++events;
+    event.order = event.order == 0 ? ++events : event.order;
     while (!event.waiters.isEmpty()) {
       Participant waiter = event.waiters.get(0);
       waiter.awaited.forEach(other -> other.waiters.remove(waiter));

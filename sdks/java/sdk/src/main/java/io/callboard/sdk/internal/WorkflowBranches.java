@@ -32,11 +32,16 @@ public final class WorkflowBranches {
     return requests.enter("async", caller -> {
       Branch branch = new Branch(caller.branch);
       BranchFuture<T> outcome = new BranchFuture<>(this, branch);
-      completionOf(outcome);
+      Event completion = completionOf(outcome);
       scheduler.start(caller, branch, () -> WorkflowExecution.complete(outcome, () -> {
         Thread.currentThread().setContextClassLoader(loader);
         requests.checkRunning();
-        return body.call();
+        try {
+          return body.call();
+        } finally {
+          // A dependent stage runs before the future's earlier listeners, and may wait for an operation.
+          scheduler.locked(() -> scheduler.fire(completion));
+        }
       }));
       return outcome;
     });
@@ -75,6 +80,15 @@ public final class WorkflowBranches {
         return null;
       });
     }
+  }
+
+  /** Records that a timed wait of the function has expired. */
+  void onExpiredWait() {
+    scheduler.locked(() -> {
+      if (scheduler.isOnScheduledThread()) {
+        requests.onForeignTimeout(NativeWait.of(Thread.currentThread()));
+      }
+    });
   }
 
   /** Sets a native timeout. If it expires before an operation ends, a replay would differ. */

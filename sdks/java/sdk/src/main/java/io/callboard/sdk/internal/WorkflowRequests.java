@@ -48,7 +48,7 @@ final class WorkflowRequests {
     }
 
     private WorkflowResponse stopped() {
-      CallError error = Wire.refusal(ErrorCode.CANCELLED, "OPERATION_STOPPED", "the operation was stopped, because its branch was cancelled");
+      CallError error = Wire.refusal(ErrorCode.ABORTED, "OPERATION_STOPPED", "the operation was stopped, because its branch was cancelled");
       return WorkflowResponse.newBuilder().setError(error.toBuilder().putMetadata("operation", request.getName())).build();
     }
   }
