@@ -27,10 +27,12 @@ internal static class WorkflowReplayTests
         await using var node = await StartAsync(async (wf, _) =>
         {
             await Task.WhenAny(wf.Scope("early").SignalAsync<string>("paid"), wf.StepAsync("work", _ => Task.CompletedTask));
+            await wf.SleepAsync("pause", Day);
             return await wf.SignalAsync<string>("paid");
         });
         await node.SettleAsync();
         await Run(node).SignalAsync("paid", "card");
+        await node.AdvanceAsync(2 * Day);
         Equal("card", await Run(node).ResultAsync());
     }
 
@@ -63,6 +65,16 @@ internal static class WorkflowReplayTests
         Equal("done", await Run(node).ResultAsync());
         Contains("Task.Delay at WorkflowReplayTests.cs:", await WarningsAsync(node));
         await Throws<CallboardException>("Task.Delay", () => node.Client.Workflow(Ref, "race").RunAsync("race"));
+    }
+
+    public static async Task ATokenThatExpiresBlocksTheRun()
+    {
+        await using var node = await StartAsync(async (wf, _) =>
+        {
+            using var source = new CancellationTokenSource(TimeSpan.FromSeconds(2));
+            return await wf.WithCancellation(source.Token).SignalAsync<string>("paid");
+        });
+        await Throws<CallboardException>("CancellationTokenSource", () => Run(node).ResultAsync());
     }
 
     public static async Task OnlyAChangedArgumentBlocksTheRun()

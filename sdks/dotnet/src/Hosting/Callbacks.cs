@@ -11,6 +11,9 @@ internal sealed class Callbacks : IDisposable
 
     private const string CallPath = "call";
 
+    private const int NotifyRetriesMax = 10;
+
+    private static readonly TimeSpan NotifyPause = TimeSpan.FromMilliseconds(500);
     private static readonly TimeSpan NotifyTimeout = TimeSpan.FromSeconds(10);
 
     private static readonly HttpClient Http = new(new SocketsHttpHandler
@@ -83,8 +86,8 @@ internal sealed class Callbacks : IDisposable
         return JsonSerializer.Deserialize<WorkflowResponse>(response.Content.ReadAsStream(), Protocol.Options) ?? throw new JsonException();
     }
 
-    /// <summary>Sends a request that stays valid after the turn. Returns false if the proxy has not accepted it.</summary>
-    public async Task<bool> NotifyAsync(string path, object request)
+    /// <summary>Sends a request that stays valid after the turn. Returns false if the proxy refuses it, or stays unreachable.</summary>
+    public async Task<bool> NotifyAsync(string path, object request, int retries = NotifyRetriesMax)
     {
         try
         {
@@ -94,7 +97,8 @@ internal sealed class Callbacks : IDisposable
         }
         catch (Exception error) when (error is HttpRequestException or OperationCanceledException)
         {
-            return false;
+            await Task.Delay(NotifyPause).ConfigureAwait(false);
+            return retries > 0 && await NotifyAsync(path, request, retries - 1).ConfigureAwait(false);
         }
     }
 

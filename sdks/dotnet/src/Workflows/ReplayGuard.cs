@@ -9,6 +9,7 @@ internal sealed class ReplayGuard(RequestChannel requests)
 {
     private const string ForeignWait = "FOREIGN_WAIT";
     private const string NativeConcurrency = "NATIVE_CONCURRENCY";
+    private const string TimerClass = "TimerQueue";
     private const string Remedy = "depends on an event that a replay cannot repeat. Use SleepAsync, RaceAsync or the operation's timeout, or a step.";
 
     /// <summary>The runtime's classes behind Task.WhenAny and Task.WaitAsync.</summary>
@@ -22,13 +23,15 @@ internal sealed class ReplayGuard(RequestChannel requests)
     /// <summary>The runtime does not report that a timer was cancelled, so the wait is uncertain.</summary>
     public object? PendingWait => _lastDue is { } timer && timer.DueAt > Environment.TickCount64 ? new { timer.Description, Uncertain = true } : null;
 
+    public static bool IsOnTimer => new StackTrace().ToString().Contains(TimerClass);
+
     public static void ListenForTimers() => _ = Listener.Value;
 
     /// <summary>Called on the thread that wakes a branch from outside the scheduler.</summary>
     public void OnForeignWakeUp()
     {
         var stack = new StackTrace().ToString();
-        var isTimer = stack.Contains("TimerQueue");
+        var isTimer = stack.Contains(TimerClass);
         if (isTimer && requests.HasPending && Races.Any(stack.Contains))
         {
             _timerHasWon = true;
@@ -36,6 +39,15 @@ internal sealed class ReplayGuard(RequestChannel requests)
         else if (isTimer || !_warned.ContainsKey(NativeConcurrency))
         {
             Warn(ForeignWait, () => $"An await of {(isTimer ? "Task.Delay" : "Task.Run, of I/O or of code with ConfigureAwait(false)")} {Remedy}");
+        }
+    }
+
+    public void OnCancellation()
+    {
+        if (IsOnTimer)
+        {
+            _timerHasWon = true;
+            Block(_lastDue?.Description ?? "CancellationTokenSource.CancelAfter");
         }
     }
 

@@ -13,7 +13,7 @@ internal sealed record Operation(string Name, string Kind, object Content, bool 
     public WorkflowResponse Stopped() => new()
     {
         Error = new(FailureKind.Platform, "OPERATION_STOPPED", "The operation was stopped, because its token was cancelled.",
-            (int)ErrorCode.Cancelled, new Dictionary<string, string> { ["operation"] = Name }),
+            (int)ErrorCode.Aborted, new Dictionary<string, string> { ["operation"] = Name }),
     };
 }
 
@@ -74,6 +74,13 @@ internal sealed class RequestChannel
         _ = outcome.Task.ContinueWith(_ => registrations.ForEach(it => it.Unregister()),
             CancellationToken.None, TaskContinuationOptions.ExecuteSynchronously, TaskScheduler.Default);
         return outcome.Task;
+    }
+
+    /// <summary>Blocks the run if a timer cancels the token, because a replay would not see that.</summary>
+    public void BlockOnExpiry(CancellationToken token)
+    {
+        var registration = token.Register(_guard.OnCancellation);
+        _callbacks.Token.Register(() => registration.Unregister());
     }
 
     /// <summary>Sends a request of protocol version 1.5 if the proxy accepts it, and ignores the response.</summary>
@@ -149,6 +156,11 @@ internal sealed class RequestChannel
     /// <summary>Unless a replay repeats the cancellation at the same point, the operation waits for the node's response.</summary>
     private void Abandon(Pending pending)
     {
+        if (IsExtended && !Scheduler.IsCurrent && ReplayGuard.IsOnTimer)
+        {
+            // The run is blocked instead.
+            return;
+        }
         if (!pending.HasEnded && pending.Operation.Kind is not ("race_branch" or "restart"))
         {
             Send(new(pending.Operation.Name, "abandon", new { }), _ => null);

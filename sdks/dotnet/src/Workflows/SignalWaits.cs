@@ -2,7 +2,7 @@ using System.Reflection;
 
 namespace Callboard;
 
-/// <summary>Pauses a wait that has lost a Task.WhenAny while a later one waits for the same signal, which it would take away.</summary>
+/// <summary>Pauses a wait that has lost a Task.WhenAny until it is awaited again, because it would take a signal that nothing reads.</summary>
 internal sealed class SignalWaits(RequestChannel requests)
 {
     /// <summary>No public member shows whether a task is awaited. If the runtime lacks this field, no wait is paused.</summary>
@@ -10,11 +10,11 @@ internal sealed class SignalWaits(RequestChannel requests)
 
     private readonly List<Wait> _waits = [];
 
-    public Task<T> Add<T>(string name, string signal, Task<T> task)
+    public Task<T> Add<T>(string name, Task<T> task)
     {
         lock (_waits)
         {
-            _waits.Add(new(name, signal, task));
+            _waits.Add(new(name, task));
         }
         return task;
     }
@@ -25,12 +25,11 @@ internal sealed class SignalWaits(RequestChannel requests)
         lock (_waits)
         {
             _waits.RemoveAll(wait => wait.Task.IsCompleted);
-            HashSet<string> later = [];
-            foreach (var wait in Enumerable.Reverse(_waits))
+            foreach (var wait in _waits)
             {
                 var continuations = Continuations?.GetValue(wait.Task);
                 var isAwaited = continuations is List<object?> list ? list.Exists(it => it is not null) : continuations is not null;
-                var pauses = (!later.Add(wait.Signal) || wait.IsPaused) && wait.WasAwaited && !isAwaited;
+                var pauses = wait.WasAwaited && !isAwaited;
                 wait.WasAwaited |= isAwaited;
                 if (pauses != wait.IsPaused)
                 {
@@ -40,7 +39,7 @@ internal sealed class SignalWaits(RequestChannel requests)
         }
     }
 
-    private sealed record Wait(string Name, string Signal, Task Task)
+    private sealed record Wait(string Name, Task Task)
     {
         public bool WasAwaited { get; set; }
         public bool IsPaused { get; set; }

@@ -31,7 +31,11 @@ public sealed class WorkflowContext
     public WorkflowContext Shielded() => new(_execution, Prefix, isShielded: true);
 
     /// <summary>Returns a handle whose pending and later operations fail with OPERATION_STOPPED once the token is cancelled.</summary>
-    public WorkflowContext WithCancellation(CancellationToken cancellationToken) => new(_execution, Prefix, _isShielded, [.. _cancellations, cancellationToken]);
+    public WorkflowContext WithCancellation(CancellationToken cancellationToken)
+    {
+        _execution.Requests.BlockOnExpiry(cancellationToken);
+        return new(_execution, Prefix, _isShielded, [.. _cancellations, cancellationToken]);
+    }
 
     /// <summary>Sets the run's custom status, of at most 16 KiB. Null clears it.</summary>
     public void SetStatus(object? value) => Post(nameof(SetStatus), "", "custom_status", new { Value = value is null ? default : StepValues.Small(value, "status") });
@@ -50,7 +54,7 @@ public sealed class WorkflowContext
     /// <summary>Runs a step with an argument. The journal keeps its fingerprint, and a replay with another argument blocks the run.</summary>
     public Task<T> StepWithAsync<TArgument, T>(
         string name, TArgument argument, Func<TArgument, StepAttempt, Task<T>> body, Func<Maybe<T>, StepAttempt, Task>? undo = null, StepOptions? options = null) =>
-        RunStepAsync(name, _execution.Requests.IsExtended ? StepValues.Digest(argument) : default, attempt => body(argument, attempt), undo, options);
+        RunStepAsync(name, _execution.Requests.IsExtended ? StepValues.Digest(argument) : default, StepValues.Bind(argument, body), undo, options);
 
     /// <summary>Runs a step that has an argument, but no result.</summary>
     public Task StepWithAsync<TArgument>(
@@ -149,7 +153,7 @@ public sealed class WorkflowContext
     {
         async Task<T> Receive() =>
             convert(await RequestAsync(name, "signal", new { Signal = name, TimeoutMs = timeout is null ? null : (long?)Times.DelayMs(timeout) }));
-        return _execution.Requests.Signals.Add(Prefix + name, name, Receive());
+        return _execution.Requests.Signals.Add(Prefix + name, Receive());
     }
 
     private void Post(string method, string name, string kind, object content)
