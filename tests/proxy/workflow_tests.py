@@ -193,3 +193,17 @@ def test_a_missed_operation_wakes_a_suspended_run(execution):
     assert callback(turn, "missed", name="late")[0] == 200
     assert execution[0].get(timeout=TIMEOUT)
     assert callback(turn, "missed", name="late")[0] == 410
+
+
+def test_a_step_outlasts_the_drain_timeout_after_a_redeploy(node, endpoint, serve, monkeypatch):
+    turns = queue.Queue()
+    monkeypatch.setenv("CALLBOARD_HOST_DRAIN_SECONDS", "1")
+    serve(lambda turn: turns.put(turn) or queue.Queue().get(), "--discovery-interval", "1s")
+    node.call("T/r/start")
+    turn = turns.get(timeout=TIMEOUT)
+    ask(turn, 0, name="s", step=ONCE)
+    endpoint.types = ["T", "Added"]
+    eventually(lambda: "Added" in node.run("types", "list"))
+    reads = endpoint.manifest_reads
+    eventually(lambda: endpoint.manifest_reads > reads + 2)
+    assert ask(turn, 1, name="s", report={"value": 7})["value"] == 7
