@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import asyncio
+import io
 import threading
 from typing import Any
 
 import pytest
 
-from callboard import ActorError, CallError, Code, Workflow, workflow
+from callboard import ActorError, CallError, Client, Code, Host, RetryPolicy, Workflow, workflow
 from callboard.testing import TestNode
 from real_node import TIMEOUT, binary, served, until
 
@@ -146,3 +147,29 @@ async def an_undo_waits_for_the_thread_of_a_cancelled_body(server: str) -> None:
         with pytest.raises(ActorError, match="SOLD_OUT"):
             await trip.ref(client, "r").run()
     assert undone.is_set() and overtaken == [False]
+
+
+async def a_step_keeps_the_resources_of_its_function_after_the_turn(server: str) -> None:
+    started, replayed = asyncio.Event(), asyncio.Event()
+
+    @workflow
+    async def reading(wf: Workflow, _: None) -> str:
+        async def read() -> str:
+            started.set()
+            await replayed.wait()
+            return file.read()
+
+        if started.is_set():
+            replayed.set()
+        with io.StringIO("text") as file:
+            return await wf.step("read", read, retry=RetryPolicy(1))
+
+    async with Host(reading, server=server) as host, Client(server) as client:
+        await host.ready()
+        run = reading.ref(client, "r")
+        await run.start()
+        await started.wait()
+        connections: Any = host._connections
+        for connector in connections._connectors.values():
+            connector.sessions[0].finish()
+        assert await run.result() == "text"

@@ -61,7 +61,7 @@ class Declined(ActorError):
 
 
 class GatewayError(ConnectionError):
-    def __init__(self, *, code: str) -> None:
+    def __init__(self, *, code: object) -> None:
         super().__init__(111, "refused")
         self.code = code
 
@@ -98,6 +98,12 @@ def a_field_with_a_changed_type_does_not_read_as_zero() -> None:
     stored.type_url = DoubleValue.DESCRIPTOR.full_name
     with pytest.raises(PayloadError, match="another type"):
         StepCodec(DoubleValue).decode(stored)
+
+
+def a_set_has_the_same_order_in_every_process() -> None:
+    for codec in (StepCodec(), StepCodec(set[str])):
+        once = codec.decode(codec.encode(set("hgfedcba")))
+        assert "".join(codec.decode(codec.encode(once))) == "abcdefgh"
 
 
 def a_fingerprint_ignores_the_order_of_sets_and_keys() -> None:
@@ -153,7 +159,8 @@ async def an_error_keeps_its_class_and_fields() -> None:
         assert declined.value.receipt == RECEIPT
         with pytest.raises(GatewayError) as failed:
             await wf.step("connect", connect, retry=RetryPolicy(1))
-        assert (failed.value.code, failed.value.errno) == ("down", 111)
+        assert (failed.value.code, failed.value.errno) == (Code.INTERNAL, 111)
+        assert vars(failed.value.__cause__) == {"code": "down"}
         await wf.now("replayed")
         raise failed.value
 

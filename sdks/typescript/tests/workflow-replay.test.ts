@@ -114,6 +114,32 @@ test("I/O without pending operations only warns", async () => {
   assert.deepEqual((await run.status()).warnings?.map(({ reason }) => reason), ["FOREIGN_WAIT"]);
 });
 
+test("a race of timers in the background blocks no run", async () => {
+  const run = await start(async (wf) => {
+    const background = Promise.race([pause(5), pause(10)]);
+    await wf.step("slow", () => background);
+    return wf.step("next", () => 1);
+  });
+  assert.equal(await run.result(), 1);
+});
+
+test("a signal ends a loop that races the same promise against quick steps", async () => {
+  const run = await start(async (wf) => {
+    const stop = wf.signal("stop");
+    await Promise.race([stop, wf.signal("go")]);
+    await wf.signal("resume");
+    for (let round = 0; round < 10; round += 1) {
+      if (await Promise.race([stop, wf.step(`work-${round}`, () => false)])) return "stopped";
+    }
+    return "finished";
+  });
+  await run.signal("go");
+  await run.waitsFor("resume");
+  await run.signal("stop", true);
+  await run.signal("resume");
+  assert.equal(await run.result(), "stopped");
+});
+
 test("a branch that yields ends its reaction before the next outcome", async () => {
   const run = await start(async (wf) => {
     let events = "";
@@ -133,6 +159,12 @@ test("a branch that yields ends its reaction before the next outcome", async () 
 const LOST_RACES: Record<string, (wf: Workflow) => Promise<() => unknown>> = {
   "a new wait": async (wf) => {
     await Promise.race([wf.signal("stop").then(() => "stopped"), wf.now("won")]);
+    return async () => (await wf.scope("next").signal("stop", { timeout: 0 }))?.value;
+  },
+  "a new wait, also if the race ended at once": async (wf) => {
+    const expired = wf.now("won");
+    await expired;
+    await Promise.race([wf.signal("stop"), expired]);
     return async () => (await wf.scope("next").signal("stop", { timeout: 0 }))?.value;
   },
   "the same promise": async (wf) => {

@@ -56,6 +56,7 @@ class Branches:
         self._context = contextvars.Context()
         self._ready: deque[_Callback] = deque()
         self._events: deque[Callable[[], object]] = deque()
+        self._deferred: deque[asyncio.Future[None]] = deque()
         self._tasks: dict[asyncio.Future[Any], None] = {}
         self._timers: dict[object, tuple[asyncio.TimerHandle, ForeignWait]] = {}
         self._threads: dict[asyncio.Future[Any], ForeignWait] = {}
@@ -76,6 +77,12 @@ class Branches:
         """Calls `event` when the function has reacted to all earlier events."""
         self._events.append(event)
         self._schedule()
+
+    async def defer(self) -> None:
+        """Returns when all other tasks wait, but before the next event."""
+        self._deferred.append(asyncio.Future())
+        self._schedule()
+        await self._deferred[-1]
 
     def close(self) -> None:
         """Leaves the remaining tasks to the event loop. Queued callbacks still run."""
@@ -200,6 +207,10 @@ class Branches:
 
     def _hand_over(self) -> bool:
         """Hands over the next event. Returns False if there is none yet."""
+        if self._deferred:
+            if not (deferred := self._deferred.popleft()).done():
+                deferred.set_result(None)
+            return True
         self._raced = ""
         while self._holding:
             if self._holding[0][0] not in self._threads:

@@ -9,7 +9,6 @@ from typing import Any
 
 from . import jsontext, loadedclasses, typedvalues
 from .errors import ActorError, CallError, Code
-from .protocol.callboard.type.v1 import type_pb2
 
 ERROR_CLASS_BYTES_MAX = 16 * 1024
 _COMBINED_CLASSES_MAX = 256
@@ -19,15 +18,10 @@ _SKIPPED = (Exception, CallError, ActorError, StopIteration, StopAsyncIteration)
 
 
 class _Combined:
-    """Makes an ordinary exception count as the operation's error, even if its own fields have names
-    such as `code`.
-    """
+    """Marks a class that is both an ordinary exception and an operation's error."""
 
     _plain: CallError
     _description: str
-
-    def fill(self, error: type_pb2.CallError) -> None:
-        self._plain.fill(error)
 
     def __str__(self) -> str:
         return str(self._plain)
@@ -84,21 +78,31 @@ def _is_own(kind: type[Any]) -> bool:
 
 def _create(kind: Any, plain: CallError, fields: dict[str, Any], description: str) -> CallError:
     base: Any = type(plain)
-    if not issubclass(kind, base):
-        kind = _combine(kind, base)
-    # The constructor's parameters are unknown, so it does not run.
-    error: CallError = (OSError if issubclass(kind, OSError) else kind).__new__(kind)
-    vars(error).update(vars(plain))
-    object.__setattr__(error, "args", plain.args)
-    if isinstance(error, _Combined):
-        vars(error).update(_plain=plain, _description=description)
+    values = {}
     for name, (value, types) in fields.items():
-        with contextlib.suppress(AttributeError, TypeError, ValueError):
-            object.__setattr__(error, name, typedvalues.join(value, types))
+        with contextlib.suppress(ValueError):
+            values[name] = typedvalues.join(value, types)
+    merged = {"args": plain.args, **values, **vars(plain)}
+    if not issubclass(kind, base):
+        # The cause keeps the exception's own `code` or `reason`, which the operation's hide.
+        merged |= {"_plain": plain, "_description": description, "__cause__": _new(kind, values)}
+        kind = _combine(kind, base)
+    error: CallError = _new(kind, merged)
+    return error
+
+
+def _new(kind: Any, fields: dict[str, Any]) -> Any:
+    """The constructor's parameters are unknown, so it does not run."""
+    error = (OSError if issubclass(kind, OSError) else kind).__new__(kind)
+    for name, value in fields.items():
+        with contextlib.suppress(AttributeError, TypeError):
+            object.__setattr__(error, name, value)
     return error
 
 
 @functools.lru_cache(_COMBINED_CLASSES_MAX)
 def _combine(kind: Any, base: Any) -> Any:
-    names = {"__qualname__": f"{base.__name__}.{kind.__name__}"}
+    # These attributes hide properties of the same names, which may be read-only.
+    names: dict[str, Any] = dict.fromkeys(_STANDARD_FIELDS - {"args"})
+    names["__qualname__"] = f"{base.__name__}.{kind.__name__}"
     return type(kind.__name__, (_Combined, kind, base), names)

@@ -74,15 +74,18 @@ class Execution:
         self._turn = turn
         self._link = link
         self._attempts = attempts
-        self._own_attempts: set[HostedAttempt] = set()
+        #: The attempts whose end the turn has not confirmed, with the tasks that report them.
+        self._own_attempts: dict[HostedAttempt, asyncio.Future[None]] = {}
         #: 0 if the cluster has a node without updates and notices.
         self._number = turn.execution.number
         self._ended = asyncio.Event()
+        self._unwinding = asyncio.Event()
         self._branches = Branches(self)
         self._context = outside()
         self._warnings: set[str] = set()
         self._is_blocked = False
-        self._awaited: set[asyncio.Future[pb.WorkflowResponse]] = set()
+        #: The outcomes that the function waits for, with the names of their signals.
+        self._awaited: dict[asyncio.Future[pb.WorkflowResponse], str] = {}
         self._patches: dict[str, asyncio.Future[pb.WorkflowResponse]] = {}
         self._index = 0
         self._late_operations = 0
@@ -121,6 +124,7 @@ class Execution:
         """Raises an exception unless the current task may start an operation."""
         _check_outside_step(name)
         if self._ended.is_set():
+            await self._unwinding.wait()
             self._late_operations += 1
             if self._late_operations > LATE_OPERATIONS_MAX:
                 await asyncio.Future()
@@ -130,6 +134,10 @@ class Execution:
         self, request: pb.WorkflowRequest, body: StepBody | None = None
     ) -> pb.WorkflowResponse:
         """Returns the final response to a request."""
+        signal = request.signal.signal
+        if signal and signal in self._awaited.values():
+            # If the earlier wait was just cancelled, the node must learn of that first.
+            await self._branches.defer()
         await self.check_usable(request.name)
         self._check_branch(request)
         if request.HasField("patch"):
@@ -138,7 +146,7 @@ class Execution:
             outcome = asyncio.shield(self._patches[request.name])
         else:
             outcome = self._start(_Operation(request, body))
-        self._awaited.add(outcome)
+        self._awaited[outcome] = signal
         try:
             response = await outcome
         except asyncio.CancelledError:
@@ -146,7 +154,7 @@ class Execution:
                 self._abandon(request.name)
             raise
         finally:
-            self._awaited.discard(outcome)
+            del self._awaited[outcome]
         await self.check_usable(request.name)
         return response
 
@@ -164,7 +172,7 @@ class Execution:
             return
         if (reported := operation.reported) is not None:
             operation.reported = None
-            self._own_attempts.discard(reported)
+            del self._own_attempts[reported]
             reported.remove()
         run = operation.context.run
         if response.HasField("attempt"):
@@ -271,8 +279,7 @@ class Execution:
         attempt = HostedAttempt(
             self._attempts, identity, granted, operation.body, self._turn, self.stream_calls
         )
-        self._own_attempts.add(attempt)
-        self.spawn(self._report_attempt(operation, attempt))
+        self._own_attempts[attempt] = self.spawn(self._report_attempt(operation, attempt))
 
     async def _report_attempt(self, operation: _Operation, attempt: HostedAttempt) -> None:
         name, task = operation.request.name, attempt.task
@@ -290,7 +297,7 @@ class Execution:
         if task.done():
             operation.reported = attempt
         else:
-            self._own_attempts.discard(attempt)
+            del self._own_attempts[attempt]
             attempt.detach()
 
     async def _compensate(self, operation: _Operation, undo: pb.UndoOperation) -> None:
@@ -340,9 +347,20 @@ class Execution:
         self._pending.clear()
         self.compensations.clear()
         self._branches.close()
+        bodies = [attempt.task for attempt in self._own_attempts]
         while self._own_attempts:
-            self._own_attempts.pop().detach()
+            attempt, reporter = self._own_attempts.popitem()
+            reporter.cancel()
+            attempt.detach()
         self.stream_calls.interrupt()
+        if bodies and self._number:
+            # The function's `with` blocks may hold resources that these bodies still use.
+            asyncio.gather(*bodies, return_exceptions=True).add_done_callback(self._unwind)
+        else:
+            self._unwind()
+
+    def _unwind(self, _: object = None) -> None:
+        self._unwinding.set()
         for future in self._unfinished:
             future.cancel()
 

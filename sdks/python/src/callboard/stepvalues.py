@@ -61,7 +61,7 @@ class StepCodec:
             return None
         stored: Any = jsontext.loads(payload.data) if _TYPES.encode() in payload.data else None
         if not _has_types(stored):
-            return codec.decode(payload)
+            return typedvalues.with_stable_order(codec.decode(payload))
         try:
             return typedvalues.join(stored["value"], stored[_TYPES])
         except PayloadError:

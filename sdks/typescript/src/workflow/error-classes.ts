@@ -10,7 +10,8 @@ import { writeJson } from "../json/write.js";
 import { tag, untag } from "./values.js";
 
 const ERROR_CLASS_BYTES_MAX = 16 * 1_024;
-const STANDARD_CLASSES = new Set(["Object", "Error", "CallboardError", "ActorError"]);
+/** An `AggregateError` would lack its `errors`. */
+const STANDARD_CLASSES = new Set(["Object", "Error", "AggregateError", "CallboardError", "ActorError"]);
 const STANDARD_FIELDS = new Set(["message", "code", "reason", "retry", "retryAfterMs", "fromActor", "crashed", "metadata", "details", "replyMetadata"]);
 
 interface Received {

@@ -94,13 +94,16 @@ const race: Hook = (branches, native, [values]) => {
   if (typeof values?.[Symbol.iterator] !== "function") {
     return native(values);
   }
-  const { promises, pauseLosers } = raceSignals(values);
+  const { promises, hasOperation, hasSignal, pauseLosers } = raceSignals(values);
+  if (!hasOperation && !hasSignal) {
+    return native(promises);
+  }
   const { events } = branches;
   const result: Promise<unknown> = native(promises);
   const decided = (): void => {
     branches.observe();
-    // A race that ends at once only polls its promises.
-    if (branches.events > events) {
+    // A race that ends at once with a plain value only polls its signals.
+    if (hasOperation || branches.events > events) {
       pauseLosers();
     }
   };

@@ -20,7 +20,7 @@ import { EMPTY } from "./attempt.js";
 import type { AnySignals, Decoded, Encodable, ValueType, WorkflowDef } from "./definition.js";
 import { codecOf, signalAction } from "./definition.js";
 import type { Compensation, Operation, Request, WorkflowExecution } from "./execution.js";
-import { pausable } from "./signal-wait.js";
+import { OPERATION, pausable } from "./signal-wait.js";
 import type { Step, StepContext } from "./step.js";
 import { runStep } from "./step.js";
 import { ANY_VALUE, declaredResult, fingerprint } from "./values.js";
@@ -301,12 +301,13 @@ export class Workflow<Signals = AnySignals, Input = unknown> {
 
 /** Creates a promise whose rejection counts as handled, because an operation can fail before the function awaits it. */
 function handled<T>(start: (resolve: (value: T) => void, reject: (error: unknown) => void) => void): Promise<T> {
-  const promise = new Promise<T>((resolve, reject) =>
+  const promise: Promise<T> & { [OPERATION]?: true } = new Promise<T>((resolve, reject) =>
     start(resolve, (error) => {
       promise.catch(ignore);
       reject(error);
     }),
   );
+  promise[OPERATION] = true;
   return promise;
 }
 

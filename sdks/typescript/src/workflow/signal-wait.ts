@@ -7,6 +7,9 @@
 const PURE_FUNCTION = /^\(?[\w$\s,{}]*\)?\s*=>\s*\(?(?![^]*\b(?:new|delete)\b)[\w$\s,.:!?{}[\]]*\)?$/;
 const STRING = /"[^"\\]*"|'[^'\\]*'/g;
 
+/** Marks the promise of an operation. */
+export const OPERATION = Symbol("operation");
+
 /** The readers of one wait for a signal. */
 class SignalWait {
   readonly #pause: (isPaused: boolean) => void;
@@ -67,12 +70,14 @@ export function pausable<T>(outcome: Promise<T>, pause: (isPaused: boolean) => v
 }
 
 /** Returns the promises to race, and the function to call when the race is decided. */
-export function raceSignals(values: Iterable<unknown>): { promises: unknown[]; pauseLosers: () => void } {
+export function raceSignals(values: Iterable<unknown>): { promises: unknown[]; hasOperation: boolean; hasSignal: boolean; pauseLosers: () => void } {
   const all = [...values];
   const waits = all.flatMap((value) => (value instanceof SignalPromise ? [value.wait] : []));
   waits.forEach((wait) => wait.read());
   return {
     promises: all.map((value) => (value instanceof SignalPromise ? value.outcome : value)),
+    hasOperation: all.some((value) => OPERATION in Object(value)),
+    hasSignal: waits.length > 0,
     pauseLosers: () => waits.forEach((wait) => wait.loseRace()),
   };
 }
