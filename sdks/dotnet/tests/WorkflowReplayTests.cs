@@ -49,6 +49,11 @@ internal static class WorkflowReplayTests
             await wf.SleepAsync("last", Day);
             return order;
         });
+        // A native task may start late, and its sleep must begin before the clock moves.
+        while ((await Run(node).StatusAsync()).Waiting is not { Count: 4 })
+        {
+            await node.SettleAsync();
+        }
         await node.AdvanceAsync(7 * Day);
         Equal("1234", await Run(node).ResultAsync());
         Contains("NATIVE_CONCURRENCY", await WarningsAsync(node));

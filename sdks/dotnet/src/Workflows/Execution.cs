@@ -92,6 +92,7 @@ internal sealed class Execution(Turn turn, Callbacks callbacks, Action<string, E
 
     private async Task<TurnResult> FinishAsync(Func<WorkflowContext, Task<JsonElement>> function)
     {
+        NativeCaller.EnterFunction();
         var result = new TurnResult();
         object finish = new { };
         try

@@ -68,7 +68,7 @@ internal sealed class RequestChannel
             return Interlocked.Increment(ref _refusals) > RefusalsMax ? outcome.Task : Task.FromResult(operation.Stopped());
         }
         Interlocked.Increment(ref _pending);
-        var pending = new Pending(operation, outcome, Scheduler.IsCurrent);
+        var pending = new Pending(operation, outcome, Scheduler.IsCurrent ? null : NativeCaller.Current);
         Send(operation, response => OnResponse(pending, response));
         var registrations = operation.Cancellations.Select(token => token.Register(() => Abandon(pending))).ToList();
         _ = outcome.Task.ContinueWith(_ => registrations.ForEach(it => it.Unregister()),
@@ -144,10 +144,14 @@ internal sealed class RequestChannel
             return Task.CompletedTask;
         }
         Interlocked.Decrement(ref _pending);
-        if (!pending.IsScheduled)
+        if (pending.Native is { } caller)
         {
             // The code continues within this task, up to its next await.
-            return Task.Run(() => pending.Outcome.SetResult(response)).WaitAsync(NativeReactionMax);
+            return Task.Run(() =>
+            {
+                SpinWait.SpinUntil(caller.Waits, NativeReactionMax);
+                pending.Outcome.SetResult(response);
+            }).WaitAsync(NativeReactionMax);
         }
         _ = Scheduler.Start(() => pending.Outcome.TrySetResult(response));
         return Task.CompletedTask;
@@ -165,7 +169,7 @@ internal sealed class RequestChannel
         {
             Send(new(pending.Operation.Name, "abandon", new { }), _ => null);
         }
-        if (Scheduler.IsCurrent && pending.IsScheduled)
+        if (Scheduler.IsCurrent && pending.Native is null)
         {
             _ = HandOver(pending, pending.Operation.Stopped());
         }
@@ -230,7 +234,7 @@ internal sealed class RequestChannel
         }
     }
 
-    private sealed record Pending(Operation Operation, TaskCompletionSource<WorkflowResponse> Outcome, bool IsScheduled)
+    private sealed record Pending(Operation Operation, TaskCompletionSource<WorkflowResponse> Outcome, NativeCaller? Native)
     {
         public bool HasEnded;
     }
