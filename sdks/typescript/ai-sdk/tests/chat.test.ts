@@ -11,7 +11,7 @@ import { client, node, startChat, textsOf, toolsOf, until } from "./support/chat
 import { Queue } from "./support/model.js";
 
 const plain = (execute: () => unknown) => tool({ inputSchema: z.object({}), execute });
-const operate = (run: string, action: string) => node.client.invoke({ system: "default", type: "ChatRun", key: run }, jsonAction(action), undefined);
+const operate = (run: string, action: string, options?: object) => node.client.invoke({ system: "default", type: "ChatRun", key: run }, jsonAction<object | undefined, unknown>(action), options);
 
 test("a message during a wait for approval sees the calls that the stopped reply has made", async () => {
   const { tab, calls, transport, answer } = await startChat({ tools: { book: plain(() => "booked") }, toolApproval: { book: "user-approval" } });
@@ -95,12 +95,12 @@ test("the retry of a failed reply replaces its stored failure", async () => {
   await first;
   const run = client.workflow("ChatRun", String(tab.lastMessage?.id));
   await assert.rejects(run.result());
-  await operate(run.id, "retry");
+  await operate(run.id, "retry", { force: true });
   (await calls.next()).tool("b", "book").finish();
   (await calls.next()).fail({ isRetryable: false });
   await assert.rejects(run.result(), { reason: "MODEL_REJECTED" });
   assert.deepEqual(toolsOf((await transport.loadMessages(id)).at(-1)), ["a output-available", "b output-available"]);
-  await operate(run.id, "retry");
+  await operate(run.id, "retry", { force: true });
   (await calls.next()).finish();
   await run.result();
   assert.ok(!JSON.stringify(await transport.loadMessages(id)).includes("data-error"));
