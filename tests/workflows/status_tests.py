@@ -89,8 +89,8 @@ def test_access_rules_cover_the_new_actions_and_queries(tmp_path):
                 user.send("/Script/r/signalWithStart", argument)
         assert admin.send("/Script/r/signalWithStart", argument)["created"]
         owner, other = (admin.create_user(it, "caller", f"--on=Script/{it}") for it in "rs")
-        assert len(owner.query_once("Script:runStatus?id=r")["rows"]) == 1
-        assert other.query_once("Script:runStatus?id=r")["rows"] == []
+        assert len(owner.send("/Script:runStatus?id=r", None)["rows"]) == 1
+        assert other.send("/Script:runStatus?id=r", None)["rows"] == []
         with pytest.raises(CallError, match="PERMISSION_DENIED"):
             other.call("Script/r/customStatus")
 

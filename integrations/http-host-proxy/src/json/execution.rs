@@ -188,10 +188,10 @@ impl Execution {
             match exchange.handle.next_frame().await {
                 ExecutionEvent::Response(response) => self.receive(exchange, *response).await,
                 ExecutionEvent::IdleCheck(number) => {
-                    self.idle.on_check(Check { number, quick: false })
+                    self.idle.on_check(Check { number, quick: false });
                 }
                 ExecutionEvent::QuickCheck(number) => {
-                    self.idle.on_check(Check { number, quick: true })
+                    self.idle.on_check(Check { number, quick: true });
                 }
                 _ => {}
             }

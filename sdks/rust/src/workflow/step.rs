@@ -73,7 +73,7 @@ impl<'a> Workflow<'a> {
         self.new_step(name, codec, Body::Interruptible(body))
     }
 
-    /// Like [`step_with`](Self::step_with), but the future of `body` is never dropped. It can watch [`StepContext::aborted`].
+    /// Like [`step_with`](Self::step_with), but never drops the future of `body`. It can watch [`StepContext::aborted`].
     ///
     /// Use it for work that dropping a future does not stop, such as `spawn_blocking` or a request that is already sent.
     /// The step's undo then waits for that work, and receives its result.
@@ -165,7 +165,7 @@ impl<'a, T: Send + 'static> Step<'a, T> {
             let response = next.await?;
             match response.response {
                 Some(Response::Attempt(order)) => {
-                    body = Some(self.begin_attempt(operation.id, order))
+                    body = Some(self.begin_attempt(operation.id, order));
                 }
                 _ => return decode(self.codec.decoder, response),
             }

@@ -35,7 +35,7 @@ pub(super) fn apply(
         Some(Request::Release(_))
             if history.get(&name).is_some_and(|it| it.kind == Kind::Limit) =>
         {
-            tentative.release(&name, cx.now.tick)
+            tentative.release(&name, cx.now.tick);
         }
         Some(Request::Release(_)) => {
             let text = format!(

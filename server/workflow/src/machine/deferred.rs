@@ -63,13 +63,19 @@ impl Deferred {
         Some(asked)
     }
 
+    /// Removes a request for which the function no longer waits. A patch stays, because a replay would take it for new
+    /// code if it had no entry.
+    pub(super) fn abandon(&mut self, name: &str) -> Option<Asked> {
+        self.remove(|it| it.name == name && !matches!(it.request, Some(Request::Patch(_))))
+    }
+
     pub(super) fn take_all(&mut self) -> impl Iterator<Item = Asked> + use<> {
         let Self { queue, branches, .. } = std::mem::take(self);
         queue.into_iter().chain(branches)
     }
 
     /// Returns the position of the next winner: the ended branch whose last operation ended first. The order of the
-    /// requests would depend on the host's threads. Also returns true if a rival with an earlier outcome may be about to end.
+    /// requests would depend on the host's threads. Also returns true if a rival with an earlier outcome may end soon.
     pub(super) fn next_winner(
         &self,
         history: &History,

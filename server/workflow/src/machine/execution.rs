@@ -144,7 +144,7 @@ impl Execution {
                 attempts.report(cx, &mut self.host, state, name, report);
             }
             Some(Request::Abandon(_)) => {
-                if let Some(deferred) = self.deferred.remove(|it| it.name == *name) {
+                if let Some(deferred) = self.deferred.abandon(name) {
                     self.refuse(cx, &deferred, Stop::Abandoned);
                 }
                 self.tentative.abandon(name, state, cx.now.tick);
@@ -390,6 +390,7 @@ impl Execution {
         let receiver = receiver.filter(|_| !self.has_returned);
         let is_held = !self.has_returned
             && self.history.may_signal_precede(receiver.map(|it| it.arrival))
+            || self.history.may_race_precede()
             || self.history.may_patch_precede() && self.host.is_prompt();
         if self.end.is_none() && self.tentative.has_releases() && self.host.await_reaction(cx) {
             self.tentative.confirm_releases(cx, state, &self.history);
@@ -435,15 +436,15 @@ impl Execution {
         let has_continued = self.host.has_reacted()
             || self.tentative.is_urgent() && self.host.await_reaction(cx)
             || self.tentative.is_overdue(cx.now.tick);
-        if has_continued && self.confirm(cx, state) {
-            self.has_progressed = true;
-        } else if self.history.order.is_open()
+        if self.history.order.is_open()
             && let Some((at, has_rival)) = self.deferred.next_winner(&self.history, &self.tentative)
             && (!has_rival || self.host.await_reaction(cx))
         {
             let (request, winner) = self.deferred.take_winner(at);
             self.host.wake(cx, request.index, Some(Response::Winner(winner.clone())));
             self.tentative.add_winner(request.name, winner, self.history.position(), cx.now.tick);
+        } else if has_continued && self.confirm(cx, state) {
+            self.has_progressed = true;
         } else if let Some(asked) = self.last_request.take() {
             self.on_last_request(cx, state, asked);
         } else if let Some(at) = self.starter.next(state) {

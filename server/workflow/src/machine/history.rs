@@ -66,6 +66,8 @@ pub(super) struct History {
     waiters_peak: usize,
     /// True if the last released outcome was that of a wait.
     follows_wait: bool,
+    /// True if that wait has received a signal.
+    follows_signal: bool,
     /// When the operation of the last released outcome ended.
     released_at: i64,
     /// The winner of each race, and the entry of that decision.
@@ -255,6 +257,13 @@ impl History {
         })
     }
 
+    /// Returns true if the function has just received a signal, which must decide its races before another branch wakes.
+    pub(super) fn may_race_precede(&self) -> bool {
+        let next = self.order.peek().filter(|_| self.follows_signal && self.order.is_open());
+        next.and_then(|(_, name)| self.known[name].outcome.as_ref())
+            .is_some_and(|it| it.since <= self.released_at)
+    }
+
     /// Returns true if the branch that was woken last may request a patch that a deploy has added. Its answer must precede
     /// the next outcome, or the branches would continue in another order than with the old code.
     pub(super) fn may_patch_precede(&self) -> bool {
@@ -272,6 +281,7 @@ impl History {
         if self.known[&name].ended != Some(Rank::FIRST) {
             self.released_at = outcome.at;
         }
+        self.follows_signal = outcome.has_received_signal();
         self.follows_wait = outcome.kind.is_some_and(Kind::is_wait);
         Some((self.take_waiter(&name)?, outcome))
     }

@@ -155,7 +155,7 @@ fn on_detached(
         }
         // The host has aborted the body itself, because it is shutting down.
         Some(StepReport { outcome: None, .. }) if !is_stopped => {
-            state.waiting.lose_attempt(cx, at, false)
+            state.waiting.lose_attempt(cx, at, false);
         }
         Some(report) => {
             let report = if pending.stop.is_some() { reports::after_stop(report) } else { report };

@@ -100,7 +100,8 @@ fn a_signal_precedes_a_later_outcome_in_every_execution() {
     flow.send("go", "early");
     assert_eq!(flow.request("work", report("late")), []);
     let outcomes = [value("wait", "early"), value("work", "late")];
-    assert_eq!(flow.answer_idle_check(), outcomes);
+    assert_eq!(flow.answer_idle_check(), outcomes[..1]);
+    assert_eq!(flow.answer_idle_check(), outcomes[1..]);
     let mut flow = flow.after_crash();
     assert_eq!(flow.request("work", step()), []);
     assert_eq!(flow.request("wait", signal("go")), outcomes);
@@ -191,4 +192,19 @@ fn beside_an_old_node_no_wait_is_stored_with_its_unread_signal() {
         run.signal(cx, "go", Default::default(), "").unwrap();
     });
     assert_eq!((flow.run.state().waiting.iter().count(), flow.run.state().unread_signals), (0, 0));
+}
+
+#[test]
+fn a_patch_in_a_dropped_branch_keeps_its_answer() {
+    let mut flow = Fixture::start();
+    flow.request("r", Request::RaceBranch("a".into()));
+    flow.request("r/b/p", Request::Patch(Default::default()));
+    flow.request("r/b/p", Request::Abandon(Default::default()));
+    flow.run_step("later", "");
+    let mut flow = flow.after_crash();
+    assert_eq!(flow.request("r/b/p", Request::Patch(Default::default())), []);
+    assert_eq!(
+        flow.request("r", Request::RaceBranch("a".into()))[1].1,
+        Some(Response::Patched(true))
+    );
 }

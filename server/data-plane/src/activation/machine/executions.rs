@@ -225,7 +225,7 @@ impl Activation {
             Some(_) if self.running().is_some() => self.step_workflow(env, fx, |_, _| ()),
             Some(_) => self.end_execution(env, None, false, fx),
             None if self.workflow_run().is_some_and(Run::is_delayed) => {
-                self.step_workflow(env, fx, |_, _| ())
+                self.step_workflow(env, fx, |_, _| ());
             }
             None => {}
         }
