@@ -85,7 +85,7 @@ impl Deferred {
             history.get(&asked.request.name).is_none() && !tentative.covers(&asked.request.name)
         });
         let candidates = undecided.map(|(at, asked)| {
-            let ends = history.branches(&asked.request.name);
+            let ends = history.branches(&asked.request.name, |name| tentative.has_lost(name));
             let own = ends.get(branch(asked)).copied().unwrap_or(0);
             (own, at, ends.values().any(|end| (1..own).contains(end)))
         });

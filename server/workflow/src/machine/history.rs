@@ -344,19 +344,23 @@ impl History {
         counts: impl Fn(Rank) -> bool,
     ) -> Option<Stop> {
         let applies = |rank: Option<Rank>| rank.is_some_and(&counts);
-        let has_lost = |(at, _): (usize, &str)| {
-            self.races.get(&name[..at]).is_some_and(|(winner, rank)| {
-                name[at + 1..].split('/').next() != Some(winner) && counts(*rank)
-            })
-        };
         if name.starts_with(UNDO_PREFIX) {
             None
         } else if !is_shielded && applies(self.cancelled_at) {
             Some(Stop::Cancelled)
         } else {
-            let is_loser = !is_shielded && name.match_indices('/').any(has_lost);
+            let is_loser = !is_shielded && self.has_lost(name, 0, &counts);
             (is_loser || applies(self.failing_at)).then_some(Stop::Abandoned)
         }
+    }
+
+    /// Returns true if the operation is in a losing branch of a race whose name is longer than `outer_bytes`.
+    fn has_lost(&self, name: &str, outer_bytes: usize, counts: impl Fn(Rank) -> bool) -> bool {
+        name.match_indices('/').filter(|(at, _)| *at > outer_bytes).any(|(at, _)| {
+            self.races.get(&name[..at]).is_some_and(|(winner, rank)| {
+                name[at + 1..].split('/').next() != Some(winner) && counts(*rank)
+            })
+        })
     }
 
     /// Returns the winner of a race, once the replay has reached that decision.
@@ -365,12 +369,20 @@ impl History {
         self.order.has_reached(*rank).then_some(winner)
     }
 
-    /// Returns the entry of the last outcome of each branch of a race.
-    pub(super) fn branches(&self, race: &str) -> BTreeMap<&str, u64> {
+    /// Returns the entry of the last outcome of each branch of a race. The losers of inner races do not count, and
+    /// `is_loser` knows those of the races that have no entry yet.
+    pub(super) fn branches(
+        &self,
+        race: &str,
+        is_loser: impl Fn(&str) -> bool,
+    ) -> BTreeMap<&str, u64> {
         let prefix = format!("{race}/");
         let mut branches = BTreeMap::new();
         for (name, known) in self.known.range(prefix.clone()..) {
             let Some(rest) = name.strip_prefix(&prefix) else { break };
+            if is_loser(name) || self.has_lost(name, race.len(), |_| true) {
+                continue;
+            }
             let last: &mut u64 =
                 branches.entry(rest.split('/').next().unwrap_or(rest)).or_default();
             *last = known.occurred.max(*last);

@@ -43,6 +43,12 @@ impl Tentative {
         self.races.iter().any(|(race, ..)| name == race || branch_of(name, race).is_some())
     }
 
+    pub(super) fn has_lost(&self, name: &str) -> bool {
+        self.races
+            .iter()
+            .any(|(race, winner, _)| branch_of(name, race).is_some_and(|it| it != winner))
+    }
+
     pub(super) fn add_winner(&mut self, race: String, winner: String, before: u64, now: Tick) {
         self.races.push((race, winner, before));
         self.since.get_or_insert(now);

@@ -208,3 +208,18 @@ fn a_patch_in_a_dropped_branch_keeps_its_answer() {
         Some(Response::Patched(true))
     );
 }
+
+#[test]
+fn the_loser_of_an_inner_race_does_not_delay_its_branch() {
+    let mut flow = Fixture::start();
+    for name in ["r/a/inner/first/s", "r/b/s", "r/a/inner/last/s"] {
+        flow.run_step(name, "");
+    }
+    flow.is_prompt = false;
+    flow.request("r/a/inner", Request::RaceBranch("first".into()));
+    assert_eq!(flow.request("r", Request::RaceBranch("b".into())), []);
+    assert_eq!(
+        flow.request("r", Request::RaceBranch("a".into()))[0].1,
+        Some(Response::Winner("a".into()))
+    );
+}
