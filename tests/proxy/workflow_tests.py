@@ -206,4 +206,6 @@ def test_a_step_outlasts_the_drain_timeout_after_a_redeploy(node, endpoint, serv
     eventually(lambda: "Added" in node.run("types", "list"))
     reads = endpoint.manifest_reads
     eventually(lambda: endpoint.manifest_reads > reads + 2)
-    assert ask(turn, 1, name="s", report={"value": 7})["value"] == 7
+    # The node stores the result, and continues the run with the new code.
+    assert ask(turn, 1, name="s", report={"value": 7})["status"] == 410
+    assert ask(turns.get(timeout=TIMEOUT), 0, name="s", step=ONCE)["value"] == 7

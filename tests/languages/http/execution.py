@@ -127,7 +127,7 @@ class Execution:
         return response
 
     def begin(self, fields: Json, body: Body | None, outcome: Future) -> None:
-        """Follows the responses until the outcome. The calling branch may be cancelled meanwhile."""
+        """Follows the responses until the outcome. The branch may be cancelled meanwhile."""
 
         def report(content: Json) -> None:
             self.begin({"name": fields["name"], "report": content}, body, outcome)
