@@ -66,7 +66,7 @@ async fn hello(fixture: Fixture) -> Check {
     let hello = host.session.hello().await?;
     same("protocol_major", hello.protocol_major, 1)?;
     let minor = hello.protocol_minor;
-    ensure(minor <= 4, format!("protocol_minor is {minor}; expected 0 to 4"))?;
+    ensure(minor <= 5, format!("protocol_minor is {minor}; expected 0 to 5"))?;
     same("state_cache_bytes", hello.state_cache_bytes, 0)?;
     ensure(hello.credits >= 1, "Hello offers no credits, so the host would never get a turn")?;
     ensure(hello.sdk_name.starts_with("callboard-"), format!("sdk_name {:?}", hello.sdk_name))?;
