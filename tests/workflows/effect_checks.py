@@ -61,8 +61,9 @@ class Effects:
             read = sent[: len(sent) - unread.get(topic, 0)]
             assert [it for it in received.values() if it in sent] == read, f"signal {topic}"
         for name in received.keys() & self.program.deciding.keys():
-            race = notes.get(self.program.deciding[name])
-            assert received[name] in json.dumps(race), f"{name} took a signal and lost its race"
+            # A race has no note if its own branch was dropped, as Rust does with losers.
+            if (race := notes.get(self.program.deciding[name])) is not None:
+                assert received[name] in json.dumps(race), f"{name} took a signal and lost its race"
 
     def check_steps(self, status):
         for name, events in self.steps.items():

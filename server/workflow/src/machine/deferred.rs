@@ -63,10 +63,14 @@ impl Deferred {
         Some(asked)
     }
 
-    /// Removes a request for which the function no longer waits. A patch stays, because a replay would take it for new
-    /// code if it had no entry.
-    pub(super) fn abandon(&mut self, name: &str) -> Option<Asked> {
-        self.remove(|it| it.name == name && !matches!(it.request, Some(Request::Patch(_))))
+    /// Removes a request for which the function no longer waits. A patch stays, and so does a request that is about to be
+    /// refused. Without their entries, a replay would answer them at once, before the function has stopped waiting.
+    pub(super) fn abandon(&mut self, name: &str, tentative: &Tentative) -> Option<Asked> {
+        let stays = |it: &WorkflowRequest| {
+            matches!(it.request, Some(Request::Patch(_)))
+                || !it.shielded && tentative.has_lost(name)
+        };
+        self.remove(|it| it.name == name && !stays(it))
     }
 
     pub(super) fn take_all(&mut self) -> impl Iterator<Item = Asked> + use<> {

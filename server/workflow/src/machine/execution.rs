@@ -144,7 +144,7 @@ impl Execution {
                 attempts.report(cx, &mut self.host, state, name, report);
             }
             Some(Request::Abandon(_)) => {
-                if let Some(deferred) = self.deferred.abandon(name) {
+                if let Some(deferred) = self.deferred.abandon(name, &self.tentative) {
                     self.refuse(cx, &deferred, Stop::Abandoned);
                 }
                 self.tentative.abandon(name, state, cx.now.tick);

@@ -223,3 +223,13 @@ fn the_loser_of_an_inner_race_does_not_delay_its_branch() {
         Some(Response::Winner("a".into()))
     );
 }
+
+#[test]
+fn a_replay_does_not_refuse_a_dropped_operation_before_the_winner() {
+    let mut flow = Fixture::start();
+    flow.request("r", Request::RaceBranch("a".into()));
+    flow.request("r/b/s", step());
+    flow.request("r/b/s", Request::Abandon(Default::default()));
+    flow.run_step("later", "");
+    assert_eq!(flow.after_crash().request("r/b/s", step()), []);
+}
