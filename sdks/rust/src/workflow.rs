@@ -108,7 +108,7 @@ impl<'a> Workflow<'a> {
 
     /// Waits for a signal. The operation has the signal's name, so use a scope to wait for it again.
     pub async fn signal<T>(&self, signal: Signal<'_, T>) -> Result<T> {
-        let wait = SignalOperation { signal: signal.name.to_owned(), timeout_ms: None };
+        let wait = SignalOperation { signal: signal.name.to_owned(), ..<_>::default() };
         decode(signal.codec.decoder, self.request(signal.name, Request::Signal(wait)).await?)
     }
 
@@ -129,6 +129,7 @@ impl<'a> Workflow<'a> {
         timeout: Option<Duration>,
     ) -> Result<Option<(T, String)>> {
         let wait = SignalOperation {
+            may_follow_loser: None,
             signal: signal.name.to_owned(),
             timeout_ms: timeout.map(time::millis),
         };
