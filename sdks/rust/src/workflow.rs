@@ -6,6 +6,7 @@ pub(crate) mod build_hash;
 mod definition;
 mod error_data;
 mod execution;
+mod notices;
 mod operations;
 mod outbox;
 mod race;
@@ -36,7 +37,7 @@ pub use self::{
     attempt::{Attempt, StepContext},
     definition::{Signal, WorkflowRef, WorkflowType},
     race::Race,
-    run::{PendingOperation, Run, RunStatus, RunWarning, Started, StatusUpdate},
+    run::{PendingOperation, Run, RunDetails, RunStatus, RunWarning, Started, StatusUpdate},
     step::Step,
 };
 use crate::{
@@ -108,8 +109,7 @@ impl<'a> Workflow<'a> {
 
     /// Waits for a signal. The operation has the signal's name, so use a scope to wait for it again.
     pub async fn signal<T>(&self, signal: Signal<'_, T>) -> Result<T> {
-        let wait = SignalOperation { signal: signal.name.to_owned(), ..<_>::default() };
-        decode(signal.codec.decoder, self.request(signal.name, Request::Signal(wait)).await?)
+        decode(signal.codec.decoder, self.wait(signal.name, None).await?)
     }
 
     /// Like [`signal`](Self::signal), but returns `None` after the timeout.
@@ -128,12 +128,7 @@ impl<'a> Workflow<'a> {
         signal: Signal<'_, T>,
         timeout: Option<Duration>,
     ) -> Result<Option<(T, String)>> {
-        let wait = SignalOperation {
-            may_follow_loser: None,
-            signal: signal.name.to_owned(),
-            timeout_ms: timeout.map(time::millis),
-        };
-        let mut response = self.request(signal.name, Request::Signal(wait)).await?;
+        let mut response = self.wait(signal.name, timeout).await?;
         let sender = std::mem::take(&mut response.sender);
         let has_arrived = !matches!(response.response, Some(Response::TimedOut(_)));
         has_arrived.then(|| Ok((decode(signal.codec.decoder, response)?, sender))).transpose()
@@ -216,6 +211,16 @@ impl<'a> Workflow<'a> {
         let input = workflow.input.encoder.encode("input", input)?;
         Self { prefix: String::new(), ..*self }.request("", Request::Restart(input)).await?;
         pending().await
+    }
+
+    async fn wait(&self, signal: &str, timeout: Option<Duration>) -> Result<WorkflowResponse> {
+        let wait = SignalOperation {
+            signal: signal.to_owned(),
+            timeout_ms: timeout.map(time::millis),
+            // The loser of a `select!` is either dropped or paused.
+            may_follow_loser: Some(false),
+        };
+        self.request(signal, Request::Signal(wait)).await
     }
 
     fn send_status(&self, status: Payload) -> Result<()> {

@@ -1,6 +1,13 @@
 //! One attempt of a step: the context of its body, and the supervision that reports its end.
 
-use std::{future::pending, sync::Arc, time::Duration};
+use std::{
+    future::pending,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::SeqCst},
+    },
+    time::Duration,
+};
 
 use callboard_proto::host::v1::{
     StepReport, WorkflowEmpty, step_report::Outcome, workflow_request::Request,
@@ -11,6 +18,7 @@ use tokio::time::{sleep, timeout};
 
 use super::{
     execution::{Execution, catch_panic, exception, step_error},
+    notices,
     outbox::Sent,
 };
 use crate::{
@@ -140,6 +148,8 @@ impl Drop for AbortOnDrop {
 pub(super) struct Supervisor {
     pub(super) name: String,
     pub(super) operation: u32,
+    /// True from the start to the end of an interruptible body that has an undo.
+    pub(super) may_outlast_undo: Arc<AtomicBool>,
     pub(super) attempt: RunningAttempt,
 }
 
@@ -156,6 +166,11 @@ impl Supervisor {
             () = async { execution.turn.cancelled().await; attempt.stopped().await } => return Ok(()),
         };
         let has_ended = report.is_some();
+        if self.may_outlast_undo.load(SeqCst)
+            && report.as_ref().is_none_or(|it| it.outcome.is_none())
+        {
+            execution.operations.warn(notices::dropped_step(&self.name));
+        }
         // In a turn, an empty report means that the body is still running.
         let report = report.map(|it| if it.outcome.is_some() { it } else { aborted() });
         execution.operations.send(Sent {
@@ -196,8 +211,19 @@ fn report<T>(codec: Codec<T>, result: ActionResult<T>) -> StepReport {
 
 /// Returns the report of an attempt whose future was dropped.
 pub(super) fn aborted() -> StepReport {
-    let error = exception(&"the attempt was aborted");
-    StepReport { outcome: Some(Outcome::Error(error)), ..StepReport::default() }
+    crashed("the attempt was aborted")
+}
+
+/// Returns the report of an attempt that nothing can poll any more.
+pub(super) fn unpolled() -> StepReport {
+    crashed(
+        "the execution ended while the function was not polling this step; keep polling its future, or use \
+         `uninterruptible_step`, whose body has a task of its own",
+    )
+}
+
+fn crashed(message: &str) -> StepReport {
+    StepReport { outcome: Some(Outcome::Error(exception(&message))), ..StepReport::default() }
 }
 
 /// Fails inside the body of a step.

@@ -12,7 +12,11 @@ use callboard_proto::{
     },
     types::v1::CallError,
 };
-use futures::{FutureExt, StreamExt, future::poll_fn, stream::FuturesUnordered};
+use futures::{
+    FutureExt, StreamExt,
+    future::{FusedFuture, poll_fn},
+    stream::FuturesUnordered,
+};
 use parking_lot::Mutex;
 use tokio::{sync::OnceCell, task::coop::consume_budget, time::sleep};
 use tonic::Extensions;
@@ -80,13 +84,19 @@ impl Execution {
             }
             consume_budget().await;
             let mut result = Ok(());
+            let turn_has_ended = turn_end.is_terminated();
             tokio::select! {
                 biased;
                 Some(ended) = compensations.next() => result = ended,
                 begun = self.take_begun() => supervisors.extend(begun.into_iter().map(|it| it.run(self))),
                 Some(ended) = supervisors.next() => result = ended,
-                () = self.turn.cancelled(), if supervisors.is_empty() => result = Err("the turn has ended".into()),
-                () = &mut turn_end => scheduler.abort_unpolled_steps(),
+                () = &mut turn_end => {
+                    self.operations.give_up_unstarted(&self.turn);
+                    if !supervisors.is_empty() {
+                        scheduler.abort_unpolled_steps();
+                    }
+                }
+                () = self.turn.cancelled(), if turn_has_ended && supervisors.is_empty() => result = Err("the turn has ended".into()),
                 event = self.turn.next_frame() => {
                     if self.wakes.has(Cause::Foreign) {
                         scheduler.advance().await;

@@ -1,7 +1,7 @@
 //! The pending operations of an execution: hands each its responses, and tracks whether the function still waits for it.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     future::poll_fn,
     mem,
     sync::Arc,
@@ -15,7 +15,8 @@ use callboard_proto::host::v1::{
 use parking_lot::Mutex;
 
 use super::{
-    attempt::aborted,
+    attempt::{aborted, unpolled},
+    notices,
     outbox::{Outbox, Sent},
     wakes::{Cause, Wakes},
 };
@@ -37,12 +38,23 @@ struct State {
     slots: BTreeMap<u32, Slot>,
     /// The operation that has received the newest response.
     newest: Option<u32>,
+    response_count: u64,
+    /// Collects the operations that are polled during [`Operations::trace`].
+    trace: Option<Vec<u32>>,
+    /// The operations that each poll of the function reaches. Those inside `FuturesUnordered` are not among them.
+    awaited: BTreeSet<u32>,
+    /// The name of an operation that the function has stopped waiting for in this round.
+    overtaken: Option<String>,
 }
 
 #[derive(Default)]
 struct Slot {
     request: WorkflowRequest,
     response: Option<WorkflowResponse>,
+    /// The position of `response` among all responses.
+    arrival: u64,
+    /// True if a check had woken the operation before its response did. That moves it ahead in a `FuturesUnordered`.
+    was_woken_early: bool,
     waker: Option<Waker>,
     /// The address of the last waker. The arms of a `select!` share it.
     branch: usize,
@@ -59,6 +71,17 @@ impl Slot {
     }
 }
 
+/// The operations to wake.
+#[derive(Clone, Copy)]
+pub(super) enum Selection {
+    All,
+    Signals,
+    /// Those that each poll of the function reaches.
+    Awaited,
+    /// Those inside a combinator that has wakers of its own, such as `FuturesUnordered`.
+    Nested,
+}
+
 /// A pending operation. Dropping it tells the node that the function no longer waits.
 pub(super) struct Operation<'a> {
     operations: &'a Operations,
@@ -73,6 +96,10 @@ impl Operations {
             round_start: 0,
             slots: BTreeMap::new(),
             newest: None,
+            response_count: 0,
+            trace: None,
+            awaited: BTreeSet::new(),
+            overtaken: None,
         };
         Self { wakes, state: Mutex::new(state) }
     }
@@ -100,6 +127,10 @@ impl Operations {
         self.state.lock().outbox.notify(name, request);
     }
 
+    pub(super) fn warn(&self, notice: WorkflowNotice) {
+        self.state.lock().outbox.notice(notice);
+    }
+
     /// Sends a request again after a compensation, unless its operation was dropped.
     pub(super) fn repeat(&self, sent: Sent) -> Result<()> {
         let is_dropped =
@@ -118,8 +149,12 @@ impl Operations {
             return Some((undo, sent));
         }
         state.newest = sent.operation;
+        state.response_count += 1;
+        let arrival = state.response_count;
         if let Some(slot) = sent.operation.and_then(|id| state.slots.get_mut(&id)) {
             slot.response = Some(response);
+            slot.arrival = arrival;
+            slot.was_woken_early = slot.waker.is_none() && slot.branch != self.wakes.address();
             let waker = slot.waker.take()?;
             drop(state);
             self.wakes.attribute(Cause::Own, || waker.wake());
@@ -134,6 +169,7 @@ impl Operations {
         let mut state = self.state.lock();
         state.outbox.held = Some(Vec::new());
         state.round_start = state.next_id;
+        state.overtaken = None;
     }
 
     pub(super) fn flush(&self, notice: Option<WorkflowNotice>) {
@@ -141,10 +177,17 @@ impl Operations {
     }
 
     /// Wakes the selected operations that the function has polled, and returns their ids.
-    pub(super) fn wake(&self, select: fn(&Request) -> bool) -> Vec<u32> {
+    pub(super) fn wake(&self, selection: Selection) -> Vec<u32> {
         let mut state = self.state.lock();
-        let selected = state.slots.iter_mut().filter(|(_, slot)| {
-            slot.is_in_function && slot.request.request.as_ref().is_some_and(select)
+        let State { slots, awaited, .. } = &mut *state;
+        let selected = slots.iter_mut().filter(|(id, slot)| {
+            slot.is_in_function
+                && match selection {
+                    Selection::All => true,
+                    Selection::Signals => matches!(slot.request.request, Some(Request::Signal(_))),
+                    Selection::Awaited => awaited.contains(id),
+                    Selection::Nested => slot.branch != self.wakes.address(),
+                }
         });
         let (ids, wakers): (_, Vec<_>) =
             selected.filter_map(|(id, slot)| Some((*id, slot.waker.take()?))).unzip();
@@ -180,25 +223,43 @@ impl Operations {
     pub(super) fn abort_attempts(&self, unread: &[u32]) {
         let state = self.state.lock();
         for attempt in unread.iter().filter_map(|id| state.slots.get(id)?.attempt.as_ref()) {
+            attempt.end(unpolled());
             attempt.stop();
-            attempt.end(aborted());
         }
     }
 
-    /// Returns the name of an operation that this round of polls has dropped, has left `unread`, or has passed by
-    /// beginning another one.
-    pub(super) fn overtaken(&self, unread: &[u32]) -> Option<String> {
-        let state = self.state.lock();
-        let dropped = state
-            .outbox
-            .held
-            .iter()
-            .flatten()
-            .find(|it| matches!(it.request, Some(Request::Abandon(_))));
-        let request = dropped.or_else(|| Some(&state.slots.get(unread.first()?)?.request));
-        let mut earlier = state.slots.range(..state.round_start).map(|(_, slot)| slot);
-        let passed = earlier.find(|it| it.is_in_function && state.next_id > state.round_start);
-        request.or(passed.map(|it| &it.request)).map(|it| it.name.clone())
+    /// Returns to the node the attempts that the function has not read by the end of the turn.
+    pub(super) fn give_up_unstarted(&self, turn: &TurnHandle) {
+        for slot in self.state.lock().slots.values_mut() {
+            // Without its response, the body cannot start.
+            if let Some(Request::Step(step)) = &slot.request.request
+                && slot.response.take_if(|it| is_attempt(it)).is_some()
+            {
+                turn.report_unstarted(&slot.request.name, &step.nonce);
+            }
+        }
+    }
+
+    /// Returns the operations that `poll` polls, in that order.
+    pub(super) fn trace(&self, poll: impl FnOnce()) -> Vec<u32> {
+        self.state.lock().trace = Some(Vec::new());
+        poll();
+        self.state.lock().trace.take().unwrap_or_default()
+    }
+
+    /// Records which operations the function waits for. Returns true if it did not wait for one of them before.
+    pub(super) fn set_awaited(&self, ids: &[u32]) -> bool {
+        let state = &mut *self.state.lock();
+        let before = mem::replace(&mut state.awaited, ids.iter().copied().collect());
+        if let Some(left) = before.difference(&state.awaited).find_map(|id| state.slots.get(id)) {
+            state.overtaken = Some(left.request.name.clone());
+        }
+        !state.awaited.is_subset(&before)
+    }
+
+    /// Returns the name of an operation that the function has stopped waiting for since [`hold`](Self::hold).
+    pub(super) fn overtaken(&self) -> Option<String> {
+        self.state.lock().overtaken.clone()
     }
 }
 
@@ -208,6 +269,9 @@ impl Operation<'_> {
         let state = &mut *self.operations.state.lock();
         let Some(slot) = state.slots.get_mut(&self.id) else { return Poll::Pending };
         let Some(response) = slot.response.take() else {
+            if let Some(trace) = &mut state.trace {
+                trace.push(self.id);
+            }
             slot.waker = Some(cx.waker().clone());
             slot.branch = cx.waker().data().addr();
             if mem::take(&mut slot.is_paused) {
@@ -218,7 +282,7 @@ impl Operation<'_> {
         if !is_attempt(&response)
             && let Some(slot) = state.slots.remove(&self.id)
             && slot.is_in_function
-            && state.newest != Some(self.id)
+            && (state.newest != Some(self.id) || slot.was_woken_early)
         {
             state.warn_of_choice(&slot);
         }
@@ -238,29 +302,29 @@ impl Operation<'_> {
 impl State {
     /// Outcomes accumulate while the function does not poll their futures. It may then read them in any order.
     fn warn_of_choice(&mut self, read: &Slot) {
-        let other = self.slots.values().find(|it| it.branch == read.branch && it.has_outcome());
-        let Some(other) = other else { return };
-        let message = format!(
-            "{:?} and {:?} had both ended when the function polled them, and tokio::select! without `biased;` then \
-             chooses at random, also in a replay; use `biased;` or `race`",
-            read.request.name, other.request.name
-        );
-        self.outbox.notice(WorkflowNotice {
-            reason: "NATIVE_CONCURRENCY".to_owned(),
-            message,
-            blocks: false,
-        });
+        let competes = |it: &Slot| {
+            it.branch == read.branch || (read.was_woken_early && it.arrival < read.arrival)
+        };
+        if let Some(other) = self.slots.values().find(|it| it.has_outcome() && competes(it)) {
+            self.outbox.notice(notices::open_choice(&read.request.name, &other.request.name));
+        }
     }
 }
 
 impl Drop for Operation<'_> {
     fn drop(&mut self) {
         let mut state = self.operations.state.lock();
-        let Some(Slot { request, response, .. }) = state.slots.remove(&self.id) else { return };
+        let Some(Slot { request, response, branch, .. }) = state.slots.remove(&self.id) else {
+            return;
+        };
         if request.name.is_empty()
             || matches!(request.request, Some(Request::Watch(_) | Request::RaceBranch(_)))
         {
             return;
+        }
+        let is_nested = branch != self.operations.wakes.address();
+        if state.awaited.contains(&self.id) || (is_nested && self.id < state.round_start) {
+            state.overtaken = Some(request.name.clone());
         }
         state.outbox.notify(&request.name, Request::Abandon(WorkflowEmpty {}));
         if response.as_ref().is_some_and(is_attempt) {

@@ -40,6 +40,16 @@ pub struct RunStatus {
     pub waiting: Vec<PendingOperation>,
     /// Why the run is blocked, or did not complete.
     pub reason: Option<String>,
+}
+
+/// The progress of a run, with its custom status and its diagnostics.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct RunDetails {
+    /// The result of [`Run::status`].
+    #[serde(flatten)]
+    pub progress: RunStatus,
     /// The value that the function has set, as JSON.
     pub custom_status: Option<Value>,
     /// Code that a replay may not repeat.
@@ -119,6 +129,11 @@ impl<I, R> Run<I, R> {
 
     /// Reads the run's status.
     pub async fn status(&self) -> Result<RunStatus> {
+        self.client.call(Call::json(self.workflow.name, &self.id, "status", &())).await
+    }
+
+    /// Like [`status`](Self::status), but also reads the run's warnings and unread signals.
+    pub async fn details(&self) -> Result<RunDetails> {
         self.client.call(Call::json(self.workflow.name, &self.id, "status", &())).await
     }
 

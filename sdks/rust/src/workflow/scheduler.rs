@@ -1,6 +1,7 @@
 //! Polls a workflow function until all its branches wait, and finds the waits that a replay cannot repeat.
 
 use std::{
+    iter::repeat_with,
     sync::Arc,
     task::{Context, Poll, Waker},
 };
@@ -16,12 +17,16 @@ use tokio::task::{
 
 use super::{
     execution::Execution,
+    notices,
+    operations::Selection,
     wakes::{Cause, CountedWaker},
 };
 use crate::raw::{BoxFuture, TurnOutput};
 
 /// A function that keeps waking itself gets its next outcome after this many polls.
 const POLLS_MAX: usize = 10_000;
+/// How many polls must agree on the order of the branches. A random choice between two passes once in 65,536 times.
+const ORDER_PROBES: usize = 16;
 
 pub(super) struct Scheduler<'a> {
     execution: &'a Execution,
@@ -38,7 +43,14 @@ impl<'a> Scheduler<'a> {
 
     /// Lets the function and its steps react to everything that has woken them.
     pub(super) async fn advance(&mut self) {
-        let wakes = &self.execution.wakes;
+        let Execution { operations, wakes, .. } = self.execution;
+        if wakes.has(Cause::Own) {
+            // This round is not checked, because an outcome may drop operations just when a foreign event arrives.
+            operations.hold();
+            self.settle();
+            self.observe();
+            operations.flush(None);
+        }
         self.checked(Self::settle);
         if !wakes.take(Cause::Step) {
             return;
@@ -60,7 +72,7 @@ impl<'a> Scheduler<'a> {
     pub(super) fn answer_quick(&mut self, number: u32) {
         let operations = &self.execution.operations;
         self.checked(|it| {
-            operations.wake(|request| matches!(request, Request::Signal(_)));
+            operations.wake(Selection::Signals);
             it.settle();
             operations.pause_unread();
         });
@@ -69,14 +81,7 @@ impl<'a> Scheduler<'a> {
 
     /// Answers the idle check that precedes a suspension.
     pub(super) async fn answer_idle(&mut self, number: u32, has_attempts: bool) {
-        let mut foreign_wait = None;
-        if !has_attempts {
-            self.checked(|it| foreign_wait = it.find_foreign_wait());
-            if foreign_wait.is_none() && self.polls_tokio().await {
-                foreign_wait =
-                    Some(ForeignWait { description: self.describe_foreign(), uncertain: true });
-            }
-        }
+        let foreign_wait = if has_attempts { None } else { self.find_foreign_wait().await };
         let idle = WorkflowRequest {
             request: Some(Request::Idle(number)),
             foreign_wait,
@@ -87,25 +92,54 @@ impl<'a> Scheduler<'a> {
 
     /// After the turn, no outcome can make the function return to a step that it has stopped polling.
     pub(super) fn abort_unpolled_steps(&mut self) {
-        let unread = self.find_unread();
-        self.execution.operations.abort_attempts(&unread);
+        let operations = &self.execution.operations;
+        let mut woken = operations.wake(Selection::All);
+        self.settle();
+        woken.retain(|id| operations.is_unread(*id));
+        operations.abort_attempts(&woken);
     }
 
     /// Runs `polls`, and reports a foreign wake-up before the requests that it has caused.
-    fn checked(&mut self, polls: impl FnOnce(&mut Self)) {
+    fn checked<T>(&mut self, polls: impl FnOnce(&mut Self) -> T) -> T {
         let Execution { operations, wakes, .. } = self.execution;
         operations.hold();
-        polls(self);
-        let notice = wakes.take(Cause::Foreign).then(|| {
-            wakes.add(Cause::Own);
-            self.settle();
-            let unread = self.find_unread();
-            if self.execution.turn.supports_updates() {
-                operations.abort_attempts(&unread);
-            }
-            self.foreign_notice(operations.overtaken(&unread))
-        });
+        let result = polls(self);
+        let notice = wakes.take(Cause::Foreign).then(|| self.react_to_foreign());
         operations.flush(notice);
+        result
+    }
+
+    fn react_to_foreign(&mut self) -> WorkflowNotice {
+        let Execution { operations, turn, function_name, .. } = self.execution;
+        self.poll_again();
+        self.observe();
+        let overtaken = operations.overtaken();
+        if overtaken.is_some() && turn.supports_updates() {
+            self.abort_unpolled_steps();
+        }
+        notices::foreign_event(function_name, overtaken.as_deref())
+    }
+
+    /// Finds the operations that the settled function waits for, and warns if it polls them in a changing order.
+    /// That order cannot be fixed: it depends on the number of polls, and the bodies of steps need polls that a replay lacks.
+    fn observe(&mut self) {
+        let Execution { operations, function_name, .. } = self.execution;
+        let mut trace = || operations.trace(|| self.poll_again());
+        let first = trace();
+        let is_reordered = |next: Vec<u32>| {
+            next != first && next.len() == first.len() && next.iter().all(|id| first.contains(id))
+        };
+        if operations.set_awaited(&first)
+            && first.len() > 1
+            && repeat_with(trace).take(ORDER_PROBES).any(is_reordered)
+        {
+            operations.warn(notices::changing_order(function_name));
+        }
+    }
+
+    fn poll_again(&mut self) {
+        self.execution.wakes.add(Cause::Own);
+        self.settle();
     }
 
     /// Polls until no branch can continue. Tokio's budget must not apply, because it would interrupt a replay at other
@@ -129,68 +163,75 @@ impl<'a> Scheduler<'a> {
         }
     }
 
-    /// Wakes all operations, and returns those that the function does not poll again.
-    fn find_unread(&mut self) -> Vec<u32> {
-        let operations = &self.execution.operations;
-        let mut woken = operations.wake(|_| true);
-        self.settle();
-        woken.retain(|id| operations.is_unread(*id));
-        woken
+    async fn find_foreign_wait(&mut self) -> Option<ForeignWait> {
+        let Execution { operations, function_name, .. } = self.execution;
+        // Most functions stop here. A needless wake-up would reorder a `FuturesUnordered` that is not being polled.
+        if !self.checked(|it| it.probe(Selection::Awaited)).has_other_wait {
+            return None;
+        }
+        let probe = self.checked(|it| it.probe(Selection::All));
+        let is_waiting = if probe.has_other_wait { Some(true) } else { self.polls_tokio().await };
+        if is_waiting == Some(true) {
+            // A lock or a channel between branches cannot be told apart from a timer.
+            let uncertain = probe.has_operations;
+            return Some(ForeignWait {
+                description: notices::describe_foreign(function_name),
+                uncertain,
+            });
+        }
+        if is_waiting.is_none() || !probe.has_yielded {
+            operations.warn(notices::hidden_wait(function_name));
+        }
+        None
     }
 
-    /// Polls with a new waker. Waking all operations consumes their clones, so a remaining clone is held by another wait.
-    fn find_foreign_wait(&mut self) -> Option<ForeignWait> {
+    /// Polls with a new waker. Waking operations consumes their clones, so a remaining clone is held by another wait.
+    fn probe(&mut self, selection: Selection) -> Probe {
         let Execution { operations, wakes, .. } = self.execution;
         let counted = Arc::new(CountedWaker(self.waker.clone()));
         self.waker = Arc::clone(&counted).into();
-        wakes.add(Cause::Own);
-        self.settle();
+        self.poll_again();
         self.waker = counted.0.clone();
-        // A lock or a channel between branches cannot be told apart from a timer.
-        let uncertain = !operations.wake(|_| true).is_empty();
-        let is_waiting = Arc::strong_count(&counted) > 1;
-        wakes.add(Cause::Own);
+        let has_operations = !operations.wake(selection).is_empty();
+        let has_other_wait = Arc::strong_count(&counted) > 1;
+        wakes.take(Cause::Own);
+        unconstrained(async { self.poll() }).now_or_never();
+        let has_yielded = wakes.has(Cause::Own);
         self.settle();
-        is_waiting.then(|| ForeignWait { description: self.describe_foreign(), uncertain })
+        Probe { has_operations, has_other_wait, has_yielded }
     }
 
     /// Finds a timer next to an operation inside `FuturesUnordered`, which has wakers of its own. Any future of Tokio
     /// that is polled without a budget asks to be woken when the task yields.
-    async fn polls_tokio(&mut self) -> bool {
+    ///
+    /// Returns `None` if a `select!` hides the answer. It asks for that too, but does not poll its operations.
+    async fn polls_tokio(&mut self) -> Option<bool> {
         for _ in (0..POLLS_MAX).take_while(|_| has_budget_remaining()) {
             consume_budget().await;
         }
         let Execution { operations, wakes, .. } = self.execution;
-        let woken = operations.wake(|_| true);
+        let direct = operations.wake(Selection::Awaited);
+        let nested = operations.wake(Selection::Nested);
         self.checked(Self::poll);
-        // `select!` asks for that too, but does not poll its operations.
-        let is_conclusive = !woken.into_iter().any(|id| operations.is_unread(id));
+        let [skips_direct, skips_nested] =
+            [direct, nested].map(|ids| ids.into_iter().any(|id| operations.is_unread(id)));
         deferred_wakes().await;
         let was_woken = wakes.take(Cause::Foreign);
-        wakes.add(Cause::Own);
-        self.checked(Self::settle);
-        is_conclusive && was_woken
+        self.checked(Self::poll_again);
+        // A `select!` outside the combinator is no sign of a timer inside it.
+        if !was_woken || skips_direct {
+            return Some(false);
+        }
+        (!skips_nested).then_some(true)
     }
+}
 
-    fn describe_foreign(&self) -> String {
-        let place = self.execution.function_name;
-        format!(
-            "a future outside a step (such as tokio::time::timeout, tokio::time::sleep, tokio::spawn or a channel) in {place}"
-        )
-    }
-
-    fn foreign_notice(&self, overtaken: Option<String>) -> WorkflowNotice {
-        let blocks = overtaken.is_some();
-        let event = overtaken.map_or_else(
-            || "woke the function".to_owned(),
-            |name| format!("overtook the operation {name:?}"),
-        );
-        let message = format!(
-            "{} {event}, which a replay cannot repeat; use `sleep`, `race` or the operation's timeout, or move the wait into a step",
-            self.describe_foreign()
-        );
-        WorkflowNotice { reason: "FOREIGN_WAIT".to_owned(), message, blocks }
-    }
+/// The function's reaction when some of its operations are woken without a response.
+struct Probe {
+    has_operations: bool,
+    has_other_wait: bool,
+    /// `FuturesUnordered` yields once it has polled all its futures. Otherwise one of them has no operation.
+    has_yielded: bool,
 }
 
 /// Waits until Tokio has made the wake-ups that it had deferred. A plain `yield_now` ends at any wake-up of the task, so

@@ -1,6 +1,13 @@
 //! Steps: their settings, and the attempts that the node asks for.
 
-use std::{future::poll_fn, sync::Arc, time::Duration};
+use std::{
+    future::poll_fn,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::SeqCst},
+    },
+    time::Duration,
+};
 
 use callboard_proto::host::v1::{
     StepAttempt, StepOperation, workflow_request::Request, workflow_response::Response,
@@ -154,6 +161,8 @@ impl<'a, T: Send + 'static> Step<'a, T> {
 
     async fn run(mut self) -> Result<T> {
         self.settings.arguments = self.arguments.take().transpose()?;
+        self.wf.execution.turn.ensure_nonce(&mut self.settings);
+        let has_undo = self.undo.is_some();
         let request = self.wf.describe(&self.name, Request::Step(self.settings.clone()));
         let operation = self.wf.execution.begin(request, self.undo.take())?;
         let mut body: Option<BoxFuture<'a, ()>> = None;
@@ -165,7 +174,7 @@ impl<'a, T: Send + 'static> Step<'a, T> {
             let response = next.await?;
             match response.response {
                 Some(Response::Attempt(order)) => {
-                    body = Some(self.begin_attempt(operation.id, order));
+                    body = Some(self.begin_attempt(operation.id, order, has_undo));
                 }
                 _ => return decode(self.codec.decoder, response),
             }
@@ -173,14 +182,21 @@ impl<'a, T: Send + 'static> Step<'a, T> {
     }
 
     /// Registers an attempt, and returns the future of its body.
-    fn begin_attempt(&self, operation: u32, order: StepAttempt) -> BoxFuture<'a, ()> {
+    fn begin_attempt(
+        &self,
+        operation: u32,
+        order: StepAttempt,
+        has_undo: bool,
+    ) -> BoxFuture<'a, ()> {
         let StepAttempt { number, idempotency_key, checkpoint } = order;
         let execution = self.wf.execution;
         let name = format!("{}{}", self.wf.prefix, self.name);
         let running = execution.turn.begin_attempt(&name, number, self.settings.retry.clone());
+        let may_outlast_undo = Arc::<AtomicBool>::default();
         execution.begun.lock().push(Supervisor {
             name: name.clone(),
             operation,
+            may_outlast_undo: Arc::clone(&may_outlast_undo),
             attempt: running.clone(),
         });
         let context = StepContext(Arc::new(RunningStep {
@@ -197,7 +213,13 @@ impl<'a, T: Send + 'static> Step<'a, T> {
         match &self.body {
             Body::Interruptible(create) => {
                 execution.operations.set_attempt(operation, running.clone());
-                let work = call(create, attempt);
+                let body = call(create, attempt);
+                let work = async move {
+                    may_outlast_undo.store(has_undo, SeqCst);
+                    let result = body.await;
+                    may_outlast_undo.store(false, SeqCst);
+                    result
+                };
                 let until_stopped = async move {
                     tokio::select! {
                         biased;

@@ -113,7 +113,8 @@ impl Wakes {
         .await;
     }
 
-    fn address(&self) -> usize {
+    /// Equals the data pointer of the function's own waker.
+    pub(super) fn address(&self) -> usize {
         ptr::from_ref(self).addr()
     }
 }

@@ -6,7 +6,7 @@ use callboard::{
     ActionResult,
     workflow::{Signal, Workflow, WorkflowRef, WorkflowType},
 };
-use futures::{StreamExt, stream::FuturesUnordered};
+use futures::{FutureExt, StreamExt, stream::FuturesUnordered};
 use tokio::{
     sync::Semaphore,
     time::{sleep, timeout},
@@ -23,6 +23,18 @@ async fn assert_blocked(workflow: WorkflowType, operation: &str) {
     let error = node.client().workflow(FLOW, "r").run(&()).await.unwrap_err();
     assert_eq!(error.reason(), "RUN_BLOCKED");
     assert!(["tokio::time", operation].iter().all(|it| error.message().contains(it)), "{error}");
+}
+
+/// Runs the workflow for three days, and expects the result 7 and a warning.
+async fn assert_warns(workflow: WorkflowType, text: &str) {
+    let node = start(host(log()).workflow(workflow)).await;
+    let run = node.client().workflow(FLOW, "r");
+    run.start(&()).await.unwrap();
+    node.advance(3 * DAY).await.unwrap();
+    assert_eq!(run.result().await.unwrap(), 7);
+    let details = run.details().await.unwrap();
+    assert_eq!(details.progress.status, "completed");
+    assert!(details.warnings.iter().any(|it| it.message.contains(text)), "{details:?}");
 }
 
 #[tokio::test]
@@ -58,15 +70,73 @@ async fn a_native_timer_that_overtakes_a_kept_step_blocks_the_run() {
 }
 
 #[tokio::test]
-async fn a_native_sleep_next_to_an_operation_blocks_the_run() {
+async fn a_native_sleep_in_a_parallel_branch_only_causes_a_warning() {
     async fn flow(wf: Workflow<'_>, (): ()) -> ActionResult<u32> {
         let late = async {
             sleep(Duration::from_millis(300)).await;
-            wf.now("late").await
+            wf.tell("late", FLOW.signal(wf.id(), ITEM, &7)).await
         };
         Ok(futures::try_join!(wf.signal(ITEM), late)?.0)
     }
-    assert_blocked(WorkflowType::new(FLOW, flow), "\"item\"").await;
+    assert_warns(WorkflowType::new(FLOW, flow), "tokio::time").await;
+}
+
+#[tokio::test]
+async fn a_native_sleep_after_a_select_does_not_overtake_its_loser() {
+    async fn flow(wf: Workflow<'_>, (): ()) -> ActionResult<u32> {
+        let mut kept = pin!(wf.signal(ITEM));
+        tokio::select! { biased; _ = &mut kept => {}, _ = wf.now("first") => {} }
+        sleep(Duration::from_millis(50)).await;
+        Ok(7)
+    }
+    assert_warns(WorkflowType::new(FLOW, flow), "tokio::time").await;
+}
+
+#[tokio::test]
+async fn a_join_or_a_select_without_biased_causes_a_warning() {
+    async fn join(wf: Workflow<'_>, (): ()) -> ActionResult<u32> {
+        tokio::try_join!(wf.now("a"), wf.now("b"))?;
+        Ok(7)
+    }
+    async fn select(wf: Workflow<'_>, (): ()) -> ActionResult<u32> {
+        Ok(
+            tokio::select! { _ = wf.now("a") => 7, _ = wf.sleep("b", DAY) => 0, _ = wf.signal(ITEM) => 0 },
+        )
+    }
+    assert_warns(WorkflowType::new(FLOW, join), "changing order").await;
+    assert_warns(WorkflowType::new(FLOW, select), "changing order").await;
+}
+
+#[tokio::test]
+async fn a_timer_that_unordered_futures_hide_causes_a_warning() {
+    async fn alone(wf: Workflow<'_>, (): ()) -> ActionResult<u32> {
+        let branches = [wf.sleep("day", DAY).map(drop).boxed(), sleep(DAY).boxed()];
+        FuturesUnordered::from_iter(branches).next().await;
+        Ok(7)
+    }
+    async fn selected(wf: Workflow<'_>, (): ()) -> ActionResult<u32> {
+        let branch = async {
+            tokio::select! { biased; _ = wf.sleep("day", DAY) => 7, () = sleep(DAY) => 0 }
+        };
+        Ok(FuturesUnordered::from_iter([branch]).next().await.unwrap())
+    }
+    assert_warns(WorkflowType::new(FLOW, alone), "FuturesUnordered").await;
+    assert_warns(WorkflowType::new(FLOW, selected), "FuturesUnordered").await;
+}
+
+#[tokio::test]
+async fn an_idle_check_does_not_reorder_unordered_futures_that_are_not_polled() {
+    async fn flow(wf: Workflow<'_>, (): ()) -> ActionResult<u32> {
+        const TICK: Duration = Duration::from_millis(150);
+        let naps = [("slow", 2), ("fast", 1)]
+            .map(|(name, ticks)| wf.sleep(name, ticks * TICK).map(move |_| ticks));
+        let mut naps = FuturesUnordered::from_iter(naps);
+        let _started = futures::poll!(naps.next());
+        wf.sleep("longer", 3 * TICK).await?;
+        Ok(naps.next().await.unwrap())
+    }
+    let node = start(host(log()).workflow(WorkflowType::new(FLOW, flow))).await;
+    assert_eq!(node.client().workflow(FLOW, "r").run(&()).await.unwrap(), 1);
 }
 
 #[tokio::test]
@@ -79,11 +149,11 @@ async fn a_spawned_task_only_causes_a_warning() {
     let node = start_replaying(WorkflowType::new(FLOW, flow)).await;
     let run = node.client().workflow(FLOW, "r");
     assert_eq!(run.run(&()).await.unwrap(), 7);
-    assert_eq!(run.status().await.unwrap().warnings[0].reason, "FOREIGN_WAIT");
+    assert_eq!(run.details().await.unwrap().warnings[0].reason, "FOREIGN_WAIT");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn unordered_futures_with_a_semaphore_and_busy_steps_cause_no_warning() {
+async fn unordered_futures_with_busy_steps_warn_only_if_a_branch_waits_for_a_lock() {
     async fn process(wf: Workflow<'_>, window: &Semaphore, item: u32) -> ActionResult<u32> {
         let _permit = window.acquire().await?;
         let work = |_| async {
@@ -97,7 +167,7 @@ async fn unordered_futures_with_a_semaphore_and_busy_steps_cause_no_warning() {
         Ok(item)
     }
     async fn flow(wf: Workflow<'_>, (): ()) -> ActionResult<u32> {
-        let window = Semaphore::new(3);
+        let window = Semaphore::new(wf.id().parse()?);
         let mut items: FuturesUnordered<_> =
             (0..9).map(|it| process(wf.scope(&it.to_string()), &window, it)).collect();
         let mut order = Vec::new();
@@ -109,11 +179,13 @@ async fn unordered_futures_with_a_semaphore_and_busy_steps_cause_no_warning() {
         Ok(order.iter().sum())
     }
     let node = start_replaying(WorkflowType::new(FLOW, flow)).await;
-    let run = node.client().workflow(FLOW, "r");
-    run.start(&()).await.unwrap();
-    node.advance(5 * DAY).await.unwrap();
-    assert_eq!(run.result().await.unwrap(), 36);
-    assert!(run.status().await.unwrap().warnings.is_empty());
+    for (permits, warnings) in [("9", 0), ("3", 1)] {
+        let run = node.client().workflow(FLOW, permits);
+        run.start(&()).await.unwrap();
+        node.advance(5 * DAY).await.unwrap();
+        assert_eq!(run.result().await.unwrap(), 36);
+        assert_eq!(run.details().await.unwrap().warnings.len(), warnings);
+    }
 }
 
 #[tokio::test]
@@ -148,7 +220,7 @@ async fn a_select_between_two_ended_operations_causes_a_warning() {
     let run = node.client().workflow(FLOW, "r");
     run.start(&()).await.unwrap();
     node.advance(3 * DAY).await.unwrap();
-    assert!(run.status().await.unwrap().warnings[0].message.contains("tokio::select!"));
+    assert!(run.details().await.unwrap().warnings[0].message.contains("tokio::select!"));
 }
 
 #[tokio::test]

@@ -14,6 +14,7 @@ use callboard::{
     streams::StreamType,
     workflow::{StepContext, Workflow, WorkflowRef, WorkflowType},
 };
+use futures::FutureExt;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::{sync::Notify, time::timeout};
@@ -225,4 +226,45 @@ async fn an_undo_without_a_call_lets_earlier_undos_run() {
     let node = start_replaying(WorkflowType::new(FLOW, flow)).await;
     assert_eq!(node.client().workflow(FLOW, "r").run(&0).await.unwrap_err().reason(), "REFUSED");
     assert_eq!(entries(&node, "k").await, [1, 2, 3]);
+}
+
+/// Breaks the session while the function does not poll a step with a single attempt.
+async fn interrupt_unpolled_step(has_started: bool) -> callboard::Result<u32> {
+    async fn flow(wf: Workflow<'_>, has_started: u32) -> ActionResult<u32> {
+        let gate = wf.extension::<Arc<Gate>>()?;
+        let started = Notify::new();
+        let once = wf.step("once", |_| async {
+            started.notify_one();
+            if has_started == 1 { std::future::pending().await } else { Ok(7) }
+        });
+        let mut once = once.retry(attempts(1)).into_future();
+        let _requested = futures::poll!(&mut once);
+        if has_started == 1 {
+            let start = wf.step("start", |_| started.notified().map(Ok));
+            tokio::select! { biased; result = &mut once => return Ok(result?), result = start => result? }
+        }
+        wf.step("hold", |_| gate.pass().map(Ok)).await?;
+        Ok(once.await?)
+    }
+    let gate = Arc::<Gate>::default();
+    let node = start(host(log())).await;
+    let link = Link::to(&node).await;
+    let workflow = WorkflowType::new(FLOW, flow).extension(gate.clone());
+    let _host = connect(&link, Host::builder().workflow(workflow)).await;
+    let run = node.client().workflow(FLOW, "r");
+    run.start(&has_started.into()).await?;
+    gate.reached.notified().await;
+    link.while_broken(async { gate.open.notify_one() }).await;
+    timeout(Duration::from_mins(1), run.result()).await.unwrap()
+}
+
+#[tokio::test]
+async fn a_single_attempt_that_has_not_started_runs_after_its_session_ends() {
+    assert_eq!(interrupt_unpolled_step(false).await.unwrap(), 7);
+}
+
+#[tokio::test]
+async fn a_started_attempt_that_is_not_polled_fails_with_the_remedy() {
+    let error = interrupt_unpolled_step(true).await.unwrap_err();
+    assert!(error.message().contains("uninterruptible_step"), "{error}");
 }

@@ -95,7 +95,7 @@ async fn a_step_that_try_join_drops_is_compensated_after_a_replay() {
             started.notified().await;
             Err(Error::new(Code::Aborted, "REFUSED", "no").into())
         });
-        let error = tokio::try_join!(slow, failing).unwrap_err();
+        let error = tokio::try_join!(biased; slow, failing).unwrap_err();
         wf.sleep("pause", DAY).await?;
         Err(error.into())
     }
@@ -105,6 +105,7 @@ async fn a_step_that_try_join_drops_is_compensated_after_a_replay() {
     node.advance(2 * DAY).await.unwrap();
     assert_eq!(run.result().await.unwrap_err().reason(), "REFUSED");
     assert_eq!(*events.lock(), ["undo None"]);
+    assert_eq!(run.details().await.unwrap().warnings[0].reason, "STEP_DROPPED");
 }
 
 #[tokio::test]
@@ -115,8 +116,9 @@ async fn joined_and_selected_futures_replay_in_their_original_order() {
             let sleep = wf.sleep(name, days * DAY);
             async { sleep.await.map(|()| order.lock().push_str(name)) }
         };
-        tokio::try_join!(nap("b", 2), nap("a", 1))?;
+        tokio::try_join!(biased; nap("b", 2), nap("a", 1))?;
         tokio::select! {
+            biased;
             result = nap("dropped", 2) => result?,
             result = nap("c", 1) => result?,
         }
@@ -128,7 +130,7 @@ async fn joined_and_selected_futures_replay_in_their_original_order() {
     run.start(&String::new()).await.unwrap();
     node.advance(7 * DAY).await.unwrap();
     assert_eq!(run.result().await.unwrap(), "abcd");
-    assert!(run.status().await.unwrap().warnings.is_empty());
+    assert!(run.details().await.unwrap().warnings.is_empty());
 }
 
 #[tokio::test]
@@ -168,4 +170,15 @@ async fn an_error_inside_an_applications_error_fails_the_run() {
     let (node, _) = serve(WorkflowType::new(FLOW, pay)).await;
     let run = node.client().workflow(FLOW, "r");
     assert_eq!(run.run(&String::new()).await.unwrap_err().reason(), "DECLINED");
+}
+
+#[test]
+fn a_status_can_be_built_from_the_fields_of_version_0_2() {
+    let _compiles = callboard::workflow::RunStatus {
+        status: String::new(),
+        started_at: 0,
+        finished_at: None,
+        waiting: Vec::new(),
+        reason: None,
+    };
 }

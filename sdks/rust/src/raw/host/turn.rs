@@ -3,6 +3,7 @@
 pub(super) mod attempt;
 pub(super) mod execution;
 mod stream_write;
+mod unstarted;
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -26,6 +27,7 @@ use tokio::{
     time::Instant,
 };
 
+use self::unstarted::UnstartedStep;
 use super::{ExecutionEvent, executor::Link, results::check_reply_metadata};
 use crate::{
     ActorId, Code, Error, Metadata, Payload,
@@ -86,6 +88,8 @@ struct Progress {
     next_write: u32,
     calls: BTreeMap<u32, oneshot::Sender<Option<Outcome>>>,
     events: VecDeque<ExecutionEvent>,
+    /// By the index of their requests.
+    unstarted: BTreeMap<u32, UnstartedStep>,
     window: i64,
     has_streamed: bool,
 }
@@ -299,6 +303,7 @@ impl TurnHandle {
             next_write: FIRST_WRITE_INDEX,
             calls: BTreeMap::new(),
             events: VecDeque::new(),
+            unstarted: BTreeMap::new(),
             window: turn.window_bytes.into(),
             has_streamed: false,
         });
@@ -329,6 +334,9 @@ impl TurnHandle {
         let mut progress = self.0.progress.lock();
         progress.phase = Phase::Ended;
         progress.calls.clear();
+        while let Some((_, step)) = progress.unstarted.pop_first() {
+            self.report_unstarted(&step.name, &step.nonce);
+        }
         self.0.changed.notify_waiters();
         progress.interruption
     }

@@ -16,9 +16,9 @@ use tokio_util::{sync::CancellationToken, task::task_tracker::TaskTrackerToken};
 use super::{TurnHandle, stream_write::is_transient, turn_is_over};
 use crate::{ActorId, Payload, Result, RetryPolicy, error::SizeLimit, raw::host::updates::Updates};
 
-const UPDATE_INTERVAL: Duration = Duration::from_secs(1);
+pub(super) const UPDATE_INTERVAL: Duration = Duration::from_secs(1);
 /// How long the host keeps an attempt whose updates do not reach its run.
-const UNREACHABLE_TIMEOUT: Duration = Duration::from_hours(1);
+pub(super) const UNREACHABLE_TIMEOUT: Duration = Duration::from_hours(1);
 /// How long a draining host waits for a body that was aborted.
 const ABORTED_DRAIN_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long the report of a failure waits until the last checkpoint is confirmed.
@@ -108,7 +108,7 @@ impl TurnHandle {
         self.supports_updates().then(|| PastExecution { updates, identity: self.identity() })
     }
 
-    fn identity(&self) -> StepUpdate {
+    pub(super) fn identity(&self) -> StepUpdate {
         let execution = self.turn().execution.clone().unwrap_or_default();
         let run = Some(self.actor().clone());
         StepUpdate { run, token: execution.token, execution: execution.number, ..<_>::default() }

@@ -5,7 +5,7 @@ use callboard_proto::host::v1::{
     workflow_request::Request,
 };
 
-use super::{TurnHandle, turn_is_over};
+use super::{TurnHandle, UnstartedStep, turn_is_over};
 use crate::{
     Payload, Result,
     error::SizeLimit,
@@ -32,13 +32,20 @@ pub enum ExecutionEvent {
 
 impl TurnHandle {
     /// Sends a request of a workflow function. The host sets `turn_id`, and the caller chooses a unique `index`.
+    /// For a step with `sends_updates`, the host also sets `nonce`, and sends `unstarted` if the turn ends before the response.
     ///
     /// Fails if the turn is over or the request is too large. A step's oversized result is sent as `invalid_result`.
     pub fn send_request(&self, mut request: WorkflowRequest) -> Result<()> {
         self.fit_request(&mut request)?;
-        let progress = self.0.progress.lock();
+        let mut progress = self.0.progress.lock();
         if progress.is_over() {
             return Err(turn_is_over().into());
+        }
+        if let Some(Request::Step(step)) = &mut request.request
+            && self.ensure_nonce(step)
+        {
+            let step = UnstartedStep { name: request.name.clone(), nonce: step.nonce.clone() };
+            progress.unstarted.insert(request.index, step);
         }
         self.0.run.link.outgoing.send(Frame::WorkflowRequest(Box::new(request)));
         Ok(())
@@ -97,7 +104,14 @@ impl TurnHandle {
     pub async fn next_frame(&self) -> ExecutionEvent {
         loop {
             self.wait_until(|progress| !progress.is_over() && !progress.events.is_empty()).await;
-            if let Some(event) = self.0.progress.lock().events.pop_front() {
+            let mut progress = self.0.progress.lock();
+            // An attempt must not be handed out once it can have been reported as unstarted.
+            if !progress.is_over()
+                && let Some(event) = progress.events.pop_front()
+            {
+                if let ExecutionEvent::Response(response) = &event {
+                    progress.unstarted.remove(&response.index);
+                }
                 return event;
             }
         }

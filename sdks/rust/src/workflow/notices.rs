@@ -1,0 +1,63 @@
+//! The reports about code that a replay may not repeat.
+
+use callboard_proto::host::v1::WorkflowNotice;
+
+const FOREIGN_WAIT: &str = "FOREIGN_WAIT";
+const NATIVE_CONCURRENCY: &str = "NATIVE_CONCURRENCY";
+const STEP_DROPPED: &str = "STEP_DROPPED";
+
+pub(super) fn describe_foreign(function: &str) -> String {
+    format!(
+        "a future outside a step (such as tokio::time::timeout, tokio::time::sleep, tokio::spawn or a channel) in {function}"
+    )
+}
+
+/// Blocks the run if the event has overtaken an operation.
+pub(super) fn foreign_event(function: &str, overtaken: Option<&str>) -> WorkflowNotice {
+    let event = overtaken.map_or_else(
+        || "woke the function".to_owned(),
+        |name| format!("overtook the operation {name:?}"),
+    );
+    let message = format!(
+        "{} {event}, which a replay cannot repeat; use `sleep`, `race` or the operation's timeout, or move the wait into a step",
+        describe_foreign(function)
+    );
+    WorkflowNotice { blocks: overtaken.is_some(), ..warning(FOREIGN_WAIT, message) }
+}
+
+pub(super) fn hidden_wait(function: &str) -> WorkflowNotice {
+    let message = format!(
+        "a branch inside FuturesUnordered or a similar combinator in {function} may wait for something other than an \
+         operation. A lock between branches is harmless, but tokio::time and I/O cannot wake a suspended run; use \
+         `sleep`, `race` or a step for those"
+    );
+    warning(FOREIGN_WAIT, message)
+}
+
+pub(super) fn changing_order(function: &str) -> WorkflowNotice {
+    let message = format!(
+        "{function} polls its branches in a changing order, as tokio::join!, try_join! and select! do without `biased;`, \
+         so a replay may run them in another order; use `biased;`, futures::join! or `race`"
+    );
+    warning(NATIVE_CONCURRENCY, message)
+}
+
+pub(super) fn open_choice(read: &str, other: &str) -> WorkflowNotice {
+    let message = format!(
+        "{read:?} and {other:?} had both ended when the function polled them. FuturesUnordered, or tokio::select! without \
+         `biased;`, may then choose the other one in a replay; keep polling them, or use `race`"
+    );
+    warning(NATIVE_CONCURRENCY, message)
+}
+
+pub(super) fn dropped_step(name: &str) -> WorkflowNotice {
+    let message = format!(
+        "the body of the step {name:?} was dropped before its end. That does not stop spawn_blocking, a spawned task or a \
+         request that is already sent, which can therefore end after the undo; use `uninterruptible_step` for such work"
+    );
+    warning(STEP_DROPPED, message)
+}
+
+fn warning(reason: &str, message: String) -> WorkflowNotice {
+    WorkflowNotice { reason: reason.to_owned(), message, blocks: false }
+}
