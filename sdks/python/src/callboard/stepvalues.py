@@ -12,6 +12,7 @@ from .actor import default_codec
 from .codec import JSON, PROTOBUF, ExactCodec, any_payload, fill_payload, media_type
 from .errors import PayloadError
 from .protocol.callboard.type.v1.type_pb2 import Payload
+from .sortedsets import with_stable_order
 
 #: Larger arguments are sent as a hash.
 ARGUMENT_BYTES_MAX = 4096
@@ -61,14 +62,15 @@ class StepCodec:
             return None
         stored: Any = jsontext.loads(payload.data) if _TYPES.encode() in payload.data else None
         if not _has_types(stored):
-            return typedvalues.with_stable_order(codec.decode(payload))
+            value = codec.decode(payload)
+            return with_stable_order(value) if self._is_declared else value
         try:
             return typedvalues.join(stored["value"], stored[_TYPES])
         except PayloadError:
             # A type such as `dict` would accept the JSON, and return other values than before.
             if not self._is_declared or _is_plain(value := codec.decode(_json(stored["value"]))):
                 raise
-            return value
+            return with_stable_order(value)
 
 
 def fingerprint(name: str, arguments: tuple[object, ...]) -> Payload:

@@ -13,7 +13,7 @@ import enum
 import functools
 import itertools
 from collections import Counter, OrderedDict, deque
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Mapping
 from typing import Any
 
 from google.protobuf import unknown_fields
@@ -25,31 +25,11 @@ from .errors import PayloadError, UnfitError
 from .jsonconverters import SCALARS, is_registered
 from .loadedclasses import name_of
 from .protocol.callboard.type.v1.type_pb2 import Payload
+from .sortedsets import with_stable_order
 
 _MESSAGE = "message "
 _SEQUENCES = (list, tuple, set, frozenset, deque)
 _MAPPINGS = (Counter, OrderedDict, dict)
-
-
-class _SortedSet(set[Any]):
-    def __iter__(self) -> Iterator[Any]:
-        return _in_order(super().__iter__())
-
-
-class _SortedFrozenSet(frozenset[Any]):
-    def __iter__(self) -> Iterator[Any]:
-        return _in_order(super().__iter__())
-
-
-def with_stable_order(value: Any) -> Any:
-    """Makes a set iterate in the same order in every process. Other values stay as they are."""
-    if type(value) not in (set, frozenset) or all(type(item) is int for item in value):
-        return value
-    return _SortedSet(value) if type(value) is set else _SortedFrozenSet(value)
-
-
-def _in_order(items: Iterator[Any]) -> Iterator[Any]:
-    return iter(sorted(items, key=repr))
 
 
 def split(value: Any, *, sort: bool = False) -> tuple[Any, Any]:
@@ -82,7 +62,7 @@ def split(value: Any, *, sort: bool = False) -> tuple[Any, Any]:
 def join(plain: Any, types: Any) -> Any:
     """The inverse of `split`. Raises `PayloadError`."""
     try:
-        return _join(plain, types, functools.cache(_find))
+        return with_stable_order(_join(plain, types, functools.cache(_find)))
     except PayloadError:
         raise
     except Exception as error:
@@ -177,7 +157,7 @@ def _join(plain: Any, types: Any, find: Callable[[str], Any]) -> Any:
     else:
         content = [_join(item, part, find) for item, part in zip(plain, itertools.cycle(parts))]
     if kind in _SEQUENCES:
-        return with_stable_order(kind(content))
+        return kind(content)
     if kind in _MAPPINGS:
         return kind(dict(content))
     return kind(*content) if _is_named_tuple(kind) else _dataclass(kind, content)
