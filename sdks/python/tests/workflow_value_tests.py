@@ -106,6 +106,40 @@ def a_set_has_the_same_order_in_every_process() -> None:
         assert "".join(codec.decode(codec.encode(once))) == "abcdefgh"
 
 
+class Team(BaseModel):
+    members: set[str]
+
+
+@dataclass(frozen=True, slots=True)
+class League:
+    teams: list[Team]
+    groups: dict[str, tuple[frozenset[str], int]]
+
+
+async def nested_sets_are_sorted_in_results_and_inputs() -> None:
+    letters = "abcdefgh"
+    league = League([Team(members=set(letters))], {"g": (frozenset(letters), 1)})
+    orders: set[str] = set()
+
+    @workflow
+    async def season(wf: Workflow, given: League) -> League:
+        declared = await wf.step("declared", lambda: given, returns=League)
+        for one in (given, declared, await wf.step("undeclared", lambda it: it, given)):
+            orders.update(["".join(one.teams[0].members), "".join(one.groups["g"][0])])
+        wf.set_status(declared)
+        return declared
+
+    async with TestNode(season, always_replay=True) as node:
+        assert await season.ref(node.client, "r").run(league) == league
+    assert orders == {letters}
+
+
+def a_set_whose_hashes_are_stable_keeps_its_order() -> None:
+    codec = StepCodec(set[UUID])
+    ids = codec.decode(codec.encode({UUID(int=1), UUID(int=8)}))
+    assert [one.int for one in ids] == [8, 1]
+
+
 def a_fingerprint_ignores_the_order_of_sets_and_keys() -> None:
     one = fingerprint("s", ({0, 8}, {"a": 1, "b": 2}, "x" * 5000))
     assert one == fingerprint("s", ({8, 0}, {"b": 2, "a": 1}, "x" * 5000))

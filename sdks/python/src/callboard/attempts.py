@@ -29,6 +29,8 @@ CHECKPOINT_SECONDS_MAX = 2.0
 UNREACHABLE_SECONDS_MAX = 3600.0
 #: How long a draining host waits for a body that ignores its abort.
 ABORTED_SECONDS_MAX = 30.0
+#: How long a draining host waits to report a step that it has not started.
+UNSTARTED_SECONDS_MAX = 2.0
 
 
 class Attempts:
@@ -40,6 +42,21 @@ class Attempts:
         self.unconfirmed: set[HostedAttempt] = set()
         #: The event loop keeps only weak references to tasks.
         self.tasks: set[asyncio.Task[pb.StepReport]] = set()
+        #: The tasks that report unstarted steps, with the times at which they began.
+        self._unstarted: dict[asyncio.Task[None], float] = {}
+        self._is_closed = False
+
+    @property
+    def is_empty(self) -> bool:
+        """False while a node needs an update."""
+        return not self.unconfirmed and not self._unstarted
+
+    def report_unstarted(self, update: pb.StepUpdate) -> None:
+        """Tells the run that a body will never start, so that the step keeps its only attempt."""
+        if not self._is_closed:
+            task = asyncio.create_task(self._repeat(update))
+            self._unstarted[task] = task.get_loop().time()
+            task.add_done_callback(self._unstarted.pop)
 
     def attach(self, link: Link) -> None:
         """Adds a session that has registered, and reports all attempts."""
@@ -49,15 +66,27 @@ class Attempts:
 
     def delay_drain(self) -> bool:
         """Returns whether a draining host must keep its sessions."""
-        since = asyncio.get_running_loop().time() - ABORTED_SECONDS_MAX
-        return any(attempt.aborted_at > since for attempt in self.unconfirmed)
+        now = asyncio.get_running_loop().time()
+        if any(now - since < UNSTARTED_SECONDS_MAX for since in self._unstarted.values()):
+            return True
+        return any(now - attempt.aborted_at < ABORTED_SECONDS_MAX for attempt in self.unconfirmed)
 
     def close(self) -> None:
         """Aborts all attempts, because the host stops."""
+        self._is_closed = True
         for attempt in list(self.unconfirmed):
             attempt.remove()
-        for task in self.tasks:
+        for task in (*self.tasks, *self._unstarted):
             task.cancel()
+
+    async def _repeat(self, update: pb.StepUpdate) -> None:
+        now = asyncio.get_running_loop().time
+        deadline = now() + UNREACHABLE_SECONDS_MAX
+        results: list[asyncio.Future[pb.StepUpdateResult]] = []
+        # It awaits no result, because the attempt would count as lost while one node hangs.
+        while now() < deadline and not any(one.done() and one.result().done for one in results):
+            results = [one for one in results if not one.done()] + [self.updates.send(update)]
+            await asyncio.sleep(UPDATE_SECONDS)
 
 
 class HostedAttempt:
@@ -87,7 +116,7 @@ class HostedAttempt:
         info = Attempt(
             granted.number,
             key,
-            step_key=body.step_key or key,
+            step_key=key if body.step_key is None else body.step_key,
             _checkpoint=granted.checkpoint,
             _save=lambda checkpoint: self.loop.call_soon_threadsafe(self._save, checkpoint),
         )

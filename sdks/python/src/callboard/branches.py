@@ -15,13 +15,14 @@ from typing import Any, Protocol
 
 from . import foreignwaits
 from .foreignwaits import TOLERATED, ForeignWait
-from .stablesets import NumberedFuture, NumberedTask
+from .losers import BranchTask, current_branch, mark_lost
+from .stablesets import NumberedFuture
 
 #: The scheduler of the current task. It is unset in the body of a step.
 OWNER: contextvars.ContextVar[Branches | None] = contextvars.ContextVar(
     "callboard_branches", default=None
 )
-#: The foreign wait that woke this task, or its creator, while operations were pending.
+#: The foreign wait that has won a race against operations, in this task or in its creator.
 RACED: contextvars.ContextVar[str] = contextvars.ContextVar("callboard_raced", default="")
 
 #: How many rounds of callbacks run before the host's other work gets a turn.
@@ -51,6 +52,8 @@ class Branches:
     def __init__(self, observer: Observer) -> None:
         #: True while a callback of the function runs, or an event is handed over.
         self.is_running = False
+        #: The foreign wait to whose end the function is reacting, if operations were pending.
+        self.foreign_cause = ""
         self._observer: Observer | None = observer
         self._loop = asyncio.get_running_loop()
         self._context = contextvars.Context()
@@ -65,7 +68,7 @@ class Branches:
         self._hold_until: float | None = None
         self._futures = 0
         self._rounds = 0
-        self._raced = ""
+        self._is_race_decided = False
         self._is_scheduled = False
 
     @property
@@ -99,6 +102,19 @@ class Branches:
             waits = [ForeignWait(foreignwaits.of_task(task)) for task in reversed(self._tasks)]
         return min(waits, key=lambda wait: wait.is_uncertain, default=None)
 
+    def end_race(self, losers: set[asyncio.Future[Any]], has_waited: bool) -> None:
+        """Records that `asyncio.wait` returns to the running task while these are pending."""
+        mark_lost(losers, race=object())
+        # A library can race its own I/O, for example to connect to one of several addresses.
+        if (
+            has_waited
+            and self.foreign_cause
+            and not (race := foreignwaits.of_caller()).is_uncertain
+        ):
+            self.foreign_cause += f" in {race.description}"
+            self._is_race_decided = True
+            RACED.set(self.foreign_cause)
+
     def create_future(self) -> asyncio.Future[Any]:
         """Replaces the loop's method."""
         self._futures += 1
@@ -107,7 +123,8 @@ class Branches:
     def create_task(self, work: Any, **options: Any) -> asyncio.Task[Any]:
         """Replaces the loop's method."""
         self._futures += 1
-        task = NumberedTask(self._futures, work, loop=self._loop, **options)
+        task = BranchTask(self._futures, work, loop=self._loop, **options)
+        task.creator = current_branch()
         self._tasks[task] = None
         task.add_done_callback(self._forget, context=self._context)
         return task
@@ -129,15 +146,18 @@ class Branches:
     ) -> asyncio.TimerHandle:
         """Starts a timer with `start`, which is `call_at` or `call_later` with its time."""
         key = object()
+        wait = foreignwaits.of_caller()
         handle = asyncio.Handle(callback, args, self._loop, context)
 
         def expire() -> None:
-            timer, wait = self._timers.pop(key)
-            if not timer.cancelled():
+            self._timers.pop(key, None)
+            if not started.cancelled():
                 self._wake((handle, context), wait.description)
+                self._is_race_decided = foreignwaits.is_timeout(callback) and not wait.is_uncertain
 
         started: asyncio.TimerHandle = start(self.put, expire, context=self._context)
-        self._timers[key] = (started, foreignwaits.of_caller())
+        self._forget_cancelled_timers()
+        self._timers[key] = (started, wait)
         return started
 
     def await_thread(self, thread: asyncio.Future[Any]) -> asyncio.Future[Any]:
@@ -166,12 +186,17 @@ class Branches:
     def _forget(self, task: asyncio.Future[Any]) -> None:
         self._tasks.pop(task, None)
 
+    def _forget_cancelled_timers(self) -> None:
+        """A loop with `wait_for` leaves one in each round."""
+        while self._timers and next(reversed(self._timers.values()))[0].cancelled():
+            self._timers.popitem()
+
     def _wake(self, callback: _Callback, description: str, may_block: bool = True) -> None:
         self._ready.append(callback)
         if self._observer is not None and not callback[1].get(TOLERATED):
             self._observer.warn_of_wait(description)
             if may_block and self._observer.has_pending_operations():
-                self._raced = description
+                self.foreign_cause = description
 
     def _schedule(self) -> None:
         if not self._is_scheduled:
@@ -201,8 +226,8 @@ class Branches:
             handle, context = self._ready.popleft()
             if handle.cancelled():
                 continue
-            if self._raced:
-                context.run(RACED.set, self._raced)
+            if self._is_race_decided and self.foreign_cause:
+                context.run(RACED.set, self.foreign_cause)
             handle._run()
 
     def _hand_over(self) -> bool:
@@ -211,7 +236,8 @@ class Branches:
             if not (deferred := self._deferred.popleft()).done():
                 deferred.set_result(None)
             return True
-        self._raced = ""
+        self.foreign_cause = ""
+        self._is_race_decided = False
         while self._holding:
             if self._holding[0][0] not in self._threads:
                 _copy_outcome(*self._holding.popleft())

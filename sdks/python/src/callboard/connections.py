@@ -151,7 +151,7 @@ class Connector:
                 after_refusal.reset()
             self._lost()
             delay = backoff.next()
-            has_attempts = bool(self._connections.executor.attempts.unconfirmed)
+            has_attempts = not self._connections.executor.attempts.is_empty
             await asyncio.sleep(min(delay, UPDATE_SECONDS) if has_attempts else delay)
 
     async def _watch(self, session: Session, run: asyncio.Task[None]) -> None:

@@ -3,27 +3,30 @@
 from __future__ import annotations
 
 import asyncio
-import builtins
 import contextvars
 import functools
+import secrets
 from collections.abc import Callable, Coroutine
 from dataclasses import dataclass, field
 from typing import Any, TypeVar
 
-from . import errorclasses, foreignwaits, turnresults
+from . import foreignwaits, turnresults
 from .attempts import Attempts, HostedAttempt
 from .branches import OWNER, RACED, Branches, outside
 from .codec import Codec, fill_payload
-from .errors import CallError, PayloadError
+from .errors import PayloadError
 from .features import ATTEMPTS_MINOR
+from .losers import SignalWaits
 from .protocol.callboard.host.v1 import workflow_pb2 as pb
 from .protocol.callboard.host.v1.host_pb2 import Cancelled, Turn, TurnResult
 from .protocol.callboard.type.v1.type_pb2 import ActorId, Payload, RetryPolicy
+from .sortedsets import with_stable_order
 from .stacktraces import stack_trace
 from .streamcalls import StreamCalls
 from .turnprotocols import Link
 from .workflowdef import WorkflowDef
-from .workflowstep import ATTEMPT, StepBody, describe_exception
+from .workflowfailure import describe_failure
+from .workflowstep import ATTEMPT, StepBody, derive_key, describe_exception
 
 T = TypeVar("T")
 #: Returns the request of a compensation, and its body if it is a step.
@@ -31,6 +34,7 @@ _Compensate = Callable[[pb.UndoOperation], tuple[pb.WorkflowRequest, StepBody | 
 
 WATCH_AFTER_SECONDS = 0.1
 IDLE_SECONDS = 0.002
+NONCE_BYTES = 16
 #: How many operations raise CancelledError after the end. Later ones never return, because a loop
 #: that catches every exception would otherwise stall the event loop.
 LATE_OPERATIONS_MAX = 1_000
@@ -53,7 +57,8 @@ class _Operation:
 
 def decode(codec: Codec[T], payload: Payload) -> T:
     """Decodes a payload that may be empty. Raises `PayloadError`."""
-    return codec.decode(payload) if payload.content_type else codec.missing()
+    value: T = with_stable_order(codec.decode(payload)) if payload.content_type else codec.missing()
+    return value
 
 
 class Execution:
@@ -84,8 +89,8 @@ class Execution:
         self._context = outside()
         self._warnings: set[str] = set()
         self._is_blocked = False
-        #: The outcomes that the function waits for, with the names of their signals.
-        self._awaited: dict[asyncio.Future[pb.WorkflowResponse], str] = {}
+        self._awaited_outcomes = 0
+        self._signals = SignalWaits()
         self._patches: dict[str, asyncio.Future[pb.WorkflowResponse]] = {}
         self._index = 0
         self._late_operations = 0
@@ -135,26 +140,31 @@ class Execution:
     ) -> pb.WorkflowResponse:
         """Returns the final response to a request."""
         signal = request.signal.signal
-        if signal and signal in self._awaited.values():
+        if signal and self._signals.is_awaited(signal):
             # If the earlier wait was just cancelled, the node must learn of that first.
             await self._branches.defer()
         await self.check_usable(request.name)
         self._check_branch(request)
+        if signal:
+            request.signal.may_follow_loser = self._signals.begin(request.name, signal)
         if request.HasField("patch"):
             if request.name not in self._patches:
                 self._patches[request.name] = self._start(_Operation(request))
             outcome = asyncio.shield(self._patches[request.name])
         else:
             outcome = self._start(_Operation(request, body))
-        self._awaited[outcome] = signal
+        self._awaited_outcomes += 1
+        has_value = False
         try:
             response = await outcome
+            has_value = response.HasField("value")
         except asyncio.CancelledError:
             if request.name and not request.HasField("patch") and not self._ended.is_set():
                 self._abandon(request.name)
             raise
         finally:
-            del self._awaited[outcome]
+            self._awaited_outcomes -= 1
+            self._signals.end(request.name, has_value)
         await self.check_usable(request.name)
         return response
 
@@ -204,10 +214,10 @@ class Execution:
 
     def has_pending_operations(self) -> bool:
         """Returns whether the function waits for an outcome."""
-        return bool(self._awaited)
+        return self._awaited_outcomes > 0
 
     def warn_of_wait(self, description: str) -> None:
-        """Reports a foreign wait whose end has not changed a request."""
+        """Reports a foreign wait that has delayed a task."""
         self._warn("FOREIGN_WAIT", f"the function waits for {description}; {foreignwaits.ADVICE}")
 
     def _warn(self, reason: str, message: str) -> None:
@@ -223,15 +233,22 @@ class Execution:
                 f"{foreignwaits.of_caller().description} runs in a task that the function has not "
                 "created, so a replay may change its order; create the task in the function",
             )
-        if not (wait := RACED.get()):
+        kind = request.WhichOneof("request")
+        if kind in ("signal", "finish", "restart") and (
+            unread := self._signals.describe_unread(request.signal.signal)
+        ):
+            self._warn("OVERLAPPING_WAITS", unread)
+        wait = RACED.get() or (self._branches.foreign_cause if kind == "abandon" else "")
+        if not wait:
             return
-        message = f"{wait} has ended while operations were pending; {foreignwaits.ADVICE}"
+        effect = f"cancelled {request.name!r}" if kind == "abandon" else "decided a race"
+        message = f"{wait} has {effect}; {foreignwaits.ADVICE}"
         if self._number:
             notice = pb.WorkflowNotice(reason="FOREIGN_WAIT", message=message, blocks=True)
             self._send(pb.WorkflowRequest(notice=notice))
             self._is_blocked = True
-        elif request.HasField("abandon"):
-            finish, result = _describe_failure(RuntimeError(message))
+        elif kind == "abandon":
+            finish, result = describe_failure(RuntimeError(message))
             response = self._start(_Operation(pb.WorkflowRequest(finish=finish)))
             response.add_done_callback(lambda _: self._end(result))
             self._is_blocked = True
@@ -262,7 +279,7 @@ class Execution:
             raise
         except BaseException as error:
             await self.check_usable("")
-            finish, result = _describe_failure(error)
+            finish, result = describe_failure(error)
         await self.request(pb.WorkflowRequest(finish=finish))
         return result
 
@@ -301,6 +318,8 @@ class Execution:
             attempt.detach()
 
     async def _compensate(self, operation: _Operation, undo: pb.UndoOperation) -> None:
+        if not self._number and not undo.idempotency_key:
+            undo.idempotency_key = derive_key(self._turn.execution.token, undo.of)
         try:
             await self._start(_Operation(*self.compensations[undo.of](undo)))
         except Exception as error:
@@ -311,6 +330,8 @@ class Execution:
         if operation.request.HasField("step"):
             operation.request.step.sends_updates = self._number > 0
             operation.retry = operation.request.step.retry
+            if self._number and operation.retry.attempts_max == 1:
+                operation.request.step.nonce = secrets.token_hex(NONCE_BYTES)
         self._send(operation.request, operation)
         return self._track(operation.outcome)
 
@@ -344,6 +365,7 @@ class Execution:
         result.turn_id = self._turn.turn_id
         if (frame := self._link.frame(result.ByteSize())) is not None:
             frame.result.CopyFrom(result)
+        self._report_unstarted()
         self._pending.clear()
         self.compensations.clear()
         self._branches.close()
@@ -359,6 +381,14 @@ class Execution:
         else:
             self._unwind()
 
+    def _report_unstarted(self) -> None:
+        token = self._turn.execution.token
+        for operation in self._pending.values():
+            if nonce := operation.request.step.nonce:
+                name = operation.request.name
+                update = pb.StepUpdate(run=self.actor, token=token, name=name, unstarted=nonce)
+                outside().run(self._attempts.report_unstarted, update)
+
     def _unwind(self, _: object = None) -> None:
         self._unwinding.set()
         for future in self._unfinished:
@@ -373,24 +403,3 @@ def _complete(outcome: asyncio.Future[pb.WorkflowResponse], response: pb.Workflo
 def _check_outside_step(name: str) -> None:
     if ATTEMPT.get() is not None:
         raise RuntimeError(f"operation {name!r} is inside a step, which a replay does not run")
-
-
-def _describe_failure(error: BaseException) -> tuple[pb.WorkflowFinish, TurnResult]:
-    finish = pb.WorkflowFinish()
-    cause = _main_cause(error)
-    if isinstance(cause, CallError):
-        cause.fill(finish.failure)
-        finish.error_class = errorclasses.describe(cause)
-        return finish, TurnResult(error=finish.failure)
-    describe_exception(cause).fill(finish.exception)
-    finish.stack_trace = stack_trace(error)
-    return finish, TurnResult(error=finish.exception, stack_trace=finish.stack_trace)
-
-
-def _main_cause(error: BaseException) -> BaseException:
-    """Unwraps the errors of a TaskGroup. A bug takes precedence, so that it blocks the run."""
-    if not isinstance(error, getattr(builtins, "BaseExceptionGroup", ())):
-        return error
-    group: Any = error
-    causes = [_main_cause(one) for one in group.exceptions]
-    return next((one for one in causes if not isinstance(one, CallError)), causes[0])

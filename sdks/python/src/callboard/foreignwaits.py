@@ -49,6 +49,11 @@ def of_caller() -> ForeignWait:
     return ForeignWait(_describe(frames, "a timer or a thread"), is_of_library or TOLERATED.get())
 
 
+def is_timeout(callback: object) -> bool:
+    """Returns whether a timer is that of `wait`, `wait_for`, `as_completed` or `timeout`."""
+    return getattr(callback, "__module__", "") in ("asyncio.tasks", "asyncio.timeouts")
+
+
 def of_task(task: object) -> str:
     """Describes what a suspended task waits for."""
     return _describe(_frames(task), "a future")

@@ -17,6 +17,8 @@ from .branches import OWNER, Branches, outside
 from .workflowstep import STEP
 
 _MARKER = "_callboard_hooks"
+_TASKS: Any = asyncio.tasks
+_native_wait = _TASKS._wait
 
 
 def install(loop: asyncio.AbstractEventLoop) -> None:
@@ -29,6 +31,22 @@ def install(loop: asyncio.AbstractEventLoop) -> None:
         if not name.startswith("_"):
             setattr(loop, name, getattr(hooks, name))
     stablesets.install(lambda: _owner(None) is not None)
+    # Replacing `asyncio.wait` itself would miss the modules that have already imported it.
+    _TASKS._wait = _wait
+
+
+def _wait(futures: Any, *args: Any, **options: Any) -> Any:
+    waiting = _native_wait(futures, *args, **options)
+    owner = _owner(None)
+    return waiting if owner is None else _observe_race(owner, futures, waiting)
+
+
+async def _observe_race(owner: Branches, futures: Any, waiting: Any) -> Any:
+    done_before = sum(future.done() for future in futures)
+    done, pending = await waiting
+    if pending:
+        owner.end_race(pending, has_waited=len(done) > done_before)
+    return done, pending
 
 
 def _owner(context: Context | None) -> Branches | None:

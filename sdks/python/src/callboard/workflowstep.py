@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import copy
+import hashlib
 import inspect
 import threading
 from collections.abc import Callable
@@ -25,6 +26,7 @@ from .telemetry import TurnSpan
 from .threads import Threads
 
 CHECKPOINT_BYTES_MAX = 16 * 1024
+_KEY_LENGTH = 32
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,7 +39,8 @@ class Attempt:
     idempotency_key: str
     #: Set when a blocking body should stop. An async body is also cancelled.
     aborted: threading.Event = field(default_factory=threading.Event)
-    #: In a compensation, the idempotency key of its step. In a step, its own key.
+    #: In a compensation, the idempotency key of its step, or "" if that is unknown. In a step, its
+    #: own key.
     step_key: str = ""
     _checkpoint: Payload = field(default_factory=Payload, repr=False, compare=False)
     _save: Callable[[Payload], object] | None = field(default=None, repr=False, compare=False)
@@ -70,8 +73,13 @@ class StepBody:
     function: Callable[..., object]
     encode: Callable[[object], Payload]
     #: For a compensation, the idempotency key of its step.
-    step_key: str = ""
+    step_key: str | None = None
     arguments: tuple[object, ...] = ()
+
+
+def derive_key(token: str, name: str) -> str:
+    """Returns the idempotency key that the node gives a step."""
+    return hashlib.sha256(f"{token}\n{name}".encode()).hexdigest()[:_KEY_LENGTH]
 
 
 def describe_exception(error: BaseException) -> CallError:

@@ -248,6 +248,7 @@ class StepOperation(_message.Message):
     ARGUMENTS_FIELD_NUMBER: _typing.Literal[6]
     SENDS_UPDATES_FIELD_NUMBER: _typing.Literal[7]
     MAY_BE_EAGER_FIELD_NUMBER: _typing.Literal[8]
+    NONCE_FIELD_NUMBER: _typing.Literal[9]
     @_builtins.property
     def retry(self) -> _callboard_type_v1_type_pb2.RetryPolicy:
         """The retry policy for uncaught exceptions, retryable errors, timeouts and lost hosts."""
@@ -276,6 +277,10 @@ class StepOperation(_message.Message):
     """True if the step's attempts outlive the turn, and the host sends StepUpdate for them."""
     may_be_eager: _builtins.bool
     """True if the host starts this step before asking whenever WorkflowResponse.eager allows that."""
+    nonce: _builtins.str
+    """For a step with a single attempt, a random text of at most 64 bytes that no other request has; see
+    StepUpdate.unstarted.
+    """
     def __init__(
         self,
         *,
@@ -287,6 +292,7 @@ class StepOperation(_message.Message):
         arguments: _callboard_type_v1_type_pb2.Payload | None = ...,
         sends_updates: _builtins.bool | None = ...,
         may_be_eager: _builtins.bool | None = ...,
+        nonce: _builtins.str | None = ...,
     ) -> None: ...
     def HasField(self, field_name: _typing.Literal["retry", "limit", "report", "arguments"]) -> _builtins.bool: ...
 
@@ -342,6 +348,7 @@ class StepUpdate(_message.Message):
     REPORT_FIELD_NUMBER: _typing.Literal[9]
     WRITE_FIELD_NUMBER: _typing.Literal[10]
     MISSED_FIELD_NUMBER: _typing.Literal[11]
+    UNSTARTED_FIELD_NUMBER: _typing.Literal[12]
     id: _builtins.int
     """A number that the StepUpdateResult repeats."""
     @_builtins.property
@@ -376,6 +383,10 @@ class StepUpdate(_message.Message):
     """True if there is no attempt: a thread that the SDK did not know has requested the operation `name` after its
     execution had been suspended. The node calls the function again, and waits longer for its threads.
     """
+    unstarted: _builtins.str
+    """The StepOperation.nonce of a request whose body the host has not started, and never will, because the turn has
+    ended. If it is set, only id, run, token and name are read.
+    """
     def __init__(
         self,
         *,
@@ -390,6 +401,7 @@ class StepUpdate(_message.Message):
         report: StepReport | None = ...,
         write: CallOperation | None = ...,
         missed: _builtins.bool | None = ...,
+        unstarted: _builtins.str | None = ...,
     ) -> None: ...
     def HasField(self, field_name: _typing.Literal["run", "retry", "checkpoint", "report", "write"]) -> _builtins.bool: ...
 
@@ -450,17 +462,24 @@ class SignalOperation(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
     SIGNAL_FIELD_NUMBER: _typing.Literal[1]
     TIMEOUT_MS_FIELD_NUMBER: _typing.Literal[2]
+    MAY_FOLLOW_LOSER_FIELD_NUMBER: _typing.Literal[3]
     signal: _builtins.str
     """The signal's name, without scopes."""
     timeout_ms: _builtins.int
     """How long to wait, in milliseconds. Unset means without a limit, and 0 takes only a signal that has arrived."""
+    may_follow_loser: _builtins.bool
+    """True if an earlier wait for this signal may have lost a race of the language, without being abandoned or paused.
+    This wait can then receive the signal first. If it is false, waits receive signals in the order of their requests.
+    If it is unset, they do too, but the node blocks the run when it sees the usual form of such a race.
+    """
     def __init__(
         self,
         *,
         signal: _builtins.str | None = ...,
         timeout_ms: _builtins.int | None = ...,
+        may_follow_loser: _builtins.bool | None = ...,
     ) -> None: ...
-    def HasField(self, field_name: _typing.Literal["timeout_ms"]) -> _builtins.bool: ...
+    def HasField(self, field_name: _typing.Literal["timeout_ms", "may_follow_loser"]) -> _builtins.bool: ...
 
 
 class CallOperation(_message.Message):
