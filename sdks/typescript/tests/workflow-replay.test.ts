@@ -34,7 +34,8 @@ async function start(body: Body) {
   const run = node.client.workflow(any, String(index));
   await run.start(index);
   const waitsFor = (name: string) => until(() => run.status(), ({ waiting }) => waiting.some((wait) => wait.name === name));
-  return Object.assign(run, { waitsFor });
+  const warnings = async () => ((await run.status()).warnings ?? []).map(({ reason }) => reason);
+  return Object.assign(run, { waitsFor, warnings });
 }
 
 test("a replay and an undo receive dates, maps and messages", async () => {
@@ -108,6 +109,31 @@ for (const [name, wait] of FOREIGN_WAITS) {
   });
 }
 
+test("a timer blocks a run if it wins against an async function", async () => {
+  const run = await start((wf) => Promise.race([(async () => await wf.signal("never"))(), pause(50)]));
+  await assert.rejects(run.result(), { reason: "RUN_BLOCKED", message: /setTimeout at/ });
+  await run.cancel();
+});
+
+const DELAYS: Record<string, (wf: Workflow) => Promise<unknown>> = {
+  "a timer": () => new Promise((resolve) => setTimeout(resolve, 700)),
+  "a race of timers": () => pause(5).then(() => Promise.race([pause(5), pause(500)])),
+  "a timer that wins wf.race": (wf) => wf.race("race", { never: (wf) => wf.signal("never"), nap: () => pause(50) }),
+};
+for (const [name, delay] of Object.entries(DELAYS)) {
+  test(`${name} in a parallel branch only warns`, async () => {
+    let effects = 0;
+    const run = await start(async (wf) => {
+      await Promise.all([wf.signal("first"), delay(wf).then(() => wf.step("late", () => ++effects)).then(() => wf.signal("second"))]);
+      return wf.step("last", () => ++effects);
+    });
+    await run.waitsFor("second");
+    await run.signal("first");
+    await run.signal("second");
+    assert.deepEqual([await run.result(), await run.warnings()], [2, ["FOREIGN_WAIT"]]);
+  });
+}
+
 test("I/O without pending operations only warns", async () => {
   const run = await start((wf) => readFile(new URL(import.meta.url)).then(() => wf.step("effect", () => 1)));
   assert.equal(await run.result(), 1);
@@ -158,7 +184,7 @@ test("a branch that yields ends its reaction before the next outcome", async () 
 /** Each function loses a race with a wait for `stop`, and returns the code that later reads that signal. */
 const LOST_RACES: Record<string, (wf: Workflow) => Promise<() => unknown>> = {
   "a new wait": async (wf) => {
-    await Promise.race([wf.signal("stop").then(() => "stopped"), wf.now("won")]);
+    await Promise.race([wf.signal("stop"), wf.now("won")]);
     return async () => (await wf.scope("next").signal("stop", { timeout: 0 }))?.value;
   },
   "a new wait, also if the race ended at once": async (wf) => {
@@ -187,6 +213,52 @@ for (const [reader, lose] of Object.entries(LOST_RACES)) {
     assert.equal(await run.result(), 7);
   });
 }
+
+/** Each function leaves a wait for `stop` that cannot be paused at once. */
+const ACTIVE_LOSERS: Record<string, Body> = {
+  "has lost twice": async (wf) => {
+    const stop = wf.signal("stop");
+    await Promise.race([stop, wf.step("one", () => 1)]);
+    await Promise.race([stop, wf.step("two", () => 2)]);
+  },
+  "has lost inside an async function": (wf) => Promise.race([(async () => await wf.signal("stop"))(), wf.step("one", () => 1)]),
+  "has lost with a callback": (wf) => Promise.race([wf.signal("stop").then(() => true), wf.step("one", () => 1)]),
+};
+for (const [name, lose] of Object.entries(ACTIVE_LOSERS)) {
+  test(`a wait that ${name} leaves a signal to a later wait`, async () => {
+    const run = await start((wf) => lose(wf).then(() => wf.scope("next").signal("stop")));
+    await run.waitsFor("next/stop");
+    await run.signal("stop", 1);
+    await run.signal("stop", 2).catch((error) => assert.equal(error.reason, "RUN_FINISHED"));
+    assert.equal(await run.result(), 1);
+  });
+
+  test(`a wait that ${name} is reported if it takes a signal between two rounds`, async () => {
+    const run = await start((wf) => lose(wf).then(() => wf.signal("go")).then(() => wf.scope("next").signal("stop", { timeout: 0 })));
+    await run.waitsFor("go");
+    await run.signal("stop");
+    await run.signal("go");
+    await run.result();
+    assert.deepEqual(await run.warnings(), ["OVERLAPPING_WAITS"]);
+  });
+}
+
+test("a poll of a paused wait is reported", async () => {
+  const run = await start(async (wf) => {
+    const stop = wf.signal("stop");
+    await Promise.race([stop, wf.now("won")]);
+    return Promise.race([stop, "not yet"]);
+  });
+  assert.deepEqual([await run.result(), await run.warnings()], ["not yet", ["OVERLAPPING_WAITS"]]);
+});
+
+test("two intended waits receive their signals in order", async () => {
+  const run = await start((wf) => Promise.all([wf.signal("vote"), wf.step("work", () => 1).then(() => wf.scope("next").signal("vote"))]));
+  await run.waitsFor("next/vote");
+  await run.signal("vote", 1);
+  await run.signal("vote", 2);
+  assert.deepEqual([await run.result(), await run.warnings()], [[1, 2], []]);
+});
 
 test("a caller starts a run with a signal, and watches its status", async () => {
   const run = node.client.workflow(rental, "a");

@@ -20,20 +20,33 @@ const CHECKPOINT_MAX_MS = 2_000;
 const UNREACHABLE_MAX_MS = 3_600_000;
 /** How long a draining host waits for a body that ignores its abort. */
 const ABORTED_MAX_MS = 30_000;
+/** How long a draining host waits to report a step that it has not started. */
+const UNSTARTED_MAX_MS = 2_000;
+
+/** A step whose body will never start. It keeps its only attempt if its run learns of that. */
+interface Unstarted {
+  readonly update: object;
+  readonly since: number;
+  sentAt: number;
+}
 
 export class AttemptRegistry implements AttemptReporter {
   readonly outlivesTurn = true;
   readonly updates = new StepUpdates();
   readonly #attempts = new Map<Attempt, { sentAt: number; reachedAt: number; hasCheckpoint: boolean }>();
+  readonly #unstarted = new Set<Unstarted>();
   #timer: NodeJS.Timeout | undefined;
   #now = 0;
 
   get isEmpty(): boolean {
-    return this.#attempts.size === 0;
+    return this.#attempts.size + this.#unstarted.size === 0;
   }
 
   /** True if a draining host must keep its sessions. */
   get delaysDrain(): boolean {
+    if ([...this.#unstarted].some(({ since }) => this.#now - since < UNSTARTED_MAX_MS)) {
+      return true;
+    }
     return [...this.#attempts.keys()].some(({ abortedAt = Infinity }) => abortedAt > performance.now() - ABORTED_MAX_MS);
   }
 
@@ -41,17 +54,19 @@ export class AttemptRegistry implements AttemptReporter {
   attach(session: Push): void {
     this.updates.attach(session);
     this.#attempts.forEach((_, attempt) => void this.update(attempt));
+    this.#unstarted.forEach((step) => void this.#reportUnstarted(step));
   }
 
   /** Aborts all attempts, because the host has stopped. */
   close(): void {
     this.#attempts.forEach((_, attempt) => attempt.abort());
     this.#attempts.clear();
+    this.#unstarted.clear();
   }
 
   add(attempt: Attempt): void {
     this.#attempts.set(attempt, { sentAt: this.#now, reachedAt: this.#now, hasCheckpoint: false });
-    this.#timer ??= setInterval(() => this.#tick(), TICK_MS).unref();
+    this.#startTimer();
   }
 
   remove(attempt: Attempt): void {
@@ -125,9 +140,29 @@ export class AttemptRegistry implements AttemptReporter {
     void this.updates.send({ ...identityOf(execution, name), missed: true });
   }
 
+  unstarted(execution: WorkflowExecution, name: string, nonce: string): void {
+    const step = { update: { ...identityOf(execution, name), unstarted: nonce }, since: this.#now, sentAt: this.#now };
+    this.#unstarted.add(step);
+    this.#startTimer();
+    void this.#reportUnstarted(step);
+  }
+
+  async #reportUnstarted(step: Unstarted): Promise<void> {
+    step.sentAt = this.#now;
+    const { done } = await this.updates.send(step.update);
+    if (done || this.#now - step.since > UNREACHABLE_MAX_MS) {
+      this.#unstarted.delete(step);
+    }
+  }
+
+  #startTimer(): void {
+    this.#timer ??= setInterval(() => this.#tick(), TICK_MS).unref();
+  }
+
   #tick(): void {
     this.#now += TICK_MS;
     this.#attempts.forEach(({ sentAt }, attempt) => this.#now - sentAt >= UPDATE_MS && void this.update(attempt));
+    this.#unstarted.forEach((step) => this.#now - step.sentAt >= UPDATE_MS && void this.#reportUnstarted(step));
     if (this.isEmpty) {
       clearInterval(this.#timer);
       this.#timer = undefined;

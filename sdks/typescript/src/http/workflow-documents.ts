@@ -54,7 +54,11 @@ function contentText({ case: kind, value }: WorkflowRequest["request"], { index,
     case "sleep":
       return objectText({ duration_ms: Number(value.durationMs), until_ms: Number(value.untilMs) });
     case "signal":
-      return objectText({ signal: value.signal, timeout_ms: value.timeoutMs === undefined ? undefined : Number(value.timeoutMs) });
+      return objectText({
+        signal: value.signal,
+        timeout_ms: value.timeoutMs === undefined ? undefined : Number(value.timeoutMs),
+        may_follow_loser: isOld ? undefined : value.mayFollowLoser,
+      });
     case "call":
     case "tell":
     case "child":

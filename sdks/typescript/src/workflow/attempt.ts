@@ -33,12 +33,20 @@ export interface AttemptReporter {
   write(attempt: Attempt, write: StreamWrite): Promise<CallOutcome>;
   /** Reports an operation of a suspended execution. */
   missed(execution: WorkflowExecution, name: string): void;
+  /** Reports a step whose body will never start. It is absent if the proxy does that. */
+  unstarted?(execution: WorkflowExecution, name: string, nonce: string): void;
 }
 
 export const EMPTY = { $typeName: "callboard.host.v1.WorkflowEmpty" } as const;
 export const NO_REPORT: StepReport = { $typeName: "callboard.host.v1.StepReport", outcome: { case: undefined }, stackTrace: "", errorClass: "" };
+const KEY_LENGTH = 32;
 const WATCH_AFTER_MS = 100;
 const CHECKPOINT_BYTES_MAX = 16 * 1_024;
+
+/** Returns the idempotency key that the node gives a step. */
+export function deriveKey(token: string, name: string): string {
+  return createHash("sha256").update(`${token}\n${name}`).digest("hex").slice(0, KEY_LENGTH);
+}
 
 /** One attempt, which starts when it is created. Most bodies use neither the signal nor the key, so both are lazy. */
 export class Attempt implements StepContext {
@@ -87,11 +95,11 @@ export class Attempt implements StepContext {
   }
 
   get idempotencyKey(): string {
-    return (this.#key ??= createHash("sha256").update(`${this.execution.token}\n${this.step.name}`).digest("hex").slice(0, 32));
+    return (this.#key ??= deriveKey(this.execution.token, this.step.name));
   }
 
   get stepKey(): string {
-    return this.step.stepKey || this.idempotencyKey;
+    return this.step.stepKey ?? this.idempotencyKey;
   }
 
   get checkpoint(): unknown {

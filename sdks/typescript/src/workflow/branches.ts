@@ -1,11 +1,12 @@
 /** Hands events to a workflow function one at a time, and notices when something else wakes the function. */
 import type { ForeignWait } from "../gen/callboard/host/v1/workflow_pb.js";
 import { callSite } from "./call-site.js";
+import { NativeRaces } from "./native-races.js";
 
 /** The execution, as its branches see it. */
 export interface BranchObserver {
   hasPendingOperations(): boolean;
-  notice(message: string, blocks: boolean): void;
+  notice(reason: string, message: string, blocks: boolean): void;
 }
 
 /** A timer or a request that the function has started outside a step. */
@@ -14,6 +15,8 @@ export interface NativeWait {
   readonly isOfLibrary: boolean;
   /** The number of events that had been handed over at its start. */
   readonly events: number;
+  /** The reaction that has started it. */
+  readonly reaction: number;
   isPending(): boolean;
 }
 
@@ -34,8 +37,10 @@ function closeIteration(): void {
 }
 
 export class Branches {
+  /** The number of times that an event, also a foreign one, has woken the function. */
+  reaction = 0;
   /** The number of events that have been handed over. */
-  events = 0;
+  #events = 0;
   /** Unset after the execution's end, so that a leaked async context does not keep the execution alive. */
   #observer: BranchObserver | undefined;
   #queue: ((() => void) | undefined)[] = [];
@@ -47,9 +52,12 @@ export class Branches {
   #waits: Set<NativeWait> | undefined;
   /** The native wait that has ended since the last event. */
   #cause: string | undefined;
-  /** The native wait that has woken the function while operations were pending. */
+  /** The native wait that has caused this reaction, if operations were pending. */
+  #wokenBy: string | undefined;
+  /** The native wait that has won a race against an operation. */
   #raced: string | undefined;
-  #hasWarned = false;
+  #races: NativeRaces | undefined;
+  #warnings: Set<string> | undefined;
 
   constructor(observer: BranchObserver) {
     this.#observer = observer;
@@ -57,6 +65,10 @@ export class Branches {
 
   get isOpen(): boolean {
     return this.#observer !== undefined;
+  }
+
+  get races(): NativeRaces {
+    return (this.#races ??= new NativeRaces(this));
   }
 
   /** True if no event is queued, and no branch has yielded. */
@@ -72,7 +84,9 @@ export class Branches {
 
   /** Records that the function is about to react to its start or to a response. */
   begin(): void {
-    this.events += 1;
+    this.#events += 1;
+    this.reaction += 1;
+    this.#wokenBy = undefined;
     this.#yields = 0;
     this.#resume();
   }
@@ -80,6 +94,7 @@ export class Branches {
   close(): void {
     this.#observer = undefined;
     this.#waits = undefined;
+    this.#races?.close();
   }
 
   /** Holds back events while a branch yields with `setImmediate`. Call it just before the yield. */
@@ -100,7 +115,10 @@ export class Branches {
   /** Records a native wait of the running code. Returns the function to call when the wait ends. */
   beginWait(construct: string, isPending: (isOfLibrary: boolean) => boolean = () => true): (wakes?: boolean) => void {
     const { place, isOfLibrary } = callSite();
-    const wait = { description: construct + place, isOfLibrary, events: this.events, isPending: () => isPending(isOfLibrary) };
+    if (!isOfLibrary) {
+      this.observe();
+    }
+    const wait = { description: construct + place, isOfLibrary, events: this.#events, reaction: this.reaction, isPending: () => isPending(isOfLibrary) };
     (this.#waits ??= new Set()).add(wait);
     return (wakes = true) => {
       if (construct !== "setInterval") {
@@ -110,7 +128,7 @@ export class Branches {
         this.#iteration = -1;
         this.#cause = wait.description;
         if (!isOfLibrary) {
-          this.#warn(wait.description);
+          this.#warnOfWait(wait.description);
         }
       }
     };
@@ -124,18 +142,35 @@ export class Branches {
     const description = this.#cause ?? `a timer, I/O or other promise before the code${callSite().place}`;
     // The cause may be another run, for example through a shared semaphore.
     const isCertain = this.#cause !== undefined || !isIterationOpen;
-    if (isCertain && this.#observer.hasPendingOperations()) {
-      this.#raced ??= description;
-    }
-    this.#warn(description);
+    this.#wokenBy = isCertain && this.#observer.hasPendingOperations() ? description : undefined;
+    this.reaction += 1;
+    this.#warnOfWait(description);
     this.#resume();
+  }
+
+  /** Returns the number of pending native waits that have begun in this reaction or a later one. */
+  countPendingWaits(since: number): number {
+    return this.#pendingWaits().filter(({ reaction }) => reaction >= since).length;
+  }
+
+  /** Notes whether a foreign event has decided a race against operations, which began in the reaction `since`. */
+  endRace(since: number): void {
+    this.observe();
+    if (this.reaction > since) {
+      this.#raced ??= this.#wokenBy;
+    }
+  }
+
+  /** Warns of the signals that are lost when the function ends or restarts. */
+  checkEnd(restarts: boolean): void {
+    this.#races?.reportUnread((_, isCertain) => isCertain || restarts);
   }
 
   /** Blocks the run if a replay may not repeat the request that follows. */
   checkRequest(): void {
     this.observe();
     if (this.#raced !== undefined) {
-      this.#observer?.notice(`The wait for ${this.#raced} has ended while operations were pending. ${ADVICE}`, true);
+      this.#observer?.notice("FOREIGN_WAIT", `The wait for ${this.#raced} has decided a race. ${ADVICE}`, true);
     }
   }
 
@@ -143,19 +178,29 @@ export class Branches {
   foreignWait(): ForeignWait | undefined {
     const hasOperations = this.#observer?.hasPendingOperations();
     // A timer that has lost a race against an operation keeps running, although nothing waits for it.
-    const waits = [...(this.#waits ?? [])]
-      .filter((wait) => wait.isPending())
-      .map(({ description, isOfLibrary, events }) => ({ description, uncertain: hasOperations === true && (isOfLibrary || events < this.events) }));
+    const waits = this.#pendingWaits()
+      .map(({ description, isOfLibrary, events }) => ({ description, uncertain: hasOperations === true && (isOfLibrary || events < this.#events) }));
     const unknown = hasOperations ? undefined : { description: "a promise that is not an operation", uncertain: false };
     const wait = waits.find(({ uncertain }) => !uncertain) ?? waits[0] ?? unknown;
     return wait && { $typeName: "callboard.host.v1.ForeignWait", ...wait };
   }
 
-  #warn(description: string): void {
-    if (!this.#hasWarned) {
-      this.#hasWarned = true;
-      this.#observer?.notice(`The function waits for ${description}. ${ADVICE}`, false);
+  /** Sends the first warning of each kind. */
+  warn(reason: string, message: string): void {
+    if (!this.#warnings?.has(reason)) {
+      (this.#warnings ??= new Set()).add(reason);
+      this.#observer?.notice(reason, message, false);
     }
+  }
+
+  #warnOfWait(description: string): void {
+    this.warn("FOREIGN_WAIT", `The function waits for ${description}. ${ADVICE}`);
+  }
+
+  /** Also forgets the timers that were cleared. */
+  #pendingWaits(): NativeWait[] {
+    this.#waits?.forEach((wait) => wait.isPending() || this.#waits?.delete(wait));
+    return [...(this.#waits ?? [])];
   }
 
   #resume(): void {

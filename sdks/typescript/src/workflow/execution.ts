@@ -64,6 +64,9 @@ export class WorkflowExecution implements BranchObserver {
   readonly reporter: AttemptReporter | undefined;
   /** The attempts whose end the turn has not confirmed. */
   readonly attempts = new Set<Attempt>();
+  readonly branches = new Branches(this);
+  /** The names of the single-attempt steps that have neither an attempt nor an outcome, by nonce. */
+  unstarted: Map<string, string> | undefined;
   patches: Map<string, Promise<boolean>> | undefined;
   /** Sends the request of an eager step that the node does not know yet. */
   announce: (() => void) | undefined;
@@ -74,7 +77,6 @@ export class WorkflowExecution implements BranchObserver {
   #index = 0;
   /** The index of the last request whose response nothing waits for. */
   #unawaitedIndex = -1;
-  readonly #branches = new Branches(this);
   #writes: Set<(outcome: CallOutcome) => void> | undefined;
   /** True from the answer that allows a suspension until the function continues. */
   #isIdle = false;
@@ -104,8 +106,8 @@ export class WorkflowExecution implements BranchObserver {
       return error instanceof BrokenSchemaError ? this.fail(error) : this.#end(refused(badArgument(this.def.type, messageOf(error))));
     }
     this.#eager = eager;
-    this.#branches.begin();
-    void runAs({ actor: this.spec.actor, action: this.spec.action, branches: this.#branches }, () => this.#run(input));
+    this.branches.begin();
+    void runAs({ actor: this.spec.actor, action: this.spec.action, branches: this.branches }, () => this.#run(input));
   }
 
   /** Suspends the execution. */
@@ -114,27 +116,27 @@ export class WorkflowExecution implements BranchObserver {
   }
 
   receive(response: WorkflowResponse): void {
-    if (this.#pending.size === 1 && this.#branches.isSettled) {
+    if (this.#pending.size === 1 && this.branches.isSettled) {
       return this.#deliver(response);
     }
-    this.#branches.put(() => this.#deliver(response));
+    this.branches.put(() => this.#deliver(response));
   }
 
   answerIdleCheck({ number, quick }: { number: number; quick?: boolean }): void {
     const answer = (): void => {
       this.#isIdle = !quick;
-      this.send({ name: "", foreignWait: quick || this.number === 0 ? undefined : this.#branches.foreignWait() }, { case: "idle", value: number });
+      this.send({ name: "", foreignWait: quick || this.number === 0 ? undefined : this.branches.foreignWait() }, { case: "idle", value: number });
     };
-    this.#branches.put(quick ? answer : () => setTimeout(() => setTimeout(() => this.#branches.put(answer), IDLE_TIMER_MS), IDLE_TIMER_MS));
+    this.branches.put(quick ? answer : () => setTimeout(() => setTimeout(() => this.branches.put(answer), IDLE_TIMER_MS), IDLE_TIMER_MS));
   }
 
   hasPendingOperations(): boolean {
     return this.#pending.size + this.attempts.size > 0;
   }
 
-  notice(message: string, blocks: boolean): void {
+  notice(reason: string, message: string, blocks: boolean): void {
     if (this.number > 0) {
-      this.send(NAMELESS, { case: "notice", value: { $typeName: "callboard.host.v1.WorkflowNotice", reason: "FOREIGN_WAIT", message, blocks } });
+      this.send(NAMELESS, { case: "notice", value: { $typeName: "callboard.host.v1.WorkflowNotice", reason, message, blocks } });
       this.#isBlocked ||= blocks;
     }
   }
@@ -145,7 +147,7 @@ export class WorkflowExecution implements BranchObserver {
       this.reporter?.missed(this, name);
     }
     this.#isIdle = false;
-    this.#branches.checkRequest();
+    this.branches.checkRequest();
   }
 
   /** Sends a request of protocol 1.5 whose response the function does not wait for. */
@@ -256,7 +258,7 @@ export class WorkflowExecution implements BranchObserver {
       // With another request under way, the node may have set the flag before it saw that request.
       this.#eager = response.eager && this.#pending.size === 0 && response.index > this.#unawaitedIndex;
       this.#isIdle = false;
-      this.#branches.begin();
+      this.branches.begin();
       listener?.(response);
     }
   }
@@ -266,9 +268,11 @@ export class WorkflowExecution implements BranchObserver {
       const result = await this.def.run(new Workflow(this, "", false), input);
       const end = { outcome: { case: "reply", value: this.encode(this.def.actions.run.output, result) } } as const;
       this.checkBranch("return");
+      this.branches.checkEnd(false);
       return this.#eager && this.attempts.size === 0 ? this.#end(end) : this.#finish({ case: undefined }, end);
     } catch (error) {
       this.checkBranch("throw");
+      this.branches.checkEnd(false);
       runOutside(() => this.fail(mainCause(error)));
     }
   }
@@ -296,8 +300,9 @@ export class WorkflowExecution implements BranchObserver {
       this.#ended = true;
       this.#eager = false;
       this.#pending.clear();
-      this.#branches.close();
+      this.branches.close();
       this.attempts.forEach((attempt) => attempt.detach());
+      this.unstarted?.forEach((name, nonce) => this.reporter?.unstarted?.(this, name, nonce));
       this.#writes?.forEach((resolve) => resolve(interrupted()));
       this.#environment.end(this, end);
     }

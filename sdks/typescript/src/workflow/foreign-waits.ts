@@ -8,7 +8,6 @@ import timerPromises from "node:timers/promises";
 
 import { currentOrigin, runOutside } from "../turn/unawaited-errors.js";
 import type { Branches } from "./branches.js";
-import { raceSignals } from "./signal-wait.js";
 
 /** Runs instead of a native function that a workflow function calls. */
 type Hook = (branches: Branches, native: (...args: any[]) => any, args: any[]) => unknown;
@@ -90,23 +89,4 @@ const abortTimer: Hook = (branches, native, args) => {
   return signal;
 };
 
-const race: Hook = (branches, native, [values]) => {
-  if (typeof values?.[Symbol.iterator] !== "function") {
-    return native(values);
-  }
-  const { promises, hasOperation, hasSignal, pauseLosers } = raceSignals(values);
-  if (!hasOperation && !hasSignal) {
-    return native(promises);
-  }
-  const { events } = branches;
-  const result: Promise<unknown> = native(promises);
-  const decided = (): void => {
-    branches.observe();
-    // A race that ends at once with a plain value only polls its signals.
-    if (hasOperation || branches.events > events) {
-      pauseLosers();
-    }
-  };
-  result.then(decided, decided);
-  return result;
-};
+const race: Hook = (branches, native, [values]) => (typeof values?.[Symbol.iterator] === "function" ? branches.races.run(native, [...values]) : native(values));

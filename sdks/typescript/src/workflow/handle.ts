@@ -16,11 +16,12 @@ import { endCall } from "../streams/definition.js";
 import { toStringValues } from "../string-values.js";
 import { unixMillis } from "../turn/outputs.js";
 import { currentOrigin, runOutside } from "../turn/unawaited-errors.js";
-import { EMPTY } from "./attempt.js";
+import { deriveKey, EMPTY } from "./attempt.js";
 import type { AnySignals, Decoded, Encodable, ValueType, WorkflowDef } from "./definition.js";
 import { codecOf, signalAction } from "./definition.js";
 import type { Compensation, Operation, Request, WorkflowExecution } from "./execution.js";
-import { OPERATION, pausable } from "./signal-wait.js";
+import { OPERATION } from "./native-races.js";
+import { SignalPromise, SignalWait } from "./signal-wait.js";
 import type { Step, StepContext } from "./step.js";
 import { runStep } from "./step.js";
 import { ANY_VALUE, declaredResult, fingerprint } from "./values.js";
@@ -223,6 +224,7 @@ export class Workflow<Signals = AnySignals, Input = unknown> {
   /** Starts the function again with a new input and an empty journal. Write `return wf.restart(input)`. */
   restart(input: Input): Promise<never> {
     const value = this.#execution.encode(this.#execution.def.actions.run.input, input);
+    this.#execution.branches.checkEnd(true);
     return this.#request({ ...this.#operation("restart"), name: "" }, { case: "restart", value }, ignore as () => never);
   }
 
@@ -255,24 +257,33 @@ export class Workflow<Signals = AnySignals, Input = unknown> {
   }
 
   #step(step: Step): Promise<unknown> {
-    return handled((resolve, reject) => runOutside(() => runStep(this.#execution, step, resolve, reject)));
+    return singleOperation((resolve, reject) => runOutside(() => runStep(this.#execution, step, resolve, reject)));
   }
 
-  #undoStep({ name, idempotencyKey }: UndoOperation, undo: (step: StepContext) => unknown): Promise<unknown> {
-    return this.#step({ name, stepKey: idempotencyKey, settings: DEFAULT_STEP, codec: ANY_VALUE, body: async (step) => void (await undo(step)) });
+  #undoStep({ name, of, idempotencyKey }: UndoOperation, undo: (step: StepContext) => unknown): Promise<unknown> {
+    const { number, token } = this.#execution;
+    // An older node sends no key, and an HTTP host has no token.
+    const stepKey = idempotencyKey || (number === 0 && token !== "" ? deriveKey(token, of) : "");
+    return this.#step({ name, stepKey, settings: DEFAULT_STEP, codec: ANY_VALUE, body: async (step) => void (await undo(step)) });
   }
 
   #signal(name: string, timeout: Duration | undefined, read: (value: unknown, frame: WorkflowResponse) => unknown): Promise<unknown> {
     const value = create(SignalOperationSchema, { signal: name, ...(timeout !== undefined && { timeoutMs: waitMs(timeout) }) });
     const operation = this.#operation(name);
-    const outcome = this.#request(operation, { case: "signal", value }, (frame) =>
-      frame.response.case === "timedOut" ? undefined : read(this.#valueOf(signalAction(this.#execution.def.spec, name).input, frame), frame),
-    );
-    return pausable(outcome, (isPaused) => this.#execution.number > 0 && this.#execution.send(operation, { case: "pause", value: isPaused }));
+    const { races } = this.#execution.branches;
+    const wait = new SignalWait(operation.name, name, (isPaused) => this.#execution.number > 0 && this.#execution.send(operation, { case: "pause", value: isPaused }));
+    value.mayFollowLoser = races.beginWait(wait);
+    const outcome = this.#request(operation, { case: "signal", value }, (frame) => {
+      const hasReceived = frame.response.case !== "timedOut";
+      races.endWait(wait, hasReceived);
+      return hasReceived ? read(this.#valueOf(signalAction(this.#execution.def.spec, name).input, frame), frame) : undefined;
+    });
+    outcome.catch(() => races.endWait(wait, false));
+    return new SignalPromise(outcome, wait);
   }
 
   #request<T>(operation: Operation, request: Request, read: (frame: WorkflowResponse) => T): Promise<T> {
-    return handled((resolve, reject) => this.#execution.request(operation, request, (frame) => resolve(read(frame)), reject));
+    return singleOperation((resolve, reject) => this.#execution.request(operation, request, (frame) => resolve(read(frame)), reject));
   }
 
   #call<T>(kind: "call" | "child", operation: Operation, call: Call, { undo, metadata }: WorkflowCallOptions<T>): Promise<T> {
@@ -301,12 +312,18 @@ export class Workflow<Signals = AnySignals, Input = unknown> {
 
 /** Creates a promise whose rejection counts as handled, because an operation can fail before the function awaits it. */
 function handled<T>(start: (resolve: (value: T) => void, reject: (error: unknown) => void) => void): Promise<T> {
-  const promise: Promise<T> & { [OPERATION]?: true } = new Promise<T>((resolve, reject) =>
+  const promise: Promise<T> = new Promise<T>((resolve, reject) =>
     start(resolve, (error) => {
       promise.catch(ignore);
       reject(error);
     }),
   );
+  return promise;
+}
+
+/** Like `handled`, for a promise that contains no other operations. */
+function singleOperation<T>(start: Parameters<typeof handled<T>>[0]): Promise<T> {
+  const promise: Promise<T> & { [OPERATION]?: true } = handled(start);
   promise[OPERATION] = true;
   return promise;
 }

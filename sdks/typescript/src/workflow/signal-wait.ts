@@ -1,47 +1,68 @@
-/**
- * Keeps a wait that has lost a `Promise.race` from taking a signal. A wait is paused only if that race was its only
- * reader. It continues as soon as any code reads it again.
- */
+/** Counts the readers of a wait for a signal, so that a wait without any can be paused. */
 
-/** An arrow function that only builds a value, such as `() => true` or `(value) => ({ value })`, without its strings. */
-const PURE_FUNCTION = /^\(?[\w$\s,{}]*\)?\s*=>\s*\(?(?![^]*\b(?:new|delete)\b)[\w$\s,.:!?{}[\]]*\)?$/;
-const STRING = /"[^"\\]*"|'[^'\\]*'/g;
+export class SignalWait {
+  /** The operation's name. */
+  readonly name: string;
+  readonly signal: string;
+  isPaused = false;
+  hasEnded = false;
+  readonly #sendPause: (isPaused: boolean) => void;
+  /** True once the function has awaited the wait, or has given it a callback. Such a reader never leaves. */
+  #isAwaited = false;
+  #openRaces = 0;
+  #endedRaces = 0;
+  #hasLost = false;
 
-/** Marks the promise of an operation. */
-export const OPERATION = Symbol("operation");
+  constructor(name: string, signal: string, sendPause: (isPaused: boolean) => void) {
+    this.name = name;
+    this.signal = signal;
+    this.#sendPause = sendPause;
+  }
 
-/** The readers of one wait for a signal. */
-class SignalWait {
-  readonly #pause: (isPaused: boolean) => void;
-  #readers = 0;
-  #isPaused = false;
-  #hasEnded = false;
+  get hasReader(): boolean {
+    return this.#isAwaited || this.#openRaces > 0;
+  }
 
-  constructor(outcome: Promise<unknown>, pause: (isPaused: boolean) => void) {
-    const end = (): void => void (this.#hasEnded = true);
-    this.#pause = pause;
-    outcome.then(end, end);
+  /** True if the wait has lost a race, and nothing has read it since. */
+  get isDropped(): boolean {
+    return this.#hasLost && !this.hasReader;
   }
 
   read(): void {
-    this.#readers += 1;
-    this.#set(false);
+    this.#isAwaited = true;
+    this.#setPaused(false);
   }
 
-  loseRace(): void {
-    this.#set(this.#readers === 1);
+  enterRace(): void {
+    this.#openRaces += 1;
+    this.#setPaused(false);
   }
 
-  #set(isPaused: boolean): void {
-    if (isPaused !== this.#isPaused && !this.#hasEnded) {
-      this.#isPaused = isPaused;
-      this.#pause(isPaused);
+  /** `isPoll` is true if the race has ended at once with a plain value. */
+  leaveRace(isPoll: boolean): void {
+    this.#openRaces -= 1;
+    this.#hasLost = !this.hasEnded;
+    this.#endedRaces += 1;
+    // If a loop paused the same wait in each round, quick steps would win every race.
+    if (this.#endedRaces === 1 && !isPoll) {
+      this.pauseIfDropped();
+    }
+  }
+
+  pauseIfDropped(): void {
+    this.#setPaused(this.isDropped);
+  }
+
+  #setPaused(isPaused: boolean): void {
+    if (isPaused !== this.isPaused && !this.hasEnded) {
+      this.isPaused = isPaused;
+      this.#sendPause(isPaused);
     }
   }
 }
 
 /** A promise that notices its readers. `await` calls `then` only for a subclass. */
-class SignalPromise<T> extends Promise<T> {
+export class SignalPromise<T> extends Promise<T> {
   static override readonly [Symbol.species] = Promise;
   readonly outcome: Promise<T>;
   readonly wait: SignalWait;
@@ -54,30 +75,7 @@ class SignalPromise<T> extends Promise<T> {
   }
 
   override then<A = T, B = never>(onValue?: ((value: T) => A | PromiseLike<A>) | null, onError?: ((error: any) => B | PromiseLike<B>) | null): Promise<A | B> {
-    const derived = this.outcome.then(onValue, onError);
-    // Any other callback may have an effect, such as setting a flag.
-    if (!onError && PURE_FUNCTION.test(String(onValue).replace(STRING, ""))) {
-      return new SignalPromise(derived, this.wait);
-    }
     this.wait.read();
-    return derived;
+    return this.outcome.then(onValue, onError);
   }
-}
-
-/** Returns the promise that the function gets for a wait. */
-export function pausable<T>(outcome: Promise<T>, pause: (isPaused: boolean) => void): Promise<T> {
-  return new SignalPromise(outcome, new SignalWait(outcome, pause));
-}
-
-/** Returns the promises to race, and the function to call when the race is decided. */
-export function raceSignals(values: Iterable<unknown>): { promises: unknown[]; hasOperation: boolean; hasSignal: boolean; pauseLosers: () => void } {
-  const all = [...values];
-  const waits = all.flatMap((value) => (value instanceof SignalPromise ? [value.wait] : []));
-  waits.forEach((wait) => wait.read());
-  return {
-    promises: all.map((value) => (value instanceof SignalPromise ? value.outcome : value)),
-    hasOperation: all.some((value) => OPERATION in Object(value)),
-    hasSignal: waits.length > 0,
-    pauseLosers: () => waits.forEach((wait) => wait.loseRace()),
-  };
 }

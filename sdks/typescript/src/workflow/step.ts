@@ -1,4 +1,6 @@
 /** Runs the attempts of a step. It uses callbacks, because promises would be the largest cost of a short step. */
+import { randomUUID } from "node:crypto";
+
 import type { Codec } from "../codec.js";
 import type { StepOperation, WorkflowResponse } from "../gen/callboard/host/v1/workflow_pb.js";
 import type { StreamType } from "../streams/definition.js";
@@ -12,7 +14,7 @@ export interface StepContext {
   readonly attempt: number;
   /** A key that is the same for all attempts. Pass it to the services that the step calls. */
   readonly idempotencyKey: string;
-  /** In a compensation, the idempotency key of its step. In a step, its own key. */
+  /** In a compensation, the idempotency key of its step, or "" if that is unknown. In a step, its own key. */
   readonly stepKey: string;
   /** The last checkpoint of an earlier attempt, or undefined. */
   readonly checkpoint: unknown;
@@ -43,11 +45,17 @@ export function runStep(execution: WorkflowExecution, step: Step, resolve: (valu
   /** The eager attempt, until the node has accepted it. */
   let eager: Attempt | undefined;
   let current: Attempt | undefined;
+  const nonce = settings.retry?.attemptsMax === 1 && execution.reporter?.unstarted ? randomUUID() : "";
+  if (nonce !== "") {
+    (execution.unstarted ??= new Map()).set(nonce, name);
+  }
   const fail = (error: unknown): void => {
+    execution.unstarted?.delete(nonce);
     current?.release();
     reject(error);
   };
   const follow = ({ response }: WorkflowResponse): void => {
+    execution.unstarted?.delete(nonce);
     if (response.case !== "attempt") {
       current?.release();
       return resolve(execution.decode(step.codec, response.case === "value" ? response.value : undefined));
@@ -62,7 +70,7 @@ export function runStep(execution: WorkflowExecution, step: Step, resolve: (valu
   const sendsUpdates = execution.reporter !== undefined;
   const mayBeEager = step.undo === undefined && settings.limit === undefined && !settings.retry?.attemptsMax && PLAIN_NAME.test(name);
   if (!mayBeEager || !execution.takeEager(name)) {
-    return execution.request(step, { case: "step", value: { ...settings, sendsUpdates, mayBeEager } }, follow, fail);
+    return execution.request(step, { case: "step", value: { ...settings, sendsUpdates, mayBeEager, nonce } }, follow, fail);
   }
   const first = new Attempt(execution, step, undefined);
   const announce = (): void => {
