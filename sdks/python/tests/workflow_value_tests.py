@@ -116,7 +116,7 @@ class League:
     groups: dict[str, tuple[frozenset[str], int]]
 
 
-async def nested_sets_are_sorted_in_results_and_inputs() -> None:
+async def a_nested_set_is_sorted_in_results_and_inputs() -> None:
     letters = "abcdefgh"
     league = League([Team(members=set(letters))], {"g": (frozenset(letters), 1)})
     orders: set[str] = set()
