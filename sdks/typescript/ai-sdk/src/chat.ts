@@ -55,6 +55,8 @@ interface ChatState {
 const HISTORY_BYTES_MAX = 512 * 1_024;
 const STORED_BYTES_MAX = 1_000 * 1_024;
 const SAVE = jsonAction<UIMessage, void>("save");
+/** Lets an operator retry the run without force, because the new reply replaces the saved failure. */
+const REPEATABLE = { metadata: { "workflow-repeatable": "true" } };
 const POLL_MIN_MS = 50;
 const POLL_MAX_MS = 2_000;
 const FIND = jsonAction<string, UIMessage | null>("find");
@@ -83,7 +85,7 @@ export function defineChat<Tools extends ToolSet>({ name, agent, retention, erro
             transcript.fail(failureText(error, errorText));
             // A run that is retried and fails later needs a new operation, because the journal already has the first.
             const operation = `give-up-${transcript.chunks.length}`;
-            await wf.shielded().call(operation, save(fitting(await transcript.message(wf.id), bytesMax)));
+            await wf.shielded().call(operation, save(fitting(await transcript.message(wf.id), bytesMax)), REPEATABLE);
           }
           throw error;
         }

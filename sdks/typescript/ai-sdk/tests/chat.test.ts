@@ -95,12 +95,12 @@ test("the retry of a failed reply replaces its stored failure", async () => {
   await first;
   const run = client.workflow("ChatRun", String(tab.lastMessage?.id));
   await assert.rejects(run.result());
-  await operate(run.id, "retry", { force: true });
+  await operate(run.id, "retry");
   (await calls.next()).tool("b", "book").finish();
   (await calls.next()).fail({ isRetryable: false });
   await assert.rejects(run.result(), { reason: "MODEL_REJECTED" });
   assert.deepEqual(toolsOf((await transport.loadMessages(id)).at(-1)), ["a output-available", "b output-available"]);
-  await operate(run.id, "retry", { force: true });
+  await operate(run.id, "retry");
   (await calls.next()).finish();
   await run.result();
   assert.ok(!JSON.stringify(await transport.loadMessages(id)).includes("data-error"));
