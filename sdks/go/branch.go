@@ -22,7 +22,7 @@ type Branch[T any] struct {
 // AnyBranch is a *[Branch] with any result type.
 type AnyBranch interface {
 	Cancel()
-	end() (*execution, *branches.Event)
+	parts() (*execution, *branches.Branch)
 }
 
 // Go starts a branch, and returns when the branch first waits. Only one branch runs at a time, in the same order in
@@ -57,11 +57,11 @@ func startBranch[T any](wf *Workflow, f func(*Workflow) (T, error), atEnd func(*
 	return b
 }
 
-func (b *Branch[T]) end() (*execution, *branches.Event) { return b.execution, &b.state.Ended }
+func (b *Branch[T]) parts() (*execution, *branches.Branch) { return b.execution, &b.state }
 
 // Wait waits for the end of the branch, and returns its outcome.
 func (b *Branch[T]) Wait() (T, error) {
-	if err := b.execution.await(&b.state.Ended); err != nil {
+	if _, err := First(b); err != nil {
 		return *new(T), err
 	}
 	return b.value, b.err
@@ -73,6 +73,7 @@ func (b *Branch[T]) Cancel() {
 	x := b.execution
 	if err := x.enter("Cancel", func(t *branches.Thread) error {
 		b.state.Cancelled = true
+		b.state.Lost = b.state.Lost && b.state.Ended.Order() != 0 // unless it has ended, it takes no signal
 		x.requests.abandonCancelled(t.Branch != nil)
 		x.scheduler.Dispatch()
 		return nil
@@ -88,10 +89,27 @@ func First[B AnyBranch](candidates ...B) (index int, err error) {
 		return 0, errors.New("callboard.First needs at least one branch")
 	}
 	var x *execution
-	ends := make([]*branches.Event, len(candidates))
+	states := make([]*branches.Branch, len(candidates))
 	for i, b := range candidates {
-		x, ends[i] = b.end()
+		x, states[i] = b.parts()
 	}
+	index, err = x.awaitFirst(states)
+	x.locked(func() {
+		for _, state := range states {
+			state.Lost = state != states[index] && !state.Cancelled
+		}
+	})
+	return index, err
+}
+
+// awaitFirst returns the index of the branch that ends first.
+func (x *execution) awaitFirst(states []*branches.Branch) (index int, err error) {
+	ends := make([]*branches.Event, len(states))
+	x.locked(func() {
+		for i, state := range states {
+			ends[i], state.Lost = &state.Ended, false
+		}
+	})
 	err = x.await(ends...)
 	x.locked(func() {
 		for i, end := range ends {
@@ -99,20 +117,25 @@ func First[B AnyBranch](candidates ...B) (index int, err error) {
 				index = i
 			}
 		}
+		x.requests.losers.markRead(states[index])
 	})
 	return index, err
 }
 
 // All returns the results of all branches. It returns the first error at once, and the other branches keep running.
 func All[T any](all ...*Branch[T]) ([]T, error) {
+	states := make([]*branches.Branch, len(all))
+	for i, b := range all {
+		states[i] = &b.state
+	}
 	for running := slices.Clone(all); len(running) > 0; {
-		index, err := First(running...)
+		index, err := all[0].execution.awaitFirst(states)
 		if err != nil {
 			return nil, err
 		} else if err := running[index].err; err != nil {
 			return nil, err
 		}
-		running = slices.Delete(running, index, index+1)
+		running, states = slices.Delete(running, index, index+1), slices.Delete(states, index, index+1)
 	}
 	results := make([]T, len(all))
 	for i, b := range all {

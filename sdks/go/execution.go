@@ -3,6 +3,7 @@ package callboard
 import (
 	"cmp"
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"runtime"
@@ -44,7 +45,8 @@ type execution struct {
 	compensations map[string]compensation
 	patches       map[string]*promise[bool]
 	refusals      map[*branches.Thread]uint32
-	mayMiss       bool // the host has reported that the function is idle, and has handed over nothing since
+	unstarted     map[*operation]bool // the steps that have a nonce, and no response yet
+	mayMiss       bool                // the host has reported that the function is idle, and has handed over nothing since
 }
 
 type turnOutcome struct {
@@ -68,7 +70,7 @@ func (f workflowRunner[In, Out]) run(t *turn) (*hostv1.TurnResult, error) {
 	x.requests = requestTable{turn: t, scheduler: x.scheduler}
 	t.execution.Store(x)
 	defer t.executor.attempts.Hold()() // the execution may start an attempt during a drain
-	context.AfterFunc(t.Context, func() { x.locked(x.scheduler.Close) })
+	context.AfterFunc(t.Context, x.close)
 	root := new(branches.Branch)
 	call := func() (*Payload, error) {
 		out, err := f(&Workflow{execution: x, branch: root}, in)
@@ -85,10 +87,24 @@ func (f workflowRunner[In, Out]) run(t *turn) (*hostv1.TurnResult, error) {
 		}
 	case <-t.Done():
 	}
+	x.close() // before a drain stops waiting for this execution
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.endSpan(nil) // a suspension is not an error
 	return nil, ErrSuspended
+}
+
+// close releases the goroutines after the end of the turn, and reports the single attempts that can no longer start.
+func (x *execution) close() {
+	x.locked(func() {
+		x.scheduler.Close()
+		for o := range x.unstarted {
+			update := x.newUpdate(o.request.Name)
+			update.Unstarted = o.request.GetStep().Nonce
+			x.turn.executor.attempts.Post(update)
+		}
+		clear(x.unstarted)
+	})
 }
 
 func (x *execution) locked(f func()) {
@@ -189,6 +205,9 @@ func (x *execution) enter(name string, f func(*branches.Thread) error) error {
 	t := x.scheduler.Enter()
 	defer x.scheduler.Unlock()
 	if x.turn.Err() == nil {
+		if !x.scheduler.HasWoken(t) {
+			x.requests.losers.suspect = x.requests.losers.outlasting
+		}
 		if x.scheduler.CheckWakeUp(t, name != "" && x.turn.hasUpdates()) {
 			return f(t)
 		}
@@ -199,7 +218,7 @@ func (x *execution) enter(name string, f func(*branches.Thread) error) error {
 		x.mayMiss = false
 		update := x.newUpdate(cmp.Or(name, "the end of the function"))
 		update.Missed = true
-		go x.turn.executor.attempts.Repeat(update)
+		x.turn.executor.attempts.Post(update)
 	}
 	x.countRefusal(nil)
 	return ErrSuspended
@@ -264,7 +283,12 @@ func (x *execution) exchange(t *branches.Thread, o *operation) error {
 	if o.request.HasUndo {
 		put(&x.compensations, o.request.Name, o.undo)
 	}
-	o.ended = branches.Event{}
+	if step := o.request.GetStep(); step.GetRetry().GetAttemptsMax() == 1 && x.turn.hasUpdates() {
+		step.Nonce = rand.Text()
+		put(&x.unstarted, o, true)
+	}
+	o.owner, o.ended = t.Branch, branches.Event{}
+	x.requests.checkLosers(o)
 	err := x.requests.send(o.request, func(response *hostv1.WorkflowResponse) { x.onResponse(o, response) })
 	if err == nil && !x.requests.await(t, o) {
 		return ErrSuspended
@@ -282,11 +306,17 @@ func (x *execution) deliver(response *hostv1.WorkflowResponse) {
 
 func (x *execution) onResponse(o *operation, response *hostv1.WorkflowResponse) {
 	x.mayMiss = false
+	delete(x.unstarted, o)
 	if attempt := response.GetAttempt(); attempt != nil {
 		startAttempt(x, o, attempt)
-	} else {
-		x.scheduler.Enqueue(func() { x.requests.complete(o, response) })
+		return
 	}
+	x.scheduler.Enqueue(func() {
+		if x.scheduler.HasBranchOutside() {
+			x.requests.losers.outlasting = x.requests.index
+		}
+		x.requests.complete(o, response)
+	})
 }
 
 func (x *execution) checkIdle(check *hostv1.WorkflowIdleCheck) {
@@ -311,6 +341,7 @@ func (x *execution) reportIdle(answer *hostv1.WorkflowRequest) {
 	x.locked(func() {
 		x.scheduler.Enqueue(func() {
 			x.mayMiss = x.turn.hasUpdates()
+			x.requests.checkContexts()
 			x.requests.post(answer)
 		})
 	})

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/grpc/codes"
 
 	"callboard.invalid/callboard/internal/branches"
+	"callboard.invalid/callboard/internal/goroutines"
 	"callboard.invalid/callboard/pb/hostv1"
 )
 
@@ -19,11 +20,15 @@ type operation struct {
 	undo    compensation     // ignored unless request.HasUndo is set
 	ctx     context.Context  // nil if no context cancels it
 	branch  *branches.Branch // nil if no branch cancels it
+	owner   *branches.Branch // the branch that waits for it; nil for a native goroutine
 
 	ended     branches.Event
 	response  *hostv1.WorkflowResponse
 	abandoned bool
 }
+
+// signal returns the name of the awaited signal, which is empty for other operations.
+func (o *operation) signal() string { return o.request.GetSignal().GetSignal() }
 
 func (o *operation) isCancelled() bool {
 	return o.branch.IsCancelled() || o.ctx != nil && o.ctx.Err() != nil
@@ -42,9 +47,11 @@ type requestTable struct {
 	scheduler *branches.Scheduler
 	index     uint32
 	handlers  map[uint32]func(*hostv1.WorkflowResponse)
-	awaited   map[uint32]*operation   // by the index of their first request
-	contexts  map[<-chan struct{}]int // how many of those operations each context has yet to cancel
+	awaited   map[uint32]*operation    // by the index of their first request
+	contexts  map[<-chan struct{}]int  // how many of those operations each context has yet to cancel
+	watched   map[<-chan struct{}]bool // all contexts that the function has used
 	noticed   map[string]bool
+	losers    loserTable
 }
 
 // send passes the response to handle, which may be nil. A request after the end of the turn is dropped.
@@ -72,13 +79,7 @@ func (q *requestTable) await(t *branches.Thread, o *operation) bool {
 	if o.ctx != nil {
 		done := o.ctx.Done()
 		put(&q.contexts, done, q.contexts[done]+1)
-		stop := context.AfterFunc(o.ctx, func() {
-			q.scheduler.Lock()
-			defer q.scheduler.Unlock()
-			q.Settled()
-		})
 		defer func() {
-			stop()
 			if q.contexts[done]--; q.contexts[done] <= 0 {
 				delete(q.contexts, done)
 			}
@@ -87,11 +88,64 @@ func (q *requestTable) await(t *branches.Thread, o *operation) bool {
 	return q.scheduler.Await(t, &o.ended) && q.turn.Err() == nil
 }
 
+// watch stops the operations of a context when it is cancelled, and warns unless the function has cancelled it.
+func (q *requestTable) watch(ctx context.Context) {
+	if ctx.Done() == nil || ctx.Err() != nil || q.watched[ctx.Done()] {
+		return
+	}
+	put(&q.watched, ctx.Done(), true)
+	place := goroutines.Caller()
+	stop := context.AfterFunc(ctx, func() {
+		canceller := goroutines.Parent()
+		q.scheduler.Lock()
+		defer q.scheduler.Unlock()
+		if !q.scheduler.Knows(canceller) {
+			q.Notice(branches.ForeignWait, "the context at "+place+" was cancelled by an event that a replay cannot repeat, "+
+				"such as time.AfterFunc"+branches.Remedy, false)
+		}
+		q.Settled()
+	})
+	context.AfterFunc(q.turn.Context, func() { stop() })
+}
+
+// checkContexts warns before a suspension if the run may depend on a timer that cancels a context. The runtime does not
+// show timers, so it looks for another operation that will wake the function.
+func (q *requestTable) checkContexts() {
+	var cancellable []string
+	for _, o := range q.awaited {
+		if o.ctx != nil && o.ctx.Done() != nil {
+			cancellable = append(cancellable, o.request.Name)
+		} else if wait := o.request.GetSignal(); wait == nil || wait.TimeoutMs != nil {
+			return
+		}
+	}
+	if len(cancellable) > 0 {
+		q.Notice(branches.ForeignWait, fmt.Sprintf("%q waits with a context, which a timer such as time.AfterFunc cannot cancel while "+
+			"the run is suspended; use Branch.Cancel, callboard.Race or the operation's timeout", slices.Min(cancellable)), false)
+	}
+}
+
+// checkLosers prepares a wait for a signal, and warns if that wait or the end of the function misses a loser's signal.
+func (q *requestTable) checkLosers(o *operation) {
+	if wait := o.request.GetSignal(); wait != nil {
+		wait.MayFollowLoser = new(q.losers.mayPrecede(o, q.awaited))
+	} else if o.request.GetFinish() == nil && o.request.GetRestart() == nil {
+		return
+	}
+	if message := q.losers.describeUnread(o.signal()); message != "" {
+		q.Notice(branches.OverlappingWaits, message, false)
+	}
+}
+
 func (q *requestTable) complete(o *operation, response *hostv1.WorkflowResponse) {
+	hasSignal := o.signal() != "" && response.GetValue() != nil
 	if take(q.awaited, o.request.Index) != nil {
+		if hasSignal {
+			put(&q.losers.received, o.owner, o)
+		}
 		o.response = response
 		q.scheduler.Fire(&o.ended)
-	} else if o.request.GetSignal() != nil && response.GetValue() != nil {
+	} else if hasSignal {
 		q.Notice(branches.ForeignWait, fmt.Sprintf("the wait %q was cancelled by an event outside the workflow, after it had "+
 			"received its signal%s", o.request.Name, branches.Remedy), true)
 	}

@@ -14,7 +14,7 @@ type StepContext struct {
 	context.Context
 	Attempt        int    // starts at 1
 	IdempotencyKey string // the same for all attempts; pass it to the services that the step calls
-	StepKey        string // in a compensation, the idempotency key of its step
+	StepKey        string // in a compensation, the idempotency key of its step; empty in a fork of a run that release 0.2.0 stored
 
 	writers    *writerSet
 	updates    *attempts.Attempt

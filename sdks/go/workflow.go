@@ -42,6 +42,9 @@ func (wf *Workflow) Shielded() *Workflow {
 // WithContext returns a handle whose operations stop when ctx is cancelled. They then fail with OPERATION_STOPPED,
 // which matches [context.Canceled]. A context with a deadline blocks the run, because a replay cannot repeat its timer.
 func (wf *Workflow) WithContext(ctx context.Context) *Workflow {
+	if x := wf.execution; ctx != nil {
+		x.locked(func() { x.requests.watch(ctx) })
+	}
 	bound := *wf
 	bound.ctx = ctx
 	return &bound

@@ -14,6 +14,8 @@ const (
 	// switchDelay is how long an update may lack a result before later ones use another session.
 	switchDelay   = 2 * time.Second
 	resultTimeout = 10 * time.Second
+	// postHoldMax is how long a drain waits for an update that belongs to no attempt.
+	postHoldMax = 2 * time.Second
 )
 
 type session struct {
@@ -110,12 +112,21 @@ func (r *Registry) Exchange(ctx context.Context, update *hostv1.StepUpdate) (res
 	return result
 }
 
-// Repeat sends an update that belongs to no attempt, until it has reached its run.
-func (r *Registry) Repeat(update *hostv1.StepUpdate) {
+// Post repeats an update that belongs to no attempt in the background, until its run has accepted it.
+func (r *Registry) Post(update *hostv1.StepUpdate) {
+	release := r.Hold()
+	time.AfterFunc(postHoldMax, release)
+	go func() {
+		defer release()
+		r.repeat(update)
+	}()
+}
+
+func (r *Registry) repeat(update *hostv1.StepUpdate) {
 	ctx, cancel := context.WithTimeout(r.lifetime, unconfirmedMax)
 	defer cancel()
 	for ; ctx.Err() == nil; time.Sleep(updateInterval) {
-		if result := r.Exchange(ctx, update); result != nil && result.Error == nil {
+		if result := r.Exchange(ctx, update); result != nil && result.Error == nil && (result.Done || update.Missed) {
 			return
 		}
 	}

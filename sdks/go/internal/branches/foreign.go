@@ -10,6 +10,7 @@ import (
 const (
 	ForeignWait       = "FOREIGN_WAIT"
 	NativeConcurrency = "NATIVE_CONCURRENCY"
+	OverlappingWaits  = "OVERLAPPING_WAITS"
 )
 
 // Remedy ends the message about a foreign wait.
@@ -30,9 +31,10 @@ func (s *Scheduler) noticeForeignWait(g goroutines.Goroutine, blocks bool) {
 	s.execution.Notice(ForeignWait, describe(g)+" waits for an event that a replay cannot repeat"+Remedy, blocks)
 }
 
-// noticeOvertaking warns if a scheduled goroutine may continue while another one runs.
-func (s *Scheduler) noticeOvertaking(blocked []goroutines.Goroutine) {
-	if at := slices.IndexFunc(blocked, s.isScheduled); at >= 0 && s.unparked > 1 {
+// noticeHeldUp warns if a scheduled goroutine is blocked outside the SDK. It is called before another one runs, and
+// before a suspension. A wait that is too short to be seen thus cannot compete with an operation.
+func (s *Scheduler) noticeHeldUp(blocked []goroutines.Goroutine) {
+	if at := slices.IndexFunc(blocked, s.isScheduled); at >= 0 {
 		s.execution.Notice(NativeConcurrency, "a branch is held up by "+blocked[at].String()+", so a replay may continue it in "+
 			"another order; wait for branches with Wait, callboard.All or callboard.First", false)
 	}
@@ -89,6 +91,9 @@ func (s *Scheduler) Idleness() (found Idleness) {
 		if (!isJoin || s.execution.Pending() == 0) && (found.ForeignWait == "" || wait == goroutines.Sleep) {
 			found = Idleness{ForeignWait: describe(g), Uncertain: true}
 		}
+	}
+	if found.ForeignWait == "" {
+		s.noticeHeldUp(m.blocked) // a timer may take part in what looks like a join
 	}
 	return found
 }

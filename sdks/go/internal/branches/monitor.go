@@ -22,10 +22,12 @@ const (
 	cheapGoroutinesMax = 1000
 	// A larger process inspects all its executions together, once per sharedPeriod for each cheapGoroutinesMax.
 	sharedPeriod = 400 * time.Millisecond
-	// backlogTracesMax limits the stack traces to be taken for the queued outcomes, unless there are at most
-	// smallBacklog. Above it, a woken goroutine in a process that is never quiet only gets a head start.
-	backlogTracesMax = 20_000
-	smallBacklog     = 16
+	// A fan-out is wide if it has more than narrowOperationsMax operations, and one snapshot for each would exceed
+	// fanOutTracesMax stack traces. In a process that is never quiet, a woken goroutine then only gets a head start.
+	fanOutTracesMax     = 20_000
+	narrowOperationsMax = 16
+	// wideInspectionDelay replaces inspectionDelay in a wide fan-out of native goroutines.
+	wideInspectionDelay = 2 * time.Second
 )
 
 // monitor finds out when all goroutines of an execution wait. The scheduler's lock guards it.
@@ -46,8 +48,8 @@ type monitor struct {
 }
 
 func (m *monitor) reset() {
-	if len(m.blocked) > 0 {
-		m.scheduler.noticeOvertaking(m.blocked)
+	if m.scheduler.unparked > 1 {
+		m.scheduler.noticeHeldUp(m.blocked)
 	}
 	m.wakeUps++
 	m.postponed = false
@@ -82,11 +84,21 @@ func (m *monitor) stop() {
 
 func isCheap() bool { return runtime.NumGoroutine() <= cheapGoroutinesMax }
 
+func (m *monitor) isWide() bool {
+	pending := m.scheduler.execution.Pending()
+	return m.scheduler.hasNative && pending > narrowOperationsMax && pending*runtime.NumGoroutine() > fanOutTracesMax
+}
+
 func (m *monitor) observe() {
 	s := m.scheduler
 	s.Lock()
 	defer s.Unlock()
+	m.hurried = m.hurried && s.backlog() > 0 // the next outcome must not wait for a postponed inspection
 	if m.observing || s.closed || s.backlog() == 0 && s.current == nil && s.unparked == 0 {
+		return
+	}
+	if left := wideInspectionDelay - time.Since(m.wokenAt); s.backlog() == 0 && m.isWide() && left > 0 {
+		m.observeAfter(left)
 		return
 	}
 	if s.backlog() == 0 && !isCheap() && !m.postponed {
@@ -128,7 +140,7 @@ func (m *monitor) awaitQuiet() bool {
 		s.Unlock()
 		isQuiet := goroutines.AwaitQuiet()
 		s.Lock()
-		isWide := s.backlog() > smallBacklog && s.backlog()*runtime.NumGoroutine() > backlogTracesMax
+		isWide := m.isWide()
 		switch {
 		case wakeUps != m.wakeUps || s.closed:
 			return false

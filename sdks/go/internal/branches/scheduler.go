@@ -35,6 +35,15 @@ type Branch struct {
 	Ended     Event
 	Parent    *Branch
 	Cancelled bool
+	Lost      bool // another branch has ended first, and the function has not waited for this one since
+}
+
+// Loser returns the branch or its nearest ancestor that has lost, or nil.
+func (b *Branch) Loser() *Branch {
+	for b != nil && !b.Lost {
+		b = b.Parent
+	}
+	return b
 }
 
 // IsCancelled reports whether the branch or one of its ancestors was cancelled.
@@ -66,7 +75,8 @@ type Scheduler struct {
 	monitor   monitor
 
 	threads  map[goroutines.ID]*Thread
-	current  *Thread   // woken last, and not known to wait yet
+	woken    *Thread   // woken last
+	current  *Thread   // not known to wait yet
 	unparked int       // the scheduled goroutines that run, or are blocked outside the SDK
 	ready    []*Thread // they precede the outcomes
 	outcomes []func()
@@ -100,6 +110,15 @@ func (s *Scheduler) Enter() *Thread {
 	}
 	return s.threads[id]
 }
+
+// Knows reports whether a goroutine takes part in the execution.
+func (s *Scheduler) Knows(id goroutines.ID) bool { return s.threads[id] != nil }
+
+// HasWoken reports whether a goroutine runs because of the scheduler, and not because of a channel or a go statement.
+func (s *Scheduler) HasWoken(t *Thread) bool { return s.woken == t }
+
+// HasBranchOutside reports whether a scheduled goroutine runs, or is blocked outside the SDK.
+func (s *Scheduler) HasBranchOutside() bool { return s.unparked > 0 }
 
 // Start runs a branch until its first wait, and then continues the caller, which is nil for the function itself.
 func (s *Scheduler) Start(caller *Thread, branch *Branch, body func()) {
@@ -194,7 +213,7 @@ func (s *Scheduler) yield(t *Thread) {
 }
 
 func (s *Scheduler) resume(t *Thread) {
-	s.current, t.parked, t.resuming = t, false, true
+	s.woken, s.current, t.parked, t.resuming = t, t, false, true
 	if t.Branch != nil {
 		s.unparked++
 	}

@@ -23,6 +23,9 @@ func Current() ID {
 	return idAfter(string(header[:runtime.Stack(header[:], false)]), "goroutine ")
 }
 
+// Parent returns the id of the goroutine that has started the calling one.
+func Parent() ID { return idAfter(string(debug.Stack()), " in goroutine ") }
+
 func idAfter(text, marker string) ID {
 	_, text, _ = strings.Cut(text, marker)
 	if end := strings.IndexAny(text, " \n"); end >= 0 {

@@ -705,7 +705,10 @@ type StepOperation struct {
 	// True if the step's attempts outlive the turn, and the host sends StepUpdate for them.
 	SendsUpdates bool `protobuf:"varint,7,opt,name=sends_updates,json=sendsUpdates,proto3" json:"sends_updates,omitempty"`
 	// True if the host starts this step before asking whenever WorkflowResponse.eager allows that.
-	MayBeEager    bool `protobuf:"varint,8,opt,name=may_be_eager,json=mayBeEager,proto3" json:"may_be_eager,omitempty"`
+	MayBeEager bool `protobuf:"varint,8,opt,name=may_be_eager,json=mayBeEager,proto3" json:"may_be_eager,omitempty"`
+	// For a step with a single attempt, a random text of at most 64 bytes that no other request has; see
+	// StepUpdate.unstarted.
+	Nonce         string `protobuf:"bytes,9,opt,name=nonce,proto3" json:"nonce,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -794,6 +797,13 @@ func (x *StepOperation) GetMayBeEager() bool {
 		return x.MayBeEager
 	}
 	return false
+}
+
+func (x *StepOperation) GetNonce() string {
+	if x != nil {
+		return x.Nonce
+	}
+	return ""
 }
 
 // The outcome of one attempt of a step. No field is set if the attempt was stopped and did not end in time.
@@ -944,7 +954,10 @@ type StepUpdate struct {
 	Write *CallOperation `protobuf:"bytes,10,opt,name=write,proto3" json:"write,omitempty"`
 	// True if there is no attempt: a thread that the SDK did not know has requested the operation `name` after its
 	// execution had been suspended. The node calls the function again, and waits longer for its threads.
-	Missed        bool `protobuf:"varint,11,opt,name=missed,proto3" json:"missed,omitempty"`
+	Missed bool `protobuf:"varint,11,opt,name=missed,proto3" json:"missed,omitempty"`
+	// The StepOperation.nonce of a request whose body the host has not started, and never will, because the turn has
+	// ended. If it is set, only id, run, token and name are read.
+	Unstarted     string `protobuf:"bytes,12,opt,name=unstarted,proto3" json:"unstarted,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1054,6 +1067,13 @@ func (x *StepUpdate) GetMissed() bool {
 		return x.Missed
 	}
 	return false
+}
+
+func (x *StepUpdate) GetUnstarted() string {
+	if x != nil {
+		return x.Unstarted
+	}
+	return ""
 }
 
 // The answer to a StepUpdate.
@@ -1199,9 +1219,13 @@ type SignalOperation struct {
 	// The signal's name, without scopes.
 	Signal string `protobuf:"bytes,1,opt,name=signal,proto3" json:"signal,omitempty"`
 	// How long to wait, in milliseconds. Unset means without a limit, and 0 takes only a signal that has arrived.
-	TimeoutMs     *uint64 `protobuf:"varint,2,opt,name=timeout_ms,json=timeoutMs,proto3,oneof" json:"timeout_ms,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	TimeoutMs *uint64 `protobuf:"varint,2,opt,name=timeout_ms,json=timeoutMs,proto3,oneof" json:"timeout_ms,omitempty"`
+	// True if an earlier wait for this signal may have lost a race of the language, without being abandoned or paused.
+	// This wait can then receive the signal first. If it is false, waits receive signals in the order of their requests.
+	// If it is unset, they do too, but the node blocks the run when it sees the usual form of such a race.
+	MayFollowLoser *bool `protobuf:"varint,3,opt,name=may_follow_loser,json=mayFollowLoser,proto3,oneof" json:"may_follow_loser,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *SignalOperation) Reset() {
@@ -1246,6 +1270,13 @@ func (x *SignalOperation) GetTimeoutMs() uint64 {
 		return *x.TimeoutMs
 	}
 	return 0
+}
+
+func (x *SignalOperation) GetMayFollowLoser() bool {
+	if x != nil && x.MayFollowLoser != nil {
+		return *x.MayFollowLoser
+	}
+	return false
 }
 
 // A call to an actor, or the start of a child run.
@@ -2001,7 +2032,7 @@ const file_callboard_host_v1_workflow_proto_rawDesc = "" +
 	"\x06reason\x18\x01 \x01(\t\x12\x0f\n" +
 	"\amessage\x18\x02 \x01(\t\x12\x0e\n" +
 	"\x06blocks\x18\x03 \x01(\b\"\x0f\n" +
-	"\rWorkflowEmpty\"\x9b\x02\n" +
+	"\rWorkflowEmpty\"\xaa\x02\n" +
 	"\rStepOperation\x12-\n" +
 	"\x05retry\x18\x01 \x01(\v2\x1e.callboard.type.v1.RetryPolicy\x12\x12\n" +
 	"\n" +
@@ -2011,7 +2042,8 @@ const file_callboard_host_v1_workflow_proto_rawDesc = "" +
 	"\x06report\x18\x05 \x01(\v2\x1d.callboard.host.v1.StepReport\x12-\n" +
 	"\targuments\x18\x06 \x01(\v2\x1a.callboard.type.v1.Payload\x12\x15\n" +
 	"\rsends_updates\x18\a \x01(\b\x12\x14\n" +
-	"\fmay_be_eager\x18\b \x01(\b\"\xb7\x01\n" +
+	"\fmay_be_eager\x18\b \x01(\b\x12\r\n" +
+	"\x05nonce\x18\t \x01(\t\"\xb7\x01\n" +
 	"\n" +
 	"StepReport\x12+\n" +
 	"\x05value\x18\x01 \x01(\v2\x1a.callboard.type.v1.PayloadH\x00\x12-\n" +
@@ -2019,7 +2051,7 @@ const file_callboard_host_v1_workflow_proto_rawDesc = "" +
 	"\x0einvalid_result\x18\x03 \x01(\tH\x00\x12\x13\n" +
 	"\vstack_trace\x18\x04 \x01(\t\x12\x13\n" +
 	"\verror_class\x18\x05 \x01(\tB\t\n" +
-	"\aoutcome\"\xd1\x02\n" +
+	"\aoutcome\"\xe4\x02\n" +
 	"\n" +
 	"StepUpdate\x12\n" +
 	"\n" +
@@ -2035,7 +2067,8 @@ const file_callboard_host_v1_workflow_proto_rawDesc = "" +
 	"\x06report\x18\t \x01(\v2\x1d.callboard.host.v1.StepReport\x12/\n" +
 	"\x05write\x18\n" +
 	" \x01(\v2 .callboard.host.v1.CallOperation\x12\x0e\n" +
-	"\x06missed\x18\v \x01(\b\"\x92\x01\n" +
+	"\x06missed\x18\v \x01(\b\x12\x11\n" +
+	"\tunstarted\x18\f \x01(\t\"\x92\x01\n" +
 	"\x10StepUpdateResult\x12\n" +
 	"\n" +
 	"\x02id\x18\x01 \x01(\x04\x12+\n" +
@@ -2045,12 +2078,14 @@ const file_callboard_host_v1_workflow_proto_rawDesc = "" +
 	"\x05reply\x18\x05 \x01(\v2\x1a.callboard.type.v1.Payload\"7\n" +
 	"\x0eSleepOperation\x12\x13\n" +
 	"\vduration_ms\x18\x01 \x01(\x04\x12\x10\n" +
-	"\buntil_ms\x18\x02 \x01(\x03\"I\n" +
+	"\buntil_ms\x18\x02 \x01(\x03\"}\n" +
 	"\x0fSignalOperation\x12\x0e\n" +
 	"\x06signal\x18\x01 \x01(\t\x12\x17\n" +
 	"\n" +
-	"timeout_ms\x18\x02 \x01(\x04H\x00\x88\x01\x01B\r\n" +
-	"\v_timeout_ms\"\xeb\x01\n" +
+	"timeout_ms\x18\x02 \x01(\x04H\x00\x88\x01\x01\x12\x1d\n" +
+	"\x10may_follow_loser\x18\x03 \x01(\bH\x01\x88\x01\x01B\r\n" +
+	"\v_timeout_msB\x13\n" +
+	"\x11_may_follow_loser\"\xeb\x01\n" +
 	"\rCallOperation\x12*\n" +
 	"\x06target\x18\x01 \x01(\v2\x1a.callboard.type.v1.ActorId\x12\x0e\n" +
 	"\x06action\x18\x02 \x01(\t\x12+\n" +

@@ -1,0 +1,147 @@
+package callboard_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"testing"
+	"time"
+
+	"callboard.invalid/callboard"
+	"callboard.invalid/callboard/callboardtest"
+)
+
+var bid = callboard.NewSignal[string]("Onboard", "bid")
+
+func nap(wf *workflow) (string, error) { return "", wf.Sleep("nap", day) }
+
+// bidAfterNap starts a run, and sends the bids when its nap has ended.
+func bidAfterNap(t *testing.T, f func(*workflow, string) (string, error), bids ...string) *callboardtest.Node {
+	node := startRun(t, callboardtest.Options{}, f)
+	node.Advance(day + time.Hour)
+	for _, value := range bids {
+		call(t, node.Client, bid.Action, value)
+	}
+	node.Advance(2 * day)
+	return node
+}
+
+func TestALoserThatTakesASignalWarnsUnlessItIsRead(t *testing.T) {
+	for _, isRead := range []bool{false, true} {
+		node := bidAfterNap(t, func(wf *workflow, _ string) (string, error) {
+			loser := callboard.Go(wf.Scope("early"), bid.Wait)
+			_, _ = callboard.First(loser, callboard.Go(wf, nap))
+			if _ = wf.Sleep("between", day); isRead {
+				return loser.Wait()
+			}
+			return bid.Wait(wf)
+		}, "a")
+		if isRead {
+			equal(t, runResult(t, node)+warnings(t, node).Error(), "a[]")
+		} else {
+			failsWith(t, warnings(t, node), `OVERLAPPING_WAITS "early/bid" has received a signal`)
+		}
+	}
+}
+
+func TestALaterWaitPrecedesALoser(t *testing.T) {
+	work := func(wf *workflow) (string, error) { return echo(wf, "work", "") }
+	for name, race := range map[string]func(*workflow){
+		"First": func(wf *workflow) { _, _ = callboard.First(callboard.Go(wf, bid.Wait), callboard.Go(wf, work)) },
+		"channel": func(wf *workflow) {
+			ended := make(chan error, 2)
+			for _, f := range []func(*workflow) (string, error){bid.Wait, work} {
+				callboard.Go(wf, func(wf *workflow) (string, error) {
+					value, err := f(wf)
+					ended <- err
+					return value, err
+				})
+			}
+			<-ended
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			node := bidAfterNap(t, func(wf *workflow, _ string) (string, error) {
+				race(wf.Scope("early"))
+				return bid.Wait(wf)
+			}, "a")
+			equal(t, call(t, node.Client, onboard.Status, none{}).Status, "completed")
+			equal(t, runResult(t, node), "a")
+		})
+	}
+}
+
+func TestIntendedWaitsReceiveSignalsInOrder(t *testing.T) {
+	node := bidAfterNap(t, func(wf *workflow, _ string) (string, error) {
+		bids, err := callboard.All(callboard.Go(wf.Scope("early"), bid.Wait), callboard.Go(wf, func(wf *workflow) (string, error) {
+			_, _ = echo(wf, "step", 1)
+			return bid.Wait(wf)
+		}))
+		return fmt.Sprint(bids), err
+	}, "a", "b")
+	equal(t, runResult(t, node)+warnings(t, node).Error(), "[a b][]")
+}
+
+func TestAfterFuncIsReported(t *testing.T) {
+	for warning, f := range map[string]func(*workflow, string) (string, error){
+		"FOREIGN_WAIT the context at races_test.go": func(wf *workflow, _ string) (string, error) {
+			ctx, cancel := context.WithCancel(context.Background())
+			defer cancel()
+			return callboard.Step(wf.WithContext(ctx), "slow", func(step *stepContext) (string, error) {
+				time.AfterFunc(time.Millisecond, cancel)
+				<-step.Done()
+				return "", step.Err()
+			})
+		},
+		`FOREIGN_WAIT "bid" waits with a context`: func(wf *workflow, _ string) (string, error) {
+			ctx, cancel := context.WithCancel(context.Background())
+			defer time.AfterFunc(day, cancel).Stop()
+			return bid.Wait(wf.WithContext(ctx))
+		},
+		"a receive from a channel at races_test.go": func(wf *workflow, _ string) (string, error) {
+			ended := make(chan error, 2)
+			defer time.AfterFunc(day, func() { ended <- nil }).Stop()
+			callboard.Go(wf, func(wf *workflow) (string, error) {
+				value, err := bid.Wait(wf)
+				ended <- err
+				return value, err
+			})
+			return "", <-ended
+		},
+	} {
+		node := startRun(t, callboardtest.Options{}, f)
+		node.Settle()
+		failsWith(t, warnings(t, node), warning)
+	}
+}
+
+func TestAShortTimerNeverChangesAReplaySilently(t *testing.T) {
+	var firstWinners sync.Map
+	node := callboardtest.StartWith(t, alwaysReplay, onboard.Define(func(wf *workflow, _ string) (string, error) {
+		timeout, err := time.ParseDuration(wf.ID())
+		ended := make(chan string, 1)
+		branch := callboard.Go(wf, func(wf *workflow) (string, error) {
+			value, err := echo(wf, "step", "step")
+			ended <- value
+			return value, err
+		})
+		winner := "timer"
+		select {
+		case winner = <-ended:
+		case <-time.After(timeout):
+		}
+		if _, failure := branch.Wait(); failure != nil {
+			return "", failure
+		}
+		first, _ := firstWinners.LoadOrStore(wf.ID(), winner)
+		return fmt.Sprint(first == winner), errors.Join(err, wf.Sleep("last", time.Millisecond))
+	}))
+	for _, id := range []string{"1ms", "4ms", "8ms", "16ms"} {
+		if isSame, _ := onboard.Run(t.Context(), node.Client, id, ""); isSame != "true" {
+			status, err := onboard.Status.Call(t.Context(), node.Client, id, none{})
+			ok(t, err)
+			equal(t, len(status.Warnings) > 0, true)
+		}
+	}
+}
