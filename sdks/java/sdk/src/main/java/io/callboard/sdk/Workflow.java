@@ -188,10 +188,8 @@ public final class Workflow<I> {
 
   /** Returns the results of all branches. It throws the first exception at once, and the other branches keep running. */
   public <T> List<T> all(List<CompletableFuture<T>> branches) throws Exception {
-    List<CompletableFuture<T>> running = new ArrayList<>(branches);
-    while (!running.isEmpty()) {
-      WorkflowExecution.join(running.remove(first(running)));
-    }
+    execution.checkOutsideStep("all");
+    execution.branches().awaitAll(branches);
     return branches.stream().map(CompletableFuture::join).toList();
   }
 
@@ -220,7 +218,7 @@ public final class Workflow<I> {
         return execution.request(operation(name).setRaceBranch(key)).getWinner();
       }));
     });
-    String winner = WorkflowExecution.join(reports.get(first(reports)));
+    String winner = WorkflowExecution.join(reports.get(execution.branches().awaitAny(reports)));
     if (!outcomes.containsKey(winner)) {
       throw new IllegalStateException("the race \"" + prefix + name + "\" lacks its stored winner, the branch \"" + winner + "\"");
     }

@@ -44,6 +44,14 @@ class WorkflowReplayTest {
     }
   }
 
+  static final class Unreachable extends CallException {
+    private static final long serialVersionUID = 1L;
+
+    Unreachable() {
+      super(ErrorCode.UNAVAILABLE, "UNREACHABLE", "unreachable", RetryAdvice.NEVER);
+    }
+  }
+
   private static final Duration DAY = Duration.ofDays(1);
   private static final LocalDate DUE = LocalDate.of(2030, 1, 2);
   private static final Money PRICE = Money.newBuilder().setCurrencyCode("EUR").setUnits(12).build();
@@ -96,7 +104,7 @@ class WorkflowReplayTest {
     var run = start(false, (wf, input) -> {
       List<Integer> order = new ArrayList<>();
       var branches = IntStream.range(0, 200).mapToObj(i -> wf.async(() -> order.add(wf.step("step-" + i, Integer.class, step -> i))));
-      CompletableFuture.allOf(branches.toArray(CompletableFuture<?>[]::new)).join();
+      wf.all(branches.toList());
       String count = wf.step("count", String.class, order, (step, all) -> "" + all.size());
       wf.sleep("last", DAY);
       return count;
@@ -230,6 +238,20 @@ class WorkflowReplayTest {
       }
     });
     assertEquals("java.io.IOException: offline 2030-01-02 child", run.result());
+  }
+
+  @Test
+  void anOwnCallExceptionIsTheCauseOfAnActorError() {
+    var run = start(true, (wf, input) -> {
+      try {
+        return wf.step("pay", StepOptions.of(String.class).withRetry(RetryPolicy.DEFAULT.withAttempts(1)), step -> {
+          throw new Unreachable();
+        });
+      } catch (ActorError e) {
+        return e.reason() + " " + e.getCause().getClass().getSimpleName();
+      }
+    });
+    assertEquals("UNREACHABLE Unreachable", run.result());
   }
 
   @Test

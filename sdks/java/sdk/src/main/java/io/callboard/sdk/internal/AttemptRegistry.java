@@ -22,6 +22,8 @@ final class AttemptRegistry {
   /** How long an update may lack a result before later ones use another session. */
   private static final long SWITCH_AFTER_MS = 2_000;
   private static final long RESULT_MS_MAX = 10_000;
+  /** How long a drain waits for an update that belongs to no attempt. */
+  private static final long POST_HOLD_MS_MAX = 2_000;
   private static final CallError UNREACHABLE =
       Wire.refusal(ErrorCode.UNAVAILABLE, "SESSION_LOST", "no node has answered").toBuilder().setRetry(io.callboard.type.v1.Retry.RETRY_SAME_ID).build();
 
@@ -31,7 +33,7 @@ final class AttemptRegistry {
   /** The first is preferred. */
   private final Deque<SessionWorkflows> sessions = new ArrayDeque<>();
   private final Set<RunningAttempt> attempts = new HashSet<>();
-  /** The attempts and executions that a drain waits for. */
+  /** The attempts, executions and updates that a drain waits for. */
   private final Set<Object> holders = new HashSet<>();
   private final Map<Long, Sent> unanswered = new HashMap<>();
   private Runnable onEmpty;
@@ -109,10 +111,18 @@ final class AttemptRegistry {
     }, SWITCH_AFTER_MS);
   }
 
-  /** Sends an update that belongs to no attempt, until it has reached its run. */
-  void repeat(StepUpdate.Builder update, long leftMs) {
+  /** Repeats an update that belongs to no attempt, until its run has accepted it. */
+  void post(StepUpdate.Builder update) {
+    hold(update);
+    loop.later(() -> release(update), POST_HOLD_MS_MAX);
+    repeat(update, UNCONFIRMED_MS_MAX);
+  }
+
+  private void repeat(StepUpdate.Builder update, long leftMs) {
     exchange(update, result -> {
-      if (result.hasError() && leftMs > 0) {
+      if (!result.hasError() && (result.getDone() || update.getMissed())) {
+        release(update);
+      } else if (leftMs > 0) {
         loop.later(() -> repeat(update, leftMs - UPDATE_INTERVAL_MS), UPDATE_INTERVAL_MS);
       }
     });

@@ -28,8 +28,6 @@ final class BranchMonitor {
   /** The threads that have exceeded {@link #BUSY_MS_MAX}. */
   private final Set<Participant> overdue = new HashSet<>();
   private Participant current;
-  /** A branch that has made a request since the last wake-up, after a native wait. */
-  private Participant released;
   private long wokenAt;
   /** True if all threads were seen waiting since the last wake-up. */
   private boolean settled;
@@ -44,19 +42,32 @@ final class BranchMonitor {
   }
 
   void onWake(Participant woken) {
-    if (settled) {
-      outside.forEach((other, wait) -> {
-        if (other != woken && other.branch != null && wait != null && !wait.isOnFuture() && !wait.isSleep()) {
-          notices.nativeConcurrency("a branch is held up by " + wait);
-        }
-      });
-    }
+    noticeHeldUp(woken);
     current = woken;
-    released = null;
     wokenAt = System.nanoTime();
     settled = false;
     outside.put(woken, null);
     scheduleInspection();
+  }
+
+  /**
+   * Warns if a branch is blocked outside the SDK while another thread runs, or at a suspension. This includes a wait for
+   * a plain future, whose timeout cannot be seen. A timeout of any length thus cannot compete with an operation unnoticed.
+   */
+  void noticeHeldUp(Participant running) {
+    outside.forEach((other, wait) -> {
+      if (other != running && other.branch != null && wait != null && !wait.isSleep()) {
+        notices.nativeConcurrency("a branch is held up by " + wait + (wait.isOnFuture() ? ", on a future whose timeouts the SDK cannot see" : ""));
+      }
+    });
+  }
+
+  boolean hasWoken(Participant participant) {
+    return current == participant;
+  }
+
+  boolean hasBranchOutside() {
+    return outside.keySet().stream().anyMatch(participant -> participant.branch != null);
   }
 
   void onWait(Participant waiting) {
@@ -72,12 +83,6 @@ final class BranchMonitor {
       notices.nativeConcurrency("the operation at " + NativeWait.of(Thread.currentThread()).place() + " runs on a thread that the SDK does not schedule");
     }
     NativeWait ended = outside.put(caller, null);
-    if (!settled && caller.branch != null && caller != current) {
-      if (released != null && released != caller) {
-        notices.nativeConcurrency("a native future or latch has woken the branch at " + NativeWait.of(Thread.currentThread()).place() + " together with another");
-      }
-      released = caller;
-    }
     if (!settled) {
       return null;
     }

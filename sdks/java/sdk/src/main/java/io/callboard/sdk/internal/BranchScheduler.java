@@ -8,6 +8,7 @@ import java.util.List;
 import java.util.Map;
 import java.util.concurrent.locks.Condition;
 import java.util.concurrent.locks.ReentrantLock;
+import java.util.function.Predicate;
 import java.util.function.Supplier;
 
 /**
@@ -17,7 +18,12 @@ import java.util.function.Supplier;
 final class BranchScheduler {
   /** A scheduled part of the function. */
   static final class Branch {
-    private final Branch parent;
+    final Branch parent;
+    /** Null for the function itself. */
+    BranchFuture<?> future;
+    /** True if another branch has ended first, and the function has not read this one since. */
+    boolean lost;
+    boolean ended;
     boolean cancelled;
     /** The number of operations that it has tried after its cancellation. */
     int refusals;
@@ -27,7 +33,21 @@ final class BranchScheduler {
     }
 
     boolean isCancelled() {
-      return cancelled || parent != null && parent.isCancelled();
+      return nearest(branch -> branch.cancelled) != null;
+    }
+
+    /** Returns whether the application has combined the future with others. The SDK's own listener is one dependent. */
+    boolean hasDependents() {
+      return future != null && future.getNumberOfDependents() > 1;
+    }
+
+    /** Returns this branch or its nearest ancestor that matches, or null. */
+    Branch nearest(Predicate<Branch> condition) {
+      Branch branch = this;
+      while (branch != null && !condition.test(branch)) {
+        branch = branch.parent;
+      }
+      return branch;
     }
   }
 
@@ -127,6 +147,8 @@ final class BranchScheduler {
         // The lock keeps a late interrupt from reaching the thread's next task.
         locked(() -> {
           monitor.onWait(participants.remove(Thread.currentThread()));
+          // An idle thread must not keep the execution in memory.
+          started.probe.scheduler = null;
           dispatch();
         });
       }

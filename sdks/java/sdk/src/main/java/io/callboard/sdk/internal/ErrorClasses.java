@@ -49,7 +49,7 @@ final class ErrorClasses {
     return description.toString();
   }
 
-  /** Returns a subclass of CallException in place of {@code plain}. Any other exception becomes the cause of {@code plain}. */
+  /** Returns the own exception if every handler of {@code plain} also catches it. Otherwise, it becomes the cause of {@code plain}. */
   static CallException restore(CallException plain, String text, ClassLoader loader) {
     try {
       JsonNode description = ExactJson.MAPPER.readTree(text);
@@ -64,7 +64,7 @@ final class ErrorClasses {
           field.set(own, Codecs.json(field.getGenericType()).decode(JsonMessages.TREE.write(value)));
         }
       }
-      return own instanceof CallException declared ? declared : (CallException) plain.initCause(own);
+      return plain.getClass().isInstance(own) ? (CallException) own : (CallException) plain.initCause(own);
     } catch (IOException | ReflectiveOperationException | RuntimeException | LinkageError e) {
       LOG.log(System.Logger.Level.DEBUG, "cannot restore the class of the error {0}: {1}", plain, e);
       return plain;

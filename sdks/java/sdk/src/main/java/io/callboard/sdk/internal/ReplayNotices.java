@@ -30,6 +30,11 @@ final class ReplayNotices {
     send("FOREIGN_WAIT", construct + " depends on an event that a replay cannot repeat; " + remedy, blocks);
   }
 
+  void unreadSignal(String wait) {
+    String finding = "\"" + wait + "\" has received a signal in a branch that lost a race, and the function has not read that branch's result";
+    send("OVERLAPPING_WAITS", finding + "; cancel the losers, wait for them again, or use wf.race", false);
+  }
+
   void addTimeout(Future<?> future, NativeWait call) {
     timeouts.keySet().removeIf(Future::isDone);
     timeouts.put(future, call);

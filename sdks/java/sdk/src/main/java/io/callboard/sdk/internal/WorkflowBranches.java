@@ -2,11 +2,15 @@ package io.callboard.sdk.internal;
 
 import io.callboard.sdk.internal.BranchScheduler.Branch;
 import io.callboard.sdk.internal.BranchScheduler.Event;
+import java.util.ArrayList;
 import java.util.Comparator;
 import java.util.List;
+import java.util.Objects;
 import java.util.concurrent.Callable;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CompletionStage;
 import java.util.concurrent.TimeUnit;
+import java.util.stream.Stream;
 
 /** Starts, joins and cancels the branches of an execution. Thread-safe. */
 public final class WorkflowBranches {
@@ -32,6 +36,7 @@ public final class WorkflowBranches {
     return requests.enter("async", caller -> {
       Branch branch = new Branch(caller.branch);
       BranchFuture<T> outcome = new BranchFuture<>(this, branch);
+      branch.future = outcome;
       Event completion = completionOf(outcome);
       scheduler.start(caller, branch, () -> WorkflowExecution.complete(outcome, () -> {
         Thread.currentThread().setContextClassLoader(loader);
@@ -40,16 +45,38 @@ public final class WorkflowBranches {
           return body.call();
         } finally {
           // A dependent stage runs before the future's earlier listeners, and may wait for an operation.
-          scheduler.locked(() -> scheduler.fire(completion));
+          scheduler.locked(() -> {
+            branch.ended = true;
+            scheduler.fire(completion);
+          });
         }
       }));
       return outcome;
     });
   }
 
-  /** Returns the index of the future that completes first. */
+  /** Returns the index of the future that completes first, and marks the other branches as losers. */
   public int first(List<? extends CompletableFuture<?>> futures) {
+    futures.forEach(this::checkOwn);
+    int index = awaitAny(futures);
+    scheduler.locked(() -> sourcesOf(futures).forEach(branch -> branch.lost = !branch.cancelled));
+    onRead(futures.get(index));
+    return index;
+  }
+
+  /** Waits until all futures have a result, or throws the first exception. */
+  public void awaitAll(List<? extends CompletableFuture<?>> futures) throws Exception {
+    futures.forEach(this::checkOwn);
+    List<CompletableFuture<?>> running = new ArrayList<>(futures);
+    while (!running.isEmpty()) {
+      WorkflowExecution.join(running.remove(awaitAny(running)));
+    }
+  }
+
+  /** Returns the index of the future that completes first. */
+  public int awaitAny(List<? extends CompletableFuture<?>> futures) {
     return requests.enter("first", caller -> {
+      sourcesOf(futures).forEach(branch -> branch.lost = false);
       List<Event> events = futures.stream().map(this::completionOf).toList();
       scheduler.await(caller, events);
       requests.checkRunning();
@@ -59,34 +86,64 @@ public final class WorkflowBranches {
 
   /** Waits for a future, and throws its original exception. */
   public <T> T join(CompletableFuture<T> future) throws Exception {
-    first(List.of(future));
+    awaitAny(List.of(future));
     return WorkflowExecution.join(future);
+  }
+
+  /** Returns the stage of a race between two futures, and marks the loser when the stage completes. */
+  <T> CompletableFuture<T> either(CompletableFuture<?> one, CompletionStage<?> other, CompletableFuture<T> stage) {
+    checkOwn(other);
+    List<CompletableFuture<?>> rivals = List.of(one, other.toCompletableFuture());
+    // A read of the stage must not count as a read of the loser.
+    ((BranchFuture<T>) stage).source = null;
+    stage.whenComplete((value, error) -> scheduler.locked(() -> sourcesOf(rivals).forEach(branch -> branch.lost = !branch.ended && !branch.cancelled)));
+    return stage;
+  }
+
+  /** Warns about a future that a timer or another thread may complete. */
+  void checkOwn(CompletionStage<?> future) {
+    if (!(future instanceof BranchFuture)) {
+      NativeWait call = NativeWait.of(Thread.currentThread());
+      String user = call.place() == null ? "a dependent stage" : call.toString();
+      scheduler.locked(() -> requests.notices.nativeConcurrency(user + " uses a future that does not come from wf.async"));
+    }
+  }
+
+  void onRead(CompletableFuture<?> future) {
+    scheduler.locked(() -> sourcesOf(List.of(future)).forEach(requests.losers::onRead));
   }
 
   void awaitIfScheduled(CompletableFuture<?> future) {
     scheduler.locked(() -> {
       if (!future.isDone() && scheduler.isOnScheduledThread()) {
+        onRead(future);
         scheduler.await(scheduler.caller(), List.of(completionOf(future)));
       }
+      onRead(future);
     });
   }
 
   void cancel(Branch branch) {
-    // A finally block may cancel a branch after a suspension.
-    if (!scheduler.isClosed()) {
+    // After a suspension, a timer's call must be reported although the future is done.
+    if (branch.future.isDone() && !scheduler.isClosed()) {
+      return;
+    }
+    try {
       requests.enter("cancel", caller -> {
-        branch.cancelled = true;
-        requests.abandonCancelled(caller.branch != null);
+        branch.lost = false;
+        requests.canceller.cancel(branch, caller.branch != null);
         return null;
       });
+    } catch (WorkflowExecution.Suspended e) {
+      // A finally block may cancel a branch after a suspension.
     }
   }
 
   /** Records that a timed wait of the function has expired. */
-  void onExpiredWait() {
+  void onExpiredWait(CompletableFuture<?> future) {
     scheduler.locked(() -> {
       if (scheduler.isOnScheduledThread()) {
-        requests.onForeignTimeout(NativeWait.of(Thread.currentThread()));
+        requests.onExpiredWait(future);
       }
     });
   }
@@ -101,6 +158,10 @@ public final class WorkflowBranches {
       scheduler.locked(() -> requests.onForeignTimeout(call));
       expire.run();
     }, WorkflowThreads.STEPS);
+  }
+
+  private static Stream<Branch> sourcesOf(List<? extends CompletableFuture<?>> futures) {
+    return futures.stream().filter(BranchFuture.class::isInstance).map(future -> ((BranchFuture<?>) future).source).filter(Objects::nonNull);
   }
 
   private Event completionOf(CompletableFuture<?> future) {

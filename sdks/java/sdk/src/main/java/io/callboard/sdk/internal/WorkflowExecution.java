@@ -123,6 +123,7 @@ public final class WorkflowExecution {
   /** Lets the attempts continue without the turn, which has ended. */
   void detachAttempts() {
     List.copyOf(attempts).forEach(RunningAttempt::onTurnEnded);
+    requests.unstarted().forEach(step -> owner.registry.post(newUpdate(step.request.getName()).setUnstarted(step.request.getStep().getNonce())));
     writes.values().forEach(write -> write.cancel(false));
   }
 
@@ -168,7 +169,7 @@ public final class WorkflowExecution {
     if (first == own) {
       complete(own, () -> request(request).getPatched());
     }
-    branches.first(List.of(first));
+    branches.awaitAny(List.of(first));
     return first.join();
   }
 
@@ -215,7 +216,7 @@ public final class WorkflowExecution {
   }
 
   private void reportMissed(String name) {
-    owner.registry.loop.nextTick(() -> owner.registry.repeat(newUpdate(name).setMissed(true), AttemptRegistry.UNCONFIRMED_MS_MAX));
+    owner.registry.loop.nextTick(() -> owner.registry.post(newUpdate(name).setMissed(true)));
   }
 
   /** Sends a step's write to a stream within the turn. The end of the turn cancels the future. */

@@ -2,7 +2,6 @@ package io.callboard.sdk.internal;
 
 import io.callboard.host.v1.StepAttempt;
 import io.callboard.host.v1.Turn;
-import io.callboard.host.v1.WorkflowEmpty;
 import io.callboard.host.v1.WorkflowIdleCheck;
 import io.callboard.host.v1.WorkflowNotice;
 import io.callboard.host.v1.WorkflowRequest;
@@ -18,9 +17,12 @@ import java.util.List;
 import java.util.Map;
 import java.util.Optional;
 import java.util.Set;
+import java.util.UUID;
+import java.util.concurrent.Future;
 import java.util.function.BiConsumer;
 import java.util.function.Consumer;
 import java.util.function.Function;
+import java.util.stream.Stream;
 
 /** Sends the requests of an execution, and passes their outcomes to its scheduler, whose lock guards the state. */
 final class WorkflowRequests {
@@ -29,42 +31,64 @@ final class WorkflowRequests {
 
   /** A request whose outcome a thread waits for. */
   static final class Operation {
+    static final String STOPPED = "OPERATION_STOPPED";
+
     final WorkflowRequest.Builder request;
     /** Starts an attempt. It is null unless the operation is a step. */
     private final BiConsumer<Operation, StepAttempt> starter;
     private final Event ended = new Event();
     /** Null if no branch cancels the operation. */
-    private Branch branch;
+    Branch branch;
+    /** The branch that waits for the operation, or null for a native thread. */
+    Branch owner;
+    boolean abandoned;
+    boolean lostNativeRace;
     private WorkflowResponse response;
-    private boolean abandoned;
 
     Operation(WorkflowRequest.Builder request, BiConsumer<Operation, StepAttempt> starter) {
       this.request = request;
       this.starter = starter;
     }
 
-    private boolean isCancelled() {
+    /** Returns the name of the awaited signal, which is empty for other operations. */
+    String signal() {
+      return request.getSignal().getSignal();
+    }
+
+    boolean receivesSignal(WorkflowResponse outcome) {
+      return request.hasSignal() && outcome.hasValue();
+    }
+
+    boolean isCancelled() {
       return branch != null && branch.isCancelled();
     }
 
-    private WorkflowResponse stopped() {
-      CallError error = Wire.refusal(ErrorCode.ABORTED, "OPERATION_STOPPED", "the operation was stopped, because its branch was cancelled");
+    WorkflowResponse stopped() {
+      CallError error = Wire.refusal(ErrorCode.ABORTED, STOPPED, "the operation was stopped, because its branch was cancelled");
       return WorkflowResponse.newBuilder().setError(error.toBuilder().putMetadata("operation", request.getName())).build();
     }
   }
 
+  private record Expiry(Future<?> future, NativeWait call) {}
+
   final ReplayNotices notices = new ReplayNotices(this::notice);
   final BranchScheduler scheduler = new BranchScheduler(notices);
+  final BranchCanceller canceller = new BranchCanceller(this);
+  final RaceLosers losers = new RaceLosers();
   private final Turn turn;
   private final Consumer<WorkflowRequest> sender;
   private final Consumer<String> onMissed;
   private final Map<Integer, Consumer<WorkflowResponse>> handlers = new HashMap<>();
   private final Set<Operation> awaited = new LinkedHashSet<>();
+  /** The steps that have a nonce, and no response yet. */
+  private final Set<Operation> unstarted = new LinkedHashSet<>();
   private int nextIndex;
   /** True if the host has reported that the function is idle, and has received no outcome since. */
   private boolean mayMiss;
   /** A native timeout that has overtaken an operation, or null. */
   private NativeWait expired;
+  /** The last {@code get} of each thread that has timed out. It has decided nothing if the thread waits until the future is done. */
+  private final Map<Participant, Expiry> polled = new HashMap<>();
 
   WorkflowRequests(Turn turn, Consumer<WorkflowRequest> sender, Consumer<String> onMissed) {
     this.turn = turn;
@@ -100,16 +124,46 @@ final class WorkflowRequests {
   }
 
   private void checkWakeUp(Participant caller, String name) {
+    if (!scheduler.monitor.hasWoken(caller)) {
+      losers.onNativeWakeUp();
+    }
     NativeWait ended = scheduler.monitor.onRequest(caller);
-    if (ended != null && ended.timed() && ended.isOnFuture()) {
-      onForeignTimeout(ended);
-    } else if (ended != null && caller.branch != null) {
+    if (ended != null && caller.branch != null) {
       notices.foreignWait(ended, false);
+      // Without a combined branch, the future stands for I/O that has only delayed the caller.
+      if (ended.timed() && ended.isOnFuture() && hasCombinedBranch(caller.branch)) {
+        onForeignTimeout(ended);
+      }
+    }
+    Expiry expiry = polled.remove(caller);
+    if (expiry != null && !expiry.future().isDone()) {
+      onForeignTimeout(expiry.call());
     }
     if (expired != null && !name.isEmpty()) {
       notices.foreignWait(expired, true);
       scheduler.await(caller, List.of());
     }
+  }
+
+  private boolean hasCombinedBranch(Branch parent) {
+    return pending().anyMatch(operation -> operation.owner != null && operation.owner.nearest(it -> it.parent == parent && it.hasDependents()) != null);
+  }
+
+  /** Records that the caller's timed wait for a branch has expired. Needs the lock. */
+  void onExpiredWait(Future<?> future) {
+    NativeWait call = NativeWait.of(Thread.currentThread());
+    notices.foreignWait(call, false);
+    polled.put(scheduler.caller(), new Expiry(future, call));
+  }
+
+  /** Returns the operations that the function waits for. Needs the lock. */
+  Stream<Operation> pending() {
+    return awaited.stream();
+  }
+
+  /** Returns the single attempts that an ended execution has requested, but will never start. */
+  List<Operation> unstarted() {
+    return scheduler.compute(() -> List.copyOf(unstarted));
   }
 
   /** Makes the next operation block the run, if a replay could see an outcome instead of the timeout. Needs the lock. */
@@ -125,7 +179,9 @@ final class WorkflowRequests {
     return enter(request.getName(), caller -> {
       // Other branches share the outcome of a patch, so a cancellation must not decide it.
       operation.branch = request.getShielded() || request.hasPatch() ? null : caller.branch;
-      if (!operation.isCancelled()) {
+      operation.owner = caller.branch;
+      if (!canceller.refuses(caller, operation)) {
+        prepare(operation);
         awaited.add(operation);
         send(request, response -> onResponse(operation, response));
       } else if (++caller.branch.refusals <= REFUSALS_MAX) {
@@ -135,6 +191,20 @@ final class WorkflowRequests {
       checkRunning();
       return operation.response;
     });
+  }
+
+  private void prepare(Operation operation) {
+    WorkflowRequest.Builder request = operation.request;
+    if (request.getStep().getRetry().getAttemptsMax() == 1 && hasUpdates()) {
+      request.getStepBuilder().setNonce(UUID.randomUUID().toString());
+      unstarted.add(operation);
+    }
+    if (request.hasSignal()) {
+      request.getSignalBuilder().setMayFollowLoser(losers.mayPrecede(operation, pending()));
+    }
+    if (request.hasSignal() || request.hasFinish() || request.hasRestart()) {
+      losers.findUnread(operation.signal()).ifPresent(wait -> notices.unreadSignal(wait.request.getName()));
+    }
   }
 
   /** Sends a request, unless the execution has ended. The handler may be null, and runs on the event loop with the lock. */
@@ -150,34 +220,28 @@ final class WorkflowRequests {
   }
 
   void receive(WorkflowResponse response) {
-    scheduler.locked(() -> Optional.ofNullable(handlers.remove(response.getIndex())).ifPresent(handler -> handler.accept(response)));
+    scheduler.locked(() -> {
+      Consumer<WorkflowResponse> handler = handlers.remove(response.getIndex());
+      if (handler != null && !scheduler.isClosed()) {
+        handler.accept(response);
+      }
+    });
   }
 
   /** An attempt wakes no branch, because a replay has no attempts. Needs the lock. */
   void onResponse(Operation operation, WorkflowResponse response) {
     mayMiss = false;
+    unstarted.remove(operation);
     if (response.hasAttempt()) {
       operation.starter.accept(operation, response.getAttempt());
-    } else {
-      scheduler.enqueue(() -> complete(operation, response));
+      return;
     }
-  }
-
-  /**
-   * Stops the operations of cancelled branches. Unless a replay repeats the cancellation at the same point, they wait for
-   * the node's response, whose position the journal keeps. Needs the lock.
-   */
-  void abandonCancelled(boolean isRepeatable) {
-    for (Operation operation : awaited.stream().filter(Operation::isCancelled).toList()) {
-      if (!operation.abandoned && !operation.request.hasRaceBranch() && !operation.request.hasRestart()) {
-        operation.abandoned = true;
-        send(WorkflowRequest.newBuilder().setName(operation.request.getName()).setAbandon(WorkflowEmpty.newBuilder()), null);
+    scheduler.enqueue(() -> {
+      if (scheduler.monitor.hasBranchOutside()) {
+        losers.onNativeWait(pending());
       }
-      if (isRepeatable) {
-        complete(operation, operation.stopped());
-      }
-    }
-    scheduler.dispatch();
+      canceller.deliver(operation, response);
+    });
   }
 
   /** Answers an idle check once all threads wait. */
@@ -186,16 +250,20 @@ final class WorkflowRequests {
       WorkflowRequest.Builder answer = WorkflowRequest.newBuilder().setIdle(check.getNumber());
       if (!check.getQuick()) {
         mayMiss = hasUpdates();
+        scheduler.monitor.noticeHeldUp(null);
         notices.pendingTimeout().or(() -> Optional.ofNullable(scheduler.monitor.foreignWait(!awaited.isEmpty()))).ifPresent(answer::setForeignWait);
       }
       send(answer, null);
     }));
   }
 
-  private void complete(Operation operation, WorkflowResponse response) {
-    if (operation.isCancelled() && operation.request.hasSignal() && response.hasValue()) {
+  /** Hands an outcome to the thread that waits for it. Needs the lock. */
+  void complete(Operation operation, WorkflowResponse response) {
+    if (operation.isCancelled() && operation.receivesSignal(response)) {
       // The future is already cancelled, so the signal could not reach the rest of the function.
       notices.foreignWait("the cancellation of \"" + operation.request.getName() + "\", which had received its signal,", true);
+    } else if (operation.receivesSignal(response)) {
+      losers.onReceived(operation);
     }
     if (awaited.remove(operation)) {
       operation.response = response;
