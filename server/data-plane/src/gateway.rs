@@ -157,6 +157,9 @@ impl Gateway {
             auth.audit_refusal(Permission::Call, &target.to_string(), &error);
             return Err(error);
         }
+        if view.definition.is_workflow() {
+            runs::check(auth, &route.actor_type, &route.key, &request.action)?;
+        }
         let permit = route.actor_type.usage().admit(tick)?;
         let latest = self.router.clock().latest_at(tick);
         let due = delayed::due_at(request.delay_ms, request.due_at_ms, latest)?;
@@ -179,7 +182,7 @@ impl Gateway {
         };
         convert::check_size(argument.data.len())?;
         if view.definition.is_workflow() {
-            runs::check(auth, &route.actor_type, &route.key, (&request.action, &argument))?;
+            runs::check_parts(auth, &route.actor_type, &route.key, &request.action, &argument)?;
         }
         crate::key_field::check(&route.actor_type, &request.action, &argument, &route.key)?;
         convert::check_metadata(&request.metadata)?;

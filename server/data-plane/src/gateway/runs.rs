@@ -14,7 +14,7 @@ pub(super) fn check(
     auth: &AuthContext,
     workflow: &TypeRuntime,
     id: &str,
-    (action, argument): (&str, &Payload),
+    action: &str,
 ) -> Result<(), CallError> {
     let view = &workflow.view;
     if OPERATOR_ACTIONS.contains(&action) {
@@ -32,17 +32,28 @@ pub(super) fn check(
         // A fork reveals the journal of any other run.
         auth.check_for(Permission::View, &Target::of_type(&view.system, &view.name))?;
     }
-    if action == SIGNAL_WITH_START {
-        for part in &signal_with_start::actions(argument)? {
-            auth.check_for(
-                Permission::Call,
-                &Target::actor(&view.system, &view.name, id).action(part),
-            )?;
-            view.definition.annotations.check_public(&view.name, part)?;
-        }
-    }
     if action.starts_with(SIGNAL_PREFIX) || action == SIGNAL_WITH_START {
         workflow.usage().check_log_growth()?;
+    }
+    Ok(())
+}
+
+/// Checks that the caller of `signalWithStart` may call both actions that it performs.
+pub(super) fn check_parts(
+    auth: &AuthContext,
+    workflow: &TypeRuntime,
+    id: &str,
+    action: &str,
+    argument: &Payload,
+) -> Result<(), CallError> {
+    if action != SIGNAL_WITH_START {
+        return Ok(());
+    }
+    let view = &workflow.view;
+    for part in &signal_with_start::actions(argument)? {
+        let target = Target::actor(&view.system, &view.name, id).action(part);
+        auth.check_for(Permission::Call, &target)?;
+        view.definition.annotations.check_public(&view.name, part)?;
     }
     Ok(())
 }
